@@ -13,8 +13,9 @@ import (
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
+// Command returns the "shardy audit" command.
 func Command(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "audit", Short: "Check an orchestrator's log against the rules it was decided by"}
+	c := &cobra.Command{Use: "audit", Short: "Verify an orchestrator's event log and the verdicts in it"}
 	c.AddCommand(auditReplay(a), auditExplain(a), auditBundle(a), auditCheck(a), auditWhatIf(a))
 	c.AddCommand(treeCommands(a)...)
 	return c
@@ -24,10 +25,11 @@ func auditReplay(a *core.App) *cobra.Command {
 	var from logcmd.Flags
 	var skip bool
 	c := &cobra.Command{
-		Use: "replay", Short: "Decide every recorded command again and compare", Args: cobra.NoArgs,
-		Long: "Replay folds every stream of a log, decides every recorded command again with the rules that decided it,\n" +
-			"compares the facts, and verifies the stored evidence. It also holds the log as a whole to what every run must keep:\n" +
-			"a job ends once, a slot is in one worker's hands, a result is paid once, and who lost a shard writes no more.",
+		Use: "replay", Short: "Replay every recorded command and compare the outcome with the log", Args: cobra.NoArgs,
+		Long: "Replay every stream of an event log: decide each recorded command again under the rules that applied at the time,\n" +
+			"compare the resulting events with the recorded ones, and verify the stored evidence.\n\n" +
+			"Replay also checks invariants across the whole log: a job ends once, a slot is assigned to one worker at a time, a\n" +
+			"result is paid once, and a cluster member that has lost a shard no longer writes to it.",
 		Example: "  shardy audit replay --data-dir /var/lib/shardy --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			r, err := replay(ctx, from, skip)
@@ -46,11 +48,11 @@ func auditReplay(a *core.App) *cobra.Command {
 		}),
 	}
 	from.AddFlags(c)
-	c.Flags().BoolVar(&skip, "skip-evidence", false, "do not verify signatures and content")
+	c.Flags().BoolVar(&skip, "skip-evidence", false, "do not verify signatures or stored content")
 	return c
 }
 
-// replay audits a whole log. Content is looked at where it is.
+// replay audits a whole log. It verifies content only if a blob store is available.
 func replay(ctx context.Context, from logcmd.Flags, skip bool) (r audit.Report, err error) {
 	log, err := openForAudit(ctx, &from)
 	if err != nil {
@@ -66,14 +68,14 @@ func replay(ctx context.Context, from logcmd.Flags, skip bool) (r audit.Report, 
 }
 
 func showReport(a *core.App, r audit.Report) error {
-	verdict := "clean: every fact follows from its command"
+	verdict := "clean: every event follows from its command"
 	if !r.Clean() {
 		verdict = fmt.Sprintf("%d divergences, %d commands undecidable", r.Divergences, r.Undecidable)
 	}
 	e, h := r.Evidence, r.History
-	err := a.PrintFields("verdict", verdict, "read", fmt.Sprintf("%d events of %d streams, %d commands", r.Events, r.Streams, r.Commands),
+	err := a.PrintFields("verdict", verdict, "read", fmt.Sprintf("%d events in %d streams, %d commands", r.Events, r.Streams, r.Commands),
 		"speed", fmt.Sprintf("%.0f events/s, %.2f s", r.EventsPerS, r.Seconds),
-		"evidence", fmt.Sprintf("%d signatures, %d results without one, %d checksums, %d placements, %d blobs%s",
+		"evidence", fmt.Sprintf("%d signatures, %d unsigned results, %d checksums, %d placements, %d blobs%s",
 			e.Attestations, e.Unattested, e.Checksums, e.Placements, e.Blobs, drawsText(e.Draws)),
 		"history", fmt.Sprintf("%d jobs accepted: %d ended, %d dead letters, %d open; %d shards taken over, %d late writes",
 			h.Jobs, h.Ended, h.Dead, h.Open, h.Takeovers, h.LateWrites))
@@ -85,7 +87,8 @@ func showReport(a *core.App, r audit.Report) error {
 	return err
 }
 
-// drawsText tells of draws where there are allowances.
+// drawsText formats the number of verified random draws, which occur only under an allowance. It
+// returns "" for zero.
 func drawsText(n uint64) string {
 	if n == 0 {
 		return ""

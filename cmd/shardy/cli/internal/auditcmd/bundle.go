@@ -19,7 +19,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// bundleFlags say what goes into a bundle.
+// bundleFlags holds the flags of "audit bundle".
 type bundleFlags struct {
 	tree      treeFlags
 	to        string
@@ -27,20 +27,20 @@ type bundleFlags struct {
 	noProof   bool
 }
 
-// bundledFile is what audit bundle prints with --json.
+// bundleResult is the --json output of "audit bundle".
 type bundleResult struct {
 	audit.Bundled
 	File string `json:"file"`
-	Key  string `json:"key"` // hex; empty without proofs
+	Key  string `json:"key"` // the checkpoint's signer, in hex; empty if there are no proofs
 }
 
 func auditBundle(a *core.App) *cobra.Command {
 	var f bundleFlags
 	c := &cobra.Command{
-		Use: "bundle JOB", Short: "Write one file that proves a verdict offline", Args: cobra.ExactArgs(1),
-		Long: "Bundle writes the records of a job and its slots as they are stored, the proofs that they are in the log, and\n" +
-			"module, input and outputs. shardy audit check verifies it on any machine, without the log. It reads the log that\n" +
-			"the flags name, or asks the orchestrator.",
+		Use: "bundle JOB", Short: "Export the evidence for a job's verdict to a file that can be checked offline", Args: cobra.ExactArgs(1),
+		Long: "Write a bundle: one file with the stored records of a job and its slots, proofs that they are in the log, and the\n" +
+			"job's module, input and outputs. shardy audit check verifies it on any machine, without the log.\n\n" +
+			"With --data-dir or --log, the log is read directly. Otherwise the bundle is requested from the orchestrator.",
 		Example: "  shardy audit bundle 01k9x2 -o verdict.bundle\n  shardy audit bundle 01k9x2 --data-dir /var/lib/shardy --no-content",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if f.to == "" {
@@ -60,14 +60,15 @@ func auditBundle(a *core.App) *cobra.Command {
 		}),
 	}
 	f.tree.addFlags(c)
-	c.Flags().StringVar(&f.tree.log.Blobs, "blobs", "", "where the content is (default: the data folder's)")
-	core.OutputFlag(c, &f.to, "output", "o", "", "file to write, - for stdout (default: JOB.bundle)")
-	c.Flags().BoolVar(&f.noContent, "no-content", false, "leave module, input and outputs out; their hashes stay")
-	c.Flags().BoolVar(&f.noProof, "no-proof", false, "leave the proofs out: nothing then ties the records to a log")
+	c.Flags().StringVar(&f.tree.log.Blobs, "blobs", "", "location of the blob store (default: the one in the data directory)")
+	core.OutputFlag(c, &f.to, "output", "o", "", "output file, or - for stdout (default: JOB.bundle)")
+	c.Flags().BoolVar(&f.noContent, "no-content", false, "omit the module, input and outputs, and keep only their hashes")
+	c.Flags().BoolVar(&f.noProof, "no-proof", false, "omit the inclusion proofs, so that nothing ties the records to a log")
 	return c
 }
 
-// writeBundle writes the file and returns its name.
+// writeBundle writes the bundle of the job whose ID or ID prefix is text, and returns the file's
+// name.
 func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
 	if !f.tree.log.IsSet() {
 		return fetchBundle(ctx, a, f, text)
@@ -106,10 +107,11 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	return name, b, err
 }
 
-// bundleThere asks the orchestrator for the file, and reads from it what it says of itself.
+// fetchBundle downloads a bundle from the orchestrator and writes it. The summary is read from the
+// bundle itself.
 func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
 	if f.noProof || f.tree.tiles != "" || f.tree.key != "" || f.tree.log.Blobs != "" {
-		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs are for logs that are read here: give --data-dir or --log")
+		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs require direct access to the log: give --data-dir or --log")
 	}
 	api, err := a.Dial()
 	if err != nil {
@@ -121,11 +123,11 @@ func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	}
 	var file bytes.Buffer
 	err = core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
-		file.Reset() // another one is made
+		file.Reset() // a retry produces a new bundle
 		return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
 	}, func(res *operatorv1.GetBundleResponse) (bool, error) {
 		if file.Len()+len(res.Data) > audit.MaxBundleBytes {
-			return true, core.Exitf(core.ExitRefused, "the orchestrator sends more than %s", core.FormatBytes(audit.MaxBundleBytes))
+			return true, core.Exitf(core.ExitRefused, "the bundle from the orchestrator is larger than %s", core.FormatBytes(audit.MaxBundleBytes))
 		}
 		_, err := file.Write(res.Data)
 		return false, err
@@ -135,7 +137,7 @@ func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	}
 	var key ed25519.PublicKey
 	if b.Bundled, key, err = audit.Describe(file.Bytes()); err != nil {
-		return "", b, core.Exitf(core.ExitFailed, "the orchestrator sent no bundle: %w", err)
+		return "", b, core.Exitf(core.ExitFailed, "the orchestrator sent an invalid bundle: %w", err)
 	}
 	b.Key = hex.EncodeToString(key)
 	name, err = writeBundleFile(ctx, a, f.to, id, func(to io.Writer) error { return core.WriteAll(to, file.Bytes()) })
@@ -153,12 +155,13 @@ func writeBundleFile(ctx context.Context, a *core.App, name, job string, write f
 	return name, out.Finish(write(out))
 }
 
-// treeProver opens the tree beside the log. Without one it answers nil.
+// treeProver opens the log's Merkle tree and returns a prover and a function that closes the tree.
+// The prover is nil if there is no tree.
 func treeProver(ctx context.Context, a *core.App, from treeFlags, log *auditLog) (*audit.TreeProver, func(), error) {
 	noop := func() {}
 	dir := from.treeDir()
 	if dir == "" {
-		a.Logf("there is no tree beside the log: nothing will tie the records to it")
+		a.Logf("no Merkle tree found for this log: the bundle will have no inclusion proofs")
 		return nil, noop, nil
 	}
 	key, err := from.publicKey()
@@ -166,13 +169,13 @@ func treeProver(ctx context.Context, a *core.App, from treeFlags, log *auditLog)
 		return nil, noop, err
 	}
 	if key == nil {
-		return nil, noop, core.Usagef("whose signatures? give --key")
+		return nil, noop, core.Usagef("the orchestrator's public key is unknown: give --key")
 	}
 	tree, err := transparency.Open(ctx, dir, log, nil, transparency.Options{})
 	if err != nil {
 		return nil, noop, treeError(err)
 	}
-	return &audit.TreeProver{Tree: tree, Key: key}, func() { _ = tree.Close() }, nil // it was only read
+	return &audit.TreeProver{Tree: tree, Key: key}, func() { _ = tree.Close() }, nil // the tree was only read
 }
 
 func showBundled(a *core.App, b bundleResult) error {
@@ -184,5 +187,5 @@ func showBundled(a *core.App, b bundleResult) error {
 		anchored = "signed by key " + b.Key
 	}
 	return a.PrintFields("file", fmt.Sprintf("%s, %s", b.File, core.FormatBytes(uint64(b.Bytes))), "records", b.Records,
-		"checkpoint", anchored, "contents", fmt.Sprintf("%d, %d left out", b.Contents, len(b.Left)))
+		"checkpoint", anchored, "contents", fmt.Sprintf("%d, %d omitted", b.Contents, len(b.Left)))
 }

@@ -21,10 +21,10 @@ func auditCheck(a *core.App) *cobra.Command {
 	var rerun, story bool
 	var limit time.Duration
 	c := &cobra.Command{
-		Use: "check BUNDLE", Short: "Verify a bundle offline, with nothing but the bundle", Args: cobra.ExactArgs(1),
-		Long: "Check verifies that a bundle is whole, that its records are in a log that the key has signed, that every fact\n" +
-			"follows from its command, and every signature, placement, checksum and content. With --rerun it runs the module\n" +
-			"on the input in a sandbox and compares: that is the strongest proof.",
+		Use: "check BUNDLE", Short: "Verify a bundle offline", Args: cobra.ExactArgs(1),
+		Long: "Verify a bundle offline. This checks that the bundle is intact, that its records are in a log signed by the key, that\n" +
+			"every event follows from its command, and that all signatures, placements, checksums and content are valid.\n\n" +
+			"With --rerun, also run the module on the input in a sandbox and compare the result. This is the strongest check.",
 		Example: "  shardy audit check verdict.bundle --key server.pub --rerun",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			file, err := a.ReadBinary(args[0], audit.MaxBundleBytes)
@@ -55,14 +55,14 @@ func auditCheck(a *core.App) *cobra.Command {
 			return showChecked(a, r, story)
 		}),
 	}
-	c.Flags().StringVar(&key, "key", "", "the orchestrator's public key: hex, a verifier key, or a file with one (default: the bundle's own)")
-	c.Flags().BoolVar(&rerun, "rerun", false, "run the module on the input and compare")
-	c.Flags().DurationVar(&limit, "run-timeout", 5*time.Minute, "kill the sandbox after this time")
-	c.Flags().BoolVar(&story, "story", false, "tell the story of the verdict, too")
+	c.Flags().StringVar(&key, "key", "", "orchestrator's public key: hex, a signed-note verifier key, or a file with either (default: the key in the bundle)")
+	c.Flags().BoolVar(&rerun, "rerun", false, "run the module on the input and compare the result with the verdict")
+	c.Flags().DurationVar(&limit, "run-timeout", 5*time.Minute, "kill the sandbox if the run takes longer than this")
+	c.Flags().BoolVar(&story, "story", false, "also print how the verdict was reached, as audit explain does")
 	return c
 }
 
-// sandboxRunner runs modules for a check.
+// sandboxRunner runs modules in a local sandbox for --rerun.
 type sandboxRunner struct {
 	box   *sandbox.Sandbox
 	limit time.Duration
@@ -93,9 +93,9 @@ func showChecked(a *core.App, r audit.Checked, story bool) error {
 	case err != nil:
 		return err
 	case r.Faults > 0:
-		return core.Exitf(core.ExitFailed, "the bundle is wrong in %s", phrase.Count(int64(r.Faults), "place"))
+		return core.Exitf(core.ExitFailed, "the bundle has %s", phrase.Count(int64(r.Faults), "fault"))
 	case r.Undecidable > 0:
-		return core.Exitf(core.ExitFailed, "%s undecidable: the rules of that time are gone", phrase.Count(int64(r.Undecidable), "command"))
+		return core.Exitf(core.ExitFailed, "%s undecidable: this version no longer has the rules that applied at the time", phrase.Count(int64(r.Undecidable), "command"))
 	case r.Rerun != nil && !r.Rerun.Ran:
 		return core.Exitf(core.ExitFailed, "the module was not run: %s", r.Rerun.Why)
 	}
@@ -103,21 +103,21 @@ func showChecked(a *core.App, r audit.Checked, story bool) error {
 }
 
 func printCheckResult(a *core.App, r audit.Checked, story bool) error {
-	verdict := "sound: nothing in it is wrong"
+	verdict := "sound: no faults found"
 	if !r.Sound {
 		verdict = "NOT SOUND"
 	}
 	e := r.Evidence
 	pairs := []any{
 		"bundle", verdict, "job", fmt.Sprintf("%s, %s", r.Job, r.Phase),
-		"read", fmt.Sprintf("%d records of %d streams, %d commands decided again", r.Records, r.Streams, r.Commands),
+		"read", fmt.Sprintf("%d records in %d streams, %d commands replayed", r.Records, r.Streams, r.Commands),
 		"evidence", fmt.Sprintf("%d signatures, %d placements, %d checksums", e.Attestations, e.Placements, e.Checksums),
 		"contents", fmt.Sprintf("%d verified, %d not in the bundle", r.Contents, len(r.Missing)),
 	}
 	if at := r.Anchor; at != nil {
-		keySource := "the bundle's own key, which I trust for want of --key"
+		keySource := "the key in the bundle, which is unverified without --key"
 		if at.Trusted {
-			keySource = "the key that you gave"
+			keySource = "the key given with --key"
 		}
 		pairs = append(pairs, "log", fmt.Sprintf("%d records proven in %s, %d leaves", at.Proofs, at.Origin, at.Size),
 			"signed by", fmt.Sprintf("%s, fingerprint %s", keySource, at.Fingerprint))
@@ -126,7 +126,7 @@ func printCheckResult(a *core.App, r audit.Checked, story bool) error {
 		pairs = append(pairs, "verdict", rulingText(v))
 	}
 	if x := r.Rerun; x != nil && x.Ran {
-		pairs = append(pairs, "run again", fmt.Sprintf("%s, %d fuel, value %s: %s", x.Status, x.Fuel, x.Checksum, agreement(x.Agrees)))
+		pairs = append(pairs, "rerun", fmt.Sprintf("%s, %d fuel, value %s: %s", x.Status, x.Fuel, x.Checksum, agreement(x.Agrees)))
 	}
 	for _, x := range r.Contradicted {
 		pairs = append(pairs, "contradicted", contradictionText(x))
@@ -163,12 +163,12 @@ func rulingText(v *audit.Ruling) string {
 
 func agreement(agrees bool) string {
 	if agrees {
-		return "as decided"
+		return "matches the verdict"
 	}
-	return "NOT as decided"
+	return "DOES NOT MATCH the verdict"
 }
 
-// against says what is proven against a worker.
+// contradictionText describes the evidence against a worker.
 func contradictionText(x audit.Contradiction) string {
 	verb := "returned"
 	if x.Signed {
@@ -176,7 +176,7 @@ func contradictionText(x audit.Contradiction) string {
 	}
 	text := fmt.Sprintf("worker %s %s %s for slot %d", x.Worker, verb, x.Said, x.Slot)
 	if x.Refuted {
-		text += "; the module gives something else"
+		text += "; the module gives a different result"
 	}
 	return text
 }

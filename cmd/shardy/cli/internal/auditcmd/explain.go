@@ -16,10 +16,10 @@ import (
 func auditExplain(a *core.App) *cobra.Command {
 	var from logcmd.Flags
 	c := &cobra.Command{
-		Use: "explain JOB", Short: "Tell the story of a verdict in words", Args: cobra.ExactArgs(1),
-		Long: "Explain tells who submitted a job, who got it and what became of each attempt, how the votes stood, which rule\n" +
-			"decided, who was contradicted, what was verified of it, and what is not proven. It reads the log that the flags\n" +
-			"name, or asks the orchestrator.",
+		Use: "explain JOB", Short: "Explain how a job's verdict was reached", Args: cobra.ExactArgs(1),
+		Long: "Explain how a job's verdict was reached: its submitter, the worker and outcome of each attempt, the votes, the rule\n" +
+			"that decided, and any contradicted workers. The explanation also states what was verified and what is not proven.\n\n" +
+			"With --data-dir or --log, the log is read directly. Otherwise the explanation is requested from the orchestrator.",
 		Example: "  shardy audit explain 01k9x2\n  shardy audit explain 01k9x2 --data-dir /var/lib/shardy --json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			story, err := explain(ctx, a, from, args[0])
@@ -32,7 +32,7 @@ func auditExplain(a *core.App) *cobra.Command {
 				err = a.PrintLines(audit.Tell(story)...)
 			}
 			if n := story.GetEvidence().GetFaultCount(); err == nil && n > 0 {
-				err = core.Exitf(core.ExitFailed, "the records are wrong in %d places", n)
+				err = core.Exitf(core.ExitFailed, "the job's records have %d faults", n)
 			}
 			return err
 		}),
@@ -41,7 +41,8 @@ func auditExplain(a *core.App) *cobra.Command {
 	return c
 }
 
-// explain tells a story from the log that is named.
+// explain returns the history of a job, from the log that the flags select or else from the
+// orchestrator.
 func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (story *auditv1.Story, err error) {
 	if !from.IsSet() {
 		return fetchExplanation(ctx, a, text)
@@ -58,7 +59,7 @@ func explain(ctx context.Context, a *core.App, from logcmd.Flags, text string) (
 	return audit.Explain(ctx, log, id)
 }
 
-// explainThere asks the orchestrator.
+// fetchExplanation requests the history of a job from the orchestrator.
 func fetchExplanation(ctx context.Context, a *core.App, text string) (*auditv1.Story, error) {
 	api, err := a.Dial()
 	if err != nil {

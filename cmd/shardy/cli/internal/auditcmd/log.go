@@ -18,15 +18,16 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// heldLog is a log that is open for reading, with the content beside it.
+// auditLog is an event log that is open for reading, together with its blob store.
 type auditLog struct {
 	events.Log
-	Blobs audit.Blobs // nil: no content is there
-	Dir   string      // data folder; empty for a log that a server has
+	Blobs audit.Blobs // nil if there is no blob store
+	Dir   string      // data directory; empty for a remote log
 	store *blobs.Store
 }
 
-// open opens the log that the flags name. The caller closes it.
+// openForAudit opens the log that the flags select, and its blob store if there is one. The caller
+// must close the result.
 func openForAudit(ctx context.Context, l *logcmd.Flags) (*auditLog, error) {
 	log, err := openEventLog(ctx, l)
 	if err != nil {
@@ -53,7 +54,7 @@ func openForAudit(ctx context.Context, l *logcmd.Flags) (*auditLog, error) {
 func openEventLog(ctx context.Context, l *logcmd.Flags) (events.Log, error) {
 	switch {
 	case !l.IsSet():
-		return nil, core.Usagef("which log? give --data-dir or --log")
+		return nil, core.Usagef("no event log specified: give --data-dir or --log")
 	case l.Dir != "" && l.URI != "":
 		return nil, core.Usagef("give --data-dir or --log, not both")
 	case l.URI != "":
@@ -62,7 +63,7 @@ func openEventLog(ctx context.Context, l *logcmd.Flags) (events.Log, error) {
 	return logcmd.OpenLog(l.Dir)
 }
 
-// Close closes the content and the log.
+// Close closes the blob store and the log.
 func (h *auditLog) Close() error {
 	var err error
 	if h.store != nil {
@@ -71,7 +72,7 @@ func (h *auditLog) Close() error {
 	return errors.Join(err, h.Log.Close())
 }
 
-// auditBlobs reads content as the audit wants it.
+// auditBlobs adapts a blob store to [audit.Blobs].
 type auditBlobs struct{ *blobs.Store }
 
 func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
@@ -82,7 +83,7 @@ func (b auditBlobs) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return data, err
 }
 
-// jobID completes a job's short id from the names of the log's streams.
+// jobID expands a prefix of a job ID by searching the names of the log's streams.
 func (h *auditLog) jobID(ctx context.Context, text string) (string, error) {
 	return core.CompleteID("job", text, core.IsEntityID, func(string) ([]string, string, error) {
 		var ids []string

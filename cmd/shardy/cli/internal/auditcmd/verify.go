@@ -20,12 +20,12 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// auditTree are the commands about the log's Merkle tree.
+// treeCommands returns the commands that use the log's Merkle tree.
 func treeCommands(a *core.App) []*cobra.Command {
 	return []*cobra.Command{auditVerify(a), auditProve(a), auditVerifyProof(a)}
 }
 
-// treeFlags say which log and which tree a command reads, and whose signatures it believes.
+// treeFlags selects a log, its Merkle tree, and the key that is trusted to sign its checkpoints.
 type treeFlags struct {
 	log   logcmd.Flags
 	tiles string
@@ -33,17 +33,17 @@ type treeFlags struct {
 }
 
 func (f *treeFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&f.log.Dir, "data-dir", "", "data folder of a stopped orchestrator, or a backup of one")
-	c.Flags().StringVar(&f.log.URI, "log", "", "log on a server, for example esdb://127.0.0.1:2113?tls=false")
-	c.Flags().StringVar(&f.tiles, "tiles", "", "folder of the tree (default: tree in the data folder)")
+	c.Flags().StringVar(&f.log.Dir, "data-dir", "", "data directory of a stopped orchestrator, or a backup of one")
+	c.Flags().StringVar(&f.log.URI, "log", "", "URL of a remote event log, for example esdb://127.0.0.1:2113?tls=false")
+	c.Flags().StringVar(&f.tiles, "tiles", "", "directory of the Merkle tree (default: tree in the data directory)")
 	keyFlag(c, &f.key)
 }
 
 func keyFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "key", "", "server's public key: hex, a verifier key as signed notes have it, or a file with one of them")
+	c.Flags().StringVar(to, "key", "", "orchestrator's public key: hex, a signed-note verifier key, or a file with either")
 }
 
-// folder is where the tree is. Empty: nowhere.
+// treeDir returns the directory of the Merkle tree, or "" if there is none.
 func (f *treeFlags) treeDir() string {
 	switch {
 	case f.tiles != "":
@@ -58,7 +58,8 @@ func (f *treeFlags) treeDir() string {
 	return dir
 }
 
-// public is the key that was given, or the data folder's own. Nil: there is none.
+// publicKey returns the key from --key, or else the key in the data directory. It returns nil if
+// there is neither.
 func (f *treeFlags) publicKey() (ed25519.PublicKey, error) {
 	if f.key != "" {
 		return parseServerKey(f.key)
@@ -79,13 +80,13 @@ func (f *treeFlags) publicKey() (ed25519.PublicKey, error) {
 	return ed25519.NewKeyFromSeed(seed).Public().(ed25519.PublicKey), nil
 }
 
-// parseServerKey reads a public key, or a file that holds one.
+// parseServerKey parses text as a public key, or else reads the key from the file with that name.
 func parseServerKey(text string) (ed25519.PublicKey, error) {
 	if key, ok := core.DecodeServerKey(text); ok {
 		return key, nil
 	}
 	if _, err := os.Stat(text); err != nil {
-		return nil, core.Usagef("--key: neither a key of 32 bytes in hex, nor a verifier key, nor a file")
+		return nil, core.Usagef("--key: want a 32-byte key in hex, a verifier key, or the name of an existing file")
 	}
 	data, err := written.File(text, core.MaxKeyFile)
 	if err != nil {
@@ -94,17 +95,17 @@ func parseServerKey(text string) (ed25519.PublicKey, error) {
 	if key, ok := core.DecodeServerKey(written.Line(data)); ok {
 		return key, nil
 	}
-	return nil, core.Exitf(core.ExitRefused, "--key: %s holds no public key", text)
+	return nil, core.Exitf(core.ExitRefused, "--key: %s does not contain a public key", text)
 }
 
 func auditVerify(a *core.App) *cobra.Command {
 	var from treeFlags
 	var outside []string
 	c := &cobra.Command{
-		Use: "verify", Short: "Hash the whole log again and compare with what was signed", Args: cobra.NoArgs,
-		Long: "Verify hashes every record of a log and holds the Merkle tree over them against the tiles and the signed\n" +
-			"checkpoints that the orchestrator kept, and against checkpoints that you kept elsewhere. A record that was\n" +
-			"changed, moved, inserted or removed is named.",
+		Use: "verify", Short: "Rehash the whole log and compare it with the signed checkpoints", Args: cobra.NoArgs,
+		Long: "Hash every record of a log and compare the resulting Merkle tree with the tiles and signed checkpoints that the\n" +
+			"orchestrator stored, and with any checkpoints that you saved elsewhere. Records that were changed, moved, inserted or\n" +
+			"removed are reported.",
 		Example: "  shardy audit verify --data-dir /var/lib/shardy\n" +
 			"  shardy audit verify --log esdb://127.0.0.1:2113?tls=false --tiles tree --key server.pub --checkpoint may.checkpoint",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
@@ -118,13 +119,13 @@ func auditVerify(a *core.App) *cobra.Command {
 				err = showVerified(a, r)
 			}
 			if err == nil && !r.Clean() {
-				err = core.Exitf(core.ExitFailed, "the log is not what was signed: %s", phrase.Count(r.Findings, "finding"))
+				err = core.Exitf(core.ExitFailed, "the log does not match what was signed: %s", phrase.Count(r.Findings, "finding"))
 			}
 			return err
 		}),
 	}
 	from.addFlags(c)
-	c.Flags().StringArrayVar(&outside, "checkpoint", nil, "file with a signed checkpoint that was kept elsewhere (may be repeated)")
+	c.Flags().StringArrayVar(&outside, "checkpoint", nil, "file with a signed checkpoint that was saved elsewhere (may be repeated)")
 	return c
 }
 
@@ -147,16 +148,16 @@ func verifyLog(ctx context.Context, from treeFlags, outside []string) (r transpa
 	defer func() { err = errors.Join(err, log.Close()) }()
 	dir := from.treeDir()
 	if dir == "" && len(outside) == 0 {
-		return r, core.Exitf(core.ExitNotFound, "nothing to compare with: no tree beside the log; give --tiles or --checkpoint")
+		return r, core.Exitf(core.ExitNotFound, "nothing to compare with: no Merkle tree found for this log; give --tiles or --checkpoint")
 	}
 	if opts.Key == nil {
-		return r, core.Usagef("whose signatures? give --key")
+		return r, core.Usagef("the orchestrator's public key is unknown: give --key")
 	}
 	r, err = transparency.Verify(ctx, log, dir, opts)
 	return r, treeError(err)
 }
 
-// treeError gives the tree's refusals their exit codes.
+// treeError attaches an exit code to the errors of packages transparency and events.
 func treeError(err error) error {
 	if err == nil {
 		return nil
@@ -180,9 +181,9 @@ func treeError(err error) error {
 }
 
 func showVerified(a *core.App, r transparency.Report) error {
-	verdict := "clean: the log is what was signed"
+	verdict := "clean: the log matches what was signed"
 	if !r.Clean() {
-		verdict = phrase.Count(r.Findings, "finding") + ": the log is not what was signed"
+		verdict = phrase.Count(r.Findings, "finding") + ": the log does not match what was signed"
 	}
 	err := a.PrintFields("verdict", verdict,
 		"log", fmt.Sprintf("%s, root %s", phrase.Count(r.Events, "event"), r.Root),
@@ -194,7 +195,7 @@ func showVerified(a *core.App, r transparency.Report) error {
 			result = "DOES NOT MATCH"
 		}
 		if err == nil {
-			err = a.PrintFields("checkpoint from outside", fmt.Sprintf("%s, %d leaves: %s", o.Origin, o.Size, result))
+			err = a.PrintFields("external checkpoint", fmt.Sprintf("%s, %d leaves: %s", o.Origin, o.Size, result))
 		}
 	}
 	for _, f := range r.Found {
@@ -205,7 +206,7 @@ func showVerified(a *core.App, r transparency.Report) error {
 	return err
 }
 
-// proved is what audit prove and audit verify-proof print with --json.
+// ProofResult is the --json output of "audit prove" and "audit verify-proof".
 type ProofResult struct {
 	Stream   string `json:"stream"`
 	Revision uint64 `json:"revision"`
@@ -214,7 +215,7 @@ type ProofResult struct {
 	Index    int64  `json:"index"`
 	Size     int64  `json:"size"`
 	Origin   string `json:"origin"`
-	Root     string `json:"root"` // base 64
+	Root     string `json:"root"` // base64
 	Hashes   int    `json:"hashes"`
 	Proof    string `json:"proof,omitempty"` // c2sp.org/tlog-proof
 }
@@ -231,9 +232,9 @@ func auditProve(a *core.App) *cobra.Command {
 	var stream, to string
 	var rev uint64
 	c := &cobra.Command{
-		Use: "prove", Short: "Prove that a record is in the log, for someone who has only the server's public key", Args: cobra.NoArgs,
-		Long: "Prove writes the record with its inclusion proof and the signed checkpoint that it leads to, as a\n" +
-			"c2sp.org/tlog-proof. It verifies offline: shardy audit verify-proof, or any tool for that format.",
+		Use: "prove", Short: "Write a proof that a record is in the log", Args: cobra.NoArgs,
+		Long: "Write a record, its inclusion proof and the signed checkpoint in the c2sp.org/tlog-proof format. Anyone who has the\n" +
+			"orchestrator's public key can verify it offline, with shardy audit verify-proof or any tool for that format.",
 		Example: "  shardy audit prove --data-dir /var/lib/shardy --stream job-01jd2h7k3m5n7p9r1t3v5x7z9b --revision 4 --out verdict.tlog-proof",
 		RunE: a.RunE(func(ctx context.Context, _ []string) (err error) {
 			key, err := from.publicKey()
@@ -241,11 +242,11 @@ func auditProve(a *core.App) *cobra.Command {
 				return err
 			}
 			if key == nil {
-				return core.Usagef("whose signatures? give --key")
+				return core.Usagef("the orchestrator's public key is unknown: give --key")
 			}
 			dir := from.treeDir()
 			if dir == "" {
-				return core.Exitf(core.ExitNotFound, "no tree beside the log; give --tiles")
+				return core.Exitf(core.ExitNotFound, "no Merkle tree found for this log: give --tiles")
 			}
 			e, err := proveRecord(ctx, from, dir, stream, rev)
 			if err != nil {
@@ -277,8 +278,8 @@ func auditProve(a *core.App) *cobra.Command {
 	}
 	from.addFlags(c)
 	c.Flags().StringVar(&stream, "stream", "", "stream of the record, for example job-01jd2h7k3m5n7p9r1t3v5x7z9b")
-	c.Flags().Uint64Var(&rev, "revision", 0, "revision of the record in its stream, from 0")
-	core.OutputFlag(c, &to, "out", "", "-", "file to write the proof to, - for stdout")
+	c.Flags().Uint64Var(&rev, "revision", 0, "revision of the record within its stream, starting at 0")
+	core.OutputFlag(c, &to, "out", "", "-", "output file, or - for stdout")
 	for _, name := range []string{"stream", "revision"} {
 		if err := c.MarkFlagRequired(name); err != nil {
 			panic(err) // the flag was defined above
@@ -304,7 +305,7 @@ func proveRecord(ctx context.Context, from treeFlags, dir, stream string, rev ui
 func auditVerifyProof(a *core.App) *cobra.Command {
 	var key string
 	c := &cobra.Command{
-		Use: "verify-proof FILE", Short: "Check a proof of audit prove offline, with nothing but the server's public key", Args: cobra.ExactArgs(1),
+		Use: "verify-proof FILE", Short: "Verify a proof from audit prove offline, using only the orchestrator's public key", Args: cobra.ExactArgs(1),
 		Example: "  shardy audit verify-proof verdict.tlog-proof --key server.pub",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			public, err := parseServerKey(key)

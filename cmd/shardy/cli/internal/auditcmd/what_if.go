@@ -21,11 +21,12 @@ func auditWhatIf(a *core.App) *cobra.Command {
 	var files []string
 	var listed int
 	c := &cobra.Command{
-		Use: "what-if", Short: "Run recorded results under other policies and compare", Args: cobra.NoArgs,
-		Long: "What-if takes the recorded results of all decided jobs to the rules again, under other policies: what it would\n" +
-			"have cost, which verdicts would be others, which would be wrong where the truth is known, and who would have been\n" +
-			"rewarded or contradicted. A policy file is what policy show prints; a job keeps what the file leaves out, so that\n" +
-			"{\"standard\":{\"margin\":3}} tries a larger lead and nothing else. Several files make a table.",
+		Use: "what-if", Short: "Show how recorded jobs would have been decided under other policies", Args: cobra.NoArgs,
+		Long: "Re-evaluate the recorded results of all decided jobs under other policies. The report shows what each policy would\n" +
+			"have cost, which verdicts would differ, which would be wrong (where the correct result is known), and which workers\n" +
+			"would have been rewarded or contradicted. Each policy file adds a column.\n\n" +
+			"A policy file has the format that policy show prints. Settings that it omits keep each job's recorded value, so\n" +
+			"{\"standard\":{\"margin\":3}} changes only the margin.",
 		Example: "  shardy audit what-if --policy strict.json --policy cheap.json --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			o := audit.WhatIfOptions{MaxListed: listed}
@@ -47,15 +48,15 @@ func auditWhatIf(a *core.App) *cobra.Command {
 		}),
 	}
 	from.AddFlags(c)
-	c.Flags().StringArrayVar(&files, "policy", nil, "file with a policy to try, - for stdin (may be repeated)")
-	c.Flags().IntVar(&listed, "list", 20, "how many changed jobs and workers to list for each policy")
+	c.Flags().StringArrayVar(&files, "policy", nil, "policy file to evaluate, or - for stdin (may be repeated)")
+	c.Flags().IntVar(&listed, "list", 20, "maximum number of changed jobs and workers to list per policy")
 	if err := c.MarkFlagRequired("policy"); err != nil {
 		panic(err) // the flag was defined above
 	}
 	return c
 }
 
-// readPolicy reads a policy, whole or in part.
+// readPolicy reads a complete or partial policy from a file.
 func readPolicy(a *core.App, file string) (*eventv1.Policy, error) {
 	data, err := a.ReadInput(file, core.MaxPolicyFile)
 	if err != nil {
@@ -105,8 +106,8 @@ func showWhatIf(a *core.App, r audit.Comparison) error {
 	}
 	a.PrintBlankLine()
 	lines := []string{
-		fmt.Sprintf("%d jobs compared; left out: %d open, %d cancelled, %d unreadable", r.Jobs, r.Open, r.Cancelled, r.Unreadable),
-		fmt.Sprintf("truth known by referee %d, by ringers %d, by a lead of 2 or more %d; not known %d", r.Truth.Referee, r.Truth.Known, r.Truth.Margin, r.Truth.Unknown),
+		fmt.Sprintf("%d jobs compared; skipped: %d open, %d cancelled, %d unreadable", r.Jobs, r.Open, r.Cancelled, r.Unreadable),
+		fmt.Sprintf("correct result known for %d jobs from the referee, %d from ringers, %d from a margin of 2 or more; unknown for %d", r.Truth.Referee, r.Truth.Known, r.Truth.Margin, r.Truth.Unknown),
 	}
 	for _, p := range r.Policies {
 		lines = append(lines, alternativeLines(p)...)
@@ -117,11 +118,11 @@ func showWhatIf(a *core.App, r audit.Comparison) error {
 	return a.PrintLines(append(lines, fmt.Sprintf("%d events read, %.0f events/s", r.Events, r.EventsPerS))...)
 }
 
-// alternativeLines say what would be others under one policy.
+// alternativeLines lists the jobs and workers whose outcome would change under one policy.
 func alternativeLines(p audit.AltAccount) (lines []string) {
 	add := func(format string, args ...any) { lines = append(lines, p.Name+": "+fmt.Sprintf(format, args...)) }
 	if p.Refused > 0 {
-		add("does not fit %d jobs: %s", p.Refused, p.Why)
+		add("invalid for %d jobs: %s", p.Refused, p.Why)
 	}
 	for _, j := range p.Jobs {
 		add("job %s: %s -> %s", j.Job, j.Recorded, j.Then)
@@ -136,19 +137,19 @@ func alternativeLines(p audit.AltAccount) (lines []string) {
 	return lines
 }
 
-// whatIfRows are the rows of the table.
+// whatIfRows defines the rows of the comparison table.
 var whatIfRows = []struct {
 	name  string
 	value func(p *audit.AltAccount, jobs uint64) any
 }{
 	{"executions", func(p *audit.AltAccount, _ uint64) any { return p.Executions }},
-	{"executions a job", func(p *audit.AltAccount, jobs uint64) any {
+	{"executions per job", func(p *audit.AltAccount, jobs uint64) any {
 		return fmt.Sprintf("%.3f", float64(p.Executions)/float64(max(jobs, 1)))
 	}},
 	{"fuel", func(p *audit.AltAccount, _ uint64) any { return p.Fuel }},
 	{"referee runs", func(p *audit.AltAccount, _ uint64) any { return p.Referee }},
 	{"verified", func(p *audit.AltAccount, _ uint64) any { return p.Verified }},
-	{"module fails", func(p *audit.AltAccount, _ uint64) any { return p.Failed }},
+	{"module failed", func(p *audit.AltAccount, _ uint64) any { return p.Failed }},
 	{"ringers failed", func(p *audit.AltAccount, _ uint64) any { return p.Ringers }},
 	{"no verdict", func(p *audit.AltAccount, _ uint64) any { return p.NoVerdict }},
 	{"wrong accepts", func(p *audit.AltAccount, _ uint64) any { return p.WrongAccepts }},
@@ -156,9 +157,9 @@ var whatIfRows = []struct {
 	{"rewarded wrongly", func(p *audit.AltAccount, _ uint64) any { return p.WronglyRewarded }},
 	{"contradicted", func(p *audit.AltAccount, _ uint64) any { return p.Contradicted }},
 	{"contradicted wrongly", func(p *audit.AltAccount, _ uint64) any { return p.WronglyContradicted }},
-	{"other verdicts", func(p *audit.AltAccount, _ uint64) any { return p.Changed }},
-	{"same, otherwise based", func(p *audit.AltAccount, _ uint64) any { return p.Resting }},
+	{"changed verdicts", func(p *audit.AltAccount, _ uint64) any { return p.Changed }},
+	{"same verdict, other basis", func(p *audit.AltAccount, _ uint64) any { return p.Resting }},
 	{"undecidable", func(p *audit.AltAccount, _ uint64) any { return p.Wanting }},
 	{"results missing", func(p *audit.AltAccount, _ uint64) any { return p.Missing }},
-	{"policy does not fit", func(p *audit.AltAccount, _ uint64) any { return p.Refused }},
+	{"policy invalid", func(p *audit.AltAccount, _ uint64) any { return p.Refused }},
 }

@@ -18,36 +18,39 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// Command returns the "shardy example" command.
 func Command(a *core.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "example", Short: "Run the programs that come with shardy",
-		Long: "The example programs are part of this binary: modules in WebAssembly, their input, and what must come out.\n" +
-			"Ordinary programs are there as source, and are built with your compiler.",
+		Use: "example", Short: "List, run and export the built-in examples",
+		Long: "The examples are built into this binary, with their input and expected output. Most are WebAssembly modules.\n" +
+			"Some are ordinary programs in source form, which are built with a compiler installed on this machine.",
 	}
 	c.AddCommand(exampleList(a), exampleRun(a), exampleExport(a))
 	return c
 }
 
-// aboutPrograms says what each module and kernel does.
+// descriptions maps the name of each example module and kernel to its one-line description.
 var descriptions = map[string]string{
-	"raytrace":  "render a picture",
-	"cnn8":      "classify images of clothes with a neural network, written by hand",
+	"raytrace":  "render an image",
+	"cnn8":      "classify images of clothes with a neural network coded directly as a module",
 	"primes":    "count primes",
-	"mc":        "price an option by chance",
-	"xf":        "send tokens through a transformer block",
+	"mc":        "price an option by Monte Carlo simulation",
+	"xf":        "run tokens through a transformer block",
 	"matmul8":   "multiply matrices",
-	"cnn8-card": "the same as cnn8 as a kernel, for graphics cards",
+	"cnn8-card": "the same as cnn8, as a GPU kernel",
 }
 
-// example is a program as the commands find it.
+// An example is a built-in workload with the functions that the list, run and export commands need.
 type example struct {
 	name, about string
 	chunks      func() (few, full int, err error)
-	run         func(ctx context.Context, api *core.Client, full bool, to string) error // nil: it has a command of its own
-	export      func(ctx context.Context, folder string, full bool) error
+	// nil if the example has its own subcommand
+	run    func(ctx context.Context, api *core.Client, full bool, to string) error
+	export func(ctx context.Context, dir string, full bool) error
 }
 
-// examples lists the modules and kernels, the ordinary programs, and the networks.
+// allExamples returns the modules and kernels, then the programs in source form, then the ONNX
+// networks.
 func allExamples(a *core.App) []example {
 	var list []example
 	for _, name := range slices.Concat(examples.Names(), examples.Kernels()) {
@@ -86,7 +89,7 @@ func allExamples(a *core.App) []example {
 		})
 	}
 	return append(list, example{
-		name: "fashion", about: "classify the images of cnn8 with its network as an ONNX file",
+		name: "fashion", about: "the same as cnn8, with the network in an ONNX file",
 		chunks: func() (few, full int, err error) { return fashionChunks, fashionChunks, nil },
 		run: func(ctx context.Context, api *core.Client, _ bool, to string) error {
 			return runFashion(ctx, a, api, to)
@@ -99,15 +102,16 @@ func allExamples(a *core.App) []example {
 	})
 }
 
-// findExample returns a program by its name.
+// findExample returns the example with the given name.
 func findExample(a *core.App, name string) (example, error) {
 	all := allExamples(a)
 	if i := slices.IndexFunc(all, func(e example) bool { return e.name == name }); i >= 0 {
 		return all[i], nil
 	}
-	return example{}, core.Exitf(core.ExitNotFound, "no example %q: there are %s", name, strings.Join(Names(a), ", "))
+	return example{}, core.Exitf(core.ExitNotFound, "no example %q: choose one of %s", name, strings.Join(Names(a), ", "))
 }
 
+// Names returns the names of all examples.
 func Names(a *core.App) (names []string) {
 	for _, e := range allExamples(a) {
 		names = append(names, e.name)
@@ -115,7 +119,7 @@ func Names(a *core.App) (names []string) {
 	return names
 }
 
-// listedExample is a program as example list prints it.
+// exampleInfo is one row of "example list".
 type exampleInfo struct {
 	Name       string `json:"name"`
 	About      string `json:"about"`
@@ -147,12 +151,12 @@ func exampleList(a *core.App) *cobra.Command {
 	}
 }
 
-// ranExample is what example run prints with --json.
+// runResult is the --json output of "example run".
 type runResult struct {
-	ID      string `json:"id"` // of the pipeline
+	ID      string `json:"id"` // pipeline ID
 	Example string `json:"example"`
 	Answer  string `json:"answer"`
-	Right   bool   `json:"right"` // the output is the one that this program is known to have
+	Right   bool   `json:"right"` // whether the output matches the expected output
 	Chunks  int    `json:"chunks"`
 	Output  string `json:"output,omitempty"`
 }
@@ -161,10 +165,10 @@ func exampleRun(a *core.App) *cobra.Command {
 	var full bool
 	var to string
 	c := &cobra.Command{
-		Use: "run NAME", Short: "Have an example computed and verified, and print its answer", Args: cobra.ExactArgs(1),
-		Long: "Run hands an example program to the orchestrator, whose workers compute it, and holds the verified output against\n" +
-			"the one that it must have. Without an orchestrator: shardy dev starts one here, with workers.",
-		Example: "  shardy example run primes\n  shardy example run raytrace -o picture.png",
+		Use: "run NAME", Short: "Run an example on the workers and print its verified answer", Args: cobra.ExactArgs(1),
+		Long: "Submit an example to the orchestrator, wait for the workers to compute it, and compare the verified output with the\n" +
+			"expected output. If you have no orchestrator, shardy dev starts one with workers on this machine.",
+		Example: "  shardy example run primes\n  shardy example run raytrace -o image.png",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			e, err := findExample(a, args[0])
 			if err != nil {
@@ -177,8 +181,8 @@ func exampleRun(a *core.App) *cobra.Command {
 			return e.run(ctx, api, full, to)
 		}),
 	}
-	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout: of raytrace the picture, of others the bytes")
-	c.Flags().BoolVar(&full, "full", false, "the whole size: some ten times the work")
+	core.OutputFlag(c, &to, "output", "o", "", "write the output to this file, or - for stdout (a PNG image for raytrace, raw bytes otherwise)")
+	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
 	c.AddCommand(exampleOCR(a))
 	return c
 }
@@ -186,7 +190,7 @@ func exampleRun(a *core.App) *cobra.Command {
 func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.Program, full bool, to string) error {
 	name, chunks := p.Module(), p.Chunks()
 	f := workcmd.RunFlags{Name: "example " + name}
-	f.Fuel, f.Tier = p.Fuel(), 1 // any admitted worker
+	f.Fuel, f.Tier = p.Fuel(), 1 // any worker that passed the benchmark
 	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
 	done, err := workcmd.Compute(ctx, a, api, b, &f)
 	if err != nil {
@@ -205,7 +209,8 @@ func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.P
 	return showExample(ctx, a, runResult{ID: done.ID, Example: name, Chunks: len(chunks), Output: to}, p, result, full)
 }
 
-// showExample writes what an example has computed, and says whether it is right.
+// showExample prints an example's answer, writes its output if requested, and compares it with the
+// expected output.
 func showExample(ctx context.Context, a *core.App, e runResult, p examples.Program, result []byte, full bool) error {
 	answer, err := p.Describe(result)
 	if err != nil {
@@ -240,13 +245,14 @@ func showExample(ctx context.Context, a *core.App, e runResult, p examples.Progr
 
 func reportCorrectness(a *core.App, name string, right bool, err error) error {
 	if err == nil && !right {
-		return core.Exitf(core.ExitFailed, "this is not the output that %s is known to have", name)
+		return core.Exitf(core.ExitFailed, "the output of %s differs from the expected output", name)
 	}
-	a.Logf("right: the output is the one that this program is known to have")
+	a.Logf("right: the output matches the expected output")
 	return err
 }
 
-// assemble cuts what a pipeline returned into the outputs of its chunks and puts them together as the program does.
+// assemble splits a pipeline's concatenated output into the outputs of its chunks, and has p
+// combine them.
 func assemble(p examples.Program, joined []byte) ([]byte, error) {
 	var outputs [][]byte
 	for _, size := range p.OutputSizes() {
@@ -259,19 +265,19 @@ func assemble(p examples.Program, joined []byte) ([]byte, error) {
 	return p.Assemble(outputs)
 }
 
-// exported is what example export prints with --json.
+// exportResult is the --json output of "example export" for a module or kernel.
 type exportResult struct {
 	Module    string `json:"module"`
 	Input     string `json:"input"`
 	ChunkSize int    `json:"chunk_size"`
 	Fuel      uint64 `json:"fuel"`
-	Run       string `json:"run"` // the command that computes it
+	Run       string `json:"run"` // the command that runs the example
 }
 
 func exampleExport(a *core.App) *cobra.Command {
 	var full bool
 	c := &cobra.Command{
-		Use: "export NAME [FOLDER]", Short: "Write an example's module and input, for shardy run", Args: cobra.RangeArgs(1, 2),
+		Use: "export NAME [DIR]", Short: "Write an example's module and input to files, for use with shardy run", Args: cobra.RangeArgs(1, 2),
 		Example: "  shardy example export primes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			e, err := findExample(a, args[0])
@@ -288,7 +294,7 @@ func exampleExport(a *core.App) *cobra.Command {
 			return e.export(ctx, dir, full)
 		}),
 	}
-	c.Flags().BoolVar(&full, "full", false, "the whole size: some ten times the work")
+	c.Flags().BoolVar(&full, "full", false, "use the full-size input, which is about ten times the work")
 	return c
 }
 

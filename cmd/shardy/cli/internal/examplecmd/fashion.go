@@ -18,9 +18,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
 
-const fashionChunks = 10 // small ones, which slow workers take too
+const fashionChunks = 10 // small chunks, so that slow workers get some too
 
-// runFashion has the pictures of cnn8 classified as infer does it, and wants the same scores.
+// runFashion classifies the images of the cnn8 example as the infer command would, and expects the
+// scores of cnn8.
 func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) error {
 	images, err := examples.Photographs()
 	if err != nil {
@@ -50,7 +51,7 @@ func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) e
 	return showExample(ctx, a, runResult{ID: done.ID, Example: "fashion", Chunks: done.Chunks, Output: to}, examples.NewCNN(false), scores, true)
 }
 
-// exportedNetwork is what example export fashion prints with --json.
+// ExportedNetwork is the --json output of "example export fashion".
 type ExportedNetwork struct {
 	Model   string `json:"model"`
 	Input   string `json:"input"`
@@ -58,7 +59,7 @@ type ExportedNetwork struct {
 	Run     string `json:"run"`
 }
 
-const SmallSampleCount = 200 // without --full
+const SmallSampleCount = 200 // images exported without --full
 
 func exportFashion(ctx context.Context, a *core.App, dir string, full bool) error {
 	images, err := examples.Photographs()
@@ -92,5 +93,5 @@ func exportFashion(ctx context.Context, a *core.App, dir string, full bool) erro
 	if a.JSON {
 		return a.PrintJSON(e)
 	}
-	return a.PrintFields("network", e.Model, "pictures", fmt.Sprintf("%d in %s", len(images), e.Input), "run it", e.Run)
+	return a.PrintFields("network", e.Model, "images", fmt.Sprintf("%d in %s", len(images), e.Input), "run it", e.Run)
 }

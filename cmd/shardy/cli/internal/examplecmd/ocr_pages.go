@@ -14,19 +14,22 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
 
-// What PaddleOCR's networks want.
+// Input sizes and thresholds for the PaddleOCR networks.
 const (
-	detectorMaxSide     = 960 // longest side of a page, in pixels
-	sizeAlignment       = 32
-	lineHeight          = 48
-	classifierWidth     = 192
-	shortLineWidth      = 320 // lines up to this width are read in one go, longer ones in another
-	maxLineWidth        = 2560
-	lineWidthScale      = 0.75 // the reader learnt on square letters: it sees the blanks between words of narrower ones only when they are closer
-	upsideDownThreshold = 0.9  // that a line is upside down
+	detectorMaxSide = 960 // longest side of a page, in pixels
+	sizeAlignment   = 32
+	lineHeight      = 48
+	classifierWidth = 192
+	shortLineWidth  = 320 // lines up to this width form one pipeline, and wider lines another
+	maxLineWidth    = 2560
+	// Lines are compressed horizontally by this factor. The recogniser was trained on square
+	// characters, and detects the spaces between words in narrower scripts only when the letters
+	// are closer together.
+	lineWidthScale      = 0.75
+	upsideDownThreshold = 0.9 // score above which a line counts as upside down
 )
 
-// scan is a page under way.
+// A scan is a page that is being processed.
 type scan struct {
 	name  string
 	open  func() (ocr.Page, error)
@@ -35,16 +38,16 @@ type scan struct {
 	lines []ocr.Line
 }
 
-// strip is a line of a page, cut out.
+// A lineImage is one line of text, cropped from a page.
 type lineImage struct {
 	page            *scan
 	box             ocr.Box
 	width           int
-	pixels          []byte // of that width
-	classifierInput []byte // as the director wants it
+	pixels          []byte // width x lineHeight pixels
+	classifierInput []byte // scaled and padded for the orientation classifier
 }
 
-// reading is a run of the three networks over some pages.
+// An ocrRun runs the three networks on batches of pages.
 type ocrRun struct {
 	*core.App
 	api       *core.Client
@@ -53,7 +56,7 @@ type ocrRun struct {
 	pipelines []string
 }
 
-// read finds and reads all lines of some pages.
+// readPages detects and recognises all lines of the given pages.
 func (r *ocrRun) readPages(ctx context.Context, pages []*scan) error {
 	if err := r.detectLines(ctx, pages); err != nil {
 		return err
@@ -81,7 +84,8 @@ func (r *ocrRun) readPages(ctx context.Context, pages []*scan) error {
 	return nil
 }
 
-// compute runs one of the networks, whose only input is a picture, and hands over what it gives for each.
+// runNetwork runs one of the networks, whose only input is an image, and calls handle with the
+// outputs of each sample.
 func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool, s *dataset.Samples, handle func(i int, numbers []float32) error) error {
 	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)}, nil, 0)
 	if err != nil {
@@ -98,7 +102,8 @@ func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.P
 	return nil
 }
 
-// photographed are the colours as the finder wants them, lined as the other two do.
+// Pixel normalisations: imageNetPixels for the line detector, and linePixels for the other two
+// networks.
 var (
 	imageNetPixels = &plan.Pixels{
 		Axis: 1, By: []float32{1 / 255.0 / 0.229, 1 / 255.0 / 0.224, 1 / 255.0 / 0.225}, Shift: []float32{-0.485 / 0.229, -0.456 / 0.224, -0.406 / 0.225},
@@ -106,9 +111,9 @@ var (
 	linePixels = &plan.Pixels{Axis: 1, By: []float32{2 / 255.0, 2 / 255.0, 2 / 255.0}, Shift: []float32{-1, -1, -1}}
 )
 
-const middleGrey = 128 // 0 for the networks that read lines
+const middleGrey = 128 // linePixels maps it to about 0
 
-// find has the finder look for the lines of all pages, in pictures of one size.
+// detectLines finds the lines on all pages. The pages are padded to a common size.
 func (r *ocrRun) detectLines(ctx context.Context, pages []*scan) error {
 	var size image.Point
 	scale := func(p *scan) float64 { return min(1, detectorMaxSide/float64(max(p.size.X, p.size.Y))) }
@@ -152,7 +157,7 @@ func cropLines(pages []*scan) (all []*lineImage, err error) {
 	return all, nil
 }
 
-// direct turns the lines that are upside down.
+// fixOrientation rotates the lines that are upside down.
 func (r *ocrRun) fixOrientation(ctx context.Context, strips []*lineImage) error {
 	s := &dataset.Samples{Count: len(strips), Read: func(at, count int) (all []byte, err error) {
 		for _, s := range strips[at : at+count] {
@@ -169,7 +174,7 @@ func (r *ocrRun) fixOrientation(ctx context.Context, strips []*lineImage) error 
 	})
 }
 
-// letter has the reader read lines, in pictures as wide as the longest one.
+// recognizeLines reads the text of the lines. The lines are padded to the width of the widest.
 func (r *ocrRun) recognizeLines(ctx context.Context, strips []*lineImage) error {
 	if len(strips) == 0 {
 		return nil

@@ -14,7 +14,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// runSource builds an ordinary program with the compiler that is here and has it computed.
+// runSource builds an example with a locally installed compiler and runs it on the workers.
 func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.Source, to string) error {
 	dir, err := os.MkdirTemp("", "shardy-example-")
 	if err != nil {
@@ -63,18 +63,18 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 	} else if to != "-" {
 		err = a.PrintLine("%s", answer)
 		if to == "" {
-			a.Logf("the first of %d lines: see all with -o FILE", lines)
+			a.Logf("showing the first of %d lines: use -o FILE to get all", lines)
 		}
 	}
 	return reportCorrectness(a, s.Name, right, err)
 }
 
-// cutSource makes a few chunks of a program's input, which is small.
+// splitSourceInput splits the small input of an example into a few chunks.
 func splitSourceInput(s examples.Source, text []byte) (workcmd.Chunks, error) {
 	return workcmd.Input{Data: text, Size: int64(len(text))}.CutText(uint64(len(text)/2), split.Options{MaxChunk: workcmd.MaxInput, CSV: s.Split == "csv"})
 }
 
-// writeSource puts a program's files into a folder.
+// writeSource writes the files of an example to dir and returns their contents.
 func writeSource(s examples.Source, dir string) (map[string][]byte, error) {
 	files, err := s.Files()
 	if err != nil {
@@ -88,12 +88,12 @@ func writeSource(s examples.Source, dir string) (map[string][]byte, error) {
 	return files, nil
 }
 
-// exportedSource is what example export prints of an ordinary program with --json.
+// sourceExportResult is the --json output of "example export" for a program in source form.
 type sourceExportResult struct {
 	Source string `json:"source"`
 	Input  string `json:"input"`
-	Build  string `json:"build"` // the command that makes the module, in that folder
-	Run    string `json:"run"`   // the command that computes it, there too
+	Build  string `json:"build"` // the command that builds the module, in the export directory
+	Run    string `json:"run"`   // the command that runs it, in the same directory
 }
 
 func exportSource(a *core.App, s examples.Source, dir string) error {
@@ -108,5 +108,5 @@ func exportSource(a *core.App, s examples.Source, dir string) error {
 	if a.JSON {
 		return a.PrintJSON(e)
 	}
-	return a.PrintFields("source", e.Source, "input", e.Input, "build it there", e.Build, "run it", e.Run, "needs", s.Needs)
+	return a.PrintFields("source", e.Source, "input", e.Input, "build it", e.Build, "run it", e.Run, "needs", s.Needs)
 }

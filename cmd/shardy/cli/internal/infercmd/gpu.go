@@ -14,17 +14,19 @@ import (
 )
 
 const (
-	gpuChunkMemory       = 128 << 20 // that the numbers of a chunk may take on a card, beside the weights
-	minSharedWeightBytes = 64 << 10  // bytes of weights that are data which all chunks share; fewer go along with each
+	gpuChunkMemory = 128 << 20 // bytes of GPU memory for the tensors of one chunk, excluding weights
+	// Weights of at least this many bytes are sent once, as shared data. Smaller weights are
+	// included in every chunk.
+	minSharedWeightBytes = 64 << 10
 )
 
-// onCard is a network as a kernel, for chunks of some samples.
+// gpuKernel is a network compiled to a kernel for a fixed number of samples per chunk.
 type gpuKernel struct {
 	*shader.Kernel
 	parsed *kernel.Kernel
 }
 
-// listed is the network as cards could compute it.
+// listing returns the network in the form from which a kernel is generated.
 func (n *Network) listing() (*plan.Listing, error) {
 	if n.planErr != nil {
 		return nil, n.planErr
@@ -38,13 +40,13 @@ func compileKernel(l *plan.Listing, samples int) (k gpuKernel, err error) {
 	}
 	if k.parsed, err = kernel.Parse(k.Text); err != nil {
 		if e, ok := errors.AsType[*kernel.Error](err); ok {
-			err = errors.New("it is too large for a kernel: " + e.Text)
+			err = errors.New("the network is too large for a kernel: " + e.Text)
 		}
 	}
 	return k, err
 }
 
-// forCards tells why cards cannot compute the network. Nil: they can.
+// checkGPUSupport returns the reason why the network cannot run on a GPU, or nil if it can.
 func (n *Network) checkGPUSupport() error {
 	l, err := n.listing()
 	if err == nil {
@@ -53,8 +55,9 @@ func (n *Network) checkGPUSupport() error {
 	return err
 }
 
-// cardBatch is batch for a kernel. Its chunks are of one size, so the last one is filled up with zeros: filled is how many samples the
-// result has with those.
+// gpuBatch is like batch, but compiles the network to a kernel. A kernel's chunks have a fixed
+// size, so the last chunk is padded with zeros. padded is the number of samples including that
+// padding.
 func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
 	l, err := n.listing()
 	if err != nil {
@@ -76,7 +79,7 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 	}
 	chunks := (s.Count + perChunk - 1) / perChunk
 	if chunks > workcmd.MaxChunks {
-		return b, 0, core.Usagef("%d samples make more than 100,000 chunks: run them in parts", s.Count)
+		return b, 0, core.Usagef("%d samples would need more than 100,000 chunks: split the input into several runs", s.Count)
 	}
 	b = workcmd.Batch{Title: f.Name, File: n.file, Module: k.Text}
 	if b.Title == "" {
@@ -104,12 +107,12 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 	if !f.Changed("fuel") {
 		f.Fuel = k.parsed.Cost()
 	}
-	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // every worker has 64 MiB
+	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // every worker has at least 64 MiB
 		f.WorkFlags.Memory = memory
 	}
 	return b, chunks * perChunk, nil
 }
 
 func (n *Network) gpuUnsupportedError(err error) error {
-	return core.Exitf(core.ExitRefused, "%s: cards cannot compute it, leave --card out: %w", n.file, err)
+	return core.Exitf(core.ExitRefused, "%s cannot run on a GPU; omit --card: %w", n.file, err)
 }

@@ -34,13 +34,14 @@ type inferFlags struct {
 	gpu     bool
 }
 
+// Command returns the "shardy infer" command.
 func Command(a *core.App) *cobra.Command {
 	f := inferFlags{top: -1}
 	c := &cobra.Command{
-		Use: "infer MODEL", Short: "Run a neural network over pictures or numbers, or say what it is", Args: cobra.ExactArgs(1),
-		Long: "Infer reads a network in the ONNX format. Without --input it says what the network is, and whether it can be\n" +
-			"computed. With --input it has every sample computed by the workers, verified bit for bit.\n\n" +
-			"Samples are pictures (PNG, JPEG: a file or a folder), NumPy arrays (.npy, .npz), or rows of numbers (CSV).",
+		Use: "infer MODEL", Short: "Run an ONNX neural network on images or numbers, or describe it", Args: cobra.ExactArgs(1),
+		Long: "Run a neural network in ONNX format. With --input, the workers compute every sample, and the results are verified\n" +
+			"bit for bit. Without --input, describe the network and report whether it is supported.\n\n" +
+			"Samples can be images (a PNG or JPEG file, or a directory of them), NumPy arrays (.npy, .npz) or rows of a CSV file.",
 		Example: "  shardy infer mobilenet.onnx\n" +
 			"  shardy infer mobilenet.onnx --input photos/ --pixels imagenet --classes names.txt -o labels.csv\n" +
 			"  shardy infer iris.onnx --input flowers.csv --format json",
@@ -49,7 +50,7 @@ func Command(a *core.App) *cobra.Command {
 				return core.Usagef("--stages %d: want 1 to %d", f.stages, maxStages)
 			}
 			if f.gpu && f.stages > 1 {
-				return core.Usagef("--card and --stages exclude each other: a kernel is the whole network")
+				return core.Usagef("--card cannot be combined with --stages: a kernel contains the whole network")
 			}
 			n, err := OpenNetwork(a, args[0], f.sizes, f.fixed, f.stages)
 			if err != nil {
@@ -62,40 +63,42 @@ func Command(a *core.App) *cobra.Command {
 		}),
 	}
 	fl := c.Flags()
-	fl.StringVar(&f.Input, "input", "", "samples: a picture, a folder of pictures, a NumPy array or a table; - for a table on stdin")
+	fl.StringVar(&f.Input, "input", "", "samples: an image, a directory of images, a NumPy array or a CSV file; - for stdin")
 	core.HiddenFlag(c, &f.Hidden)
-	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
-	fl.StringVar(&f.format, "format", "", "csv, json or npy (default: as the output's name ends, else csv)")
-	fl.StringArrayVar(&f.sizes, "size", nil, "size of an input that the network leaves open, for example 1x3x224x224 or NAME=1x3x224x224; may be repeated")
-	fl.StringArrayVar(&f.fixed, "set", nil, "NAME=NUMBER: an input that is the same for all samples, for example a sampling rate; may be repeated")
-	fl.IntVar(&f.top, "top", -1, "write only the N largest numbers of a sample, as classes (-1: 1 for pictures if the network gives one row of numbers; 0: all numbers)")
-	fl.StringVar(&f.classes, "classes", "", "file with the names of the classes, one a line")
-	fl.BoolVar(&f.text, "text", false, "the network reads lines of text (CTC): write what it read, with the letters of --classes")
+	core.OutputFlag(c, &f.Output, "output", "o", "-", "output file, or - for stdout")
+	fl.StringVar(&f.format, "format", "", "output format: csv, json or npy (default: from the output file's extension, otherwise csv)")
+	fl.StringArrayVar(&f.sizes, "size", nil, "shape of an input with dynamic dimensions, for example 1x3x224x224 or NAME=1x3x224x224 (may be repeated)")
+	fl.StringArrayVar(&f.fixed, "set", nil, "set an input to the same value for all samples, as NAME=NUMBER, for example a sampling rate (may be repeated)")
+	fl.IntVar(&f.top, "top", -1, "write only this many highest-scoring classes per sample; 0 writes all values; -1 means 1 for an image classifier, otherwise 0")
+	fl.StringVar(&f.classes, "classes", "", "file of class names, one per line")
+	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addImageFlags(&f.ImageOptions, c)
-	fl.IntVar(&f.stages, "stages", 0, "cut the network into so many stages of a pipeline, each with its own weights (0: as many as the memory of a job demands)")
-	fl.BoolVar(&f.gpu, "card", false, "compute a quantised network as a kernel, which graphics cards run; other workers take longer for it")
-	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the network's file)")
+	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
+	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a GPU kernel; workers without a GPU take longer to run it")
+	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	f.WorkFlags.AddFlags(c)
 	f.Changed = fl.Changed
 	return c
 }
 
-// network is a model, and its plan or why there is none.
+// A Network is an ONNX model with its execution plan, or with the reason why it could not be
+// planned.
 type Network struct {
 	file            string
-	weightFiles     []string // beside it
+	weightFiles     []string // paths of external weight files
 	bytes           int
 	model           *onnx.Model
-	plan            *plan.Plan // of all stages together: what goes in, what comes out, and how much work it is
+	plan            *plan.Plan // summary of all stages: inputs, outputs and total work
 	stages          []stage
 	planErr         error
-	sizes           map[string][]int // of the inputs, as the user says
-	pixels          *plan.Pixels     // nil: inputs are numbers
-	requestedStages int              // stages; 0: as many as there must be
-	jobMemory       uint64           // memory of a job
+	sizes           map[string][]int // input shapes from --size
+	pixels          *plan.Pixels     // pixel normalisation; nil unless the input is images
+	requestedStages int              // 0 means as many as necessary
+	jobMemory       uint64           // memory available to a job, in bytes
 }
 
-// openNetwork reads a model. Only a file that is none is an error: what cannot be computed can still be described.
+// OpenNetwork reads and plans a model. An unsupported model is not an error, because it can still
+// be described; an invalid file is.
 func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*Network, error) {
 	data, err := a.ReadInput(file, onnx.MaxBytes)
 	if err != nil {
@@ -113,6 +116,8 @@ func OpenNetwork(a *core.App, file string, sizes, fixed []string, stages int) (*
 	return n, nil
 }
 
+// NewNetwork is like [OpenNetwork], but takes the contents of the model file. sizes, fixed and stages are the values of
+// --size, --set and --stages.
 func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n *Network, err error) {
 	n = &Network{file: file, bytes: len(data), requestedStages: stages, jobMemory: defaultJobMemory}
 	if n.model, err = onnx.Read(data); err != nil {
@@ -126,7 +131,7 @@ func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n 
 		return nil, err
 	}
 	if weights := n.model.Graph.Parameters() * 4; weights > maxWeights {
-		n.planErr = fmt.Errorf("the network has %s of weights, at most %s are supported", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
+		n.planErr = fmt.Errorf("the network has %s of weights; the limit is %s", core.FormatBytes(uint64(weights)), core.FormatBytes(maxWeights))
 		return n, nil
 	}
 	if err := n.attachWeights(); err != nil {
@@ -137,7 +142,8 @@ func NewNetwork(file string, data []byte, sizes, fixed []string, stages int) (n 
 	return n, nil
 }
 
-// readSizes reads --size: NAME=1x3x48x320, or without a name when there is one input.
+// parseSizes parses the values of --size, such as NAME=1x3x48x320. The name is optional if the
+// model has one input.
 func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 	dims := map[string][]int{}
 	inputs := plan.Inputs(m)
@@ -148,15 +154,15 @@ func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 		} else if len(inputs) == 1 {
 			name = inputs[0].Name
 		} else {
-			return nil, core.Usagef("--size %s: the network has %d inputs, name one, as in --size %s=%s", s, len(inputs), inputs[0].Name, s)
+			return nil, core.Usagef("--size %s: the network has %d inputs, so name one, as in --size %s=%s", s, len(inputs), inputs[0].Name, s)
 		}
 		if dims[name] != nil {
-			return nil, core.Usagef("--size: %s has two sizes", name)
+			return nil, core.Usagef("--size: input %s is given twice", name)
 		}
 		for part := range strings.SplitSeq(strings.ReplaceAll(text, "×", "x"), "x") {
 			n, err := strconv.Atoi(strings.TrimSpace(part))
 			if err != nil || n < 1 {
-				return nil, core.Usagef("--size %s: want whole numbers with x between them, as in 1x3x224x224", s)
+				return nil, core.Usagef("--size %s: want positive integers separated by x, as in 1x3x224x224", s)
 			}
 			dims[name] = append(dims[name], n)
 		}
@@ -164,7 +170,7 @@ func parseSizes(m *onnx.Model, sizes []string) (map[string][]int, error) {
 	return dims, nil
 }
 
-// fixInputs makes weights of the inputs that --set gives a number.
+// setConstantInputs turns the inputs that --set names into constant weights.
 func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) error {
 	for _, s := range fixed {
 		i := strings.LastIndexByte(s, '=')
@@ -175,10 +181,10 @@ func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) er
 		name, inputs := s[:i], plan.Inputs(m)
 		at := slices.IndexFunc(inputs, func(v onnx.Value) bool { return v.Name == name })
 		if at < 0 {
-			return core.Usagef("--set %s: the network has no such input left", s)
+			return core.Usagef("--set %s: the network has no such input, or it is already set", s)
 		}
 		if len(inputs) == 1 {
-			return core.Usagef("--set %s: then the network has no inputs", s)
+			return core.Usagef("--set %s: this would leave the network without inputs", s)
 		}
 		dims := []int64{}
 		for j, d := range inputs[at].Dims {
@@ -196,7 +202,8 @@ func setConstantInputs(m *onnx.Model, fixed []string, sizes map[string][]int) er
 	return nil
 }
 
-// attachWeights reads the files beside a model in which it keeps its weights.
+// attachWeights loads the model's external weight files, which must be in or below the model's
+// directory.
 func (n *Network) attachWeights() error {
 	file, m := n.file, n.model
 	loaded := map[string][]byte{}
@@ -208,15 +215,15 @@ func (n *Network) attachWeights() error {
 		data, ok := loaded[w.File]
 		if !ok {
 			if !filepath.IsLocal(w.File) {
-				return fmt.Errorf("its weights are in %q, which is not beside it", w.File)
+				return fmt.Errorf("the external weight file %q is outside the model's directory", w.File)
 			}
 			path := filepath.Join(filepath.Dir(file), w.File)
 			info, err := os.Stat(path)
 			switch {
 			case err != nil:
-				return fmt.Errorf("its weights are in another file, %s, which is not there: it belongs beside the model", w.File)
+				return fmt.Errorf("the external weight file %s is missing: put it next to the model", w.File)
 			case !info.Mode().IsRegular() || info.Size() > 2*maxWeights:
-				return fmt.Errorf("its weights are in %s, which has %s: at most %s are supported", w.File, core.FormatBytes(uint64(info.Size())), core.FormatBytes(maxWeights))
+				return fmt.Errorf("the external weight file %s (%s) must be a regular file with at most %s of weights", w.File, core.FormatBytes(uint64(info.Size())), core.FormatBytes(maxWeights))
 			}
 			if data, err = os.ReadFile(path); err != nil {
 				return err
@@ -230,7 +237,7 @@ func (n *Network) attachWeights() error {
 	return nil
 }
 
-// described is what infer prints with --json and without --input.
+// networkDescription is the --json output of "infer" without --input.
 type networkDescription struct {
 	Producer   string            `json:"producer"`
 	Opset      int64             `json:"opset"`
@@ -239,9 +246,9 @@ type networkDescription struct {
 	Operators  map[string]int    `json:"operators"`
 	Parameters int64             `json:"parameters"`
 	Computable bool              `json:"computable"`
-	Why        string            `json:"why,omitempty"` // it is not
+	Why        string            `json:"why,omitempty"` // why the network is not computable
 	Operations int64             `json:"operations,omitempty"`
-	Memory     uint64            `json:"memory_bytes,omitempty"` // of the stage that needs most
+	Memory     uint64            `json:"memory_bytes,omitempty"` // of the stage that needs the most
 	Stages     int               `json:"stages,omitempty"`
 	Card       bool              `json:"card"`
 	WhyNoCard  string            `json:"why_no_card,omitempty"`
@@ -280,7 +287,7 @@ func describeNetwork(a *core.App, n *Network) error {
 	if a.JSON {
 		return a.PrintJSON(d)
 	}
-	fields := []any{"made by", d.Producer}
+	fields := []any{"producer", d.Producer}
 	for _, p := range d.Inputs {
 		fields = append(fields, "input", fmt.Sprintf("%s: %s, %s", p.Name, p.Type, p.Shape))
 	}
@@ -298,21 +305,22 @@ func describeNetwork(a *core.App, n *Network) error {
 	}
 	fields = append(fields, "operators", strings.Join(ops, ", "), "parameters", formatCount(d.Parameters))
 	if n.planErr != nil {
-		return a.PrintFields(append(fields, "cannot be computed", d.Why)...)
+		return a.PrintFields(append(fields, "unsupported", d.Why)...)
 	}
-	fields = append(fields, "one sample", fmt.Sprintf("%s operations, %s of memory", formatCount(d.Operations), core.FormatBytes(d.Memory)))
+	fields = append(fields, "per sample", fmt.Sprintf("%s operations, %s of memory", formatCount(d.Operations), core.FormatBytes(d.Memory)))
 	if len(n.stages) > 1 {
 		fields = append(fields, "stages", n.formatStages())
 	}
 	if d.Card {
-		fields = append(fields, "cards", "can compute it: see --card")
+		fields = append(fields, "gpu", "supported: see --card")
 	} else {
-		fields = append(fields, "cards", "cannot compute it: "+d.WhyNoCard)
+		fields = append(fields, "gpu", "not supported: "+d.WhyNoCard)
 	}
 	return a.PrintFields(fields...)
 }
 
-// countOperators counts those of the branches of If, too.
+// countOperators adds the operators of g to count, including those in subgraphs such as the
+// branches of If.
 func countOperators(g *onnx.Graph, count map[string]int) {
 	for _, n := range g.Nodes {
 		count[n.Op]++
@@ -324,7 +332,7 @@ func countOperators(g *onnx.Graph, count map[string]int) {
 	}
 }
 
-// amountText is a large number as people say it.
+// formatCount formats a large number with a scale word, as in "3.49 million".
 func formatCount(n int64) string {
 	for _, unit := range []struct {
 		size float64
@@ -337,7 +345,8 @@ func formatCount(n int64) string {
 	return strconv.FormatInt(n, 10)
 }
 
-// refusal says why a network cannot be computed, as the command's error.
+// planError converts n.planErr to the command's error. An error that --size can fix is a usage
+// error.
 func (n *Network) planError() error {
 	if p, ok := errors.AsType[*plan.Error](n.planErr); ok && strings.Contains(p.Detail, "--size") {
 		return core.Usagef("%w", n.planErr)
@@ -345,7 +354,8 @@ func (n *Network) planError() error {
 	return core.Exitf(core.ExitRefused, "%s: %w", n.file, n.planErr)
 }
 
-// keepBest has the workers say for each column only which class is the best one, and its score: a thousandth of what they would send.
+// ReduceToTopClass extends the model so that it outputs only the best class and its score for each
+// column. For text recognition, this makes the workers' output about a thousand times smaller.
 func (n *Network) ReduceToTopClass() {
 	g := *n.model.Graph
 	row, last := g.Outputs[0].Name, &onnx.Attribute{Kind: onnx.Int, Int: -1}

@@ -18,7 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// cardKernelOf is a network's kernel for so many samples.
+// mustCompileKernel compiles g to a kernel for the given number of samples.
 func mustCompileKernel(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samples int) gpuKernel {
 	t.Helper()
 	m, err := onnx.Read(g.Bytes())
@@ -36,13 +36,14 @@ func mustCompileKernel(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels, samp
 	return k
 }
 
-// compute has it computed as workers without a card do.
+// compute runs the kernel on the CPU, as a worker without a GPU does.
 func (k gpuKernel) compute(t *testing.T, box *sandbox.Sandbox, samples []byte) []byte {
 	t.Helper()
 	return runInSandbox(t, box, k.Text, slices.Concat(k.Weights, samples))
 }
 
-// A quantised network has the same results as a kernel and as a program.
+// A quantised network gives the same results whether it is compiled to a kernel or to a WebAssembly
+// program.
 func TestKernelMatchesProgram(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -58,7 +59,7 @@ func TestKernelMatchesProgram(t *testing.T) {
 			x[i] = float32(3 * rng.NormFloat64())
 		}
 		in, program, pixels := infertest.EncodeFloats(x), compileProgram(t, g), (*plan.Pixels)(nil)
-		if seed%4 == 3 { // pictures
+		if seed%4 == 3 { // image input
 			pixels = &plan.Pixels{Axis: 1, By: make([]float32, dims[1].(int)), Shift: make([]float32, dims[1].(int))}
 			for i := range pixels.By {
 				pixels.By[i], pixels.Shift[i] = rng.Float32()/30, rng.Float32()-1
@@ -68,12 +69,12 @@ func TestKernelMatchesProgram(t *testing.T) {
 		want := runInSandbox(t, box, program, in)
 		k := mustCompileKernel(t, g, pixels, samples)
 		if got := k.compute(t, box, append(in, make([]byte, k.parsed.Input()-len(k.Weights)-len(in))...)); !bytes.Equal(got, want) {
-			t.Errorf("seed %d: %v, not %v", seed, infertest.DecodeFloats(got), infertest.DecodeFloats(want))
+			t.Errorf("seed %d: got %v, want %v", seed, infertest.DecodeFloats(got), infertest.DecodeFloats(want))
 		}
 	}
 }
 
-// pictured is the program of a network for pictures; nil: for numbers.
+// compileWithPixels compiles g to a program that takes images, or numbers if pixels is nil.
 func compileWithPixels(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []byte {
 	t.Helper()
 	m, err := onnx.Read(g.Bytes())
@@ -91,7 +92,7 @@ func compileWithPixels(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []by
 	return program
 }
 
-// Kernels have no floats: what they compute in whole numbers has the bits of float32.
+// Kernels emulate floating point with integers. The results must match float32 bit for bit.
 func TestKernelFloatArithmetic(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -105,7 +106,7 @@ func TestKernelFloatArithmetic(t *testing.T) {
 	for i := range n {
 		a, b := rng.Uint32(), rng.Uint32()
 		switch i % 4 {
-		case 0: // close to each other
+		case 0: // nearly equal magnitudes
 			b = a ^ 1<<31&rng.Uint32() ^ rng.Uint32N(1<<rng.IntN(28))
 		case 1:
 			a = special[rng.IntN(len(special))]
@@ -126,13 +127,13 @@ func TestKernelFloatArithmetic(t *testing.T) {
 		got := infertest.DecodeFloats(k.compute(t, box, infertest.EncodeFloats(slices.Concat(x, y))))
 		for i := range got {
 			if want := of(x[i], y[i]); math.Float32bits(got[i]) != math.Float32bits(want) && (got[i] == got[i] || want == want) {
-				t.Fatalf("%s of %x and %x is %x, not %x", op, math.Float32bits(x[i]), math.Float32bits(y[i]), math.Float32bits(got[i]), math.Float32bits(want))
+				t.Fatalf("%s(%x, %x) = %x, want %x", op, math.Float32bits(x[i]), math.Float32bits(y[i]), math.Float32bits(got[i]), math.Float32bits(want))
 			}
 		}
 	}
 }
 
-// A sum of whole numbers, of whatever size, times whatever scale is rounded like float32.
+// The product of any integer sum and any scale is rounded as it would be in float32.
 func TestKernelScaleRounding(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -146,7 +147,7 @@ func TestKernelScaleRounding(t *testing.T) {
 		sums[i] = int64(int32(rng.Uint32()) >> rng.IntN(32))
 		scales[i] = float32(rng.Float64() * 300 / max(1, math.Abs(float64(sums[i]))))
 		switch i % 8 {
-		case 0: // between two numbers
+		case 0: // powers of two produce rounding ties
 			scales[i] = float32(math.Ldexp(1, -rng.IntN(31)))
 		case 1:
 			scales[i] = math.Float32frombits(rng.Uint32N(0x7f800000))
@@ -163,12 +164,13 @@ func TestKernelScaleRounding(t *testing.T) {
 	for i, got := range infertest.DecodeFloats(k.compute(t, box, make([]byte, 4*n))) {
 		want := min(max(math.RoundToEven(float64(float32(sums[i])*scales[i]))+100, 0), 255)
 		if got != float32(want) {
-			t.Fatalf("%d times %x is %v, not %v", sums[i], math.Float32bits(scales[i]), got, want)
+			t.Fatalf("%d times %x = %v, want %v", sums[i], math.Float32bits(scales[i]), got, want)
 		}
 	}
 }
 
-// A kernel takes chunks of one length: the last one is filled up, and what comes out for that is dropped.
+// A kernel's chunks have a fixed size, so the last chunk is padded, and the results for the padding
+// are dropped.
 func TestLastGPUChunkIsPadded(t *testing.T) {
 	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), nil, nil, 0)
 	if err != nil {
@@ -181,7 +183,7 @@ func TestLastGPUChunkIsPadded(t *testing.T) {
 	}
 	for i := range 3 {
 		if data, err := b.Load(i); err != nil || len(data) != b.Size(i) || len(data) != b.Size(0) {
-			t.Errorf("chunk %d has %d bytes, said to be %d: %v", i, len(data), b.Size(i), err)
+			t.Errorf("chunk %d has %d bytes, but Size reports %d: %v", i, len(data), b.Size(i), err)
 		}
 	}
 	var out bytes.Buffer

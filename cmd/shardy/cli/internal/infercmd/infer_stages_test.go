@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// A network gives the same bits, wherever it is cut.
+// The output of a network is bit for bit the same for any number of stages.
 func TestStagesPreserveOutput(t *testing.T) {
 	m, err := onnx.Read(infertest.DeepNetwork().Bytes())
 	if err != nil {
@@ -48,15 +48,16 @@ func TestStagesPreserveOutput(t *testing.T) {
 		if count == 1 {
 			want = data
 		} else if !bytes.Equal(data, want) {
-			t.Errorf("%d stages give other bits", count)
+			t.Errorf("the output with %d stages differs from that with one", count)
 		}
 		if count == 3 && largest > 40*40*4+2000 {
-			t.Errorf("one of three stages has %d bytes", largest)
+			t.Errorf("the largest of three stages has %d bytes, more than one layer needs", largest)
 		}
 	}
 }
 
-// A network that a job has no memory for is cut into as many stages as it takes, and not when that would not help.
+// A network that does not fit in a job's memory is split into as many stages as necessary, or
+// rejected if splitting cannot help.
 func TestStageCountFollowsMemory(t *testing.T) {
 	g := infertest.DeepNetwork()
 	const n = 1000 // 4 MB of weights in each layer
@@ -68,10 +69,11 @@ func TestStageCountFollowsMemory(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for memory, want := range map[uint64]int{64 << 20: 1, 18 << 20: 2, 14 << 20: 3, 8 << 20: 0} { // 9 of them are the program's and the output's
+	// the program and its output use 9 MiB
+	for memory, want := range map[uint64]int{64 << 20: 1, 18 << 20: 2, 14 << 20: 3, 8 << 20: 0} {
 		n := &Network{model: m, jobMemory: memory}
 		if n.makePlan(nil); len(n.stages) != want || (n.planErr == nil) != (want > 0) {
-			t.Errorf("%d MiB: %d stages, not %d: %v", memory>>20, len(n.stages), want, n.planErr)
+			t.Errorf("%d MiB: got %d stages, want %d: %v", memory>>20, len(n.stages), want, n.planErr)
 		}
 	}
 }

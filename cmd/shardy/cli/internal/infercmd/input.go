@@ -12,14 +12,15 @@ import (
 
 func addImageFlags(p *dataset.ImageOptions, c *cobra.Command) {
 	f := c.Flags()
-	f.StringVar(&p.Pixels, "pixels", "", "numbers that the network wants for dark to bright: 0..1, -1..1, 0..255, or imagenet (default: as the file's metadata say)")
-	f.StringVar(&p.Colors, "colors", "", "order of the colours, rgb or bgr (default: as the file's metadata say, else rgb)")
-	f.StringVar(&p.Fit, "fit", "crop", "pictures of another shape: crop, stretch, or pad with black")
-	f.Float32SliceVar(&p.Mean, "mean", nil, "to be subtracted from the numbers, for all colours or each, for example 0.485,0.456,0.406")
-	f.Float32SliceVar(&p.Deviation, "std", nil, "by which they are divided then")
+	f.StringVar(&p.Pixels, "pixels", "", "range of pixel values that the network expects: 0..1, -1..1, 0..255 or imagenet (default: from the model's metadata)")
+	f.StringVar(&p.Colors, "colors", "", "colour channel order: rgb or bgr (default: from the model's metadata, otherwise rgb)")
+	f.StringVar(&p.Fit, "fit", "crop", "how to fit an image with a different aspect ratio: crop, stretch or pad (with black)")
+	f.Float32SliceVar(&p.Mean, "mean", nil, "mean to subtract from pixel values, one for all channels or one per channel, for example 0.485,0.456,0.406")
+	f.Float32SliceVar(&p.Deviation, "std", nil, "standard deviation to divide pixel values by after subtracting --mean")
 }
 
-// readSamples looks at what --input names: a folder, or a file by what is in it.
+// readSamples opens --input, which is either a directory of images or a file whose format is
+// detected from its content.
 func readSamples(a *core.App, n *Network, f *inferFlags) (*dataset.Samples, error) {
 	r := &dataset.Reader{Inputs: n.plan.Inputs, Metadata: n.model.Metadata, Images: f.ImageOptions}
 	if f.Input != "-" {
@@ -43,10 +44,11 @@ func readSamples(a *core.App, n *Network, f *inferFlags) (*dataset.Samples, erro
 	return s, nil
 }
 
-// clutter is what systems leave in folders.
+// windowsSystemFiles are the files that Windows creates in directories of images.
 var windowsSystemFiles = map[string]bool{"Thumbs.db": true, "desktop.ini": true}
 
-// pictureFiles finds every file below a directory that should be a picture, in the order of their names.
+// ImageFiles returns the paths and display names of the files below dir, sorted by name. It skips
+// Windows system files, and does not check that the others are images.
 func ImageFiles(a *core.App, dir string, hidden bool) (files, names []string, err error) {
 	all, err := a.ListFiles(dir, hidden)
 	if err != nil {
@@ -54,13 +56,13 @@ func ImageFiles(a *core.App, dir string, hidden bool) (files, names []string, er
 	}
 	for _, f := range all {
 		if windowsSystemFiles[filepath.Base(f.Name)] {
-			a.AddNotes(f.Path + " is left out: it is a system file of Windows")
+			a.AddNotes(f.Path + " is skipped: it is a Windows system file")
 		} else {
 			files, names = append(files, f.Path), append(names, f.Name)
 		}
 	}
 	if len(files) == 0 {
-		err = core.Usagef("%s has no pictures", dir)
+		err = core.Usagef("%s contains no images", dir)
 	}
 	return files, names, err
 }

@@ -26,7 +26,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// inferV8 runs the programs of a folder in V8.
+// runInV8 runs the programs in dir with Node.js.
 func runInV8(t *testing.T, dir string) {
 	t.Helper()
 	node, err := exec.LookPath("node")
@@ -38,7 +38,7 @@ func runInV8(t *testing.T, dir string) {
 	}
 }
 
-// inferHere computes samples as a worker does.
+// runInSandbox runs a program on input as a worker does.
 func runInSandbox(t *testing.T, box *sandbox.Sandbox, program, input []byte, shared ...[]byte) []byte {
 	t.Helper()
 	form, err := link.Prepare(program, false)
@@ -61,12 +61,12 @@ func compileProgram(t *testing.T, g onnxtest.Graph) []byte {
 	return compileWithPixels(t, g, nil)
 }
 
-// networks are small enough to be worked out by hand.
+// networks are small enough that their expected outputs can be checked with pencil and paper.
 var networks = map[string]struct {
 	onnxtest.Graph
 	in, want []float32
 }{
-	// Each number and its neighbours, times 2, less 20, and nothing below zero.
+	// Sum each element with its neighbours, multiply by 2, subtract 20, and clamp at zero.
 	"convolution": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 1, 1, 3, 3)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{
@@ -79,7 +79,7 @@ var networks = map[string]struct {
 			"w": onnxtest.Floats([]int{1, 1, 3, 3}, 1, 1, 1, 1, 1, 1, 1, 1, 1), "two": onnxtest.Floats(nil, 2), "twenty": onnxtest.Floats(nil, 20),
 		},
 	}, infertest.Sequence(9), []float32{4, 22, 12, 34, 70, 46, 28, 58, 36}},
-	// Every pixel makes a block of 1 x 2; then the first channel is doubled, and nothing is above 9.
+	// Expand each pixel to a 1 x 2 block, double the first channel, and clamp at 9.
 	"growing": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 1, 1, 2, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{
@@ -92,7 +92,7 @@ var networks = map[string]struct {
 			"scale": onnxtest.Floats([]int{1, 2, 1, 1}, 2, 1), "top": onnxtest.Floats(nil, 9),
 		},
 	}, []float32{0, 1, 2, 3}, []float32{0, 0, 2, 9, 4, 9, 6, 9, -100, -100, 0, -98, 9, -96, 9, -94}},
-	// Two channels change places and are laid behind themselves.
+	// Swap the two channels, append them to the original ones, and transpose.
 	"moving": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 1, 2, 1, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{
@@ -102,7 +102,7 @@ var networks = map[string]struct {
 		},
 		Weights: infertest.Weights{"turned": onnxtest.Ints(1, 0)},
 	}, infertest.Sequence(4), []float32{1, 3, 3, 1, 2, 4, 4, 2}},
-	// Attention between two words: equal keys share their values evenly.
+	// Attention over two tokens. Equal scores give the mean of the values.
 	"attention": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 1, 2, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{
@@ -113,7 +113,8 @@ var networks = map[string]struct {
 			{Op: "MatMul", In: "b x", Out: "y"},
 		},
 	}, infertest.Sequence(4), []float32{2, 3, 2, 3}},
-	// Its input decides: doubled where the sum is above 5, else its opposite. Both branches call their results the same.
+	// Double the input if its sum exceeds 5, otherwise negate it. Both branches use the same name
+	// for their output.
 	"choosing": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 1, 2)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{
@@ -126,7 +127,8 @@ var networks = map[string]struct {
 		},
 		Weights: infertest.Weights{"five": onnxtest.Floats(nil, 5)},
 	}, []float32{1, 2, 3, 4}, []float32{-1, -2, 6, 8}},
-	// Three turns: each adds the opposite of x to what it began with, and keeps what came out.
+	// Each of three iterations subtracts x from the loop-carried value and also outputs the
+	// intermediate result.
 	"turning": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 2)}, Outputs: infertest.Ports{onnxtest.In("y"), onnxtest.In("all")},
 		Nodes: infertest.Nodes{{Op: "Loop", In: "three go begin", Out: "y all", Attributes: infertest.Attributes{"body": onnxtest.Graph{
@@ -135,7 +137,7 @@ var networks = map[string]struct {
 		}}}},
 		Weights: infertest.Weights{"three": onnxtest.Ints(3), "go": onnxtest.Ints(1), "begin": onnxtest.Floats([]int{2}, 10, 20)},
 	}, []float32{1, 2}, []float32{7, 14, 9, 18, 8, 16, 7, 14}},
-	// A network that remembers: with open gates, the state grows by tanh(0.5) and 0.5 of what was.
+	// A GRU with half-open gates. Each new state is the mean of tanh(0.5) and the previous state.
 	"memory": {onnxtest.Graph{
 		Inputs: infertest.Ports{onnxtest.In("x", 2, 1, 1)}, Outputs: infertest.Ports{onnxtest.In("y")},
 		Nodes: infertest.Nodes{{Op: "GRU", In: "x w r", Out: "y", Attributes: infertest.Attributes{"hidden_size": 1}}},
@@ -145,7 +147,8 @@ var networks = map[string]struct {
 	}, []float32{1, 1}, []float32{0.231058579, 0.346587868}},
 }
 
-// Every engine gives the same bits, also after admission has counted the program's fuel; and they are right.
+// The networks give the expected outputs, and these are bit for bit the same in V8 and, with fuel
+// metering, in wazero.
 func TestEnginesAgreeOnNetworks(t *testing.T) {
 	dir := t.TempDir()
 	box, err := sandbox.New(sandbox.Config{})
@@ -159,7 +162,7 @@ func TestEnginesAgreeOnNetworks(t *testing.T) {
 		outputs[name] = runInSandbox(t, box, program, infertest.EncodeFloats(n.in))
 		got := infertest.DecodeFloats(outputs[name])
 		if !slices.EqualFunc(got, n.want, func(a, b float32) bool { return math.Abs(float64(a-b)) <= 1e-7 }) {
-			t.Errorf("%s: %v, not %v", name, got, n.want)
+			t.Errorf("%s: got %v, want %v", name, got, n.want)
 		}
 		infertest.WriteFile(t, dir, name+".wasm", program)
 		infertest.WriteFile(t, dir, name+".in", infertest.EncodeFloats(n.in))
@@ -172,9 +175,9 @@ func TestEnginesAgreeOnNetworks(t *testing.T) {
 	}
 }
 
-// A plan that is too large to be part of the program is a file beside it.
+// A plan that is too large to embed in the program is passed as a shared file.
 func TestLargeNetwork(t *testing.T) {
-	const n = 2100 // 17 MiB of weights: each number doubled, at its own place
+	const n = 2100 // 17 MiB of weights: twice the identity matrix
 	weight := make([]float32, n*n)
 	for i := range n {
 		weight[i*n+i] = 2
@@ -201,16 +204,16 @@ func TestLargeNetwork(t *testing.T) {
 	got := infertest.DecodeFloats(runInSandbox(t, box, works[0].Module, infertest.EncodeFloats(infertest.Sequence(n)), works[0].Shared...))
 	for i, x := range got {
 		if x != float32(2*(i+1)) {
-			t.Fatalf("%g at %d", x, i)
+			t.Fatalf("got wrong value %g at index %d", x, i)
 		}
 	}
 }
 
-// operatorTests are the conformance tests of ONNX, where Debian's libonnx-testdata puts them.
+// conformanceDir is where Debian's libonnx-testdata installs the ONNX conformance tests.
 const conformanceDir = "/usr/share/libonnx-testdata/data"
 
-// TestOperators runs the conformance tests of every operator that is claimed. A test may be refused, with a reason; a wrong number
-// is a failure.
+// TestOperators runs the conformance tests of all supported operators. The planner may reject a
+// test with an error, but a wrong result is a failure.
 func TestOperators(t *testing.T) {
 	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
 	if len(files) == 0 {
@@ -248,7 +251,7 @@ func TestOperators(t *testing.T) {
 		tally["right"]++
 	}
 	if t.Log(tally); tally["right"] < 600 {
-		t.Errorf("only %d tests were tried", tally["right"])
+		t.Errorf("only %d tests ran, want at least 600", tally["right"])
 	}
 }
 
@@ -260,7 +263,7 @@ type onnxOutput struct {
 func compareOutputs(got []float32, want []onnxOutput) string {
 	for i, w := range want {
 		if w.dims != w.planned {
-			return fmt.Sprintf("output %d has the shape %s, not %s", i, w.planned, w.dims)
+			return fmt.Sprintf("output %d has shape %s, want %s", i, w.planned, w.dims)
 		}
 		if len(got) < len(w.numbers) {
 			return fmt.Sprintf("output %d is missing", i)
@@ -268,7 +271,7 @@ func compareOutputs(got []float32, want []onnxOutput) string {
 		for j, y := range w.numbers {
 			x, y := float64(got[j]), float64(y)
 			if x != y && !(math.Abs(x-y) <= 1e-7+1e-3*math.Abs(y)) && !(x != x && y != y) {
-				return fmt.Sprintf("output %d has %g at %d, not %g", i, x, j, y)
+				return fmt.Sprintf("output %d has %g at index %d, want %g", i, x, j, y)
 			}
 		}
 		got = got[len(w.numbers):]
@@ -276,8 +279,9 @@ func compareOutputs(got []float32, want []onnxOutput) string {
 	return ""
 }
 
-// operatorTest prepares one test. What tests give as inputs, networks often have as weights: shapes, indices. So each is tried with
-// all inputs computed first, then with the first one alone.
+// prepareOperatorTest compiles one conformance test. The tests pass shapes and indices as inputs,
+// whereas real networks usually have them as weights. It therefore tries all inputs as variables
+// first, and then all but the first as constants.
 func prepareOperatorTest(m *onnx.Model, dir string) (program, input []byte, want []onnxOutput, err error) {
 	read := func(kind string, i int) (*onnx.Tensor, error) {
 		b, err := os.ReadFile(fmt.Sprintf("%s/test_data_set_0/%s_%d.pb", dir, kind, i))
@@ -315,7 +319,7 @@ func prepareOperatorTest(m *onnx.Model, dir string) (program, input []byte, want
 		}
 	}
 	if err == nil && len(p.Inputs) == 0 {
-		err = fmt.Errorf("nothing is left to compute")
+		err = fmt.Errorf("all inputs are constant")
 	}
 	if err != nil {
 		return nil, nil, nil, err
@@ -335,12 +339,12 @@ func prepareOperatorTest(m *onnx.Model, dir string) (program, input []byte, want
 	return program, input, want, err
 }
 
-// tensorOf reads a file with one tensor, by putting it into a network as its only weight.
+// parseTensor decodes a TensorProto by wrapping it in a model as the only weight.
 func parseTensor(b []byte) (*onnx.Tensor, error) {
 	message := func(to []byte, field protowire.Number, b []byte) []byte {
 		return protowire.AppendBytes(protowire.AppendTag(to, field, protowire.BytesType), b)
 	}
-	tensor := message(b[:len(b):len(b)], 8, []byte("x")) // the last name counts
+	tensor := message(b[:len(b):len(b)], 8, []byte("x")) // overrides the tensor's name
 	m, err := onnx.Read(message(nil, 7, message(message(nil, 5, tensor), 12, message(nil, 1, []byte("x")))))
 	if err != nil {
 		return nil, err
@@ -348,7 +352,7 @@ func parseTensor(b []byte) (*onnx.Tensor, error) {
 	return m.Graph.Weights["x"], nil
 }
 
-// The manual's table of operators is the one that is true.
+// The table of operators in the manual matches the supported operators.
 func TestManualListsOperators(t *testing.T) {
 	manual, err := os.ReadFile("../../../../../docs/networks.md")
 	if err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// Sums of quantised numbers are exact, also where float32 would lose some: they are compared with whole numbers of 64 bits.
+// Sums of quantised values are exact even where float32 would lose precision. The reference is
+// computed in int64.
 func TestIntegerSumsAreExact(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -31,7 +32,7 @@ func TestIntegerSumsAreExact(t *testing.T) {
 			sum += (int64(x[i]) - zero) * (w[i*3+o] - shift)
 		}
 		if want[o] = float32(sum); sum < 1<<25 {
-			t.Fatal("the sums are too small to tell anything")
+			t.Fatal("the sums are too small to exceed the precision of float32")
 		}
 	}
 	g := onnxtest.Graph{
@@ -42,11 +43,12 @@ func TestIntegerSumsAreExact(t *testing.T) {
 		},
 	}
 	if got := infertest.DecodeFloats(runInSandbox(t, box, compileProgram(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
-		t.Errorf("%v, not %v", got, want)
+		t.Errorf("got %v, want %v", got, want)
 	}
 }
 
-// A quantised convolution gives what the definition says, for groups, odd numbers of channels, and a border that stands for zero.
+// A quantised convolution matches its definition for grouped convolutions, odd channel counts, and
+// padding, which represents zero.
 func TestQuantizedConvolutions(t *testing.T) {
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -93,7 +95,7 @@ func TestQuantizedConvolutions(t *testing.T) {
 			},
 		}
 		if got := infertest.DecodeFloats(runInSandbox(t, box, compileProgram(t, g), infertest.EncodeFloats(x))); !slices.Equal(got, want) {
-			t.Errorf("%d groups, %d to %d channels:\n%v, not\n%v", c.groups, c.in, c.out, got, want)
+			t.Errorf("%d groups, %d to %d channels:\ngot  %v\nwant %v", c.groups, c.in, c.out, got, want)
 		}
 	}
 }

@@ -12,20 +12,23 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-// inferred is what infer prints with --json and --input.
+// inferResult is the --json output of "infer" with --input.
 type inferResult struct {
 	workcmd.RunResult
 	Samples int `json:"samples"`
 }
 
-// Bounds of a chunk of samples.
+// Limits on one chunk of samples.
 const (
-	chunkFuel       = 4_000_000_000 // as estimated: a few seconds
-	chunkBytes      = 8 << 20
-	maxOutputGrowth = 4 << 20 // an output may be as long as its chunk and this, and no longer than maxInput: link/host/host.c
+	chunkFuel  = 4_000_000_000 // estimated fuel; a few seconds of work
+	chunkBytes = 8 << 20
+	// An output may exceed the size of its chunk by this many bytes, up to workcmd.MaxInput. See
+	// link/host/host.c.
+	maxOutputGrowth = 4 << 20
 )
 
-// batch makes chunks of samples, and sets the fuel and the memory that they need where the flags say nothing.
+// batch divides the samples into chunks. It also sets the fuel and memory limits in f, unless their
+// flags were given.
 func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, err error) {
 	perChunk, err := n.samplesPerChunk()
 	if err != nil {
@@ -40,7 +43,7 @@ func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batc
 	}
 	size, _ := n.stages[0].sampleBytes()
 	if (s.Count-1)/perChunk >= workcmd.MaxChunks {
-		return b, core.Usagef("%d samples make more than 100,000 chunks: run them in parts", s.Count)
+		return b, core.Usagef("%d samples would need more than 100,000 chunks: split the input into several runs", s.Count)
 	}
 	for at := 0; at < s.Count; at += perChunk {
 		b.Sizes, b.Names = append(b.Sizes, size*min(perChunk, s.Count-at)), append(b.Names, s.Name(at))
@@ -62,7 +65,7 @@ func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batc
 
 func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err error) {
 	if a.JSON && (f.Output == "-" || f.Output == "") {
-		return core.Usagef("with --json the output needs a file: --output F")
+		return core.Usagef("--json requires an output file: use --output FILE")
 	}
 	if n.planErr != nil {
 		return n.planError()
@@ -120,17 +123,18 @@ func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err err
 	if a.JSON {
 		return a.PrintJSON(inferResult{done, s.Count})
 	}
-	a.Logf("%s, computed and verified", phrase.Count(s.Count, "sample"))
+	a.Logf("%s computed and verified", phrase.Count(s.Count, "sample"))
 	return nil
 }
 
-// computeNetwork has samples computed that are pictures in memory, and hands over what the network gives for each.
+// ComputeNetwork runs n on image samples as a pipeline with the given name, and calls handle with
+// the outputs of each sample, in order.
 func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Network, pixels *plan.Pixels, name string, s *dataset.Samples, handle func(i int, numbers []float32) error) (done workcmd.RunResult, err error) {
 	if n.makePlan(pixels); n.planErr != nil {
 		return done, n.planError()
 	}
 	f := workcmd.RunFlags{Name: name}
-	f.Tier = 1 // any admitted worker
+	f.Tier = 1 // any worker that passed the benchmark
 	b, err := n.batch(s, &f)
 	if err != nil {
 		return done, err

@@ -14,20 +14,21 @@ import (
 )
 
 const (
-	maxStages  = 16      // of a pipeline
-	maxWeights = 1 << 30 // of a network, in bytes: planning takes some times as much here
+	maxStages  = 16      // per pipeline
+	maxWeights = 1 << 30 // bytes per network; planning needs several times as much local memory
 
-	defaultJobMemory = 512 << 20 // of a worker that was told nothing else: larger networks are cut
+	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 )
 
-// stage is a part of a network that a job has room for: mostly all of it.
+// A stage is a part of a network that fits in a job's memory. Most networks have only one.
 type stage struct {
 	plan    *plan.Plan
 	program []byte
-	memory  uint64 // that the program needs, without chunk and output
+	memory  uint64 // bytes that the program needs, excluding its input and output
 }
 
-// makePlan plans the network and makes programs of it, or keeps why not. It is cut where a job has no room for it.
+// makePlan plans the network and compiles one program per stage. It splits the network if it does
+// not fit in a job's memory. On failure it sets n.planErr.
 func (n *Network) makePlan(pixels *plan.Pixels) {
 	n.plan, n.stages, n.pixels = nil, nil, pixels
 	whole, err := plan.Prepare(n.model, n.sizes, pixels)
@@ -39,7 +40,7 @@ func (n *Network) makePlan(pixels *plan.Pixels) {
 		return
 	}
 	count := 1
-	if all := 2 * whole.WeightBytes(); all > n.jobMemory { // in two places of the memory
+	if all := 2 * whole.WeightBytes(); all > n.jobMemory { // a job holds two copies of the weights
 		count += int(all / n.jobMemory)
 	}
 	var first error
@@ -57,11 +58,11 @@ func (n *Network) makePlan(pixels *plan.Pixels) {
 	n.planErr = first
 }
 
-// tooTight refuses a stage that a job has no memory for.
-type memoryError struct{ needs, withoutWeights uint64 } // without its weights
+// A memoryError reports that a stage does not fit in a job's memory.
+type memoryError struct{ needs, withoutWeights uint64 } // in bytes
 
 func (e *memoryError) Error() string {
-	return fmt.Sprintf("a sample needs %s of memory, a job has %s", core.FormatBytes(e.needs), core.FormatBytes(defaultJobMemory))
+	return fmt.Sprintf("a sample needs %s of memory, but a job has only %s", core.FormatBytes(e.needs), core.FormatBytes(defaultJobMemory))
 }
 
 func (n *Network) splitStages(whole *plan.Network, count int) error {
@@ -90,7 +91,8 @@ func (n *Network) splitStages(whole *plan.Network, count int) error {
 	return nil
 }
 
-// cutText says where the network is cut.
+// formatStages describes the stages: their number, the size of their weights, and the data passed
+// between them.
 func (n *Network) formatStages() string {
 	var text strings.Builder
 	text.WriteString(fmt.Sprintf("%d, with", len(n.stages)))
@@ -108,10 +110,10 @@ func (n *Network) formatStages() string {
 		in, _ := s.sampleBytes()
 		text.WriteString(" " + core.FormatBytes(uint64(in)))
 	}
-	return text.String() + " a sample between them"
+	return text.String() + " per sample passed between them"
 }
 
-// sampleBytes is how much the workers get for a sample, and how much they give.
+// sampleBytes returns the sizes of the stage's input and output for one sample.
 func (s *stage) sampleBytes() (in, out int) {
 	for _, p := range s.plan.Inputs {
 		in += p.Bytes()
@@ -122,18 +124,19 @@ func (s *stage) sampleBytes() (in, out int) {
 	return in, out
 }
 
-// fuel estimates what a sample uses. Measured networks use 0.8 to 1 of it.
+// fuel estimates the fuel for one sample. Measured networks use 80 to 100% of the estimate.
 func (s *stage) fuel() uint64 {
 	return uint64(s.plan.Operations + s.plan.Operations/4 + 30*s.plan.Work + 100_000)
 }
 
-// perChunk is how many samples go together, through all stages.
+// samplesPerChunk returns the largest number of samples per chunk that stays within the limits of
+// every stage.
 func (n *Network) samplesPerChunk() (int, error) {
 	limit := workcmd.MaxInput
 	for _, s := range n.stages {
 		in, out := s.sampleBytes()
 		if in > workcmd.MaxInput || out > min(in+maxOutputGrowth, workcmd.MaxInput) {
-			return 0, core.Exitf(core.ExitRefused, "%s: a sample takes %s and gives %s: a job takes at most %s, and gives at most %s more than it takes",
+			return 0, core.Exitf(core.ExitRefused, "%s: a sample has %s of input and %s of output, but a job's input is limited to %s, and its output may be at most %s larger than its input",
 				n.file, core.FormatBytes(uint64(in)), core.FormatBytes(uint64(out)), core.FormatBytes(workcmd.MaxInput), core.FormatBytes(maxOutputGrowth))
 		}
 		limit = min(limit, int(chunkFuel/s.fuel()), chunkBytes/max(in, 1), chunkBytes/max(out, 1))
@@ -145,17 +148,19 @@ func (n *Network) samplesPerChunk() (int, error) {
 	return max(limit, 1), nil
 }
 
-// settings are those of the program for chunks of a size: its memory, and its plan if that is a file beside it.
+// settings returns the link settings of the stage's program for chunks of the given size in bytes:
+// its memory and, if the plan is too large to embed, the plan as a shared file.
 func (s *stage) settings(chunk int) link.Settings {
 	set := link.Settings{Memory: s.memory + uint64(chunk+min(chunk+maxOutputGrowth, workcmd.MaxInput)) + 1<<20}
 	if large := len(s.plan.Bytes); large > kernel.MaxInside {
 		set.Files = []link.File{{Name: kernel.File, Shared: uint32(large)}}
-		set.Memory += uint64(large) // it is there twice: as a file, and where it is worked off
+		set.Memory += uint64(large) // the plan is in memory twice: as a file, and as the working copy
 	}
 	return set
 }
 
-// works returns them for chunks of some samples. What the flags say counts for every stage.
+// stageWork returns the module and limits of each stage, for chunks with the given number of
+// samples. Limits that were set by flags apply to every stage.
 func (n *Network) stageWork(samples int, f *workcmd.RunFlags) (all []workcmd.StageWork, err error) {
 	changed := f.Changed
 	if changed == nil {

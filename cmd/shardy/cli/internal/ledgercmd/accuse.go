@@ -21,11 +21,13 @@ func ledgerAccuse(a *core.App) *cobra.Command {
 	var files []string
 	var accused, fork string
 	c := &cobra.Command{
-		Use: "accuse", Short: "Have an orchestrator punished that signed two logs, or validators that signed two blocks of one height", Args: cobra.NoArgs,
-		Long: "With --checkpoint (twice) it hands in two checkpoints of one log, both signed by its orchestrator, of one size and with\n" +
-			"different roots. Each can come from anywhere: from the orchestrator's own tree, from a proof, from a friend.\n" +
-			"With --fork it hands in what ledger verify --at --json has found: validators whose votes for one height and view are\n" +
-			"under two blocks. Either costs a part of the stake, and the place among the validators for good.",
+		Use: "accuse", Short: "Report an orchestrator that signed conflicting logs, or validators that signed conflicting blocks", Args: cobra.NoArgs,
+		Long: "Submit evidence of equivocation to the ledger. The offender loses part of its stake and is permanently barred from\n" +
+			"being a validator.\n\n" +
+			"With --checkpoint, given twice, submit two checkpoints of the same log that its orchestrator signed and that have the\n" +
+			"same size but different roots. They can come from any source: the orchestrator's own tree, a proof or another user.\n\n" +
+			"With --fork, submit the output of ledger verify --at --json. This accuses the validators that voted for two different\n" +
+			"blocks at the same height and view.",
 		Example: "  shardy ledger accuse --checkpoint mine.checkpoint --checkpoint theirs.checkpoint --key worker.key\n" +
 			"  shardy ledger accuse --fork fork.json --key worker.key",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
@@ -35,17 +37,18 @@ func ledgerAccuse(a *core.App) *cobra.Command {
 			case fork == "" && len(files) == 2:
 				return accuseLog(ctx, a, &s, files, accused)
 			}
-			return core.Usagef("want two files, --checkpoint A --checkpoint B, or --fork FILE")
+			return core.Usagef("give either --checkpoint A --checkpoint B, or --fork FILE")
 		}),
 	}
 	s.addFlags(c)
-	c.Flags().StringArrayVar(&files, "checkpoint", nil, "file with a signed checkpoint (twice)")
-	c.Flags().StringVar(&accused, "accused", "", "the orchestrator's public key (default: the account whose key the checkpoints' origin begins)")
-	c.Flags().StringVar(&fork, "fork", "", "file with what ledger verify --at --json printed")
+	c.Flags().StringArrayVar(&files, "checkpoint", nil, "file with a signed checkpoint (give it twice)")
+	c.Flags().StringVar(&accused, "accused", "", "public key of the accused orchestrator (default: the account that matches the key prefix in the checkpoints' origin)")
+	c.Flags().StringVar(&fork, "fork", "", "file with the output of ledger verify --at --json")
 	return c
 }
 
-// accuseLog hands in two checkpoints.
+// accuseLog submits two conflicting checkpoints as evidence against the orchestrator that signed
+// them.
 func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, accusedFlag string) error {
 	pair := make([][]byte, 2)
 	for i, file := range files {
@@ -67,7 +70,7 @@ func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, acc
 			return core.Exitf(core.ExitRefused, "%s: %w", files[i], err)
 		}
 	}
-	if err := a.Confirm("accuse %x of signing two logs", accused); err != nil {
+	if err := a.Confirm("accuse %x of signing two conflicting logs", accused); err != nil {
 		return err
 	}
 	return sendTransaction(ctx, a, s, ledgerverify.EquivocationAction(&ledgerv1.Equivocation{
@@ -75,11 +78,12 @@ func accuseLog(ctx context.Context, a *core.App, s *txFlags, files []string, acc
 	}))
 }
 
-// maxFork bounds a file of a comparison.
+// maxForkFileBytes limits the size of the --fork file.
 const maxForkFileBytes = 1 << 20
 
-// accuseVoters hands in every validator that signed both sides of a fork, each in a transaction of its own: one that was
-// punished already does not save the others.
+// accuseValidators accuses every validator that signed both sides of a fork. Each accusation is a
+// separate transaction, so that one that fails, because its validator was already punished, does
+// not void the others.
 func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string) error {
 	data, err := a.ReadInput(file, maxForkFileBytes)
 	if err != nil {
@@ -90,7 +94,7 @@ func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string)
 		return core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	}
 	for _, p := range pairs {
-		if err := a.Confirm("accuse %x of signing two blocks of height %d", p.Validator, p.First.Height); err != nil {
+		if err := a.Confirm("accuse %x of signing two blocks at height %d", p.Validator, p.First.Height); err != nil {
 			return err
 		}
 	}
@@ -101,7 +105,8 @@ func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string)
 	return cmp.Or(errs...)
 }
 
-// accused is whose log it is. The origin of an orchestrator's log holds the beginning of its key.
+// resolveAccused returns the key of the orchestrator that owns a log. Unless it is given, it is
+// looked up by the key prefix in the log's origin.
 func resolveAccused(ctx context.Context, a *core.App, given, origin string) ([]byte, error) {
 	api, err := a.Dial()
 	if err != nil {
@@ -113,11 +118,11 @@ func resolveAccused(ctx context.Context, a *core.App, given, origin string) ([]b
 	begin, ok := strings.CutPrefix(origin, "shardy/")
 	prefix, err := hex.DecodeString(begin)
 	if !ok || err != nil || len(prefix) != 8 {
-		return nil, core.Usagef("the log %s does not say whose it is: --accused", origin)
+		return nil, core.Usagef("the origin %s does not identify an orchestrator: use --accused", origin)
 	}
 	key, err := api.ResolveAccount(ctx, begin)
 	if err == nil && !bytes.HasPrefix(key, prefix) {
-		err = core.Exitf(core.ExitNotFound, "no account begins with %s", begin)
+		err = core.Exitf(core.ExitNotFound, "no account key starts with %s", begin)
 	}
 	return key, err
 }

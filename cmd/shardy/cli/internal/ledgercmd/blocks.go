@@ -21,7 +21,7 @@ func ledgerTxs(a *core.App) *cobra.Command {
 	var p core.Paging
 	var account, job string
 	c := &cobra.Command{
-		Use: "txs", Short: "List transactions, the newest first", Args: cobra.NoArgs, Example: "  shardy ledger txs --account 9f3c8a51 --limit 20",
+		Use: "txs", Short: "List transactions, newest first", Args: cobra.NoArgs, Example: "  shardy ledger txs --account 9f3c8a51 --limit 20",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -46,12 +46,12 @@ func ledgerTxs(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	c.Flags().StringVar(&account, "account", "", "only those that an account sent, or that gave to it or took from it")
-	c.Flags().StringVar(&job, "job", "", "only those that speak of a job")
+	c.Flags().StringVar(&account, "account", "", "list only transactions that this account sent, or that credit or debit it")
+	c.Flags().StringVar(&job, "job", "", "list only transactions that refer to this job")
 	return c
 }
 
-// actionsText says in few words what a transaction does.
+// actionsText summarises the actions of a transaction in a few words.
 func actionsText(t *ledgerv1.Transaction) string {
 	actions := t.GetActions()
 	if len(actions) == 1 {
@@ -102,7 +102,7 @@ func actionText(a *ledgerv1.Action) string {
 
 func ledgerTx(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "tx ID", Short: "Show a transaction and what became of it", Args: cobra.ExactArgs(1), Example: "  shardy ledger tx 5a01c3",
+		Use: "tx ID", Short: "Show a transaction and its result", Args: cobra.ExactArgs(1), Example: "  shardy ledger tx 5a01c3",
 		RunE: core.RunWithID(a, (*core.Client).ResolveTransaction, func(ctx context.Context, api *core.Client, id []byte) error {
 			res, err := api.GetTransaction(ctx, &operatorv1.GetTransactionRequest{Id: id})
 			if err != nil {
@@ -118,7 +118,7 @@ func ledgerTx(a *core.App) *cobra.Command {
 			}
 			pairs := []any{
 				"transaction", core.Hex(t.Id), "sender", core.Hex(t.GetBody().GetSender()), "result", result,
-				"block", fmt.Sprintf("%d, place %d, %s", t.Height, t.Index, core.FormatTime(t.TimeUs)),
+				"block", fmt.Sprintf("%d, index %d, %s", t.Height, t.Index, core.FormatTime(t.TimeUs)),
 				"valid until", fmt.Sprintf("height %d", t.GetBody().GetValidUntil()), "size", core.FormatBytes(uint64(len(t.Encoded))),
 			}
 			for i, action := range t.GetBody().GetActions() {
@@ -132,7 +132,7 @@ func ledgerTx(a *core.App) *cobra.Command {
 func ledgerBlocks(a *core.App) *cobra.Command {
 	var p core.Paging
 	c := &cobra.Command{
-		Use: "blocks", Short: "List blocks, the newest first", Args: cobra.NoArgs, Example: "  shardy ledger blocks --limit 20",
+		Use: "blocks", Short: "List blocks, newest first", Args: cobra.NoArgs, Example: "  shardy ledger blocks --limit 20",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -142,7 +142,7 @@ func ledgerBlocks(a *core.App) *cobra.Command {
 				before := uint64(0)
 				if token != "" {
 					if before, err = strconv.ParseUint(token, 10, 64); err != nil {
-						return nil, "", core.Usagef("--page-token %q is a height", token)
+						return nil, "", core.Usagef("--page-token %q: want a block height", token)
 					}
 				}
 				res, err := api.ListBlocks(ctx, &operatorv1.ListBlocksRequest{Before: before, PageSize: min(size, 128)})
@@ -164,7 +164,7 @@ func ledgerBlocks(a *core.App) *cobra.Command {
 	return c
 }
 
-// parseBlock reads a height or the hash of a header.
+// parseBlock parses a block height or header hash.
 func parseBlock(text string) (*operatorv1.GetBlockRequest, error) {
 	if core.IsHex32(text) {
 		hash, err := hex.DecodeString(text)
@@ -172,14 +172,14 @@ func parseBlock(text string) (*operatorv1.GetBlockRequest, error) {
 	}
 	height, err := strconv.ParseUint(text, 10, 62)
 	if err != nil {
-		return nil, core.Usagef("block %q: want a height, or a whole hash", text)
+		return nil, core.Usagef("block %q: want a height or a full hash", text)
 	}
 	return ledgerverify.BlockRequest(height), nil
 }
 
 func ledgerBlock(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "block HEIGHT|HASH", Short: "Show a block with its transactions", Args: cobra.ExactArgs(1), Example: "  shardy ledger block 17",
+		Use: "block HEIGHT|HASH", Short: "Show a block and its transactions", Args: cobra.ExactArgs(1), Example: "  shardy ledger block 17",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			which, err := parseBlock(args[0])
 			if err != nil {
@@ -214,7 +214,7 @@ func showBlock(a *core.App, res *operatorv1.GetBlockResponse) error {
 		if i < len(res.Receipts) {
 			return res.Receipts[i]
 		}
-		return nil // of a block that came with a snapshot
+		return nil // a block that was installed with a snapshot has no receipts
 	}
 	if a.JSON {
 		rows := make([]any, len(txs))

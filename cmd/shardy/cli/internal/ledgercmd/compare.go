@@ -10,10 +10,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// compareLedgers asks several orchestrators about the highest block that all have.
+// compareLedgers compares the blocks of several orchestrators at the greatest height that all of
+// them have reached.
 func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesis string) error {
 	if len(addresses) < 2 {
-		return core.Usagef("--at: want two orchestrators or more")
+		return core.Usagef("--at: give at least two orchestrators")
 	}
 	peers := make([]ledgerverify.Peer, len(addresses))
 	c := ledgerverify.Comparison{Agree: true}
@@ -22,7 +23,8 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		if err != nil {
 			return err
 		}
-		api := core.DialAt("", clean) // the token is another one's secret, and the ledger is open to all
+		// Send no token: it belongs to a different orchestrator, and the ledger API is public.
+		api := core.DialAt("", clean)
 		p := ledgerverify.Peer{Address: clean, Source: api}
 		if p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{}); err != nil {
 			return fmt.Errorf("%s: %w", clean, err)
@@ -32,7 +34,7 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		}
 		peers[i] = p
 		if root := peers[0].Genesis; root.Hash != p.Genesis.Hash || !bytes.Equal(p.Status.Genesis, root.Hash[:]) {
-			return core.Exitf(core.ExitRefused, "the ledger of %s begins with %x, not with %x: it is another one", p.Address, p.Status.Genesis, root.Hash)
+			return core.Exitf(core.ExitRefused, "%s serves a different ledger: it has genesis %x, not %x", p.Address, p.Status.Genesis, root.Hash)
 		}
 		if i == 0 || p.Status.Height < c.Height {
 			c.Height = p.Status.Height
@@ -50,18 +52,18 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		err = showComparison(a, c)
 	}
 	if err == nil && !c.Agree {
-		err = core.Exitf(core.ExitFailed, "they do not agree")
+		err = core.Exitf(core.ExitFailed, "the orchestrators do not agree")
 	}
 	return err
 }
 
 func showComparison(a *core.App, c ledgerverify.Comparison) error {
-	verdict := fmt.Sprintf("they agree on block %d", c.Height)
+	verdict := fmt.Sprintf("the orchestrators agree on block %d", c.Height)
 	switch {
 	case c.Fork != nil:
-		verdict = fmt.Sprintf("FORK at block %d: two blocks of one height", c.Fork.Height)
+		verdict = fmt.Sprintf("FORK at block %d: two different blocks at the same height", c.Fork.Height)
 	case !c.Agree:
-		verdict = "what one says does not hold"
+		verdict = "an orchestrator served a block that fails verification"
 	}
 	err := a.PrintFields("verdict", verdict, "chain", c.ChainID, "genesis", c.Genesis)
 	if err != nil {
@@ -91,7 +93,7 @@ func showComparison(a *core.App, c ledgerverify.Comparison) error {
 		pairs = append(pairs, "signed both", key)
 	}
 	if c.Fork.SameView && len(c.Fork.SignedBoth) > 0 {
-		pairs = append(pairs, "that is", "equivocation: two votes for one height and view")
+		pairs = append(pairs, "offence", "equivocation: two votes for the same height and view")
 	}
 	a.PrintBlankLine()
 	return a.PrintFields(pairs...)

@@ -14,7 +14,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// FuzzProofFile: whatever lies in a file, what it proves about the one account is the truth.
+// FuzzProofFile checks that no proof file can prove a false balance for the test account.
 func FuzzProofFile(f *testing.F) {
 	m := chaintest.New(f, 4, 2)
 	root, err := ledgerverify.ParseGenesis(m.Genesis)
@@ -58,12 +58,13 @@ func FuzzProofFile(f *testing.F) {
 		}
 		a, _ := h.Value.(*ledgerv1.Account)
 		if want := map[uint64]*ledgerv1.Account{0: before, 1: truth}[h.Verification.Height]; a.GetBalance() != want.GetBalance() {
-			t.Fatalf("balance %d after block %d", a.GetBalance(), h.Verification.Height)
+			t.Fatalf("a false balance of %d was proven after block %d", a.GetBalance(), h.Verification.Height)
 		}
 	})
 }
 
-// FuzzPetition: what parses can be shown, and every approval in it is signed.
+// FuzzPetition checks that any petition that parses can be described, and still parses after
+// another approval.
 func FuzzPetition(f *testing.F) {
 	p := &operatorv1.Petition{ChainId: "test-1", What: &operatorv1.Petition_Void{Void: &ledgerv1.SlashVoid{}}}
 	approve(p, chaintest.Key(1))
@@ -94,7 +95,8 @@ func FuzzPetition(f *testing.F) {
 	})
 }
 
-// FuzzGenesisFile: a file is a genesis, or it is refused.
+// FuzzGenesisFile checks that any genesis that parses has the same hash when it is read back from a
+// file.
 func FuzzGenesisFile(f *testing.F) {
 	f.Add(chaintest.New(f, 1, 1).Genesis)
 	dir := f.TempDir()
@@ -109,7 +111,7 @@ func FuzzGenesisFile(f *testing.F) {
 		}
 		again, err := readGenesisFile((&core.App{}), name)
 		if err != nil || again.Hash != root.Hash {
-			t.Fatalf("%x, %v", root.Hash, err)
+			t.Fatalf("cannot read back genesis %x: %v", root.Hash, err)
 		}
 	})
 }

@@ -22,13 +22,14 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
+// GenesisCommand returns the "shardy genesis" command.
 func GenesisCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "genesis", Short: "Make the beginning of a ledger, and look into one"}
+	c := &cobra.Command{Use: "genesis", Short: "Create and inspect the genesis file of a ledger"}
 	c.AddCommand(genesisCreate(a), genesisShow(a), genesisKey(a))
 	return c
 }
 
-// genesisFlags are what a ledger begins with.
+// genesisFlags holds the flags of "genesis create".
 type genesisFlags struct {
 	chain, time, to             string
 	validators, endowed, params []string
@@ -37,11 +38,13 @@ type genesisFlags struct {
 func genesisCreate(a *core.App) *cobra.Command {
 	var f genesisFlags
 	c := &cobra.Command{
-		Use: "create", Short: "Write the file that a ledger begins with", Args: cobra.NoArgs,
-		Long: "Create writes a genesis: the chain's name, its rules, who has how much, and the validators (1, or 4 and more)\n" +
-			"that agree on its first block. All orchestrators of the ledger start with the same file. KEY is a public key in hex\n" +
-			"or base 64, or a key file, or the data folder of an orchestrator (shardy genesis key makes its key).\n" + core.AmountHelp + "\n" +
-			"Rules (--param) are the numbers of shardy.ledger.v1.Params as they are: money in micro-units, parts in millionths.",
+		Use: "create", Short: "Create the genesis file for a new ledger", Args: cobra.NoArgs,
+		Long: "Create a genesis file. It defines the chain's name, its parameters, the initial balances, and the validators of the\n" +
+			"first block (either 1, or at least 4). All orchestrators of a ledger must start with the same file.\n\n" +
+			"KEY is a public key in hex or base64, a key file, or an orchestrator's data directory (shardy genesis key creates\n" +
+			"its key).\n\n" +
+			core.AmountHelp + "\n\n" +
+			"--param sets a field of shardy.ledger.v1.Params to a raw value: amounts are in micro-units, fractions in millionths.",
 		Example: "  shardy genesis create --chain lab --validator ./a@anna --endow ./a=100000,20000 --endow ./worker.key=50 -o lab.genesis",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			g, err := f.genesis(time.Now())
@@ -67,26 +70,26 @@ func genesisCreate(a *core.App) *cobra.Command {
 		}),
 	}
 	fl := c.Flags()
-	fl.StringVar(&f.chain, "chain", "", "name of the chain, 1 to 32 of a-z, 0-9 and dashes")
-	fl.StringArrayVar(&f.validators, "validator", nil, "KEY[@NAME[,MULTIADDR...]] of a validator (may be repeated)")
-	fl.StringArrayVar(&f.endowed, "endow", nil, "KEY=BALANCE[,STAKE] in units (may be repeated)")
-	fl.StringArrayVar(&f.params, "param", nil, "NAME=VALUE, a rule other than the default (may be repeated)")
-	fl.StringVar(&f.time, "time", "", "when the chain begins, like 2026-01-31T18:00:00Z (default: now)")
-	core.OutputFlag(c, &f.to, "output", "o", "", "file to write, - for stdout")
+	fl.StringVar(&f.chain, "chain", "", "name of the chain: 1 to 32 characters from a-z, 0-9 and -")
+	fl.StringArrayVar(&f.validators, "validator", nil, "initial validator, as KEY[@NAME[,MULTIADDR...]] (may be repeated)")
+	fl.StringArrayVar(&f.endowed, "endow", nil, "initial account, as KEY=BALANCE[,STAKE] in units (may be repeated)")
+	fl.StringArrayVar(&f.params, "param", nil, "override a ledger parameter, as NAME=VALUE (may be repeated)")
+	fl.StringVar(&f.time, "time", "", "start time of the chain, for example 2026-01-31T18:00:00Z (default: now)")
+	core.OutputFlag(c, &f.to, "output", "o", "", "output file, or - for stdout")
 	requireFlags(c, "chain", "validator", "endow", "output")
 	return c
 }
 
-// need makes flags of a command required.
+// requireFlags marks flags of c as required.
 func requireFlags(c *cobra.Command, flags ...string) {
 	for _, name := range flags {
 		if err := c.MarkFlagRequired(name); err != nil {
-			panic(err) // the command does not define it
+			panic(err) // c has no such flag
 		}
 	}
 }
 
-// genesis makes a genesis of the flags. It does not check whether that makes a chain.
+// genesis builds a genesis document from the flags. It does not validate the result.
 func (f genesisFlags) genesis(now time.Time) (*ledgerv1.Genesis, error) {
 	g := &ledgerv1.Genesis{ChainId: f.chain, TimeUs: now.UnixMicro(), Params: ledger.DefaultParams()}
 	if f.time != "" {
@@ -118,18 +121,19 @@ func (f genesisFlags) genesis(now time.Time) (*ledgerv1.Genesis, error) {
 	return g, nil
 }
 
-// stakeHint says how to stake what a validator lacks.
+// stakeHint returns a hint to append to an error if a validator has less than the minimum stake,
+// and "" otherwise.
 func stakeHint(g *ledgerv1.Genesis) string {
 	for _, v := range g.Validators {
 		i := slices.IndexFunc(g.Endowments, func(e *ledgerv1.Endowment) bool { return string(e.Key) == string(v.Key) })
 		if i < 0 || g.Endowments[i].Stake < g.Params.MinValidatorStake {
-			return fmt.Sprintf(" (--endow KEY=BALANCE,%s gives it one)", core.FormatUnits(g.Params.MinValidatorStake))
+			return fmt.Sprintf(" (give each validator a stake with --endow KEY=BALANCE,%s)", core.FormatUnits(g.Params.MinValidatorStake))
 		}
 	}
 	return ""
 }
 
-// parseValidator reads KEY[@NAME[,MULTIADDR...]].
+// parseValidator parses KEY[@NAME[,MULTIADDR...]].
 func parseValidator(flag, text string) (*ledgerv1.Validator, error) {
 	keyText, addresses, _ := strings.Cut(text, ",")
 	name := ""
@@ -157,7 +161,8 @@ func parseValidator(flag, text string) (*ledgerv1.Validator, error) {
 	return v, nil
 }
 
-// parseEndowment reads KEY=BALANCE[,STAKE]. Base 64 ends in equals signs itself.
+// parseEndowment parses KEY=BALANCE[,STAKE]. It splits at the last equals sign, because a base64
+// key also ends in one.
 func parseEndowment(text string) (*ledgerv1.Endowment, error) {
 	i := strings.LastIndexByte(text, '=')
 	if i < 0 {
@@ -172,11 +177,11 @@ func parseEndowment(text string) (*ledgerv1.Endowment, error) {
 	plain, grouped := written.Thousands(text[i+1:])
 	switch {
 	case strings.Contains(stake, ","):
-		return nil, core.Usagef("--endow %q: want BALANCE[,STAKE], in which thousands are not set apart", text)
+		return nil, core.Usagef("--endow %q: want BALANCE[,STAKE] without thousands separators", text)
 	case staked && grouped && stake[0] == '0':
-		return nil, core.Usagef("--endow %q: thousands are not set apart: write %s", text, plain)
+		return nil, core.Usagef("--endow %q: thousands separators are not allowed: write %s", text, plain)
 	case staked && grouped:
-		return nil, core.Usagef("--endow %q can be two things: write %s, or %s.0,%s for a stake of %s", text, plain, balance, stake, stake)
+		return nil, core.Usagef("--endow %q is ambiguous: write %s, or %s.0,%s for a stake of %s", text, plain, balance, stake, stake)
 	}
 	if e.Balance, err = core.ParseAmount("--endow", balance); err != nil || !staked {
 		return e, err
@@ -185,7 +190,7 @@ func parseEndowment(text string) (*ledgerv1.Endowment, error) {
 	return e, err
 }
 
-// setParam reads NAME=VALUE into the rules.
+// setParam parses NAME=VALUE and sets that field of p.
 func setParam(p *ledgerv1.Params, text string) error {
 	key, value, ok := strings.Cut(text, "=")
 	m := p.ProtoReflect()
@@ -196,7 +201,7 @@ func setParam(p *ledgerv1.Params, text string) error {
 		for i := range names {
 			names[i] = string(fields.Get(i).Name())
 		}
-		return core.Usagef("--param %q: want NAME=VALUE, of %s", text, strings.Join(names, ", "))
+		return core.Usagef("--param %q: want NAME=VALUE, where NAME is one of %s", text, strings.Join(names, ", "))
 	}
 	if f.Kind() == protoreflect.BoolKind {
 		on, err := strconv.ParseBool(value)
@@ -208,7 +213,7 @@ func setParam(p *ledgerv1.Params, text string) error {
 	}
 	n, err := strconv.ParseUint(value, 10, 64)
 	if err != nil {
-		return core.Usagef("--param %s: %q is not a whole number", key, value)
+		return core.Usagef("--param %s: %q is not a non-negative integer", key, value)
 	}
 	m.Set(f, protoreflect.ValueOfUint64(n))
 	return nil
@@ -216,7 +221,7 @@ func setParam(p *ledgerv1.Params, text string) error {
 
 func genesisShow(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "show FILE", Short: "Show what a ledger begins with, and its hash", Args: cobra.ExactArgs(1),
+		Use: "show FILE", Short: "Show the contents and the hash of a genesis file", Args: cobra.ExactArgs(1),
 		Example: "  shardy genesis show lab.genesis",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			encoded, err := a.ReadBinary(args[0], ledger.MaxGenesisBytes)
@@ -265,19 +270,19 @@ func showGenesis(a *core.App, root *ledgerverify.Genesis) error {
 	})
 }
 
-// ruleFacts are the rules for people.
+// paramFields formats the ledger's parameters as name-value pairs for PrintFields.
 func paramFields(p *ledgerv1.Params) []any {
-	basis := "the referee confirms"
+	basis := "if the referee confirms it"
 	if p.GetSlashOnQuorum() {
-		basis = "a margin of two is enough"
+		basis = "if it is outvoted by a margin of two"
 	}
 	return []any{
-		"fee", core.FormatMoney(p.GetFee()), "validators stake", core.FormatMoney(p.GetMinValidatorStake()),
-		"a wrong result", fmt.Sprintf("costs %s of the stake, %s", core.FormatPercent(p.GetSlashWrongPpm()), basis),
+		"fee", core.FormatMoney(p.GetFee()), "validator stake", core.FormatMoney(p.GetMinValidatorStake()),
+		"wrong result", fmt.Sprintf("costs %s of the stake, %s", core.FormatPercent(p.GetSlashWrongPpm()), basis),
 		"equivocation", "costs " + core.FormatPercent(p.GetSlashEquivocationPpm()) + " of the stake",
 		"blocks", fmt.Sprintf("%d window, %d unbonding, %d evidence, %d claim, %d appeal, %d jail",
 			p.GetWindowBlocks(), p.GetUnbondingBlocks(), p.GetEvidenceBlocks(), p.GetClaimBlocks(), p.GetAppealBlocks(), p.GetJailBlocks()),
-		"rewards", fmt.Sprintf("stake adds at most %s, half of it with %s; %s to the treasury",
+		"rewards", fmt.Sprintf("stake adds at most %s (half of that at a stake of %s); %s goes to the treasury",
 			core.FormatPercent(p.GetStakeBonusPpm()), core.FormatUnits(p.GetStakeHalf()), core.FormatPercent(p.GetTreasuryPpm())),
 	}
 }
@@ -294,7 +299,7 @@ func showValidators(a *core.App, set []*ledgerv1.Validator, key func([]byte) str
 func genesisKey(a *core.App) *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "key", Short: "Print the public key of an orchestrator's data folder; makes the key if there is none", Args: cobra.NoArgs,
+		Use: "key", Short: "Print the public key in an orchestrator's data directory, creating the key if necessary", Args: cobra.NoArgs,
 		Example: "  shardy genesis key --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(context.Context, []string) error {
 			if err := core.MakeDir(dir); err != nil {

@@ -37,7 +37,7 @@ func TestParseEndowment(t *testing.T) {
 		}
 	}
 	for text, want := range map[string]string{
-		"100,000": "write 100000", "1,500": "write 1500, or 1.0,500 for a stake of 500", "100,000,20000": "not set apart", "1.000": "write 1 or 1000",
+		"100,000": "write 100000", "1,500": "write 1500, or 1.0,500 for a stake of 500", "100,000,20000": "without thousands separators", "1.000": "write 1 or 1000",
 		"1.000.000": "write 1000000", "100 000": "write 100000", "100000,20.000": "write 20 or 20000", "100000,": "want units",
 	} {
 		if e, err := parseEndowment(key + "=" + text); core.ExitCode(err) != core.ExitUsage || !strings.Contains(err.Error(), want) {

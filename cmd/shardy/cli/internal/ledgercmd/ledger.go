@@ -12,11 +12,13 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// LedgerCommand returns the "shardy ledger" command.
 func LedgerCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "ledger", Short: "Look at the ledger that orchestrators share, act on it, and verify it",
-		Long: "The ledger says who earned what. An orchestrator's answers need not be believed: with --genesis they are held\n" +
-			"against a genesis that you trust, by the signatures of the validators that follow from it.\n" + core.AmountHelp,
+		Use: "ledger", Short: "Query, verify and send transactions to the ledger that orchestrators share",
+		Long: "The ledger records the earnings and stakes of workers and orchestrators. You do not have to trust an orchestrator's\n" +
+			"answers: with --genesis, they are verified against a genesis that you trust, using the validators' signatures.\n\n" +
+			core.AmountHelp,
 	}
 	c.AddCommand(ledgerStatus(a), ledgerBalance(a), ledgerAccounts(a), ledgerTx(a), ledgerTxs(a), ledgerBlock(a), ledgerBlocks(a),
 		ledgerTransfer(a), ledgerStake(a), ledgerUnstake(a), ledgerUnjail(a), ledgerProof(a), ledgerVerify(a),
@@ -26,7 +28,7 @@ func LedgerCommand(a *core.App) *cobra.Command {
 
 func ledgerStatus(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "status", Short: "Say how the ledger stands, as the orchestrator has it", Args: cobra.NoArgs, Example: "  shardy ledger status --json",
+		Use: "status", Short: "Show the status of the ledger, as the orchestrator reports it", Args: cobra.NoArgs, Example: "  shardy ledger status --json",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -48,23 +50,23 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 	c, p := s.GetConsensus(), s.GetSupply()
 	role := c.GetRole()
 	if len(c.GetLeader()) > 0 {
-		role += ", " + core.ShortID(c.Leader) + " leads"
+		role += ", " + core.ShortID(c.Leader) + " is the leader"
 	}
 	pairs := []any{
 		"chain", s.ChainId, "genesis", core.Hex(s.Genesis), "height", fmt.Sprintf("%d, %s", s.Height, core.FormatTime(s.TimeUs)),
 		"block", core.Hex(s.Block), "state", core.Hex(s.State), "kept", retentionText(s),
 		"validators", fmt.Sprintf("%d, version %d", len(s.GetValidators().GetValidators()), s.GetValidators().GetVersion()),
 		"accounts", s.Accounts, "money", core.FormatMoney(p.GetTotal()),
-		"of it", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned", core.FormatUnits(p.GetBalances()),
+		"breakdown", fmt.Sprintf("%s balances, %s stakes, %s escrows, %s frozen, %s treasury, %s burned", core.FormatUnits(p.GetBalances()),
 			core.FormatUnits(p.GetStakes()), core.FormatUnits(p.GetEscrows()), core.FormatUnits(p.GetPenalties()), core.FormatUnits(p.GetTreasury()), core.FormatUnits(p.GetBurned())),
 		"fee", core.FormatMoney(s.GetParams().GetFee()),
-		"this one", role, "key", core.Hex(c.GetKey()),
-		"pending", fmt.Sprintf("%d transactions, %d restarts of the ordering", c.GetPending(), c.GetRestarts()), "failure", c.GetFailure(),
+		"this node", role, "key", core.Hex(c.GetKey()),
+		"pending", fmt.Sprintf("%d transactions, %d consensus restarts", c.GetPending(), c.GetRestarts()), "failure", c.GetFailure(),
 	}
 	if t := s.Settlement; t != nil {
 		pairs = append(pairs,
-			"settlement", fmt.Sprintf("%d of %d events heard, %d jobs paid, %d unpaid, %d refused", t.Position, t.LogHead, t.Paid, t.Unpaid, t.Refused),
-			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d in doubt", t.Open, t.Waiting, t.Sent, t.Doubts), "refused last", t.LastRefusal, "trouble", t.Trouble, "not anchored", t.Unanchored)
+			"settlement", fmt.Sprintf("%d of %d events processed, %d jobs paid, %d unpaid, %d refused", t.Position, t.LogHead, t.Paid, t.Unpaid, t.Refused),
+			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent, t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
 	}
 	return pairs
 }
@@ -80,7 +82,7 @@ func retentionText(s *operatorv1.GetLedgerResponse) string {
 func ledgerAccounts(a *core.App) *cobra.Command {
 	var p core.Paging
 	c := &cobra.Command{
-		Use: "accounts", Short: "List accounts, as the orchestrator has them", Args: cobra.NoArgs, Example: "  shardy ledger accounts --limit 20",
+		Use: "accounts", Short: "List accounts, as the orchestrator reports them", Args: cobra.NoArgs, Example: "  shardy ledger accounts --limit 20",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
 			if err != nil {
@@ -105,7 +107,8 @@ func ledgerAccounts(a *core.App) *cobra.Command {
 	return c
 }
 
-// accountState is what keeps an account from being judged or rewarded like others.
+// accountState returns "tombstoned", "jailed until" or "unbonding" with its details, or "" for an
+// account in good standing.
 func accountState(c *ledgerv1.Account) string {
 	switch {
 	case c.GetTombstoned():
@@ -128,10 +131,10 @@ func unbondingSum(c *ledgerv1.Account) (sum uint64) {
 func ledgerBalance(a *core.App) *cobra.Command {
 	var genesis string
 	c := &cobra.Command{
-		Use: "balance KEY", Short: "Show an account, verified when there is a genesis to verify it with", Args: cobra.ExactArgs(1),
-		Long: "KEY is a public key (or its first characters), a key file, or the data folder of an orchestrator.\n" +
-			"With --genesis the account is verified: by its place in the state of a block, the signatures under that block, and\n" +
-			"the changes that led from the validators of genesis to those who signed. Without it, it is what the orchestrator says.",
+		Use: "balance KEY", Short: "Show an account, and verify it if a genesis is given", Args: cobra.ExactArgs(1),
+		Long: "Show an account. KEY is a public key or a prefix of one, a key file, or an orchestrator's data directory.\n\n" +
+			"With --genesis, the account is verified using its proof in the state of a block, the signatures on that block, and the\n" +
+			"changes of the validator set since the genesis. Without a genesis, the orchestrator's answer is shown unverified.",
 		Example: "  shardy ledger balance 9f3c8a51 --genesis lab.genesis",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			api, err := a.Dial()
@@ -149,7 +152,7 @@ func ledgerBalance(a *core.App) *cobra.Command {
 	return c
 }
 
-// balance is what ledger balance prints with --json, beside the account.
+// balanceResult is the --json output of "ledger balance".
 type balanceResult struct {
 	Key      string                     `json:"key"`
 	Known    bool                       `json:"known"`
@@ -175,13 +178,13 @@ func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte,
 		}
 		return a.PrintJSON(b)
 	}
-	verified := "not verified: this is what the orchestrator says (--genesis FILE verifies it)"
+	verified := "not verified: as reported by the orchestrator (use --genesis FILE to verify)"
 	if b.Verified != nil {
 		verified = b.Verified.String()
 	}
 	pairs := []any{"account", b.Key}
 	if account == nil {
-		pairs = append(pairs, "state", "there is no such account")
+		pairs = append(pairs, "state", "no such account")
 	} else {
 		pairs = append(pairs, accountFields(account)...)
 	}
@@ -191,7 +194,7 @@ func showBalance(ctx context.Context, a *core.App, api *core.Client, key []byte,
 func accountFields(c *ledgerv1.Account) []any {
 	pairs := []any{"balance", core.FormatMoney(c.Balance), "stake", core.FormatMoney(c.Stake)}
 	for _, u := range c.Unbonding {
-		pairs = append(pairs, "unbonding", fmt.Sprintf("%s, free at height %d", core.FormatMoney(u.Amount), u.Release))
+		pairs = append(pairs, "unbonding", fmt.Sprintf("%s, released at height %d", core.FormatMoney(u.Amount), u.Release))
 	}
 	return append(pairs, "earned", core.FormatMoney(c.Earned), "slashed", core.FormatMoney(c.Slashed),
 		"reputation", fmt.Sprintf("%s, %d settled, %d contradicted", core.FormatPercent(c.ReputationPpm), c.Settled, c.Contradicted), "state", accountState(c))

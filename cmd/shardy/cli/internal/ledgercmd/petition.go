@@ -20,15 +20,17 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxPetition bounds a file of a petition: it must fit into a transaction.
+// maxPetitionBytes limits the size of a petition file, which must fit in a transaction. A petition
+// is a proposal together with the validators' approvals.
 const maxPetitionBytes = 64 << 10
 
 func ledgerValidators(a *core.App) *cobra.Command {
 	var genesis string
 	c := &cobra.Command{
-		Use: "validators", Short: "List the validators; change them with the approval of a quorum", Args: cobra.NoArgs,
-		Long: "Without a verb it lists who agrees on the next block, verified if there is a genesis to do it with.\n" +
-			"To change them, one proposes a file, enough of the present validators approve it, and anybody submits it.",
+		Use: "validators", Short: "List the validators, or change them with the approval of a quorum", Args: cobra.NoArgs,
+		Long: "Without a subcommand, list the validators of the next block, and verify the list if a genesis is given.\n\n" +
+			"To change the validators, write a proposal file with propose, have a quorum of the current validators sign it with\n" +
+			"approve, and send it to the ledger with submit. Any account can submit it.",
 		Example: "  shardy ledger validators",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			return listValidators(ctx, a, genesis)
@@ -64,12 +66,12 @@ func listValidators(ctx context.Context, a *core.App, genesis string) error {
 		}
 		return a.PrintJSON(doc)
 	}
-	verified := "no: this is what the orchestrator says"
+	verified := "no: as reported by the orchestrator"
 	if h.Verification != nil {
 		verified = h.Verification.String()
 	}
 	n := len(set.Validators)
-	err = a.PrintFields("version", set.Version, "quorum", fmt.Sprintf("%d of %d, %d may lie", light.Quorum(n), n, light.Faults(n)), "verified", verified)
+	err = a.PrintFields("version", set.Version, "quorum", fmt.Sprintf("%d of %d, tolerates %d faulty", light.Quorum(n), n, light.Faults(n)), "verified", verified)
 	if err != nil {
 		return err
 	}
@@ -78,8 +80,9 @@ func listValidators(ctx context.Context, a *core.App, genesis string) error {
 
 func ledgerVoid(a *core.App) *cobra.Command {
 	c := &cobra.Command{
-		Use: "void", Short: "Give a frozen penalty back, with the approval of a quorum of validators",
-		Long: "One proposes a file, enough of the present validators approve it, and anybody submits it, while the penalty is frozen.",
+		Use: "void", Short: "Refund a frozen penalty with the approval of a quorum of validators",
+		Long: "To void a penalty, write a proposal file with propose, have a quorum of the current validators sign it with approve,\n" +
+			"and send it to the ledger with submit while the penalty is still frozen. Any account can submit it.",
 	}
 	c.AddCommand(voidPropose(a), petitionApprove(a, "void", isVoid), petitionSubmit(a, "void", isVoid))
 	return c
@@ -93,9 +96,10 @@ func validatorsPropose(a *core.App) *cobra.Command {
 	var add, remove []string
 	var to, genesis string
 	c := &cobra.Command{
-		Use: "propose", Short: "Write a change of the validators that they can approve", Args: cobra.NoArgs,
-		Long: "KEY is a public key in hex or base 64, a key file or a data folder. One with a key that is there replaces it.\n" +
-			"There are 1, or 4 and more validators, and each has the stake that the rules ask for.",
+		Use: "propose", Short: "Write a proposal to add or remove validators", Args: cobra.NoArgs,
+		Long: "Write a proposal to add or remove validators. KEY is a public key in hex or base64, a key file or a data directory.\n" +
+			"Adding a key that is already a validator replaces its entry. The new set must have either 1 or at least 4 validators,\n" +
+			"each with the minimum validator stake.",
 		Example: "  shardy ledger validators propose --add ./d@dora,/ip4/192.0.2.4/tcp/7430 --remove ./c -o change.pb",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			body := new(ledgerv1.ValidatorChangeBody)
@@ -107,7 +111,7 @@ func validatorsPropose(a *core.App) *cobra.Command {
 				body.Add = append(body.Add, v)
 			}
 			if len(add)+len(remove) == 0 {
-				return core.Usagef("want --add or --remove")
+				return core.Usagef("give --add or --remove")
 			}
 			api, err := a.Dial()
 			if err != nil {
@@ -134,9 +138,9 @@ func validatorsPropose(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringArrayVar(&add, "add", nil, "KEY[@NAME[,MULTIADDR...]] who joins (may be repeated)")
-	c.Flags().StringArrayVar(&remove, "remove", nil, "KEY who leaves (may be repeated)")
-	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
+	c.Flags().StringArrayVar(&add, "add", nil, "validator to add, as KEY[@NAME[,MULTIADDR...]] (may be repeated)")
+	c.Flags().StringArrayVar(&remove, "remove", nil, "key of a validator to remove (may be repeated)")
+	core.OutputFlag(c, &to, "output", "o", "", "output file, or - for stdout")
 	genesisFlag(c, &genesis)
 	requireFlags(c, "output")
 	return c
@@ -145,7 +149,7 @@ func validatorsPropose(a *core.App) *cobra.Command {
 func voidPropose(a *core.App) *cobra.Command {
 	var orchestrator, worker, job, to, genesis string
 	c := &cobra.Command{
-		Use: "propose", Short: "Write the end of a penalty that validators can approve", Args: cobra.NoArgs,
+		Use: "propose", Short: "Write a proposal to void a penalty", Args: cobra.NoArgs,
 		Example: "  shardy ledger void propose --orchestrator 9f3c8a51 --worker 77aa01b2 --job 01jd2h7k3m5n7p9r1t3v5x7z9b -o void.pb",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			api, err := a.Dial()
@@ -172,10 +176,10 @@ func voidPropose(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringVar(&orchestrator, "orchestrator", "", "who had it slashed")
-	c.Flags().StringVar(&worker, "worker", "", "who was punished")
-	c.Flags().StringVar(&job, "job", "", "for which job")
-	core.OutputFlag(c, &to, "output", "o", "", "file to write, - for stdout")
+	c.Flags().StringVar(&orchestrator, "orchestrator", "", "key of the orchestrator that requested the penalty")
+	c.Flags().StringVar(&worker, "worker", "", "key of the penalised worker")
+	c.Flags().StringVar(&job, "job", "", "ID of the job for which the worker was penalised")
+	core.OutputFlag(c, &to, "output", "o", "", "output file, or - for stdout")
 	genesisFlag(c, &genesis)
 	requireFlags(c, "orchestrator", "worker", "job", "output")
 	return c
@@ -184,7 +188,7 @@ func voidPropose(a *core.App) *cobra.Command {
 func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition) bool) *cobra.Command {
 	var key, to string
 	c := &cobra.Command{
-		Use: "approve FILE", Short: "Sign what a file proposes, as a validator", Args: cobra.ExactArgs(1),
+		Use: "approve FILE", Short: "Sign a proposal as a validator", Args: cobra.ExactArgs(1),
 		Example: "  shardy ledger " + noun + " approve change.pb --key /var/lib/shardy --yes",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if to == "" {
@@ -214,8 +218,8 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 			return writePetition(ctx, a, to, p)
 		}),
 	}
-	c.Flags().StringVar(&key, "key", "", "who approves: data folder or key file of a validator")
-	core.OutputFlag(c, &to, "output", "o", "", "file to write (default: the same)")
+	c.Flags().StringVar(&key, "key", "", "the approving validator's key file or data directory")
+	core.OutputFlag(c, &to, "output", "o", "", "output file (default: overwrite FILE)")
 	requireFlags(c, "key")
 	return c
 }
@@ -223,7 +227,7 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) bool) *cobra.Command {
 	var s txFlags
 	c := &cobra.Command{
-		Use: "submit FILE", Short: "Hand in what enough validators have approved", Args: cobra.ExactArgs(1),
+		Use: "submit FILE", Short: "Submit a proposal that a quorum of validators has approved", Args: cobra.ExactArgs(1),
 		Example: "  shardy ledger " + noun + " submit change.pb --key /var/lib/shardy",
 		RunE: runAction(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
 			p, err := readPetition(a, args[0], isKind)
@@ -231,7 +235,7 @@ func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) 
 				return nil, err
 			}
 			if _, approvals := signedText(p); len(approvals) == 0 {
-				return nil, core.Usagef("%s: nobody has approved it", args[0])
+				return nil, core.Usagef("%s has no approvals", args[0])
 			}
 			if v := p.GetVoid(); v != nil {
 				return &ledgerv1.Action{Kind: &ledgerv1.Action_VoidSlash{VoidSlash: v}}, nil
@@ -243,7 +247,8 @@ func petitionSubmit(a *core.App, noun string, isKind func(*operatorv1.Petition) 
 	return c
 }
 
-// petitionText is what is signed to approve a petition, and who has.
+// signedText returns the bytes that a validator signs to approve p, and the approvals collected so
+// far.
 func signedText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.ValidatorSignature) {
 	if v := p.GetVoid(); v != nil {
 		return seal.VoidText(p.ChainId, v.Body), v.Approvals
@@ -251,7 +256,7 @@ func signedText(p *operatorv1.Petition) (text []byte, approvals []*ledgerv1.Vali
 	return seal.ValidatorsText(p.GetChainId(), p.GetValidators().GetBody()), p.GetValidators().GetApprovals()
 }
 
-// approve adds a signature, in place of one by the same key.
+// approve signs p with key, replacing any earlier approval by the same key.
 func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
 	text, approvals := signedText(p)
 	public := core.PublicKey(key)
@@ -264,7 +269,8 @@ func approve(p *operatorv1.Petition, key ed25519.PrivateKey) {
 	}
 }
 
-// readPetition reads a petition of one kind. Signatures that are none are refused here, where the culprit is at hand.
+// readPetition reads a petition and checks its kind. It rejects invalid signatures here, where the
+// error can name the file and the validator.
 func readPetition(a *core.App, file string, isKind func(*operatorv1.Petition) bool) (*operatorv1.Petition, error) {
 	encoded, err := a.ReadBinary(file, maxPetitionBytes)
 	if err != nil {
@@ -275,7 +281,7 @@ func readPetition(a *core.App, file string, isKind func(*operatorv1.Petition) bo
 	case err != nil:
 		return nil, core.Exitf(core.ExitRefused, "%s: %w", file, err)
 	case !isKind(p):
-		return nil, core.Exitf(core.ExitRefused, "%s is about something else: %s", file, petitionLines(p)[0])
+		return nil, core.Exitf(core.ExitRefused, "%s is a different kind of proposal: %s", file, petitionLines(p)[0])
 	}
 	return p, nil
 }
@@ -283,7 +289,7 @@ func readPetition(a *core.App, file string, isKind func(*operatorv1.Petition) bo
 func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
 	p := new(operatorv1.Petition)
 	if err := proto.Unmarshal(encoded, p); err != nil || p.GetWhat() == nil || p.ChainId == "" {
-		return nil, fmt.Errorf("it is no petition")
+		return nil, fmt.Errorf("not a proposal file")
 	}
 	var err error
 	if v := p.GetVoid(); v != nil {
@@ -292,26 +298,26 @@ func parsePetition(encoded []byte) (*operatorv1.Petition, error) {
 		err = proto.Unmarshal(p.GetValidators().GetBody(), new(ledgerv1.ValidatorChangeBody))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("it is no petition: %w", err)
+		return nil, fmt.Errorf("not a proposal file: %w", err)
 	}
 	text, approvals := signedText(p)
 	for _, s := range approvals {
 		if !seal.Verify(s.GetValidator(), text, s.GetSignature()) {
-			return nil, fmt.Errorf("the approval of %x is not signed by it", s.GetValidator())
+			return nil, fmt.Errorf("the approval by %x has an invalid signature", s.GetValidator())
 		}
 	}
 	return p, nil
 }
 
-// petitionLines say what a petition asks for, and who has approved it.
+// petitionLines describes the proposal in p and lists its approvals.
 func petitionLines(p *operatorv1.Petition) (lines []string) {
 	if v := p.GetVoid(); v != nil {
 		b := new(ledgerv1.SlashVoidBody)
-		_ = proto.Unmarshal(v.Body, b) // it was parsed
+		_ = proto.Unmarshal(v.Body, b) // cannot fail: the body was parsed or built earlier
 		lines = append(lines, fmt.Sprintf("on %s, void the penalty of %x for job %s of %x", p.ChainId, b.Worker, b.Job, b.Orchestrator))
 	} else {
 		b := new(ledgerv1.ValidatorChangeBody)
-		_ = proto.Unmarshal(p.GetValidators().GetBody(), b) // it was parsed
+		_ = proto.Unmarshal(p.GetValidators().GetBody(), b) // cannot fail: the body was parsed or built earlier
 		lines = append(lines, fmt.Sprintf("on %s, make version %d of the validators:", p.ChainId, b.Version))
 		for _, v := range b.Add {
 			lines = append(lines, strings.TrimRight(fmt.Sprintf("  add %x %s %s", v.Key, v.Name, strings.Join(v.Addresses, " ")), " "))

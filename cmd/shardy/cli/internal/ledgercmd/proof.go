@@ -14,10 +14,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// maxProofFile bounds a file of a proof: a change of the validators may carry all of them, and there may be many.
+// maxProofFile limits the size of a proof file, in bytes. It is generous because a proof may
+// contain many validator changes, each of which may list all validators.
 const maxProofFile = 64 << 20
 
-// placeText says what a proof is about.
+// describeEntry names the state entry that r selects.
 func describeEntry(r *operatorv1.GetProofRequest) string {
 	switch p := r.GetPlace().(type) {
 	case *operatorv1.GetProofRequest_Account:
@@ -33,14 +34,14 @@ func describeEntry(r *operatorv1.GetProofRequest) string {
 	case *operatorv1.GetProofRequest_Supply:
 		return "supply"
 	case *operatorv1.GetProofRequest_Params:
-		return "rules"
+		return "parameters"
 	case *operatorv1.GetProofRequest_Penalty:
 		return fmt.Sprintf("penalty of %x for job %s of %x", p.Penalty.GetWorker(), p.Penalty.GetJob(), p.Penalty.GetOrchestrator())
 	}
-	return "nothing"
+	return "unknown entry"
 }
 
-// proofFlags say of what a proof is wanted.
+// proofFlags holds the flags of "ledger proof".
 type proofFlags struct {
 	validators, supply, params       bool
 	anchor, settled, escrow, penalty string
@@ -50,10 +51,11 @@ type proofFlags struct {
 func ledgerProof(a *core.App) *cobra.Command {
 	var f proofFlags
 	c := &cobra.Command{
-		Use: "proof [KEY]", Short: "Prove an account, or another part of the state, to somebody who has only the genesis", Args: cobra.MaximumNArgs(1),
-		Long: "Proof writes a file with all that it takes: the block's header, the validators' signatures under it, the way to\n" +
-			"the place in its state, and how the validators of genesis became those who signed. --check verifies it offline.\n" +
-			"Without a KEY and without a flag that names something else it proves nothing. What is not there is proven not to be.",
+		Use: "proof [KEY]", Short: "Write or check a proof of an account or another entry of the ledger's state", Args: cobra.MaximumNArgs(1),
+		Long: "Write a proof that anyone who has the genesis can verify offline with --check. It contains the block header, the\n" +
+			"validators' signatures, the Merkle path to the entry, and the changes of the validator set since the genesis.\n\n" +
+			"Select exactly one entry: an account by its KEY, or another entry with one of the flags. If the entry does not exist,\n" +
+			"the proof shows its absence.",
 		Example: "  shardy ledger proof 9f3c8a51 -o account.proof --genesis lab.genesis\n" +
 			"  shardy ledger proof --settled 9f3c8a51/01jd2h7k3m5n7p9r1t3v5x7z9b -o job.proof\n" +
 			"  shardy ledger proof --check account.proof --genesis lab.genesis",
@@ -65,20 +67,20 @@ func ledgerProof(a *core.App) *cobra.Command {
 		}),
 	}
 	fl := c.Flags()
-	fl.BoolVar(&f.validators, "validators", false, "prove who agrees on the next block")
-	fl.BoolVar(&f.supply, "supply", false, "prove where all the money is")
-	fl.BoolVar(&f.params, "params", false, "prove the rules")
-	fl.StringVar(&f.anchor, "anchor", "", "prove the last log checkpoint of an orchestrator: KEY")
-	fl.StringVar(&f.settled, "settled", "", "prove what a job was settled with: ORCHESTRATOR/JOB")
-	fl.StringVar(&f.escrow, "escrow", "", "prove what is locked for a job: ORCHESTRATOR/JOB")
-	fl.StringVar(&f.penalty, "penalty", "", "prove a penalty that is frozen: ORCHESTRATOR/WORKER/JOB")
-	core.OutputFlag(c, &f.to, "output", "o", "-", "file to write, - for stdout")
-	fl.StringVar(&f.check, "check", "", "check a proof offline; needs --genesis FILE")
+	fl.BoolVar(&f.validators, "validators", false, "prove the validator set of the next block")
+	fl.BoolVar(&f.supply, "supply", false, "prove the money supply and its breakdown")
+	fl.BoolVar(&f.params, "params", false, "prove the ledger's parameters")
+	fl.StringVar(&f.anchor, "anchor", "", "prove the latest anchored log checkpoint of the orchestrator with this key")
+	fl.StringVar(&f.settled, "settled", "", "prove the settlement of a job, given as ORCHESTRATOR/JOB")
+	fl.StringVar(&f.escrow, "escrow", "", "prove the escrow of a job, given as ORCHESTRATOR/JOB")
+	fl.StringVar(&f.penalty, "penalty", "", "prove a frozen penalty, given as ORCHESTRATOR/WORKER/JOB")
+	core.OutputFlag(c, &f.to, "output", "o", "-", "output file, or - for stdout")
+	fl.StringVar(&f.check, "check", "", "verify this proof file offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
 	return c
 }
 
-// place is the one thing that the arguments name.
+// request returns the proof request for the one state entry that the arguments and flags select.
 func (f proofFlags) request(ctx context.Context, api *core.Client, args []string) (*operatorv1.GetProofRequest, error) {
 	var found []*operatorv1.GetProofRequest
 	add := func(p *operatorv1.GetProofRequest, err error) error {
@@ -124,7 +126,7 @@ func (f proofFlags) request(ctx context.Context, api *core.Client, args []string
 		found = append(found, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Params{Params: true}})
 	}
 	if len(found) != 1 {
-		return nil, core.Usagef("want one thing to prove: a KEY, or one of --validators, --supply, --params, --anchor, --settled, --escrow, --penalty")
+		return nil, core.Usagef("select exactly one entry to prove: a KEY, or one of --validators, --supply, --params, --anchor, --settled, --escrow, --penalty")
 	}
 	return found[0], nil
 }
@@ -153,7 +155,7 @@ func parsePenaltyRef(ctx context.Context, c *core.Client, text string) (*operato
 
 func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) error {
 	if f.to == "-" && core.IsTerminal(a.Out) {
-		return core.Usagef("a proof is not text: -o FILE")
+		return core.Usagef("refusing to write a binary proof to the terminal: use -o FILE")
 	}
 	api, err := a.Dial()
 	if err != nil {
@@ -183,7 +185,7 @@ func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) e
 		return err
 	}
 	if !trusted {
-		a.Logf("the genesis %x is what the orchestrator says: whoever checks the proof needs one that they trust", root.Hash)
+		a.Logf("the genesis %x came from the orchestrator: check the proof against a genesis that you trust", root.Hash)
 	}
 	return showProof(a, f.to, len(encoded), file, h)
 }
@@ -191,9 +193,9 @@ func writeProof(ctx context.Context, a *core.App, args []string, f proofFlags) e
 func checkProofFile(a *core.App, args []string, f proofFlags) error {
 	switch {
 	case len(args) > 0:
-		return core.Usagef("--check takes no KEY: the proof says what it is about")
+		return core.Usagef("--check takes no KEY: the proof identifies its entry")
 	case f.genesis == "" || core.IsHex32(f.genesis):
-		return core.Usagef("--check needs --genesis FILE")
+		return core.Usagef("--check requires --genesis FILE")
 	}
 	root, err := readGenesisFile(a, f.genesis)
 	if err != nil {
@@ -205,16 +207,16 @@ func checkProofFile(a *core.App, args []string, f proofFlags) error {
 	}
 	file := new(operatorv1.ProofFile)
 	if err := proto.Unmarshal(encoded, file); err != nil {
-		return core.Exitf(core.ExitRefused, "%s is no proof: %w", f.check, err)
+		return core.Exitf(core.ExitRefused, "%s is not a proof file: %w", f.check, err)
 	}
 	h, err := ledgerverify.CheckProof(root, file)
 	if err != nil {
-		return core.Exitf(core.ExitRefused, "%s does not hold: %w", f.check, err)
+		return core.Exitf(core.ExitRefused, "%s failed verification: %w", f.check, err)
 	}
 	return showProof(a, f.check, len(encoded), file, h)
 }
 
-// showProof says what a proof shows.
+// showProof prints the entry that a verified proof establishes.
 func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h ledgerverify.StateValue) error {
 	if a.JSON {
 		doc := map[string]any{
@@ -228,7 +230,7 @@ func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h
 	}
 	pairs := []any{"proven", describeEntry(file.Place)}
 	if h.Value == nil {
-		pairs = append(pairs, "state", "there is no such thing")
+		pairs = append(pairs, "state", "no such entry")
 	} else {
 		pairs = append(pairs, valueFields(h.Value)...)
 	}
@@ -237,7 +239,7 @@ func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h
 	return a.PrintFields(pairs...)
 }
 
-// valueFacts are what lies in the state, for people.
+// valueFields formats a state entry as name-value pairs for PrintFields.
 func valueFields(m proto.Message) []any {
 	switch v := m.(type) {
 	case *ledgerv1.Account:
@@ -266,7 +268,7 @@ func valueFields(m proto.Message) []any {
 	case *ledgerv1.Params:
 		return paramFields(v)
 	case *ledgerv1.Penalty:
-		return []any{"amount", core.FormatMoney(v.Amount), "due at", v.Due, "to", fmt.Sprintf("%d who were right", len(v.Beneficiaries))}
+		return []any{"amount", core.FormatMoney(v.Amount), "due at", v.Due, "to", fmt.Sprintf("%d workers with the correct result", len(v.Beneficiaries))}
 	}
 	return nil
 }

@@ -13,7 +13,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// receiptFlags say which receipts are wanted, and what to do with them.
+// receiptFlags holds the flags of "worker receipts".
 type receiptFlags struct {
 	keyFile, dir      string
 	job, orchestrator string
@@ -26,11 +26,16 @@ type receiptFlags struct {
 func workerReceipts(a *core.App) *cobra.Command {
 	var f receiptFlags
 	c := &cobra.Command{
-		Use: "receipts", Short: "Show what orchestrators have signed about this worker, and hold it against the ledger", Args: cobra.NoArgs,
-		Long: "Receipts lists what a worker on this machine has kept, the newest first: results that orchestrators recorded, results\n" +
-			"and admissions that they refused. With --check each recorded result is held against the ledger: paid, or settled\n" +
-			"without this worker (cheated), or settled with another result (contradicted, or slashed), or not settled (open).\n" +
-			"--export writes a proof of having been cheated, which --verify checks offline for whoever has the genesis.",
+		Use: "receipts", Short: "List this worker's signed receipts and check them against the ledger", Args: cobra.NoArgs,
+		Long: "List the receipts that a worker on this machine has stored, newest first. Orchestrators sign a receipt when they\n" +
+			"record a result, refuse a result, or refuse to admit the worker.\n\n" +
+			"With --check, each recorded result is looked up in the ledger. The main outcomes are:\n" +
+			"  paid          the worker was paid for the result\n" +
+			"  cheated       the job was settled without this worker\n" +
+			"  contradicted  the job was settled with a different result\n" +
+			"  slashed       contradicted, and the worker was penalised\n" +
+			"  open          the job is not settled yet\n\n" +
+			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
 		Example: "  shardy worker receipts\n  shardy worker receipts --check --genesis lab.genesis\n" +
 			"  shardy worker receipts --export cheated.claim --job 01jd2h7k3m5n7p9r1t3v5x7z9b\n" +
 			"  shardy worker receipts --verify cheated.claim --genesis lab.genesis",
@@ -50,18 +55,19 @@ func workerReceipts(a *core.App) *cobra.Command {
 	}
 	fl := c.Flags()
 	workerKeyFlag(c, &f.keyFile)
-	fl.StringVar(&f.dir, "receipts-dir", "", "folder of the receipts, or a file that a browser has saved (default: beside the key file)")
-	fl.StringVar(&f.job, "job", "", "only this job")
-	fl.StringVar(&f.orchestrator, "orchestrator", "", "only this orchestrator: the beginning of its key")
-	fl.Uint32Var(&f.limit, "limit", 100, "receipts to show, the newest; 0 for all")
-	fl.BoolVar(&f.check, "check", false, "hold each against the ledger")
-	core.OutputFlag(c, &f.to, "export", "", "", "write a proof of having been cheated to this file")
-	fl.StringVar(&f.verify, "verify", "", "check such a proof offline; needs --genesis FILE")
+	fl.StringVar(&f.dir, "receipts-dir", "", "receipts directory, or a receipts file saved by a browser worker (default: next to the key file)")
+	fl.StringVar(&f.job, "job", "", "show only receipts for this job")
+	fl.StringVar(&f.orchestrator, "orchestrator", "", "show only receipts from the orchestrator whose key has this prefix")
+	fl.Uint32Var(&f.limit, "limit", 100, "maximum number of receipts to show, newest first; 0 for all")
+	fl.BoolVar(&f.check, "check", false, "check each recorded result against the ledger")
+	core.OutputFlag(c, &f.to, "export", "", "", "write a proof that the worker was cheated to this file")
+	fl.StringVar(&f.verify, "verify", "", "verify a file written by --export, offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)
 	return c
 }
 
-// keptReceipts reads what is wanted, the newest first. A receipt whose signature is not in order is none.
+// loadReceipts returns the stored receipts that match the flags, newest first. It skips receipts
+// with an invalid signature.
 func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, error) {
 	dir := f.dir
 	if dir == "" {
@@ -85,20 +91,21 @@ func loadReceipts(a *core.App, f receiptFlags) ([]*ledgerverify.ReceiptRow, erro
 		return nil, err
 	}
 	if torn > 0 {
-		a.Logf("%d files in %s end in the middle of a receipt, as after a crash", torn, dir)
+		a.Logf("%d files in %s end with an incomplete receipt, possibly after a crash", torn, dir)
 	}
 	if invalid > 0 {
-		a.Logf("%d entries in %s are not signed by the orchestrator that they name: passed over", invalid, dir)
+		a.Logf("skipped %d entries in %s that are not signed by the orchestrator they name", invalid, dir)
 	}
 	slices.SortStableFunc(rows, func(x, y *ledgerverify.ReceiptRow) int { return int(min(max(y.AtUs-x.AtUs, -1), 1)) })
 	if f.limit > 0 && len(rows) > int(f.limit) {
-		a.Logf("%d older receipts are not shown: --limit 0 shows all", len(rows)-int(f.limit))
+		a.Logf("%d older receipts are not shown: use --limit 0 to show all", len(rows)-int(f.limit))
 		rows = rows[:f.limit]
 	}
 	return rows, nil
 }
 
-// printReceipts prints rows as a table, or as one document.
+// printReceipts prints rows as a table or as JSON. If checked is set, the table includes the
+// ledger's columns.
 func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) error {
 	if a.JSON {
 		if rows == nil {
@@ -131,7 +138,7 @@ func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) e
 	})
 }
 
-// ledgerText is a verdict for people.
+// verdictText formats the verdict for the LEDGER column.
 func verdictText(c *ledgerverify.ReceiptResult) string {
 	text := strings.ReplaceAll(c.Verdict, "_", " ")
 	if c.Verdict == ledgerverify.VerdictCheated && c.Proven {
@@ -140,10 +147,11 @@ func verdictText(c *ledgerverify.ReceiptResult) string {
 	return text
 }
 
-// shorten is the beginning of a hash or key.
+// shortHash returns the first 16 digits of a hex-encoded hash or key.
 func shortHash(hex string) string { return hex[:min(16, len(hex))] }
 
-// checkReceipts answers what became of every recorded result.
+// checkReceipts looks up each recorded result in the ledger, and then prints the outcomes or
+// exports a claim.
 func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*ledgerverify.ReceiptRow) error {
 	api, err := a.Dial()
 	if err != nil {
@@ -154,7 +162,7 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*led
 		return err
 	}
 	if !trusted {
-		a.Logf("the genesis %x is what the orchestrator says: name one that you trust with --genesis", root.Hash)
+		a.Logf("the genesis %x came from the orchestrator: use --genesis to give one that you trust", root.Hash)
 	}
 	claims, err := ledgerverify.CheckReceipts(ctx, api, root, rows)
 	if err != nil {
@@ -167,7 +175,7 @@ func checkReceipts(ctx context.Context, a *core.App, f receiptFlags, rows []*led
 		return err
 	}
 	if n := len(claims); n > 0 {
-		return core.Exitf(core.ExitFailed, "%d recorded results were settled without this worker: --export FILE --job JOB writes the proof", n)
+		return core.Exitf(core.ExitFailed, "%d recorded results were settled without this worker: use --export FILE --job JOB to write a proof", n)
 	}
 	return nil
 }

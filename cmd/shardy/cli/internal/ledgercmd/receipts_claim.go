@@ -13,7 +13,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// exportClaim writes the proof of having been cheated.
+// exportClaim writes a claim, the proof that the worker was cheated. There must be exactly one.
 func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerverify.Genesis, claims []*ledgerv1.Claim, rows []*ledgerverify.ReceiptRow) error {
 	switch n := len(claims); {
 	case n == 0:
@@ -22,7 +22,7 @@ func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerv
 		}
 		return core.Exitf(core.ExitRefused, "none of these receipts proves that this worker was cheated")
 	case n > 1:
-		return core.Usagef("%d of these receipts prove that this worker was cheated: name one with --job and --orchestrator", n)
+		return core.Usagef("%d of these receipts prove that this worker was cheated: select one with --job and --orchestrator", n)
 	}
 	encoded, err := proto.MarshalOptions{Deterministic: true}.Marshal(claims[0])
 	if err != nil {
@@ -38,10 +38,10 @@ func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerv
 	return showClaim(a, f.to, len(encoded), root, v)
 }
 
-// verifyClaim checks a proof of having been cheated with nothing but a genesis.
+// verifyClaim verifies a claim file offline, using only the genesis.
 func verifyClaim(a *core.App, f receiptFlags) error {
 	if f.genesis == "" || core.IsHex32(f.genesis) {
-		return core.Usagef("--verify needs --genesis FILE")
+		return core.Usagef("--verify requires --genesis FILE")
 	}
 	root, err := readGenesisFile(a, f.genesis)
 	if err != nil {
@@ -53,16 +53,16 @@ func verifyClaim(a *core.App, f receiptFlags) error {
 	}
 	c, err := claim.Decode(encoded)
 	if err != nil {
-		return core.Exitf(core.ExitRefused, "%s is no claim: %w", f.verify, err)
+		return core.Exitf(core.ExitRefused, "%s is not a claim file: %w", f.verify, err)
 	}
 	v, err := claim.Check(c, *root.LightClient())
 	if err != nil {
-		return core.Exitf(core.ExitRefused, "%s proves nothing: %w", f.verify, err)
+		return core.Exitf(core.ExitRefused, "%s failed verification: %w", f.verify, err)
 	}
 	return showClaim(a, f.verify, len(encoded), root, v)
 }
 
-// showClaim says what a claim proves.
+// showClaim prints the facts that a verified claim establishes.
 func showClaim(a *core.App, name string, size int, root *ledgerverify.Genesis, v claim.Verdict) error {
 	paid := make([]string, len(v.Paid))
 	for i, key := range v.Paid {
@@ -78,12 +78,12 @@ func showClaim(a *core.App, name string, size int, root *ledgerverify.Genesis, v
 	}
 	pairs := []any{
 		"proven", "the worker was cheated", "worker", core.Hex(v.Worker), "by orchestrator", core.Hex(v.Orchestrator), "job", v.Job,
-		"its result", fmt.Sprintf("%x, recorded %s", v.Checksum, core.FormatTime(v.RecordedUs)),
-		"settled with it", fmt.Sprintf("block %d, %s, transaction %x", v.Height, core.FormatTime(v.TimeUs), v.Transaction),
+		"result", fmt.Sprintf("%x, recorded %s", v.Checksum, core.FormatTime(v.RecordedUs)),
+		"settled in", fmt.Sprintf("block %d, %s, transaction %x", v.Height, core.FormatTime(v.TimeUs), v.Transaction),
 		"price", core.FormatMoney(v.Price),
 	}
 	for _, key := range paid {
 		pairs = append(pairs, "paid", key)
 	}
-	return a.PrintFields(append(pairs, "ledger", fmt.Sprintf("%s, which begins with %x", v.Chain, root.Hash), "file", fmt.Sprintf("%s, %s", name, core.FormatBytes(uint64(size))))...)
+	return a.PrintFields(append(pairs, "ledger", fmt.Sprintf("%s, genesis %x", v.Chain, root.Hash), "file", fmt.Sprintf("%s, %s", name, core.FormatBytes(uint64(size))))...)
 }

@@ -18,11 +18,11 @@ import (
 )
 
 const (
-	maxValidityBlocks = 100              // blocks that a transaction of this program may wait
-	maxWaitPerRequest = 30 * time.Second // that one call waits for a block: proxies cut a quiet connection after a minute
+	maxValidityBlocks = 100              // number of blocks for which a transaction from this program stays valid
+	maxWaitPerRequest = 30 * time.Second // proxies close idle connections after a minute
 )
 
-// sending is how a transaction is signed and waited for.
+// txFlags holds the flags of the commands that sign and submit a transaction.
 type txFlags struct {
 	key     string
 	genesis string
@@ -30,17 +30,18 @@ type txFlags struct {
 }
 
 func (s *txFlags) addFlags(c *cobra.Command) {
-	c.Flags().StringVar(&s.key, "key", "", "who signs: key file of a worker or orchestrator, or data folder of an orchestrator")
+	c.Flags().StringVar(&s.key, "key", "", "signing key: a worker's or orchestrator's key file, or an orchestrator's data directory")
 	s.addCommonFlags(c)
 	requireFlags(c, "key")
 }
 
 func (s *txFlags) addCommonFlags(c *cobra.Command) {
-	c.Flags().DurationVar(&s.wait, "wait", 30*time.Second, "how long to wait for the block, 0: not at all")
+	c.Flags().DurationVar(&s.wait, "wait", 30*time.Second, "how long to wait for the transaction to be included in a block (0: do not wait)")
 	genesisFlag(c, &s.genesis)
 }
 
-// act makes a command that sends one action. What it is may depend on who signs, and on how the ledger stands.
+// runAction returns a RunE function that builds one action from the arguments and sends it in a
+// transaction.
 func runAction(a *core.App, s *txFlags, build func(ctx context.Context, args []string) (*ledgerv1.Action, error)) func(*cobra.Command, []string) error {
 	return a.RunE(func(ctx context.Context, args []string) error {
 		action, err := build(ctx, args)
@@ -51,7 +52,7 @@ func runAction(a *core.App, s *txFlags, build func(ctx context.Context, args []s
 	})
 }
 
-// actAmount completes a command that sends one action, of an AMOUNT.
+// amountCommand completes c as a command that takes an AMOUNT argument and sends one action.
 func amountCommand(a *core.App, c *cobra.Command, flags func(*txFlags, *cobra.Command), action func(text string) (*ledgerv1.Action, error)) *cobra.Command {
 	var s txFlags
 	c.Args = cobra.ExactArgs(1)
@@ -60,7 +61,8 @@ func amountCommand(a *core.App, c *cobra.Command, flags func(*txFlags, *cobra.Co
 	return c
 }
 
-// send signs a transaction, hands it to the orchestrator, waits for its block and says what became of it.
+// sendTransaction signs a transaction, submits it to the orchestrator, waits for its block and
+// prints the result.
 func sendTransaction(ctx context.Context, a *core.App, s *txFlags, actions ...*ledgerv1.Action) error {
 	key, err := core.LoadSigner(s.key)
 	if err != nil {
@@ -85,7 +87,8 @@ func sendTransaction(ctx context.Context, a *core.App, s *txFlags, actions ...*l
 	return showSent(a, res, s.wait)
 }
 
-// stand is how the ledger stands. One with another genesis than the trusted one is refused.
+// fetchStatus returns the status of the orchestrator's ledger. If there is a trusted genesis, the
+// ledger must match it.
 func fetchStatus(ctx context.Context, a *core.App, api *core.Client, genesis string) (*operatorv1.GetLedgerResponse, error) {
 	status, err := api.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
 	if err != nil {
@@ -96,12 +99,13 @@ func fetchStatus(ctx context.Context, a *core.App, api *core.Client, genesis str
 		return nil, err
 	}
 	if root != nil && (!bytes.Equal(status.Genesis, root.Hash[:]) || status.ChainId != root.State.Chain()) {
-		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger %s begins with %x, not with %x", status.ChainId, status.Genesis, root.Hash)
+		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger %s has genesis %x, not %x", status.ChainId, status.Genesis, root.Hash)
 	}
 	return status, nil
 }
 
-// signed makes a transaction that is good for the next blocks.
+// signTransaction returns a signed, encoded transaction that is valid for at most
+// maxValidityBlocks.
 func signTransaction(status *operatorv1.GetLedgerResponse, key ed25519.PrivateKey, actions []*ledgerv1.Action) ([]byte, error) {
 	salt := make([]byte, 16)
 	rand.Read(salt) // never fails
@@ -115,7 +119,8 @@ func signTransaction(status *operatorv1.GetLedgerResponse, key ed25519.PrivateKe
 	return tx, nil
 }
 
-// submit hands a transaction over until it is in a block or the wait is over. Repeating it changes nothing.
+// submit submits tx repeatedly until it is in a block or wait has elapsed. Submitting is
+// idempotent.
 func submit(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) (*operatorv1.SubmitTransactionResponse, error) {
 	end := time.Now().Add(wait)
 	for {
@@ -129,16 +134,16 @@ func submit(ctx context.Context, c *core.Client, tx []byte, wait time.Duration) 
 	}
 }
 
-// receiptError is a transaction that is in a block and has failed.
+// A receiptError reports that a transaction was included in a block but failed.
 type receiptError struct{ receipt *ledgerv1.Receipt }
 
-// reason is the typed code, for example INSUFFICIENT_BALANCE.
+// FailureReason returns the receipt's code, for example INSUFFICIENT_BALANCE.
 func (e *receiptError) FailureReason() string {
 	return strings.ToUpper(core.EnumName(e.receipt.GetCode()))
 }
 
 func (e *receiptError) Error() string {
-	text := "the ledger refuses: " + e.FailureReason()
+	text := "transaction failed: " + e.FailureReason()
 	if d := e.receipt.GetDetail(); d != "" {
 		text += ": " + d
 	}
@@ -148,7 +153,7 @@ func (e *receiptError) Error() string {
 	return text
 }
 
-// receiptFailure is the error of a receipt; nil for a good one.
+// receiptFailure returns the error for a failed receipt, or nil for a successful one.
 func receiptFailure(r *ledgerv1.Receipt) error {
 	if r.GetCode() == ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 		return nil
@@ -176,15 +181,17 @@ func showSent(a *core.App, res *operatorv1.SubmitTransactionResponse, wait time.
 	case res.Height != 0:
 		return receiptFailure(res.Receipt)
 	case wait > 0:
-		return core.Exitf(core.ExitTimeout, "it is in no block after %s, and may still come: shardy ledger tx %s", wait, core.ShortID(res.Id))
+		return core.Exitf(core.ExitTimeout, "the transaction is not in a block after %s, but may still be included: check with shardy ledger tx %s", wait, core.ShortID(res.Id))
 	}
 	return nil
 }
 
 func ledgerStake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
-		Use: "stake AMOUNT", Short: "Bind money of your balance until your stake is this high",
-		Long:    "Stake raises the stake of the key to AMOUNT; one that is that high stays as it is, so a repeat does no harm.\n" + core.AmountHelp,
+		Use: "stake AMOUNT", Short: "Raise your stake to AMOUNT, using funds from your balance",
+		Long: "Raise the stake of the signing key to AMOUNT, using funds from its balance. A stake that is already that high is left\n" +
+			"unchanged, so the command is safe to repeat.\n\n" +
+			core.AmountHelp,
 		Example: "  shardy ledger stake 20000 --key /var/lib/shardy",
 	}, (*txFlags).addFlags, stakeAction)
 }
@@ -201,7 +208,7 @@ func unstakeAction(text string) (*ledgerv1.Action, error) {
 
 func ledgerUnstake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
-		Use: "unstake AMOUNT", Short: "Take money out of your stake; it is free when the unbonding is over",
+		Use: "unstake AMOUNT", Short: "Withdraw AMOUNT from your stake; it is released after the unbonding period",
 		Long: core.AmountHelp, Example: "  shardy ledger unstake 12.5 --key /var/lib/shardy",
 	}, (*txFlags).addFlags, unstakeAction)
 }
@@ -209,11 +216,13 @@ func ledgerUnstake(a *core.App) *cobra.Command {
 func ledgerTransfer(a *core.App) *cobra.Command {
 	var s txFlags
 	c := &cobra.Command{
-		Use: "transfer TO AMOUNT", Short: "Give money to another key", Args: cobra.ExactArgs(2),
-		Long:    "TO is a whole public key (hex or base 64), a key file or a data folder: not the first characters of a key.\n" + core.AmountHelp,
+		Use: "transfer TO AMOUNT", Short: "Transfer funds to another account", Args: cobra.ExactArgs(2),
+		Long: "Transfer funds to another account. TO is a full public key in hex or base64, a key file or a data directory. A key\n" +
+			"prefix is not accepted.\n\n" +
+			core.AmountHelp,
 		Example: "  shardy ledger transfer 9f3c8a51e07d44b2c6a90b1f5e7d3c28aa41f06be9d25c7780134e5f6a7b8c9d 12.5 --key /var/lib/shardy",
 		RunE: runAction(a, &s, func(_ context.Context, args []string) (*ledgerv1.Action, error) {
-			to, err := core.LoadPublicKey("receiver", args[0])
+			to, err := core.LoadPublicKey("recipient", args[0])
 			if err != nil {
 				return nil, err
 			}
@@ -228,7 +237,7 @@ func ledgerTransfer(a *core.App) *cobra.Command {
 func ledgerUnjail(a *core.App) *cobra.Command {
 	var s txFlags
 	c := &cobra.Command{
-		Use: "unjail", Short: "End your jail when its time is over", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
+		Use: "unjail", Short: "Release your account from jail after the jail period has ended", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
 		RunE: runAction(a, &s, func(context.Context, []string) (*ledgerv1.Action, error) {
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_Unjail{Unjail: &ledgerv1.Unjail{}}}, nil
 		}),

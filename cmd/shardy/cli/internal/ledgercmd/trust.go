@@ -12,11 +12,12 @@ import (
 )
 
 func genesisFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "genesis", "", "genesis file, or its hash, to hold the answers against (default: the context's)")
+	c.Flags().StringVar(to, "genesis", "", "trusted genesis file, or its hash, against which answers are verified (default: from the context)")
 }
 
-// root is the genesis that is trusted: of a file, or with a hash of which the orchestrator has the bytes. Nil: the flag is
-// empty, and the context has none.
+// trustedGenesis returns the genesis that the --genesis flag or the context names, or nil if
+// neither does. A file is read locally. For a hash, the genesis is fetched from the orchestrator
+// and must have that hash.
 func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (*ledgerverify.Genesis, error) {
 	if given == "" {
 		r, err := a.ResolveSettings()
@@ -36,12 +37,13 @@ func trustedGenesis(ctx context.Context, a *core.App, api *core.Client, given st
 		return nil, err
 	}
 	if got := core.Hex(root.Hash[:]); !strings.EqualFold(got, given) {
-		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger begins with %s, not with %s", got, given)
+		return nil, core.Exitf(core.ExitRefused, "the orchestrator's ledger has genesis %s, not %s", got, given)
 	}
 	return root, nil
 }
 
-// anyRoot is the genesis that is trusted, or else the one that the orchestrator claims.
+// trustedOrFetchedGenesis returns the trusted genesis if there is one, and otherwise the one that
+// the orchestrator reports.
 func trustedOrFetchedGenesis(ctx context.Context, a *core.App, api *core.Client, given string) (root *ledgerverify.Genesis, trusted bool, err error) {
 	if root, err = trustedGenesis(ctx, a, api, given); root != nil || err != nil {
 		return root, true, err

@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// WorkerKeyFile is where a worker keeps its key unless it is told otherwise.
+// WorkerKeyFile returns the default path of a worker's key file.
 func WorkerKeyFile() string {
 	dir, err := os.UserConfigDir()
 	if err != nil {
@@ -20,10 +20,10 @@ func WorkerKeyFile() string {
 }
 
 func workerKeyFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "key-file", WorkerKeyFile(), "the worker's identity")
+	c.Flags().StringVar(to, "key-file", WorkerKeyFile(), "file with the worker's private key, which is its identity")
 }
 
-// workerFlags are those of a transaction that the worker signs.
+// addWorkerFlags adds the flags for a transaction that is signed with the worker's key.
 func (s *txFlags) addWorkerFlags(c *cobra.Command) {
 	workerKeyFlag(c, &s.key)
 	s.addCommonFlags(c)
@@ -36,15 +36,17 @@ func WorkerCommands(a *core.App) []*cobra.Command {
 
 func workerStake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
-		Use: "stake AMOUNT", Short: "Bind money of this worker's balance until its stake is this high",
-		Long:    "Stake raises what the worker earns and what a wrong result costs it. One that is that high stays as it is.\n" + core.AmountHelp,
+		Use: "stake AMOUNT", Short: "Raise this worker's stake to AMOUNT, using funds from its balance",
+		Long: "Raise this worker's stake to AMOUNT. A higher stake increases both the worker's rewards and its penalty for a wrong\n" +
+			"result. A stake that is already that high is left unchanged.\n\n" +
+			core.AmountHelp,
 		Example: "  shardy worker stake 50",
 	}, (*txFlags).addWorkerFlags, stakeAction)
 }
 
 func workerUnstake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
-		Use: "unstake AMOUNT", Short: "Take money out of this worker's stake; it is free when the unbonding is over",
+		Use: "unstake AMOUNT", Short: "Withdraw AMOUNT from this worker's stake; it is released after the unbonding period",
 		Long: core.AmountHelp, Example: "  shardy worker unstake 12.5",
 	}, (*txFlags).addWorkerFlags, unstakeAction)
 }

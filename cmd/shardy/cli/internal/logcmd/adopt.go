@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/blobs"
 )
 
-// adopted is what log adopt prints with --json.
+// adoptResult is the --json output of "log adopt".
 type adoptResult struct {
 	Deployment string `json:"deployment"`
 	Shorter    bool   `json:"shorter"`
@@ -24,9 +24,10 @@ func logAdopt(a *core.App) *cobra.Command {
 	var from Flags
 	c := &cobra.Command{
 		Use: "adopt", Short: "Accept a log that was restored from a backup, or a blob store that was replaced", Args: cobra.NoArgs,
-		Long: "An orchestrator refuses a log that lacks events that it has seen, and a blob store without the deployment's identity.\n" +
-			"Adopt makes the data directory and the blob store accept the log as it is now. Stop the orchestrators first, and run\n" +
-			"it for the data directory of each. It refuses an empty log, and the directory or blob store of another deployment.",
+		Long: "An orchestrator refuses to use a log that lacks events it has already seen, or a blob store that lacks the\n" +
+			"deployment's identity. This command makes the data directory and the blob store accept the log in its current state.\n\n" +
+			"Stop all orchestrators first, then run the command for each data directory. It refuses an empty log, and a directory\n" +
+			"or blob store that belongs to another deployment.",
 		Example: "  shardy log adopt --data-dir /var/lib/shardy\n" +
 			"  shardy log adopt --data-dir /var/lib/shardy --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
@@ -50,10 +51,10 @@ func logAdopt(a *core.App) *cobra.Command {
 	return c
 }
 
-// storeFlags name the stores that are not in the data directory.
+// storeFlags adds the flags that select a log and a blob store outside the data directory.
 func storeFlags(c *cobra.Command, to *Flags) {
-	c.Flags().StringVar(&to.URI, "log", "", "remote log, as for serve, for example esdb://127.0.0.1:2113?tls=false (default: the data directory's)")
-	c.Flags().StringVar(&to.Blobs, "blobs", "", "blob store, as --blob-url of serve (default: the data directory's)")
+	c.Flags().StringVar(&to.URI, "log", "", "URL of a remote event log, as for serve, for example esdb://127.0.0.1:2113?tls=false (default: the log in the data directory)")
+	c.Flags().StringVar(&to.Blobs, "blobs", "", "location of the blob store, as for serve --blob-url (default: the one in the data directory)")
 }
 
 // openStores opens a deployment's log and bucket. The caller closes both.

@@ -12,9 +12,9 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-// archived is what log archive prints with --json.
+// archiveResult is the --json output of "log archive".
 type archiveResult struct {
-	Until uint64 `json:"until"` // last position that is in an archive
+	Until uint64 `json:"until"` // the last archived position
 	Head  uint64 `json:"head"`
 	Dir   string `json:"folder"`
 }
@@ -22,9 +22,9 @@ type archiveResult struct {
 func logArchive(a *core.App) *cobra.Command {
 	var dir, before string
 	c := &cobra.Command{
-		Use: "archive", Short: "Move old events into a folder that may lie on another disk", Args: cobra.NoArgs,
-		Long: "Archive moves old events into a folder of their own below log/archive. The log reads them there as before, and so does\n" +
-			"every audit. Move that folder to another disk and leave a link to it: then the data folder has got smaller.",
+		Use: "archive", Short: "Move old events to an archive directory, which can be on another disk", Args: cobra.NoArgs,
+		Long: "Move old events to a separate directory below log/archive. The orchestrator and the audit commands still read them\n" +
+			"there. To free space in the data directory, move the archive to another disk and replace it with a symbolic link.",
 		Example: "  shardy log archive --data-dir /var/lib/shardy --before 90d",
 		RunE: a.RunE(func(ctx context.Context, _ []string) (err error) {
 			atUs, err := core.ParseTime("before", before, time.Now())
@@ -48,10 +48,10 @@ func logArchive(a *core.App) *cobra.Command {
 			if a.JSON {
 				return a.PrintJSON(res)
 			}
-			return a.PrintFields("archived", fmt.Sprintf("%d of %d events", res.Until, res.Head), "folder", res.Dir)
+			return a.PrintFields("archived", fmt.Sprintf("%d of %d events", res.Until, res.Head), "directory", res.Dir)
 		}),
 	}
 	DataDirFlag(c, &dir)
-	c.Flags().StringVar(&before, "before", "90d", "events that are older: 90d (ago), or a time like 2026-01-31T18:00:00Z")
+	c.Flags().StringVar(&before, "before", "90d", "archive events older than this age, such as 90d, or this time, such as 2026-01-31T18:00:00Z")
 	return c
 }

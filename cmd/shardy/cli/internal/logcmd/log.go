@@ -16,13 +16,14 @@ import (
 	"github.com/shardy-network/orchestrator/events/pebblelog"
 )
 
+// Command returns the "shardy log" command.
 func Command(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "log", Short: "Look after the event log of a data folder (the orchestrator must be stopped)"}
+	c := &cobra.Command{Use: "log", Short: "Maintain the event log in a data directory (the orchestrator must be stopped)"}
 	c.AddCommand(logFsck(a), logBackup(a), logSweep(a), logArchive(a), logAdopt(a))
 	return c
 }
 
-// logDir is where the log of a data directory or of a backup is.
+// LogDir returns the directory of the event log within a data directory or a backup.
 func LogDir(dataDir string) string {
 	if deployment.IsBackup(dataDir) {
 		return dataDir
@@ -30,7 +31,8 @@ func LogDir(dataDir string) string {
 	return deployment.LogDir(dataDir)
 }
 
-// needLog refuses a data folder without a log: opening it would make one.
+// requireLog returns an error if dataDir has no event log, because opening it would create an empty
+// one.
 func requireLog(dataDir string) error {
 	if _, err := os.Stat(LogDir(dataDir)); err != nil {
 		return core.Exitf(core.ExitNotFound, "no event log in %s: %w", dataDir, err)
@@ -38,7 +40,7 @@ func requireLog(dataDir string) error {
 	return nil
 }
 
-// openLog opens the log of a data folder.
+// OpenLog opens the existing event log of a data directory.
 func OpenLog(dataDir string) (*pebblelog.Log, error) {
 	if err := requireLog(dataDir); err != nil {
 		return nil, err
@@ -46,17 +48,18 @@ func OpenLog(dataDir string) (*pebblelog.Log, error) {
 	return pebblelog.Open(LogDir(dataDir), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
 }
 
+// DataDirFlag adds the required --data-dir flag.
 func DataDirFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "data-dir", "", "data folder of the orchestrator")
+	c.Flags().StringVar(to, "data-dir", "", "the orchestrator's data directory")
 	if err := c.MarkFlagRequired("data-dir"); err != nil {
 		panic(err) // the flag was defined one line above
 	}
 }
 
-// checked is what log fsck prints with --json.
+// fsckResult is the --json output of "log fsck".
 type fsckResult struct {
 	Clean    bool   `json:"clean"`
-	Events   uint64 `json:"events"` // up to the first damage, like the other figures
+	Events   uint64 `json:"events"` // like the other counts, only up to the first corruption
 	Streams  uint64 `json:"streams"`
 	Blobs    uint64 `json:"blobs"`
 	Head     uint64 `json:"head"`
@@ -67,7 +70,7 @@ type fsckResult struct {
 func logFsck(a *core.App) *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "fsck", Short: "Read the whole log and hold it against its format; changes nothing", Args: cobra.NoArgs,
+		Use: "fsck", Short: "Check the whole log for corruption, without modifying it", Args: cobra.NoArgs,
 		Example: "  shardy log fsck --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(context.Context, []string) error {
 			if err := requireLog(dir); err != nil {
@@ -84,7 +87,7 @@ func logFsck(a *core.App) *cobra.Command {
 			if a.JSON {
 				return errors.Join(a.PrintJSON(res), err)
 			}
-			perr := a.PrintFields("events", fmt.Sprintf("%d of %d streams, head %d", res.Events, res.Streams, res.Head),
+			perr := a.PrintFields("events", fmt.Sprintf("%d in %d streams, head %d", res.Events, res.Streams, res.Head),
 				"blobs", res.Blobs, "unsealed", res.Unsealed)
 			return errors.Join(perr, err)
 		}),
@@ -96,9 +99,10 @@ func logFsck(a *core.App) *cobra.Command {
 func logBackup(a *core.App) *cobra.Command {
 	var dir string
 	c := &cobra.Command{
-		Use: "backup FOLDER", Short: "Copy the event log into a new directory", Args: cobra.ExactArgs(1),
-		Long: "Backup copies the event log with the content up to 64 KiB. Copy the blob store and the *.key files separately.\n" +
-			"The audit commands and log fsck take the backup as --data-dir. To restore it, copy it to DIR/log and run log adopt.",
+		Use: "backup DIR", Short: "Copy the event log to a new directory", Args: cobra.ExactArgs(1),
+		Long: "Copy the event log, including content of up to 64 KiB, to a new directory. Back up the blob store and the *.key files\n" +
+			"separately. The audit commands and log fsck accept the backup as --data-dir.\n\n" +
+			"To restore a backup, copy it to the log subdirectory of the data directory and run log adopt.",
 		Example: "  shardy log backup /backup/2026-11-22 --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(ctx context.Context, args []string) (err error) {
 			log, err := OpenLog(dir)

@@ -12,26 +12,27 @@ import (
 	"github.com/shardy-network/orchestrator/events/kurrent"
 )
 
-// logFlags say which log an audit reads.
+// Flags selects an event log and its blob store.
 type Flags struct {
-	Dir   string // data folder of a stopped orchestrator, or a backup of one
-	URI   string // of a server that has the log
-	Blobs string // where the blobs are; empty: the data folder's
+	Dir   string // data directory of a stopped orchestrator, or a backup of one
+	URI   string // URL of a remote log
+	Blobs string // location of the blob store; if empty, the one in Dir
 }
 
+// AddFlags adds --data-dir, --log and --blobs to c.
 func (l *Flags) AddFlags(c *cobra.Command) {
-	c.Flags().StringVar(&l.Dir, "data-dir", "", "data folder of a stopped orchestrator, or a backup of one")
-	c.Flags().StringVar(&l.URI, "log", "", "log on a server, for example esdb://127.0.0.1:2113?tls=false")
-	c.Flags().StringVar(&l.Blobs, "blobs", "", "where the content is (default: the data folder's)")
+	c.Flags().StringVar(&l.Dir, "data-dir", "", "data directory of a stopped orchestrator, or a backup of one")
+	c.Flags().StringVar(&l.URI, "log", "", "URL of a remote event log, for example esdb://127.0.0.1:2113?tls=false")
+	c.Flags().StringVar(&l.Blobs, "blobs", "", "location of the blob store (default: the one in the data directory)")
 }
 
-// named reports whether the flags name a log.
+// IsSet reports whether the flags select a log.
 func (l *Flags) IsSet() bool { return l.Dir != "" || l.URI != "" }
 
-// serverPatience is how long a log's server is waited for.
+// connectTimeout limits the time to connect to a remote log.
 const connectTimeout = 15 * time.Second
 
-// openServed connects to a server that has a log. The guard may be nil.
+// OpenRemote connects to the remote log at uri. guard may be nil.
 func OpenRemote(ctx context.Context, uri string, guard *kurrent.Guard) (events.Log, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -42,7 +43,7 @@ func OpenRemote(ctx context.Context, uri string, guard *kurrent.Guard) (events.L
 	case errors.Is(err, events.ErrDenied):
 		return nil, core.Exitf(core.ExitRefused, "%w", err)
 	case errors.Is(err, events.ErrUnavailable):
-		return nil, core.Exitf(core.ExitUnavailable, "no server answers for the log: %w", err)
+		return nil, core.Exitf(core.ExitUnavailable, "cannot reach the log server: %w", err)
 	case err != nil:
 		return nil, err
 	}

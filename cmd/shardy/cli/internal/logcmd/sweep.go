@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// swept is what log sweep prints with --json.
+// sweepResult is the --json output of "log sweep".
 type sweepResult struct {
 	Kept         int   `json:"kept"`
 	Removed      int   `json:"removed"`
@@ -32,12 +32,14 @@ func logSweep(a *core.App) *cobra.Command {
 	var age time.Duration
 	var dry bool
 	c := &cobra.Command{
-		Use: "sweep", Short: "Remove content that no fact names", Args: cobra.NoArgs,
-		Long: "Sweep reads the whole log for the names of content, and removes all other content that is old enough: unused uploads\n" +
-			"and late results. With --data-dir alone, the process that uses the directory must be stopped. With --log, orchestrators\n" +
-			"may keep running, and only the blob store is swept: small content on a Shardy log server is swept in that server's\n" +
-			"data directory. Nothing is removed if the log is not the current log of this blob store, has records of a newer\n" +
-			"version, or names a manifest that is missing.",
+		Use: "sweep", Short: "Remove stored content that no event refers to", Args: cobra.NoArgs,
+		Long: "Scan the whole log for references to content, and remove unreferenced content that is old enough, such as unused\n" +
+			"uploads and late results.\n\n" +
+			"With --data-dir alone, the process that uses the directory must be stopped. With --log, orchestrators may keep\n" +
+			"running, and only the blob store is swept. To sweep the small content on a Shardy log server, run the command on that\n" +
+			"server's data directory.\n\n" +
+			"Nothing is removed if the log is not the current log of this blob store, has records from a newer version, or refers\n" +
+			"to a manifest that is missing.",
 		Example: "  shardy log sweep --data-dir /var/lib/shardy --older-than 24h --dry-run\n" +
 			"  shardy log sweep --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
@@ -56,25 +58,26 @@ func logSweep(a *core.App) *cobra.Command {
 				verb = "would be removed"
 			}
 			return a.PrintFields("kept", fmt.Sprintf("%d blobs", s.Kept), verb, fmt.Sprintf("%d blobs, %d bytes", s.Removed, s.RemovedBytes),
-				"leftovers of uploads", s.Leftovers)
+				"incomplete uploads", s.Leftovers)
 		}),
 	}
 	c.Flags().StringVar(&from.Dir, "data-dir", "", "data directory of the orchestrator or of the log server")
 	storeFlags(c, &from)
 	c.Flags().DurationVar(&age, "older-than", 24*time.Hour, "minimum age of removed content; keep it above the longest time between an upload and the submission that uses it")
-	c.Flags().BoolVar(&dry, "dry-run", false, "count, and remove nothing")
+	c.Flags().BoolVar(&dry, "dry-run", false, "report what would be removed, without removing it")
 	return c
 }
 
-// sweptBucket is the bucket that the flags name.
+// bucketToSweep returns the location of the blob store that the flags select. If the data directory
+// has no blob store, it returns an empty in-memory one and sets none.
 func bucketToSweep(from Flags) (at string, none bool, err error) {
 	switch {
 	case !from.IsSet():
-		return "", false, core.Usagef("which log? give --data-dir or --log")
+		return "", false, core.Usagef("no event log specified: give --data-dir or --log")
 	case from.Blobs != "":
 		return from.Blobs, false, nil
 	case from.Dir == "":
-		return "", false, core.Usagef("--log needs --blobs or --data-dir to find the blob store")
+		return "", false, core.Usagef("--log requires --blobs or --data-dir to locate the blob store")
 	}
 	at = deployment.BlobDir(from.Dir)
 	_, err = os.Stat(at)
@@ -87,7 +90,8 @@ func bucketToSweep(from Flags) (at string, none bool, err error) {
 	return at, false, nil
 }
 
-// sweep holds an embedded log open all the while, so that no orchestrator can start.
+// sweep removes unreferenced content that is older than age. It keeps an embedded log open
+// throughout, so that no orchestrator can start meanwhile.
 func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry bool) (res sweepResult, err error) {
 	at, none, err := bucketToSweep(from)
 	if err != nil {
@@ -126,13 +130,13 @@ func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry 
 	if dry {
 		do = store.Orphans
 	}
-	done, err := do(ctx, referenced.Has, age+time.Since(begin)) // the age counts from the moment at which the names were complete
+	done, err := do(ctx, referenced.Has, age+time.Since(begin)) // measure the age from the start of the scan
 	return sweepResult{
 		Kept: done.Kept, Removed: done.Removed, RemovedBytes: done.Bytes, Leftovers: done.Leftovers, Named: len(referenced), DryRun: dry,
 	}, err
 }
 
-const missingIdentityHint = "Start the orchestrator once with this version and its usual flags, which records the identity, and sweep then"
+const missingIdentityHint = "Start the orchestrator once with this version and its usual flags to record the identity, then sweep again"
 
 // refuseNewerContent protects a bucket without an identity. An earlier release left the embedded log behind when a data
 // directory moved to a remote log, and content that is newer than the log's last event may be the remote log's.

@@ -13,13 +13,14 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 )
 
+// GPUCommand returns the "shardy gpu" command.
 func GPUCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "gpu", Short: "Check, run and measure kernels: compute shaders that graphics cards and CPUs compute alike"}
+	c := &cobra.Command{Use: "gpu", Short: "Validate, run and benchmark GPU kernels on this machine"}
 	c.AddCommand(gpuLint(a), gpuRun(a), gpuBench(a))
 	return c
 }
 
-// lintedKernel is what gpu lint prints with --json.
+// kernelLintResult is the --json output of "gpu lint".
 type kernelLintResult struct {
 	Name        string        `json:"name"`
 	Cost        uint64        `json:"cost"`
@@ -33,7 +34,7 @@ type kernelLintResult struct {
 func gpuLint(a *core.App) *cobra.Command {
 	var shader bool
 	c := &cobra.Command{
-		Use: "lint FILE", Short: "Say whether a kernel could be admitted, and what it costs", Args: cobra.ExactArgs(1),
+		Use: "lint FILE", Short: "Validate a kernel and show its cost", Args: cobra.ExactArgs(1),
 		Example: "  shardy gpu lint primes.wgsl",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)
@@ -66,6 +67,6 @@ func gpuLint(a *core.App) *cobra.Command {
 			return a.PrintFields(fields...)
 		}),
 	}
-	c.Flags().BoolVar(&shader, "shader", false, "print the shader that graphics cards get")
+	c.Flags().BoolVar(&shader, "shader", false, "print the shader that is sent to GPUs")
 	return c
 }

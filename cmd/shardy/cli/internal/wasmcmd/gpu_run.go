@@ -20,19 +20,20 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// Browser is what --gpu says for an installed Chromium. Anything else is a library.
+// Browser is the value of --gpu that selects an installed Chromium. Any other value is the path of
+// a wgpu-native library.
 const Browser = "browser"
 
-// openedCard is this machine's graphics card, whatever reaches it.
+// localGPU is this machine's GPU, accessed through either a browser or a library.
 type localGPU struct {
 	card.Runner
 	name  string
 	close func()
 }
 
-// gpuFlag adds the flag that says what reaches the card.
+// gpuFlag adds the --gpu flag, which selects how the GPU is accessed.
 func gpuFlag(c *cobra.Command, backend *string) {
-	c.Flags().StringVar(backend, "gpu", Browser, "what reaches the card: browser (an installed Chromium), or the file of wgpu-native's library")
+	c.Flags().StringVar(backend, "gpu", Browser, "how to access the GPU: browser (an installed Chromium), or the path of the wgpu-native library")
 }
 
 func openGPU(ctx context.Context, backend string) (*localGPU, error) {
@@ -44,7 +45,7 @@ func openGPU(ctx context.Context, backend string) (*localGPU, error) {
 		return &localGPU{c, c.Name.String(), c.Close}, nil
 	}
 	if err := headless.Sandboxed(); err != nil {
-		return nil, core.Usagef("%w, or name a library with --gpu", err)
+		return nil, core.Usagef("%w, or give the path of a wgpu-native library with --gpu", err)
 	}
 	c, err := card.Open(ctx)
 	if err != nil {
@@ -53,7 +54,7 @@ func openGPU(ctx context.Context, backend string) (*localGPU, error) {
 	return &localGPU{c, c.Name, c.Close}, nil
 }
 
-// ranKernel is what gpu run prints with --json.
+// kernelRunResult is the --json output of "gpu run".
 type kernelRunResult struct {
 	Card        string  `json:"card"`
 	Seconds     float64 `json:"seconds"`
@@ -70,11 +71,12 @@ func gpuRun(a *core.App) *cobra.Command {
 	var check bool
 	var spotWords int
 	c := &cobra.Command{
-		Use: "run FILE", Short: "Compute a kernel over one input on this machine's graphics card", Args: cobra.ExactArgs(1),
-		Long: "Compute a kernel over one input on this machine's graphics card, which an installed Chromium reaches, or the library\n" +
-			"that --gpu names. With --check the processor computes it too, and the command fails if the results differ. With\n" +
-			"--spot-check it computes only the workgroups that write so many words of the result, drawn at random: of a kernel with\n" +
-			"one pass that uses no atomics on its result.",
+		Use: "run FILE", Short: "Run a kernel on one input on this machine's GPU", Args: cobra.ExactArgs(1),
+		Long: "Run a kernel on one input on this machine's GPU. The GPU is accessed through an installed Chromium, or through the\n" +
+			"library given with --gpu.\n\n" +
+			"With --check, the CPU also computes the result, and the command fails if the two differ. With --spot-check N, the CPU\n" +
+			"computes only the workgroups that write N randomly chosen words of the result. This requires a kernel that has one\n" +
+			"pass and uses no atomics on its result.",
 		Example: "  shardy gpu run primes.wgsl --input first.bin --output out.bin --check",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if a.JSON && outputFile == "-" {
@@ -93,10 +95,10 @@ func gpuRun(a *core.App) *cobra.Command {
 				return err
 			}
 			if len(input) != k.Input() {
-				return core.Usagef("--input has %d bytes, and %s takes %d at a time", len(input), args[0], k.Input())
+				return core.Usagef("--input has %d bytes, but %s requires exactly %d", len(input), args[0], k.Input())
 			}
 			if _, ok := k.Writers(0); spotWords != 0 && (!ok || spotWords < 0 || spotWords > maxSpotCheckWords) {
-				return core.Usagef("--spot-check takes 1 to %d words, of a kernel with one pass and no atomics on its result; --check takes every kernel", maxSpotCheckWords)
+				return core.Usagef("--spot-check takes 1 to %d words and requires a kernel with one pass and no atomics on its result; --check works with any kernel", maxSpotCheckWords)
 			}
 			c, err := openGPU(ctx, backend)
 			if err != nil {
@@ -129,12 +131,12 @@ func gpuRun(a *core.App) *cobra.Command {
 			return reportKernelRun(ctx, a, r, output, outputFile)
 		}),
 	}
-	c.Flags().StringVar(&inputFile, "input", "-", "file with the input, - for stdin")
-	c.Flags().BoolVar(&check, "check", false, "compare with what the processor computes")
-	c.Flags().IntVar(&spotWords, "spot-check", 0, "compare so many random words, and what their workgroups write besides")
+	c.Flags().StringVar(&inputFile, "input", "-", "input file, or - for stdin")
+	c.Flags().BoolVar(&check, "check", false, "compute the result on the CPU too, and compare")
+	c.Flags().IntVar(&spotWords, "spot-check", 0, "recompute on the CPU the workgroups that write this many random words of the result, and compare")
 	c.MarkFlagsMutuallyExclusive("check", "spot-check")
 	gpuFlag(c, &backend)
-	core.OutputFlag(c, &outputFile, "output", "o", "-", "file to write, - for stdout")
+	core.OutputFlag(c, &outputFile, "output", "o", "-", "output file, or - for stdout")
 	return c
 }
 
@@ -153,16 +155,16 @@ func reportKernelRun(ctx context.Context, a *core.App, r kernelRunResult, output
 	switch {
 	case r.Agrees == nil:
 	case !*r.Agrees:
-		return core.Exitf(core.ExitFailed, "the processor computes something else: do not give kernels to this card")
+		return core.Exitf(core.ExitFailed, "the CPU computes a different result: do not use this GPU for kernels")
 	case r.Groups != nil:
-		a.Logf("the processor computes the same in %d workgroups", *r.Groups)
+		a.Logf("the CPU computes the same result in %d workgroups", *r.Groups)
 	default:
-		a.Logf("the processor computes the same")
+		a.Logf("the CPU computes the same result")
 	}
 	return nil
 }
 
-// runTwin computes a kernel on the processor.
+// runOnCPU runs the kernel's twin, the equivalent WebAssembly module, on the CPU.
 func runOnCPU(ctx context.Context, k *kernel.Kernel, input []byte) ([]byte, error) {
 	_, module, _ := k.Twin()
 	return runKernelModule(ctx, k, module, k.Cost(), input)
@@ -170,7 +172,8 @@ func runOnCPU(ctx context.Context, k *kernel.Kernel, input []byte) ([]byte, erro
 
 const maxSpotCheckWords = 1000
 
-// spotCheck computes the workgroups that write some words of a card's result, drawn at random, and says how many they were.
+// spotCheck picks random words of a GPU's output, recomputes on the CPU the workgroups that write
+// them, and compares the results. count is the number of recomputed workgroups.
 func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, words int) (count int, agrees bool, err error) {
 	sampled := make([]int, words)
 	var groups [][3]uint32
@@ -195,7 +198,7 @@ func spotCheck(ctx context.Context, k *kernel.Kernel, input, output []byte, word
 	return len(groups), kernel.Fits(part, output, sampled), nil
 }
 
-// runOnce runs a module that was made of a kernel.
+// runKernelModule runs a WebAssembly module that was generated from k, in a new sandbox.
 func runKernelModule(ctx context.Context, k *kernel.Kernel, module []byte, fuel uint64, input []byte) ([]byte, error) {
 	box, err := sandbox.New(sandbox.Config{MaxModuleMemory: max(k.Memory(), 1<<26), MaxPayload: max(uint64(len(input)), 1<<26)})
 	if err != nil {
@@ -208,12 +211,12 @@ func runKernelModule(ctx context.Context, k *kernel.Kernel, module []byte, fuel 
 	}
 	r, err := box.Run(ctx, sandbox.Task{Module: name, Input: input, FuelLimit: fuel})
 	if err == nil && r.Status != sandbox.OK {
-		err = fmt.Errorf("the processor: %s: %s", r.Status, r.Detail)
+		err = fmt.Errorf("run on the CPU ended with %s: %s", r.Status, r.Detail)
 	}
 	return r.Output, err
 }
 
-// measuredCard is what gpu bench prints with --json.
+// gpuBenchResult is the --json output of "gpu bench".
 type gpuBenchResult struct {
 	Card   string  `json:"card"`
 	GOPS   float64 `json:"gops"`
@@ -225,9 +228,9 @@ type gpuBenchResult struct {
 func gpuBench(a *core.App) *cobra.Command {
 	var backend string
 	c := &cobra.Command{
-		Use: "bench", Short: "Measure this machine's graphics card as an orchestrator does", Args: cobra.NoArgs,
-		Long: "Multiply matrices of int8 on this machine's graphics card, which an installed Chromium reaches, or the library that\n" +
-			"--gpu names, and compute some of their rows again on the processor.",
+		Use: "bench", Short: "Benchmark this machine's GPU as an orchestrator would", Args: cobra.NoArgs,
+		Long: "Multiply int8 matrices on this machine's GPU, and check some rows of the result on the CPU. The GPU is accessed\n" +
+			"through an installed Chromium, or through the library given with --gpu.",
 		Example: "  shardy gpu bench",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			c, err := openGPU(ctx, backend)
@@ -243,10 +246,10 @@ func gpuBench(a *core.App) *cobra.Command {
 			if a.JSON {
 				err = a.PrintJSON(m)
 			} else {
-				err = a.PrintFields("card", m.Card, "speed", fmt.Sprintf("%.1f GOPS", m.GOPS), "product", fmt.Sprintf("%d x %d in %.1f ms", m.Side, m.Side, m.Ms))
+				err = a.PrintFields("gpu", m.Card, "speed", fmt.Sprintf("%.1f GOPS", m.GOPS), "product", fmt.Sprintf("%d x %d in %.1f ms", m.Side, m.Side, m.Ms))
 			}
 			if err == nil && !m.Agrees {
-				err = core.Exitf(core.ExitFailed, "the card computes something else than the processor: it would get no kernels")
+				err = core.Exitf(core.ExitFailed, "the GPU's result differs from the CPU's: an orchestrator would not send kernels to it")
 			}
 			return err
 		}),

@@ -9,8 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// TestSpotCheck gives results to a spot check as if a card had computed them: the right one, and one with a single wrong bit in a
-// word of each workgroup.
+// TestSpotCheck checks two simulated GPU results: the correct one, and one with a single flipped
+// bit per workgroup.
 func TestSpotCheck(t *testing.T) {
 	text, err := os.ReadFile("../../../../../actors/admission/kernel/testdata/tiles.wgsl")
 	if err != nil {
@@ -26,7 +26,7 @@ func TestSpotCheck(t *testing.T) {
 		t.Fatal(err)
 	}
 	if groups, agrees, err := spotCheck(t.Context(), k, input, right, 5); err != nil || !agrees || groups < 1 || groups > 5 {
-		t.Errorf("the right result: %v after %d workgroups, %v", agrees, groups, err)
+		t.Errorf("correct result: agrees = %v after %d workgroups, err = %v", agrees, groups, err)
 	}
 	wrong := slices.Clone(right)
 	for row := 0; row < 256; row += 16 {
@@ -35,6 +35,6 @@ func TestSpotCheck(t *testing.T) {
 		}
 	}
 	if _, agrees, err := spotCheck(t.Context(), k, input, wrong, 1); err != nil || agrees {
-		t.Errorf("a wrong result: %v, %v", agrees, err)
+		t.Errorf("wrong result: agrees = %v, err = %v", agrees, err)
 	}
 }

@@ -16,13 +16,14 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
+// WasmCommand returns the "shardy wasm" command.
 func WasmCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "wasm", Short: "Check, run and measure a module on this machine"}
+	c := &cobra.Command{Use: "wasm", Short: "Validate, run and benchmark WebAssembly modules on this machine"}
 	c.AddCommand(wasmLint(a), wasmRun(a), wasmBench(a))
 	return c
 }
 
-// linted is what wasm lint prints with --json.
+// lintResult is the --json output of "wasm lint".
 type lintResult struct {
 	Original     string `json:"original"`
 	Name         string `json:"name"`
@@ -38,7 +39,7 @@ type lintResult struct {
 	Rewriter     uint32 `json:"rewriter"`
 }
 
-// prepare lints a module and rewrites it as admission does.
+// prepareModule reads a module, then validates and rewrites it as an orchestrator does on upload.
 func prepareModule(a *core.App, file string, p *workcmd.ProgramFlags) (original, rewritten []byte, l lintResult, err error) {
 	if original, err = a.ReadInput(file, workcmd.MaxModule); err != nil {
 		return nil, nil, l, err
@@ -64,7 +65,7 @@ var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "flo
 
 func wasmLint(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "lint FILE", Short: "Say whether a module could be admitted, and as what", Args: cobra.ExactArgs(1),
+		Use: "lint FILE", Short: "Validate a module and show its class and resource needs", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			_, _, l, err := prepareModule(a, args[0], &workcmd.ProgramFlags{})
@@ -81,7 +82,7 @@ func wasmLint(a *core.App) *cobra.Command {
 	}
 }
 
-// localRun is one run of a module in a sandbox child.
+// sandboxFlags holds the arguments of the commands that run a module in a local sandbox process.
 type sandboxFlags struct {
 	workcmd.ProgramFlags
 	file, input string
@@ -91,22 +92,22 @@ type sandboxFlags struct {
 	engine      string
 }
 
-// EngineFlag lets people choose what computes.
+// EngineFlag adds the --engine flag, which selects the WebAssembly runtime.
 func EngineFlag(c *cobra.Command, engine *string) {
 	c.Flags().StringVar(engine, "engine", sandbox.Engines()[0],
-		"what computes: wazero, or wasmtime in a binary built with -tags wasmtime; the results are the same")
+		"WebAssembly runtime: wazero, or wasmtime in a binary built with -tags wasmtime; both give the same results")
 }
 
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.ProgramFlags.AddFlags(c)
-	c.Flags().StringVar(&r.input, "input", "-", "file with the input, - for stdin")
+	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "fuel limit")
-	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox after this time")
+	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
 	EngineFlag(c, &r.engine)
-	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "run in the interpreter, some 300 times slower")
+	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
 }
 
-// open starts a sandbox with the module loaded.
+// openSandbox starts a sandbox, loads the module into it, and returns the task to run.
 func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sandbox, sandbox.Task, error) {
 	_, rewritten, l, err := prepareModule(a, r.file, &r.ProgramFlags)
 	if err != nil {
@@ -128,7 +129,7 @@ func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sa
 	return box, sandbox.Task{Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, Timeout: r.timeout, Interpreter: r.interpreter}, nil
 }
 
-// outcome is what wasm run prints with --json.
+// runResult is the --json output of "wasm run".
 type runResult struct {
 	Status      string  `json:"status"`
 	Fuel        uint64  `json:"fuel"`
@@ -143,7 +144,7 @@ func wasmRun(a *core.App) *cobra.Command {
 	var r sandboxFlags
 	var outputFile string
 	c := &cobra.Command{
-		Use: "run FILE", Short: "Run a module over one input in a sandbox", Args: cobra.ExactArgs(1),
+		Use: "run FILE", Short: "Run a module on one input in a sandbox", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm run primes.wasm --input chunk.bin --output out.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			r.file = args[0]
@@ -169,7 +170,7 @@ func wasmRun(a *core.App) *cobra.Command {
 		}),
 	}
 	r.addFlags(c)
-	core.OutputFlag(c, &outputFile, "output", "o", "-", "file to write, - for stdout")
+	core.OutputFlag(c, &outputFile, "output", "o", "-", "output file, or - for stdout")
 	return c
 }
 
@@ -196,7 +197,7 @@ func reportRun(ctx context.Context, a *core.App, o runResult, res sandbox.Result
 	return nil
 }
 
-// measured is what wasm bench prints with --json.
+// benchResult is the --json output of "wasm bench".
 type benchResult struct {
 	Runs       int     `json:"runs"`
 	Fuel       uint64  `json:"fuel"`
@@ -211,7 +212,7 @@ func wasmBench(a *core.App) *cobra.Command {
 	var r sandboxFlags
 	var runs int
 	c := &cobra.Command{
-		Use: "bench FILE", Short: "Measure a module over one input in a sandbox", Args: cobra.ExactArgs(1),
+		Use: "bench FILE", Short: "Benchmark a module on one input in a sandbox", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm bench primes.wasm --input chunk.bin --runs 20",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			if runs < 1 || runs > 100_000 {
@@ -236,7 +237,7 @@ func wasmBench(a *core.App) *cobra.Command {
 		}),
 	}
 	r.addFlags(c)
-	c.Flags().IntVar(&runs, "runs", 10, "how often to run it, after one run to warm up")
+	c.Flags().IntVar(&runs, "runs", 10, "number of measured runs, after one warm-up run")
 	return c
 }
 
