@@ -25,7 +25,7 @@ var wantOutput = map[string][]string{
 	"docs/ledger.md":          {"against genesis", "verdict:       good"},
 	"docs/kernels.md":         {"cost:", "       6542", "     163712"},
 	"docs/modules.md":         {"784 bytes"},
-	"docs/tour.md":            {"664,579 primes", "connected", "sound: nothing in it is wrong", "verdict:   clean", "matches"},
+	"docs/tour.md":            {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},
 	"docs/worker-protocol.md": {"admitted: tier", "2 agree, 0 contradicted"},
 }
 

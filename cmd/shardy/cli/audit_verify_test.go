@@ -178,7 +178,7 @@ func TestVerifyFindsTamperedRecord(t *testing.T) {
 		victim.Pos, victim.Pos-1, victim.Data[1], victim.Data[1]^0x40); !strings.Contains(out, want) || !strings.Contains(out, "DOES NOT MATCH") {
 		t.Errorf("%s\nwant %s", out, want)
 	}
-	if !strings.Contains(errOut, "not what was signed") {
+	if !strings.Contains(errOut, "does not match what was signed") {
 		t.Errorf("%s", errOut)
 	}
 	out, _ = shardy(t, core.ExitFailed, "audit", "verify", "--data-dir", dir, "--json")

@@ -25,7 +25,7 @@ func TestFashion(t *testing.T) {
 	if err := json.Unmarshal([]byte(s.out), &e); err != nil {
 		t.Fatal(err)
 	}
-	s.expect(t, 0, "200 samples, computed and verified", strings.Fields(e.Run + " --timeout 15m")[1:]...)
+	s.expect(t, 0, "200 samples computed and verified", strings.Fields(e.Run + " --timeout 15m")[1:]...)
 	rows, err := csv.NewReader(strings.NewReader(s.read("there/fashion.csv"))).ReadAll()
 	if err != nil || len(rows) != 1+examplecmd.SmallSampleCount {
 		t.Fatal(len(rows), err)

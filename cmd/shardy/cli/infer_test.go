@@ -44,12 +44,12 @@ func TestInferDescribes(t *testing.T) {
 	open.Inputs = []onnxtest.Port{onnxtest.In("x", "rows", "columns", 2)}
 	s.write("open.onnx", open.Bytes())
 	s.write("half.onnx", linearNetwork.Bytes()[:100])
-	s.expect(t, 0, "one sample:  8 operations", "infer", "line.onnx")
+	s.expect(t, 0, "per sample:  8 operations", "infer", "line.onnx")
 	s.expect(t, 0, `"parameters":4,"computable":true,"operations":8`, "infer", "line.onnx", "--json")
 	s.expect(t, 0, `node "the y" (Unheard): this operator is not supported`, "infer", "unknown.onnx")
 	s.expect(t, 0, "--size x=1x224x2", "infer", "open.onnx")
 	s.expect(t, 0, "y: float32, 1x5x2", "infer", "open.onnx", "--size", "1x5x2")
-	s.expect(t, 2, "want whole numbers with x between them", "infer", "open.onnx", "--size", "1,5,2")
+	s.expect(t, 2, "want positive integers separated by x", "infer", "open.onnx", "--size", "1,5,2")
 	s.expect(t, 4, "damaged or cut short", "infer", "half.onnx")
 	s.expect(t, 4, `(Unheard): this operator is not supported`, "infer", "unknown.onnx", "--input", "line.onnx")
 }
@@ -63,7 +63,7 @@ func TestInferNumbers(t *testing.T) {
 	s.write("bare.csv", []byte("1,2\n"))
 	const want = "sample,y_0,y_1\n1,21,-1\n2,48,-1.5\n"
 	for _, table := range []string{"plain.csv", "excel.csv"} {
-		if s.expect(t, 0, "2 samples, computed and verified", "infer", "line.onnx", "--input", table, "--timeout", "15m"); s.out != want {
+		if s.expect(t, 0, "2 samples computed and verified", "infer", "line.onnx", "--input", table, "--timeout", "15m"); s.out != want {
 			t.Errorf("%s: %s", table, s.out)
 		}
 	}
@@ -76,14 +76,14 @@ func TestInferNumbers(t *testing.T) {
 	s.write("two.onnx", two.Bytes())
 	s.expect(t, 0, "1,121,99\n", "infer", "two.onnx", "--input", "plain.csv", "--set", "bias=100", "--timeout", "15m")
 	s.expect(t, 2, "the network has no such input", "infer", "two.onnx", "--set", "sr=1")
-	s.expect(t, 2, "line 1 has 2 numbers, the network takes 3: bias of one number, x of 1x2", "infer", "two.onnx", "--input", "bare.csv")
+	s.expect(t, 2, "line 1 has 2 values, but the network expects 3 (bias [scalar], x [1x2])", "infer", "two.onnx", "--input", "bare.csv")
 
 	s.write("long.csv", []byte("1,2\n1,2,3\n"))
 	s.write("words.csv", []byte("1,2\n1,two\n"))
 	s.write("half.npy", []byte(s.read("out.npy"))[:130])
 	for input, want := range map[string]string{
-		"long.csv": "line 2 has 3 numbers, the network takes 2", "words.csv": `line 2 has "two", which is no number`,
-		"half.npy": "the file is cut short", "line.onnx": "is no table, picture (PNG, JPEG) or NumPy array", "none.csv": "no such file",
+		"long.csv": "line 2 has 3 values, but the network expects 2", "words.csv": `line 2: "two" is not a number`,
+		"half.npy": "the file is truncated", "line.onnx": "is not a CSV table, an image (PNG, JPEG) or a NumPy array", "none.csv": "no such file",
 	} {
 		code := 2
 		if input == "none.csv" {
@@ -115,7 +115,7 @@ func TestInferImages(t *testing.T) {
 	s.write("photos/a.png", a.Bytes())
 	s.write("photos/deep/b.jpg", b.Bytes())
 	s.write("photos/.hidden", []byte("no picture"))
-	s.expect(t, 2, "--pixels 0..1, -1..1, 0..255 or imagenet", "infer", "colors.onnx", "--input", "photos")
+	s.expect(t, 2, "--pixels to 0..1, -1..1, 0..255 or imagenet", "infer", "colors.onnx", "--input", "photos")
 	s.expect(t, 0, "", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..255", "--classes", "names.txt", "-o", "labels.csv", "--timeout", "15m")
 	if got := s.read("labels.csv"); !strings.HasPrefix(got, "sample,class,score\na.png,blue,255\ndeep/b.jpg,green,25") {
 		t.Error(got)
@@ -125,14 +125,14 @@ func TestInferImages(t *testing.T) {
 	s.expect(t, 0, "a.png,-1.24454", "infer", "colors.onnx", "--input", "photos/a.png", "--pixels", "imagenet", "--top", "0", "--timeout", "15m") // (51/255 - 0.485) / 0.229
 
 	s.write("photos/c.heic", []byte("\x00\x00\x00\x18ftypheic\x00\x00"))
-	s.expect(t, 2, "c.heic is HEIC or AVIF: save it as PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
+	s.expect(t, 2, "c.heic has the unsupported format HEIC or AVIF: save it as PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 	s.write("photos/c.heic", a.Bytes()[:60])
-	s.expect(t, 2, "c.heic is damaged", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
+	s.expect(t, 2, "c.heic is corrupt", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 	if err := os.Remove(s.path("photos/c.heic")); err != nil {
 		t.Fatal(err)
 	}
 	s.write("photos/notes.txt", []byte("hello"))
-	s.expect(t, 2, "notes.txt is no picture: want PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
+	s.expect(t, 2, "notes.txt is not an image: want PNG or JPEG", "infer", "colors.onnx", "--input", "photos", "--pixels", "0..1")
 }
 
 // TestInferText checks the decoding of a text recognition network, which outputs one class per
@@ -148,5 +148,5 @@ func TestInferText(t *testing.T) {
 	s.write("letters.txt", []byte("o\nn\n")) // The space character is implied.
 	s.write("x.csv", []byte("0,0,1,0, 0,1,0,0, 0,1,0,0, 1,0,0,0, 0,1,0,0, 0,0,0,1\n"))
 	s.expect(t, 0, "sample,text,score\n1,noo ,1\n", "infer", "reader.onnx", "--input", "x.csv", "--text", "--classes", "letters.txt", "--timeout", "15m")
-	s.expect(t, 2, "name the file with the network's letters", "infer", "reader.onnx", "--input", "x.csv", "--text")
+	s.expect(t, 2, "--text requires --classes FILE", "infer", "reader.onnx", "--input", "x.csv", "--text")
 }

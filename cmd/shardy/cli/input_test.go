@@ -131,11 +131,11 @@ func TestInferReportsSkippedInput(t *testing.T) {
 	s.step([]string{"workers", "compute"})
 	s.write("line.onnx", linearNetwork.Bytes())
 	s.write("typo.csv", []byte("1,2o\n3,4\n"))
-	s.check("infer line.onnx --input typo.csv --timeout 1m", core.ExitOK, `line 1 of typo.csv is left out as a header, because "2o" is not a number`)
+	s.check("infer line.onnx --input typo.csv --timeout 1m", core.ExitOK, `skipping line 1 of typo.csv as a header, because "2o" is not a number`)
 	s.write("colors.onnx", colorNetwork.Bytes())
 	s.write("photos/Thumbs.db", nil)
 	s.write("photos/.a.png", nil)
-	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/Thumbs.db is left out")
+	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/Thumbs.db is skipped")
 	s.check("infer colors.onnx --input photos", core.ExitUsage, "photos/.a.png is left out")
 }
 

@@ -49,12 +49,12 @@ func TestVerifyChecksBatchSizes(t *testing.T) {
 	}{
 		"one at a time": {core.ExitOK, "23, from 1 to 23", func(res *operatorv1.GetBlocksResponse) { res.Blocks = res.Blocks[:1] }},
 		"some":          {core.ExitOK, "23, from 1 to 23", func(res *operatorv1.GetBlocksResponse) { res.Blocks = res.Blocks[:(len(res.Blocks)+1)/2] }},
-		"none":          {core.ExitRefused, "answers 0 blocks from 1 on, want 1 to 23", func(res *operatorv1.GetBlocksResponse) { res.Blocks = nil }},
-		"too many": {core.ExitRefused, "answers 24 blocks from 1 on, want 1 to 23", func(res *operatorv1.GetBlocksResponse) {
+		"none":          {core.ExitRefused, "returned 0 blocks starting at height 1, want 1 to 23", func(res *operatorv1.GetBlocksResponse) { res.Blocks = nil }},
+		"too many": {core.ExitRefused, "returned 24 blocks starting at height 1, want 1 to 23", func(res *operatorv1.GetBlocksResponse) {
 			res.Blocks = append(res.Blocks, res.Blocks[0])
 		}},
-		"empty block":    {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { res.Blocks[0] = &operatorv1.GetBlockResponse{} }},
-		"swapped blocks": {core.ExitFailed, "block 1 is bad", func(res *operatorv1.GetBlocksResponse) { b := res.Blocks; b[0], b[1] = b[1], b[0] }},
+		"empty block":    {core.ExitFailed, "block 1 is invalid", func(res *operatorv1.GetBlocksResponse) { res.Blocks[0] = &operatorv1.GetBlockResponse{} }},
+		"swapped blocks": {core.ExitFailed, "block 1 is invalid", func(res *operatorv1.GetBlocksResponse) { b := res.Blocks; b[0], b[1] = b[1], b[0] }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			d.interceptGetBlocks(t, func(ctx context.Context, honest op.LedgerServiceClient, req *operatorv1.GetBlocksRequest) (*operatorv1.GetBlocksResponse, error) {
@@ -90,7 +90,7 @@ func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
 		return nil, ctx.Err()
 	})
 	_, errOut := d.want(core.ExitFailed, "ledger", "verify", "--genesis", d.genesis)
-	if !strings.Contains(errOut, "block 300 is bad") {
+	if !strings.Contains(errOut, "block 300 is invalid") {
 		t.Error(errOut)
 	}
 }

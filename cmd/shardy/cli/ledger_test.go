@@ -223,7 +223,7 @@ func TestManualValidatorChange(t *testing.T) {
 	d.grow(1, 1)
 
 	out, _ = d.want(core.ExitOK, "ledger", "validators", "--genesis", d.genesis)
-	if !strings.Contains(out, "dora") || !strings.Contains(out, "signed by 3 of 4 validators") || !strings.Contains(out, "3 of 4, 1 may lie") {
+	if !strings.Contains(out, "dora") || !strings.Contains(out, "signed by 3 of 4 validators") || !strings.Contains(out, "3 of 4, tolerates 1 faulty") {
 		t.Error(out)
 	}
 	public := hex.EncodeToString(chaintest.Public(chaintest.Key(1000)))
@@ -253,7 +253,7 @@ func TestManualValidatorChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, errOut = d.want(core.ExitRefused, "ledger", "validators", "submit", d.file("other.pb", encoded), "--key", d.key(1000))
-	if !strings.Contains(errOut, "not signed by it") {
+	if !strings.Contains(errOut, "has an invalid signature") {
 		t.Error(errOut)
 	}
 	d.want(core.ExitRefused, "ledger", "validators", "approve", d.genesis, "--key", d.key(0), "--yes")
@@ -340,7 +340,7 @@ func TestAccuseWithConflictingCheckpoints(t *testing.T) {
 		return errOut
 	}
 	d.want(core.ExitUsage, "ledger", "accuse", "--checkpoint", mine, "--key", d.key(1000))
-	for other, reason := range map[string]string{mine: "they agree", longer: "both can be heads", foreign: "two logs"} {
+	for other, reason := range map[string]string{mine: "checkpoints agree", longer: "may both be valid", foreign: "different logs"} {
 		if got := accuse(core.ExitRefused, mine, other, "--yes"); !strings.Contains(got, reason) {
 			t.Error(got)
 		}
@@ -364,7 +364,7 @@ func TestPendingTransactionTimesOut(t *testing.T) {
 	d := newLedgerFixture(t)
 	d.w.withLock(func() { d.w.dropTransactions = true })
 	_, errOut := d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")
-	if !strings.Contains(errOut, "may still come") {
+	if !strings.Contains(errOut, "may still be included") {
 		t.Error(errOut)
 	}
 	out, _ := d.want(core.ExitOK, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "0", "--json")

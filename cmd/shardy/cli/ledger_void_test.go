@@ -61,7 +61,7 @@ func TestVoidPenalty(t *testing.T) {
 	}
 	d.want(core.ExitOK, "ledger", "void", "submit", file, "--key", d.key(1000))
 	out, _ = d.want(core.ExitOK, "ledger", "proof", "--penalty", penalty, "-o", proof, "--genesis", d.genesis)
-	if !strings.Contains(out, "there is no such thing") {
+	if !strings.Contains(out, "no such entry") {
 		t.Error(out)
 	}
 	out, _ = d.want(core.ExitOK, "ledger", "balance", worker, "--genesis", d.genesis)

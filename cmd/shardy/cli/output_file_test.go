@@ -27,7 +27,7 @@ func TestOutputFlags(t *testing.T) {
 			if checked {
 				seen++
 			}
-			if writes := strings.Contains(f.Usage, "file to write") || f.Name == "export" || f.Shorthand == "o"; writes && !checked {
+			if writes := strings.Contains(f.Usage, "file to write") || strings.HasPrefix(f.Usage, "output file") || f.Name == "export" || f.Shorthand == "o"; writes && !checked {
 				t.Errorf("%s --%s was not added with core.OutputFlag", c.CommandPath(), f.Name)
 			}
 		})

@@ -245,7 +245,7 @@ func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
 			if err := os.WriteFile(spoiled, bad, 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if out := c.shardy(core.ExitRefused, "--verify", spoiled, "--genesis", c.genesis); !strings.Contains(out, "proves nothing") && !strings.Contains(out, "is no claim") {
+			if out := c.shardy(core.ExitRefused, "--verify", spoiled, "--genesis", c.genesis); !strings.Contains(out, "failed verification") && !strings.Contains(out, "is not a claim file") {
 				t.Errorf("byte %d corrupted: %s", at, out)
 			}
 		}

@@ -44,7 +44,7 @@ func TestProgramWithLargeData(t *testing.T) {
 	}
 	bundle := filepath.Join(t.TempDir(), "verdict.bundle")
 	s.OK("audit", "bundle", list.Jobs[0].ID, "-o", bundle)
-	if r := s.OK("audit", "check", bundle, "--rerun"); !strings.Contains(r.Out, "as decided") || !strings.Contains(r.Out, "referee") {
+	if r := s.OK("audit", "check", bundle, "--rerun"); !strings.Contains(r.Out, "matches the verdict") || !strings.Contains(r.Out, "referee") {
 		t.Errorf("the bundle says %s", r.Out)
 	}
 	s.Stop()
