@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -107,13 +108,7 @@ func peerText(id string) string {
 
 // truncateName escapes an untrusted name and shortens it to at most limit characters, including the
 // ellipsis.
-func truncateName(s string, limit int) string {
-	r := []rune(core.OneLine(s))
-	if len(r) > limit {
-		return string(r[:limit-1]) + "…"
-	}
-	return string(r)
-}
+func truncateName(s string, limit int) string { return phrase.Clip(core.OneLine(s), limit) }
 
 func latencyText(us int64) string {
 	if us <= 0 {

@@ -12,6 +12,8 @@ import (
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // Client is a client for all services of the operator API.
@@ -97,9 +99,7 @@ var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc)
 				!isLedgerProcedure(req.Spec().Procedure) || isRefusal(err) {
 				return res, err
 			}
-			select {
-			case <-time.After(max(wait, min(retryDelay(err), 30*time.Second))):
-			case <-ctx.Done():
+			if ctxtime.Sleep(ctx, max(wait, min(retryDelay(err), 30*time.Second))) != nil {
 				return nil, context.Cause(ctx)
 			}
 		}

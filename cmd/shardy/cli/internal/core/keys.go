@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -145,7 +146,7 @@ func (c *Client) ResolveAccount(ctx context.Context, text string) ([]byte, error
 
 // ShortID returns the first 8 bytes of a key or hash in hex. Commands accept such a prefix in place
 // of the full value.
-func ShortID(b []byte) string { return Hex(b[:min(8, len(b))]) }
+func ShortID(b []byte) string { return phrase.ShortHex(b, 8) }
 
 // PublicKey returns the public half of key.
 func PublicKey(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed25519.PublicKey) }

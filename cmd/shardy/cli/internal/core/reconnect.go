@@ -10,6 +10,8 @@ import (
 	"connectrpc.com/connect"
 
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // These constants control the retries after a lost connection.
@@ -150,9 +152,7 @@ func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error)
 		o.reported = true
 		a.Logf("lost the connection to the orchestrator; %sretrying for up to %s: %s", workStatus, reconnectTimeout, err)
 	}
-	select {
-	case <-time.After(o.backoff):
-	case <-ctx.Done():
+	if ctxtime.Sleep(ctx, o.backoff) != nil {
 		return false
 	}
 	o.backoff = min(2*o.backoff, maxBackoff)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -194,10 +195,8 @@ func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operator
 			}
 			return res.DeadLetters[0], job.Job
 		}
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
 			return nil, nil
-		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
