@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
@@ -44,6 +45,7 @@ func unavailableServer(t *testing.T) (address string, requests *atomic.Int32) {
 }
 
 func TestFailoverToNextAddress(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
 	id := submitEcho(t, s, "x")

@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/logcmd"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections/transparency"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -144,6 +145,8 @@ func editorVariants(t *testing.T, text []byte) (files []string) {
 // TestVerifyFindsTamperedRecord changes one byte of a record, fixes up its checksums, and checks
 // that "audit verify" identifies the record.
 func TestVerifyFindsTamperedRecord(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := signedDataDir(t)
 	out, _ := shardy(t, core.ExitOK, "audit", "verify", "--data-dir", dir)
 	if !strings.Contains(out, "clean") || !strings.Contains(out, "1400 events") {
@@ -208,6 +211,8 @@ func TestVerifyFindsTamperedRecord(t *testing.T) {
 // TestProveAndVerify checks that an inclusion proof can be verified with only the public key, after
 // the data directory is gone.
 func TestProveAndVerify(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := signedDataDir(t)
 	proof := filepath.Join(t.TempDir(), "record.tlog-proof")
 	_, errOut := shardy(t, core.ExitOK, "audit", "prove", "--data-dir", dir, "--stream", "assignment-3", "--revision", "17", "--out", proof)
@@ -257,6 +262,8 @@ func TestProveAndVerify(t *testing.T) {
 }
 
 func TestAuditVerifyExitCodes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := signedDataDir(t)
 	shardy(t, core.ExitUsage, "audit", "verify")
 	shardy(t, core.ExitNotFound, "audit", "verify", "--data-dir", dir+"/none")

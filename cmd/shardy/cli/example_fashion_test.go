@@ -10,11 +10,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/examplecmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestFashion checks that the exported ONNX model yields the same scores as the hand-written
 // module, and that the command that the export prints works.
 func TestFashion(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.expect(t, 0, `"right":true,"chunks":10,`, "example", "run", "fashion", "-o", "scores", "--json", "--timeout", "15m")

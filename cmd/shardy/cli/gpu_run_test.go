@@ -7,10 +7,12 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestGPUThroughLibrary runs a kernel and the benchmark on a GPU through a WebGPU library.
 func TestGPUThroughLibrary(t *testing.T) {
+	soaktest.SkipShort(t)
 	library := os.Getenv("WEBGPU_LIBRARY")
 	if library == "" {
 		t.Skip("WEBGPU_LIBRARY is not set to a library that implements webgpu.h")

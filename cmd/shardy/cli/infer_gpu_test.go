@@ -7,9 +7,11 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestInferOnGPU(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("halved.onnx", infertest.HalvingNetwork.Bytes())
@@ -31,6 +33,7 @@ func TestInferOnGPU(t *testing.T) {
 // TestInferImagesOnGPU checks that --card gives the same scores as the default for a network with
 // byte inputs and integer outputs.
 func TestInferImagesOnGPU(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("fashion.onnx", examples.Fashion)

@@ -6,11 +6,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestInferInStages checks that a network that is split into the stages of one pipeline gives the
 // same output as in a single stage.
 func TestInferInStages(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("deep.onnx", infertest.DeepNetwork().Bytes())

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // linearNetwork maps [a, b] to [a + 10b, a - b].
@@ -55,6 +56,7 @@ func TestInferDescribes(t *testing.T) {
 }
 
 func TestInferNumbers(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("line.onnx", linearNetwork.Bytes())
@@ -94,6 +96,7 @@ func TestInferNumbers(t *testing.T) {
 }
 
 func TestInferImages(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("colors.onnx", colorNetwork.Bytes())
@@ -138,6 +141,7 @@ func TestInferImages(t *testing.T) {
 // TestInferText checks the decoding of a text recognition network, which outputs one class per
 // column. The first class means "no letter".
 func TestInferText(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	reader := onnxtest.Graph{

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
@@ -35,6 +36,7 @@ func (s *script) expectNothingSubmitted() {
 }
 
 func TestNoCommandOverwritesItsInput(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	for _, name := range []string{"photos/a", "photos/deep/b", "in", "nested/nested/a", "nested/a", "folder/server.key"} {
 		s.write(name, []byte("original"))
@@ -127,6 +129,7 @@ func TestFailedFilesAreNamed(t *testing.T) {
 }
 
 func TestInferReportsSkippedInput(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	s.write("line.onnx", linearNetwork.Bytes())
@@ -165,6 +168,7 @@ func gzipped(t *testing.T, text string) []byte {
 }
 
 func TestCompressedInput(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", workcmd.MaxInput/1024+2048)
 	packed := gzipped(t, large)
@@ -191,6 +195,7 @@ func TestCompressedInput(t *testing.T) {
 }
 
 func TestCSVFlags(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.write("in", []byte("Title\ra\tb\r\"x\t1\ry\t2\r"))
 	s.check("run echo.wasm --input in --split csv --no-quotes", core.ExitUsage, "add --header-line 2")

@@ -12,6 +12,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -40,6 +41,8 @@ func (d *ledgerFixture) interceptGetBlocks(t *testing.T, getBlocks func(ctx cont
 // TestVerifyChecksBatchSizes checks that an orchestrator may return fewer blocks than requested,
 // but not none and not more.
 func TestVerifyChecksBatchSizes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(23, 1)
 	for name, tt := range map[string]struct {
@@ -75,6 +78,8 @@ func TestVerifyChecksBatchSizes(t *testing.T) {
 // TestVerifyFindsBadBlockInLaterBatch checks that verification reports a bad block beyond the first
 // batch, without waiting for the batches that it has prefetched.
 func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(600, 0)
 	d.w.setCorruptBlock(func(height uint64, b *operator.LedgerBlock) {
@@ -98,6 +103,8 @@ func TestVerifyFindsBadBlockInLaterBatch(t *testing.T) {
 // TestVerifyReportsUnreadableBlock checks that a read error names the block and that the ledger is
 // not reported as good.
 func TestVerifyReportsUnreadableBlock(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(600, 0)
 	var asked atomic.Int64

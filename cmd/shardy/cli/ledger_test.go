@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
@@ -86,6 +87,8 @@ func (d *ledgerFixture) grow(blocks, transactions int) {
 // TestVerifyNamesTheFirstBadBlock corrupts one block in various ways and checks that verification
 // stops there.
 func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(9, 3)
 	for name, tt := range map[string]struct {
@@ -133,6 +136,8 @@ func TestVerifyNamesTheFirstBadBlock(t *testing.T) {
 // TestVerifyRetriesWhenRateLimited checks that a rate limit slows verification down but does not
 // make it fail.
 func TestVerifyRetriesWhenRateLimited(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(700, 1)
 	limited := scriptConfig()
@@ -147,6 +152,8 @@ func TestVerifyRetriesWhenRateLimited(t *testing.T) {
 // TestVerifyAfterPruning checks that the remaining blocks are verified and that the report mentions
 // the pruning.
 func TestVerifyAfterPruning(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(3, 1)
 	d.w.mu.Lock()
@@ -191,6 +198,8 @@ func (d *ledgerFixture) replaceValidator(leaves, joins int) {
 // TestManualValidatorChange proposes, approves and submits a validator change, and checks that a
 // client that trusts only the genesis can follow it.
 func TestManualValidatorChange(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	file := filepath.Join(d.dir, "change.pb")
@@ -262,6 +271,7 @@ func TestManualValidatorChange(t *testing.T) {
 // TestForgedBalanceFailsVerification checks that a balance that the orchestrator forged is marked
 // as unverified without --genesis and rejected with it.
 func TestForgedBalanceFailsVerification(t *testing.T) {
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	rich, err := proto.Marshal(&ledgerv1.Account{Balance: 1 << 60})
@@ -287,6 +297,8 @@ func TestForgedBalanceFailsVerification(t *testing.T) {
 // TestAlteredProofFilesAreRejected checks that a proof file is rejected if its subject, value or
 // evidence is changed.
 func TestAlteredProofFilesAreRejected(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.grow(2, 1)
 	rich, poor := chaintest.Public(chaintest.Key(1000)), chaintest.Public(chaintest.Key(1001))
@@ -324,6 +336,8 @@ func TestAlteredProofFilesAreRejected(t *testing.T) {
 
 // TestAccuseWithConflictingCheckpoints accuses an orchestrator that signed two different logs.
 func TestAccuseWithConflictingCheckpoints(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	note := func(name string, key ed25519.PrivateKey, size int64, root byte) string {
 		signed, err := checkpoint.Sign(checkpoint.Head{Origin: checkpoint.Origin(core.PublicKey(key)), Size: size, Root: [32]byte{root}}, key)
@@ -361,6 +375,7 @@ func TestAccuseWithConflictingCheckpoints(t *testing.T) {
 // TestPendingTransactionTimesOut checks that the timeout message says that the transaction may
 // still be included.
 func TestPendingTransactionTimesOut(t *testing.T) {
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.w.withLock(func() { d.w.dropTransactions = true })
 	_, errOut := d.want(core.ExitTimeout, "ledger", "transfer", core.Hex(chaintest.Public(chaintest.Key(5))), "1", "--key", d.key(1000), "--wait", "30ms")

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -33,6 +34,8 @@ func (d *ledgerFixture) settleAndSlash(job string) {
 // TestVoidPenalty proves a penalty, has the validators void it, and checks that the stake is
 // restored.
 func TestVoidPenalty(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	d := newLedgerFixture(t)
 	d.settleAndSlash("job-1")
 	orchestrator, worker := core.Hex(chaintest.Public(chaintest.Key(0))), core.Hex(chaintest.Public(chaintest.Key(7)))

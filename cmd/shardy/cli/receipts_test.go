@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -168,6 +169,8 @@ func (c *receiptsFixture) checkReceipts(exit int, args ...string) map[string]led
 }
 
 func TestReceiptsAreCheckedAgainstLedger(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
 	c.keepRecorded(0, agreed, true, "cheated", "open")
@@ -204,6 +207,8 @@ func TestReceiptsAreCheckedAgainstLedger(t *testing.T) {
 }
 
 func TestAClaimIsWrittenAndVerifiedOffline(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
 	c.keepRecorded(0, agreed, true, "fair", "first", "second")
@@ -268,6 +273,7 @@ func (c *receiptsFixture) reopened() *receiptsFixture {
 }
 
 func TestReceiptsOfRefusalsAreListed(t *testing.T) {
+	t.Parallel()
 	c := newReceiptsFixture(t)
 	worker, key := chaintest.Public(c.worker), chaintest.Key(0)
 	settled := &workerv1.TaskSettled{
@@ -307,6 +313,8 @@ func TestReceiptsOfRefusalsAreListed(t *testing.T) {
 // TestReceiptsOfPrunedBlocks checks that an orchestrator that has pruned a block can still prove
 // which result it settled.
 func TestReceiptsOfPrunedBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	c := newReceiptsFixture(t)
 	a, b := chaintest.Key(1003), chaintest.Key(1004)
 	c.keepRecorded(0, agreed, true, "same")
@@ -324,6 +332,8 @@ func TestReceiptsOfPrunedBlocks(t *testing.T) {
 // TestReceiptsOfForgottenSettlements checks that a settlement that has expired from the ledger's
 // state is found in the transactions.
 func TestReceiptsOfForgottenSettlements(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	c := newReceiptsFixture(t)
 	g, err := ledger.ParseGenesis(chaintest.New(t, 4, 8).Genesis)
 	if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 )
 
@@ -138,7 +139,7 @@ func (s *script) start(ctx context.Context, args ...string) (out *syncBuffer, co
 // admitEcho admits the echo module and returns its name.
 func admitEcho(t *testing.T, s *script) string {
 	t.Helper()
-	if code := s.shardy([]string{"module", "admit", "echo.wasm"}); code != 0 {
+	if code := s.shardy([]string{"module", "admit", s.path("echo.wasm")}); code != 0 {
 		t.Fatal(s.err)
 	}
 	_, rest, _ := strings.Cut(s.out, "module:")
@@ -156,6 +157,7 @@ func submitEcho(t *testing.T, s *script, payload string) string {
 }
 
 func TestWatchReconnects(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.world.Do(operatortest.Hold)
 	id := submitEcho(t, s, "x")
@@ -174,6 +176,7 @@ func TestWatchReconnects(t *testing.T) {
 // TestWatchAllMissesNothingAcrossReconnects checks that a job that ends between two connections is
 // reported exactly once.
 func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	p := newFlakyProxy(t, s.world.URL)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -203,6 +206,7 @@ func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
 // TestRunResumesWatchAndDownload cuts the connection while run waits for the pipeline, and again
 // during the download.
 func TestRunResumesWatchAndDownload(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	input := bytes.Repeat([]byte("0123456789abcdef"), 128<<10)
 	s.write("in", input)

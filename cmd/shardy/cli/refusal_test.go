@@ -16,6 +16,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // proxyThatAnswers starts a proxy to the script's orchestrator. It handles one procedure with
@@ -47,6 +48,7 @@ func respond(status int, contentType, body string) http.HandlerFunc {
 }
 
 func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.write("in", []byte("text"))
 	for _, c := range []struct {
@@ -74,6 +76,7 @@ func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 // TestRefusalDuringUpload checks the case that a proxy responds and closes the connection while a
 // chunk is still being sent.
 func TestRefusalDuringUpload(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := newScript(t)
 	s.write("in", bytes.Repeat([]byte("x"), workcmd.MaxInput))
 	address, _ := s.proxyThatAnswers("PutBlob", func(w http.ResponseWriter, _ *http.Request) {
@@ -90,16 +93,30 @@ func TestRefusalDuringUpload(t *testing.T) {
 }
 
 func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
-	s := newScript(t)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s := newParallelScript(t)
 	s.write("in", []byte("text"))
-	for procedure, submitted := range map[string]bool{"PutBlob": false, "DownloadOutput": true} {
-		address, _ := s.proxyThatAnswers(procedure, respond(502, "text/html", ""))
-		ctx, cancel := context.WithCancel(t.Context())
-		out, code := s.start(ctx, "run", "echo.wasm", "--input", "in", "--address", address)
-		eventually(t, "a retry is announced", func() bool { return strings.Contains(out.String(), "retrying") })
-		cancel()
-		if <-code; strings.Contains(out.String(), "the submitted work continues") != submitted {
-			t.Errorf("%s fails: %s", procedure, out)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	cases := []struct {
+		procedure string
+		submitted bool
+		out       *syncBuffer
+		code      <-chan int
+	}{{procedure: "PutBlob"}, {procedure: "DownloadOutput", submitted: true}}
+	// The commands run concurrently, because each takes seconds to announce its retries.
+	for i, c := range cases {
+		address, _ := s.proxyThatAnswers(c.procedure, respond(502, "text/html", ""))
+		cases[i].out, cases[i].code = s.start(ctx, "run", s.path("echo.wasm"), "--input", s.path("in"), "--address", address)
+	}
+	for _, c := range cases {
+		eventually(t, "a retry is announced", func() bool { return strings.Contains(c.out.String(), "retrying") })
+	}
+	cancel()
+	for _, c := range cases {
+		if <-c.code; strings.Contains(c.out.String(), "the submitted work continues") != c.submitted {
+			t.Errorf("%s fails: %s", c.procedure, c.out)
 		}
 	}
 }

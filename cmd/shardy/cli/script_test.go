@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/gpu"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/operator"
@@ -38,6 +39,8 @@ func TestMain(m *testing.M) {
 
 // script runs one file of testdata/script. Its commands resemble those of Go's own script tests:
 //
+//	slow                   skip the script under -short
+//	soak                   skip the script unless the long runs are requested
 //	shardy ARGS            run shardy, which must exit with 0
 //	code N shardy ARGS     run shardy, which must exit with N
 //	[!] stdout REGEXP      match the last command's stdout in (?m) mode; likewise stderr
@@ -110,7 +113,16 @@ func scriptConfig() operator.Config {
 	}}
 }
 
+// newScript starts an orchestrator and changes to a new directory that contains the test modules.
 func newScript(t *testing.T) *script {
+	s := newParallelScript(t)
+	t.Chdir(s.dir)
+	return s
+}
+
+// newParallelScript is like newScript but does not change the working directory, so that the test
+// can run in parallel. Its commands must name files through [script.path].
+func newParallelScript(t *testing.T) *script {
 	w := operatortest.Start(t, scriptConfig())
 	w.Register(t, operatortest.Key(0))
 	s := &script{t: t, dir: t.TempDir(), world: w}
@@ -126,7 +138,6 @@ func newScript(t *testing.T) *script {
 		}
 		s.write(name, b)
 	}
-	t.Chdir(s.dir)
 	s.write("echo.wasm", operatortest.EchoModule)
 	return s
 }
@@ -239,6 +250,10 @@ func (s *script) step(w []string) string {
 func (s *script) prepare(w []string) string {
 	var err error
 	switch w[0] {
+	case "soak":
+		soaktest.Only(s.t)
+	case "slow":
+		soaktest.SkipShort(s.t)
 	case "cp":
 		s.write(w[2], []byte(s.read(w[1])))
 	case "replace":

@@ -7,12 +7,15 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // TestUploadReconnects checks that an upload survives cut connections and that every chunk arrives.
 func TestUploadReconnects(t *testing.T) {
-	s := newScript(t)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s := newParallelScript(t)
 	p := newFlakyProxy(t, s.world.URL)
 	a, api := &core.App{Err: io.Discard}, core.DialAt("root", p.url)
 	if _, err := api.GetStatus(t.Context(), &operatorv1.GetStatusRequest{}); err != nil {

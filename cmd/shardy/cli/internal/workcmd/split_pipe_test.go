@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func (in Input) splitPipe(mode string, size uint64) (Chunks, error) {
@@ -47,6 +48,7 @@ func splitAsPipe(text string, mode string, size uint64) (chunks [][]byte, err er
 // TestPipesAreSplitLikeFiles checks that a pipe yields the same chunks as a file with the same
 // content.
 func TestPipesAreSplitLikeFiles(t *testing.T) {
+	soaktest.SkipShort(t)
 	dir := t.TempDir()
 	rapid.Check(t, func(t *rapid.T) {
 		text := strings.Join(rapid.SliceOfN(rapid.SampledFrom([]string{"a", "bc", "\n", "\r\n", "\r", "\"", ",", "\ufeff"}), 2, 60).Draw(t, "text"), "")

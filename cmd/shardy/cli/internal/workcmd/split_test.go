@@ -14,6 +14,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestSplitBytes(t *testing.T) {
@@ -110,6 +111,7 @@ func TestSplitText(t *testing.T) {
 }
 
 func TestSplitTextRejectsBadInput(t *testing.T) {
+	soaktest.SkipShort(t)
 	long := strings.Repeat("x", MaxInput+1)
 	for _, c := range []struct {
 		input, want string
