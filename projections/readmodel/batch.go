@@ -21,33 +21,33 @@ type batch struct {
 	ctx context.Context
 	s   *store
 
-	rec     *events.Record // that is being folded
-	ordinal int64          // of it
-	at      int64          // when it was appended, microseconds since 1970
-	err     error          // the first one of a read-back: the batch is worth nothing then
-	place   place          // of the last record, without a position
-	rows    int            // about how many of its jobs need new rows of their own
-	changed int            // how many have rows already
-	bytes   int            // of the facts
+	rec         *events.Record // that is being folded
+	ordinal     int64          // of it
+	at          int64          // when it was appended, microseconds since 1970
+	err         error          // the first one of a read-back: the batch is worth nothing then
+	checkpoint  checkpoint     // of the last record, without a position
+	newRows     int            // about how many of its jobs need new rows of their own
+	changedRows int            // how many have rows already
+	bytes       int            // of the facts
 
 	jobs      []*job // touched, in the order in which they were
 	attempts  []*attempt
-	turns     []turn
+	facts     []jobFact
 	marks     []markChange
 	pipelines []*pipeline
-	holes     []holeTurn
+	holes     []holeChange
 	workers   []*worker
-	sessions  []sessionTurn
+	sessions  []sessionChange
 	modules   []module
 	counts    map[counter]int64
 	series    map[int64]*Point // by second
 	latencies map[latencyAt]int64
 	malformed int
-	packed    []byte // the body written last
+	scratch   []byte // the body written last
 }
 
 func newBatch(s *store) *batch {
-	return &batch{s: s, place: s.place, ordinal: s.place.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
+	return &batch{s: s, checkpoint: s.checkpoint, ordinal: s.checkpoint.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
 }
 
 // Bounds of a batch. A job with its attempts is some 1.5 KiB. Those that are open when a batch ends cost ten times
@@ -61,25 +61,25 @@ const (
 )
 
 func (b *batch) full() bool {
-	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.rows >= maxBatchRows || b.changed >= maxBatchChanged ||
-		b.ordinal-b.s.place.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
+	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.newRows >= maxBatchRows || b.changedRows >= maxBatchChanged ||
+		b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 
 // data is a copy of the record's fact: the record shares its memory with its neighbours in the log.
 func (b *batch) data() []byte { return bytes.Clone(b.rec.Data) }
 
 // take folds one record. A record that does not decode changes nothing: it is the audit that names it.
-func (b *batch) take(r *events.Record) {
+func (b *batch) foldRecord(r *events.Record) {
 	b.rec, b.at = r, r.Time.UnixMicro()
 	b.ordinal++
 	b.bytes += len(r.Data)
 	p := b.point()
 	p.Events++
-	room, id, ok := strings.Cut(r.Stream, "-")
+	entityType, id, ok := strings.Cut(r.Stream, "-")
 	if !ok || !utf8.ValidString(id) {
 		return
 	}
-	switch room {
+	switch entityType {
 	case "job", "assignment", "pipeline", "worker", "module":
 	default:
 		return
@@ -91,7 +91,7 @@ func (b *batch) take(r *events.Record) {
 		}
 		return
 	}
-	switch room {
+	switch entityType {
 	case "job":
 		b.foldJob(id, fact, p)
 	case "assignment":
@@ -117,7 +117,7 @@ func (b *batch) point() *Point {
 }
 
 // moment is when a fact says that it happened, or else when it was appended.
-func (b *batch) moment(us int64) int64 {
+func (b *batch) timeOrAppended(us int64) int64 {
 	if us != 0 {
 		return us
 	}
@@ -130,7 +130,7 @@ func (b *batch) fail(err error) {
 	}
 }
 
-func brief(s string) string {
+func clipDetail(s string) string {
 	if len(s) <= maxDetail {
 		return s
 	}

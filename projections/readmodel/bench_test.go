@@ -34,8 +34,8 @@ func stream(jobs, inFlight int) []events.Record {
 			w.ack(t)
 		}
 		for len(w.tasks) > 0 {
-			t := w.take(0)
-			w.answer(t, "out of "+t.Job, nil)
+			t := w.popTask(0)
+			w.returnResult(t, "out of "+t.Job, nil)
 		}
 	}
 	return w.records

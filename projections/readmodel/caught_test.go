@@ -12,7 +12,7 @@ import (
 
 // TestCaughtFirst: workers that returned wrong results come before all others, each worker once, under filters too.
 func TestCaughtFirst(t *testing.T) {
-	w := played(23, 500)
+	w := randomWorld(23, 500)
 	for _, i := range []int{1, 5, 7, 8} {
 		w.do(actors.WorkerAddress(w.keys[i]), &eventv1.Command{Kind: &eventv1.Command_RecordWork{RecordWork: &eventv1.RecordWork{
 			Delta: &eventv1.Tally{Contradicted: 1, Agreed: 2},
@@ -44,7 +44,7 @@ func TestCaughtFirst(t *testing.T) {
 
 // TestLatency: the figures are those of the jobs' own times, to 5 %.
 func TestLatency(t *testing.T) {
-	w := played(24, 4000)
+	w := randomWorld(24, 4000)
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	var took []time.Duration

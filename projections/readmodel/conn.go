@@ -20,8 +20,8 @@ type conn struct {
 	stmts map[string]*stmt
 
 	// Of the question under way.
-	rows  map[int64][]shelved // of the shelf
-	shown map[int64]*shelved  // by the number under which a list has them
+	packedRows map[int64][]packedJob // of the shelf
+	listed     map[int64]*packedJob  // by the number under which a list has them
 }
 
 type stmt struct {
@@ -166,10 +166,10 @@ func orCause(ctx context.Context, err error) error {
 }
 
 // one runs a question that has at most one row, and tells whether it had.
-func (c *conn) one(ctx context.Context, text string, args []any, take func(row)) (found bool, err error) {
+func (c *conn) one(ctx context.Context, text string, args []any, scan func(row)) (found bool, err error) {
 	err = c.each(ctx, text, args, func(r row) error {
 		if !found {
-			take(r)
+			scan(r)
 		}
 		found = true
 		return nil
@@ -178,8 +178,8 @@ func (c *conn) one(ctx context.Context, text string, args []any, take func(row))
 }
 
 // damaged tells whether an error says that the database is not what was written.
-func damaged(err error) bool {
-	var d *damage
+func isCorrupt(err error) bool {
+	var d *corruptionError
 	if errors.As(err, &d) {
 		return true
 	}

@@ -6,22 +6,22 @@ import (
 
 // counter names a number that is kept so that nobody has to count rows.
 type counter struct {
-	what  int
-	scope string // a tenant or a pipeline, where the counter is one of many
-	a, b  int64
+	family int
+	scope  string // a tenant or a pipeline, where the counter is one of many
+	a, b   int64
 }
 
 // What is counted. A and B are in brackets.
 const (
-	countJobs         = iota + 1 // all [kind, state]
-	countTenantJobs              // of a tenant [kind, state]
-	countPipelineJobs            // of a pipeline [0, state]
-	countPipelines               // all [state]
-	countTenantPipes             // of a tenant [state]
-	countWorkers                 // [tier, state]
-	countDead                    // all [reason]
-	countTenantDead              // of a tenant [reason]
-	countTotals                  // [which]
+	countJobs            = iota + 1 // all [kind, state]
+	countTenantJobs                 // of a tenant [kind, state]
+	countPipelineJobs               // of a pipeline [0, state]
+	countPipelines                  // all [state]
+	countTenantPipelines            // of a tenant [state]
+	countWorkers                    // [tier, state]
+	countDead                       // all [reason]
+	countTenantDead                 // of a tenant [reason]
+	countTotals                     // [which]
 )
 
 // Which total is which.
@@ -50,10 +50,10 @@ func (b *batch) countJob(j *job, from, to int64) {
 }
 
 // countMove counts a job where it is, and no longer where it was.
-func (b *batch) countMove(j *job) {
-	b.countJob(j, int64(j.was), int64(j.state))
-	if j.was == dead {
-		b.countDead(j, int64(j.wasDead), -1)
+func (b *batch) countStateChange(j *job) {
+	b.countJob(j, int64(j.storedState), int64(j.state))
+	if j.storedState == dead {
+		b.countDead(j, int64(j.storedReason), -1)
 	}
 	if j.state == dead {
 		b.countDead(j, int64(j.reason), 1)
@@ -68,7 +68,7 @@ func (b *batch) countDead(j *job, reason int64, by int64) {
 func (b *batch) countPipeline(p *pipeline, state, by int64) {
 	if state != 0 {
 		b.count(counter{countPipelines, "", state, 0}, by)
-		b.count(counter{countTenantPipes, p.tenant, state, 0}, by)
+		b.count(counter{countTenantPipelines, p.tenant, state, 0}, by)
 	}
 }
 
@@ -90,11 +90,11 @@ func (b *batch) writeCounters(ctx context.Context) error {
 		if n == 0 {
 			continue
 		}
-		if err := b.s.w.run(ctx, addCounter, c.what, c.scope, c.a, c.b, n); err != nil {
+		if err := b.s.w.run(ctx, addCounter, c.family, c.scope, c.a, c.b, n); err != nil {
 			return err
 		}
 		if n < 0 {
-			if err := b.s.w.run(ctx, dropCounter, c.what, c.scope, c.a, c.b); err != nil {
+			if err := b.s.w.run(ctx, dropCounter, c.family, c.scope, c.a, c.b); err != nil {
 				return err
 			}
 		}

@@ -29,7 +29,7 @@ func filled(t *testing.T, w *world) (path string) {
 	return path
 }
 
-func wanted(t *testing.T, w *world) *Model {
+func referenceModel(t *testing.T, w *world) *Model {
 	t.Helper()
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
@@ -61,9 +61,9 @@ func catchUp(t *testing.T, m *Model, recs []events.Record) {
 }
 
 // TestUselessDatabasesAreBuiltAnew: whatever lies at the path, the model opens and comes to the right rows.
-func TestUselessDatabasesAreBuiltAnew(t *testing.T) {
-	w, other := played(11, 800), played(12, 800)
-	want := wanted(t, w)
+func TestUnusableDatabasesAreRebuilt(t *testing.T) {
+	w, other := randomWorld(11, 800), randomWorld(12, 800)
+	want := referenceModel(t, w)
 	for name, harm := range map[string]func(t *testing.T, path string){
 		"deleted":     func(t *testing.T, path string) { must(t, os.Remove(path)) },
 		"empty":       func(t *testing.T, path string) { must(t, os.Truncate(path, 0)) },
@@ -88,7 +88,7 @@ func TestUselessDatabasesAreBuiltAnew(t *testing.T) {
 }
 
 // TestAFolderIsNoDatabase: what cannot be built anew is an error, not a loop.
-func TestAFolderIsNoDatabase(t *testing.T) {
+func TestOpenFailsOnDirectory(t *testing.T) {
 	path := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(path, "full"), nil, 0o600))
 	if _, err := Open(t.Context(), path, recordsOf(nil), quiet); err == nil {
@@ -98,9 +98,9 @@ func TestAFolderIsNoDatabase(t *testing.T) {
 
 // TestDamageWhileItRuns: bytes of the file change under an open model. Writer or reader finds it, and the rows are built
 // anew; nobody is shown an internal error for good.
-func TestDamageWhileItRuns(t *testing.T) {
-	w := played(13, 2500)
-	want := wanted(t, w)
+func TestCorruptionWhileOpen(t *testing.T) {
+	w := randomWorld(13, 2500)
+	want := referenceModel(t, w)
 	half := len(w.records) / 2
 	for _, finder := range []string{"writer", "reader"} {
 		t.Run(finder, func(t *testing.T) {
@@ -152,8 +152,8 @@ func scribble(t *testing.T, path string) {
 // TestKilled: the files as they are on the disk at any moment, copied while batches are written, resume without a gap or
 // a repeat.
 func TestKilled(t *testing.T) {
-	w := played(14, 1500/effort+200)
-	want := wanted(t, w)
+	w := randomWorld(14, 1500/raceDivisor+200)
+	want := referenceModel(t, w)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "rows.db")
 	m := openFor(t, w.records, path, quiet)
@@ -185,8 +185,8 @@ func TestKilled(t *testing.T) {
 
 // TestTornWAL: a write-ahead log that ends anywhere gives an earlier place, never a wrong one.
 func TestTornWAL(t *testing.T) {
-	w := played(15, 700/effort+200)
-	want := wanted(t, w)
+	w := randomWorld(15, 700/raceDivisor+200)
+	want := referenceModel(t, w)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	m := openFor(t, w.records, path, quiet)
 	for i := 0; i < len(w.records); i += 250 {
@@ -210,13 +210,13 @@ func TestTornWAL(t *testing.T) {
 
 // TestAbortedTransaction: a batch that fails in its middle changes nothing, and the same batch goes through afterwards.
 func TestAbortedTransaction(t *testing.T) {
-	w := played(16, 2000/effort+200)
-	want := wanted(t, w)
+	w := randomWorld(16, 2000/raceDivisor+200)
+	want := referenceModel(t, w)
 	m := openFor(t, w.records, filepath.Join(t.TempDir(), "rows.db"), quiet)
 	half := len(w.records) / 2
 	apply(t, m, w.records[:half])
 	before := dump(t, m.current)
-	place := m.Position()
+	position := m.Position()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	stop := errors.New("enough")
 	cancel(stop)
@@ -227,8 +227,8 @@ func TestAbortedTransaction(t *testing.T) {
 	if err := m.Apply(t.Context(), w.records[half:], w.records[len(w.records)-1].Pos); err == nil {
 		t.Fatal("the trigger did not fire")
 	}
-	if m.Position() != place {
-		t.Fatalf("place %d, want %d", m.Position(), place)
+	if m.Position() != position {
+		t.Fatalf("place %d, want %d", m.Position(), position)
 	}
 	if after := dump(t, m.current); len(after["jobs"]) != len(before["jobs"]) || len(after["attempts"]) != len(before["attempts"]) {
 		t.Fatal("half a batch is there")
@@ -240,8 +240,8 @@ func TestAbortedTransaction(t *testing.T) {
 
 // TestRebuildSurvivesARestart: a rebuild that was under way goes on, while the old rows answer.
 func TestRebuildSurvivesARestart(t *testing.T) {
-	w := played(17, 1500/effort+200)
-	want := wanted(t, w)
+	w := randomWorld(17, 1500/raceDivisor+200)
+	want := referenceModel(t, w)
 	path := filled(t, w)
 	m, err := Open(t.Context(), path, recordsOf(w.records), quiet)
 	must(t, err)
@@ -297,9 +297,9 @@ func sql(t *testing.T, path, text string) {
 }
 
 // TestNoRoomForANewOne: when nothing can be begun in the place of a damaged database, the model says so and tries again.
-func TestNoRoomForANewOne(t *testing.T) {
-	w := played(18, 600)
-	want := wanted(t, w)
+func TestRecreateFailureIsRetried(t *testing.T) {
+	w := randomWorld(18, 600)
+	want := referenceModel(t, w)
 	path := filled(t, w)
 	m := openFor(t, w.records, path, quiet)
 	must(t, os.Remove(path))

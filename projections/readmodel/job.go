@@ -35,20 +35,20 @@ type job struct {
 	reason       eventv1.DeadLetterReason
 	verdictSeq   int64
 	deadSeq      int64
-	begun        []byte // until it is stored
+	submitFact   []byte // until it is stored
 
-	stored     bool
-	shelved    bool                     // it has no rows of its own, but a place on the shelf
-	turned     bool                     // it has turns of this batch
-	touched    bool                     // by the batch
-	was        operatorv1.JobState      // as stored
-	wasDead    eventv1.DeadLetterReason // as stored, for dead letters
-	wasDeadSeq int64
-	live       []*attempt // the last one of each slot, as far as it was needed
+	stored        bool
+	packed        bool                     // it has no rows of its own, but a place on the shelf
+	hasFacts      bool                     // it has turns of this batch
+	touched       bool                     // by the batch
+	storedState   operatorv1.JobState      // as stored
+	storedReason  eventv1.DeadLetterReason // as stored, for dead letters
+	storedDeadSeq int64
+	loaded        []*attempt // the last one of each slot, as far as it was needed
 }
 
 // turn is one of the rarer facts of a job.
-type turn struct {
+type jobFact struct {
 	job, seq, at, position int64
 	kind                   string
 	data                   []byte
@@ -64,7 +64,7 @@ func (b *batch) job(id string) *job {
 	}
 	j, err := b.s.readJob(b.ctx, id)
 	if j == nil && err == nil {
-		j, err = b.s.readShelved(b.ctx, id)
+		j, err = b.s.readPacked(b.ctx, id)
 	}
 	if err != nil {
 		b.fail(err)
@@ -82,19 +82,19 @@ func (b *batch) touch(j *job) {
 		j.touched = true
 		b.jobs = append(b.jobs, j)
 		if j.stored {
-			b.changed++
+			b.changedRows++
 		} else {
-			b.rows++
+			b.newRows++
 		}
 	}
 }
 
-func (b *batch) turn(j *job) {
-	j.turned = true
-	if j.shelved {
+func (b *batch) keepFact(j *job) {
+	j.hasFacts = true
+	if j.packed {
 		b.touch(j)
 	}
-	b.turns = append(b.turns, turn{j.seq, b.ordinal, b.at, int64(b.rec.Pos), b.rec.Type, b.data()})
+	b.facts = append(b.facts, jobFact{j.seq, b.ordinal, b.at, int64(b.rec.Pos), b.rec.Type, b.data()})
 }
 
 func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
@@ -117,48 +117,48 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 			b.touchAttempt(a)
 		}
 	case *eventv1.ReplicaFailed:
-		b.turn(j)
+		b.keepFact(j)
 		return
 	case *eventv1.ConsensusMismatch:
 		j.mismatches++
 		p.Mismatches++
-		b.counts[counter{what: countTotals, a: totalMismatches}]++
-		b.turn(j)
+		b.counts[counter{family: countTotals, a: totalMismatches}]++
+		b.keepFact(j)
 	case *eventv1.WaveOpened:
 		j.wave = f.GetWave()
 		j.slots += f.GetSlots()
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.RefereeRequested:
 		j.refereeing = !f.GetAgain()
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.RefereeDecided:
 		j.refereeing = false
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.TaskVerified:
 		j.verify(f, b)
 		if !f.GetCorrects() {
 			p.Verified++
 		}
 	case *eventv1.JobDeadLettered:
-		j.end(dead, b.moment(f.GetAtUs()), brief(f.GetDetail()))
+		j.end(dead, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetDetail()))
 		j.reason, j.deadSeq = f.GetReason(), b.ordinal
 		p.DeadLettered++
 		if f.GetCorrects() { // what was accepted is none
 			j.basis, j.contradicted, j.verdictSeq, j.verdictPosition, j.verdict = 0, 0, 0, 0, nil
 		}
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.JobRequeued:
 		j.state, j.decided, j.reason, j.detail, j.deadSeq = open, 0, 0, "", 0
 		j.round, j.wave, j.slots, j.returned = f.GetRound(), 1, f.GetSlots(), 0
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.JobDiscarded:
-		j.end(discarded, b.moment(f.GetAtUs()), brief(f.GetReason()))
+		j.end(discarded, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetReason()))
 		p.Cancelled++
-		b.turn(j)
+		b.keepFact(j)
 	case *eventv1.JobCancelled:
-		j.end(cancelled, b.moment(f.GetAtUs()), brief(f.GetReason()))
+		j.end(cancelled, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetReason()))
 		p.Cancelled++
-		b.turn(j)
+		b.keepFact(j)
 	default:
 		return
 	}
@@ -170,19 +170,19 @@ func (j *job) end(s operatorv1.JobState, at int64, detail string) {
 }
 
 func (j *job) verify(f *eventv1.TaskVerified, b *batch) {
-	j.end(verified, b.moment(f.GetAtUs()), "")
+	j.end(verified, b.timeOrAppended(f.GetAtUs()), "")
 	j.basis, j.contradicted = f.GetBasis(), uint32(len(f.GetContradicted()))
 	j.verdictSeq, j.verdictPosition, j.verdict = b.ordinal, int64(b.rec.Pos), b.data()
 	if f.GetCorrects() {
 		return
 	}
-	b.counts[counter{what: countTotals, a: totalVerdicts}]++
+	b.counts[counter{family: countTotals, a: totalVerdicts}]++
 	if !j.stored {
-		b.rows--
+		b.newRows--
 	}
-	b.took(j)
+	b.recordLatency(j)
 	if j.contradicted > 0 {
-		b.counts[counter{what: countTotals, a: totalContradicted}]++
+		b.counts[counter{family: countTotals, a: totalContradicted}]++
 	}
 }
 
@@ -190,7 +190,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	j := &job{
 		seq: b.ordinal, id: id, kind: spec.GetKind(), state: open, tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
-		module: spec.GetModule(), submitted: b.moment(f.GetAtUs()), begun: b.data(),
+		module: spec.GetModule(), submitted: b.timeOrAppended(f.GetAtUs()), submitFact: b.data(),
 		jobBody: jobBody{
 			position: int64(b.rec.Pos), stage: spec.GetStage(), chunk: spec.GetChunk(), priority: spec.GetPriority(),
 			tier: spec.GetMinTier(), round: 1, wave: 1, slots: f.GetSlots(),
@@ -206,7 +206,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 		if err != nil {
 			begun = nil // nothing is better than the answer
 		}
-		j.begun = begun
+		j.submitFact = begun
 	}
 	b.s.jobs.put(id, j)
 	b.touch(j)

@@ -33,7 +33,7 @@ func middleOf(bucket int) time.Duration {
 }
 
 // took notes how long a client's job waited for its verdict. Jobs that test workers say nothing about that.
-func (b *batch) took(j *job) {
+func (b *batch) recordLatency(j *job) {
 	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD {
 		b.latencies[latencyAt{b.rec.Time.Unix(), bucketOf(j.decided - j.submitted)}]++
 	}

@@ -15,28 +15,28 @@ const (
 	shownColumns = attemptColumns + `, j.id, j.body`
 
 	// Attempts are rows without a number: walks yield them whole. ?1 place, ?2 how many.
-	walkTriesWorker = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
+	walkAttemptsWorker = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
-	walkTriesWorkerDone = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
+	walkAttemptsWorkerReturned = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?3 AND a.outcome = 3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
-	walkTriesWorkerOdd = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_odd_worker CROSS JOIN jobs j ON j.seq = a.job
+	walkAttemptsWorkerOther = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_odd_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?3 AND a.outcome = ?5 AND a.outcome <> 3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
-	walkTriesOdd = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_odd CROSS JOIN jobs j ON j.seq = a.job
+	walkAttemptsOther = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_odd CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.outcome = ?5 AND a.outcome <> 3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
-	walkTriesJob = `SELECT ` + shownColumns + `, a.slot << 32 | a.attempt FROM attempts a CROSS JOIN jobs j ON j.seq = a.job
+	walkAttemptsJob = `SELECT ` + shownColumns + `, a.slot << 32 | a.attempt FROM attempts a CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.job = ?3 AND (a.slot, a.attempt) < (?1 >> 32, ?1 & 4294967295) AND (?4 >> a.outcome) & 1
 		ORDER BY a.slot DESC, a.attempt DESC LIMIT ?2`
-	walkTries = `SELECT ` + shownColumns + `, a.job FROM attempts a CROSS JOIN jobs j ON j.seq = a.job
+	walkAttempts = `SELECT ` + shownColumns + `, a.job FROM attempts a CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.job < ?1 AND (?3 >> a.outcome) & 1 ORDER BY a.job DESC, a.slot DESC, a.attempt DESC LIMIT ?2`
 	seqOfJob = `SELECT seq FROM jobs WHERE id = ?`
 )
 
-func (r row) shown() Attempt {
+func (r row) listedAttempt() Attempt {
 	t := r.attempt()
 	t.Job = r.text(attemptColumnCount)
 	if t.Outcome == OutcomeReturned {
 		var b jobBody
-		unpack(&b, r.blob(attemptColumnCount+1))
+		decodeBody(&b, r.blob(attemptColumnCount+1))
 		var f eventv1.TaskVerified
 		t.Contradicted = proto.Unmarshal(b.verdict, &f) == nil && slices.Contains(f.GetContradicted(), t.Slot)
 	}
@@ -44,9 +44,9 @@ func (r row) shown() Attempt {
 }
 
 // errEnough ends a walk.
-var errEnough = errors.New("enough")
+var errStopWalk = errors.New("enough")
 
-type placed struct {
+type keyedAttempt struct {
 	n int64
 	a Attempt
 }
@@ -58,7 +58,7 @@ func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, n
 		return nil, "", err
 	}
 	walks, order := q.walks()
-	before, limit, err := q.open(order)
+	before, limit, err := q.parse(order)
 	if err != nil {
 		return nil, "", err
 	}
@@ -70,9 +70,9 @@ func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, n
 				return err
 			}
 			if !found {
-				j, err := c.shelved(ctx, q.Job)
+				j, err := c.findPackedJob(ctx, q.Job)
 				if j != nil {
-					rows, next = cut(q.ofShelved(j, order, before), order, limit, false)
+					rows, next = attemptPage(q.ofPackedJob(j, order, before), order, limit, false)
 				}
 				return err
 			}
@@ -87,47 +87,47 @@ func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, n
 }
 
 // returned tells whether the query asks for attempts that returned a result: all on the shelf did.
-func (q *AttemptQuery) returned() bool {
+func (q *AttemptQuery) includesReturned() bool {
 	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, OutcomeReturned)
 }
 
 // ofShelved are the attempts of a job on the shelf that the query asks for, with their numbers in an order.
-func (q *AttemptQuery) ofShelved(j *shelved, order byte, before int64) (all []placed) {
-	for i := len(j.tries) - 1; i >= 0 && q.returned(); i-- {
-		t := &j.tries[i]
-		n := map[byte]int64{orderSlot: int64(t.slot)<<32 | int64(t.attempt), orderByJob: j.seq, orderBegun: t.seq}[order]
+func (q *AttemptQuery) ofPackedJob(j *packedJob, order byte, before int64) (all []keyedAttempt) {
+	for i := len(j.attempts) - 1; i >= 0 && q.includesReturned(); i-- {
+		t := &j.attempts[i]
+		n := map[byte]int64{orderSlot: int64(t.slot)<<32 | int64(t.attempt), orderByJob: j.seq, orderCreated: t.seq}[order]
 		if n < before && (len(q.Worker) == 0 || bytes.Equal(q.Worker, t.worker)) {
-			all = append(all, placed{n, j.try(i).shown()})
+			all = append(all, keyedAttempt{n, j.attemptRow(i).listedAttempt()})
 		}
 	}
 	return all
 }
 
 // shelf are the first attempts of the shelf that the query asks for, of any job.
-func (q *AttemptQuery) shelf(ctx context.Context, c *conn, order byte, before int64, limit int) (all []placed, err error) {
-	if !q.returned() || q.Job != "" {
+func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, before int64, limit int) (all []keyedAttempt, err error) {
+	if !q.includesReturned() || q.Job != "" {
 		return nil, nil
 	}
-	w := &shelfWalk{before: before, byJob: order == orderByJob}
+	w := &packedWalk{before: before, byJob: order == orderByJob}
 	if len(q.Worker) > 0 {
-		w.list, w.value = shelfWorker, string(q.Worker)
+		w.list, w.value = markWorker, string(q.Worker)
 	}
-	w.pick = func(j *shelved, show func(int64, int)) {
-		for i := len(j.tries) - 1; i >= 0; i-- {
+	w.pick = func(j *packedJob, show func(int64, int)) {
+		for i := len(j.attempts) - 1; i >= 0; i-- {
 			switch {
 			case w.byJob:
 				show(j.seq, i)
-			case bytes.Equal(q.Worker, j.tries[i].worker):
-				show(j.tries[i].seq, i)
+			case bytes.Equal(q.Worker, j.attempts[i].worker):
+				show(j.attempts[i].seq, i)
 			}
 		}
 	}
-	found, err := c.walk(ctx, w, 0, limit+1)
+	found, err := c.walkPacked(ctx, w, 0, limit+1)
 	for i, x := range found {
 		if i > limit && x.n != found[i-1].n {
 			break
 		}
-		all = append(all, placed{x.n, x.job.try(x.try).shown()})
+		all = append(all, keyedAttempt{x.n, x.job.attemptRow(x.attempt).listedAttempt()})
 	}
 	return all, err
 }
@@ -136,31 +136,31 @@ func (q *AttemptQuery) shelf(ctx context.Context, c *conn, order byte, before in
 func (q *AttemptQuery) walks() (walks []source, order byte) {
 	switch {
 	case q.Job != "" && len(q.Worker) == 0:
-		return []source{{text: walkTriesJob}}, orderSlot
-	case len(q.Worker) == 0 && q.returned():
-		return []source{{text: walkTries}}, orderByJob
+		return []source{{text: walkAttemptsJob}}, orderSlot
+	case len(q.Worker) == 0 && q.includesReturned():
+		return []source{{text: walkAttempts}}, orderByJob
 	case len(q.Worker) > 0 && len(q.Outcomes) == 0:
-		return []source{{text: walkTriesWorker}}, orderBegun
+		return []source{{text: walkAttemptsWorker}}, orderCreated
 	}
 	for _, o := range distinct(q.Outcomes) {
 		switch {
 		case len(q.Worker) > 0 && o == OutcomeReturned:
-			walks = append(walks, source{text: walkTriesWorkerDone})
+			walks = append(walks, source{text: walkAttemptsWorkerReturned})
 		case len(q.Worker) > 0:
-			walks = append(walks, source{text: walkTriesWorkerOdd, args: []any{uint8(o)}})
+			walks = append(walks, source{text: walkAttemptsWorkerOther, args: []any{uint8(o)}})
 		default:
-			walks = append(walks, source{text: walkTriesOdd, args: []any{uint8(o)}})
+			walks = append(walks, source{text: walkAttemptsOther, args: []any{uint8(o)}})
 		}
 	}
-	return walks, orderBegun
+	return walks, orderCreated
 }
 
 // args are the parameters of a walk behind the place and the limit.
 func (q *AttemptQuery) args(w source, job any) []any {
 	switch w.text {
-	case walkTriesJob:
+	case walkAttemptsJob:
 		return []any{job, mask(q.Outcomes)}
-	case walkTries:
+	case walkAttempts:
 		return []any{mask(q.Outcomes)}
 	}
 	return append([]any{q.Worker, job}, w.args...)
@@ -168,7 +168,7 @@ func (q *AttemptQuery) args(w source, job any) []any {
 
 // gather merges walks that yield attempts, and what the shelf has.
 func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before int64, limit int, walks []source) (rows []Attempt, next string, err error) {
-	all, err := q.shelf(ctx, c, order, before, limit)
+	all, err := q.packedAttempts(ctx, c, order, before, limit)
 	if err != nil {
 		return nil, "", err
 	}
@@ -183,28 +183,28 @@ func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before i
 			n := r.int(attemptColumnCount + 2)
 			if order == orderByJob && len(all)-begin >= limit && n != all[len(all)-1].n {
 				more = true
-				return errEnough
+				return errStopWalk
 			}
-			all = append(all, placed{n, r.shown()})
+			all = append(all, keyedAttempt{n, r.listedAttempt()})
 			return nil
 		})
-		if err != nil && err != errEnough {
+		if err != nil && err != errStopWalk {
 			return nil, "", err
 		}
 	}
-	rows, next = cut(all, order, limit, more)
+	rows, next = attemptPage(all, order, limit, more)
 	return rows, next, nil
 }
 
 // cut makes a page of attempts; more says that there are others behind them.
-func cut(all []placed, order byte, limit int, more bool) (rows []Attempt, next string) {
-	slices.SortStableFunc(all, func(a, b placed) int { return int(min(max(b.n-a.n, -1), 1)) })
+func attemptPage(all []keyedAttempt, order byte, limit int, more bool) (rows []Attempt, next string) {
+	slices.SortStableFunc(all, func(a, b keyedAttempt) int { return int(min(max(b.n-a.n, -1), 1)) })
 	end := min(limit, len(all))
 	for order == orderByJob && end > 0 && end < len(all) && all[end].n == all[end-1].n { // whole jobs
 		end++
 	}
 	if end > 0 && (more || end < len(all)) {
-		next = placeOf(order, all[end-1].n)
+		next = cursorOf(order, all[end-1].n)
 	}
 	for i := range all[:end] {
 		rows = append(rows, all[i].a)

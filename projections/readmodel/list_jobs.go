@@ -58,7 +58,7 @@ func (r row) job() JobRow {
 
 func (r row) jobAndBody() (JobRow, *jobBody) {
 	var b jobBody
-	unpack(&b, r.blob(11))
+	decodeBody(&b, r.blob(11))
 	j := JobRow{
 		ID: r.text(1), Position: events.Position(b.position), Kind: eventv1.JobKind(r.int(2)), State: operatorv1.JobState(r.int(3)),
 		Tenant: r.text(4), Pipeline: r.text(5), Stage: b.stage, Chunk: b.chunk, Module: r.blob(6), Priority: b.priority,
@@ -82,17 +82,17 @@ const clockSlack = 5_000_000 // microseconds
 func jobRange(ctx context.Context, c *conn, from, to int64) (low, high int64, err error) {
 	low, high = 0, math.MaxInt64
 	if from != math.MinInt64 {
-		low, err = numberAt(ctx, c, jobEnds, jobAfter, from-clockSlack)
+		low, err = seqAtTime(ctx, c, jobEnds, jobAfter, from-clockSlack)
 	}
 	if to != math.MaxInt64 && err == nil {
-		high, err = numberAt(ctx, c, jobEnds, jobAfter, to+clockSlack)
+		high, err = seqAtTime(ctx, c, jobEnds, jobAfter, to+clockSlack)
 	}
 	return low, high, err
 }
 
 // numberAt is behind the last row that is older than a time. Ends yields the first and the last number, after the next
 // row from a number on, with its time.
-func numberAt(ctx context.Context, c *conn, ends, after string, us int64) (int64, error) {
+func seqAtTime(ctx context.Context, c *conn, ends, after string, us int64) (int64, error) {
 	var a, b int64
 	if _, err := c.one(ctx, ends, nil, func(r row) { a, b = r.int(0), r.int(1)+1 }); err != nil {
 		return 0, err
@@ -121,8 +121,8 @@ type jobSource struct {
 
 // sources are the walks whose union is what the query asks for, below a number. Split: each yields jobs of one state.
 func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int64) ([]jobSource, error) {
-	from, to := span(q.Since, q.Until)
-	rest := []any{mask(q.Kinds), texts(q.Tenants), orNone(q.Module), from, to}
+	from, to := timeRange(q.Since, q.Until)
+	rest := []any{mask(q.Kinds), jsonList(q.Tenants), orNone(q.Module), from, to}
 	states := distinct(q.States)
 	if len(states) == 0 {
 		states = jobStates
@@ -132,16 +132,16 @@ func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int6
 		args := append(append(make([]any, 0, 8), rest...), lead...)
 		all = append(all, jobSource{source{text: text, args: args}, state})
 	}
-	addShelf := func(kinds []int64, whole bool) error {
-		walks, err := q.shelf(ctx, c, kinds, whole, before)
+	addPacked := func(kinds []int64, unfiltered bool) error {
+		walks, err := q.packedWalks(ctx, c, kinds, unfiltered, before)
 		for _, w := range walks {
-			all = append(all, jobSource{source{shelf: w}, verified})
+			all = append(all, jobSource{source{packed: w}, verified})
 		}
 		return err
 	}
 	if q.Pipeline == "" && len(q.Module) == 0 && q.Tenants == nil && len(q.States) == 0 && len(q.Kinds) == 0 && !split {
 		add(0, walkJobs)
-		return all, addShelf(nil, true)
+		return all, addPacked(nil, true)
 	}
 	kinds, err := q.kinds(ctx, c)
 	if err != nil {
@@ -166,7 +166,7 @@ func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int6
 		}
 	}
 	if slices.Contains(states, verified) {
-		return all, addShelf(kinds, false)
+		return all, addPacked(kinds, false)
 	}
 	return all, nil
 }
@@ -189,11 +189,11 @@ func (q *JobQuery) check() error {
 
 // Jobs lists jobs; next is empty at the end.
 func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next string, err error) {
-	order := byte(orderBegun)
+	order := byte(orderCreated)
 	if len(q.Worker) > 0 {
-		order = orderHanded
+		order = orderDispatched
 	}
-	before, limit, err := q.open(order)
+	before, limit, err := q.parse(order)
 	if err == nil {
 		err = q.check()
 	}
@@ -202,10 +202,10 @@ func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next strin
 	}
 	err = m.read(ctx, func(c *conn) error {
 		var seqs []int64
-		if order == orderHanded {
-			seqs, next, err = q.handed(ctx, c, before, limit)
+		if order == orderDispatched {
+			seqs, next, err = q.pageByDispatch(ctx, c, before, limit)
 		} else {
-			seqs, next, err = q.begun(ctx, c, before, limit)
+			seqs, next, err = q.pageBySubmission(ctx, c, before, limit)
 		}
 		if err == nil {
 			rows, err = fetchJobs(ctx, c, seqs)
@@ -219,7 +219,7 @@ func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next strin
 func fetchJobs(ctx context.Context, c *conn, seqs []int64) ([]JobRow, error) {
 	rows := make([]JobRow, 0, len(seqs))
 	for _, seq := range seqs {
-		if j := c.shown[seq]; j != nil {
+		if j := c.listed[seq]; j != nil {
 			rows = append(rows, j.row().job())
 			continue
 		}
@@ -230,12 +230,12 @@ func fetchJobs(ctx context.Context, c *conn, seqs []int64) ([]JobRow, error) {
 	return rows, nil
 }
 
-func (q *JobQuery) begun(ctx context.Context, c *conn, before int64, limit int) ([]int64, string, error) {
+func (q *JobQuery) pageBySubmission(ctx context.Context, c *conn, before int64, limit int) ([]int64, string, error) {
 	all, err := q.sources(ctx, c, false, before)
 	if err != nil {
 		return nil, "", err
 	}
-	from, to := span(q.Since, q.Until)
+	from, to := timeRange(q.Since, q.Until)
 	low, high, err := jobRange(ctx, c, from, to)
 	if err != nil {
 		return nil, "", err
@@ -244,38 +244,38 @@ func (q *JobQuery) begun(ctx context.Context, c *conn, before int64, limit int) 
 	for i := range all {
 		walks[i] = all[i].source
 	}
-	return newest(ctx, c, orderBegun, min(before, high), low, limit, walks)
+	return newest(ctx, c, orderCreated, min(before, high), low, limit, walks)
 }
 
 func (q *JobQuery) workerArgs(before int64, limit int) []any {
-	from, to := span(q.Since, q.Until)
+	from, to := timeRange(q.Since, q.Until)
 	var pipeline any
 	if q.Pipeline != "" {
 		pipeline = q.Pipeline
 	}
-	return []any{before, 0, limit, mask(q.Kinds), texts(q.Tenants), orNone(q.Module), from, to, q.Worker, mask(q.States), pipeline}
+	return []any{before, 0, limit, mask(q.Kinds), jsonList(q.Tenants), orNone(q.Module), from, to, q.Worker, mask(q.States), pipeline}
 }
 
-func (q *JobQuery) handed(ctx context.Context, c *conn, before int64, limit int) (jobs []int64, next string, err error) {
-	type handOver struct{ n, job int64 }
-	var all []handOver
+func (q *JobQuery) pageByDispatch(ctx context.Context, c *conn, before int64, limit int) (jobs []int64, next string, err error) {
+	type dispatch struct{ n, job int64 }
+	var all []dispatch
 	err = c.each(ctx, walkJobsWorker, q.workerArgs(before, limit+1), func(r row) error {
-		all = append(all, handOver{r.int(0), r.int(1)})
+		all = append(all, dispatch{r.int(0), r.int(1)})
 		return nil
 	})
 	if err != nil {
 		return nil, "", err
 	}
-	found, err := c.walk(ctx, q.handedTo(before), 0, limit+1)
-	c.shown = make(map[int64]*shelved, len(found))
+	found, err := c.walkPacked(ctx, q.packedWorkerWalk(before), 0, limit+1)
+	c.listed = make(map[int64]*packedJob, len(found))
 	for _, x := range found {
-		all = append(all, handOver{x.n, x.job.seq})
-		c.shown[x.job.seq] = x.job
+		all = append(all, dispatch{x.n, x.job.seq})
+		c.listed[x.job.seq] = x.job
 	}
-	slices.SortFunc(all, func(a, b handOver) int { return int(min(max(b.n-a.n, -1), 1)) })
+	slices.SortFunc(all, func(a, b dispatch) int { return int(min(max(b.n-a.n, -1), 1)) })
 	if len(all) > limit {
 		all = all[:limit]
-		next = placeOf(orderHanded, all[limit-1].n)
+		next = cursorOf(orderDispatched, all[limit-1].n)
 	}
 	for _, h := range all {
 		jobs = append(jobs, h.job)
@@ -302,7 +302,7 @@ func (m *Model) CountJobs(ctx context.Context, q JobQuery) (map[operatorv1.JobSt
 			if err != nil || left <= 0 {
 				return err
 			}
-			n, err := c.count(ctx, q.handedTo(math.MaxInt64), 0, left)
+			n, err := c.countPacked(ctx, q.packedWorkerWalk(math.MaxInt64), 0, left)
 			if n > 0 {
 				counts[verified] += n
 			}
@@ -316,16 +316,16 @@ func (m *Model) CountJobs(ctx context.Context, q JobQuery) (map[operatorv1.JobSt
 }
 
 func (q *JobQuery) readCounters(ctx context.Context, c *conn, counts map[operatorv1.JobState]int64) error {
-	what, scopes := countJobs, []string{""}
+	family, scopes := countJobs, []string{""}
 	switch {
 	case q.Pipeline != "":
-		what, scopes = countPipelineJobs, []string{q.Pipeline}
+		family, scopes = countPipelineJobs, []string{q.Pipeline}
 	case q.Tenants != nil:
-		what, scopes = countTenantJobs, q.Tenants
+		family, scopes = countTenantJobs, q.Tenants
 	}
 	kinds, states := mask(q.Kinds), mask(q.States)
 	for _, scope := range distinct(scopes) {
-		err := c.each(ctx, countTenant, []any{what, scope}, func(r row) error {
+		err := c.each(ctx, countTenant, []any{family, scope}, func(r row) error {
 			if kinds>>r.int(0)&1 != 0 && states>>r.int(1)&1 != 0 {
 				counts[operatorv1.JobState(r.int(1))] += r.int(2)
 			}
@@ -343,7 +343,7 @@ func (q *JobQuery) countRows(ctx context.Context, c *conn, counts map[operatorv1
 	if err != nil {
 		return err
 	}
-	from, to := span(q.Since, q.Until)
+	from, to := timeRange(q.Since, q.Until)
 	low, high, err := jobRange(ctx, c, from, to)
 	if err != nil {
 		return err
@@ -353,8 +353,8 @@ func (q *JobQuery) countRows(ctx context.Context, c *conn, counts map[operatorv1
 		if left <= 0 {
 			continue
 		}
-		if s.shelf != nil {
-			n, err := c.count(ctx, s.shelf, low, left)
+		if s.packed != nil {
+			n, err := c.countPacked(ctx, s.packed, low, left)
 			if err != nil {
 				return err
 			}

@@ -23,7 +23,7 @@ const (
 	fetchPipeline       = `SELECT ` + pipelineColumns + pipelineFrom + `WHERE p.seq = ?`
 	pipelineByID        = `SELECT ` + pipelineColumns + `, p.begun` + pipelineFrom + `WHERE p.id = ?`
 	jobOfChunk          = `SELECT seq, state, body FROM jobs WHERE id = ?`
-	discardTurn         = `SELECT data FROM turns WHERE job = ? AND type = 'JobDiscarded' ORDER BY seq DESC LIMIT 1`
+	discardFact         = `SELECT data FROM turns WHERE job = ? AND type = 'JobDiscarded' ORDER BY seq DESC LIMIT 1`
 )
 
 var pipelineStates = []operatorv1.PipelineState{
@@ -46,7 +46,7 @@ type pipelineSource struct {
 }
 
 func (q *PipelineQuery) sources(split bool) (all []pipelineSource) {
-	from, to := span(q.Since, q.Until)
+	from, to := timeRange(q.Since, q.Until)
 	if len(q.States) == 0 && q.Tenants == nil && !split {
 		return []pipelineSource{{source{text: walkPipelines, args: []any{from, to}}, 0}}
 	}
@@ -67,7 +67,7 @@ func (q *PipelineQuery) sources(split bool) (all []pipelineSource) {
 
 // Pipelines lists pipelines; next is empty at the end.
 func (m *Model) Pipelines(ctx context.Context, q PipelineQuery) (rows []PipelineRow, next string, err error) {
-	before, limit, err := q.open(orderBegun)
+	before, limit, err := q.parse(orderCreated)
 	if err == nil {
 		err = checkFilter(len(q.States), len(q.Tenants))
 	}
@@ -80,7 +80,7 @@ func (m *Model) Pipelines(ctx context.Context, q PipelineQuery) (rows []Pipeline
 			walks = append(walks, s.source)
 		}
 		var seqs []int64
-		if seqs, next, err = newest(ctx, c, orderBegun, before, 0, limit, walks); err == nil {
+		if seqs, next, err = newest(ctx, c, orderCreated, before, 0, limit, walks); err == nil {
 			rows, err = fetch(ctx, c, fetchPipeline, seqs, row.pipeline)
 		}
 		return err
@@ -103,12 +103,12 @@ func (m *Model) CountPipelines(ctx context.Context, q PipelineQuery) (map[operat
 			}
 			return nil
 		}
-		what, scopes, states := countPipelines, []string{""}, mask(q.States)
+		family, scopes, states := countPipelines, []string{""}, mask(q.States)
 		if q.Tenants != nil {
-			what, scopes = countTenantPipes, distinct(q.Tenants)
+			family, scopes = countTenantPipelines, distinct(q.Tenants)
 		}
 		for _, scope := range scopes {
-			err := c.each(ctx, countTenant, []any{what, scope}, func(r row) error {
+			err := c.each(ctx, countTenant, []any{family, scope}, func(r row) error {
 				if states>>r.int(0)&1 != 0 {
 					counts[operatorv1.PipelineState(r.int(0))] += r.int(2)
 				}
@@ -129,7 +129,7 @@ func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, k
 	if left <= 0 {
 		return nil
 	}
-	_, err := c.one(ctx, counting(s.text), append([]any{int64(maxPlace), from, left}, s.args...), func(r row) {
+	_, err := c.one(ctx, counting(s.text), append([]any{int64(maxCursor), from, left}, s.args...), func(r row) {
 		if n := r.int(0); n > 0 {
 			counts[key] += n
 		}
@@ -158,7 +158,7 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 		for i, s := range p.Spec.GetStages() {
 			p.Progress = append(p.Progress, Stage{Stage: uint32(i), Name: s.GetName(), Module: s.GetTemplate().GetModule()})
 		}
-		return c.each(ctx, backStages, []any{seq}, func(r row) error {
+		return c.each(ctx, loadStages, []any{seq}, func(r row) error {
 			if n := int(r.int(0)); n < len(p.Progress) {
 				p.Progress[n].fill(r)
 			}
@@ -210,7 +210,7 @@ const maxEdits = 16
 // output is what the verdict in a job's body says.
 func (x *Chunk) output(body []byte) {
 	var b jobBody
-	unpack(&b, body)
+	decodeBody(&b, body)
 	var f eventv1.TaskVerified
 	if len(b.verdict) > 0 && proto.Unmarshal(b.verdict, &f) == nil {
 		x.Output = f.GetOutput()
@@ -226,8 +226,8 @@ func (x *Chunk) read(ctx context.Context, c *conn) error {
 			x.output(r.blob(2))
 		})
 		if err == nil && !found {
-			var j *shelved
-			if j, err = c.shelved(ctx, x.Job); j != nil {
+			var j *packedJob
+			if j, err = c.findPackedJob(ctx, x.Job); j != nil {
 				x.State = verified
 				x.output(j.body)
 			}
@@ -235,17 +235,17 @@ func (x *Chunk) read(ctx context.Context, c *conn) error {
 		if err != nil || x.State != discarded {
 			return err
 		}
-		heir := ""
-		_, err = c.one(ctx, discardTurn, []any{seq}, func(r row) {
+		replacement := ""
+		_, err = c.one(ctx, discardFact, []any{seq}, func(r row) {
 			var f eventv1.JobDiscarded
 			if proto.Unmarshal(r.blob(0), &f) == nil {
-				heir = f.GetReplacedBy()
+				replacement = f.GetReplacedBy()
 			}
 		})
-		if err != nil || heir == "" {
+		if err != nil || replacement == "" {
 			return err
 		}
-		x.Job, x.State = heir, operatorv1.JobState_JOB_STATE_UNSPECIFIED
+		x.Job, x.State = replacement, operatorv1.JobState_JOB_STATE_UNSPECIFIED
 	}
 	return nil
 }

@@ -27,7 +27,7 @@ const (
 
 // Verdicts lists decided jobs.
 func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, next string, err error) {
-	before, limit, err := q.open(orderVerdict)
+	before, limit, err := q.parse(orderVerdict)
 	if err == nil {
 		err = checkFilter(len(q.Tenants))
 	}
@@ -47,11 +47,11 @@ func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, n
 	}
 	err = m.read(ctx, func(c *conn) error {
 		if !q.OnlyContradicted {
-			shelf, err := q.shelf(ctx, c, before)
+			packed, err := q.packedSources(ctx, c, before)
 			if err != nil {
 				return err
 			}
-			walks = append(walks, shelf...)
+			walks = append(walks, packed...)
 		}
 		var seqs []int64
 		seqs, next, err = newest(ctx, c, orderVerdict, before, 0, limit, walks)
@@ -60,8 +60,8 @@ func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, n
 		}
 		for _, seq := range seqs {
 			var view jobView
-			if j := c.shown[seq]; j != nil {
-				view.unshelve(j)
+			if j := c.listed[seq]; j != nil {
+				view.loadPacked(j)
 				rows = append(rows, view.verdict())
 				continue
 			}
@@ -80,22 +80,22 @@ func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, n
 }
 
 // shelf are the walks over the verdicts of the shelf.
-func (q *VerdictQuery) shelf(ctx context.Context, c *conn, before int64) (walks []source, err error) {
-	add := func(list int, value string, fits func(*shelved) bool) {
-		walks = append(walks, source{shelf: &shelfWalk{list: list, value: value, before: before, pick: func(j *shelved, show func(int64, int)) {
+func (q *VerdictQuery) packedSources(ctx context.Context, c *conn, before int64) (walks []source, err error) {
+	add := func(list int, value string, fits func(*packedJob) bool) {
+		walks = append(walks, source{packed: &packedWalk{list: list, value: value, before: before, pick: func(j *packedJob, show func(int64, int)) {
 			if fits(j) {
 				show(j.verdictSeq, 0)
 			}
 		}}})
 	}
 	if q.Tenants == nil {
-		add(0, "", func(*shelved) bool { return true })
+		add(0, "", func(*packedJob) bool { return true })
 		return walks, nil
 	}
 	kinds, err := (&JobQuery{}).kinds(ctx, c)
 	for _, t := range distinct(q.Tenants) {
 		for _, k := range kinds {
-			add(shelfTenant, tenantMark(t, k), func(j *shelved) bool { return j.tenant == t && int64(j.kind) == k })
+			add(markTenant, tenantMark(t, k), func(j *packedJob) bool { return j.tenant == t && int64(j.kind) == k })
 		}
 	}
 	return walks, err
@@ -112,7 +112,7 @@ func (v *jobView) verdict() Verdict {
 
 // Mismatches lists waves that did not agree.
 func (m *Model) Mismatches(ctx context.Context, p Page) (rows []Mismatch, next string, err error) {
-	before, limit, err := p.open(orderBegun)
+	before, limit, err := p.parse(orderCreated)
 	if err != nil {
 		return nil, "", err
 	}
@@ -120,7 +120,7 @@ func (m *Model) Mismatches(ctx context.Context, p Page) (rows []Mismatch, next s
 		var jobs, seqs []int64
 		err := c.each(ctx, walkMismatches, []any{before, limit + 1}, func(r row) error {
 			if len(rows) == limit {
-				next = placeOf(orderBegun, seqs[limit-1])
+				next = cursorOf(orderCreated, seqs[limit-1])
 				return nil
 			}
 			x := Mismatch{
@@ -151,7 +151,7 @@ func (m *Model) Mismatches(ctx context.Context, p Page) (rows []Mismatch, next s
 
 // Modules lists admitted and refused modules.
 func (m *Model) Modules(ctx context.Context, p Page) (rows []Module, next string, err error) {
-	before, limit, err := p.open(orderBegun)
+	before, limit, err := p.parse(orderCreated)
 	if err != nil {
 		return nil, "", err
 	}
@@ -159,7 +159,7 @@ func (m *Model) Modules(ctx context.Context, p Page) (rows []Module, next string
 		last := int64(0)
 		return c.each(ctx, walkModules, []any{before, limit + 1}, func(r row) error {
 			if len(rows) == limit {
-				next = placeOf(orderBegun, last)
+				next = cursorOf(orderCreated, last)
 				return nil
 			}
 			last = r.int(0)

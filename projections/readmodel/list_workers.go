@@ -48,7 +48,7 @@ func workerState(i int64) WorkerState {
 }
 
 // takes tells whether the filters pass a worker.
-func (q *WorkerQuery) takes(tier uint32, s WorkerState) bool {
+func (q *WorkerQuery) matches(tier uint32, s WorkerState) bool {
 	return (len(q.Tiers) == 0 || slices.Contains(q.Tiers, tier)) && (len(q.States) == 0 || slices.Contains(q.States, s))
 }
 
@@ -83,11 +83,11 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 	if q.Search != "" {
 		return m.searchWorkers(ctx, q)
 	}
-	order := byte(orderBegun)
+	order := byte(orderCreated)
 	if q.CaughtFirst && (q.After == "" || q.After[0] == orderCaught) {
 		order = orderCaught
 	}
-	before, limit, err := q.open(order)
+	before, limit, err := q.parse(order)
 	if err != nil {
 		return nil, "", err
 	}
@@ -99,8 +99,8 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 				rows, err = fetch(ctx, c, fetchWorker, caught, row.worker)
 				return err
 			}
-			if before, limit = maxPlace, limit-len(caught); limit == 0 {
-				next = placeOf(orderBegun, maxPlace)
+			if before, limit = maxCursor, limit-len(caught); limit == 0 {
+				next = cursorOf(orderCreated, maxCursor)
 				rows, err = fetch(ctx, c, fetchWorker, caught, row.worker)
 				return err
 			}
@@ -110,7 +110,7 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 			walks = []source{{text: walkWorkers, args: []any{!q.CaughtFirst}}}
 		} else {
 			err := c.each(ctx, countWorkerRows, []any{countWorkers}, func(r row) error {
-				if q.takes(r.u32(0), workerState(r.int(1))) {
+				if q.matches(r.u32(0), workerState(r.int(1))) {
 					walks = append(walks, source{text: walkWorkersTier, args: []any{!q.CaughtFirst, r.int(0), r.int(1)}})
 				}
 				return nil
@@ -120,7 +120,7 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 			}
 		}
 		var seqs []int64
-		if seqs, next, err = newest(ctx, c, orderBegun, before, 0, limit, walks); err == nil {
+		if seqs, next, err = newest(ctx, c, orderCreated, before, 0, limit, walks); err == nil {
 			rows, err = fetch(ctx, c, fetchWorker, append(caught, seqs...), row.worker)
 		}
 		return err
@@ -156,21 +156,21 @@ func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery) (rows []Worker
 		}
 		after = key
 	}
-	looked := 0
+	examined := 0
 	err = m.read(ctx, func(c *conn) error {
 		return c.each(ctx, walkWorkersKey, []any{low, high, after}, func(r row) error {
 			w := r.worker()
-			if looked++; looked > maxSearchedWorkers || len(rows) == limit {
+			if examined++; examined > maxSearchedWorkers || len(rows) == limit {
 				next = string(orderKey) + hex.EncodeToString(rows[len(rows)-1].Key)
-				return errEnough
+				return errStopWalk
 			}
-			if q.takes(w.Tier, w.State) {
+			if q.matches(w.Tier, w.State) {
 				rows = append(rows, w)
 			}
 			return nil
 		})
 	})
-	if err == errEnough {
+	if err == errStopWalk {
 		err = nil
 	}
 	return rows, next, err
@@ -187,7 +187,7 @@ func (m *Model) CountWorkers(ctx context.Context, q WorkerQuery) (counts []Worke
 			return err
 		}
 		return c.each(ctx, countWorkerRows, []any{countWorkers}, func(r row) error {
-			if n := (WorkerCount{r.u32(0), workerState(r.int(1)), r.int(2)}); n.N > 0 && q.takes(n.Tier, n.State) {
+			if n := (WorkerCount{r.u32(0), workerState(r.int(1)), r.int(2)}); n.N > 0 && q.matches(n.Tier, n.State) {
 				counts = append(counts, n)
 			}
 			return nil
@@ -201,17 +201,17 @@ func (q *WorkerQuery) countFound(ctx context.Context, c *conn) (counts []WorkerC
 	if !ok {
 		return nil, nil
 	}
-	found, looked := map[WorkerCount]int64{}, 0
+	found, examined := map[WorkerCount]int64{}, 0
 	err = c.each(ctx, walkWorkersKey, []any{low, high, nil}, func(r row) error {
-		if looked++; looked > CountLimit {
-			return errEnough
+		if examined++; examined > CountLimit {
+			return errStopWalk
 		}
-		if k := (WorkerCount{Tier: r.u32(3), State: workerState(r.int(4))}); q.takes(k.Tier, k.State) {
+		if k := (WorkerCount{Tier: r.u32(3), State: workerState(r.int(4))}); q.matches(k.Tier, k.State) {
 			found[k]++
 		}
 		return nil
 	})
-	if err == errEnough {
+	if err == errStopWalk {
 		err = nil
 	}
 	for k, n := range found {
@@ -239,7 +239,7 @@ func (m *Model) Worker(ctx context.Context, key []byte) (*Worker, error) {
 
 // Sessions lists a worker's connections.
 func (m *Model) Sessions(ctx context.Context, key []byte, p Page) (rows []Session, next string, err error) {
-	before, limit, err := p.open(orderBegun)
+	before, limit, err := p.parse(orderCreated)
 	if err != nil {
 		return nil, "", err
 	}
@@ -251,7 +251,7 @@ func (m *Model) Sessions(ctx context.Context, key []byte, p Page) (rows []Sessio
 		}
 		return c.each(ctx, walkSessions, []any{worker, before, limit + 1}, func(r row) error {
 			if len(rows) == limit {
-				next = placeOf(orderBegun, last)
+				next = cursorOf(orderCreated, last)
 				return nil
 			}
 			last = r.int(0)

@@ -28,10 +28,10 @@ type Model struct {
 	next    *store       // a rebuild; nil: none
 	closed  bool
 
-	news    sync.Mutex // guards what follows
-	changed chan struct{}
-	lost    chan struct{}
-	suspect *store // found damaged by a query
+	signalMu sync.Mutex // guards what follows
+	changed  chan struct{}
+	lost     chan struct{}
+	corrupt  *store // found damaged by a query
 }
 
 var (
@@ -51,7 +51,7 @@ func Open(ctx context.Context, path string, log projections.StreamReader, o Opti
 		}
 	}
 	var err error
-	if m.current, err = m.openOrBegin(ctx, path); err != nil {
+	if m.current, err = m.openOrRecreate(ctx, path); err != nil {
 		return nil, fmt.Errorf("read model: %w", err)
 	}
 	if err := m.resumeRebuild(ctx); err != nil {
@@ -61,20 +61,20 @@ func Open(ctx context.Context, path string, log projections.StreamReader, o Opti
 }
 
 // openOrBegin opens a database, or begins it when it is of no use.
-func (m *Model) openOrBegin(ctx context.Context, path string) (*store, error) {
+func (m *Model) openOrRecreate(ctx context.Context, path string) (*store, error) {
 	s, err := openStore(ctx, path, m.log, m.opts)
 	switch {
 	case err == nil && s.position() == 0:
-		return m.aim(ctx, s)
-	case err == nil || !useless(err):
+		return m.setGoal(ctx, s)
+	case err == nil || !needsRebuild(err):
 		return s, err
 	}
 	m.opts.Logger.Warn("read model is of no use, building it anew", "path", path, "error", err)
-	return m.beginAnew(ctx, path)
+	return m.recreate(ctx, path)
 }
 
 // aim makes a database that holds nothing yet complete where the log ends now.
-func (m *Model) aim(ctx context.Context, s *store) (*store, error) {
+func (m *Model) setGoal(ctx context.Context, s *store) (*store, error) {
 	var err error
 	if s.goal, err = m.head(ctx); err != nil {
 		return nil, errors.Join(err, s.close())
@@ -82,7 +82,7 @@ func (m *Model) aim(ctx context.Context, s *store) (*store, error) {
 	return s, nil
 }
 
-func (m *Model) beginAnew(ctx context.Context, path string) (*store, error) {
+func (m *Model) recreate(ctx context.Context, path string) (*store, error) {
 	if path != "" {
 		if err := remove(path); err != nil {
 			return nil, err
@@ -92,7 +92,7 @@ func (m *Model) beginAnew(ctx context.Context, path string) (*store, error) {
 	if err != nil {
 		return nil, err
 	}
-	return m.aim(ctx, s)
+	return m.setGoal(ctx, s)
 }
 
 // head is the end of the log, where the log can tell it.
@@ -106,8 +106,8 @@ func (m *Model) head(ctx context.Context) (events.Position, error) {
 }
 
 // useless tells whether an error means that the database must be built anew.
-func useless(err error) bool {
-	return damaged(err) || errors.Is(err, errOtherVersion) || errors.Is(err, errOtherLog)
+func needsRebuild(err error) bool {
+	return isCorrupt(err) || errors.Is(err, errOtherVersion) || errors.Is(err, errOtherLog)
 }
 
 func (m *Model) rebuildPath() string { return m.path + ".rebuild" }
@@ -124,7 +124,7 @@ func (m *Model) resumeRebuild(ctx context.Context) error {
 		return remove(m.rebuildPath())
 	}
 	next, err := openStore(ctx, m.rebuildPath(), m.log, m.opts)
-	if useless(err) {
+	if needsRebuild(err) {
 		return remove(m.rebuildPath())
 	}
 	if err != nil {
@@ -187,14 +187,14 @@ func (m *Model) writing() (s *store, closed bool) {
 // Fold takes in records for the next Apply, which also tells of a failure.
 func (m *Model) Fold(ctx context.Context, batch []events.Record) (full bool) {
 	s, closed := m.writing()
-	return closed || s.dead.Load() || s.fold(ctx, batch).full()
+	return closed || s.unusable.Load() || s.fold(ctx, batch).full()
 }
 
 // Unfold forgets what Fold has taken in since the last Apply.
 func (m *Model) Unfold() {
 	if s, _ := m.writing(); s.folded != nil {
 		s.folded = nil
-		s.forgetCaches()
+		s.resetCaches()
 	}
 }
 
@@ -204,13 +204,13 @@ func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 	if closed {
 		return ErrClosed
 	}
-	if s.dead.Load() {
+	if s.unusable.Load() {
 		return errors.Join(errLost, m.replace(ctx, s, errLost))
 	}
 	changes := len(batch) > 0 || s.folded != nil
 	malformed, err := s.apply(ctx, batch, upTo)
 	switch {
-	case useless(err):
+	case needsRebuild(err):
 		return errors.Join(err, m.replace(ctx, s, err))
 	case err != nil:
 		return fmt.Errorf("read model: %w", err)
@@ -222,30 +222,30 @@ func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 		return err
 	}
 	if changes {
-		m.announce()
+		m.notifyChanged()
 	}
 	return nil
 }
 
 // announce tells those who wait for changes.
-func (m *Model) announce() {
-	m.news.Lock()
-	defer m.news.Unlock()
+func (m *Model) notifyChanged() {
+	m.signalMu.Lock()
+	defer m.signalMu.Unlock()
 	close(m.changed)
 	m.changed = make(chan struct{})
 }
 
 // Changed is closed when rows have changed; ask again for the next time.
 func (m *Model) Changed() <-chan struct{} {
-	m.news.Lock()
-	defer m.news.Unlock()
+	m.signalMu.Lock()
+	defer m.signalMu.Unlock()
 	return m.changed
 }
 
 // Lost is closed when a query has found the database damaged: the runner must let the model begin anew.
 func (m *Model) Lost() <-chan struct{} {
-	m.news.Lock()
-	defer m.news.Unlock()
+	m.signalMu.Lock()
+	defer m.signalMu.Unlock()
 	return m.lost
 }
 
@@ -265,19 +265,19 @@ func (m *Model) Partial() bool {
 }
 
 // read runs a question on the rows of one place.
-func (m *Model) read(ctx context.Context, question func(*conn) error) error {
+func (m *Model) read(ctx context.Context, query func(*conn) error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	if m.closed {
 		return ErrClosed
 	}
 	s := m.current
-	if s.dead.Load() {
+	if s.unusable.Load() {
 		return ErrRebuilding
 	}
-	err := s.read(ctx, question)
-	if damaged(err) {
-		m.suspicion(s)
+	err := s.read(ctx, query)
+	if isCorrupt(err) {
+		m.reportCorruption(s)
 	}
 	if errors.Is(err, ErrNotFound) && s.partial() {
 		return ErrRebuilding
@@ -286,11 +286,11 @@ func (m *Model) read(ctx context.Context, question func(*conn) error) error {
 }
 
 // suspicion notes that a query found damage.
-func (m *Model) suspicion(s *store) {
-	m.news.Lock()
-	defer m.news.Unlock()
-	if m.suspect == nil {
-		m.suspect = s
+func (m *Model) reportCorruption(s *store) {
+	m.signalMu.Lock()
+	defer m.signalMu.Unlock()
+	if m.corrupt == nil {
+		m.corrupt = s
 		close(m.lost)
 	}
 }

@@ -28,8 +28,8 @@ type tb interface {
 // openFor opens a model that puts on the shelf what it can.
 func openFor(t tb, log recordsOf, path string, o Options) *Model {
 	t.Helper()
-	if o.shelveFrom == 0 {
-		o.shelveFrom = 1
+	if o.packFrom == 0 {
+		o.packFrom = 1
 	}
 	m, err := Open(context.Background(), path, log, o)
 	if err != nil {
@@ -75,10 +75,10 @@ func dump(t tb, s *store) map[string][]string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, j := range onTheShelf(t, s) {
+	for _, j := range checkedPackedJobs(t, s) {
 		tables["jobs"] = append(tables["jobs"], line[any](j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted,
-			j.decided, 0, 0, j.verdictSeq, nil, j.body, j.begun))
-		for _, a := range j.tries {
+			j.decided, 0, 0, j.verdictSeq, nil, j.body, j.submitFact))
+		for _, a := range j.attempts {
 			tables["attempts"] = append(tables["attempts"], line[any](j.seq, a.slot, a.attempt, a.seq, a.worker, uint8(OutcomeReturned), a.body))
 		}
 	}
@@ -104,15 +104,15 @@ func line[T any](values ...T) string {
 }
 
 // onTheShelf are the jobs there, after a look at what leads to them.
-func onTheShelf(t tb, s *store) (all []shelved) {
+func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 	t.Helper()
 	ctx := context.Background()
 	want, have := map[string]bool{}, map[string]bool{}
 	last := int64(0)
 	err := s.w.each(ctx, "SELECT first, most, data FROM shelf ORDER BY first", nil, func(r row) error {
-		jobs, err := unpackShelf(r.blob(2))
+		jobs, err := decodePackedRow(r.blob(2))
 		for i, j := range jobs {
-			if j.seq < r.int(0) || j.seq <= last || j.verdictSeq > r.int(1) || len(jobs) > shelfJobs {
+			if j.seq < r.int(0) || j.seq <= last || j.verdictSeq > r.int(1) || len(jobs) > jobsPerPackedRow {
 				t.Fatalf("job %d of row %d, most %d, after %d", j.seq, r.int(0), r.int(1), last)
 			}
 			last = j.seq
@@ -145,7 +145,7 @@ func sameRows(t tb, want, got *Model) {
 	}
 }
 
-func played(seed uint64, steps int) *world {
+func randomWorld(seed uint64, steps int) *world {
 	w := newWorld(rand.New(rand.NewPCG(seed, 0)).IntN)
 	for range steps {
 		w.step()
@@ -155,13 +155,13 @@ func played(seed uint64, steps int) *world {
 
 // TestCutsDoNotMatter: however the log is cut into batches, and whatever is forgotten between them, the rows are those
 // of one event at a time.
-func TestCutsDoNotMatter(t *testing.T) {
+func TestBatchBoundariesDoNotMatter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
-		w := played(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/effort).Draw(t, "steps"))
+		w := randomWorld(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/raceDivisor).Draw(t, "steps"))
 		one := openFor(t, w.records, "", Options{})
 		for i := range w.records {
 			apply(t, one, w.records[i:i+1])
-			one.current.forgetCaches()
+			one.current.resetCaches()
 		}
 		cut := openFor(t, w.records, "", Options{})
 		for left := w.records; len(left) > 0; {
@@ -169,7 +169,7 @@ func TestCutsDoNotMatter(t *testing.T) {
 			apply(t, cut, left[:n])
 			left = left[n:]
 			if rapid.Bool().Draw(t, "forget") {
-				cut.current.forgetCaches()
+				cut.current.resetCaches()
 			}
 		}
 		sameRows(t, one, cut)
@@ -180,7 +180,7 @@ func TestCutsDoNotMatter(t *testing.T) {
 func TestRebuild(t *testing.T) {
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
 		t.Run(name, func(t *testing.T) {
-			w := played(7, 1500/effort)
+			w := randomWorld(7, 1500/raceDivisor)
 			want := openFor(t, w.records, "", Options{})
 			apply(t, want, w.records)
 			m := openFor(t, w.records, path, Options{})
@@ -214,18 +214,18 @@ func TestRebuild(t *testing.T) {
 // projections share stay as they are.
 func TestFoldingDoesNotMatter(t *testing.T) {
 	for seed := range uint64(4) {
-		w, dice := played(seed, 400), rand.New(rand.NewPCG(seed, 2))
+		w, rng := randomWorld(seed, 400), rand.New(rand.NewPCG(seed, 2))
 		w.write("job-ringer", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{KnownChecksum: []byte("answer")}})
 		recs := slices.Clone(w.records)
-		whole, m := openFor(t, recs, "", Options{}), openFor(t, recs, "", Options{shelveFrom: 1})
+		whole, m := openFor(t, recs, "", Options{}), openFor(t, recs, "", Options{packFrom: 1})
 		apply(t, whole, recs)
 		for i := range recs {
 			recs[i].Shared, _ = events.Decode(recs[i])
 		}
 		for applied, at := 0, 0; applied < len(recs); {
-			next := min(at+1+dice.IntN(40), len(recs))
+			next := min(at+1+rng.IntN(40), len(recs))
 			m.Fold(t.Context(), recs[at:next])
-			switch at = next; dice.IntN(5) {
+			switch at = next; rng.IntN(5) {
 			case 0:
 				m.Unfold()
 				at = applied

@@ -3,4 +3,4 @@
 package readmodel
 
 // effort divides the length of the longer stories.
-const effort = 1
+const raceDivisor = 1

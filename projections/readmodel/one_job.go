@@ -17,7 +17,7 @@ const (
 	maxShownAttempts = 2048
 
 	jobByID     = `SELECT ` + jobColumns + `, begun FROM jobs WHERE id = ?`
-	jobTurns    = `SELECT seq, type, at, data FROM turns WHERE job = ? ORDER BY seq`
+	jobFacts    = `SELECT seq, type, at, data FROM turns WHERE job = ? ORDER BY seq`
 	jobAttempts = `SELECT ` + attemptColumns + ` FROM attempts a WHERE a.job = ? ORDER BY a.slot DESC, a.attempt DESC LIMIT ?`
 
 	attemptColumns     = `a.slot, a.attempt, a.worker, a.outcome, a.body`
@@ -32,7 +32,7 @@ type shownAttempt struct {
 
 func (r row) attempt() shownAttempt {
 	var b attemptBody
-	unpack(&b, r.blob(4))
+	decodeBody(&b, r.blob(4))
 	a := shownAttempt{Attempt{
 		Slot: r.u32(0), Attempt: r.u32(1), Worker: r.blob(2), Outcome: Outcome(r.int(3)), Position: events.Position(b.position), Group: b.group,
 		Dispatched: timeOf(b.dispatched), AckDeadline: timeOf(b.ackDeadline), Acked: timeOf(b.acked), RunDeadline: timeOf(b.runDeadline),
@@ -61,10 +61,10 @@ func (m *Model) Job(ctx context.Context, id string) (*Job, error) {
 
 // jobView puts a job together from its rows.
 type jobView struct {
-	job    Job
-	tries  []shownAttempt
-	waves  []Wave
-	failed map[uint32]eventv1.SlotFailure
+	job      Job
+	attempts []shownAttempt
+	waves    []Wave
+	failed   map[uint32]eventv1.SlotFailure
 
 	decided events.Position // of the verdict
 }
@@ -73,25 +73,25 @@ func (v *jobView) read(ctx context.Context, c *conn, id string) error {
 	var seq int64
 	found, err := c.one(ctx, jobByID, []any{id}, func(r row) {
 		seq = r.int(0)
-		v.begin(r)
+		v.loadRow(r)
 	})
 	if err != nil {
 		return err
 	}
 	if !found {
-		j, err := c.shelved(ctx, id)
+		j, err := c.findPackedJob(ctx, id)
 		if err == nil && j == nil {
 			err = ErrNotFound
 		}
 		if err == nil {
-			v.unshelve(j)
+			v.loadPacked(j)
 		}
 		return err
 	}
-	err = c.each(ctx, jobTurns, []any{seq}, func(r row) error {
+	err = c.each(ctx, jobFacts, []any{seq}, func(r row) error {
 		fact, err := events.NewFact(r.text(1))
 		if err == nil && proto.Unmarshal(r.blob(3), fact) == nil {
-			v.turn(fact, r.int(2))
+			v.applyFact(fact, r.int(2))
 		}
 		return nil
 	})
@@ -99,15 +99,15 @@ func (v *jobView) read(ctx context.Context, c *conn, id string) error {
 		return err
 	}
 	err = c.each(ctx, jobAttempts, []any{seq, maxShownAttempts}, func(r row) error {
-		v.tries = append(v.tries, r.attempt())
+		v.attempts = append(v.attempts, r.attempt())
 		return nil
 	})
-	slices.Reverse(v.tries)
+	slices.Reverse(v.attempts)
 	return err
 }
 
 // begin takes in the job's row.
-func (v *jobView) begin(r row) {
+func (v *jobView) loadRow(r row) {
 	var b *jobBody
 	v.job.JobRow, b = r.jobAndBody()
 	if f := (&eventv1.TaskVerified{}); len(b.verdict) > 0 && proto.Unmarshal(b.verdict, f) == nil {
@@ -123,14 +123,14 @@ func (v *jobView) begin(r row) {
 }
 
 // unshelve takes in a job of the shelf.
-func (v *jobView) unshelve(j *shelved) {
-	v.begin(j.row())
-	for i := max(0, len(j.tries)-maxShownAttempts); i < len(j.tries); i++ {
-		v.tries = append(v.tries, j.try(i).attempt())
+func (v *jobView) loadPacked(j *packedJob) {
+	v.loadRow(j.row())
+	for i := max(0, len(j.attempts)-maxShownAttempts); i < len(j.attempts); i++ {
+		v.attempts = append(v.attempts, j.attemptRow(i).attempt())
 	}
 }
 
-func (v *jobView) turn(fact events.Fact, at int64) {
+func (v *jobView) applyFact(fact events.Fact, at int64) {
 	last := &v.waves[len(v.waves)-1]
 	switch f := fact.(type) {
 	case *eventv1.ReplicaFailed:
@@ -171,7 +171,7 @@ func (v *jobView) finish() *Job {
 	}
 	votes := map[string]*Vote{}
 	results := map[string][]quorum.Result{}
-	for _, t := range v.tries {
+	for _, t := range v.attempts {
 		i, ok := index[t.Slot]
 		if !ok {
 			continue
@@ -185,7 +185,7 @@ func (v *jobView) finish() *Job {
 		}
 	}
 	for i := range j.Assignments {
-		v.state(&j.Assignments[i])
+		v.setSlotState(&j.Assignments[i])
 	}
 	for key, vote := range votes {
 		vote.Groups = quorum.Decide(results[key], 0, quorum.Rule{}).Votes[0].Groups
@@ -210,7 +210,7 @@ func (v *jobView) vote(votes map[string]*Vote, results map[string][]quorum.Resul
 }
 
 // state names where a slot stands.
-func (v *jobView) state(a *Assignment) {
+func (v *jobView) setSlotState(a *Assignment) {
 	reason, failed := v.failed[a.Slot]
 	var last Outcome
 	if n := len(a.Attempts); n > 0 {

@@ -26,7 +26,7 @@ type Options struct {
 	// Logger hears of databases that had to be built anew. Default: slog.Default().
 	Logger *slog.Logger
 
-	shelveFrom int // tests lower it
+	packFrom int // tests lower it
 }
 
 func (o Options) withDefaults() Options {
@@ -46,8 +46,8 @@ func (o Options) withDefaults() Options {
 			*d.v = d.def
 		}
 	}
-	if o.shelveFrom == 0 {
-		o.shelveFrom = shelveFrom
+	if o.packFrom == 0 {
+		o.packFrom = minJobsToPack
 	}
 	if o.Logger == nil {
 		o.Logger = slog.Default()

@@ -22,9 +22,9 @@ import (
 var ignoreUnexported = protocmp.Transform()
 
 // TestRowsSayWhatTheRoomsSay holds what is shown of every entity against the state that its own room folds.
-func TestRowsSayWhatTheRoomsSay(t *testing.T) {
+func TestRowsMatchEntityState(t *testing.T) {
 	for seed := range uint64(2) {
-		w := played(100+seed, 1800/effort)
+		w := randomWorld(100+seed, 1800/raceDivisor)
 		m := openFor(t, w.records, "", Options{})
 		for i := 0; i < len(w.records); i += 97 {
 			apply(t, m, w.records[i:min(i+97, len(w.records))])
@@ -199,22 +199,22 @@ func checkPipeline(t *testing.T, m *Model, id string, s pipelineroom.State) {
 func checkCounts(t *testing.T, w *world, m *Model) {
 	t.Helper()
 	ctx := t.Context()
-	type question struct {
+	type namedQuery struct {
 		name string
 		q    JobQuery
 	}
-	questions := []question{{"all", JobQuery{}}, {"kind", JobQuery{Kinds: []eventv1.JobKind{eventv1.JobKind_JOB_KIND_STRESS}}}, {"nobody", JobQuery{Tenants: []string{}}}}
+	queries := []namedQuery{{"all", JobQuery{}}, {"kind", JobQuery{Kinds: []eventv1.JobKind{eventv1.JobKind_JOB_KIND_STRESS}}}, {"nobody", JobQuery{Tenants: []string{}}}}
 	for _, tenant := range w.tenants {
-		questions = append(questions, question{"tenant " + tenant, JobQuery{Tenants: []string{tenant}}})
+		queries = append(queries, namedQuery{"tenant " + tenant, JobQuery{Tenants: []string{tenant}}})
 	}
-	questions = append(questions, question{"tenants", JobQuery{Tenants: w.tenants[:3], States: []operatorv1.JobState{dead, open}}},
-		question{"module", JobQuery{Module: moduleOf(1)}}, question{"worker", JobQuery{Worker: w.keys[2]}},
-		question{"module and tenant", JobQuery{Module: moduleOf(1), Tenants: w.tenants[:1]}},
-		question{"module of a worker", JobQuery{Module: moduleOf(1), Worker: w.keys[3], States: []operatorv1.JobState{open}}})
+	queries = append(queries, namedQuery{"tenants", JobQuery{Tenants: w.tenants[:3], States: []operatorv1.JobState{dead, open}}},
+		namedQuery{"module", JobQuery{Module: moduleOf(1)}}, namedQuery{"worker", JobQuery{Worker: w.keys[2]}},
+		namedQuery{"module and tenant", JobQuery{Module: moduleOf(1), Tenants: w.tenants[:1]}},
+		namedQuery{"module of a worker", JobQuery{Module: moduleOf(1), Worker: w.keys[3], States: []operatorv1.JobState{open}}})
 	for _, p := range w.pipes[:min(5, len(w.pipes))] {
-		questions = append(questions, question{"pipeline", JobQuery{Pipeline: p}}, question{"pipeline of a tenant", JobQuery{Pipeline: p, Tenants: w.tenants[1:3]}})
+		queries = append(queries, namedQuery{"pipeline", JobQuery{Pipeline: p}}, namedQuery{"pipeline of a tenant", JobQuery{Pipeline: p, Tenants: w.tenants[1:3]}})
 	}
-	for _, x := range questions {
+	for _, x := range queries {
 		got, err := m.CountJobs(ctx, x.q)
 		if err != nil {
 			t.Fatalf("%s: %v", x.name, err)
@@ -260,7 +260,7 @@ func expected(w *world, q JobQuery) int {
 		handed := len(q.Worker) == 0
 		for slot := range uint32(64) {
 			if x := w.alive[actors.SlotAddress(to.ID, slot)]; !handed && x != nil {
-				handed = w.everHad(actors.SlotAddress(to.ID, slot), q.Worker)
+				handed = w.wasDispatchedTo(actors.SlotAddress(to.ID, slot), q.Worker)
 			}
 		}
 		if handed && among(q.States, phases[s.Phase]) && (len(q.Kinds) == 0 || among(q.Kinds, s.Spec.Kind)) &&

@@ -12,20 +12,20 @@ import (
 
 // A place in a list is a letter for the list's order and the number of the last row shown.
 const (
-	orderBegun   = 'b' // rows in the order in which they began
-	orderHanded  = 'h' // jobs in the order of a worker's hand-overs
-	orderByJob   = 'j' // attempts in the order of their jobs
-	orderDead    = 'd'
-	orderVerdict = 'v'
-	orderSlot    = 's' // attempts of a job by slot
-	orderKey     = 'k'
-	orderCaught  = 'c' // workers that returned wrong results, before those of orderBegun
+	orderCreated    = 'b' // rows in the order in which they began
+	orderDispatched = 'h' // jobs in the order of a worker's hand-overs
+	orderByJob      = 'j' // attempts in the order of their jobs
+	orderDead       = 'd'
+	orderVerdict    = 'v'
+	orderSlot       = 's' // attempts of a job by slot
+	orderKey        = 'k'
+	orderCaught     = 'c' // workers that returned wrong results, before those of orderBegun
 
-	maxPlace = math.MaxInt64
+	maxCursor = math.MaxInt64
 )
 
 // open reads a place: rows with numbers below the one returned are still to be shown.
-func (p Page) open(order byte) (before int64, limit int, err error) {
+func (p Page) parse(order byte) (before int64, limit int, err error) {
 	limit = p.Limit
 	if limit <= 0 {
 		limit = DefaultPage
@@ -44,32 +44,32 @@ func (p Page) open(order byte) (before int64, limit int, err error) {
 	return before, limit, nil
 }
 
-func placeOf(order byte, n int64) string { return string(order) + strconv.FormatInt(n, 10) }
+func cursorOf(order byte, n int64) string { return string(order) + strconv.FormatInt(n, 10) }
 
 // source is one walk along an index, from the newest row down. Its text has the parameters ?1: rows below this number,
 // ?2: rows from this number on, ?3: how many.
 type source struct {
-	text  string
-	args  []any      // ?4 and on
-	shelf *shelfWalk // instead of the text
+	text   string
+	args   []any       // ?4 and on
+	packed *packedWalk // instead of the text
 }
 
 // numbers are those that a source yields first.
 func (s *source) numbers(ctx context.Context, c *conn, before, from int64, limit int, seqs []int64) ([]int64, error) {
-	if s.shelf == nil {
+	if s.packed == nil {
 		err := c.each(ctx, s.text, append([]any{before, from, limit}, s.args...), func(r row) error {
 			seqs = append(seqs, r.int(0))
 			return nil
 		})
 		return seqs, err
 	}
-	found, err := c.walk(ctx, s.shelf, from, limit)
+	found, err := c.walkPacked(ctx, s.packed, from, limit)
 	for _, x := range found[:min(limit, len(found))] {
 		seqs = append(seqs, x.n)
-		if c.shown == nil {
-			c.shown = make(map[int64]*shelved)
+		if c.listed == nil {
+			c.listed = make(map[int64]*packedJob)
 		}
-		c.shown[x.n] = x.job
+		c.listed[x.n] = x.job
 	}
 	return seqs, err
 }
@@ -89,7 +89,7 @@ func newest(ctx context.Context, c *conn, order byte, before, from int64, limit 
 	slices.SortFunc(seqs, func(a, b int64) int { return int(min(max(b-a, -1), 1)) })
 	if len(seqs) > limit {
 		seqs = seqs[:limit]
-		next = placeOf(order, seqs[limit-1])
+		next = cursorOf(order, seqs[limit-1])
 	}
 	return seqs, next, nil
 }
@@ -120,7 +120,7 @@ func mask[T ~int32 | ~uint8](values []T) int64 {
 }
 
 // texts is a list for json_each; nil: no filter.
-func texts(values []string) any {
+func jsonList(values []string) any {
 	if values == nil {
 		return nil
 	}
@@ -140,7 +140,7 @@ func orNone(b []byte) any {
 }
 
 // span is a range of times in microseconds; zero times do not bound it.
-func span(since, until time.Time) (from, to int64) {
+func timeRange(since, until time.Time) (from, to int64) {
 	from, to = math.MinInt64, math.MaxInt64
 	if !since.IsZero() {
 		from = since.UnixMicro()

@@ -22,12 +22,12 @@ type pipeline struct {
 	submitted, ended int64
 	detail, by       string
 	outputBytes      uint64
-	begun            []byte // until it is stored
+	submitFact       []byte // until it is stored
 
 	progress []stage // those that have begun, in order
 
 	stored, touched bool
-	was             operatorv1.PipelineState // as stored
+	storedState     operatorv1.PipelineState // as stored
 }
 
 type stage struct {
@@ -40,10 +40,10 @@ type stage struct {
 }
 
 // holeTurn is a chunk that has, or has no longer, a dead letter for a job.
-type holeTurn struct {
+type holeChange struct {
 	pipeline     int64
 	stage, chunk uint32
-	there        bool
+	added        bool
 }
 
 func (b *batch) pipeline(id string) *pipeline {
@@ -128,15 +128,15 @@ func (b *batch) touchPipeline(p *pipeline) {
 func (b *batch) beginPipeline(id string, f *eventv1.PipelineSubmitted) {
 	spec := f.GetSpec()
 	p := &pipeline{
-		seq: b.ordinal, position: int64(b.rec.Pos), id: id, name: brief(spec.GetName()), tenant: spec.GetTenant(),
-		state: running, stages: uint32(len(spec.GetStages())), submitted: b.at, begun: b.data(),
+		seq: b.ordinal, position: int64(b.rec.Pos), id: id, name: clipDetail(spec.GetName()), tenant: spec.GetTenant(),
+		state: running, stages: uint32(len(spec.GetStages())), submitted: b.at, submitFact: b.data(),
 	}
 	b.s.pipelines.put(id, p)
 	b.touchPipeline(p)
 }
 
 func (p *pipeline) end(s operatorv1.PipelineState, at int64, detail, by string) {
-	p.state, p.ended, p.detail, p.by = s, at, brief(detail), brief(by)
+	p.state, p.ended, p.detail, p.by = s, at, clipDetail(detail), clipDetail(by)
 }
 
 // at returns a stage, which begins if it has not; nil if there are too many.
@@ -179,11 +179,11 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 		hole := holes[j.GetChunk()]
 		switch {
 		case hole && j.GetVerified():
-			b.fill(p, s, j.GetChunk())
+			b.removeHole(p, s, j.GetChunk())
 		case j.GetCorrected() && !j.GetVerified():
 			holes[j.GetChunk()] = true
 			s.failed++
-			b.holes = append(b.holes, holeTurn{p.seq, s.stage, j.GetChunk(), true})
+			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
 		case j.GetCorrected():
 		case !hole && j.GetVerified():
 			s.settled++
@@ -191,15 +191,15 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 			holes[j.GetChunk()] = true
 			s.settled++
 			s.failed++
-			b.holes = append(b.holes, holeTurn{p.seq, s.stage, j.GetChunk(), true})
+			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
 		}
 	}
 }
 
-func (b *batch) fill(p *pipeline, s *stage, chunk uint32) {
+func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {
 	delete(s.holes, chunk)
 	s.failed--
-	b.holes = append(b.holes, holeTurn{p.seq, s.stage, chunk, false})
+	b.holes = append(b.holes, holeChange{p.seq, s.stage, chunk, false})
 }
 
 // reopened takes back what chunks were settled with: holes are waited for again.
@@ -215,7 +215,7 @@ func (b *batch) reopened(p *pipeline, f *eventv1.ChunksReopened) {
 	s.touched = true
 	for _, c := range f.GetChunks() {
 		if holes[c.GetChunk()] {
-			b.fill(p, s, c.GetChunk())
+			b.removeHole(p, s, c.GetChunk())
 			s.settled--
 		}
 	}

@@ -36,8 +36,8 @@ func pages[R any](t *testing.T, limit int, list func(Page) ([]R, string, error))
 }
 
 // TestPagesAreTheWhole: for every list, small pages show what one large page shows.
-func TestPagesAreTheWhole(t *testing.T) {
-	w := played(21, 3000)
+func TestSmallPagesEqualOneLargePage(t *testing.T) {
+	w := randomWorld(21, 3000)
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	ctx := t.Context()
@@ -114,7 +114,7 @@ func anyOf[R any](list func(Page) ([]R, string, error)) func(Page) ([]any, strin
 
 // TestAttemptsOfAJob shows them by slot, and those of everybody by whole jobs.
 func TestAttemptsOfAJob(t *testing.T) {
-	w := played(22, 3000)
+	w := randomWorld(22, 3000)
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	n := 0
@@ -153,7 +153,7 @@ func TestAttemptsOfAJob(t *testing.T) {
 
 // TestTimes: a range of times holds what was submitted in it, and the series what happened in it.
 func TestTimes(t *testing.T) {
-	w := played(23, 4000)
+	w := randomWorld(23, 4000)
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	all := pages(t, MaxPage, func(p Page) ([]JobRow, string, error) { return m.Jobs(t.Context(), JobQuery{Page: p}) })
@@ -285,8 +285,8 @@ func checkAll(ctx context.Context, m *Model) error {
 
 // TestQueriesWhileItWrites: every answer is of one place, whatever is written meanwhile; a page that was begun goes on
 // without repeats; those who give up do not wait.
-func TestQueriesWhileItWrites(t *testing.T) {
-	w := played(24, 4000/effort)
+func TestQueriesDuringWrites(t *testing.T) {
+	w := randomWorld(24, 4000/raceDivisor)
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
 		t.Run(name, func(t *testing.T) {
 			m := openFor(t, w.records, path, quiet)
@@ -353,8 +353,8 @@ func checkSnapshot(t *testing.T, ctx context.Context, m *Model) {
 }
 
 // TestForgetting: closed jobs go beyond their number, in small steps; open and dead ones stay, and the counters hold.
-func TestForgetting(t *testing.T) {
-	w := played(25, 4000)
+func TestPruning(t *testing.T) {
+	w := randomWorld(25, 4000)
 	w.work()
 	o := quiet
 	o.ClosedJobs, o.ClosedPipelines, o.Workers, o.Sessions = 20, 3, 5, 2
@@ -393,7 +393,7 @@ func TestForgetting(t *testing.T) {
 func checkCountersAgainstRows(t *testing.T, m *Model) {
 	t.Helper()
 	must(t, m.current.script(t.Context(), "CREATE TEMP TABLE every AS SELECT seq, kind, state, tenant, pipeline FROM jobs"))
-	for _, j := range onTheShelf(t, m.current) {
+	for _, j := range checkedPackedJobs(t, m.current) {
 		must(t, m.current.w.run(t.Context(), "INSERT INTO temp.every VALUES (?, ?, ?, ?, ?)", j.seq, int64(j.kind), int64(verified), j.tenant, j.pipeline))
 	}
 	for what, text := range map[string]string{

@@ -6,7 +6,7 @@ import (
 )
 
 // read runs a question within one transaction, so that all its statements see the same rows.
-func (s *store) read(ctx context.Context, question func(*conn) error) (err error) {
+func (s *store) read(ctx context.Context, query func(*conn) error) (err error) {
 	var c *conn
 	select {
 	case c = <-s.readers:
@@ -19,10 +19,10 @@ func (s *store) read(ctx context.Context, question func(*conn) error) (err error
 		return err
 	}
 	defer func() {
-		c.rows, c.shown = nil, nil
+		c.packedRows, c.listed = nil, nil
 		if e := c.run(background, "ROLLBACK"); e != nil && err == nil && ctx.Err() == nil {
 			err = errors.Join(err, e)
 		}
 	}()
-	return question(c)
+	return query(c)
 }

@@ -31,7 +31,7 @@ func (m *Model) Reset(ctx context.Context) error {
 		}
 		m.next = nil
 	}
-	next, err := m.beginAnew(ctx, path)
+	next, err := m.recreate(ctx, path)
 	if err != nil {
 		return fmt.Errorf("read model: %w", err)
 	}
@@ -68,10 +68,10 @@ func (m *Model) finishRebuild(ctx context.Context) error {
 		m.opts.Logger.Warn("rebuild of the read model was not put into place", "error", err)
 	}
 	m.next = nil
-	m.current, err = m.openOrBegin(ctx, m.path)
+	m.current, err = m.openOrRecreate(ctx, m.path)
 	if err != nil {
 		m.current = &store{path: m.path, opts: m.opts} // to be begun by the next batch
-		m.current.dead.Store(true)
+		m.current.unusable.Store(true)
 		return fmt.Errorf("read model: %w", err)
 	}
 	if m.current.position() == 0 {
@@ -82,9 +82,9 @@ func (m *Model) finishRebuild(ctx context.Context) error {
 
 // Recover replaces a database that a query has found damaged.
 func (m *Model) Recover(ctx context.Context) error {
-	m.news.Lock()
-	s := m.suspect
-	m.news.Unlock()
+	m.signalMu.Lock()
+	s := m.corrupt
+	m.signalMu.Unlock()
 	if s == nil {
 		return nil
 	}
@@ -95,31 +95,31 @@ func (m *Model) Recover(ctx context.Context) error {
 func (m *Model) replace(ctx context.Context, s *store, why error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.news.Lock()
-	defer m.news.Unlock()
-	if m.suspect != nil {
-		m.suspect, m.lost = nil, make(chan struct{})
+	m.signalMu.Lock()
+	defer m.signalMu.Unlock()
+	if m.corrupt != nil {
+		m.corrupt, m.lost = nil, make(chan struct{})
 	}
 	if s != m.current && s != m.next {
 		return nil // it has gone already
 	}
 	m.opts.Logger.Warn("read model is damaged, building it anew", "path", s.path, "error", why)
 	_ = s.close() // what it says of damage is known
-	s.dead.Store(true)
+	s.unusable.Store(true)
 	s.reached.Store(0)
-	begun, err := m.beginAnew(ctx, s.path)
+	created, err := m.recreate(ctx, s.path)
 	if err != nil {
 		return fmt.Errorf("read model: %w", err) // the next batch tries again
 	}
 	switch {
 	case s == m.next:
-		begun.goal = max(begun.goal, m.current.position())
-		m.next = begun
+		created.goal = max(created.goal, m.current.position())
+		m.next = created
 	case m.next != nil: // the rebuild goes on and will take its place
-		m.current = begun
+		m.current = created
 		m.next.goal = max(m.next.goal, s.position())
 	default:
-		m.current = begun
+		m.current = created
 	}
 	return nil
 }

@@ -19,11 +19,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// patience is for a machine that does other things as well.
-const patience = 2 * time.Minute
+// waitTimeout is for a machine that does other things as well.
+const waitTimeout = 2 * time.Minute
 
-// house is a log with a read model that follows it.
-type house struct {
+// fixture is a log with a read model that follows it.
+type fixture struct {
 	t      *testing.T
 	log    *memlog.Log
 	path   string
@@ -32,8 +32,8 @@ type house struct {
 	n      uint64
 }
 
-func newHouse(t *testing.T) *house {
-	h := &house{t: t, log: memlog.New(), path: filepath.Join(t.TempDir(), "rows.db")}
+func newFixture(t *testing.T) *fixture {
+	h := &fixture{t: t, log: memlog.New(), path: filepath.Join(t.TempDir(), "rows.db")}
 	var err error
 	if h.model, err = readmodel.Open(t.Context(), h.path, h.log, readmodel.Options{Logger: slog.New(slog.DiscardHandler)}); err != nil {
 		t.Fatal(err)
@@ -54,7 +54,7 @@ func newHouse(t *testing.T) *house {
 	return h
 }
 
-func (h *house) write(stream string, facts ...events.Fact) events.Position {
+func (h *fixture) write(stream string, facts ...events.Fact) events.Position {
 	h.t.Helper()
 	h.n++
 	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(binary.BigEndian.AppendUint64(nil, h.n))}, facts)
@@ -68,11 +68,11 @@ func (h *house) write(stream string, facts ...events.Fact) events.Position {
 	return at.Pos
 }
 
-func (h *house) submit(n int) events.Position {
+func (h *fixture) submit(n int) events.Position {
 	return h.write(fmt.Sprintf("job-%d", n), &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "acme"}, Policy: &eventv1.JobPolicy{}, Slots: 2})
 }
 
-func (h *house) jobs() int64 {
+func (h *fixture) jobs() int64 {
 	h.t.Helper()
 	counts, err := h.model.CountJobs(h.t.Context(), readmodel.JobQuery{})
 	if err != nil {
@@ -81,9 +81,9 @@ func (h *house) jobs() int64 {
 	return counts[operatorv1.JobState_JOB_STATE_OPEN]
 }
 
-func (h *house) wait(pos events.Position) {
+func (h *fixture) wait(pos events.Position) {
 	h.t.Helper()
-	ctx, cancel := context.WithTimeout(h.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
 	if err := h.runner.WaitFor(ctx, h.model.Name(), pos); err != nil {
 		h.t.Fatalf("place %d: %v; %+v", pos, err, h.runner.Status())
@@ -92,7 +92,7 @@ func (h *house) wait(pos events.Position) {
 
 // TestReadYourWrites: what was appended before WaitFor is in the rows after it, every time.
 func TestReadYourWrites(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	for i := range 50 {
 		changed := h.model.Changed()
 		h.wait(h.submit(i))
@@ -108,7 +108,7 @@ func TestReadYourWrites(t *testing.T) {
 
 // TestRunnerRebuilds: a rebuild that was asked for ends at the same rows, and lists are full all the while.
 func TestRunnerRebuilds(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	var last events.Position
 	for i := range 300 {
 		last = h.submit(i)
@@ -133,7 +133,7 @@ func TestRunnerRebuilds(t *testing.T) {
 
 // TestRunnerRecovers: damage that a query finds while nothing is appended is repaired without anybody's help.
 func TestRunnerRecovers(t *testing.T) {
-	h := newHouse(t)
+	h := newFixture(t)
 	var last events.Position
 	for i := range 2000 {
 		last = h.submit(i)
@@ -166,7 +166,7 @@ func TestRunnerRecovers(t *testing.T) {
 	if _, err := list(); err == nil {
 		t.Fatal("nobody noticed")
 	}
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		changed := h.model.Changed()
 		if n, err := list(); err == nil && n == readmodel.MaxPage && h.jobs() == 2000 {
@@ -181,8 +181,8 @@ func TestRunnerRecovers(t *testing.T) {
 }
 
 // TestFreshOnAnOldLog: a database that is begun on a log with a history says that it is being built until it holds it.
-func TestFreshOnAnOldLog(t *testing.T) {
-	h := newHouse(t)
+func TestNewDatabaseIsPartialUntilCaughtUp(t *testing.T) {
+	h := newFixture(t)
 	end := h.write("job-old", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}, Policy: &eventv1.JobPolicy{Redundancy: 2}, Slots: 2})
 	m, err := readmodel.Open(t.Context(), filepath.Join(t.TempDir(), "fresh.db"), h.log, readmodel.Options{})
 	if err != nil {

@@ -21,16 +21,16 @@ type attempt struct {
 }
 
 // maxLive bounds the attempts of a job that stay in memory between batches.
-const maxLive = 128
+const maxLoadedAttempts = 128
 
 // attempt returns a hand-over's row, nil if there is none.
 func (b *batch) attempt(j *job, slot, n uint32) *attempt {
-	for _, a := range j.live {
+	for _, a := range j.loaded {
 		if a.slot == slot && a.attempt == n {
 			return a
 		}
 	}
-	if !j.stored || int(j.attempts) == len(j.live) || b.err != nil {
+	if !j.stored || int(j.attempts) == len(j.loaded) || b.err != nil {
 		return nil
 	}
 	a, err := b.s.readAttempt(b.ctx, j, slot, n)
@@ -39,13 +39,13 @@ func (b *batch) attempt(j *job, slot, n uint32) *attempt {
 		return nil
 	}
 	if a != nil {
-		j.live = append(j.live, a)
+		j.loaded = append(j.loaded, a)
 	}
 	return a
 }
 
 // last is the attempt that a slot is in, nil if there is none.
-func (b *batch) last(j *job, slot uint32) *attempt {
+func (b *batch) lastAttempt(j *job, slot uint32) *attempt {
 	var n uint32
 	if j.stored && b.err == nil {
 		var err error
@@ -54,7 +54,7 @@ func (b *batch) last(j *job, slot uint32) *attempt {
 			return nil
 		}
 	}
-	for _, a := range j.live {
+	for _, a := range j.loaded {
 		if a.slot == slot {
 			n = max(n, a.attempt)
 		}
@@ -66,23 +66,23 @@ func (b *batch) last(j *job, slot uint32) *attempt {
 }
 
 // rest lets go of attempts that are written and will hardly be spoken of again.
-func (j *job) rest() {
-	if j.state != open || len(j.live) > maxLive {
-		j.live = nil
+func (j *job) releaseAttempts() {
+	if j.state != open || len(j.loaded) > maxLoadedAttempts {
+		j.loaded = nil
 		return
 	}
-	live := j.live[:0]
-	for _, a := range j.live {
+	live := j.loaded[:0]
+	for _, a := range j.loaded {
 		if !a.outcome.Ended() || a.outcome == OutcomeReturned && !a.recorded {
 			live = append(live, a)
 		}
 	}
-	clear(j.live[len(live):])
-	j.live = live
+	clear(j.loaded[len(live):])
+	j.loaded = live
 }
 
 func (b *batch) touchAttempt(a *attempt) {
-	if a.job.shelved {
+	if a.job.packed {
 		b.touch(a.job)
 	}
 	if !a.touched {
@@ -134,7 +134,7 @@ func (b *batch) attemptOf(j *job, slot uint32, fact events.Fact) *attempt {
 		return b.attempt(j, slot, f.GetAttempt())
 	}
 	if _, ok := fact.(*eventv1.AssignmentCancelled); ok {
-		return b.last(j, slot)
+		return b.lastAttempt(j, slot)
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func (b *batch) dispatched(j *job, slot uint32, f *eventv1.AssignmentDispatched)
 		attemptBody: attemptBody{position: int64(b.rec.Pos), group: f.GetGroup(), dispatched: b.at, ackDeadline: f.GetAckDeadlineUs()},
 	}
 	j.attempts++
-	j.live = append(j.live, a)
+	j.loaded = append(j.loaded, a)
 	b.touch(j)
 	b.touchAttempt(a)
 }
@@ -166,12 +166,12 @@ func (a *attempt) evolve(fact events.Fact, at int64) bool {
 	case *eventv1.ExecutionTimedOut:
 		a.outcome = OutcomeExecutionTimeout
 	case *eventv1.ResultRejected:
-		a.outcome, a.rejected, a.detail = OutcomeRejected, f.GetReason(), brief(f.GetDetail())
+		a.outcome, a.rejected, a.detail = OutcomeRejected, f.GetReason(), clipDetail(f.GetDetail())
 		a.result(f.GetStatus(), f.GetOutput(), f.GetFuel(), 0, f.GetAttestation())
 	case *eventv1.AssignmentStripped:
 		a.outcome, a.ended, a.counts = outcomeOf(f.GetReason()), at, f.GetCounts()
 		if f.GetDetail() != "" {
-			a.detail = brief(f.GetDetail())
+			a.detail = clipDetail(f.GetDetail())
 		}
 	case *eventv1.ResultReturned:
 		a.outcome, a.ended = OutcomeReturned, at
@@ -181,7 +181,7 @@ func (a *attempt) evolve(fact events.Fact, at int64) bool {
 		if a.outcome.Ended() {
 			return false
 		}
-		a.outcome, a.ended, a.detail = OutcomeCancelled, at, brief(f.GetReason())
+		a.outcome, a.ended, a.detail = OutcomeCancelled, at, clipDetail(f.GetReason())
 	default:
 		return false
 	}

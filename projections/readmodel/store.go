@@ -30,21 +30,21 @@ type store struct {
 
 	goal events.Position // where the rows are complete; written with the model's lock held
 
-	w       *conn         // the writer's
-	place   place         // of the writer
-	reached atomic.Uint64 // the place's position, for everybody
-	dead    atomic.Bool   // closed for its damage, and nothing could be begun in its place yet
-	folded  *batch        // not written yet; nil: nothing
+	w          *conn         // the writer's
+	checkpoint checkpoint    // of the writer
+	reached    atomic.Uint64 // the place's position, for everybody
+	unusable   atomic.Bool   // closed for its damage, and nothing could be begun in its place yet
+	folded     *batch        // not written yet; nil: nothing
 	// What the writer knows of the rows; only good for as long as every transaction succeeds.
-	jobs      cache[string, *job]
-	pipelines cache[string, *pipeline]
-	workers   cache[string, *worker]
-	closed    int64 // closed jobs there are; negative: not known
-	ended     int64 // ended pipelines likewise
-	known     int64 // workers likewise
+	jobs           cache[string, *job]
+	pipelines      cache[string, *pipeline]
+	workers        cache[string, *worker]
+	closedJobs     int64 // closed jobs there are; negative: not known
+	endedPipelines int64 // ended pipelines likewise
+	workerCount    int64 // workers likewise
 
-	readers chan *conn // idle ones; in memory there is one connection for all, the writer's
-	dialled []*conn    // those that only read
+	readers  chan *conn // idle ones; in memory there is one connection for all, the writer's
+	readOnly []*conn    // those that only read
 }
 
 var (
@@ -70,7 +70,7 @@ func dsn(path string, reader bool) string {
 // errOtherVersion or errOtherLog.
 func openStore(ctx context.Context, path string, log projections.StreamReader, o Options) (*store, error) {
 	s := &store{path: path, opts: o}
-	s.forgetCaches()
+	s.resetCaches()
 	if err := s.open(ctx, log); err != nil {
 		return nil, errors.Join(err, s.close())
 	}
@@ -82,7 +82,7 @@ func (s *store) open(ctx context.Context, log projections.StreamReader) (err err
 		return err
 	}
 	for _, step := range []func(context.Context) error{
-		s.begin, s.readPlace, func(ctx context.Context) error { return s.place.check(ctx, log) },
+		s.initSchema, s.readCheckpoint, func(ctx context.Context) error { return s.checkpoint.check(ctx, log) },
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -92,14 +92,14 @@ func (s *store) open(ctx context.Context, log projections.StreamReader) (err err
 }
 
 // begin makes the schema in a new file, and refuses a file that has another one.
-func (s *store) begin(ctx context.Context) error {
+func (s *store) initSchema(ctx context.Context) error {
 	var app, had int64
 	for text, to := range map[string]*int64{"PRAGMA application_id": &app, "PRAGMA user_version": &had} {
 		if _, err := s.w.one(ctx, text, nil, func(r row) { *to = r.int(0) }); err != nil {
 			return err
 		}
 	}
-	found, err := s.w.shape(ctx)
+	found, err := s.w.schemaText(ctx)
 	if err != nil {
 		return err
 	}
@@ -110,7 +110,7 @@ func (s *store) begin(ctx context.Context) error {
 			}
 			had = version
 		}
-		want, err := wantedShape()
+		want, err := currentSchemaText()
 		if err == nil && (app != application || had != version || found != want) {
 			err = fmt.Errorf("%w: %d, want %d", errOtherVersion, had, version)
 		}
@@ -124,7 +124,7 @@ func (s *store) begin(ctx context.Context) error {
 }
 
 // shape is the text of a database's schema, empty for a new one.
-func (c *conn) shape(ctx context.Context) (text string, err error) {
+func (c *conn) schemaText(ctx context.Context) (text string, err error) {
 	err = c.each(ctx, "SELECT name, sql FROM sqlite_schema ORDER BY type, name", nil, func(r row) error {
 		text += r.text(0) + ": " + r.text(1) + "\n"
 		return nil
@@ -133,18 +133,18 @@ func (c *conn) shape(ctx context.Context) (text string, err error) {
 }
 
 // shapeOf is what a schema looks like in a database: a forgotten change of the version is found all the same.
-func shapeOf(schema string) (text string, err error) {
+func schemaTextOf(schema string) (text string, err error) {
 	c, err := dial(":memory:")
 	if err != nil {
 		return "", err
 	}
 	if err = c.run(context.Background(), schema); err == nil {
-		text, err = c.shape(context.Background())
+		text, err = c.schemaText(context.Background())
 	}
 	return text, errors.Join(err, c.close())
 }
 
-var wantedShape = sync.OnceValues(func() (string, error) { return shapeOf(schema) })
+var currentSchemaText = sync.OnceValues(func() (string, error) { return schemaTextOf(schema) })
 
 // script runs several statements.
 func (s *store) script(ctx context.Context, text string) error {
@@ -160,37 +160,37 @@ func (s *store) script(ctx context.Context, text string) error {
 // database take minutes; damage in one that is read later is found then.
 func (s *store) check(ctx context.Context) error {
 	for _, table := range []string{"place", "counters", "series", "pipelines", "workers", "modules"} {
-		word := ""
-		if _, err := s.w.one(ctx, "PRAGMA quick_check("+table+")", nil, func(r row) { word = r.text(0) }); err != nil {
+		result := ""
+		if _, err := s.w.one(ctx, "PRAGMA quick_check("+table+")", nil, func(r row) { result = r.text(0) }); err != nil {
 			return err
 		}
-		if word != "ok" {
-			return &damage{table, word}
+		if result != "ok" {
+			return &corruptionError{table, result}
 		}
 	}
 	return nil
 }
 
 // damage is what a check found.
-type damage struct{ table, word string }
+type corruptionError struct{ table, problem string }
 
-func (d *damage) Error() string { return "table " + d.table + ": " + d.word }
+func (d *corruptionError) Error() string { return "table " + d.table + ": " + d.problem }
 
-func (s *store) readPlace(ctx context.Context) error {
+func (s *store) readCheckpoint(ctx context.Context) error {
 	_, err := s.w.one(ctx, "SELECT position, ordinal, stream, rev, at, id, goal FROM place", nil, func(r row) {
-		s.place = place{
+		s.checkpoint = checkpoint{
 			position: events.Position(r.int(0)), ordinal: r.int(1), stream: r.text(2), rev: uint64(r.int(3)),
 			at: events.Position(r.int(4)),
 		}
-		copy(s.place.id[:], r.blob(5))
+		copy(s.checkpoint.id[:], r.blob(5))
 		s.goal = events.Position(r.int(6))
-		s.reached.Store(uint64(s.place.position))
+		s.reached.Store(uint64(s.checkpoint.position))
 	})
 	return err
 }
 
 // check holds the place against the log: the last record must be where it was.
-func (p *place) check(ctx context.Context, log projections.StreamReader) error {
+func (p *checkpoint) check(ctx context.Context, log projections.StreamReader) error {
 	if p.stream == "" {
 		return nil
 	}
@@ -220,7 +220,7 @@ func (s *store) dialReaders() error {
 		if err != nil {
 			return err
 		}
-		s.dialled = append(s.dialled, c)
+		s.readOnly = append(s.readOnly, c)
 		s.readers <- c
 	}
 	return nil
@@ -229,10 +229,10 @@ func (s *store) dialReaders() error {
 // close must be called when nobody reads or writes any more.
 func (s *store) close() error {
 	var err error
-	for _, c := range s.dialled {
+	for _, c := range s.readOnly {
 		err = errors.Join(err, c.close())
 	}
-	s.dialled = nil
+	s.readOnly = nil
 	if s.w != nil {
 		err = errors.Join(err, s.w.close()) // the last one to close checkpoints the WAL away
 		s.w = nil
@@ -255,11 +255,11 @@ func remove(path string) error {
 func (s *store) position() events.Position { return events.Position(s.reached.Load()) }
 
 // partial tells whether rows are missing that were to be there from the start.
-func (s *store) partial() bool { return s.dead.Load() || s.position() < s.goal }
+func (s *store) partial() bool { return s.unusable.Load() || s.position() < s.goal }
 
-func (s *store) forgetCaches() {
+func (s *store) resetCaches() {
 	s.jobs, s.pipelines, s.workers = newCache[string, *job](cachedJobs), newCache[string, *pipeline](1024), newCache[string, *worker](cachedWorkers)
-	s.closed, s.ended, s.known = -1, -1, -1
+	s.closedJobs, s.endedPipelines, s.workerCount = -1, -1, -1
 }
 
 // apply folds a batch and writes it in one transaction, with the place that it leads to.
@@ -267,26 +267,26 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 	b := s.fold(ctx, recs)
 	s.folded = nil
 	defer s.useWriter()()
-	to := b.place
+	to := b.checkpoint
 	to.position = upTo
 	err = b.err
 	if err == nil {
 		err = s.transact(b, to)
 	}
 	if err != nil {
-		s.forgetCaches() // they speak of rows that were not written
+		s.resetCaches() // they speak of rows that were not written
 		return 0, err
 	}
-	s.place = to
+	s.checkpoint = to
 	s.reached.Store(uint64(upTo))
 	for _, j := range b.jobs {
 		if j.state != open { // hardly anything follows: it is read back then
 			s.jobs.drop(j.id)
 		}
 	}
-	s.jobs.age()
-	s.pipelines.age()
-	s.workers.age()
+	s.jobs.evict()
+	s.pipelines.evict()
+	s.workers.evict()
 	return b.malformed, nil
 }
 
@@ -299,11 +299,11 @@ func (s *store) fold(ctx context.Context, recs []events.Record) *batch {
 	b := s.folded
 	b.ctx = ctx
 	for i := range recs {
-		b.take(&recs[i])
+		b.foldRecord(&recs[i])
 	}
 	if n := len(recs); n > 0 {
 		last := &recs[n-1]
-		b.place = place{ordinal: b.ordinal, stream: last.Stream, rev: last.Rev, at: last.Pos, id: last.ID}
+		b.checkpoint = checkpoint{ordinal: b.ordinal, stream: last.Stream, rev: last.Rev, at: last.Pos, id: last.ID}
 	}
 	return b
 }
@@ -314,7 +314,7 @@ func (s *store) useWriter() (done func()) {
 		<-s.readers
 	}
 	return func() {
-		if s.w.rows = nil; s.path == "" {
+		if s.w.packedRows = nil; s.path == "" {
 			s.readers <- s.w
 		}
 	}
@@ -322,7 +322,7 @@ func (s *store) useWriter() (done func()) {
 
 // transact writes the batch, all or nothing. A statement is not interrupted: between them the batch looks whether its
 // context has ended.
-func (s *store) transact(b *batch, to place) (err error) {
+func (s *store) transact(b *batch, to checkpoint) (err error) {
 	ctx := context.Background()
 	if err := s.w.run(ctx, "BEGIN IMMEDIATE"); err != nil {
 		return err
@@ -335,7 +335,7 @@ func (s *store) transact(b *batch, to place) (err error) {
 	if err := b.write(ctx); err != nil {
 		return err
 	}
-	if err := b.writePlace(ctx, to); err != nil {
+	if err := b.writeCheckpoint(ctx, to); err != nil {
 		return err
 	}
 	return s.w.run(ctx, "COMMIT")
@@ -344,7 +344,7 @@ func (s *store) transact(b *batch, to place) (err error) {
 // rollback ends a transaction that failed; some failures have ended it already.
 func (s *store) rollback() error {
 	err := s.w.run(context.Background(), "ROLLBACK")
-	if err != nil && !damaged(err) {
+	if err != nil && !isCorrupt(err) {
 		return nil
 	}
 	return err

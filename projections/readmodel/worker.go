@@ -38,12 +38,12 @@ type worker struct {
 	sessions       uint64
 
 	stored, touched bool
-	was             uint8 // state as stored
-	wasTier         uint32
+	storedState     uint8 // state as stored
+	storedTier      uint32
 }
 
 // sessionTurn is a session that began, or the end of those of a worker that still stand.
-type sessionTurn struct {
+type sessionChange struct {
 	worker      *worker
 	seq, at     int64
 	began       bool
@@ -97,21 +97,21 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 	if w == nil {
 		return
 	}
-	stood := w.flags&flagConnected != 0
+	wasConnected := w.flags&flagConnected != 0
 	if !w.evolve(fact) {
 		return
 	}
 	b.s.workers.put(id, w)
 	switch f := fact.(type) {
 	case *eventv1.WorkerConnected:
-		if stood {
+		if wasConnected {
 			b.endSessions(w, "")
 		}
-		b.sessions = append(b.sessions, sessionTurn{
+		b.sessions = append(b.sessions, sessionChange{
 			worker: w, seq: b.ordinal, at: b.at, began: true, id: f.GetSession(), group: f.GetGroup(), node: f.GetNode(),
 		})
 	case *eventv1.WorkerDisconnected:
-		if stood {
+		if wasConnected {
 			b.endSessions(w, f.GetWhy())
 		}
 	}
@@ -124,7 +124,7 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 
 // endSessions ends what stands: a worker has one session at a time.
 func (b *batch) endSessions(w *worker, why string) {
-	b.sessions = append(b.sessions, sessionTurn{worker: w, at: b.at, why: brief(why)})
+	b.sessions = append(b.sessions, sessionChange{worker: w, at: b.at, why: clipDetail(why)})
 }
 
 // evolve takes in a worker's fact, and tells whether it knows it.
@@ -148,7 +148,7 @@ func (w *worker) evolve(fact events.Fact) bool {
 		if f.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 			break // no fault: it works without a card
 		}
-		w.detail = brief(f.GetDetail())
+		w.detail = clipDetail(f.GetDetail())
 		if f.GetReason() == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
 			w.proven = nil
 		}
@@ -156,10 +156,10 @@ func (w *worker) evolve(fact events.Fact) bool {
 		w.tier, w.proven, w.chunkBytes, w.detail, w.rejection = f.GetTier(), f.GetProven(), f.GetChunkBytes(), "", 0
 		w.flags &^= flagRejected
 	case *eventv1.AdmissionRejected:
-		w.tier, w.chunkBytes, w.detail, w.rejection = 0, 0, brief(f.GetDetail()), f.GetReason()
+		w.tier, w.chunkBytes, w.detail, w.rejection = 0, 0, clipDetail(f.GetDetail()), f.GetReason()
 		w.flags |= flagRejected
 	case *eventv1.TierChanged:
-		w.tier, w.detail = f.GetTo(), brief(f.GetWhy())
+		w.tier, w.detail = f.GetTo(), clipDetail(f.GetWhy())
 		if f.GetTo() == 0 {
 			w.proven, w.chunkBytes = nil, 0
 		}
@@ -169,10 +169,10 @@ func (w *worker) evolve(fact events.Fact) bool {
 			w.flags |= flagCaught
 		}
 	case *eventv1.WorkerDrained:
-		w.detail = brief(f.GetReason())
+		w.detail = clipDetail(f.GetReason())
 		w.flags |= flagDrained
 	case *eventv1.WorkerBanned:
-		w.tier, w.chunkBytes, w.detail = 0, 0, brief(f.GetReason())
+		w.tier, w.chunkBytes, w.detail = 0, 0, clipDetail(f.GetReason())
 		w.flags |= flagBanned
 	case *eventv1.WorkerReinstated:
 		w.detail, w.rejection = "", 0

@@ -19,12 +19,12 @@ import (
 
 // world is a small orchestrator: it plays the pure rooms and writes down what they record. Dice come from outside.
 type world struct {
-	roll    func(n int) int // 0 to n-1
+	intN    func(n int) int // 0 to n-1
 	records []events.Record
 	at      int64
 	head    events.Position
 	count   uint64
-	alive   map[actors.Address]*living
+	alive   map[actors.Address]*liveEntity
 	keys    [][]byte
 	tasks   []actors.Task
 	referee []string
@@ -35,18 +35,18 @@ type world struct {
 	tenants []string
 	refused int
 
-	handed     map[string]bool
-	handedUpTo int
+	dispatched     map[string]bool
+	dispatchedUpTo int
 }
 
-type living struct {
+type liveEntity struct {
 	entity actors.Entity
 	next   uint64
 }
 
-func newWorld(roll func(n int) int) *world {
+func newWorld(intN func(n int) int) *world {
 	w := &world{
-		roll: roll, at: 1_700_000_000_000_000, alive: map[actors.Address]*living{},
+		intN: intN, at: 1_700_000_000_000_000, alive: map[actors.Address]*liveEntity{},
 		tenants: []string{"acme", "", "<script>alert(1)</script>", "o'hara\x00; DROP TABLE jobs;--", "日本"},
 	}
 	for i := range 12 {
@@ -56,13 +56,13 @@ func newWorld(roll func(n int) int) *world {
 }
 
 func (w *world) do(to actors.Address, kind *eventv1.Command) {
-	w.tell(to, kind)
+	w.handleCommand(to, kind)
 	for len(w.queue) > 0 {
 		e := w.queue[0]
 		w.queue = w.queue[1:]
 		switch e := e.(type) {
 		case actors.Tell:
-			w.tell(e.To, e.Command)
+			w.handleCommand(e.To, e.Command)
 		case actors.Seek:
 			w.waiting = append(w.waiting, e)
 		case actors.Deliver:
@@ -87,8 +87,8 @@ func (w *world) do(to actors.Address, kind *eventv1.Command) {
 	}
 }
 
-func (w *world) tell(to actors.Address, cmd *eventv1.Command) {
-	w.at += 1000 + int64(w.roll(3))*400_000
+func (w *world) handleCommand(to actors.Address, cmd *eventv1.Command) {
+	w.at += 1000 + int64(w.intN(3))*400_000
 	cmd.AtUs = w.at
 	l := w.alive[to]
 	if l == nil {
@@ -96,7 +96,7 @@ func (w *world) tell(to actors.Address, cmd *eventv1.Command) {
 		if !ok {
 			panic("no room " + to.Room)
 		}
-		l = &living{entity: kind.Open(to.ID)}
+		l = &liveEntity{entity: kind.Open(to.ID)}
 		w.alive[to] = l
 	}
 	d, err := l.entity.Decide(actors.Rules, cmd)
@@ -116,7 +116,7 @@ func (w *world) tell(to actors.Address, cmd *eventv1.Command) {
 		panic(err)
 	}
 	for i, draft := range drafts {
-		w.head += events.Position(1 + w.roll(2))
+		w.head += events.Position(1 + w.intN(2))
 		w.records = append(w.records, events.Record{
 			Draft: draft, Stream: to.Stream(), Rev: l.next, Pos: w.head, Time: time.UnixMicro(w.at + 700).UTC(),
 		})
@@ -145,15 +145,15 @@ func rules(redundancy uint32) *eventv1.JobPolicy {
 func (w *world) spec() *eventv1.JobSpec {
 	w.count++
 	return &eventv1.JobSpec{
-		Module: moduleOf(w.roll(3)), Input: blob(fmt.Sprint("input ", w.count)), FuelLimit: 1_000_000,
-		Kind: eventv1.JobKind_JOB_KIND_STANDARD, MinTier: 1, Tenant: w.tenants[w.roll(len(w.tenants))],
+		Module: moduleOf(w.intN(3)), Input: blob(fmt.Sprint("input ", w.count)), FuelLimit: 1_000_000,
+		Kind: eventv1.JobKind_JOB_KIND_STANDARD, MinTier: 1, Tenant: w.tenants[w.intN(len(w.tenants))],
 		Labels: []*eventv1.Label{{Key: "<b>", Value: "'\""}},
 	}
 }
 
 func (w *world) submit() string {
 	spec, redundancy := w.spec(), uint32(2)
-	switch w.roll(8) {
+	switch w.intN(8) {
 	case 0:
 		spec.Kind, redundancy = eventv1.JobKind_JOB_KIND_STRESS, 1
 	case 1:
@@ -182,12 +182,12 @@ func (w *world) submitPipeline() {
 		{Name: "cut <i>", Template: w.spec(), Policy: rules(2)},
 		{Name: "join", Template: w.spec(), Policy: rules(1), Feed: eventv1.StageFeed_STAGE_FEED_EACH},
 	}
-	tenant := w.tenants[w.roll(len(w.tenants))]
+	tenant := w.tenants[w.intN(len(w.tenants))]
 	for _, s := range stages {
 		s.Template.Input, s.Template.Tenant = nil, tenant
 	}
 	w.do(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: &eventv1.PipelineSpec{
-		Name: "night & day", Tenant: tenant, Stages: stages[:1+w.roll(2)], Manifest: blob("inputs"), Chunks: uint32(1 + w.roll(4)), MaxFailures: uint32(w.roll(4)),
+		Name: "night & day", Tenant: tenant, Stages: stages[:1+w.intN(2)], Manifest: blob("inputs"), Chunks: uint32(1 + w.intN(4)), MaxFailures: uint32(w.intN(4)),
 	}}}})
 }
 
@@ -210,16 +210,16 @@ func (w *world) dispatch() {
 		s := w.waiting[0]
 		w.waiting = w.waiting[1:]
 		for _, slot := range s.Slots {
-			i := w.roll(len(w.keys))
+			i := w.intN(len(w.keys))
 			w.do(actors.SlotAddress(s.Job, slot), &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{DispatchSlot: &eventv1.DispatchSlot{
-				Worker: w.keys[i], Group: []string{"", "g1", "g2\"", string('a' + rune(i))}[w.roll(4)], AckTimeoutMs: 5000, ExecutionTimeoutMs: 10_000,
+				Worker: w.keys[i], Group: []string{"", "g1", "g2\"", string('a' + rune(i))}[w.intN(4)], AckTimeoutMs: 5000, ExecutionTimeoutMs: 10_000,
 				MaxAttempts: 3, Seed: make([]byte, 16), Head: uint64(w.head),
 			}}})
 		}
 	}
 }
 
-func (w *world) take(i int) actors.Task {
+func (w *world) popTask(i int) actors.Task {
 	t := w.tasks[i]
 	w.tasks = slices.Delete(w.tasks, i, i+1)
 	return t
@@ -233,7 +233,7 @@ func (w *world) ack(t actors.Task) {
 	w.slot(t, &eventv1.Command{Kind: &eventv1.Command_AckTask{AckTask: &eventv1.AckTask{Token: t.Token}}})
 }
 
-func (w *world) answer(t actors.Task, output string, change func(*eventv1.ReturnResult)) {
+func (w *world) returnResult(t actors.Task, output string, change func(*eventv1.ReturnResult)) {
 	c := &eventv1.ReturnResult{
 		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: blob(output), Fuel: 500, Attestation: bytes.Repeat([]byte{1}, 64),
 	}
@@ -248,16 +248,16 @@ func (w *world) work() {
 	for len(w.waiting)+len(w.tasks) > 0 {
 		w.dispatch()
 		for len(w.tasks) > 0 {
-			t := w.take(0)
+			t := w.popTask(0)
 			w.ack(t)
-			w.answer(t, "out of "+t.Job, nil)
+			w.returnResult(t, "out of "+t.Job, nil)
 		}
 	}
 }
 
 // step does one thing at random.
 func (w *world) step() {
-	switch n := w.roll(24); {
+	switch n := w.intN(24); {
 	case n < 5:
 		w.submit()
 	case n < 6:
@@ -265,7 +265,7 @@ func (w *world) step() {
 	case n < 11:
 		w.dispatch()
 	case n < 18 && len(w.tasks) > 0:
-		w.stepTask(w.take(w.roll(len(w.tasks))))
+		w.stepTask(w.popTask(w.intN(len(w.tasks))))
 	case n < 19:
 		w.stepWorker()
 	case n < 20:
@@ -273,27 +273,27 @@ func (w *world) step() {
 	case n < 22:
 		w.stepReferee()
 	case n < 23 && len(w.jobs) > 0:
-		w.stepJob(w.jobs[w.roll(len(w.jobs))])
-	case len(w.pipes) > 0 && w.roll(6) == 0:
-		w.do(actors.PipelineAddress(w.pipes[w.roll(len(w.pipes))]), &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{
+		w.stepJob(w.jobs[w.intN(len(w.jobs))])
+	case len(w.pipes) > 0 && w.intN(6) == 0:
+		w.do(actors.PipelineAddress(w.pipes[w.intN(len(w.pipes))]), &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{
 			CancelPipeline: &eventv1.CancelPipeline{By: "ann", Reason: "<u>enough</u>"},
 		}})
 	}
 }
 
 func (w *world) stepTask(t actors.Task) {
-	if w.roll(3) > 0 {
+	if w.intN(3) > 0 {
 		w.ack(t)
 	}
-	switch w.roll(10) {
+	switch w.intN(10) {
 	case 0:
 		w.tasks = append(w.tasks, t)
 	case 1:
-		w.answer(t, "a lie by "+string(t.Worker[:1]), nil)
+		w.returnResult(t, "a lie by "+string(t.Worker[:1]), nil)
 	case 2:
-		w.answer(t, "", func(c *eventv1.ReturnResult) { c.Status, c.Output = eventv1.ResultStatus_RESULT_STATUS_TRAP, nil })
+		w.returnResult(t, "", func(c *eventv1.ReturnResult) { c.Status, c.Output = eventv1.ResultStatus_RESULT_STATUS_TRAP, nil })
 	case 3:
-		w.answer(t, "x", func(c *eventv1.ReturnResult) {
+		w.returnResult(t, "x", func(c *eventv1.ReturnResult) {
 			c.Reject, c.Detail = eventv1.RejectReason_REJECT_REASON_SIGNATURE, "bad <signature>"
 		})
 	case 4:
@@ -301,22 +301,22 @@ func (w *world) stepTask(t actors.Task) {
 		w.slot(t, &eventv1.Command{Kind: &eventv1.Command_ExpireAck{ExpireAck: &eventv1.ExpireAck{Attempt: t.Attempt}}})
 		w.slot(t, &eventv1.Command{Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: t.Attempt}}})
 	case 5:
-		why := eventv1.StripReason(1 + w.roll(10))
+		why := eventv1.StripReason(1 + w.intN(10))
 		w.slot(t, &eventv1.Command{Kind: &eventv1.Command_StripSlot{StripSlot: &eventv1.StripSlot{Token: t.Token, Reason: why, Detail: "gone & lost"}}})
 	default:
-		w.answer(t, "out of "+t.Job, nil)
+		w.returnResult(t, "out of "+t.Job, nil)
 	}
 }
 
 func (w *world) stepJob(id string) {
 	to := actors.JobAddress(id)
-	switch w.roll(3) {
+	switch w.intN(3) {
 	case 0:
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_RequeueJob{RequeueJob: &eventv1.RequeueJob{By: "bob", Reason: "again"}}})
 	case 1:
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: "bob", Reason: "never"}}})
 	default:
-		if w.roll(3) == 0 {
+		if w.intN(3) == 0 {
 			w.do(to, &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "bob", Reason: "stop"}}})
 		}
 	}
@@ -327,7 +327,7 @@ func (w *world) stepReferee() {
 		id := w.referee[0]
 		w.referee = w.referee[1:]
 		r := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}
-		if w.roll(2) == 0 {
+		if w.intN(2) == 0 {
 			r = &eventv1.RecordReferee{
 				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: blob("out of " + id), Fuel: 500,
 			}
@@ -337,11 +337,11 @@ func (w *world) stepReferee() {
 }
 
 func (w *world) stepWorker() {
-	key := w.keys[w.roll(len(w.keys))]
+	key := w.keys[w.intN(len(w.keys))]
 	w.count++
 	session := binary.BigEndian.AppendUint64(make([]byte, 8), w.count)
 	to := actors.WorkerAddress(key)
-	switch w.roll(7) {
+	switch w.intN(7) {
 	case 0, 1, 2:
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: key, Session: session, Group: "<g>", Node: "n"}}})
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: &eventv1.Profile{
@@ -375,16 +375,16 @@ func (w *world) session(of actors.Address) []byte {
 }
 
 func (w *world) stepModule() {
-	original := moduleOf(100 + w.roll(4))
+	original := moduleOf(100 + w.intN(4))
 	to := actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}
-	if w.roll(2) == 0 {
+	if w.intN(2) == 0 {
 		w.do(to, &eventv1.Command{Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
-			Original: original, Name: moduleOf(w.roll(3)), Rewriter: uint32(1 + w.roll(3)), Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 100, MemoryBytes: 1 << 16,
+			Original: original, Name: moduleOf(w.intN(3)), Rewriter: uint32(1 + w.intN(3)), Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 100, MemoryBytes: 1 << 16,
 		}}})
 		return
 	}
 	w.do(to, &eventv1.Command{Kind: &eventv1.Command_RefuseModule{RefuseModule: &eventv1.RefuseModule{
-		Original: original, Code: "imports", Detail: "<imports>", Rewriter: uint32(1 + w.roll(3)),
+		Original: original, Code: "imports", Detail: "<imports>", Rewriter: uint32(1 + w.intN(3)),
 	}}})
 }
 
@@ -430,20 +430,20 @@ func (w *world) types() map[string]int {
 }
 
 // everHad tells whether a slot was ever handed to a worker.
-func (w *world) everHad(slot actors.Address, key []byte) bool {
-	if w.handed == nil || w.handedUpTo != len(w.records) {
-		w.handed, w.handedUpTo = map[string]bool{}, len(w.records)
+func (w *world) wasDispatchedTo(slot actors.Address, key []byte) bool {
+	if w.dispatched == nil || w.dispatchedUpTo != len(w.records) {
+		w.dispatched, w.dispatchedUpTo = map[string]bool{}, len(w.records)
 		for _, r := range w.records {
 			if r.Type == "AssignmentDispatched" {
 				f, err := events.Decode(r)
 				if err != nil {
 					panic(err)
 				}
-				w.handed[r.Stream+string(f.(*eventv1.AssignmentDispatched).GetWorker())] = true
+				w.dispatched[r.Stream+string(f.(*eventv1.AssignmentDispatched).GetWorker())] = true
 			}
 		}
 	}
-	return w.handed[slot.Stream()+string(key)]
+	return w.dispatched[slot.Stream()+string(key)]
 }
 
 // write records a fact that no room has decided.

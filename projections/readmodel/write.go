@@ -10,11 +10,11 @@ const (
 	insertJob = `INSERT INTO jobs (seq, id, kind, state, tenant, pipeline, module, submitted, decided, contradicted, reason,
 		verdict_seq, dead_seq, body, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	// updateJob leaves alone what the indexes hold.
-	updateJob     = `UPDATE jobs SET body = ? WHERE seq = ?`
-	turnJob       = `UPDATE jobs SET state = ?, decided = ?, contradicted = ?, reason = ?, verdict_seq = ?, dead_seq = ?, body = ? WHERE seq = ?`
-	insertTurn    = `INSERT INTO turns (job, seq, type, at, position, data) VALUES (?, ?, ?, ?, ?, ?)`
-	insertAttempt = `INSERT INTO attempts (job, slot, attempt, seq, worker, outcome, body) VALUES (?, ?, ?, ?, ?, ?, ?)`
-	updateAttempt = `UPDATE attempts SET outcome = ?, body = ? WHERE job = ? AND slot = ? AND attempt = ?`
+	updateJob      = `UPDATE jobs SET body = ? WHERE seq = ?`
+	updateJobState = `UPDATE jobs SET state = ?, decided = ?, contradicted = ?, reason = ?, verdict_seq = ?, dead_seq = ?, body = ? WHERE seq = ?`
+	insertFact     = `INSERT INTO turns (job, seq, type, at, position, data) VALUES (?, ?, ?, ?, ?, ?)`
+	insertAttempt  = `INSERT INTO attempts (job, slot, attempt, seq, worker, outcome, body) VALUES (?, ?, ?, ?, ?, ?, ?)`
+	updateAttempt  = `UPDATE attempts SET outcome = ?, body = ? WHERE job = ? AND slot = ? AND attempt = ?`
 
 	insertPipeline = `INSERT INTO pipelines (seq, id, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom,
 		output_bytes, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
@@ -36,7 +36,7 @@ const (
 	insertModule = `INSERT INTO modules (seq, original, position, at, admitted, fact) VALUES (?, ?, ?, ?, ?, ?)`
 	trimModules  = `DELETE FROM modules WHERE admitted = 0 AND seq <= (SELECT seq FROM modules WHERE admitted = 0 ORDER BY seq DESC LIMIT 1 OFFSET ?) RETURNING seq`
 
-	putPlace = `INSERT OR REPLACE INTO place (one, position, ordinal, stream, rev, at, id, goal) VALUES (1, ?, ?, ?, ?, ?, ?, ?)`
+	putCheckpoint = `INSERT OR REPLACE INTO place (one, position, ordinal, stream, rev, at, id, goal) VALUES (1, ?, ?, ?, ?, ?, ?, ?)`
 )
 
 // keptRefusals is how many refused modules are kept.
@@ -46,7 +46,7 @@ const keptRefusals = 10_000
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		b.writeJobs, b.writeAttempts, b.writePipelines, b.writeWorkers, b.writeSessions, b.writeModules,
-		b.forget, b.writeMarks, b.writeSeries, b.writeLatencies,
+		b.prune, b.writeMarks, b.writeSeries, b.writeLatencies,
 	} {
 		if err := part(ctx); err != nil {
 			return err
@@ -56,25 +56,25 @@ func (b *batch) write(ctx context.Context) error {
 }
 
 func (b *batch) writeJobs(ctx context.Context) error {
-	if err := b.unshelve(ctx); err != nil {
+	if err := b.unpackChangedJobs(ctx); err != nil {
 		return err
 	}
-	if err := b.shelve(ctx); err != nil {
+	if err := b.packJobs(ctx); err != nil {
 		return err
 	}
 	for i, j := range b.jobs {
 		if i%1024 == 0 && b.ctx.Err() != nil {
 			return context.Cause(b.ctx)
 		}
-		if j.shelved {
+		if j.packed {
 			continue
 		}
 		if err := b.writeJob(ctx, j); err != nil {
 			return err
 		}
 	}
-	for _, t := range b.turns {
-		if err := b.s.w.run(ctx, insertTurn, t.job, t.seq, t.kind, t.at, t.position, t.data); err != nil {
+	for _, t := range b.facts {
+		if err := b.s.w.run(ctx, insertFact, t.job, t.seq, t.kind, t.at, t.position, t.data); err != nil {
 			return err
 		}
 	}
@@ -83,26 +83,26 @@ func (b *batch) writeJobs(ctx context.Context) error {
 
 func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	w := b.s.w
-	moved := j.state != j.was || j.deadSeq != j.wasDeadSeq
-	b.packed = pack(&j.jobBody, b.packed)
+	stateChanged := j.state != j.storedState || j.deadSeq != j.storedDeadSeq
+	b.scratch = encodeBody(&j.jobBody, b.scratch)
 	switch {
 	case !j.stored:
 		err = w.run(ctx, insertJob, j.seq, j.id, int64(j.kind), int64(j.state), j.tenant, j.pipeline, j.module, j.submitted, j.decided,
-			j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq), b.packed, j.begun)
-	case moved:
-		err = w.run(ctx, turnJob, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq),
-			b.packed, j.seq)
+			j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq), b.scratch, j.submitFact)
+	case stateChanged:
+		err = w.run(ctx, updateJobState, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq),
+			b.scratch, j.seq)
 	default:
-		err = w.run(ctx, updateJob, b.packed, j.seq)
+		err = w.run(ctx, updateJob, b.scratch, j.seq)
 	}
 	if err != nil {
 		return err
 	}
-	if moved {
-		b.countMove(j)
+	if stateChanged {
+		b.countStateChange(j)
 	}
-	j.stored, j.touched, j.begun = true, false, nil
-	j.was, j.wasDead, j.wasDeadSeq = j.state, j.reason, j.deadSeq
+	j.stored, j.touched, j.submitFact = true, false, nil
+	j.storedState, j.storedReason, j.storedDeadSeq = j.state, j.reason, j.deadSeq
 	return nil
 }
 
@@ -117,15 +117,15 @@ func orNull(n int64) any {
 func (b *batch) writeAttempts(ctx context.Context) error {
 	w := b.s.w
 	for _, a := range b.attempts {
-		if a.job.shelved {
+		if a.job.packed {
 			continue
 		}
 		var err error
-		b.packed = pack(&a.attemptBody, b.packed)
+		b.scratch = encodeBody(&a.attemptBody, b.scratch)
 		if a.stored {
-			err = w.run(ctx, updateAttempt, uint8(a.outcome), b.packed, a.job.seq, a.slot, a.attempt)
+			err = w.run(ctx, updateAttempt, uint8(a.outcome), b.scratch, a.job.seq, a.slot, a.attempt)
 		} else {
-			err = w.run(ctx, insertAttempt, a.job.seq, a.slot, a.attempt, a.seq, a.worker, uint8(a.outcome), b.packed)
+			err = w.run(ctx, insertAttempt, a.job.seq, a.slot, a.attempt, a.seq, a.worker, uint8(a.outcome), b.scratch)
 		}
 		if err != nil {
 			return err
@@ -133,7 +133,7 @@ func (b *batch) writeAttempts(ctx context.Context) error {
 		a.stored, a.touched = true, false
 	}
 	for _, a := range b.attempts {
-		a.job.rest()
+		a.job.releaseAttempts()
 	}
 	return nil
 }
@@ -145,7 +145,7 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.ended, p.detail, p.by, p.outputBytes, p.seq)
 		} else {
 			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages, p.submitted,
-				p.ended, p.detail, p.by, p.outputBytes, p.begun)
+				p.ended, p.detail, p.by, p.outputBytes, p.submitFact)
 		}
 		if err != nil {
 			return err
@@ -153,15 +153,15 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 		if err := b.writeStages(ctx, p); err != nil {
 			return err
 		}
-		if p.was != p.state {
-			b.countPipeline(p, int64(p.was), -1)
+		if p.storedState != p.state {
+			b.countPipeline(p, int64(p.storedState), -1)
 			b.countPipeline(p, int64(p.state), 1)
 		}
-		p.stored, p.touched, p.begun, p.was = true, false, nil, p.state
+		p.stored, p.touched, p.submitFact, p.storedState = true, false, nil, p.state
 	}
 	for _, h := range b.holes {
 		text := insertHole
-		if !h.there {
+		if !h.added {
 			text = deleteHole
 		}
 		if err := w.run(ctx, text, h.pipeline, h.stage, h.chunk); err != nil {
@@ -200,10 +200,10 @@ func (b *batch) writeWorkers(ctx context.Context) (err error) {
 			return err
 		}
 		if w.stored {
-			b.count(counter{countWorkers, "", int64(w.wasTier), int64(w.was)}, -1)
+			b.count(counter{countWorkers, "", int64(w.storedTier), int64(w.storedState)}, -1)
 		}
 		b.count(counter{countWorkers, "", int64(w.tier), int64(state)}, 1)
-		w.stored, w.touched, w.was, w.wasTier = true, false, state, w.tier
+		w.stored, w.touched, w.storedState, w.storedTier = true, false, state, w.tier
 	}
 	return nil
 }
@@ -256,13 +256,13 @@ func (b *batch) writeModules(ctx context.Context) error {
 
 func moduleCounter(admitted bool) counter {
 	if admitted {
-		return counter{what: countTotals, a: totalModules}
+		return counter{family: countTotals, a: totalModules}
 	}
-	return counter{what: countTotals, a: totalRefused}
+	return counter{family: countTotals, a: totalRefused}
 }
 
 // place is where the rows stand.
-type place struct {
+type checkpoint struct {
 	position events.Position
 	ordinal  int64
 	stream   string
@@ -271,6 +271,6 @@ type place struct {
 	id       events.ID
 }
 
-func (b *batch) writePlace(ctx context.Context, p place) error {
-	return b.s.w.run(ctx, putPlace, int64(p.position), p.ordinal, p.stream, int64(p.rev), int64(p.at), p.id[:], int64(b.s.goal))
+func (b *batch) writeCheckpoint(ctx context.Context, p checkpoint) error {
+	return b.s.w.run(ctx, putCheckpoint, int64(p.position), p.ordinal, p.stream, int64(p.rev), int64(p.at), p.id[:], int64(b.s.goal))
 }

@@ -19,11 +19,11 @@ import (
 )
 
 // shelfless keeps every job in rows of its own.
-var shelfless = Options{Logger: quiet.Logger, shelveFrom: math.MaxInt}
+var noPacking = Options{Logger: quiet.Logger, packFrom: math.MaxInt}
 
 // busy is a world in which most jobs go well, some do not, and some verdicts are spoken of again later.
 func busy(t *testing.T) *world {
-	w := played(31, 2500/effort+500)
+	w := randomWorld(31, 2500/raceDivisor+500)
 	w.work()
 	for i := range 400 {
 		w.submit()
@@ -33,7 +33,7 @@ func busy(t *testing.T) *world {
 	}
 	w.submitPipeline()
 	w.work()
-	settled := openFor(t, w.records, "", shelfless)
+	settled := openFor(t, w.records, "", noPacking)
 	apply(t, settled, w.records)
 	rows, _, err := settled.Jobs(t.Context(), JobQuery{Page: Page{Limit: MaxPage}, States: []operatorv1.JobState{verified}})
 	must(t, err)
@@ -58,15 +58,15 @@ func busy(t *testing.T) *world {
 
 // TestShelfShowsTheSame: every list, count and search answers the same, whether jobs are on the shelf or have rows of
 // their own.
-func TestShelfShowsTheSame(t *testing.T) {
+func TestPackingDoesNotChangeResults(t *testing.T) {
 	w := busy(t)
-	want, got := openFor(t, w.records, "", shelfless), openFor(t, w.records, "", quiet)
+	want, got := openFor(t, w.records, "", noPacking), openFor(t, w.records, "", quiet)
 	apply(t, want, w.records)
 	for i := 0; i < len(w.records); i += 3000 {
 		apply(t, got, w.records[i:min(i+3000, len(w.records))])
 	}
 	sameRows(t, want, got)
-	if n := len(onTheShelf(t, got.current)); n < 200 || len(onTheShelf(t, want.current)) > 0 {
+	if n := len(checkedPackedJobs(t, got.current)); n < 200 || len(checkedPackedJobs(t, want.current)) > 0 {
 		t.Fatalf("%d jobs on the shelf", n)
 	}
 	all := pages(t, MaxPage, func(p Page) ([]JobRow, string, error) { return want.Jobs(t.Context(), JobQuery{Page: p}) })
@@ -112,7 +112,7 @@ func TestShelfShowsTheSame(t *testing.T) {
 			return pages(t, limit, func(p Page) ([]Verdict, string, error) { q.Page = p; return m.Verdicts(t.Context(), q) })
 		})
 	}
-	for _, prefix := range []string{"", all[0].ID[:1], "06", all[2].ID[:stemLen-1], all[3].ID[:stemLen], all[4].ID[:stemLen+1], all[1].ID, "nobody"} {
+	for _, prefix := range []string{"", all[0].ID[:1], "06", all[2].ID[:idPrefixLen-1], all[3].ID[:idPrefixLen], all[4].ID[:idPrefixLen+1], all[1].ID, "nobody"} {
 		same(t, "search for "+prefix, want, got, func(m *Model, limit int) any {
 			rows, err := m.FindJobs(t.Context(), prefix, limit, func(j *JobRow) bool { return j.State != dead })
 			must(t, err)
@@ -163,11 +163,11 @@ func wholeJobs(t *testing.T, m *Model, q AttemptQuery) (all []Attempt) {
 }
 
 // TestVersionBeforeTheShelf: a database that a build without a shelf has left goes on where it ended.
-func TestVersionBeforeTheShelf(t *testing.T) {
+func TestUpgradeFromVersion3(t *testing.T) {
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	half := len(w.records) / 2
-	m, err := Open(t.Context(), path, recordsOf(w.records), shelfless)
+	m, err := Open(t.Context(), path, recordsOf(w.records), noPacking)
 	must(t, err)
 	apply(t, m, w.records[:half])
 	must(t, m.Close())
@@ -179,36 +179,36 @@ func TestVersionBeforeTheShelf(t *testing.T) {
 		t.Fatalf("begun anew: at %d, want %d", m.Position(), w.records[half-1].Pos)
 	}
 	apply(t, m, w.records[half:])
-	want := openFor(t, w.records, "", shelfless)
+	want := openFor(t, w.records, "", noPacking)
 	apply(t, want, w.records)
 	sameRows(t, want, m)
-	if len(onTheShelf(t, m.current)) == 0 {
+	if len(checkedPackedJobs(t, m.current)) == 0 {
 		t.Fatal("nothing went to the shelf")
 	}
 }
 
 // TestVersionWithATableOfIDs: the jobs on its shelf are found by their stems.
-func TestVersionWithATableOfIDs(t *testing.T) {
+func TestUpgradeFromVersion4(t *testing.T) {
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	m, err := Open(t.Context(), path, recordsOf(w.records), quiet)
 	must(t, err)
 	apply(t, m, w.records)
-	jobs := onTheShelf(t, m.current)
+	jobs := checkedPackedJobs(t, m.current)
 	must(t, m.Close())
-	script := fmt.Sprintf("BEGIN; %s DELETE FROM shelf_marks WHERE list = %d; PRAGMA user_version = 4;", schemaShelfIDs, shelfStem)
+	script := fmt.Sprintf("BEGIN; %s DELETE FROM shelf_marks WHERE list = %d; PRAGMA user_version = 4;", schemaShelfIDs, markIDPrefix)
 	var ids []string
 	for _, j := range jobs {
 		ids = append(ids, fmt.Sprintf("('%s', %d)", j.id, j.seq))
 	}
 	sql(t, path, script+"INSERT INTO shelf_ids VALUES "+strings.Join(ids, ",")+"; COMMIT")
-	want := openFor(t, w.records, "", shelfless)
+	want := openFor(t, w.records, "", noPacking)
 	apply(t, want, w.records)
 	sameRows(t, want, openFor(t, w.records, path, quiet))
 }
 
 // TestDamagedShelf: a row that cannot be unpacked is damage like any other.
-func TestDamagedShelf(t *testing.T) {
+func TestCorruptPackedRow(t *testing.T) {
 	w := busy(t)
 	m := openFor(t, w.records, filepath.Join(t.TempDir(), "rows.db"), quiet)
 	apply(t, m, w.records)
@@ -227,7 +227,7 @@ func TestDamagedShelf(t *testing.T) {
 // BenchmarkLists reports what a page costs of a model with many jobs.
 func BenchmarkLists(b *testing.B) {
 	all := stream(20_000, 500)
-	for name, o := range map[string]Options{"rows": shelfless, "shelf": quiet} {
+	for name, o := range map[string]Options{"rows": noPacking, "shelf": quiet} {
 		m, err := Open(b.Context(), filepath.Join(b.TempDir(), "rows.db"), recordsOf(nil), o)
 		if err != nil {
 			b.Fatal(err)

@@ -23,7 +23,7 @@ const (
 
 func (r row) deadLetter() DeadLetter {
 	var b jobBody
-	unpack(&b, r.blob(7))
+	decodeBody(&b, r.blob(7))
 	return DeadLetter{
 		Job: r.text(0), Reason: eventv1.DeadLetterReason(r.int(1)), Detail: b.detail, Tenant: r.text(2), Pipeline: r.text(3),
 		Stage: b.stage, Chunk: b.chunk, Kind: eventv1.JobKind(r.int(4)), Module: r.blob(5), Round: b.round, Attempts: b.attempts,
@@ -39,13 +39,13 @@ type deadSource struct {
 
 // sources are the walks whose union is what the query asks for. Split: each yields dead letters of one reason.
 func (q *DeadLetterQuery) sources(ctx context.Context, c *conn, split bool) (all []deadSource, err error) {
-	from, to := span(q.Since, q.Until)
+	from, to := timeRange(q.Since, q.Until)
 	var pipeline any
 	if q.Pipeline != "" {
 		pipeline = q.Pipeline
 	}
 	add := func(text string, reasons []eventv1.DeadLetterReason, reason eventv1.DeadLetterReason, lead ...any) {
-		args := []any{mask(reasons), mask(q.Kinds), texts(q.Tenants), pipeline, orNone(q.Module), from, to}
+		args := []any{mask(reasons), mask(q.Kinds), jsonList(q.Tenants), pipeline, orNone(q.Module), from, to}
 		all = append(all, deadSource{source{text: text, args: append(args, lead...)}, reason})
 	}
 	if q.Tenants == nil && len(q.Reasons) == 0 && q.Pipeline == "" && len(q.Module) == 0 && !split {
@@ -84,7 +84,7 @@ func (q *DeadLetterQuery) check() error {
 
 // DeadLetters lists dead letters.
 func (m *Model) DeadLetters(ctx context.Context, q DeadLetterQuery) (rows []DeadLetter, next string, err error) {
-	before, limit, err := q.open(orderDead)
+	before, limit, err := q.parse(orderDead)
 	if err == nil {
 		err = q.check()
 	}
@@ -125,12 +125,12 @@ func (m *Model) CountDeadLetters(ctx context.Context, q DeadLetterQuery) (map[ev
 			}
 			return err
 		}
-		what, scopes, reasons := countDead, []string{""}, mask(q.Reasons)
+		family, scopes, reasons := countDead, []string{""}, mask(q.Reasons)
 		if q.Tenants != nil {
-			what, scopes = countTenantDead, distinct(q.Tenants)
+			family, scopes = countTenantDead, distinct(q.Tenants)
 		}
 		for _, scope := range scopes {
-			err := c.each(ctx, countTenant, []any{what, scope}, func(r row) error {
+			err := c.each(ctx, countTenant, []any{family, scope}, func(r row) error {
 				if reasons>>r.int(0)&1 != 0 {
 					counts[eventv1.DeadLetterReason(r.int(0))] += r.int(2)
 				}

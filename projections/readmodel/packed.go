@@ -20,61 +20,61 @@ import (
 // A job of which a later fact speaks leaves the shelf for rows of its own.
 const (
 	// shelfJobs is how many jobs are one row. A page decodes whole rows: more would make lists slower.
-	shelfJobs = 64
+	jobsPerPackedRow = 64
 	// shelveFrom is how many there must be in a batch: fewer are cheap enough as rows of their own, and quicker to read.
-	shelveFrom = 32
+	minJobsToPack = 32
 	// maxShelved bounds the bytes of a job and its attempts there, as far as they are of no fixed size.
-	maxShelved = 8 << 10
+	maxPackedJobBytes = 8 << 10
 	// maxShelf bounds a row.
-	maxShelf = shelfJobs * (maxShelved + 8<<10)
+	maxPackedRowBytes = jobsPerPackedRow * (maxPackedJobBytes + 8<<10)
 	// maxShelvedTries bounds the attempts of a job there.
-	maxShelvedTries = 16
+	maxPackedAttempts = 16
 )
 
 // Lists of rows of the shelf: those that have a job with this value.
 const (
-	shelfKind     = iota + 1
-	shelfTenant   // and kind
-	shelfModule   //
-	shelfPipeline // jobs that were submitted alone have none
-	shelfWorker   // of an attempt
-	shelfStem     // of its id
+	markKind     = iota + 1
+	markTenant   // and kind
+	markModule   //
+	markPipeline // jobs that were submitted alone have none
+	markWorker   // of an attempt
+	markIDPrefix // of its id
 )
 
 // stemLen is how much of an id leads to its row. Ids that tell the time share it for 8 ms, so that a row needs few entries;
 // hashed ones share it with nobody.
-const stemLen = 9
+const idPrefixLen = 9
 
-func stemOf(id string) string { return id[:min(len(id), stemLen)] }
+func idPrefix(id string) string { return id[:min(len(id), idPrefixLen)] }
 
 const (
-	insertShelf = `INSERT INTO shelf (first, most, at, data) VALUES (?, ?, ?, ?)`
-	updateShelf = `UPDATE shelf SET data = ? WHERE first = ?`
-	deleteShelf = `DELETE FROM shelf WHERE first = ?`
-	insertMark  = `INSERT INTO shelf_marks (list, value, first) VALUES (?, ?, ?)`
-	deleteMark  = `DELETE FROM shelf_marks WHERE list = ? AND value = ? AND first = ?`
-	oldShelf    = `SELECT first, data FROM shelf ORDER BY first`
-	shelfOfSeq  = `SELECT first, data FROM shelf WHERE first <= ? ORDER BY first DESC LIMIT 1`
+	insertPackedRow  = `INSERT INTO shelf (first, most, at, data) VALUES (?, ?, ?, ?)`
+	updatePackedRow  = `UPDATE shelf SET data = ? WHERE first = ?`
+	deletePackedRow  = `DELETE FROM shelf WHERE first = ?`
+	insertMark       = `INSERT INTO shelf_marks (list, value, first) VALUES (?, ?, ?)`
+	deleteMark       = `DELETE FROM shelf_marks WHERE list = ? AND value = ? AND first = ?`
+	oldestPackedRows = `SELECT first, data FROM shelf ORDER BY first`
+	packedRowOfSeq   = `SELECT first, data FROM shelf WHERE first <= ? ORDER BY first DESC LIMIT 1`
 )
 
 // shelved is a job on the shelf: the values of its row, and those of its attempts.
-type shelved struct {
+type packedJob struct {
 	seq                            int64
 	id, tenant, pipeline           string
 	kind                           eventv1.JobKind
 	module                         []byte
 	submitted, decided, verdictSeq int64
-	body, begun                    []byte
-	tries                          []shelvedTry // by slot and attempt
+	body, submitFact               []byte
+	attempts                       []packedAttempt // by slot and attempt
 }
 
-type shelvedTry struct {
+type packedAttempt struct {
 	slot, attempt uint32
 	seq           int64
 	worker, body  []byte
 }
 
-func (j *shelved) fields(c *coder) {
+func (j *packedJob) fields(c *coder) {
 	c.int(&j.seq)
 	c.text(&j.id)
 	number(c, &j.kind)
@@ -85,14 +85,14 @@ func (j *shelved) fields(c *coder) {
 	c.int(&j.decided)
 	c.int(&j.verdictSeq)
 	c.blob(&j.body)
-	c.blob(&j.begun)
-	n := uint32(len(j.tries))
+	c.blob(&j.submitFact)
+	n := uint32(len(j.attempts))
 	c.u32(&n)
 	if !c.writes {
-		j.tries = c.room(int(n))
+		j.attempts = c.allocAttempts(int(n))
 	}
-	for i := range j.tries {
-		t := &j.tries[i]
+	for i := range j.attempts {
+		t := &j.attempts[i]
 		c.u32(&t.slot, &t.attempt)
 		c.int(&t.seq)
 		c.blob(&t.worker)
@@ -101,26 +101,26 @@ func (j *shelved) fields(c *coder) {
 }
 
 // room is memory for attempts that are about to be read. What the bytes cannot hold is not there.
-func (c *coder) room(n int) []shelvedTry {
+func (c *coder) allocAttempts(n int) []packedAttempt {
 	n = min(n, len(c.bytes))
-	if n > len(c.tries) {
-		c.tries = make([]shelvedTry, max(n, 2*shelfJobs))
+	if n > len(c.attempts) {
+		c.attempts = make([]packedAttempt, max(n, 2*jobsPerPackedRow))
 	}
-	var t []shelvedTry
-	t, c.tries = c.tries[:n:n], c.tries[n:]
+	var t []packedAttempt
+	t, c.attempts = c.attempts[:n:n], c.attempts[n:]
 	return t
 }
 
 // row is what fetchJob yields for a job with rows of its own, and the fact that began it.
-func (j *shelved) row() row {
+func (j *packedJob) row() row {
 	return row{
-		j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted, j.decided, int64(0), int64(0), j.body, j.begun,
+		j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted, j.decided, int64(0), int64(0), j.body, j.submitFact,
 	}
 }
 
 // try is what walks over attempts yield.
-func (j *shelved) try(i int) row {
-	t := &j.tries[i]
+func (j *packedJob) attemptRow(i int) row {
+	t := &j.attempts[i]
 	return row{int64(t.slot), int64(t.attempt), t.worker, int64(OutcomeReturned), t.body, j.id, j.body}
 }
 
@@ -136,7 +136,7 @@ func tenantMark(tenant string, kind int64) string {
 }
 
 // marksOf are the lists that a row with these jobs is in.
-func marksOf(jobs []shelved) map[mark]bool {
+func marksOf(jobs []packedJob) map[mark]bool {
 	all := make(map[mark]bool)
 	add := func(list int, value []byte) {
 		if !all[mark{list, string(value)}] { // looking needs no copy of the value
@@ -146,23 +146,23 @@ func marksOf(jobs []shelved) map[mark]bool {
 	for i := range jobs {
 		j := &jobs[i]
 		if i == 0 || j.kind != jobs[i-1].kind || j.tenant != jobs[i-1].tenant {
-			all[mark{shelfKind, tenantMark("", int64(j.kind))}] = true
-			all[mark{shelfTenant, tenantMark(j.tenant, int64(j.kind))}] = true
+			all[mark{markKind, tenantMark("", int64(j.kind))}] = true
+			all[mark{markTenant, tenantMark(j.tenant, int64(j.kind))}] = true
 		}
-		all[mark{shelfStem, stemOf(j.id)}] = true
-		add(shelfModule, j.module)
+		all[mark{markIDPrefix, idPrefix(j.id)}] = true
+		add(markModule, j.module)
 		if j.pipeline != "" {
-			all[mark{shelfPipeline, j.pipeline}] = true
+			all[mark{markPipeline, j.pipeline}] = true
 		}
-		for t := range j.tries {
-			add(shelfWorker, j.tries[t].worker)
+		for t := range j.attempts {
+			add(markWorker, j.attempts[t].worker)
 		}
 	}
 	return all
 }
 
 // packShelf makes the value of a row; raw is memory to use again, and holds the value until then.
-func packShelf(jobs []shelved, raw []byte) (data, used []byte) {
+func encodePackedRow(jobs []packedJob, raw []byte) (data, used []byte) {
 	c := coder{bytes: raw[:0], writes: true}
 	for i := range jobs {
 		jobs[i].fields(&c)
@@ -171,17 +171,17 @@ func packShelf(jobs []shelved, raw []byte) (data, used []byte) {
 	return s2.Encode(used[len(used):cap(used)], used), used
 }
 
-func unpackShelf(data []byte) ([]shelved, error) {
-	if n, err := s2.DecodedLen(data); err != nil || n > maxShelf {
-		return nil, &damage{"shelf", "a row of no possible size"}
+func decodePackedRow(data []byte) ([]packedJob, error) {
+	if n, err := s2.DecodedLen(data); err != nil || n > maxPackedRowBytes {
+		return nil, &corruptionError{"shelf", "a row of no possible size"}
 	}
 	raw, err := s2.Decode(nil, data)
 	if err != nil {
-		return nil, &damage{"shelf", err.Error()}
+		return nil, &corruptionError{"shelf", err.Error()}
 	}
-	jobs := make([]shelved, 0, shelfJobs)
+	jobs := make([]packedJob, 0, jobsPerPackedRow)
 	for c := (coder{bytes: raw, whole: string(raw)}); len(c.bytes) > 0; {
-		var j shelved
+		var j packedJob
 		j.fields(&c)
 		jobs = append(jobs, j)
 	}
@@ -189,46 +189,46 @@ func unpackShelf(data []byte) ([]shelved, error) {
 }
 
 // plain tells whether a job may go to the shelf.
-func (b *batch) plain(j *job) bool {
-	if j.seq <= b.s.place.ordinal || j.turned || j.state != verified || j.contradicted > 0 || j.refereeing {
+func (b *batch) packable(j *job) bool {
+	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing {
 		return false
 	}
-	size := len(j.id) + len(j.begun) + len(j.tenant) + len(j.pipeline) + len(j.module) + len(j.detail) + len(j.verdict)
-	for _, a := range j.live {
+	size := len(j.id) + len(j.submitFact) + len(j.tenant) + len(j.pipeline) + len(j.module) + len(j.detail) + len(j.verdict)
+	for _, a := range j.loaded {
 		if a.outcome != OutcomeReturned || !a.recorded {
 			return false
 		}
 		size += len(a.worker) + len(a.group) + len(a.detail) + len(a.output)
 	}
-	return size <= maxShelved && len(j.live) <= maxShelvedTries
+	return size <= maxPackedJobBytes && len(j.loaded) <= maxPackedAttempts
 }
 
 // shelve puts the plain jobs of the batch on the shelf, if they are enough.
-func (b *batch) shelve(ctx context.Context) error {
-	var plain []*job
+func (b *batch) packJobs(ctx context.Context) error {
+	var packable []*job
 	for _, j := range b.jobs {
-		if b.plain(j) {
-			plain = append(plain, j)
+		if b.packable(j) {
+			packable = append(packable, j)
 		}
 	}
-	if len(plain) < b.s.opts.shelveFrom {
+	if len(packable) < b.s.opts.packFrom {
 		return nil
 	}
-	slices.SortFunc(plain, func(a, b *job) int { return int(a.seq - b.seq) })
-	most := int64(0)
-	row, bodies := make([]shelved, shelfJobs), &coder{writes: true}
-	for part := range slices.Chunk(plain, shelfJobs) {
+	slices.SortFunc(packable, func(a, b *job) int { return int(a.seq - b.seq) })
+	maxSeq := int64(0)
+	row, bodies := make([]packedJob, jobsPerPackedRow), &coder{writes: true}
+	for part := range slices.Chunk(packable, jobsPerPackedRow) {
 		jobs := row[:len(part)]
 		bodies.bytes = bodies.bytes[:0]
 		for i, j := range part {
-			jobs[i] = j.shelf(bodies, jobs[i].tries[:0])
-			most = max(most, j.verdictSeq)
-			b.countMove(j)
-			j.shelved = true
+			jobs[i] = j.toPacked(bodies, jobs[i].attempts[:0])
+			maxSeq = max(maxSeq, j.verdictSeq)
+			b.countStateChange(j)
+			j.packed = true
 		}
 		var data []byte
-		data, b.packed = packShelf(jobs, b.packed)
-		if err := b.s.w.run(ctx, insertShelf, jobs[0].seq, most, jobs[0].submitted, data); err != nil {
+		data, b.scratch = encodePackedRow(jobs, b.scratch)
+		if err := b.s.w.run(ctx, insertPackedRow, jobs[0].seq, maxSeq, jobs[0].submitted, data); err != nil {
 			return err
 		}
 		for m := range marksOf(jobs) {
@@ -264,15 +264,15 @@ func (b *batch) changeMark(statement string, m mark, first int64) {
 }
 
 // shelf is the job as it lies on the shelf, in memory that the caller uses again.
-func (j *job) shelf(bodies *coder, tries []shelvedTry) shelved {
-	x := shelved{
+func (j *job) toPacked(bodies *coder, tries []packedAttempt) packedJob {
+	x := packedJob{
 		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
-		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), begun: j.begun, tries: tries,
+		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), submitFact: j.submitFact, attempts: tries,
 	}
-	for _, a := range j.live {
-		x.tries = append(x.tries, shelvedTry{a.slot, a.attempt, a.seq, a.worker, bodies.add(&a.attemptBody)})
+	for _, a := range j.loaded {
+		x.attempts = append(x.attempts, packedAttempt{a.slot, a.attempt, a.seq, a.worker, bodies.add(&a.attemptBody)})
 	}
-	slices.SortFunc(x.tries, func(a, b shelvedTry) int {
+	slices.SortFunc(x.attempts, func(a, b packedAttempt) int {
 		if a.slot != b.slot {
 			return int(a.slot) - int(b.slot)
 		}
@@ -282,67 +282,67 @@ func (j *job) shelf(bodies *coder, tries []shelvedTry) shelved {
 }
 
 // readShelved reads a job back from the shelf, where it stays until something changes it.
-func (s *store) readShelved(ctx context.Context, id string) (*job, error) {
-	x, err := s.w.shelved(ctx, id)
+func (s *store) readPacked(ctx context.Context, id string) (*job, error) {
+	x, err := s.w.findPackedJob(ctx, id)
 	if x == nil || err != nil {
 		return nil, err
 	}
 	j := &job{
 		seq: x.seq, id: x.id, kind: x.kind, state: verified, tenant: x.tenant, pipeline: x.pipeline, module: x.module, submitted: x.submitted,
-		decided: x.decided, verdictSeq: x.verdictSeq, begun: x.begun, shelved: true, was: verified,
+		decided: x.decided, verdictSeq: x.verdictSeq, submitFact: x.submitFact, packed: true, storedState: verified,
 	}
-	unpack(&j.jobBody, x.body)
-	for _, t := range x.tries {
+	decodeBody(&j.jobBody, x.body)
+	for _, t := range x.attempts {
 		a := &attempt{job: j, slot: t.slot, attempt: t.attempt, seq: t.seq, worker: t.worker, outcome: OutcomeReturned}
-		unpack(&a.attemptBody, t.body)
-		j.live = append(j.live, a)
+		decodeBody(&a.attemptBody, t.body)
+		j.loaded = append(j.loaded, a)
 	}
 	return j, nil
 }
 
 // unshelve takes the jobs that the batch has changed off the shelf, to be written as rows.
-func (b *batch) unshelve(ctx context.Context) error {
+func (b *batch) unpackChangedJobs(ctx context.Context) error {
 	var seqs []int64
 	for _, j := range b.jobs {
-		if !j.shelved {
+		if !j.packed {
 			continue
 		}
 		seqs = append(seqs, j.seq)
-		j.shelved = false
-		for _, a := range j.live {
+		j.packed = false
+		for _, a := range j.loaded {
 			b.touchAttempt(a)
 		}
 	}
 	slices.Sort(seqs)
-	return b.takeOff(ctx, seqs)
+	return b.removePacked(ctx, seqs)
 }
 
 // takeOff removes jobs from the shelf. Their numbers are in order.
-func (b *batch) takeOff(ctx context.Context, seqs []int64) error {
+func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 	for len(seqs) > 0 {
 		left := len(seqs)
 		var first int64
 		var data []byte
-		if _, err := b.s.w.one(ctx, shelfOfSeq, []any{seqs[0]}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
+		if _, err := b.s.w.one(ctx, packedRowOfSeq, []any{seqs[0]}, func(r row) { first, data = r.int(0), r.blob(1) }); err != nil {
 			return err
 		}
-		jobs, err := unpackShelf(data)
+		jobs, err := decodePackedRow(data)
 		if err != nil {
 			return err
 		}
-		var stay []shelved
+		var remaining []packedJob
 		for i := range jobs {
 			j := &jobs[i]
 			if len(seqs) == 0 || seqs[0] != j.seq {
-				stay = append(stay, *j)
+				remaining = append(remaining, *j)
 				continue
 			}
 			seqs = seqs[1:]
 		}
 		if len(seqs) == left {
-			return &damage{"shelf", "a job is not where its id says"}
+			return &corruptionError{"shelf", "a job is not where its id says"}
 		}
-		if err := b.leave(ctx, first, jobs, stay); err != nil {
+		if err := b.rewritePackedRow(ctx, first, jobs, remaining); err != nil {
 			return err
 		}
 	}
@@ -350,16 +350,16 @@ func (b *batch) takeOff(ctx context.Context, seqs []int64) error {
 }
 
 // leave writes a row of the shelf anew with those of its jobs that stay.
-func (b *batch) leave(ctx context.Context, first int64, jobs, stay []shelved) error {
-	kept := marksOf(stay)
+func (b *batch) rewritePackedRow(ctx context.Context, first int64, jobs, remaining []packedJob) error {
+	kept := marksOf(remaining)
 	for m := range marksOf(jobs) {
 		if !kept[m] {
 			b.changeMark(deleteMark, m, first)
 		}
 	}
-	if len(stay) == 0 {
-		return b.s.w.run(ctx, deleteShelf, first)
+	if len(remaining) == 0 {
+		return b.s.w.run(ctx, deletePackedRow, first)
 	}
-	data, _ := packShelf(stay, nil)
-	return b.s.w.run(ctx, updateShelf, data, first)
+	data, _ := encodePackedRow(remaining, nil)
+	return b.s.w.run(ctx, updatePackedRow, data, first)
 }

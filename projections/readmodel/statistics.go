@@ -24,15 +24,15 @@ func (m *Model) Totals(ctx context.Context) (Totals, error) {
 	err := m.read(ctx, func(c *conn) error {
 		args := []any{countJobs, countPipelines, countWorkers, countDead, countTotals}
 		return c.each(ctx, allCounters, args, func(r row) error {
-			t.take(r.int(0), r.int(1), r.int(2), r.int(3))
+			t.add(r.int(0), r.int(1), r.int(2), r.int(3))
 			return nil
 		})
 	})
 	return t, err
 }
 
-func (t *Totals) take(what, a, b, n int64) {
-	switch what {
+func (t *Totals) add(family, a, b, n int64) {
+	switch family {
 	case countJobs:
 		t.Jobs[operatorv1.JobState(b)] += n
 	case countPipelines:

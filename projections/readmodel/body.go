@@ -72,7 +72,7 @@ func (b *attemptBody) fields(c *coder) {
 // body is a list of fields that goes one way or the other: into bytes, or out of them.
 type body interface{ fields(*coder) }
 
-func pack(b body, into []byte) []byte {
+func encodeBody(b body, into []byte) []byte {
 	c := coder{bytes: into[:0], writes: true}
 	b.fields(&c)
 	return c.bytes
@@ -86,7 +86,7 @@ func (c *coder) add(b body) []byte {
 }
 
 // unpack leaves what the bytes do not hold as it is: rows are written by this package alone.
-func unpack(b body, bytes []byte) { b.fields(&coder{bytes: bytes}) }
+func decodeBody(b body, bytes []byte) { b.fields(&coder{bytes: bytes}) }
 
 // coder writes fields behind its bytes, or reads them from their begin.
 type coder struct {
@@ -94,8 +94,8 @@ type coder struct {
 	writes bool
 
 	// When many values are read: what the bytes are the end of, and memory to cut from.
-	whole string
-	tries []shelvedTry
+	whole    string
+	attempts []packedAttempt
 }
 
 func (c *coder) u64(v *uint64) {

@@ -1,0 +1,209 @@
+package readmodel
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"math"
+	"slices"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// Rows of the shelf that begin before ?1 and not before ?2, the newest first.
+	walkPackedRows = `SELECT first, most, data FROM shelf WHERE first < ?1 AND first >= ?2 ORDER BY first DESC`
+	walkMarkedRows = `SELECT s.first, s.most, s.data FROM shelf_marks k CROSS JOIN shelf s ON s.first = k.first
+		WHERE k.list = ?3 AND k.value = ?4 AND k.first < ?1 AND k.first >= ?2 ORDER BY k.first DESC`
+	packedRowAfter = `SELECT first, at FROM shelf WHERE first >= ? ORDER BY first LIMIT 1`
+	packedRowEnds  = `SELECT coalesce(min(first), 0), coalesce(max(first), 0) FROM (SELECT * FROM (SELECT first FROM shelf ORDER BY first LIMIT 1) UNION ALL SELECT * FROM (SELECT first FROM shelf ORDER BY first DESC LIMIT 1))`
+)
+
+// keptRows is how many rows of the shelf a question keeps unpacked.
+const cachedPackedRows = 32
+
+// unpacked are the jobs of a row of the shelf, kept for as long as the question lasts.
+func (c *conn) decodeCached(first int64, data []byte) ([]packedJob, error) {
+	if jobs := c.packedRows[first]; jobs != nil {
+		return jobs, nil
+	}
+	jobs, err := decodePackedRow(data)
+	if err != nil {
+		return nil, err
+	}
+	if c.packedRows == nil || len(c.packedRows) >= cachedPackedRows {
+		c.packedRows = make(map[int64][]packedJob)
+	}
+	c.packedRows[first] = jobs
+	return jobs, nil
+}
+
+// shelved is a job that lies on the shelf, nil if it does not.
+func (c *conn) findPackedJob(ctx context.Context, id string) (found *packedJob, err error) {
+	w := &packedWalk{list: markIDPrefix, value: idPrefix(id), before: math.MaxInt64}
+	err = c.eachPackedRow(ctx, w, func(_ int64, unpack func() ([]packedJob, error)) error {
+		jobs, err := unpack()
+		for i := range jobs {
+			if jobs[i].id == id {
+				found = &jobs[i]
+				return errStopWalk
+			}
+		}
+		return err
+	})
+	return found, err
+}
+
+// shelfWalk goes through a list of the shelf, from the newest down.
+type packedWalk struct {
+	list   int // 0: all
+	value  string
+	before int64 // numbers below this one are shown
+	// Rows are looked at that begin in [begin, end). An end of 0 is none.
+	begin, end int64
+	// pick names what a list shows of a job: the number that the list is sorted by, and which attempt it is, if any.
+	pick func(j *packedJob, show func(n int64, try int))
+	// byJob: the numbers are those of the jobs, so that no row has a greater one than the row before.
+	byJob bool
+}
+
+// onShelf is what a walk shows.
+type packedItem struct {
+	n       int64
+	job     *packedJob
+	attempt int
+}
+
+// eachRow hands over rows of the shelf until it is told that there were enough.
+func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxSeq int64, jobs func() ([]packedJob, error)) error) error {
+	end := w.before
+	if w.end > 0 {
+		end = min(end, w.end)
+	}
+	text, args := walkPackedRows, []any{end, w.begin}
+	if w.list != 0 {
+		text, args = walkMarkedRows, append(args, w.list, []byte(w.value))
+	}
+	err := c.each(ctx, text, args, func(r row) error {
+		return yield(r.int(1), func() ([]packedJob, error) { return c.decodeCached(r.int(0), r.blob(2)) })
+	})
+	if errors.Is(err, errStopWalk) {
+		return nil
+	}
+	return err
+}
+
+// walk returns what comes first in a list, down to the number from, at least so many if there are.
+func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit int) (found []packedItem, err error) {
+	newestFirst := func(a, b packedItem) int { return int(min(max(b.n-a.n, -1), 1)) }
+	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
+		if most < from {
+			return errStopWalk
+		}
+		if len(found) >= limit {
+			slices.SortStableFunc(found, newestFirst)
+			if w.byJob || found[limit-1].n > most {
+				return errStopWalk
+			}
+		}
+		jobs, err := unpack()
+		for i := len(jobs) - 1; i >= 0; i-- {
+			j := &jobs[i]
+			w.pick(j, func(n int64, try int) {
+				if n < w.before && n >= from {
+					found = append(found, packedItem{n, j, try})
+				}
+			})
+		}
+		return err
+	})
+	slices.SortStableFunc(found, newestFirst)
+	return found, err
+}
+
+// count is how many a list has down to the number from, at most limit.
+func (c *conn) countPacked(ctx context.Context, w *packedWalk, from, limit int64) (n int64, err error) {
+	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
+		if most < from {
+			return errStopWalk
+		}
+		jobs, err := unpack()
+		for i := range jobs {
+			w.pick(&jobs[i], func(int64, int) { n++ })
+		}
+		if n >= limit {
+			return errStopWalk
+		}
+		return err
+	})
+	return min(n, limit), err
+}
+
+// fits tells whether a query asks for a job on the shelf, but for its state and worker.
+func (q *JobQuery) matches(j *packedJob) bool {
+	from, to := timeRange(q.Since, q.Until)
+	return mask(q.Kinds)>>int64(j.kind)&1 != 0 && (q.Tenants == nil || slices.Contains(q.Tenants, j.tenant)) &&
+		(len(q.Module) == 0 || bytes.Equal(q.Module, j.module)) && (q.Pipeline == "" || q.Pipeline == j.pipeline) &&
+		j.submitted >= from && j.submitted < to
+}
+
+// shelf are the walks that yield what a query asks for of the shelf, where it is not about a worker: jobs with numbers
+// below before.
+func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all bool, before int64) (walks []*packedWalk, err error) {
+	begin, end := int64(0), int64(math.MaxInt64)
+	if !q.Since.IsZero() {
+		begin, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Since.UnixMicro()-clockSlack)
+		begin-- // the last row that begins before that time may end after it
+	}
+	if !q.Until.IsZero() && err == nil {
+		end, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Until.UnixMicro()+clockSlack)
+	}
+	if err != nil {
+		return nil, err
+	}
+	add := func(list int, value string, fits func(*packedJob) bool) {
+		walks = append(walks, &packedWalk{list: list, value: value, before: before, begin: begin, end: end, byJob: true, pick: func(j *packedJob, show func(int64, int)) {
+			if q.matches(j) && (fits == nil || fits(j)) {
+				show(j.seq, 0)
+			}
+		}})
+	}
+	switch {
+	case all:
+		add(0, "", nil)
+	case q.Pipeline != "":
+		add(markPipeline, q.Pipeline, nil)
+	case len(q.Module) > 0:
+		add(markModule, string(q.Module), nil)
+	}
+	if len(walks) > 0 {
+		return walks, nil
+	}
+	for _, k := range kinds {
+		if q.Tenants == nil {
+			add(markKind, tenantMark("", k), func(j *packedJob) bool { return j.kind == eventv1.JobKind(k) })
+		}
+		for _, tenant := range distinct(q.Tenants) {
+			add(markTenant, tenantMark(tenant, k), func(j *packedJob) bool { return j.kind == eventv1.JobKind(k) && j.tenant == tenant })
+		}
+	}
+	return walks, nil
+}
+
+// handedTo walks over the jobs of the shelf that a worker got, by the hand-over that was its last.
+func (q *JobQuery) packedWorkerWalk(before int64) *packedWalk {
+	return &packedWalk{list: markWorker, value: string(q.Worker), before: before, pick: func(j *packedJob, show func(int64, int)) {
+		if mask(q.States)>>int64(verified)&1 == 0 || !q.matches(j) {
+			return
+		}
+		last, at := int64(0), 0
+		for i := range j.attempts {
+			if t := &j.attempts[i]; t.seq > last && bytes.Equal(t.worker, q.Worker) {
+				last, at = t.seq, i
+			}
+		}
+		if last > 0 {
+			show(last, at)
+		}
+	}}
+}

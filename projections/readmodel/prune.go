@@ -1,0 +1,242 @@
+package readmodel
+
+import (
+	"context"
+	"encoding/hex"
+	"errors"
+	"math"
+	"slices"
+	"sort"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// forgetStep bounds what one batch forgets beyond what it adds, so that a limit which was lowered is reached in small
+// steps.
+const pruneStep = 1000
+
+const (
+	sumClosed         = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = '' AND b IN (2, 4, 5)`
+	sumEnded          = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = '' AND a > 1`
+	sumKnown          = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = ''`
+	listKinds         = `SELECT DISTINCT a FROM counters WHERE what = ? AND scope = ''`
+	oldClosed         = `SELECT seq, id, tenant, pipeline FROM jobs WHERE kind = ? AND state = ? AND seq < ? ORDER BY seq LIMIT ?`
+	deleteJob         = `DELETE FROM jobs WHERE seq = ?`
+	dropFacts         = `DELETE FROM turns WHERE job = ?`
+	dropAttempts      = `DELETE FROM attempts WHERE job = ?`
+	oldPipelines      = `SELECT seq, id, tenant FROM pipelines WHERE state = ? ORDER BY seq LIMIT ?`
+	deletePipeline    = `DELETE FROM pipelines WHERE seq = ?`
+	dropStages        = `DELETE FROM stages WHERE pipeline = ?`
+	dropHoles         = `DELETE FROM holes WHERE pipeline = ?`
+	oldWorkers        = `SELECT seq, key FROM workers WHERE tier = ? AND state = ? ORDER BY seq LIMIT ?`
+	listTiers         = `SELECT a, b FROM counters WHERE what = ? AND scope = '' AND b IN (1, 2)`
+	deleteWorker      = `DELETE FROM workers WHERE seq = ?`
+	dropSessions      = `DELETE FROM sessions WHERE worker = ?`
+	pipelineEndStates = 3
+)
+
+// forget holds closed jobs, ended pipelines and absent workers to their numbers.
+func (b *batch) prune(ctx context.Context) error {
+	for _, f := range []func(context.Context) error{b.pruneJobs, b.prunePipelines, b.pruneWorkers} {
+		if err := f(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// excess is how many rows are to be forgotten: what a sum of counters says, with what the batch changes, beyond a limit.
+func (b *batch) excess(ctx context.Context, have *int64, sum string, family, limit int, counts func(counter) bool) (int, error) {
+	if limit < 0 {
+		return 0, nil
+	}
+	if *have < 0 {
+		if _, err := b.s.w.one(ctx, sum, []any{family}, func(r row) { *have = r.int(0) }); err != nil {
+			return 0, err
+		}
+	}
+	added := int64(0)
+	for c, n := range b.counts {
+		if c.family == family && counts(c) {
+			added += n
+		}
+	}
+	*have += added
+	return int(min(*have-int64(limit), max(added, 0)+pruneStep)), nil
+}
+
+type pruneCandidate struct {
+	seq              int64
+	id               string
+	tenant, pipeline string
+	kind, state      int64
+	packed           bool
+}
+
+// oldest are the n that began first among lists that are in order.
+func oldest(all []pruneCandidate, n int) []pruneCandidate {
+	slices.SortFunc(all, func(a, b pruneCandidate) int { return int(a.seq - b.seq) })
+	return all[:min(n, len(all))]
+}
+
+func (b *batch) pruneJobs(ctx context.Context) error {
+	isClosed := func(c counter) bool { return slices.Contains(closedStates, operatorv1.JobState(c.b)) }
+	n, err := b.excess(ctx, &b.s.closedJobs, sumClosed, countJobs, b.s.opts.ClosedJobs, isClosed)
+	const atOnce = 16 * jobsPerPackedRow // all of them are unpacked
+	for ; n > 0 && err == nil; n -= atOnce {
+		err = b.pruneOldestJobs(ctx, min(n, atOnce))
+	}
+	return err
+}
+
+func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
+	all, rows, err := b.oldestPacked(ctx, n)
+	if err != nil {
+		return err
+	}
+	before := int64(math.MaxInt64)
+	if len(all) >= n { // no later job is among the oldest
+		before = all[n-1].seq
+	}
+	kinds := map[int64]bool{}
+	err = b.s.w.each(ctx, listKinds, []any{countJobs}, func(r row) error { kinds[r.int(0)] = true; return nil })
+	for c := range b.counts {
+		if c.family == countJobs {
+			kinds[c.a] = true
+		}
+	}
+	for kind := range kinds {
+		for _, state := range closedStates {
+			if err == nil {
+				err = b.s.w.each(ctx, oldClosed, []any{kind, int64(state), before, n}, func(r row) error {
+					all = append(all, pruneCandidate{r.int(0), r.text(1), r.text(2), r.text(3), kind, int64(state), false})
+					return nil
+				})
+			}
+		}
+	}
+	if err != nil {
+		return err
+	}
+	all = oldest(all, n)
+	for _, r := range rows {
+		gone := sort.Search(len(r.jobs), func(i int) bool { return r.jobs[i].seq > all[len(all)-1].seq })
+		if gone == 0 {
+			break
+		}
+		if err := b.rewritePackedRow(ctx, r.first, r.jobs, r.jobs[gone:]); err != nil {
+			return err
+		}
+	}
+	for _, o := range all {
+		for _, text := range []string{deleteJob, dropFacts, dropAttempts} {
+			if err == nil && !o.packed {
+				err = b.s.w.run(ctx, text, o.seq)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		b.countJob(&job{kind: eventv1.JobKind(o.kind), tenant: o.tenant, pipeline: o.pipeline}, o.state, 0)
+		b.s.jobs.drop(o.id)
+		b.s.closedJobs--
+	}
+	return err
+}
+
+type packedRow struct {
+	first int64
+	jobs  []packedJob
+}
+
+// oldShelf are the jobs that have been on the shelf for longest, and their rows.
+func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, rows []packedRow, err error) {
+	all = make([]pruneCandidate, 0, n+jobsPerPackedRow)
+	err = b.s.w.each(ctx, oldestPackedRows, nil, func(r row) error {
+		if len(all) >= n {
+			return errStopWalk
+		}
+		jobs, err := decodePackedRow(r.blob(1))
+		rows = append(rows, packedRow{r.int(0), jobs})
+		for i := range jobs {
+			j := &jobs[i]
+			all = append(all, pruneCandidate{j.seq, j.id, j.tenant, j.pipeline, int64(j.kind), int64(verified), true})
+		}
+		return err
+	})
+	if errors.Is(err, errStopWalk) {
+		err = nil
+	}
+	return all, rows, err
+}
+
+func (b *batch) prunePipelines(ctx context.Context) error {
+	hasEnded := func(c counter) bool { return operatorv1.PipelineState(c.a) != running }
+	n, err := b.excess(ctx, &b.s.endedPipelines, sumEnded, countPipelines, b.s.opts.ClosedPipelines, hasEnded)
+	if n <= 0 || err != nil {
+		return err
+	}
+	var all []pruneCandidate
+	for state := int64(running) + 1; state <= int64(running)+pipelineEndStates; state++ {
+		err = b.s.w.each(ctx, oldPipelines, []any{state, n}, func(r row) error {
+			all = append(all, pruneCandidate{seq: r.int(0), id: r.text(1), tenant: r.text(2), state: state})
+			return nil
+		})
+		if err != nil {
+			return err
+		}
+	}
+	for _, o := range oldest(all, n) {
+		for _, text := range []string{deletePipeline, dropStages, dropHoles} {
+			if err := b.s.w.run(ctx, text, o.seq); err != nil {
+				return err
+			}
+		}
+		b.countPipeline(&pipeline{tenant: o.tenant}, o.state, -1)
+		b.s.pipelines.drop(o.id)
+		b.s.endedPipelines--
+	}
+	return nil
+}
+
+func (b *batch) pruneWorkers(ctx context.Context) error {
+	every := func(counter) bool { return true }
+	n, err := b.excess(ctx, &b.s.workerCount, sumKnown, countWorkers, b.s.opts.Workers, every)
+	if n <= 0 || err != nil {
+		return err
+	}
+	var groups [][2]int64 // tier and state of those that may be forgotten
+	err = b.s.w.each(ctx, listTiers, []any{countWorkers}, func(r row) error {
+		groups = append(groups, [2]int64{r.int(0), r.int(1)})
+		return nil
+	})
+	for c := range b.counts {
+		if g := [2]int64{c.a, c.b}; c.family == countWorkers && (c.b == 1 || c.b == 2) && !slices.Contains(groups, g) {
+			groups = append(groups, g)
+		}
+	}
+	var all []pruneCandidate
+	for _, g := range groups {
+		if err == nil {
+			err = b.s.w.each(ctx, oldWorkers, []any{g[0], g[1], n}, func(r row) error {
+				all = append(all, pruneCandidate{seq: r.int(0), id: string(r.blob(1)), kind: g[0], state: g[1]})
+				return nil
+			})
+		}
+	}
+	for _, o := range oldest(all, n) {
+		for _, text := range []string{deleteWorker, dropSessions} {
+			if err == nil {
+				err = b.s.w.run(ctx, text, o.seq)
+			}
+		}
+		if err != nil {
+			return err
+		}
+		b.count(counter{countWorkers, "", o.kind, o.state}, -1)
+		b.s.workers.drop(hex.EncodeToString([]byte(o.id)))
+		b.s.workerCount--
+	}
+	return err
+}
