@@ -65,13 +65,13 @@ func localPath(at string) (path string, local bool, err error) {
 }
 
 // verified hashes what is read through it.
-type verified struct {
+type verifyingReader struct {
 	r    io.ReadCloser
 	hash hash.Hash
 	sum  [32]byte
 }
 
-func (v *verified) Read(p []byte) (int, error) {
+func (v *verifyingReader) Read(p []byte) (int, error) {
 	n, err := v.r.Read(p)
 	v.hash.Write(p[:n])
 	if err == io.EOF && [32]byte(v.hash.Sum(nil)) != v.sum {
@@ -80,28 +80,28 @@ func (v *verified) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (v *verified) Close() error { return v.r.Close() }
+func (v *verifyingReader) Close() error { return v.r.Close() }
 
 // known remembers which blobs this process wrote to the bucket lately: if such a blob still exists, it is complete and
 // durable. It forgets by halves.
-type known struct {
+type recentWrites struct {
 	mu         sync.Mutex // guards what follows
 	young, old map[[32]byte]bool
 }
 
 // maxKnown bounds one half.
-const maxKnown = 32 << 10
+const maxRecentWrites = 32 << 10
 
-func (k *known) add(sum [32]byte) {
+func (k *recentWrites) add(sum [32]byte) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	if k.young == nil || len(k.young) >= maxKnown {
+	if k.young == nil || len(k.young) >= maxRecentWrites {
 		k.old, k.young = k.young, make(map[[32]byte]bool)
 	}
 	k.young[sum] = true
 }
 
-func (k *known) has(sum [32]byte) bool {
+func (k *recentWrites) has(sum [32]byte) bool {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.young[sum] || k.old[sum]

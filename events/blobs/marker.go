@@ -41,7 +41,7 @@ func (s *Store) WriteMarker(ctx context.Context, name string, data []byte) error
 
 // DeleteMarker removes a marker. Removing one that does not exist is no error.
 func (s *Store) DeleteMarker(ctx context.Context, name string) error {
-	return unavailable(ctx, gone(s.bucket.Delete(ctx, name)))
+	return unavailable(ctx, ignoreNotFound(s.bucket.Delete(ctx, name)))
 }
 
 // RequireMarker makes the bucket count as unavailable whenever it lacks a marker with this content. That tells a missing
@@ -80,7 +80,7 @@ func (s *Store) checkMarker(ctx context.Context) error {
 // be there before and after it.
 func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error {
 	mounted := func() error {
-		if s.folder == nil {
+		if s.dir == nil {
 			return nil
 		}
 		return s.checkMarker(ctx)

@@ -16,7 +16,7 @@ const objectStoreSlack = 10 * time.Minute
 // or ErrNotFound. It does not renew a blob in the log, which is swept only while the log takes no appends.
 func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := s.staged(ctx, sum)
-	if !elsewhere(err) {
+	if !mayBeInBucket(err) {
 		return int64(len(data)), err
 	}
 	if size, ok := s.touch(ctx, sum); ok {
@@ -30,8 +30,8 @@ func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 
 // touch renews a blob in the bucket without writing it. If it reports false, the blob must be written.
 func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
-	if s.folder != nil {
-		return s.folder.touch(Key(sum))
+	if s.dir != nil {
+		return s.dir.touch(Key(sum))
 	}
 	a, err := s.bucket.Attributes(ctx, Key(sum))
 	if err != nil {

@@ -27,14 +27,14 @@ func putOld(t *testing.T, s *Store, data []byte) (Ref, string) {
 	t.Helper()
 	ref, err := s.Put(t.Context(), data)
 	must(t, err)
-	file, old := s.folder.path(Key(ref.Sum)), time.Now().Add(-2*time.Hour)
+	file, old := s.dir.path(Key(ref.Sum)), time.Now().Add(-2*time.Hour)
 	must(t, os.Chtimes(file, old, old))
 	return ref, file
 }
 
 func keepNone([32]byte) bool { return false }
 
-func TestPutStoresWhatAnotherProcessSwept(t *testing.T) {
+func TestPutRestoresBlobSweptByAnotherProcess(t *testing.T) {
 	dir, data := t.TempDir(), content(1, 100)
 	server, sweeper := openDir(t, dir), openDir(t, dir)
 	ref, _ := putOld(t, server, data)
@@ -70,7 +70,7 @@ func TestAnAcknowledgedBlobSurvivesASweep(t *testing.T) {
 	}
 }
 
-func TestASweepPutsBackWhatAnInterruptedSweepSetAside(t *testing.T) {
+func TestSweepRestoresFileOfInterruptedSweep(t *testing.T) {
 	s := openDir(t, t.TempDir())
 	ref, file := putOld(t, s, content(1, 100))
 	must(t, os.Rename(file, file+".x"+sweptSuffix))

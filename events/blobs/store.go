@@ -63,7 +63,7 @@ type Options struct {
 // Store is safe for concurrent use.
 type Store struct {
 	bucket *blob.Bucket
-	folder *folder // of a local bucket, else nil
+	dir    *localDir // of a local bucket, else nil
 	stager events.Stager
 	max    int64
 	slack  time.Duration // objectStoreSlack, or 0 for a directory or memory
@@ -74,7 +74,7 @@ type Store struct {
 	// A stripe is held while a blob of the bucket is written, or judged and removed, so that a sweep cannot remove
 	// what is being put.
 	stripes [256]sync.Mutex
-	known   known
+	written recentWrites
 }
 
 // Open opens the store in a bucket: a folder's path, which is made if need be, "mem://" for tests, or the URL of a
@@ -97,7 +97,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 		if err := os.MkdirAll(path, 0o700); err != nil {
 			return nil, fmt.Errorf("blob store: %w", err)
 		}
-		s.folder = newFolder(path)
+		s.dir = newLocalDir(path)
 		s.bucket, err = fileblob.OpenBucket(path, &fileblob.Options{
 			DirFileMode: 0o700, NoTempDir: true, Metadata: fileblob.MetadataDontWrite,
 		})
@@ -141,7 +141,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.known.has(sum) {
+	if s.written.has(sum) {
 		if size, ok := s.touch(ctx, sum); ok && size == int64(len(data)) {
 			return nil
 		}
@@ -149,7 +149,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	if err := s.writeChecked(ctx, Key(sum), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
-	s.known.add(sum)
+	s.written.add(sum)
 	return nil
 }
 
@@ -160,7 +160,7 @@ func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 	w, err := s.bucket.NewWriter(ctx, key, &blob.WriterOptions{
 		ContentType: "application/octet-stream",
 		BeforeWrite: func(as func(any) bool) error {
-			if s.folder != nil && !as(&file) {
+			if s.dir != nil && !as(&file) {
 				return errors.New("bucket hides its file")
 			}
 			return nil
@@ -175,19 +175,19 @@ func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 	}
 	if err != nil {
 		cancel()
-		return errors.Join(err, quietly(w.Close()))
+		return errors.Join(err, ignoreCanceled(w.Close()))
 	}
 	if err := w.Close(); err != nil {
 		return err
 	}
-	if s.folder != nil {
-		return s.folder.sync(key)
+	if s.dir != nil {
+		return s.dir.sync(key)
 	}
 	return nil
 }
 
 // quietly drops the error of a close that only repeats why the upload was given up.
-func quietly(err error) error {
+func ignoreCanceled(err error) error {
 	if errors.Is(err, context.Canceled) {
 		return nil
 	}
@@ -200,12 +200,12 @@ func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, err
 	if err == nil && int64(len(data)) > limit {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), limit)
 	}
-	if !elsewhere(err) {
+	if !mayBeInBucket(err) {
 		return data, err
 	}
 	r, size, bucketErr := s.fromBucket(ctx, sum)
 	if bucketErr != nil {
-		return nil, nowhere(err, bucketErr)
+		return nil, lookupError(err, bucketErr)
 	}
 	defer r.Close()
 	if size > limit {
@@ -242,12 +242,12 @@ func (s *Store) staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 
 // elsewhere says whether a blob that the log did not give may be in the bucket. A log on a server may refuse its blobs to
 // somebody who may read the bucket.
-func elsewhere(err error) bool {
+func mayBeInBucket(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrDenied)
 }
 
 // nowhere is why a blob was not found in the log, and then not in the bucket: what was refused is not known to be missing.
-func nowhere(logErr, bucketErr error) error {
+func lookupError(logErr, bucketErr error) error {
 	if errors.Is(bucketErr, ErrNotFound) {
 		return logErr
 	}
@@ -284,25 +284,25 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 	if err == nil {
 		return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
 	}
-	if !elsewhere(err) {
+	if !mayBeInBucket(err) {
 		return nil, 0, err
 	}
 	r, size, bucketErr := s.fromBucket(ctx, sum)
 	if bucketErr != nil {
-		return nil, 0, nowhere(err, bucketErr)
+		return nil, 0, lookupError(err, bucketErr)
 	}
-	return &verified{r: r, hash: sha256.New(), sum: sum}, size, nil
+	return &verifyingReader{r: r, hash: sha256.New(), sum: sum}, size, nil
 }
 
 // Size returns a blob's length in bytes, without reading it from the bucket.
 func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := s.staged(ctx, sum)
-	if !elsewhere(err) {
+	if !mayBeInBucket(err) {
 		return int64(len(data)), err
 	}
 	a, bucketErr := s.bucket.Attributes(ctx, Key(sum))
 	if bucketErr != nil {
-		return 0, nowhere(err, s.readFailure(ctx, sum, bucketErr))
+		return 0, lookupError(err, s.readFailure(ctx, sum, bucketErr))
 	}
 	return a.Size, nil
 }

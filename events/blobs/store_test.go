@@ -25,7 +25,7 @@ func content(n, size int) []byte {
 }
 
 // stores opens each kind of store.
-func stores(t *testing.T, opts Options, story func(t *testing.T, s *Store)) {
+func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store)) {
 	for name, open := range map[string]func(t *testing.T) (string, events.Log){
 		"folder":         func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
 		"file URL":       func(t *testing.T) (string, events.Log) { return "file://" + t.TempDir() + "/made", nil },
@@ -56,13 +56,13 @@ func stores(t *testing.T, opts Options, story func(t *testing.T, s *Store)) {
 					}
 				}
 			}()
-			story(t, s)
+			test(t, s)
 		})
 	}
 }
 
 func TestPutAndGet(t *testing.T) {
-	stores(t, Options{}, func(t *testing.T, s *Store) {
+	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		for _, size := range []int{0, 1, 1024, events.MaxStagedBytes, events.MaxStagedBytes + 1, 3 << 20} {
 			data := content(size, size)
@@ -122,7 +122,7 @@ func TestPutAndGet(t *testing.T) {
 }
 
 func TestLimits(t *testing.T) {
-	stores(t, Options{MaxBytes: 100_000}, func(t *testing.T, s *Store) {
+	forEachStore(t, Options{MaxBytes: 100_000}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		if _, err := s.Put(ctx, content(1, 100_001)); !errors.Is(err, ErrTooLarge) {
 			t.Errorf("got %v", err)
@@ -131,7 +131,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestSweep(t *testing.T) {
-	stores(t, Options{}, func(t *testing.T, s *Store) {
+	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		var refs []Ref
 		for i := range 6 {
@@ -190,8 +190,8 @@ func TestSweep(t *testing.T) {
 	})
 }
 
-func TestConcurrentPutsOfTheSame(t *testing.T) {
-	stores(t, Options{}, func(t *testing.T, s *Store) {
+func TestConcurrentPutsOfSameBlob(t *testing.T) {
+	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		stop := make(chan struct{})
 		var sweeper, wg sync.WaitGroup
@@ -226,7 +226,7 @@ func TestConcurrentPutsOfTheSame(t *testing.T) {
 	})
 }
 
-func TestCorruptionIsTold(t *testing.T) {
+func TestCorruptionIsReported(t *testing.T) {
 	dir := t.TempDir()
 	s, err := Open(t.Context(), dir, Options{})
 	if err != nil {
@@ -342,12 +342,12 @@ func FuzzParseKey(f *testing.F) {
 }
 
 // shy is a log on a server that lets its caller read events alone.
-type shy struct{ *memlog.Log }
+type blobDenyingLog struct{ *memlog.Log }
 
-func (shy) Staged(context.Context, [32]byte) ([]byte, error) { return nil, events.ErrDenied }
+func (blobDenyingLog) Staged(context.Context, [32]byte) ([]byte, error) { return nil, events.ErrDenied }
 
 // TestALogThatRefusesItsBlobs does not hide the bucket's, and its own are not said to be missing.
-func TestALogThatRefusesItsBlobs(t *testing.T) {
+func TestLogDeniesAccessToBlobs(t *testing.T) {
 	at, data := t.TempDir(), content(1, 100)
 	before, err := Open(t.Context(), at, Options{})
 	if err != nil {
@@ -360,7 +360,7 @@ func TestALogThatRefusesItsBlobs(t *testing.T) {
 	}
 	log := memlog.New()
 	defer log.Close()
-	s, err := Open(t.Context(), at, Options{Log: shy{log}})
+	s, err := Open(t.Context(), at, Options{Log: blobDenyingLog{log}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -152,8 +152,8 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 		if err != nil {
 			return err
 		}
-		if s.folder != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) { // a sweep was interrupted before it had decided
-			if err := s.folder.putBack(obj.Key); err != nil {
+		if s.dir != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) { // a sweep was interrupted before it had decided
+			if err := s.dir.restore(obj.Key); err != nil {
 				return err
 			}
 			continue
@@ -170,11 +170,11 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep) error {
 	sum, err := ParseKey(obj.Key)
 	if err != nil {
-		if s.folder == nil || !isTemporary(obj.Key, ".tmp") {
+		if s.dir == nil || !isTemporary(obj.Key, ".tmp") {
 			return nil // not ours
 		}
 		if !w.dry {
-			if err := gone(s.bucket.Delete(ctx, obj.Key)); err != nil {
+			if err := ignoreNotFound(s.bucket.Delete(ctx, obj.Key)); err != nil {
 				return err
 			}
 		}
@@ -203,21 +203,21 @@ func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListOb
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.folder != nil {
-		return s.folder.removeOlder(listed.Key, before)
+	if s.dir != nil {
+		return s.dir.removeOlder(listed.Key, before)
 	}
 	now, err := s.bucket.Attributes(ctx, listed.Key)
 	if err != nil {
-		return false, gone(err)
+		return false, ignoreNotFound(err)
 	}
 	if !now.ModTime.Before(before) {
 		return false, nil
 	}
-	return true, gone(s.bucket.Delete(ctx, listed.Key))
+	return true, ignoreNotFound(s.bucket.Delete(ctx, listed.Key))
 }
 
 // gone takes it as done when there is nothing to remove.
-func gone(err error) error {
+func ignoreNotFound(err error) error {
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return nil
 	}
@@ -236,7 +236,7 @@ func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if err := gone(s.bucket.Delete(ctx, Key(sum))); err != nil {
+	if err := ignoreNotFound(s.bucket.Delete(ctx, Key(sum))); err != nil {
 		return fmt.Errorf("delete blob %x: %w", sum, err)
 	}
 	return nil

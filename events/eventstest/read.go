@@ -13,10 +13,10 @@ import (
 )
 
 func testSpans(t *testing.T, l events.Log) {
-	must(t, l, "s", events.Absent, Draft("A"), Draft("B"))
-	must(t, l, "x", events.Absent, Draft("X"))
-	must(t, l, "s", events.At(1), Draft("C"), Draft("D"))
-	must(t, l, "s2", events.Absent, Draft("Y"))
+	mustAppend(t, l, "s", events.Absent, Draft("A"), Draft("B"))
+	mustAppend(t, l, "x", events.Absent, Draft("X"))
+	mustAppend(t, l, "s", events.At(1), Draft("C"), Draft("D"))
+	mustAppend(t, l, "s2", events.Absent, Draft("Y"))
 	for _, c := range []struct {
 		span events.Span
 		want string
@@ -31,12 +31,12 @@ func testSpans(t *testing.T, l events.Log) {
 		{events.Span{Back: true, Limit: 1}, "D3"},
 		{events.Span{Back: true, Limit: 3, From: 9}, "D3 C2 B1"},
 	} {
-		rs, err := stream(t, l, "s", c.span)
+		rs, err := readStream(t, l, "s", c.span)
 		if err != nil || types(rs) != c.want {
 			t.Errorf("%+v: %q, %v, want %q", c.span, types(rs), err, c.want)
 		}
 	}
-	for r, err := range l.Read(limited(t), "s", events.Span{}) {
+	for r, err := range l.Read(timeoutCtx(t), "s", events.Span{}) {
 		if err != nil || r.Rev != 0 {
 			t.Errorf("%v, %v", r, err)
 		}
@@ -46,9 +46,9 @@ func testSpans(t *testing.T, l events.Log) {
 	for i := range long {
 		long[i] = Draft("L")
 	}
-	must(t, l, "long", events.Absent, long...)
+	mustAppend(t, l, "long", events.Absent, long...)
 	for _, span := range []events.Span{{}, {Back: true}, {From: 700, Limit: 700}, {Back: true, Limit: 1400}} {
-		rs, err := stream(t, l, "long", span)
+		rs, err := readStream(t, l, "long", span)
 		want := int(1500 - span.From)
 		if span.Limit > 0 {
 			want = span.Limit
@@ -69,10 +69,10 @@ func testSpans(t *testing.T, l events.Log) {
 }
 
 func testFilters(t *testing.T, l events.Log) {
-	must(t, l, "job-1", events.Absent, Draft("JobSubmitted"))
-	must(t, l, "worker-1", events.Absent, Draft("WorkerRegistered"), Draft("$internal"))
-	must(t, l, "job-2", events.Absent, Draft("JobSubmitted"))
-	must(t, l, "job-1", events.At(0), Draft("TaskVerified"))
+	mustAppend(t, l, "job-1", events.Absent, Draft("JobSubmitted"))
+	mustAppend(t, l, "worker-1", events.Absent, Draft("WorkerRegistered"), Draft("$internal"))
+	mustAppend(t, l, "job-2", events.Absent, Draft("JobSubmitted"))
+	mustAppend(t, l, "job-1", events.At(0), Draft("TaskVerified"))
 	for _, c := range []struct {
 		f    events.Filter
 		want string
@@ -84,11 +84,11 @@ func testFilters(t *testing.T, l events.Log) {
 		{events.Filter{Types: []string{"$"}}, "$internal1"},
 		{events.Filter{Types: []string{"Nothing"}}, ""},
 	} {
-		if got := types(all(t, l, 0, c.f)); got != c.want {
+		if got := types(readAll(t, l, 0, c.f)); got != c.want {
 			t.Errorf("%+v: %q, want %q", c.f, got, c.want)
 		}
 		var got []events.Record
-		for tick, err := range l.Tail(limited(t), 0, c.f) {
+		for tick, err := range l.Tail(timeoutCtx(t), 0, c.f) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -106,10 +106,10 @@ func testFilters(t *testing.T, l events.Log) {
 }
 
 // testHandOver reads tails from different starts while many write.
-func testHandOver(t *testing.T, l events.Log) {
+func testTailCatchUp(t *testing.T, l events.Log) {
 	const writers, each, tails = 8, 150, 4
-	must(t, l, "before", events.Absent, Draft("B"))
-	ctx := limited(t)
+	mustAppend(t, l, "before", events.Absent, Draft("B"))
+	ctx := timeoutCtx(t)
 	start, err := l.Head(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -134,7 +134,7 @@ func testHandOver(t *testing.T, l events.Log) {
 	}
 	wg.Wait()
 	var want []events.Position
-	for _, r := range all(t, l, start, events.Filter{}) {
+	for _, r := range readAll(t, l, start, events.Filter{}) {
 		want = append(want, r.Pos)
 	}
 	for i := range seen {
@@ -172,15 +172,15 @@ func follow(ctx context.Context, t *testing.T, l events.Log, after events.Positi
 }
 
 // testFilteredPlace waits for a tail whose filter passes nothing to say that it has seen the end.
-func testFilteredPlace(t *testing.T, l events.Log) {
+func testFilteredProgress(t *testing.T, l events.Log) {
 	many := make([]events.Draft, 3000)
 	for i := range many {
 		many[i] = Draft("A")
 	}
-	must(t, l, "s", events.Absent, many...)
+	mustAppend(t, l, "s", events.Absent, many...)
 	var last events.Position
 	appended := false
-	for tick, err := range l.Tail(limited(t), 0, events.Filter{Types: []string{"Other"}}) {
+	for tick, err := range l.Tail(timeoutCtx(t), 0, events.Filter{Types: []string{"Other"}}) {
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -189,7 +189,7 @@ func testFilteredPlace(t *testing.T, l events.Log) {
 		}
 		if tick.Live && !appended {
 			appended = true
-			last = must(t, l, "s", events.Exists, Draft("B")).Pos
+			last = mustAppend(t, l, "s", events.Exists, Draft("B")).Pos
 		}
 		if appended && tick.Pos == last {
 			return
@@ -198,7 +198,7 @@ func testFilteredPlace(t *testing.T, l events.Log) {
 }
 
 func testContext(t *testing.T, l events.Log) {
-	must(t, l, "s", events.Absent, Draft("A"), Draft("B"), Draft("C"))
+	mustAppend(t, l, "s", events.Absent, Draft("A"), Draft("B"), Draft("C"))
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, err := l.Append(ended, "s", events.Any, Draft("D"))
@@ -238,7 +238,7 @@ func testContext(t *testing.T, l events.Log) {
 	for _, err = range l.Tail(ctx, 0, events.Filter{}) {
 	}
 	wantErr(t, "waiting tail", err, context.DeadlineExceeded)
-	if rs, err := stream(t, l, "s", events.Span{}); err != nil || types(rs) != "A0 B1 C2" {
+	if rs, err := readStream(t, l, "s", events.Span{}); err != nil || types(rs) != "A0 B1 C2" {
 		t.Errorf("%s, %v", types(rs), err)
 	}
 }
@@ -254,8 +254,8 @@ func anySeq[T any](seq func(func(T, error) bool)) func(func(any, error) bool) {
 }
 
 func testClose(t *testing.T, l events.Log) {
-	must(t, l, "s", events.Absent, Draft("A"), Draft("B"))
-	ctx := limited(t)
+	mustAppend(t, l, "s", events.Absent, Draft("A"), Draft("B"))
+	ctx := timeoutCtx(t)
 	ended := make(chan error, 3)
 	waits := make(chan struct{}, 3)
 	go func() {
@@ -307,7 +307,7 @@ func testClose(t *testing.T, l events.Log) {
 	}
 	_, err := l.Append(ctx, "s", events.Any, Draft("C"))
 	wantErr(t, "append after close", err, events.ErrClosed)
-	_, err = stream(t, l, "s", events.Span{})
+	_, err = readStream(t, l, "s", events.Span{})
 	wantErr(t, "read after close", err, events.ErrClosed)
 	wantErr(t, "delete after close", l.Delete(ctx, "s", events.Any), events.ErrClosed)
 	for _, err = range l.Tail(ctx, 0, events.Filter{}) {

@@ -18,12 +18,12 @@ import (
 )
 
 // patience bounds every wait of a test for something that must happen.
-const patience = 2 * time.Minute
+const waitTimeout = 2 * time.Minute
 
 // Run holds the logs that open returns to the contract. Each test opens one and closes it. A log that has optional
 // powers is held to them too.
 func Run(t *testing.T, open func(t *testing.T) events.Log) {
-	stories := []struct {
+	cases := []struct {
 		name string
 		run  func(t *testing.T, l events.Log)
 	}{
@@ -33,10 +33,10 @@ func Run(t *testing.T, open func(t *testing.T) events.Log) {
 		{"reads the span asked for", testSpans},
 		{"filters by prefix", testFilters},
 		{"refuses what is malformed or too large", testLimits},
-		{"gives readers their own bytes", testOwnBytes},
+		{"gives readers their own bytes", testBuffersAreCopied},
 		{"hides a deleted stream and revives it", testDelete},
-		{"hands over from history to live without gap or repeat", testHandOver},
-		{"tells a filtered tail its place", testFilteredPlace},
+		{"hands over from history to live without gap or repeat", testTailCatchUp},
+		{"tells a filtered tail its place", testFilteredProgress},
 		{"ends with its context", testContext},
 		{"ends calls in flight when closed", testClose},
 		{"appends to several streams, all or none", testAtomic},
@@ -45,7 +45,7 @@ func Run(t *testing.T, open func(t *testing.T) events.Log) {
 		{"reads the whole log backwards", testBackward},
 		{"agrees with a model", testModel},
 	}
-	for _, s := range stories {
+	for _, s := range cases {
 		t.Run(s.name, func(t *testing.T) {
 			l := open(t)
 			defer func() {
@@ -72,16 +72,16 @@ func Draft(typ string) events.Draft {
 	return events.Draft{ID: NewID(), Type: typ, Data: []byte("data of " + typ), Meta: []byte("meta of " + typ)}
 }
 
-func limited(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+func timeoutCtx(t *testing.T) context.Context {
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 // must appends and fails the test if that fails.
-func must(t *testing.T, l events.Log, stream string, want events.Expect, evs ...events.Draft) events.Appended {
+func mustAppend(t *testing.T, l events.Log, stream string, want events.Expect, evs ...events.Draft) events.Appended {
 	t.Helper()
-	got, err := l.Append(limited(t), stream, want, evs...)
+	got, err := l.Append(timeoutCtx(t), stream, want, evs...)
 	if err != nil {
 		t.Fatalf("append to %s: %v", stream, err)
 	}
@@ -89,10 +89,10 @@ func must(t *testing.T, l events.Log, stream string, want events.Expect, evs ...
 }
 
 // stream reads a whole stream.
-func stream(t *testing.T, l events.Log, name string, span events.Span) ([]events.Record, error) {
+func readStream(t *testing.T, l events.Log, name string, span events.Span) ([]events.Record, error) {
 	t.Helper()
 	var got []events.Record
-	for r, err := range l.Read(limited(t), name, span) {
+	for r, err := range l.Read(timeoutCtx(t), name, span) {
 		if err != nil {
 			return got, err
 		}
@@ -101,10 +101,10 @@ func stream(t *testing.T, l events.Log, name string, span events.Span) ([]events
 	return got, nil
 }
 
-func all(t *testing.T, l events.Log, after events.Position, f events.Filter) []events.Record {
+func readAll(t *testing.T, l events.Log, after events.Position, f events.Filter) []events.Record {
 	t.Helper()
 	var got []events.Record
-	for r, err := range l.ReadAll(limited(t), after, f) {
+	for r, err := range l.ReadAll(timeoutCtx(t), after, f) {
 		if err != nil {
 			t.Fatalf("read all: %v", err)
 		}

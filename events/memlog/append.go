@@ -27,13 +27,13 @@ func (l *Log) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Ap
 	if err := events.CheckParts(parts); err != nil {
 		return nil, err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
 	defer l.calls.Done()
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if err := l.ended(ctx); err != nil {
+	if err := l.stopError(ctx); err != nil {
 		return nil, err
 	}
 	if got, ok := l.repeated(parts); ok {
@@ -51,7 +51,7 @@ func (l *Log) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Ap
 			got[i] = l.add(p, at)
 		}
 	}
-	l.tell()
+	l.wakeTails()
 	return got, nil
 }
 
@@ -64,8 +64,8 @@ func (l *Log) add(p events.Batch, now time.Time) events.Appended {
 	var last events.Appended
 	for _, d := range p.Events {
 		d.Data, d.Meta = slices.Clone(d.Data), slices.Clone(d.Meta)
-		last = events.Appended{Rev: uint64(len(s.places)), Pos: events.Position(len(l.records) + 1)}
-		s.places = append(s.places, len(l.records))
+		last = events.Appended{Rev: uint64(len(s.indexes)), Pos: events.Position(len(l.records) + 1)}
+		s.indexes = append(s.indexes, len(l.records))
 		l.records = append(l.records, events.Record{Draft: d, Stream: p.Stream, Rev: last.Rev, Pos: last.Pos, Time: now})
 	}
 	return last
@@ -73,17 +73,17 @@ func (l *Log) add(p events.Batch, now time.Time) events.Appended {
 
 func (l *Log) conflict(p events.Batch) error {
 	s := l.streams[p.Stream]
-	if s.buried() {
+	if s.isTombstoned() {
 		return events.ErrDeleted
 	}
 	got := events.Absent
 	if s.exists() {
-		got = events.At(uint64(len(s.places) - 1))
+		got = events.At(uint64(len(s.indexes) - 1))
 	}
 	if p.Want == events.Any || p.Want == got || p.Want == events.Exists && s.exists() {
 		return nil
 	}
-	if s != nil && !s.exists() && p.Want == events.At(uint64(len(s.places)-1)) {
+	if s != nil && !s.exists() && p.Want == events.At(uint64(len(s.indexes)-1)) {
 		return nil // a deleted stream is absent, and at its last revision too
 	}
 	return &events.Conflict{Stream: p.Stream, Want: p.Want, Got: got}
@@ -103,22 +103,22 @@ func (l *Log) repeated(parts []events.Batch) ([]events.Appended, bool) {
 		}
 		from, n := s.hidden, len(p.Events)
 		switch rev, ok := p.Want.Rev(); {
-		case ok && rev >= uint64(len(s.places)):
+		case ok && rev >= uint64(len(s.indexes)):
 			return nil, false
 		case ok:
 			from = int(rev) + 1
 		case p.Want != events.Absent:
-			from = len(s.places) - n
+			from = len(s.indexes) - n
 		}
-		if from < s.hidden || len(s.places)-from < n {
+		if from < s.hidden || len(s.indexes)-from < n {
 			return nil, false
 		}
-		for j, place := range s.places[from : from+n] {
-			if l.records[place].ID != p.Events[j].ID {
+		for j, index := range s.indexes[from : from+n] {
+			if l.records[index].ID != p.Events[j].ID {
 				return nil, false
 			}
 		}
-		last := l.records[s.places[from+n-1]]
+		last := l.records[s.indexes[from+n-1]]
 		got[i], seen = events.Appended{Rev: last.Rev, Pos: last.Pos}, true
 	}
 	return got, seen
@@ -129,7 +129,7 @@ func (l *Log) Delete(ctx context.Context, name string, want events.Expect) error
 	if err := events.CheckStream(name); err != nil {
 		return err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
@@ -142,7 +142,7 @@ func (l *Log) Delete(ctx context.Context, name string, want events.Expect) error
 	if !s.exists() {
 		return events.ErrNotFound
 	}
-	s.hidden = len(s.places)
+	s.hidden = len(s.indexes)
 	return nil
 }
 
@@ -152,7 +152,7 @@ func (l *Log) Tombstone(ctx context.Context, name string, want events.Expect, la
 	if err := events.CheckAppend(name, p.Events); err != nil {
 		return events.Appended{}, err
 	}
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return events.Appended{}, err
 	}
 	defer l.calls.Done()
@@ -163,13 +163,13 @@ func (l *Log) Tombstone(ctx context.Context, name string, want events.Expect, la
 	}
 	got := l.add(p, now())
 	s := l.streams[name]
-	s.hidden, s.ended = len(s.places), true
-	l.tell()
+	s.hidden, s.tombstoned = len(s.indexes), true
+	l.wakeTails()
 	return got, nil
 }
 
 // tell wakes the tails.
-func (l *Log) tell() {
+func (l *Log) wakeTails() {
 	close(l.wake)
 	l.wake = make(chan struct{})
 }
@@ -182,7 +182,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 		return err
 	}
 	sum, data := content.Sum(), content.Data()
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return err
 	}
 	defer l.calls.Done()
@@ -199,7 +199,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 
 // Staged returns what Stage kept.
 func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return nil, err
 	}
 	defer l.calls.Done()
@@ -215,7 +215,7 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 // StagedBefore yields the sums of the blobs that were last staged before the given time.
 func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error] {
 	return func(yield func([32]byte, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield([32]byte{}, err)
 			return
 		}
@@ -229,7 +229,7 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 		}
 		l.mu.RUnlock()
 		for _, sum := range sums {
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				yield([32]byte{}, err)
 				return
 			}
@@ -242,7 +242,7 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 
 // Unstage removes a blob, unless it was staged again at or after the given time. It tells whether it did.
 func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return false, err
 	}
 	defer l.calls.Done()

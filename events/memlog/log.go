@@ -31,14 +31,14 @@ type Log struct {
 
 // stream is one stream's part of the log.
 type stream struct {
-	places []int // of its records in Log.records, by revision
-	hidden int   // revisions below this were deleted
-	ended  bool  // for good; everything is hidden then
+	indexes    []int // of its records in Log.records, by revision
+	hidden     int   // revisions below this were deleted
+	tombstoned bool  // for good; everything is hidden then
 }
 
-func (s *stream) exists() bool { return s != nil && s.hidden < len(s.places) }
+func (s *stream) exists() bool { return s != nil && s.hidden < len(s.indexes) }
 
-func (s *stream) buried() bool { return s != nil && s.ended }
+func (s *stream) isTombstoned() bool { return s != nil && s.tombstoned }
 
 type blob struct {
 	data []byte
@@ -65,7 +65,7 @@ func New() *Log {
 }
 
 // begin counts a call in, unless ctx has ended or the log is closed.
-func (l *Log) begin(ctx context.Context) error {
+func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
 	}
@@ -91,7 +91,7 @@ func (l *Log) Close() error {
 }
 
 // ended tells a reader that it must stop, and why.
-func (l *Log) ended(ctx context.Context) error {
+func (l *Log) stopError(ctx context.Context) error {
 	select {
 	case <-l.done:
 		return events.ErrClosed
@@ -102,7 +102,7 @@ func (l *Log) ended(ctx context.Context) error {
 
 // Head returns the position of the last event.
 func (l *Log) Head(ctx context.Context) (events.Position, error) {
-	if err := l.begin(ctx); err != nil {
+	if err := l.beginCall(ctx); err != nil {
 		return 0, err
 	}
 	defer l.calls.Done()
@@ -114,7 +114,7 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 // Read yields a stream's events. Hidden ones are left out; a wholly hidden stream is not found.
 func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -123,35 +123,35 @@ func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2
 		s, all := l.streams[name], l.records
 		if !s.exists() {
 			err := events.ErrNotFound
-			if s.buried() {
+			if s.isTombstoned() {
 				err = events.ErrDeleted
 			}
 			l.mu.RUnlock()
 			yield(events.Record{}, err)
 			return
 		}
-		places := s.places[s.hidden:]
+		indexes := s.indexes[s.hidden:]
 		if !span.Back && span.From > uint64(s.hidden) {
-			places = s.places[min(span.From, uint64(len(s.places))):]
+			indexes = s.indexes[min(span.From, uint64(len(s.indexes))):]
 		}
 		l.mu.RUnlock()
-		if span.Limit > 0 && span.Limit < len(places) {
+		if span.Limit > 0 && span.Limit < len(indexes) {
 			if span.Back {
-				places = places[len(places)-span.Limit:]
+				indexes = indexes[len(indexes)-span.Limit:]
 			} else {
-				places = places[:span.Limit]
+				indexes = indexes[:span.Limit]
 			}
 		}
-		for i := range places {
-			place := places[i]
+		for i := range indexes {
+			index := indexes[i]
 			if span.Back {
-				place = places[len(places)-1-i]
+				index = indexes[len(indexes)-1-i]
 			}
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				yield(events.Record{}, err)
 				return
 			}
-			if !yield(copied(all[place]), nil) {
+			if !yield(copied(all[index]), nil) {
 				return
 			}
 		}
@@ -161,7 +161,7 @@ func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2
 // ReadAll yields the events after a position that are there when it begins. It shows deleted streams too.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -170,7 +170,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 		all := l.records
 		l.mu.RUnlock()
 		for i := min(uint64(after), uint64(len(all))); i < uint64(len(all)); i++ {
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				yield(events.Record{}, err)
 				return
 			}
@@ -184,7 +184,7 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 // ReadAllBack yields the events before a position, newest first. It shows deleted streams too.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Record{}, err)
 			return
 		}
@@ -193,7 +193,7 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 		all := l.records
 		l.mu.RUnlock()
 		for i := min(uint64(before), uint64(len(all))+1); i > 1; i-- {
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				yield(events.Record{}, err)
 				return
 			}
@@ -207,14 +207,14 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 // Tail yields the events after a position and then follows the log.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
-		if err := l.begin(ctx); err != nil {
+		if err := l.beginCall(ctx); err != nil {
 			yield(events.Tick{}, err)
 			return
 		}
 		defer l.calls.Done()
-		at, told, live := after, after, false // told: the last place that the reader knows
+		at, reported, live := after, after, false // told: the last place that the reader knows
 		for {
-			if err := l.ended(ctx); err != nil {
+			if err := l.stopError(ctx); err != nil {
 				yield(events.Tick{}, err)
 				return
 			}
@@ -223,7 +223,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 			l.mu.RUnlock()
 			if uint64(at) < uint64(len(all)) {
 				for i := range all[at:min(uint64(at)+tailBatch, uint64(len(all)))] {
-					if err := l.ended(ctx); err != nil {
+					if err := l.stopError(ctx); err != nil {
 						yield(events.Tick{}, err)
 						return
 					}
@@ -232,7 +232,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 						continue
 					}
 					c := copied(*r)
-					told = r.Pos
+					reported = r.Pos
 					if !yield(events.Tick{Event: &c, Pos: r.Pos, Live: live}, nil) {
 						return
 					}
@@ -240,8 +240,8 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 				at = all[min(uint64(at)+tailBatch, uint64(len(all)))-1].Pos
 				continue
 			}
-			if !live || told != at {
-				live, told = true, at
+			if !live || reported != at {
+				live, reported = true, at
 				if !yield(events.Tick{Pos: at, Live: true}, nil) {
 					return
 				}

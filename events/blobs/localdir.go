@@ -14,23 +14,23 @@ import (
 )
 
 // folder does for a bucket in a directory what the bucket's interface cannot: it syncs names and renews files.
-type folder struct {
-	root string
-	mu   sync.Mutex      // guards made
-	made map[string]bool // folders whose own names are durable; at most 65,792
+type localDir struct {
+	root   string
+	mu     sync.Mutex      // guards made
+	synced map[string]bool // folders whose own names are durable; at most 65,792
 }
 
-func newFolder(root string) *folder { return &folder{root: root, made: make(map[string]bool)} }
+func newLocalDir(root string) *localDir { return &localDir{root: root, synced: make(map[string]bool)} }
 
 // sync makes a key's name durable: that of the file, and those of the folders above it the first time.
-func (f *folder) sync(key string) error {
+func (f *localDir) sync(key string) error {
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
 		if err := durable.SyncDir(f.path(dir)); err != nil {
 			return err
 		}
 		f.mu.Lock()
-		done := f.made[dir]
-		f.made[dir] = true
+		done := f.synced[dir]
+		f.synced[dir] = true
 		f.mu.Unlock()
 		if done || dir == "." {
 			return nil
@@ -38,11 +38,11 @@ func (f *folder) sync(key string) error {
 	}
 }
 
-func (f *folder) path(key string) string { return filepath.Join(f.root, filepath.FromSlash(key)) }
+func (f *localDir) path(key string) string { return filepath.Join(f.root, filepath.FromSlash(key)) }
 
 // touch sets a file's modification time to now and returns its size. If it reports true, removeOlder keeps the file: the file
 // still had its name after the time was set, so removeOlder renames it later and sees the new time.
-func (f *folder) touch(key string) (size int64, ok bool) {
+func (f *localDir) touch(key string) (size int64, ok bool) {
 	if os.Chtimes(f.path(key), time.Time{}, time.Now()) != nil {
 		return 0, false
 	}
@@ -58,21 +58,21 @@ const sweptSuffix = ".swept"
 
 // removeOlder removes a file unless it was modified at or after a time, even by another process at this very moment. It
 // renames the file first, so that nobody can touch it between the decision and the removal.
-func (f *folder) removeOlder(key string, before time.Time) (removed bool, err error) {
+func (f *localDir) removeOlder(key string, before time.Time) (removed bool, err error) {
 	aside := key + "." + rand.Text() + sweptSuffix
 	if err := os.Rename(f.path(key), f.path(aside)); err != nil {
 		return false, ignoreMissing(err)
 	}
 	info, err := os.Stat(f.path(aside))
 	if err != nil || !info.ModTime().Before(before) {
-		return false, errors.Join(ignoreMissing(err), f.putBack(aside))
+		return false, errors.Join(ignoreMissing(err), f.restore(aside))
 	}
 	err = os.Remove(f.path(aside))
 	return err == nil, ignoreMissing(err)
 }
 
 // putBack gives a file that was set aside its name again.
-func (f *folder) putBack(aside string) error {
+func (f *localDir) restore(aside string) error {
 	if err := os.Rename(f.path(aside), f.path(aside[:keyLen])); err != nil {
 		return ignoreMissing(err)
 	}

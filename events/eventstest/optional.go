@@ -16,7 +16,7 @@ func testAtomic(t *testing.T, l events.Log) {
 	if !ok {
 		t.Skip("this log is not atomic")
 	}
-	ctx := limited(t)
+	ctx := timeoutCtx(t)
 	a, b := Draft("A"), Draft("B")
 	parts := []events.Batch{
 		{Stream: "x", Events: []events.Draft{a}},
@@ -44,13 +44,13 @@ func testAtomic(t *testing.T, l events.Log) {
 	} {
 		_, err := at.AppendAll(ctx, c.parts...)
 		wantErr(t, c.what, err, c.err)
-		_, err = stream(t, l, "n", events.Span{})
+		_, err = readStream(t, l, "n", events.Span{})
 		wantErr(t, "nothing of: "+c.what, err, events.ErrNotFound)
 	}
 	if got, err := at.AppendAll(ctx, events.Batch{Stream: "x", Want: events.At(0)}); err != nil || got[0] != (events.Appended{}) {
 		t.Errorf("checks alone: %+v, %v", got, err)
 	}
-	if got := types(all(t, l, 0, events.Filter{})); got != "A0 B0 C1" {
+	if got := types(readAll(t, l, 0, events.Filter{})); got != "A0 B0 C1" {
 		t.Errorf("all: %s", got)
 	}
 }
@@ -60,7 +60,7 @@ func testStager(t *testing.T, l events.Log) {
 	if !ok {
 		t.Skip("this log stages nothing")
 	}
-	ctx := limited(t)
+	ctx := timeoutCtx(t)
 	blob := func(n int) ([32]byte, []byte) {
 		data := bytes.Repeat([]byte{byte(n), byte(n >> 8)}, 512)
 		return sha256.Sum256(data), data
@@ -74,7 +74,7 @@ func testStager(t *testing.T, l events.Log) {
 		}
 	}
 	data[0]++ // the log has its own copy
-	must(t, l, "s", events.Absent, Draft("A"))
+	mustAppend(t, l, "s", events.Absent, Draft("A"))
 	got, err := st.Staged(ctx, sum)
 	if err != nil || sha256.Sum256(got) != sum {
 		t.Fatalf("staged: %d bytes, %v", len(got), err)
@@ -109,7 +109,7 @@ func testStager(t *testing.T, l events.Log) {
 		})
 	}
 	wg.Wait()
-	if seen := types(all(t, l, 0, events.Filter{})); seen != "A0" {
+	if seen := types(readAll(t, l, 0, events.Filter{})); seen != "A0" {
 		t.Errorf("blobs are not events: %s", seen)
 	}
 }
@@ -118,18 +118,18 @@ func testStager(t *testing.T, l events.Log) {
 func testModel(t *testing.T, l events.Log) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)
-	dice := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	streams := map[string][]events.Draft{}
 	for range 300 {
-		name := fmt.Sprintf("m-%d", dice.IntN(6))
+		name := fmt.Sprintf("m-%d", rng.IntN(6))
 		have := uint64(len(streams[name]))
-		evs := make([]events.Draft, 1+dice.IntN(3))
+		evs := make([]events.Draft, 1+rng.IntN(3))
 		for i := range evs {
-			evs[i] = Draft(fmt.Sprintf("T%d", dice.IntN(3)))
+			evs[i] = Draft(fmt.Sprintf("T%d", rng.IntN(3)))
 		}
-		rev := uint64(dice.IntN(8))
+		rev := uint64(rng.IntN(8))
 		want, holds := events.At(rev), have == rev+1
-		switch dice.IntN(4) {
+		switch rng.IntN(4) {
 		case 0:
 			want, holds = events.Absent, have == 0
 		case 1:
@@ -137,7 +137,7 @@ func testModel(t *testing.T, l events.Log) {
 		case 2:
 			want, holds = events.Any, true
 		}
-		got, err := l.Append(limited(t), name, want, evs...)
+		got, err := l.Append(timeoutCtx(t), name, want, evs...)
 		if holds != (err == nil) {
 			t.Fatalf("append at %v to %d events: %v", want, have, err)
 		}
@@ -151,14 +151,14 @@ func testModel(t *testing.T, l events.Log) {
 		}
 	}
 	seen := map[string]int{}
-	for _, r := range all(t, l, 0, events.Filter{}) {
+	for _, r := range readAll(t, l, 0, events.Filter{}) {
 		if want := streams[r.Stream][seen[r.Stream]]; want.ID != r.ID || r.Rev != uint64(seen[r.Stream]) {
 			t.Fatalf("%s: %v at %d", r.Stream, r.ID, r.Rev)
 		}
 		seen[r.Stream]++
 	}
 	for name, evs := range streams {
-		rs, err := stream(t, l, name, events.Span{})
+		rs, err := readStream(t, l, name, events.Span{})
 		if err != nil || len(rs) != len(evs) || seen[name] != len(evs) {
 			t.Fatalf("%s: %d and %d records, %v, want %d", name, len(rs), seen[name], err, len(evs))
 		}

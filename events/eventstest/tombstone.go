@@ -12,11 +12,11 @@ func testTombstoner(t *testing.T, l events.Log) {
 	if !ok {
 		t.Skip("this log ends no streams")
 	}
-	ctx := limited(t)
+	ctx := timeoutCtx(t)
 	first := Draft("A")
-	must(t, l, "s", events.Absent, first, Draft("B"))
-	must(t, l, "hidden", events.Absent, Draft("H"))
-	must(t, l, "other", events.Absent, Draft("C"))
+	mustAppend(t, l, "s", events.Absent, first, Draft("B"))
+	mustAppend(t, l, "hidden", events.Absent, Draft("H"))
+	mustAppend(t, l, "other", events.Absent, Draft("C"))
 	if err := l.Delete(ctx, "hidden", events.Any); err != nil {
 		t.Fatal(err)
 	}
@@ -39,7 +39,7 @@ func testTombstoner(t *testing.T, l events.Log) {
 			wantErr(t, "append to "+c.stream, err, events.ErrDeleted)
 		}
 		for _, span := range []events.Span{{}, {From: 1}, {Back: true}} {
-			_, err = stream(t, l, c.stream, span)
+			_, err = readStream(t, l, c.stream, span)
 			wantErr(t, "read of "+c.stream, err, events.ErrDeleted)
 		}
 		wantErr(t, "delete of "+c.stream, l.Delete(ctx, c.stream, events.Any), events.ErrDeleted)
@@ -51,13 +51,13 @@ func testTombstoner(t *testing.T, l events.Log) {
 	if at, ok := l.(events.Atomic); ok {
 		_, err := at.AppendAll(ctx, events.Batch{Stream: "n", Events: []events.Draft{Draft("N")}}, events.Batch{Stream: "s", Want: events.Any})
 		wantErr(t, "check of what has ended", err, events.ErrDeleted)
-		_, err = stream(t, l, "n", events.Span{})
+		_, err = readStream(t, l, "n", events.Span{})
 		wantErr(t, "nothing was written", err, events.ErrNotFound)
 	}
-	if seen := types(all(t, l, 0, events.Filter{Types: []string{""}})); seen != "A0 B1 H0 C0 $end2 $end1 $end0" {
+	if seen := types(readAll(t, l, 0, events.Filter{Types: []string{""}})); seen != "A0 B1 H0 C0 $end2 $end1 $end0" {
 		t.Errorf("all: %s", seen)
 	}
-	if rs, err := stream(t, l, "other", events.Span{}); err != nil || types(rs) != "C0" {
+	if rs, err := readStream(t, l, "other", events.Span{}); err != nil || types(rs) != "C0" {
 		t.Errorf("another stream: %s, %v", types(rs), err)
 	}
 }
@@ -69,7 +69,7 @@ func testBackward(t *testing.T, l events.Log) {
 	}
 	back := func(before events.Position, f events.Filter, limit int) (got []events.Record) {
 		t.Helper()
-		for r, err := range bw.ReadAllBack(limited(t), before, f) {
+		for r, err := range bw.ReadAllBack(timeoutCtx(t), before, f) {
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -82,8 +82,8 @@ func testBackward(t *testing.T, l events.Log) {
 	if got := back(1<<64-1, events.Filter{}, 0); len(got) != 0 {
 		t.Errorf("empty log: %v", got)
 	}
-	second := must(t, l, "a", events.Absent, Draft("A"), Draft("$B"))
-	last := must(t, l, "b", events.Absent, Draft("C"), Draft("D"))
+	second := mustAppend(t, l, "a", events.Absent, Draft("A"), Draft("$B"))
+	last := mustAppend(t, l, "b", events.Absent, Draft("C"), Draft("D"))
 	for _, c := range []struct {
 		before events.Position
 		f      events.Filter
@@ -104,12 +104,12 @@ func testBackward(t *testing.T, l events.Log) {
 	for i := range long {
 		long[i] = Draft("L")
 	}
-	must(t, l, "long", events.Absent, long...)
+	mustAppend(t, l, "long", events.Absent, long...)
 	got := back(1<<64-1, events.Filter{}, 0)
 	if len(got) != 1503 {
 		t.Fatalf("%d records", len(got))
 	}
-	forth := all(t, l, 0, events.Filter{})
+	forth := readAll(t, l, 0, events.Filter{})
 	for i := range got {
 		if want := forth[len(forth)-1-i]; fmt.Sprint(got[i]) != fmt.Sprint(want) {
 			t.Fatalf("record %d: %v, want %v", i, got[i], want)
