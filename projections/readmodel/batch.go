@@ -12,25 +12,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxDetail bounds the explanations kept in rows, in bytes.
+// maxDetail is the maximum length, in bytes, of an explanatory text stored in a row.
 const maxDetail = 512
 
-// batch folds some records in memory, so that each row they touch is written once. What it touches it takes from the
-// caches of its store, or reads back.
+// A batch folds records in memory, so that each affected row is written once. It gets existing rows
+// from its store's caches or reads them from the database.
 type batch struct {
 	ctx context.Context
 	s   *store
 
-	rec         *events.Record // that is being folded
-	ordinal     int64          // of it
-	at          int64          // when it was appended, microseconds since 1970
-	err         error          // the first one of a read-back: the batch is worth nothing then
-	checkpoint  checkpoint     // of the last record, without a position
-	newRows     int            // about how many of its jobs need new rows of their own
-	changedRows int            // how many have rows already
-	bytes       int            // of the facts
+	rec         *events.Record // the record being folded
+	ordinal     int64          // number of rec among all applied records, from 1
+	at          int64          // append time of rec, in Unix microseconds
+	err         error          // first database read error; if set, the batch is discarded
+	checkpoint  checkpoint     // checkpoint of the last record, with position unset
+	newRows     int            // estimated number of new jobs that will not be packed
+	changedRows int            // number of modified jobs that already have rows
+	bytes       int            // total size of the facts
 
-	jobs      []*job // touched, in the order in which they were
+	jobs      []*job // modified jobs, in order of first modification
 	attempts  []*attempt
 	facts     []jobFact
 	marks     []markChange
@@ -40,18 +40,19 @@ type batch struct {
 	sessions  []sessionChange
 	modules   []module
 	counts    map[counter]int64
-	series    map[int64]*Point // by second
+	series    map[int64]*Point // keyed by Unix second
 	latencies map[latencyAt]int64
 	malformed int
-	scratch   []byte // the body written last
+	scratch   []byte // reusable buffer for encoding
 }
 
 func newBatch(s *store) *batch {
 	return &batch{s: s, checkpoint: s.checkpoint, ordinal: s.checkpoint.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
 }
 
-// Bounds of a batch. A job with its attempts is some 1.5 KiB. Those that are open when a batch ends cost ten times
-// as much as the others, so that a batch should take a busy second's jobs.
+// These are the limits of a batch. A job with its attempts takes about 1.5 KiB. A job that is still
+// open when a batch ends costs ten times as much as a finished one, so a batch should hold all jobs
+// of a busy second.
 const (
 	maxBatchJobs    = 16_000
 	maxBatchRecords = 160_000
@@ -65,10 +66,11 @@ func (b *batch) full() bool {
 		b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 
-// data is a copy of the record's fact: the record shares its memory with its neighbours in the log.
+// data returns a copy of the current record's data, which shares its memory with adjacent records.
 func (b *batch) data() []byte { return bytes.Clone(b.rec.Data) }
 
-// take folds one record. A record that does not decode changes nothing: it is the audit that names it.
+// foldRecord folds one record into the batch. A malformed record is counted and otherwise skipped;
+// the audit reports it in detail.
 func (b *batch) foldRecord(r *events.Record) {
 	b.rec, b.at = r, r.Time.UnixMicro()
 	b.ordinal++
@@ -105,7 +107,7 @@ func (b *batch) foldRecord(r *events.Record) {
 	}
 }
 
-// point is the second of the series that the record belongs to.
+// point returns the throughput point for the second in which the current record was appended.
 func (b *batch) point() *Point {
 	second := b.rec.Time.Unix()
 	p := b.series[second]
@@ -116,7 +118,7 @@ func (b *batch) point() *Point {
 	return p
 }
 
-// moment is when a fact says that it happened, or else when it was appended.
+// timeOrAppended returns us, a time taken from a fact, or the record's append time if us is zero.
 func (b *batch) timeOrAppended(us int64) int64 {
 	if us != 0 {
 		return us
@@ -137,7 +139,7 @@ func clipDetail(s string) string {
 	return strings.ToValidUTF8(s[:maxDetail], "")
 }
 
-// module is the last word about one.
+// A module is the latest validation result for a module.
 type module struct {
 	seq, position, at int64
 	original          []byte

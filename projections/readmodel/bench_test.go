@@ -11,10 +11,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// stream is the records of verified jobs as they interleave when so many are in flight at a time.
+// stream returns the records of verified jobs, interleaved as they are with inFlight jobs running
+// at a time.
 func stream(jobs, inFlight int) []events.Record {
 	n := uint64(1)
-	w := newWorld(func(k int) int { // cheap dice, always the same
+	w := newWorld(func(k int) int { // This is a cheap, deterministic random number generator.
 		n = n*6364136223846793005 + 1442695040888963407
 		return int(n>>33) % k
 	})
@@ -49,7 +50,7 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkApply reports how fast verified jobs are taken in, by the size of the batches.
+// BenchmarkApply measures the rate at which verified jobs are applied, for several batch sizes.
 func BenchmarkApply(b *testing.B) {
 	const inFlight = 500
 	all := stream(40_000, inFlight)

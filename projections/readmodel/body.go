@@ -6,10 +6,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// jobBody is what no list of jobs is filtered or sorted by. It is kept as one value: each column of its own costs every
-// write of the row.
+// A jobBody holds the fields of a job that no list filters or sorts by. They are encoded into one
+// column, because every additional column adds to the cost of each write.
 type jobBody struct {
-	position                     int64 // of the first record
+	position                     int64 // log position of the job's first record
 	stage, chunk                 uint32
 	priority                     int32
 	tier                         uint32
@@ -19,7 +19,7 @@ type jobBody struct {
 	basis                        eventv1.VerdictBasis
 	detail                       string
 	verdictPosition              int64
-	verdict                      []byte // the fact
+	verdict                      []byte // encoded TaskVerified
 }
 
 func (b *jobBody) fields(c *coder) {
@@ -33,7 +33,7 @@ func (b *jobBody) fields(c *coder) {
 	c.blob(&b.verdict)
 }
 
-// attemptBody likewise.
+// An attemptBody holds the fields of an attempt that no list filters or sorts by; see jobBody.
 type attemptBody struct {
 	position                                           int64
 	group                                              string
@@ -46,7 +46,7 @@ type attemptBody struct {
 	size, fuel                                         uint64
 	runMs                                              uint32
 	attested                                           bool
-	recorded                                           bool // the job has counted its result
+	recorded                                           bool // whether the job has counted this result
 	misfit                                             eventv1.OutputMisfit
 }
 
@@ -69,7 +69,7 @@ func (b *attemptBody) fields(c *coder) {
 	number(c, &b.misfit)
 }
 
-// body is a list of fields that goes one way or the other: into bytes, or out of them.
+// A body lists its fields to a coder. The same method serves for encoding and decoding.
 type body interface{ fields(*coder) }
 
 func encodeBody(b body, into []byte) []byte {
@@ -78,22 +78,24 @@ func encodeBody(b body, into []byte) []byte {
 	return c.bytes
 }
 
-// add packs a body behind the others and returns its bytes.
+// add appends the encoding of b to c.bytes and returns the appended bytes.
 func (c *coder) add(b body) []byte {
 	from := len(c.bytes)
 	b.fields(c)
 	return c.bytes[from:]
 }
 
-// unpack leaves what the bytes do not hold as it is: rows are written by this package alone.
+// decodeBody decodes bytes into b. It reports no error for truncated input, because only this
+// package writes the rows.
 func decodeBody(b body, bytes []byte) { b.fields(&coder{bytes: bytes}) }
 
-// coder writes fields behind its bytes, or reads them from their begin.
+// A coder either appends fields to bytes or consumes them from the start of bytes.
 type coder struct {
 	bytes  []byte
 	writes bool
 
-	// When many values are read: what the bytes are the end of, and memory to cut from.
+	// These fields save allocations when a packed row is decoded. whole is the entire input, from
+	// which strings are sliced, and attempts is preallocated memory.
 	whole    string
 	attempts []packedAttempt
 }

@@ -1,7 +1,11 @@
 package readmodel
 
-// cache keeps what was used lately, at most twice its size. It is two maps: what is not asked for while one of them
-// fills up is forgotten with the other.
+// A cache holds recently used rows in two generations. An entry that is not used while the recent
+// generation fills up to size is dropped with the older generation, so the cache holds about twice
+// size entries.
+//
+// Unlike an LRU cache it never evicts on insertion, which a batch relies on, and it does not
+// allocate per entry.
 type cache[K comparable, V any] struct {
 	size          int
 	recent, older map[K]V
@@ -29,7 +33,9 @@ func (c *cache[K, V]) drop(k K) {
 	delete(c.older, k)
 }
 
-// age forgets what is old, between batches only: what is in use must not be read back as it was.
+// evict drops the older generation if the recent one is full. It must be called only between
+// batches. Otherwise a modified row could be evicted and then read back from the database without
+// its changes.
 func (c *cache[K, V]) evict() {
 	if len(c.recent) > c.size {
 		c.older, c.recent = c.recent, make(map[K]V, c.size)

@@ -10,7 +10,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestCaughtFirst: workers that returned wrong results come before all others, each worker once, under filters too.
+// TestCaughtFirst checks that workers that returned wrong results are listed first and that each
+// worker appears once, with and without filters.
 func TestCaughtFirst(t *testing.T) {
 	w := randomWorld(23, 500)
 	for _, i := range []int{1, 5, 7, 8} {
@@ -34,15 +35,15 @@ func TestCaughtFirst(t *testing.T) {
 			return 1
 		})
 		if !slices.EqualFunc(plain, found, func(a, b Worker) bool { return bytes.Equal(a.Key, b.Key) }) {
-			t.Errorf("%+v: another order than the caught ones first", q)
+			t.Errorf("%+v: the caught workers are not listed first", q)
 		}
 		if len(q.States)+len(q.Tiers) == 0 && (!Caught(found[0].Record) || Caught(found[len(found)-1].Record)) {
-			t.Errorf("the scene has no caught worker, or none but them")
+			t.Errorf("the test data needs both caught and other workers")
 		}
 	}
 }
 
-// TestLatency: the figures are those of the jobs' own times, to 5 %.
+// TestLatency checks that the quantiles match the jobs' own times to about 5%.
 func TestLatency(t *testing.T) {
 	w := randomWorld(24, 4000)
 	m := openFor(t, w.records, "", quiet)
@@ -65,7 +66,7 @@ func TestLatency(t *testing.T) {
 		rank int
 	}{{l.P50, (len(took) + 1) / 2}, {l.P99, (99*len(took) + 99) / 100}} {
 		if want := took[x.rank-1]; x.got < want*94/100 || x.got > want*106/100 {
-			t.Errorf("%v, want %v", x.got, want)
+			t.Errorf("quantile = %v, want %v", x.got, want)
 		}
 	}
 	if none, err := m.Latency(t.Context(), last.Add(time.Hour), last.Add(2*time.Hour)); err != nil || none != (Latency{}) {

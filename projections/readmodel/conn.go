@@ -13,22 +13,23 @@ import (
 	sqlite3 "modernc.org/sqlite/lib"
 )
 
-// conn is one connection with the statements it has prepared. One goroutine uses it at a time. The driver is spoken to
-// without database/sql: the writer binds some hundred thousand values a second.
+// A conn is a database connection with its prepared statements. Only one goroutine may use it at a
+// time. It calls the driver directly, without database/sql, because the writer binds several
+// hundred thousand values per second.
 type conn struct {
 	dc    driver.Conn
 	stmts map[string]*stmt
 
-	// Of the question under way.
-	packedRows map[int64][]packedJob // of the shelf
-	listed     map[int64]*packedJob  // by the number under which a list has them
+	// These caches last for one query.
+	packedRows map[int64][]packedJob // decoded packed rows, by their first column
+	listed     map[int64]*packedJob  // packed jobs found by the current list, by sort key
 }
 
 type stmt struct {
 	exec  driver.StmtExecContext
 	query driver.StmtQueryContext
 	close func() error
-	args  []driver.NamedValue // of the call under way
+	args  []driver.NamedValue // arguments of the current call
 }
 
 func dial(dsn string) (*conn, error) {
@@ -39,7 +40,7 @@ func dial(dsn string) (*conn, error) {
 	return &conn{dc: dc, stmts: make(map[string]*stmt)}, nil
 }
 
-// close releases the statements and the connection.
+// close closes the prepared statements and the connection.
 func (c *conn) close() error {
 	var err error
 	for _, s := range c.stmts {
@@ -48,7 +49,8 @@ func (c *conn) close() error {
 	return errors.Join(err, c.dc.Close())
 }
 
-// prepare returns the statement for a text that this package wrote, and keeps it.
+// prepare returns the cached prepared statement for text. The cache is unbounded, so text must be
+// one of this package's fixed statements.
 func (c *conn) prepare(text string) (*stmt, error) {
 	if s := c.stmts[text]; s != nil {
 		return s, nil
@@ -62,7 +64,7 @@ func (c *conn) prepare(text string) (*stmt, error) {
 	s.exec, ok1 = ds.(driver.StmtExecContext)
 	s.query, ok2 = ds.(driver.StmtQueryContext)
 	if !ok1 || !ok2 {
-		return nil, errors.Join(errors.New("driver without contexts"), ds.Close())
+		return nil, errors.Join(errors.New("the SQLite driver does not support contexts"), ds.Close())
 	}
 	c.stmts[text] = s
 	return s, nil
@@ -96,7 +98,8 @@ func (s *stmt) bind(args []any) []driver.NamedValue {
 	return s.args
 }
 
-// run executes a statement that returns no rows. Values are integers, strings, bytes, booleans or nil.
+// run executes a statement that returns no rows. Arguments may be integers, strings, byte slices,
+// booleans or nil.
 func (c *conn) run(ctx context.Context, text string, args ...any) error {
 	s, err := c.prepare(text)
 	if err != nil {
@@ -107,7 +110,7 @@ func (c *conn) run(ctx context.Context, text string, args ...any) error {
 	return err
 }
 
-// row is one row of an answer. Its bytes and strings may be kept.
+// A row is one row of a query result. Its byte slices and strings may be retained.
 type row []driver.Value
 
 func (r row) int(i int) int64 {
@@ -127,7 +130,7 @@ func (r row) blob(i int) []byte {
 	return b
 }
 
-// each runs a question and hands its rows to a function.
+// each runs a query and calls yield for each row.
 func (c *conn) each(ctx context.Context, text string, args []any, yield func(row) error) error {
 	s, err := c.prepare(text)
 	if err != nil {
@@ -157,7 +160,7 @@ func (c *conn) each(ctx context.Context, text string, args []any, yield func(row
 	return orCause(ctx, err)
 }
 
-// orCause is why the context ended, where that is why something failed.
+// orCause returns the context's cause in place of a non-nil err if the context is done.
 func orCause(ctx context.Context, err error) error {
 	if err != nil && ctx.Err() != nil {
 		return context.Cause(ctx)
@@ -165,7 +168,7 @@ func orCause(ctx context.Context, err error) error {
 	return err
 }
 
-// one runs a question that has at most one row, and tells whether it had.
+// one runs a query, calls scan for its first row, and reports whether there was a row.
 func (c *conn) one(ctx context.Context, text string, args []any, scan func(row)) (found bool, err error) {
 	err = c.each(ctx, text, args, func(r row) error {
 		if !found {
@@ -177,7 +180,7 @@ func (c *conn) one(ctx context.Context, text string, args []any, scan func(row))
 	return found, err
 }
 
-// damaged tells whether an error says that the database is not what was written.
+// isCorrupt reports whether err indicates that the database is corrupt.
 func isCorrupt(err error) bool {
 	var d *corruptionError
 	if errors.As(err, &d) {

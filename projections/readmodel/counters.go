@@ -4,27 +4,29 @@ import (
 	"context"
 )
 
-// counter names a number that is kept so that nobody has to count rows.
+// A counter is the key of a row of the counters table. Counters are maintained incrementally so
+// that queries need not count rows.
 type counter struct {
 	family int
-	scope  string // a tenant or a pipeline, where the counter is one of many
+	scope  string // the tenant or pipeline, for families that count per tenant or pipeline
 	a, b   int64
 }
 
-// What is counted. A and B are in brackets.
+// These are the counter families, stored in the column "what". The brackets give the meanings of a
+// and b.
 const (
-	countJobs            = iota + 1 // all [kind, state]
-	countTenantJobs                 // of a tenant [kind, state]
-	countPipelineJobs               // of a pipeline [0, state]
-	countPipelines                  // all [state]
-	countTenantPipelines            // of a tenant [state]
-	countWorkers                    // [tier, state]
-	countDead                       // all [reason]
-	countTenantDead                 // of a tenant [reason]
-	countTotals                     // [which]
+	countJobs            = iota + 1 // all jobs [kind, state]
+	countTenantJobs                 // jobs of a tenant [kind, state]
+	countPipelineJobs               // jobs of a pipeline [0, state]
+	countPipelines                  // all pipelines [state]
+	countTenantPipelines            // pipelines of a tenant [state]
+	countWorkers                    // workers [tier, state]
+	countDead                       // all dead letters [reason]
+	countTenantDead                 // dead letters of a tenant [reason]
+	countTotals                     // overall totals [one of the total constants]
 )
 
-// Which total is which.
+// These are the values of a in the family countTotals.
 const (
 	totalVerdicts = iota + 1
 	totalContradicted
@@ -35,7 +37,8 @@ const (
 
 func (b *batch) count(c counter, by int64) { b.counts[c] += by }
 
-// countJob follows a job from how it was stored to how it will be. The zero state is: not stored.
+// countJob moves a job from the counters of one state to those of another. State 0 means that the
+// job is not stored.
 func (b *batch) countJob(j *job, from, to int64) {
 	for _, m := range []struct{ state, by int64 }{{from, -1}, {to, 1}} {
 		if m.state == 0 {
@@ -49,7 +52,8 @@ func (b *batch) countJob(j *job, from, to int64) {
 	}
 }
 
-// countMove counts a job where it is, and no longer where it was.
+// countStateChange updates the job and dead letter counters from the job's stored state to its
+// current state.
 func (b *batch) countStateChange(j *job) {
 	b.countJob(j, int64(j.storedState), int64(j.state))
 	if j.storedState == dead {
@@ -102,7 +106,7 @@ func (b *batch) writeCounters(ctx context.Context) error {
 	return nil
 }
 
-// Steps of the series, in seconds.
+// These are the resolutions of the time series, in seconds.
 const (
 	stepSecond = 1
 	stepMinute = 60
@@ -140,7 +144,7 @@ func (b *batch) writeSeries(ctx context.Context) error {
 	return nil
 }
 
-// mod is the remainder that is never negative.
+// mod returns the non-negative remainder of n divided by by.
 func mod(n, by int64) int64 { return (n%by + by) % by }
 
 func (p *Point) add(q *Point) {

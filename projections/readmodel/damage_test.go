@@ -14,7 +14,7 @@ import (
 
 var quiet = Options{Logger: slog.New(slog.DiscardHandler)}
 
-// filled makes a database with everything that a world has recorded, and closes it.
+// filled creates a closed database with all records of w and returns its path.
 func filled(t *testing.T, w *world) (path string) {
 	t.Helper()
 	path = filepath.Join(t.TempDir(), "rows.db")
@@ -36,7 +36,8 @@ func referenceModel(t *testing.T, w *world) *Model {
 	return m
 }
 
-// catchUp applies what the model has not seen, and begins again as often as it says that it has lost rows.
+// catchUp applies the records that the model lacks. It recovers and retries if the model reports
+// lost rows.
 func catchUp(t *testing.T, m *Model, recs []events.Record) {
 	t.Helper()
 	for range 10 {
@@ -57,23 +58,24 @@ func catchUp(t *testing.T, m *Model, recs []events.Record) {
 			return
 		}
 	}
-	t.Fatal("never caught up")
+	t.Fatal("the model did not catch up in 10 tries")
 }
 
-// TestUselessDatabasesAreBuiltAnew: whatever lies at the path, the model opens and comes to the right rows.
+// TestUnusableDatabasesAreRebuilt checks that the model opens and reaches the correct rows,
+// whatever is wrong with its file.
 func TestUnusableDatabasesAreRebuilt(t *testing.T) {
 	w, other := randomWorld(11, 800), randomWorld(12, 800)
 	want := referenceModel(t, w)
 	for name, harm := range map[string]func(t *testing.T, path string){
-		"deleted":     func(t *testing.T, path string) { must(t, os.Remove(path)) },
-		"empty":       func(t *testing.T, path string) { must(t, os.Truncate(path, 0)) },
-		"text":        func(t *testing.T, path string) { must(t, os.WriteFile(path, []byte("never a database"), 0o600)) },
-		"cut":         func(t *testing.T, path string) { must(t, os.Truncate(path, 100_000)) },
-		"other log":   func(t *testing.T, path string) { copyFile(t, filled(t, other), path) },
-		"other table": func(t *testing.T, path string) { sql(t, path, "CREATE TABLE stranger (x); PRAGMA user_version = 0") },
-		"old version": func(t *testing.T, path string) { sql(t, path, "PRAGMA user_version = 99") },
-		"no place":    func(t *testing.T, path string) { sql(t, path, "DROP TABLE place") },
-		"left over": func(t *testing.T, path string) {
+		"deleted":       func(t *testing.T, path string) { must(t, os.Remove(path)) },
+		"empty":         func(t *testing.T, path string) { must(t, os.Truncate(path, 0)) },
+		"text":          func(t *testing.T, path string) { must(t, os.WriteFile(path, []byte("never a database"), 0o600)) },
+		"cut":           func(t *testing.T, path string) { must(t, os.Truncate(path, 100_000)) },
+		"other log":     func(t *testing.T, path string) { copyFile(t, filled(t, other), path) },
+		"other table":   func(t *testing.T, path string) { sql(t, path, "CREATE TABLE stranger (x); PRAGMA user_version = 0") },
+		"old version":   func(t *testing.T, path string) { sql(t, path, "PRAGMA user_version = 99") },
+		"no checkpoint": func(t *testing.T, path string) { sql(t, path, "DROP TABLE place") },
+		"leftover rebuild": func(t *testing.T, path string) {
 			must(t, os.WriteFile(path+".rebuild", []byte("half a rebuild"), 0o600))
 		},
 	} {
@@ -87,17 +89,18 @@ func TestUnusableDatabasesAreRebuilt(t *testing.T) {
 	}
 }
 
-// TestAFolderIsNoDatabase: what cannot be built anew is an error, not a loop.
+// TestOpenFailsOnDirectory checks that Open returns an error, and does not loop, if it cannot
+// recreate the database.
 func TestOpenFailsOnDirectory(t *testing.T) {
 	path := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(path, "full"), nil, 0o600))
 	if _, err := Open(t.Context(), path, recordsOf(nil), quiet); err == nil {
-		t.Fatal("a folder was opened as a database")
+		t.Fatal("a directory was opened as a database")
 	}
 }
 
-// TestDamageWhileItRuns: bytes of the file change under an open model. Writer or reader finds it, and the rows are built
-// anew; nobody is shown an internal error for good.
+// TestCorruptionWhileOpen overwrites the file of an open model. Whether the writer or a reader
+// detects it, the model must be rebuilt and serve queries again.
 func TestCorruptionWhileOpen(t *testing.T) {
 	w := randomWorld(13, 2500)
 	want := referenceModel(t, w)
@@ -110,14 +113,14 @@ func TestCorruptionWhileOpen(t *testing.T) {
 			if _, err := m.Totals(t.Context()); err != nil {
 				t.Fatal(err)
 			}
-			must(t, m.Close()) // into one file, and nothing in the caches
+			must(t, m.Close()) // Reopening leaves a single file and empty caches.
 			m = openFor(t, w.records, path, quiet)
 			scribble(t, path)
 			if finder == "reader" {
 				lost := m.Lost()
 				_, _, err := m.Jobs(t.Context(), JobQuery{Page: Page{Limit: MaxPage}})
 				if err == nil {
-					t.Fatal("nobody noticed")
+					t.Fatal("a query of the corrupt database succeeded")
 				}
 				<-lost
 			}
@@ -130,7 +133,7 @@ func TestCorruptionWhileOpen(t *testing.T) {
 	}
 }
 
-// scribble overwrites all pages but the first few.
+// scribble overwrites all pages except the first.
 func scribble(t *testing.T, path string) {
 	t.Helper()
 	f, err := os.OpenFile(path, os.O_RDWR, 0)
@@ -149,8 +152,8 @@ func scribble(t *testing.T, path string) {
 	must(t, f.Close())
 }
 
-// TestKilled: the files as they are on the disk at any moment, copied while batches are written, resume without a gap or
-// a repeat.
+// TestKilled copies the files of an open database between batches, as a crash would leave them.
+// Each copy must resume without skipping or repeating a record.
 func TestKilled(t *testing.T) {
 	w := randomWorld(14, 1500/raceDivisor+200)
 	want := referenceModel(t, w)
@@ -166,24 +169,24 @@ func TestKilled(t *testing.T) {
 		}
 		moments++
 		copied := filepath.Join(t.TempDir(), "rows.db")
-		for _, suffix := range []string{"", "-wal"} { // the shared memory of the WAL is not kept by a crash of the machine
+		for _, suffix := range []string{"", "-wal"} { // The WAL's shared memory does not survive a machine crash.
 			if _, err := os.Stat(path + suffix); err == nil {
 				copyFile(t, path+suffix, copied+suffix)
 			}
 		}
 		again := openFor(t, w.records, copied, quiet)
 		if got := again.Position(); got != m.Position() {
-			t.Fatalf("moment %d: resumed at %d, want %d", moments, got, m.Position())
+			t.Fatalf("copy %d: resumed at %d, want %d", moments, got, m.Position())
 		}
 		catchUp(t, again, w.records)
 		sameRows(t, want, again)
 	}
 	if moments < 3 {
-		t.Fatalf("%d moments", moments)
+		t.Fatalf("made %d copies, want at least 3", moments)
 	}
 }
 
-// TestTornWAL: a write-ahead log that ends anywhere gives an earlier place, never a wrong one.
+// TestTornWAL checks that a truncated write-ahead log yields an earlier, consistent position.
 func TestTornWAL(t *testing.T) {
 	w := randomWorld(15, 700/raceDivisor+200)
 	want := referenceModel(t, w)
@@ -208,7 +211,8 @@ func TestTornWAL(t *testing.T) {
 	}
 }
 
-// TestAbortedTransaction: a batch that fails in its middle changes nothing, and the same batch goes through afterwards.
+// TestAbortedTransaction checks that a batch that fails midway changes nothing and can be applied
+// again.
 func TestAbortedTransaction(t *testing.T) {
 	w := randomWorld(16, 2000/raceDivisor+200)
 	want := referenceModel(t, w)
@@ -228,17 +232,18 @@ func TestAbortedTransaction(t *testing.T) {
 		t.Fatal("the trigger did not fire")
 	}
 	if m.Position() != position {
-		t.Fatalf("place %d, want %d", m.Position(), position)
+		t.Fatalf("position %d, want %d", m.Position(), position)
 	}
 	if after := dump(t, m.current); len(after["jobs"]) != len(before["jobs"]) || len(after["attempts"]) != len(before["attempts"]) {
-		t.Fatal("half a batch is there")
+		t.Fatal("the failed batch was partly written")
 	}
 	must(t, m.current.script(t.Context(), "DROP TRIGGER stumble"))
 	apply(t, m, w.records[half:])
 	sameRows(t, want, m)
 }
 
-// TestRebuildSurvivesARestart: a rebuild that was under way goes on, while the old rows answer.
+// TestRebuildSurvivesARestart checks that an interrupted rebuild resumes while the old database
+// serves queries.
 func TestRebuildSurvivesARestart(t *testing.T) {
 	w := randomWorld(17, 1500/raceDivisor+200)
 	want := referenceModel(t, w)
@@ -250,14 +255,14 @@ func TestRebuildSurvivesARestart(t *testing.T) {
 	must(t, m.Close())
 	m = openFor(t, w.records, path, quiet)
 	if m.Position() == 0 || !m.Rebuilding() || m.Partial() {
-		t.Fatalf("place %d, rebuilding %v, partial %v", m.Position(), m.Rebuilding(), m.Partial())
+		t.Fatalf("position %d, rebuilding %v, partial %v", m.Position(), m.Rebuilding(), m.Partial())
 	}
 	n, err := m.Totals(t.Context())
 	must(t, err)
 	full, err := want.Totals(t.Context())
 	must(t, err)
 	if n.Verdicts != full.Verdicts {
-		t.Fatalf("%d verdicts while it is rebuilt, want %d", n.Verdicts, full.Verdicts)
+		t.Fatalf("%d verdicts during the rebuild, want %d", n.Verdicts, full.Verdicts)
 	}
 	catchUp(t, m, w.records)
 	if m.Rebuilding() {
@@ -265,7 +270,7 @@ func TestRebuildSurvivesARestart(t *testing.T) {
 	}
 	sameRows(t, want, m)
 	if _, err := os.Stat(path + ".rebuild"); !errors.Is(err, os.ErrNotExist) {
-		t.Fatalf("the rebuild is still there: %v", err)
+		t.Fatalf("the rebuild's file still exists: %v", err)
 	}
 }
 
@@ -287,7 +292,7 @@ func copyFile(t *testing.T, from, to string) {
 	must(t, errors.Join(err, out.Close()))
 }
 
-// sql changes a database behind the model's back.
+// sql runs SQL on a database file without going through the model.
 func sql(t *testing.T, path, text string) {
 	t.Helper()
 	c, err := dial(dsn(path, false))
@@ -296,22 +301,23 @@ func sql(t *testing.T, path, text string) {
 	must(t, c.close())
 }
 
-// TestNoRoomForANewOne: when nothing can be begun in the place of a damaged database, the model says so and tries again.
+// TestRecreateFailureIsRetried checks that the model returns errors while it cannot replace a
+// corrupt database, and recovers once it can.
 func TestRecreateFailureIsRetried(t *testing.T) {
 	w := randomWorld(18, 600)
 	want := referenceModel(t, w)
 	path := filled(t, w)
 	m := openFor(t, w.records, path, quiet)
 	must(t, os.Remove(path))
-	must(t, os.MkdirAll(filepath.Join(path, "in the way"), 0o700)) // a folder that cannot be removed as a file
+	must(t, os.MkdirAll(filepath.Join(path, "in the way"), 0o700)) // os.Remove cannot delete a non-empty directory.
 	if err := m.replace(t.Context(), m.current, errLost); err == nil {
-		t.Fatal("a folder was replaced")
+		t.Fatal("replace succeeded although a directory is at the path")
 	}
 	if _, err := m.Job(t.Context(), w.jobs[0]); !errors.Is(err, ErrRebuilding) || !m.Partial() || m.Position() != 0 {
-		t.Fatalf("job: %v, partial %v, place %d", err, m.Partial(), m.Position())
+		t.Fatalf("Job: %v, partial %v, position %d", err, m.Partial(), m.Position())
 	}
 	if err := m.Apply(t.Context(), w.records[:10], w.records[9].Pos); err == nil {
-		t.Fatal("a batch was taken")
+		t.Fatal("Apply succeeded without a database")
 	}
 	must(t, os.RemoveAll(path))
 	catchUp(t, m, w.records)

@@ -1,8 +1,14 @@
-// Package readmodel keeps rows about jobs, attempts, pipelines, workers, verdicts, dead letters, modules and throughput
-// in SQLite, for pages, lists and counts.
+// Package readmodel projects the event log into SQLite, to serve lists, lookups and counts of jobs,
+// attempts, pipelines, workers, verdicts, dead letters, modules and throughput.
 //
-// It promises that the rows and the place in the log that they stand for change together, that a page sees one such
-// place, and that a database which is missing, damaged, of another log or of another version is built anew without
-// anybody's help. It promises nothing that the log does not: the database may be deleted at any time, closed jobs are
-// forgotten beyond a number, and everything in it was decided elsewhere.
+// The rows and the log position that they reflect are updated in one transaction, and each query
+// sees the rows of a single position. A database that is missing or corrupt, or that belongs to
+// another log or an incompatible version, is rebuilt automatically. The log is the only source of
+// truth: the database may be deleted at any time, and closed jobs beyond a configured number are
+// pruned.
+//
+// Records are folded into a batch in memory (batch.go), so that each affected row is written once
+// (write.go). Jobs that succeed without incident within one batch are stored in a compact form
+// (packed.go). Lists are paginated with cursors along indexes (page.go). schema.go explains the
+// tables.
 package readmodel

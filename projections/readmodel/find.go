@@ -14,13 +14,15 @@ const (
 	findPipelines = `SELECT p.seq, p.id, p.tenant FROM pipelines p INDEXED BY pipelines_id WHERE p.id >= ?1 AND p.id < ?2 ORDER BY p.id DESC`
 	moduleByHash  = `SELECT seq, original, position, at, admitted, fact FROM modules WHERE original = ?`
 
-	maxExamined = 5000 // rows looked at for one beginning
+	maxExamined = 5000 // maximum number of rows examined by one prefix search
 )
 
-// behind is greater than every id that begins so: ids are letters and digits.
+// prefixEnd returns a string that sorts after every ID with the given prefix. IDs consist of
+// letters and digits.
 func prefixEnd(prefix string) string { return prefix + "\x7f" }
 
-// FindJobs returns up to limit jobs whose ids begin with prefix and that pass, the newest first where ids tell the time.
+// FindJobs returns up to limit jobs whose IDs start with prefix and for which pass returns true.
+// They are in descending order of ID, which is newest first for time-based IDs.
 func (m *Model) FindJobs(ctx context.Context, prefix string, limit int, pass func(*JobRow) bool) (rows []JobRow, err error) {
 	err = m.read(ctx, func(c *conn) error {
 		rows = nil
@@ -37,7 +39,7 @@ func (m *Model) FindJobs(ctx context.Context, prefix string, limit int, pass fun
 	return rows[:min(len(rows), limit)], err
 }
 
-// search collects jobs by the beginning of their ids.
+// A search collects the jobs whose IDs start with a prefix.
 type search struct {
 	prefix   string
 	limit    int
@@ -65,7 +67,8 @@ func (c *conn) findJobs(ctx context.Context, s *search) error {
 	})
 }
 
-// findShelved ends with a whole stem, since its jobs come in no order.
+// findPacked searches the packed jobs. It stops only between two indexed ID prefixes, because the
+// jobs that share one are not sorted by ID.
 func (c *conn) findPacked(ctx context.Context, s *search) error {
 	stem := idPrefix(s.prefix)
 	return c.each(ctx, findPacked, []any{markIDPrefix, []byte(stem), []byte(prefixEnd(stem))}, func(r row) error {
@@ -83,7 +86,7 @@ func (c *conn) findPacked(ctx context.Context, s *search) error {
 	})
 }
 
-// FindPipelines does the same with pipelines, and returns their ids.
+// FindPipelines is like FindJobs for pipelines, but returns only their IDs.
 func (m *Model) FindPipelines(ctx context.Context, prefix string, limit int, pass func(tenant string) bool) (ids []string, err error) {
 	examined := 0
 	err = m.read(ctx, func(c *conn) error {
@@ -103,7 +106,8 @@ func (m *Model) FindPipelines(ctx context.Context, prefix string, limit int, pas
 	return ids, err
 }
 
-// Module returns the last verdict about a module by the SHA-256 of its original bytes, or ErrNotFound.
+// Module returns the latest validation result for a module, given the SHA-256 of its original
+// bytes, or ErrNotFound.
 func (m *Model) Module(ctx context.Context, original []byte) (x Module, err error) {
 	err = m.read(ctx, func(c *conn) error {
 		found, err := c.one(ctx, moduleByHash, []any{original}, func(r row) { x = r.module() })

@@ -16,10 +16,10 @@ const (
 	discarded = operatorv1.JobState_JOB_STATE_DISCARDED
 )
 
-// closedStates are those in which a job may be forgotten.
+// closedStates are the states in which a job may be pruned.
 var closedStates = []operatorv1.JobState{verified, cancelled, discarded}
 
-// job is a job's row in memory.
+// A job is the in-memory form of a row of the jobs table.
 type job struct {
 	seq              int64
 	id               string
@@ -35,26 +35,26 @@ type job struct {
 	reason       eventv1.DeadLetterReason
 	verdictSeq   int64
 	deadSeq      int64
-	submitFact   []byte // until it is stored
+	submitFact   []byte // encoded JobSubmitted; cleared once the row is stored
 
 	stored        bool
-	packed        bool                     // it has no rows of its own, but a place on the shelf
-	hasFacts      bool                     // it has turns of this batch
-	touched       bool                     // by the batch
-	storedState   operatorv1.JobState      // as stored
-	storedReason  eventv1.DeadLetterReason // as stored, for dead letters
+	packed        bool                     // whether the job is in a packed row instead of its own rows
+	hasFacts      bool                     // whether keepFact was called for the job
+	touched       bool                     // whether the current batch modified the job
+	storedState   operatorv1.JobState      // state in the database
+	storedReason  eventv1.DeadLetterReason // dead letter reason in the database
 	storedDeadSeq int64
-	loaded        []*attempt // the last one of each slot, as far as it was needed
+	loaded        []*attempt // attempts that are in memory; others are read on demand
 }
 
-// turn is one of the rarer facts of a job.
+// A jobFact is one of a job's less common facts, stored verbatim in the turns table.
 type jobFact struct {
 	job, seq, at, position int64
 	kind                   string
 	data                   []byte
 }
 
-// job returns a job's row, nil if there is none.
+// job returns the job with the given ID, or nil if there is none.
 func (b *batch) job(id string) *job {
 	if j, ok := b.s.jobs.get(id); ok {
 		return j
@@ -76,7 +76,7 @@ func (b *batch) job(id string) *job {
 	return j
 }
 
-// touch notes that the row is to be written.
+// touch marks the job to be written.
 func (b *batch) touch(j *job) {
 	if !j.touched {
 		j.touched = true
@@ -99,7 +99,8 @@ func (b *batch) keepFact(j *job) {
 
 func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
-		if b.rec.Rev == 0 || b.job(id) == nil { // the first record of a stream has no row before it
+		// The first record of a stream cannot have a row yet, so skip the lookup.
+		if b.rec.Rev == 0 || b.job(id) == nil {
 			b.submitted(id, f)
 			p.Submitted++
 		}
@@ -143,7 +144,7 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		j.end(dead, b.timeOrAppended(f.GetAtUs()), clipDetail(f.GetDetail()))
 		j.reason, j.deadSeq = f.GetReason(), b.ordinal
 		p.DeadLettered++
-		if f.GetCorrects() { // what was accepted is none
+		if f.GetCorrects() { // The earlier verdict is withdrawn.
 			j.basis, j.contradicted, j.verdictSeq, j.verdictPosition, j.verdict = 0, 0, 0, 0, nil
 		}
 		b.keepFact(j)
@@ -204,7 +205,7 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 		f.Spec.KnownChecksum = nil
 		begun, err := proto.Marshal(f)
 		if err != nil {
-			begun = nil // nothing is better than the answer
+			begun = nil // Store nothing rather than reveal a ringer's expected checksum.
 		}
 		j.submitFact = begun
 	}

@@ -15,13 +15,13 @@ const (
 	readLatencies = `SELECT bucket, n FROM latencies WHERE step = ? AND at >= ? AND at < ?`
 )
 
-// bucketsPerOctave makes a bucket 9 % wide: its middle is off by at most 4.5 %.
+// bucketsPerOctave makes each latency bucket 9% wide, so its midpoint is off by at most 4.5%.
 const bucketsPerOctave = 8
 
-// maxBucket holds what took longer than 12 days.
+// maxBucket is the bucket for all latencies above about 12 days.
 const maxBucket = 40 * bucketsPerOctave
 
-// latencyAt is a bucket of durations within a second.
+// A latencyAt identifies a latency bucket of the verdicts in one second.
 type latencyAt struct{ second, bucket int64 }
 
 func bucketOf(us int64) int64 {
@@ -32,7 +32,8 @@ func middleOf(bucket int) time.Duration {
 	return time.Duration(math.Exp2((float64(bucket)+.5)/bucketsPerOctave)) * time.Microsecond
 }
 
-// took notes how long a client's job waited for its verdict. Jobs that test workers say nothing about that.
+// recordLatency records the time from a job's submission to its verdict. It counts only clients'
+// jobs, not the jobs that test workers.
 func (b *batch) recordLatency(j *job) {
 	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD {
 		b.latencies[latencyAt{b.rec.Time.Unix(), bucketOf(j.decided - j.submitted)}]++
@@ -61,13 +62,15 @@ func (b *batch) writeLatencies(ctx context.Context) error {
 	return b.s.w.run(ctx, trimLatencies, stepHour, newest-int64(b.s.opts.PerHour.Seconds()))
 }
 
-// Latency is how long clients' jobs took from their submission to their verdict. The durations are good to 5 %.
+// Latency summarises the time that clients' jobs took from submission to verdict. The durations are
+// accurate to 5%.
 type Latency struct {
-	Jobs     uint64 // that were verified
+	Jobs     uint64 // number of verified jobs
 	P50, P99 time.Duration
 }
 
-// Latency looks at the verdicts of [since, until), in whole minutes, of more than 12 hours in whole hours.
+// Latency returns the latency of the verdicts in [since, until). The range is extended to whole
+// minutes, or to whole hours if it is longer than 12 hours.
 func (m *Model) Latency(ctx context.Context, since, until time.Time) (Latency, error) {
 	step := int64(stepMinute)
 	if until.Sub(since) > 12*time.Hour {
@@ -92,7 +95,8 @@ func (m *Model) Latency(ctx context.Context, since, until time.Time) (Latency, e
 	return l, nil
 }
 
-// quantile is the duration that this share of them did not exceed.
+// quantile returns the duration that the given share of the samples did not exceed. all is the
+// number of samples.
 func quantile(buckets []uint64, all uint64, share float64) time.Duration {
 	rank, seen := uint64(math.Ceil(share*float64(all))), uint64(0)
 	for i, n := range buckets {

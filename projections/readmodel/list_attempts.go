@@ -14,7 +14,8 @@ import (
 const (
 	shownColumns = attemptColumns + `, j.id, j.body`
 
-	// Attempts are rows without a number: walks yield them whole. ?1 place, ?2 how many.
+	// Attempts have no row ID to fetch them by, so these walks return whole rows followed by the
+	// sort key. ?1 is the cursor and ?2 the limit. Outcome 3 is OutcomeReturned.
 	walkAttemptsWorker = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
 	walkAttemptsWorkerReturned = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
@@ -43,7 +44,7 @@ func (r row) listedAttempt() Attempt {
 	return t.Attempt
 }
 
-// errEnough ends a walk.
+// errStopWalk ends an iteration over rows early.
 var errStopWalk = errors.New("enough")
 
 type keyedAttempt struct {
@@ -51,8 +52,11 @@ type keyedAttempt struct {
 	a Attempt
 }
 
-// Attempts lists hand-overs: newest first; those of one job by slot and attempt, the last ones first. Without a worker
-// and with returned ones among the outcomes they come in the order of their jobs, whole jobs a page.
+// Attempts returns a page of attempts, newest first, and the cursor of the next page.
+//
+// If the query has a Job and no Worker, the order is by slot and attempt, descending. If it has
+// neither and its outcomes include OutcomeReturned, the order is by job, and a page may exceed the
+// limit so that it ends with a complete job.
 func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, next string, err error) {
 	if err := checkFilter(len(q.Outcomes)); err != nil {
 		return nil, "", err
@@ -86,12 +90,14 @@ func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, n
 	return rows, next, err
 }
 
-// returned tells whether the query asks for attempts that returned a result: all on the shelf did.
+// includesReturned reports whether the query matches OutcomeReturned, the outcome of every packed
+// attempt.
 func (q *AttemptQuery) includesReturned() bool {
 	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, OutcomeReturned)
 }
 
-// ofShelved are the attempts of a job on the shelf that the query asks for, with their numbers in an order.
+// ofPackedJob returns the matching attempts of a packed job whose sort keys in the given order are
+// below before.
 func (q *AttemptQuery) ofPackedJob(j *packedJob, order byte, before int64) (all []keyedAttempt) {
 	for i := len(j.attempts) - 1; i >= 0 && q.includesReturned(); i-- {
 		t := &j.attempts[i]
@@ -103,7 +109,8 @@ func (q *AttemptQuery) ofPackedJob(j *packedJob, order byte, before int64) (all 
 	return all
 }
 
-// shelf are the first attempts of the shelf that the query asks for, of any job.
+// packedAttempts returns the first matching attempts of all packed jobs. It returns none if the
+// query names a job.
 func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, before int64, limit int) (all []keyedAttempt, err error) {
 	if !q.includesReturned() || q.Job != "" {
 		return nil, nil
@@ -132,7 +139,7 @@ func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, 
 	return all, err
 }
 
-// walks chooses the indexes to walk along.
+// walks returns the index walks that answer the query, and their order.
 func (q *AttemptQuery) walks() (walks []source, order byte) {
 	switch {
 	case q.Job != "" && len(q.Worker) == 0:
@@ -155,7 +162,7 @@ func (q *AttemptQuery) walks() (walks []source, order byte) {
 	return walks, orderCreated
 }
 
-// args are the parameters of a walk behind the place and the limit.
+// args returns the parameters of a walk that follow the cursor and the limit.
 func (q *AttemptQuery) args(w source, job any) []any {
 	switch w.text {
 	case walkAttemptsJob:
@@ -166,7 +173,7 @@ func (q *AttemptQuery) args(w source, job any) []any {
 	return append([]any{q.Worker, job}, w.args...)
 }
 
-// gather merges walks that yield attempts, and what the shelf has.
+// gather merges the results of the walks with the matching packed attempts into one page.
 func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before int64, limit int, walks []source) (rows []Attempt, next string, err error) {
 	all, err := q.packedAttempts(ctx, c, order, before, limit)
 	if err != nil {
@@ -177,7 +184,7 @@ func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before i
 		begin := len(all)
 		most := limit + 1
 		if order == orderByJob {
-			most = limit + maxShownAttempts // a page ends with a whole job
+			most = limit + maxShownAttempts // A page ends with a complete job.
 		}
 		err := c.each(ctx, w.text, append([]any{before, most}, w.args...), func(r row) error {
 			n := r.int(attemptColumnCount + 2)
@@ -196,11 +203,13 @@ func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before i
 	return rows, next, nil
 }
 
-// cut makes a page of attempts; more says that there are others behind them.
+// attemptPage sorts the attempts and returns the first page and the next cursor. more indicates
+// that further attempts exist beyond those in all.
 func attemptPage(all []keyedAttempt, order byte, limit int, more bool) (rows []Attempt, next string) {
 	slices.SortStableFunc(all, func(a, b keyedAttempt) int { return int(min(max(b.n-a.n, -1), 1)) })
 	end := min(limit, len(all))
-	for order == orderByJob && end > 0 && end < len(all) && all[end].n == all[end-1].n { // whole jobs
+	// Do not split a job across pages.
+	for order == orderByJob && end > 0 && end < len(all) && all[end].n == all[end-1].n {
 		end++
 	}
 	if end > 0 && (more || end < len(all)) {

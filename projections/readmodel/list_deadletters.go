@@ -31,13 +31,14 @@ func (r row) deadLetter() DeadLetter {
 	}
 }
 
-// deadSource is a walk that yields dead letters of one reason, or of any.
+// A deadSource is a walk over the dead letters with one reason, or with any reason.
 type deadSource struct {
 	source
 	reason eventv1.DeadLetterReason
 }
 
-// sources are the walks whose union is what the query asks for. Split: each yields dead letters of one reason.
+// sources returns the walks whose union answers the query. If split is set, each walk covers a
+// single reason.
 func (q *DeadLetterQuery) sources(ctx context.Context, c *conn, split bool) (all []deadSource, err error) {
 	from, to := timeRange(q.Since, q.Until)
 	var pipeline any
@@ -82,7 +83,7 @@ func (q *DeadLetterQuery) check() error {
 	return checkFilter(len(q.Reasons), len(q.Kinds), len(q.Tenants))
 }
 
-// DeadLetters lists dead letters.
+// DeadLetters returns a page of dead letters and the cursor of the next page.
 func (m *Model) DeadLetters(ctx context.Context, q DeadLetterQuery) (rows []DeadLetter, next string, err error) {
 	before, limit, err := q.parse(orderDead)
 	if err == nil {
@@ -109,7 +110,8 @@ func (m *Model) DeadLetters(ctx context.Context, q DeadLetterQuery) (rows []Dead
 	return rows, next, err
 }
 
-// CountDeadLetters counts the dead letters that a query would list, by reason. See CountLimit.
+// CountDeadLetters returns the number of dead letters that match the query, by reason. See
+// CountLimit.
 func (m *Model) CountDeadLetters(ctx context.Context, q DeadLetterQuery) (map[eventv1.DeadLetterReason]int64, error) {
 	if err := q.check(); err != nil {
 		return nil, err

@@ -17,7 +17,8 @@ var jobStates = []operatorv1.JobState{open, verified, dead, cancelled, discarded
 const (
 	jobColumns = `seq, id, kind, state, tenant, pipeline, module, submitted, decided, contradicted, reason, body`
 
-	// jobRest are the filters that no index leads with: ?4 kinds, ?5 tenants, ?6 module, ?7 and ?8 time.
+	// jobRest applies the filters that the chosen index may not cover: ?4 kinds, ?5 tenants, ?6
+	// module, ?7 and ?8 time range.
 	jobRest = ` AND (?4 >> kind) & 1 AND (?5 IS NULL OR tenant IN (SELECT value FROM json_each(?5))) AND (?6 IS NULL OR module = ?6)
 		AND submitted >= ?7 AND submitted < ?8`
 	jobOrder = ` AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
@@ -28,8 +29,9 @@ const (
 	walkJobsModule   = `SELECT seq FROM jobs INDEXED BY jobs_module WHERE module = ?9 AND state = ?10` + jobRest + jobOrder
 	walkJobsPipeline = `SELECT seq FROM jobs INDEXED BY jobs_pipeline WHERE pipeline <> '' AND pipeline = ?9 AND state = ?10` + jobRest + jobOrder
 
-	// walkJobsWorker shows a job where the worker got it last; ?9 worker, ?10 states, ?11 pipeline. The plus signs keep
-	// SQLite from looking for a later hand-over among all of the worker's instead of among the job's.
+	// walkJobsWorker lists each job at its latest dispatch to a worker: ?9 worker, ?10 states, ?11
+	// pipeline. The unary plus signs make SQLite search for a later dispatch among the job's
+	// attempts instead of among all of the worker's.
 	walkJobsWorker = `SELECT a.seq, j.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?9 AND a.seq < ?1 AND a.seq >= ?2
 		AND NOT EXISTS (SELECT 1 FROM attempts b WHERE b.job = a.job AND +b.worker = ?9 AND +b.seq > a.seq)
@@ -75,10 +77,11 @@ func (r row) jobAndBody() (JobRow, *jobBody) {
 	return j, &b
 }
 
-// clockSlack is by how much the clocks of those who submit may differ when a range of times is looked up.
-const clockSlack = 5_000_000 // microseconds
+// clockSlack is the clock skew between submitters that a lookup by time range tolerates.
+const clockSlack = 5_000_000 // in microseconds
 
-// jobRange turns a range of times into one of numbers: jobs are numbered nearly in the order of their times.
+// jobRange converts a time range to a range of sequence numbers. This works because jobs are
+// numbered almost in order of submission time.
 func jobRange(ctx context.Context, c *conn, from, to int64) (low, high int64, err error) {
 	low, high = 0, math.MaxInt64
 	if from != math.MinInt64 {
@@ -90,8 +93,9 @@ func jobRange(ctx context.Context, c *conn, from, to int64) (low, high int64, er
 	return low, high, err
 }
 
-// numberAt is behind the last row that is older than a time. Ends yields the first and the last number, after the next
-// row from a number on, with its time.
+// seqAtTime returns, by binary search, the sequence number just after the last row that is older
+// than us. The query ends selects the first and last sequence numbers. The query after selects the
+// number and time of the first row at or after a given number.
 func seqAtTime(ctx context.Context, c *conn, ends, after string, us int64) (int64, error) {
 	var a, b int64
 	if _, err := c.one(ctx, ends, nil, func(r row) { a, b = r.int(0), r.int(1)+1 }); err != nil {
@@ -113,13 +117,14 @@ func seqAtTime(ctx context.Context, c *conn, ends, after string, us int64) (int6
 	return a, nil
 }
 
-// jobSource is a walk that yields jobs of one state, or of any.
+// A jobSource is a walk over the jobs in one state, or in all states.
 type jobSource struct {
 	source
-	state operatorv1.JobState // unspecified: any
+	state operatorv1.JobState // unspecified means all states
 }
 
-// sources are the walks whose union is what the query asks for, below a number. Split: each yields jobs of one state.
+// sources returns the walks whose union answers the query, for sequence numbers below before. If
+// split is set, each walk covers a single state.
 func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int64) ([]jobSource, error) {
 	from, to := timeRange(q.Since, q.Until)
 	rest := []any{mask(q.Kinds), jsonList(q.Tenants), orNone(q.Module), from, to}
@@ -171,7 +176,7 @@ func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int6
 	return all, nil
 }
 
-// kinds are the kinds of jobs that the query asks for and that there are.
+// kinds returns the job kinds that match the query and exist in the database.
 func (q *JobQuery) kinds(ctx context.Context, c *conn) (kinds []int64, err error) {
 	m := mask(q.Kinds)
 	err = c.each(ctx, listKinds, []any{countJobs}, func(r row) error {
@@ -187,7 +192,7 @@ func (q *JobQuery) check() error {
 	return checkFilter(len(q.States), len(q.Kinds), len(q.Tenants))
 }
 
-// Jobs lists jobs; next is empty at the end.
+// Jobs returns a page of jobs and the cursor of the next page, which is empty after the last page.
 func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next string, err error) {
 	order := byte(orderCreated)
 	if len(q.Worker) > 0 {
@@ -215,7 +220,8 @@ func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next strin
 	return rows, next, err
 }
 
-// fetchJobs reads the rows of a page, but for those that a walk along the shelf has already.
+// fetchJobs returns the jobs with the given sequence numbers. It takes packed jobs from c.listed
+// and reads the others.
 func fetchJobs(ctx context.Context, c *conn, seqs []int64) ([]JobRow, error) {
 	rows := make([]JobRow, 0, len(seqs))
 	for _, seq := range seqs {
@@ -283,7 +289,7 @@ func (q *JobQuery) pageByDispatch(ctx context.Context, c *conn, before int64, li
 	return jobs, next, err
 }
 
-// CountJobs counts the jobs that a query would list, by state. See CountLimit.
+// CountJobs returns the number of jobs that match the query, by state. See CountLimit.
 func (m *Model) CountJobs(ctx context.Context, q JobQuery) (map[operatorv1.JobState]int64, error) {
 	if err := q.check(); err != nil {
 		return nil, err
@@ -376,5 +382,5 @@ func (q *JobQuery) countRows(ctx context.Context, c *conn, counts map[operatorv1
 	return nil
 }
 
-// counting is a walk that only counts.
+// counting returns a query that counts the rows of a walk.
 func counting(text string) string { return "SELECT count(*) FROM (" + text + ")" }

@@ -39,7 +39,7 @@ func (r row) pipeline() PipelineRow {
 	}
 }
 
-// pipelineSource is a walk that yields pipelines of one state, or of any.
+// A pipelineSource is a walk over the pipelines in one state, or in all states.
 type pipelineSource struct {
 	source
 	state operatorv1.PipelineState
@@ -65,7 +65,8 @@ func (q *PipelineQuery) sources(split bool) (all []pipelineSource) {
 	return all
 }
 
-// Pipelines lists pipelines; next is empty at the end.
+// Pipelines returns a page of pipelines and the cursor of the next page, which is empty after the
+// last page.
 func (m *Model) Pipelines(ctx context.Context, q PipelineQuery) (rows []PipelineRow, next string, err error) {
 	before, limit, err := q.parse(orderCreated)
 	if err == nil {
@@ -88,7 +89,7 @@ func (m *Model) Pipelines(ctx context.Context, q PipelineQuery) (rows []Pipeline
 	return rows, next, err
 }
 
-// CountPipelines counts the pipelines that a query would list, by state. See CountLimit.
+// CountPipelines returns the number of pipelines that match the query, by state. See CountLimit.
 func (m *Model) CountPipelines(ctx context.Context, q PipelineQuery) (map[operatorv1.PipelineState]int64, error) {
 	if err := checkFilter(len(q.States), len(q.Tenants)); err != nil {
 		return nil, err
@@ -123,7 +124,7 @@ func (m *Model) CountPipelines(ctx context.Context, q PipelineQuery) (map[operat
 	return counts, err
 }
 
-// countInto counts what a walk yields, up to CountLimit.
+// countInto adds the number of rows of a walk to counts[key], up to a total of CountLimit.
 func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, key K, from int64, s source) error {
 	left := CountLimit - counts[key]
 	if left <= 0 {
@@ -137,7 +138,7 @@ func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, k
 	return err
 }
 
-// Pipeline returns one pipeline, or ErrNotFound.
+// Pipeline returns the pipeline with the given ID, or ErrNotFound.
 func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 	p := &Pipeline{Spec: new(eventv1.PipelineSpec)}
 	err := m.read(ctx, func(c *conn) error {
@@ -171,7 +172,7 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 	return p, nil
 }
 
-// fill takes in a stage's row, in the order of backStages.
+// fill sets the stage's progress from a row of loadStages.
 func (s *Stage) fill(r row) {
 	s.Chunks, s.Settled, s.Failed = r.u32(1), r.u32(2), r.u32(3)
 	s.Started, s.Completed = timeOf(r.int(4)), timeOf(r.int(5))
@@ -180,8 +181,8 @@ func (s *Stage) fill(r row) {
 	}
 }
 
-// Chunks lists the chunks [from, from+limit) of a pipeline's stage, in order, at most MaxPage of them. It is empty
-// behind the last one.
+// Chunks returns the chunks [from, from+limit) of a pipeline's stage in order, but at most MaxPage.
+// The result is empty if from is past the last chunk.
 func (m *Model) Chunks(ctx context.Context, pipeline string, stage, from uint32, limit int) (rows []Chunk, err error) {
 	p, err := m.Pipeline(ctx, pipeline)
 	if err != nil {
@@ -204,10 +205,11 @@ func (m *Model) Chunks(ctx context.Context, pipeline string, stage, from uint32,
 	return rows, err
 }
 
-// maxEdits bounds the jobs that are followed from a chunk's first one to the one edited out of it, and so on.
+// maxEdits limits how many replacements are followed from a chunk's original job. Editing a job
+// discards it and submits a replacement.
 const maxEdits = 16
 
-// output is what the verdict in a job's body says.
+// output sets x.Output from the verdict in an encoded jobBody.
 func (x *Chunk) output(body []byte) {
 	var b jobBody
 	decodeBody(&b, body)
@@ -217,7 +219,8 @@ func (x *Chunk) output(body []byte) {
 	}
 }
 
-// read looks for the job that stands for the chunk now.
+// read finds the chunk's current job by following replacements, and sets the chunk's state and
+// output.
 func (x *Chunk) read(ctx context.Context, c *conn) error {
 	for range maxEdits {
 		seq := int64(0)

@@ -25,7 +25,7 @@ const (
 	walkModules    = `SELECT seq, original, position, at, admitted, fact FROM modules WHERE seq < ? ORDER BY seq DESC LIMIT ?`
 )
 
-// Verdicts lists decided jobs.
+// Verdicts returns a page of verified jobs and the cursor of the next page.
 func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, next string, err error) {
 	before, limit, err := q.parse(orderVerdict)
 	if err == nil {
@@ -79,7 +79,7 @@ func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, n
 	return rows, next, err
 }
 
-// shelf are the walks over the verdicts of the shelf.
+// packedSources returns the walks over the matching verdicts of packed jobs.
 func (q *VerdictQuery) packedSources(ctx context.Context, c *conn, before int64) (walks []source, err error) {
 	add := func(list int, value string, fits func(*packedJob) bool) {
 		walks = append(walks, source{packed: &packedWalk{list: list, value: value, before: before, pick: func(j *packedJob, show func(int64, int)) {
@@ -110,7 +110,7 @@ func (v *jobView) verdict() Verdict {
 	}
 }
 
-// Mismatches lists waves that did not agree.
+// Mismatches returns a page of the waves whose results disagreed, and the cursor of the next page.
 func (m *Model) Mismatches(ctx context.Context, p Page) (rows []Mismatch, next string, err error) {
 	before, limit, err := p.parse(orderCreated)
 	if err != nil {
@@ -149,7 +149,7 @@ func (m *Model) Mismatches(ctx context.Context, p Page) (rows []Mismatch, next s
 	return rows, next, err
 }
 
-// Modules lists admitted and refused modules.
+// Modules returns a page of accepted and rejected modules, and the cursor of the next page.
 func (m *Model) Modules(ctx context.Context, p Page) (rows []Module, next string, err error) {
 	before, limit, err := p.parse(orderCreated)
 	if err != nil {

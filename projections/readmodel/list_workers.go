@@ -23,7 +23,7 @@ const (
 	workerByKey        = `SELECT ` + workerColumns + ` FROM workers WHERE key = ?`
 	countWorkerRows    = `SELECT a, b, n FROM counters WHERE what = ? AND scope = ''`
 	walkSessions       = `SELECT seq, id, party, node, connected, ended, why FROM sessions WHERE worker = ? AND seq < ? ORDER BY seq DESC LIMIT ?`
-	maxSearchedWorkers = 100_000 // looked at for one search
+	maxSearchedWorkers = 100_000 // maximum number of rows examined by one search
 )
 
 func (r row) worker() Worker {
@@ -47,12 +47,12 @@ func workerState(i int64) WorkerState {
 	return WorkerDisconnected
 }
 
-// takes tells whether the filters pass a worker.
+// matches reports whether a worker with the given tier and state passes the query's filters.
 func (q *WorkerQuery) matches(tier uint32, s WorkerState) bool {
 	return (len(q.Tiers) == 0 || slices.Contains(q.Tiers, tier)) && (len(q.States) == 0 || slices.Contains(q.States, s))
 }
 
-// stateMask are the states asked for as a mask over their numbers.
+// stateMask returns the query's states as a bit mask over their indexes in WorkerStates.
 func (q *WorkerQuery) stateMask() int64 {
 	numbers := make([]uint8, 0, len(q.States))
 	for _, s := range q.States {
@@ -66,7 +66,7 @@ func (q *WorkerQuery) stateMask() int64 {
 	return mask(numbers)
 }
 
-// tierMask likewise. There are few tiers.
+// tierMask returns the query's tiers as a bit mask. There are few enough tiers to fit.
 func (q *WorkerQuery) tierMask() int64 {
 	numbers := make([]int32, len(q.Tiers))
 	for i, t := range q.Tiers {
@@ -75,7 +75,8 @@ func (q *WorkerQuery) tierMask() int64 {
 	return mask(numbers)
 }
 
-// Workers lists workers, the newest first; with Search in the order of their keys. Next is empty at the end.
+// Workers returns a page of workers and the cursor of the next page, which is empty after the last
+// page. The order is newest first, or by key if q.Search is set.
 func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next string, err error) {
 	if err := checkFilter(len(q.Tiers), len(q.States)); err != nil {
 		return nil, "", err
@@ -128,7 +129,7 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 	return rows, next, err
 }
 
-// keyRange are the keys whose hex begins so.
+// keyRange returns the inclusive range of keys whose hex encoding starts with search.
 func keyRange(search string) (low, high []byte, ok bool) {
 	search = strings.ToLower(search)
 	if len(search) > 64 {
@@ -142,7 +143,7 @@ func keyRange(search string) (low, high []byte, ok bool) {
 func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery) (rows []Worker, next string, err error) {
 	low, high, ok := keyRange(q.Search)
 	if !ok {
-		return nil, "", nil // no key begins so
+		return nil, "", nil // No key has this prefix.
 	}
 	limit := min(q.Limit, MaxPage)
 	if limit <= 0 {
@@ -176,7 +177,8 @@ func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery) (rows []Worker
 	return rows, next, err
 }
 
-// CountWorkers counts the workers that a query would list, by tier and state, in that order.
+// CountWorkers returns the number of workers that match the query, grouped and sorted by tier and
+// then state.
 func (m *Model) CountWorkers(ctx context.Context, q WorkerQuery) (counts []WorkerCount, err error) {
 	if err := checkFilter(len(q.Tiers), len(q.States)); err != nil {
 		return nil, err
@@ -221,7 +223,7 @@ func (q *WorkerQuery) countFound(ctx context.Context, c *conn) (counts []WorkerC
 	return counts, err
 }
 
-// Worker returns one worker, or ErrNotFound.
+// Worker returns the worker with the given public key, or ErrNotFound.
 func (m *Model) Worker(ctx context.Context, key []byte) (*Worker, error) {
 	var w Worker
 	err := m.read(ctx, func(c *conn) error {
@@ -237,7 +239,7 @@ func (m *Model) Worker(ctx context.Context, key []byte) (*Worker, error) {
 	return &w, nil
 }
 
-// Sessions lists a worker's connections.
+// Sessions returns a page of a worker's sessions and the cursor of the next page.
 func (m *Model) Sessions(ctx context.Context, key []byte, p Page) (rows []Session, next string, err error) {
 	before, limit, err := p.parse(orderCreated)
 	if err != nil {

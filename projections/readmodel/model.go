@@ -12,26 +12,27 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// Model is the read model. Queries may be asked from everywhere at any time; each sees the rows of one place in the
-// log.
+// Model is the read model. Its query methods are safe for concurrent use, and each query sees the
+// rows of a single log position.
 //
-// A rebuild is written into a second database beside the first, which goes on answering until the second has reached
-// its place; then it takes the first one's place. A database that is found damaged is deleted at once, and so is one
-// that another version wrote: then queries answer from what has been built so far, and Rebuilding says so.
+// A rebuild requested with Reset is written to a second database. The first keeps serving queries
+// until the second has caught up with it and replaces it. A database that is corrupt or has an
+// incompatible version is instead deleted at once. Queries then see the rows built so far, and
+// Rebuilding reports true.
 type Model struct {
 	path string
 	log  projections.StreamReader
 	opts Options
 
-	mu      sync.RWMutex // held for reading while a query runs, for writing while databases come and go
-	current *store       // answers queries
-	next    *store       // a rebuild; nil: none
+	mu      sync.RWMutex // read-locked during a query; locked while databases are opened, swapped or closed
+	current *store       // the database that serves queries
+	next    *store       // the database being rebuilt, or nil
 	closed  bool
 
-	signalMu sync.Mutex // guards what follows
+	signalMu sync.Mutex // guards the fields below
 	changed  chan struct{}
 	lost     chan struct{}
-	corrupt  *store // found damaged by a query
+	corrupt  *store // the database in which a query found corruption, or nil
 }
 
 var (
@@ -41,8 +42,9 @@ var (
 	_ projections.Loser      = (*Model)(nil)
 )
 
-// Open opens the database at path, or one in memory when path is empty. A database that is missing, damaged, of another
-// log or of another version is deleted and begun anew: the model's place is then before the first event.
+// Open opens the database at path, or an in-memory database if path is empty. If the database is
+// missing or corrupt, or belongs to another log or an incompatible version, Open replaces it with
+// an empty one, and Position returns zero.
 func Open(ctx context.Context, path string, log projections.StreamReader, o Options) (*Model, error) {
 	m := &Model{path: path, log: log, opts: o.withDefaults(), changed: make(chan struct{}), lost: make(chan struct{})}
 	if path != "" {
@@ -60,7 +62,7 @@ func Open(ctx context.Context, path string, log projections.StreamReader, o Opti
 	return m, nil
 }
 
-// openOrBegin opens a database, or begins it when it is of no use.
+// openOrRecreate opens a database, and replaces it with an empty one if it is unusable.
 func (m *Model) openOrRecreate(ctx context.Context, path string) (*store, error) {
 	s, err := openStore(ctx, path, m.log, m.opts)
 	switch {
@@ -69,11 +71,11 @@ func (m *Model) openOrRecreate(ctx context.Context, path string) (*store, error)
 	case err == nil || !needsRebuild(err):
 		return s, err
 	}
-	m.opts.Logger.Warn("read model is of no use, building it anew", "path", path, "error", err)
+	m.opts.Logger.Warn("read model is unusable; rebuilding it from the log", "path", path, "error", err)
 	return m.recreate(ctx, path)
 }
 
-// aim makes a database that holds nothing yet complete where the log ends now.
+// setGoal records that an empty database is partial until it reaches the current end of the log.
 func (m *Model) setGoal(ctx context.Context, s *store) (*store, error) {
 	var err error
 	if s.goal, err = m.head(ctx); err != nil {
@@ -95,7 +97,7 @@ func (m *Model) recreate(ctx context.Context, path string) (*store, error) {
 	return m.setGoal(ctx, s)
 }
 
-// head is the end of the log, where the log can tell it.
+// head returns the last position of the log, or zero if the log has no Head method.
 func (m *Model) head(ctx context.Context) (events.Position, error) {
 	if log, ok := m.log.(interface {
 		Head(ctx context.Context) (events.Position, error)
@@ -105,14 +107,14 @@ func (m *Model) head(ctx context.Context) (events.Position, error) {
 	return 0, nil
 }
 
-// useless tells whether an error means that the database must be built anew.
+// needsRebuild reports whether err means that the database must be rebuilt.
 func needsRebuild(err error) bool {
 	return isCorrupt(err) || errors.Is(err, errOtherVersion) || errors.Is(err, errOtherLog)
 }
 
 func (m *Model) rebuildPath() string { return m.path + ".rebuild" }
 
-// resumeRebuild goes on with a rebuild that was under way when the process ended.
+// resumeRebuild resumes a rebuild that was in progress when the previous process exited.
 func (m *Model) resumeRebuild(ctx context.Context) error {
 	if m.path == "" {
 		return nil
@@ -120,7 +122,7 @@ func (m *Model) resumeRebuild(ctx context.Context) error {
 	if _, err := os.Stat(m.rebuildPath()); errors.Is(err, os.ErrNotExist) {
 		return nil
 	}
-	if m.current.position() == 0 { // nothing to answer from meanwhile
+	if m.current.position() == 0 { // The current database is empty, so a separate rebuild has no benefit.
 		return remove(m.rebuildPath())
 	}
 	next, err := openStore(ctx, m.rebuildPath(), m.log, m.opts)
@@ -135,7 +137,8 @@ func (m *Model) resumeRebuild(ctx context.Context) error {
 	return nil
 }
 
-// Close ends what is under way and releases the database. The runner must have ended.
+// Close waits for running queries and closes the databases. The projection runner must have
+// stopped.
 func (m *Model) Close() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -150,26 +153,27 @@ func (m *Model) Close() error {
 	return err
 }
 
-// Name is "read-model".
+// Name returns "read-model".
 func (m *Model) Name() string { return "read-model" }
 
-// Filter passes all facts.
+// Filter returns a filter that matches all facts.
 func (m *Model) Filter() events.Filter { return events.Filter{} }
 
-// Batch asks the runner for large batches when there is much to do: the more of a job falls into one, the less there is
-// to write.
+// Batch asks the runner for large batches under load. The more of a job's events fall into one
+// batch, the less must be written.
 func (m *Model) Batch() projections.Batch {
 	return projections.Batch{MaxCoalesce: maxCoalesce}
 }
 
-// Position is the place up to which everything was applied: that of the rebuild, if there is one.
+// Position returns the log position up to which all records are applied. During a rebuild, it is
+// the position of the rebuild.
 func (m *Model) Position() events.Position {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.target().position()
 }
 
-// target is the database that is being written. It must be called with the lock held.
+// target returns the database that receives writes. m.mu must be held.
 func (m *Model) target() *store {
 	if m.next != nil {
 		return m.next
@@ -177,20 +181,21 @@ func (m *Model) target() *store {
 	return m.current
 }
 
-// writing returns the database that is being written, and whether the model is closed.
+// writing returns the database that receives writes, and whether the model is closed.
 func (m *Model) writing() (s *store, closed bool) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.target(), m.closed
 }
 
-// Fold takes in records for the next Apply, which also tells of a failure.
+// Fold accumulates records for the next Apply and reports whether that Apply is due. Any error is
+// returned by that Apply.
 func (m *Model) Fold(ctx context.Context, batch []events.Record) (full bool) {
 	s, closed := m.writing()
 	return closed || s.unusable.Load() || s.fold(ctx, batch).full()
 }
 
-// Unfold forgets what Fold has taken in since the last Apply.
+// Unfold discards the records folded since the last Apply.
 func (m *Model) Unfold() {
 	if s, _ := m.writing(); s.folded != nil {
 		s.folded = nil
@@ -198,7 +203,7 @@ func (m *Model) Unfold() {
 	}
 }
 
-// Apply takes in a batch and writes it, with what was folded, in one transaction.
+// Apply writes the given records and all folded records in one transaction.
 func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	s, closed := m.writing()
 	if closed {
@@ -216,7 +221,7 @@ func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 		return fmt.Errorf("read model: %w", err)
 	}
 	if malformed > 0 {
-		m.opts.Logger.Warn("records that do not decode were left out of the read model", "records", malformed, "up_to", uint64(upTo))
+		m.opts.Logger.Warn("read model skipped malformed records", "records", malformed, "up_to", uint64(upTo))
 	}
 	if err := m.finishRebuild(ctx); err != nil {
 		return err
@@ -227,7 +232,7 @@ func (m *Model) Apply(ctx context.Context, batch []events.Record, upTo events.Po
 	return nil
 }
 
-// announce tells those who wait for changes.
+// notifyChanged wakes the receivers of Changed.
 func (m *Model) notifyChanged() {
 	m.signalMu.Lock()
 	defer m.signalMu.Unlock()
@@ -235,36 +240,40 @@ func (m *Model) notifyChanged() {
 	m.changed = make(chan struct{})
 }
 
-// Changed is closed when rows have changed; ask again for the next time.
+// Changed returns a channel that is closed when the rows next change. Call it again to wait for a
+// later change.
 func (m *Model) Changed() <-chan struct{} {
 	m.signalMu.Lock()
 	defer m.signalMu.Unlock()
 	return m.changed
 }
 
-// Lost is closed when a query has found the database damaged: the runner must let the model begin anew.
+// Lost returns a channel that is closed when a query finds the database corrupt. The runner must
+// then call Recover.
 func (m *Model) Lost() <-chan struct{} {
 	m.signalMu.Lock()
 	defer m.signalMu.Unlock()
 	return m.lost
 }
 
-// Rebuilding reports whether a rebuild is under way: rows are of the past, and the newest may be missing.
+// Rebuilding reports whether a rebuild is in progress. If so, query results may be stale or lack
+// the newest rows.
 func (m *Model) Rebuilding() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.next != nil || m.current.partial()
 }
 
-// Partial reports whether queries answer from a database that has not reached the place where the log was when it was
-// begun: what is not in it may exist all the same.
+// Partial reports whether the database that serves queries has not yet reached the position that
+// the log had when the database was created. If so, an entity may exist even though the database
+// lacks it.
 func (m *Model) Partial() bool {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.current.partial()
 }
 
-// read runs a question on the rows of one place.
+// read runs query on a consistent snapshot of the current database.
 func (m *Model) read(ctx context.Context, query func(*conn) error) error {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -285,7 +294,7 @@ func (m *Model) read(ctx context.Context, query func(*conn) error) error {
 	return err
 }
 
-// suspicion notes that a query found damage.
+// reportCorruption records that a query found s corrupt and closes the Lost channel.
 func (m *Model) reportCorruption(s *store) {
 	m.signalMu.Lock()
 	defer m.signalMu.Unlock()

@@ -25,7 +25,7 @@ type tb interface {
 	Cleanup(func())
 }
 
-// openFor opens a model that puts on the shelf what it can.
+// openFor opens a model that, unless o says otherwise, packs every packable job.
 func openFor(t tb, log recordsOf, path string, o Options) *Model {
 	t.Helper()
 	if o.packFrom == 0 {
@@ -53,8 +53,8 @@ func apply(t tb, m *Model, recs []events.Record) {
 	}
 }
 
-// dump writes every row of every table as text, but for where a rebuild is complete. What lies on the shelf, which depends
-// on the batches, is written as if it had rows of its own.
+// dump returns the rows of every table as text, except the checkpoint. Whether a job is packed
+// depends on the batch boundaries, so packed jobs are dumped as if they had their own rows.
 func dump(t tb, s *store) map[string][]string {
 	t.Helper()
 	ctx, tables := context.Background(), map[string][]string{}
@@ -103,7 +103,7 @@ func line[T any](values ...T) string {
 	return l.String()
 }
 
-// onTheShelf are the jobs there, after a look at what leads to them.
+// checkedPackedJobs returns all packed jobs, after verifying the bounds and marks of their rows.
 func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 	t.Helper()
 	ctx := context.Background()
@@ -113,7 +113,7 @@ func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 		jobs, err := decodePackedRow(r.blob(2))
 		for i, j := range jobs {
 			if j.seq < r.int(0) || j.seq <= last || j.verdictSeq > r.int(1) || len(jobs) > jobsPerPackedRow {
-				t.Fatalf("job %d of row %d, most %d, after %d", j.seq, r.int(0), r.int(1), last)
+				t.Fatalf("job %d is out of bounds in row %d (most %d, previous job %d)", j.seq, r.int(0), r.int(1), last)
 			}
 			last = j.seq
 			for m := range marksOf(jobs[i : i+1]) {
@@ -130,7 +130,7 @@ func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(want, have); d != "" {
-		t.Fatalf("entries of the shelf (-want +got):\n%s", d)
+		t.Fatalf("marks of packed rows (-want +got):\n%s", d)
 	}
 	return all
 }
@@ -138,7 +138,7 @@ func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 func sameRows(t tb, want, got *Model) {
 	t.Helper()
 	if want.Position() != got.Position() {
-		t.Fatalf("place %d, want %d", got.Position(), want.Position())
+		t.Fatalf("position %d, want %d", got.Position(), want.Position())
 	}
 	if d := cmp.Diff(dump(t, want.target()), dump(t, got.target())); d != "" {
 		t.Fatalf("rows differ (-want +got):\n%s", d)
@@ -153,8 +153,8 @@ func randomWorld(seed uint64, steps int) *world {
 	return w
 }
 
-// TestCutsDoNotMatter: however the log is cut into batches, and whatever is forgotten between them, the rows are those
-// of one event at a time.
+// TestBatchBoundariesDoNotMatter checks that any division of the log into batches, with or without
+// cache resets, gives the same rows as applying one event at a time.
 func TestBatchBoundariesDoNotMatter(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := randomWorld(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/raceDivisor).Draw(t, "steps"))
@@ -176,7 +176,7 @@ func TestBatchBoundariesDoNotMatter(t *testing.T) {
 	})
 }
 
-// TestRebuild: the rows of a rebuild are those that were there, and queries are answered meanwhile.
+// TestRebuild checks that a rebuild reproduces the same rows and that queries work during it.
 func TestRebuild(t *testing.T) {
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
 		t.Run(name, func(t *testing.T) {
@@ -190,7 +190,7 @@ func TestRebuild(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := m.Reset(t.Context()); err != nil || m.Position() != 0 || !m.Rebuilding() || m.Partial() {
-				t.Fatalf("reset: %v, place %d, rebuilding %v", err, m.Position(), m.Rebuilding())
+				t.Fatalf("Reset: %v, position %d, rebuilding %v", err, m.Position(), m.Rebuilding())
 			}
 			half := len(w.records) / 2
 			apply(t, m, w.records[:half])
@@ -200,7 +200,7 @@ func TestRebuild(t *testing.T) {
 			}
 			apply(t, m, w.records[half:])
 			if m.Rebuilding() {
-				t.Fatal("rebuild does not end")
+				t.Fatal("the rebuild did not finish")
 			}
 			sameRows(t, want, m)
 			if after, _, err := m.Jobs(t.Context(), JobQuery{}); err != nil || len(after) != len(before) {
@@ -210,8 +210,8 @@ func TestRebuild(t *testing.T) {
 	}
 }
 
-// TestFoldingDoesNotMatter: records that are folded, forgotten and folded again give the same rows, and the facts that other
-// projections share stay as they are.
+// TestFoldingDoesNotMatter checks that folding, unfolding and refolding records gives the same
+// rows, and does not modify the decoded facts that other projections share.
 func TestFoldingDoesNotMatter(t *testing.T) {
 	for seed := range uint64(4) {
 		w, rng := randomWorld(seed, 400), rand.New(rand.NewPCG(seed, 2))

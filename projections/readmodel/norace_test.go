@@ -2,5 +2,5 @@
 
 package readmodel
 
-// effort divides the length of the longer stories.
+// raceDivisor divides the length of the longer scenarios.
 const raceDivisor = 1

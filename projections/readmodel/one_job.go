@@ -13,7 +13,8 @@ import (
 )
 
 const (
-	// maxShownAttempts bounds the attempts of one job that are shown: those of its last slots.
+	// maxShownAttempts limits the attempts returned for one job. Those of the highest slots are
+	// kept.
 	maxShownAttempts = 2048
 
 	jobByID     = `SELECT ` + jobColumns + `, begun FROM jobs WHERE id = ?`
@@ -24,7 +25,8 @@ const (
 	attemptColumnCount = 5
 )
 
-// shownAttempt is an attempt with what only its job needs to know.
+// A shownAttempt is an Attempt plus whether its job has recorded the result, which is needed to
+// count votes.
 type shownAttempt struct {
 	Attempt
 	recorded bool
@@ -49,7 +51,7 @@ func (r row) attempt() shownAttempt {
 	return a
 }
 
-// Job returns one job, or ErrNotFound.
+// Job returns the job with the given ID, or ErrNotFound.
 func (m *Model) Job(ctx context.Context, id string) (*Job, error) {
 	var v jobView
 	err := m.read(ctx, func(c *conn) error { return v.read(ctx, c, id) })
@@ -59,14 +61,14 @@ func (m *Model) Job(ctx context.Context, id string) (*Job, error) {
 	return v.finish(), nil
 }
 
-// jobView puts a job together from its rows.
+// A jobView assembles a Job from its rows.
 type jobView struct {
 	job      Job
 	attempts []shownAttempt
 	waves    []Wave
 	failed   map[uint32]eventv1.SlotFailure
 
-	decided events.Position // of the verdict
+	decided events.Position // log position of the verdict
 }
 
 func (v *jobView) read(ctx context.Context, c *conn, id string) error {
@@ -106,7 +108,7 @@ func (v *jobView) read(ctx context.Context, c *conn, id string) error {
 	return err
 }
 
-// begin takes in the job's row.
+// loadRow initialises the view from the job's row.
 func (v *jobView) loadRow(r row) {
 	var b *jobBody
 	v.job.JobRow, b = r.jobAndBody()
@@ -122,7 +124,7 @@ func (v *jobView) loadRow(r row) {
 	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: begun.GetFirstSlot(), Slots: begun.GetSlots(), Opened: v.job.Submitted}}
 }
 
-// unshelve takes in a job of the shelf.
+// loadPacked initialises the view from a packed job.
 func (v *jobView) loadPacked(j *packedJob) {
 	v.loadRow(j.row())
 	for i := max(0, len(j.attempts)-maxShownAttempts); i < len(j.attempts); i++ {
@@ -157,7 +159,7 @@ func (v *jobView) applyFact(fact events.Fact, at int64) {
 	}
 }
 
-// finish draws the slots and the votes.
+// finish derives the slots and votes and returns the completed Job.
 func (v *jobView) finish() *Job {
 	j := &v.job
 	j.Waves = v.waves
@@ -209,7 +211,7 @@ func (v *jobView) vote(votes map[string]*Vote, results map[string][]quorum.Resul
 	votes[key].Slots = append(votes[key].Slots, a.Slot)
 }
 
-// state names where a slot stands.
+// setSlotState derives a slot's state from its last attempt and the job's state.
 func (v *jobView) setSlotState(a *Assignment) {
 	reason, failed := v.failed[a.Slot]
 	var last Outcome

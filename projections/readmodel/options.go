@@ -5,28 +5,30 @@ import (
 	"time"
 )
 
-// Options tune a read model. The zero value is right for most.
+// Options configures a Model. The zero value suits most uses.
 type Options struct {
-	// ClosedJobs is how many verified, cancelled and discarded jobs are kept, with their attempts; the oldest are
-	// forgotten first. Open and dead-lettered jobs stay for as long as they are. Default: 1,000,000 (300 bytes
-	// to 1.5 KiB each); negative: all.
+	// ClosedJobs is the number of verified, cancelled and discarded jobs to keep, with their
+	// attempts. The oldest are pruned first. Open and dead-lettered jobs are never pruned. The
+	// default is 1,000,000, at 300 bytes to 1.5 KiB each. A negative value keeps all.
 	ClosedJobs int
-	// ClosedPipelines likewise. Default: 100,000.
+	// ClosedPipelines is the number of ended pipelines to keep. The default is 100,000. A negative
+	// value keeps all.
 	ClosedPipelines int
-	// Workers is how many workers are kept. Beyond that, those known longest are forgotten unless they are connected,
-	// draining or banned. Default: 100,000.
+	// Workers is the number of workers to keep. Beyond it, the earliest registered workers are
+	// pruned, unless they are connected, draining or banned. The default is 100,000.
 	Workers int
-	// Sessions is how many sessions of each worker are kept. Default: 100.
+	// Sessions is the number of sessions to keep per worker. The default is 100.
 	Sessions int
-	// PerSecond, PerMinute and PerHour are for how long the throughput is kept in steps of that size.
-	// Defaults: 6 hours, 14 days, 5 years.
+	// PerSecond, PerMinute and PerHour are the retention periods of the throughput series at each
+	// resolution. The defaults are 6 hours, 14 days and 5 years.
 	PerSecond, PerMinute, PerHour time.Duration
-	// Readers is how many pages are read at the same time. Default: 4.
+	// Readers is the number of queries that can run concurrently. The default is 4.
 	Readers int
-	// Logger hears of databases that had to be built anew. Default: slog.Default().
+	// Logger receives warnings, such as that a database had to be rebuilt. The default is
+	// slog.Default().
 	Logger *slog.Logger
 
-	packFrom int // tests lower it
+	packFrom int // overrides minJobsToPack in tests
 }
 
 func (o Options) withDefaults() Options {

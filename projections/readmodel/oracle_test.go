@@ -21,7 +21,7 @@ import (
 
 var ignoreUnexported = protocmp.Transform()
 
-// TestRowsSayWhatTheRoomsSay holds what is shown of every entity against the state that its own room folds.
+// TestRowsMatchEntityState compares the query results for every entity with the entity's own state.
 func TestRowsMatchEntityState(t *testing.T) {
 	for seed := range uint64(2) {
 		w := randomWorld(100+seed, 1800/raceDivisor)
@@ -102,7 +102,7 @@ func checkJob(t *testing.T, w *world, m *Model, id string, s jobroom.State) {
 	checkVotes(t, s, got)
 }
 
-// checkVotes holds the votes against the results that the job has counted.
+// checkVotes compares the votes with the results that the job has counted.
 func checkVotes(t *testing.T, s jobroom.State, got *Job) {
 	t.Helper()
 	want := map[string]int{}
@@ -132,7 +132,7 @@ func checkSlot(t *testing.T, w *world, s jobroom.State, j *Job, got *Assignment)
 	l := w.alive[actors.SlotAddress(j.ID, got.Slot)]
 	if l == nil || l.next == 0 {
 		if len(got.Attempts) > 0 {
-			t.Fatalf("job %s slot %d: attempts out of nowhere", j.ID, got.Slot)
+			t.Fatalf("job %s slot %d: has attempts but no events", j.ID, got.Slot)
 		}
 		return
 	}
@@ -195,7 +195,7 @@ func checkPipeline(t *testing.T, m *Model, id string, s pipelineroom.State) {
 	}
 }
 
-// checkCounts holds the counters against the rows.
+// checkCounts compares the counts with the listed rows.
 func checkCounts(t *testing.T, w *world, m *Model) {
 	t.Helper()
 	ctx := t.Context()
@@ -241,7 +241,7 @@ func checkCounts(t *testing.T, w *world, m *Model) {
 			q.After = next
 		}
 		if d := cmp.Diff(want, got); d != "" {
-			t.Fatalf("%s: rows against counts (-rows +counts):\n%s", x.name, d)
+			t.Fatalf("%s: counts differ from rows (-rows +counts):\n%s", x.name, d)
 		}
 		if n := expected(w, x.q); n != len(seen) {
 			t.Fatalf("%s: %d jobs, want %d", x.name, len(seen), n)
@@ -249,7 +249,7 @@ func checkCounts(t *testing.T, w *world, m *Model) {
 	}
 }
 
-// expected counts the jobs that a query asks for, out of the rooms.
+// expected returns the number of jobs that match a query, according to the entities' states.
 func expected(w *world, q JobQuery) int {
 	n := 0
 	for to, l := range w.alive {

@@ -2,26 +2,27 @@ package readmodel
 
 import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 
-// Outcome is what became of a hand-over.
+// Outcome is the state or final result of an attempt.
 type Outcome uint8
 
-// The outcomes. Those from OutcomeReturned on have ended, those from OutcomeRejected on are losses.
+// These are the outcomes. OutcomeReturned and all later values mean that the attempt has ended.
+// OutcomeRejected and all later values mean that it was lost.
 const (
 	OutcomeDispatched Outcome = iota + 1
 	OutcomeRunning
 	OutcomeReturned
-	OutcomeCancelled // no longer needed
-	OutcomeRejected  // the result was refused
+	OutcomeCancelled // The result was no longer needed.
+	OutcomeRejected  // The result was rejected.
 	OutcomeAckTimeout
 	OutcomeExecutionTimeout
 	OutcomeSocketDropped
-	OutcomeWorkerFailed // the worker itself said that it could not run the task
-	OutcomeProtocol     // the session was closed for a breach of the wire protocol
+	OutcomeWorkerFailed // The worker reported that it could not run the task.
+	OutcomeProtocol     // The session was closed for a protocol violation.
 	OutcomeBanned
 	OutcomeDrained
-	OutcomeNotResumed  // after a restart of the orchestrator the worker did not have the task
-	OutcomeUndelivered // the session was gone before delivery began
-	OutcomeStripped    // for a reason that has no name here
+	OutcomeNotResumed  // The worker did not have the task after the orchestrator restarted.
+	OutcomeUndelivered // The session ended before delivery began.
+	OutcomeStripped    // The task was taken from the worker for another reason.
 )
 
 var outcomeNames = [...]string{
@@ -32,7 +33,7 @@ var outcomeNames = [...]string{
 	OutcomeUndelivered: "undelivered", OutcomeStripped: "stripped",
 }
 
-// Outcomes are all of them.
+// Outcomes returns all outcomes.
 func Outcomes() []Outcome {
 	all := make([]Outcome, 0, len(outcomeNames))
 	for o := OutcomeDispatched; o <= OutcomeStripped; o++ {
@@ -41,7 +42,7 @@ func Outcomes() []Outcome {
 	return all
 }
 
-// String names the outcome as programs know it, for example "ack_timeout".
+// String returns the outcome's machine-readable name, such as "ack_timeout".
 func (o Outcome) String() string {
 	if o >= OutcomeDispatched && o <= OutcomeStripped {
 		return outcomeNames[o]
@@ -52,7 +53,8 @@ func (o Outcome) String() string {
 // Ended reports whether the worker no longer has the task.
 func (o Outcome) Ended() bool { return o >= OutcomeReturned }
 
-// Lost reports whether the hand-over came to nothing.
+// Lost reports whether the attempt failed to produce a usable result. A cancelled attempt is not
+// lost.
 func (o Outcome) Lost() bool { return o >= OutcomeRejected }
 
 func outcomeOf(r eventv1.StripReason) Outcome {

@@ -12,37 +12,44 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The shelf holds jobs about which there is hardly more to say: they began and were verified within one batch, and
-// nothing went wrong. Many of them are one row, compressed, with one entry in an index for all that have a value in
-// common, where a job with its attempts is three rows and twelve entries else. All that was recorded of such a job lies
-// within its batch, so that rows of the shelf are in order by whatever a list is sorted by, but for those of one batch.
+// A job that is submitted and verified within one batch, without any incident, is stored in packed
+// form. Up to jobsPerPackedRow such jobs share one compressed row of the shelf table, and one index
+// entry (a mark) for each value that they have in common. An unpacked job with its attempts takes
+// three rows and twelve index entries.
 //
-// A job of which a later fact speaks leaves the shelf for rows of its own.
+// All records of a packed job are within its batch. Packed rows of different batches are therefore
+// in order by every sort key that a list uses; only rows of the same batch can overlap.
+//
+// If a later fact changes a packed job, the job is removed from its packed row and gets rows of its
+// own.
 const (
-	// shelfJobs is how many jobs are one row. A page decodes whole rows: more would make lists slower.
+	// jobsPerPackedRow is the maximum number of jobs in a packed row. A query decodes whole rows,
+	// so a larger value would slow down lists.
 	jobsPerPackedRow = 64
-	// shelveFrom is how many there must be in a batch: fewer are cheap enough as rows of their own, and quicker to read.
+	// minJobsToPack is the number of packable jobs that a batch needs for packing. Fewer jobs are
+	// cheap enough to write as separate rows, which are faster to read.
 	minJobsToPack = 32
-	// maxShelved bounds the bytes of a job and its attempts there, as far as they are of no fixed size.
+	// maxPackedJobBytes limits the total size of the variable-length fields of a packed job and its
+	// attempts.
 	maxPackedJobBytes = 8 << 10
-	// maxShelf bounds a row.
+	// maxPackedRowBytes limits the decompressed size of a packed row.
 	maxPackedRowBytes = jobsPerPackedRow * (maxPackedJobBytes + 8<<10)
-	// maxShelvedTries bounds the attempts of a job there.
+	// maxPackedAttempts limits the number of attempts of a packed job.
 	maxPackedAttempts = 16
 )
 
-// Lists of rows of the shelf: those that have a job with this value.
+// These are the attributes by which packed rows are indexed, stored in shelf_marks.list.
 const (
-	markKind     = iota + 1
-	markTenant   // and kind
-	markModule   //
-	markPipeline // jobs that were submitted alone have none
-	markWorker   // of an attempt
-	markIDPrefix // of its id
+	markKind   = iota + 1
+	markTenant // tenant and kind together
+	markModule
+	markPipeline // omitted for jobs outside a pipeline
+	markWorker   // worker of any attempt
+	markIDPrefix // first idPrefixLen bytes of the job ID
 )
 
-// stemLen is how much of an id leads to its row. Ids that tell the time share it for 8 ms, so that a row needs few entries;
-// hashed ones share it with nobody.
+// idPrefixLen is the length of the job ID prefix that is indexed. Time-based IDs share a prefix for
+// 8 ms, so a row needs few entries. Hashed IDs each have their own.
 const idPrefixLen = 9
 
 func idPrefix(id string) string { return id[:min(len(id), idPrefixLen)] }
@@ -57,7 +64,7 @@ const (
 	packedRowOfSeq   = `SELECT first, data FROM shelf WHERE first <= ? ORDER BY first DESC LIMIT 1`
 )
 
-// shelved is a job on the shelf: the values of its row, and those of its attempts.
+// A packedJob is a job in a packed row, with the column values of the job and its attempts.
 type packedJob struct {
 	seq                            int64
 	id, tenant, pipeline           string
@@ -65,7 +72,7 @@ type packedJob struct {
 	module                         []byte
 	submitted, decided, verdictSeq int64
 	body, submitFact               []byte
-	attempts                       []packedAttempt // by slot and attempt
+	attempts                       []packedAttempt // sorted by slot and attempt
 }
 
 type packedAttempt struct {
@@ -100,7 +107,8 @@ func (j *packedJob) fields(c *coder) {
 	}
 }
 
-// room is memory for attempts that are about to be read. What the bytes cannot hold is not there.
+// allocAttempts returns memory for n attempts that are about to be decoded. It caps n at the
+// remaining input size, so a corrupt count cannot cause a huge allocation.
 func (c *coder) allocAttempts(n int) []packedAttempt {
 	n = min(n, len(c.bytes))
 	if n > len(c.attempts) {
@@ -111,35 +119,35 @@ func (c *coder) allocAttempts(n int) []packedAttempt {
 	return t
 }
 
-// row is what fetchJob yields for a job with rows of its own, and the fact that began it.
+// row returns the job in the form of a result row of jobByID.
 func (j *packedJob) row() row {
 	return row{
 		j.seq, j.id, int64(j.kind), int64(verified), j.tenant, j.pipeline, j.module, j.submitted, j.decided, int64(0), int64(0), j.body, j.submitFact,
 	}
 }
 
-// try is what walks over attempts yield.
+// attemptRow returns attempt i in the form of a result row with shownColumns.
 func (j *packedJob) attemptRow(i int) row {
 	t := &j.attempts[i]
 	return row{int64(t.slot), int64(t.attempt), t.worker, int64(OutcomeReturned), t.body, j.id, j.body}
 }
 
-// mark is an entry in a list.
+// A mark is an attribute value under which a packed row is indexed.
 type mark struct {
 	list  int
 	value string
 }
 
-// tenantMark is the value in the list of tenants.
+// tenantMark returns the value for markTenant, or for markKind if tenant is empty.
 func tenantMark(tenant string, kind int64) string {
 	return string(binary.AppendVarint(nil, kind)) + tenant
 }
 
-// marksOf are the lists that a row with these jobs is in.
+// marksOf returns the marks of a packed row that holds the given jobs.
 func marksOf(jobs []packedJob) map[mark]bool {
 	all := make(map[mark]bool)
 	add := func(list int, value []byte) {
-		if !all[mark{list, string(value)}] { // looking needs no copy of the value
+		if !all[mark{list, string(value)}] { // A lookup, unlike an assignment, does not allocate the string.
 			all[mark{list, string(value)}] = true
 		}
 	}
@@ -161,7 +169,8 @@ func marksOf(jobs []packedJob) map[mark]bool {
 	return all
 }
 
-// packShelf makes the value of a row; raw is memory to use again, and holds the value until then.
+// encodePackedRow encodes and compresses jobs, using raw as scratch space. It returns the encoded
+// row and the grown buffer. The row is valid until that buffer is reused.
 func encodePackedRow(jobs []packedJob, raw []byte) (data, used []byte) {
 	c := coder{bytes: raw[:0], writes: true}
 	for i := range jobs {
@@ -173,7 +182,7 @@ func encodePackedRow(jobs []packedJob, raw []byte) (data, used []byte) {
 
 func decodePackedRow(data []byte) ([]packedJob, error) {
 	if n, err := s2.DecodedLen(data); err != nil || n > maxPackedRowBytes {
-		return nil, &corruptionError{"shelf", "a row of no possible size"}
+		return nil, &corruptionError{"shelf", "a packed row has an invalid size"}
 	}
 	raw, err := s2.Decode(nil, data)
 	if err != nil {
@@ -188,7 +197,7 @@ func decodePackedRow(data []byte) ([]packedJob, error) {
 	return jobs, nil
 }
 
-// plain tells whether a job may go to the shelf.
+// packable reports whether a job can be stored in a packed row.
 func (b *batch) packable(j *job) bool {
 	if j.seq <= b.s.checkpoint.ordinal || j.hasFacts || j.state != verified || j.contradicted > 0 || j.refereeing {
 		return false
@@ -203,7 +212,7 @@ func (b *batch) packable(j *job) bool {
 	return size <= maxPackedJobBytes && len(j.loaded) <= maxPackedAttempts
 }
 
-// shelve puts the plain jobs of the batch on the shelf, if they are enough.
+// packJobs writes the batch's packable jobs as packed rows, if there are enough of them.
 func (b *batch) packJobs(ctx context.Context) error {
 	var packable []*job
 	for _, j := range b.jobs {
@@ -238,15 +247,16 @@ func (b *batch) packJobs(ctx context.Context) error {
 	return nil
 }
 
-// markChange puts a row of the shelf into a list, or takes it out.
+// A markChange adds a mark to a packed row or removes one.
 type markChange struct {
 	mark
 	first     int64
 	statement string // insertMark or deleteMark
-	nth       int    // of the batch
+	nth       int    // order of the change within the batch
 }
 
-// writeMarks makes all changes in one pass over the index, where hashed ids touch every page.
+// writeMarks applies all mark changes in index order, in one pass. This matters because hashed IDs
+// touch every page of the index.
 func (b *batch) writeMarks(ctx context.Context) error {
 	slices.SortFunc(b.marks, func(x, y markChange) int {
 		return cmp.Or(x.list-y.list, strings.Compare(x.value, y.value), cmp.Compare(x.first, y.first), x.nth-y.nth)
@@ -263,7 +273,8 @@ func (b *batch) changeMark(statement string, m mark, first int64) {
 	b.marks = append(b.marks, markChange{m, first, statement, len(b.marks)})
 }
 
-// shelf is the job as it lies on the shelf, in memory that the caller uses again.
+// toPacked converts the job to its packed form. The result points into bodies and tries, which the
+// caller reuses.
 func (j *job) toPacked(bodies *coder, tries []packedAttempt) packedJob {
 	x := packedJob{
 		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
@@ -281,7 +292,8 @@ func (j *job) toPacked(bodies *coder, tries []packedAttempt) packedJob {
 	return x
 }
 
-// readShelved reads a job back from the shelf, where it stays until something changes it.
+// readPacked loads a packed job, or returns nil if there is none. The job stays in its packed row
+// until it is modified.
 func (s *store) readPacked(ctx context.Context, id string) (*job, error) {
 	x, err := s.w.findPackedJob(ctx, id)
 	if x == nil || err != nil {
@@ -300,7 +312,8 @@ func (s *store) readPacked(ctx context.Context, id string) (*job, error) {
 	return j, nil
 }
 
-// unshelve takes the jobs that the batch has changed off the shelf, to be written as rows.
+// unpackChangedJobs removes the jobs that the batch modified from their packed rows, so that they
+// are written as separate rows.
 func (b *batch) unpackChangedJobs(ctx context.Context) error {
 	var seqs []int64
 	for _, j := range b.jobs {
@@ -317,7 +330,7 @@ func (b *batch) unpackChangedJobs(ctx context.Context) error {
 	return b.removePacked(ctx, seqs)
 }
 
-// takeOff removes jobs from the shelf. Their numbers are in order.
+// removePacked removes jobs from their packed rows. seqs must be sorted.
 func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 	for len(seqs) > 0 {
 		left := len(seqs)
@@ -340,7 +353,7 @@ func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 			seqs = seqs[1:]
 		}
 		if len(seqs) == left {
-			return &corruptionError{"shelf", "a job is not where its id says"}
+			return &corruptionError{"shelf", "a packed job is missing from its row"}
 		}
 		if err := b.rewritePackedRow(ctx, first, jobs, remaining); err != nil {
 			return err
@@ -349,7 +362,8 @@ func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 	return nil
 }
 
-// leave writes a row of the shelf anew with those of its jobs that stay.
+// rewritePackedRow replaces a packed row that held jobs with one that holds only remaining, and
+// deletes the marks that no longer apply. It deletes the row if no job remains.
 func (b *batch) rewritePackedRow(ctx context.Context, first int64, jobs, remaining []packedJob) error {
 	kept := marksOf(remaining)
 	for m := range marksOf(jobs) {

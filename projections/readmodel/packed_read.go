@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// Rows of the shelf that begin before ?1 and not before ?2, the newest first.
+	// These walks select the packed rows whose first column is in [?2, ?1), newest first.
 	walkPackedRows = `SELECT first, most, data FROM shelf WHERE first < ?1 AND first >= ?2 ORDER BY first DESC`
 	walkMarkedRows = `SELECT s.first, s.most, s.data FROM shelf_marks k CROSS JOIN shelf s ON s.first = k.first
 		WHERE k.list = ?3 AND k.value = ?4 AND k.first < ?1 AND k.first >= ?2 ORDER BY k.first DESC`
@@ -19,10 +19,10 @@ const (
 	packedRowEnds  = `SELECT coalesce(min(first), 0), coalesce(max(first), 0) FROM (SELECT * FROM (SELECT first FROM shelf ORDER BY first LIMIT 1) UNION ALL SELECT * FROM (SELECT first FROM shelf ORDER BY first DESC LIMIT 1))`
 )
 
-// keptRows is how many rows of the shelf a question keeps unpacked.
+// cachedPackedRows is the number of decoded packed rows that one query caches.
 const cachedPackedRows = 32
 
-// unpacked are the jobs of a row of the shelf, kept for as long as the question lasts.
+// decodeCached returns the jobs of a packed row and caches them for the rest of the query.
 func (c *conn) decodeCached(first int64, data []byte) ([]packedJob, error) {
 	if jobs := c.packedRows[first]; jobs != nil {
 		return jobs, nil
@@ -38,7 +38,7 @@ func (c *conn) decodeCached(first int64, data []byte) ([]packedJob, error) {
 	return jobs, nil
 }
 
-// shelved is a job that lies on the shelf, nil if it does not.
+// findPackedJob returns the packed job with the given ID, or nil if there is none.
 func (c *conn) findPackedJob(ctx context.Context, id string) (found *packedJob, err error) {
 	w := &packedWalk{list: markIDPrefix, value: idPrefix(id), before: math.MaxInt64}
 	err = c.eachPackedRow(ctx, w, func(_ int64, unpack func() ([]packedJob, error)) error {
@@ -54,27 +54,30 @@ func (c *conn) findPackedJob(ctx context.Context, id string) (found *packedJob, 
 	return found, err
 }
 
-// shelfWalk goes through a list of the shelf, from the newest down.
+// A packedWalk is a scan of the packed rows that have a given mark, from the newest down.
 type packedWalk struct {
-	list   int // 0: all
+	list   int // attribute of the mark; 0 scans all rows
 	value  string
-	before int64 // numbers below this one are shown
-	// Rows are looked at that begin in [begin, end). An end of 0 is none.
+	before int64 // exclusive upper bound of the sort keys
+	// Only rows whose first column is in [begin, end) are scanned. An end of 0 means no bound.
 	begin, end int64
-	// pick names what a list shows of a job: the number that the list is sorted by, and which attempt it is, if any.
+	// pick calls show for each list item that a job contributes, with the item's sort key and, if
+	// it is an attempt, the attempt's index.
 	pick func(j *packedJob, show func(n int64, try int))
-	// byJob: the numbers are those of the jobs, so that no row has a greater one than the row before.
+	// byJob is set if the sort keys are job sequence numbers. The rows are then strictly ordered,
+	// so the walk can stop as soon as it has enough items.
 	byJob bool
 }
 
-// onShelf is what a walk shows.
+// A packedItem is a list item found by a packedWalk.
 type packedItem struct {
 	n       int64
 	job     *packedJob
 	attempt int
 }
 
-// eachRow hands over rows of the shelf until it is told that there were enough.
+// eachPackedRow calls yield for each row of the walk, until yield returns errStopWalk or another
+// error. The row is decoded only if yield calls jobs.
 func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxSeq int64, jobs func() ([]packedJob, error)) error) error {
 	end := w.before
 	if w.end > 0 {
@@ -93,7 +96,8 @@ func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxS
 	return err
 }
 
-// walk returns what comes first in a list, down to the number from, at least so many if there are.
+// walkPacked returns the newest items of a walk with sort keys of at least from, in descending
+// order. It returns at least limit items if there are that many, and may return more.
 func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit int) (found []packedItem, err error) {
 	newestFirst := func(a, b packedItem) int { return int(min(max(b.n-a.n, -1), 1)) }
 	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
@@ -121,7 +125,8 @@ func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit 
 	return found, err
 }
 
-// count is how many a list has down to the number from, at most limit.
+// countPacked returns the number of items of a walk, up to limit. It stops at the first row whose
+// sort keys are all below from.
 func (c *conn) countPacked(ctx context.Context, w *packedWalk, from, limit int64) (n int64, err error) {
 	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
 		if most < from {
@@ -139,7 +144,7 @@ func (c *conn) countPacked(ctx context.Context, w *packedWalk, from, limit int64
 	return min(n, limit), err
 }
 
-// fits tells whether a query asks for a job on the shelf, but for its state and worker.
+// matches reports whether a packed job passes the query's filters other than States and Worker.
 func (q *JobQuery) matches(j *packedJob) bool {
 	from, to := timeRange(q.Since, q.Until)
 	return mask(q.Kinds)>>int64(j.kind)&1 != 0 && (q.Tenants == nil || slices.Contains(q.Tenants, j.tenant)) &&
@@ -147,13 +152,13 @@ func (q *JobQuery) matches(j *packedJob) bool {
 		j.submitted >= from && j.submitted < to
 }
 
-// shelf are the walks that yield what a query asks for of the shelf, where it is not about a worker: jobs with numbers
-// below before.
+// packedWalks returns the walks over the packed jobs that match a query without Worker and have
+// sequence numbers below before. If all is set, a single walk covers every row.
 func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all bool, before int64) (walks []*packedWalk, err error) {
 	begin, end := int64(0), int64(math.MaxInt64)
 	if !q.Since.IsZero() {
 		begin, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Since.UnixMicro()-clockSlack)
-		begin-- // the last row that begins before that time may end after it
+		begin-- // The last row that starts before that time may contain later jobs.
 	}
 	if !q.Until.IsZero() && err == nil {
 		end, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Until.UnixMicro()+clockSlack)
@@ -190,7 +195,8 @@ func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all 
 	return walks, nil
 }
 
-// handedTo walks over the jobs of the shelf that a worker got, by the hand-over that was its last.
+// packedWorkerWalk returns the walk over the packed jobs that were dispatched to q.Worker, keyed by
+// each job's latest dispatch to it.
 func (q *JobQuery) packedWorkerWalk(before int64) *packedWalk {
 	return &packedWalk{list: markWorker, value: string(q.Worker), before: before, pick: func(j *packedJob, show func(int64, int)) {
 		if mask(q.States)>>int64(verified)&1 == 0 || !q.matches(j) {

@@ -18,10 +18,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// shelfless keeps every job in rows of its own.
+// noPacking stores every job in its own rows.
 var noPacking = Options{Logger: quiet.Logger, packFrom: math.MaxInt}
 
-// busy is a world in which most jobs go well, some do not, and some verdicts are spoken of again later.
+// busy returns a world in which most jobs succeed, some fail, and some get further facts after
+// their verdict.
 func busy(t *testing.T) *world {
 	w := randomWorld(31, 2500/raceDivisor+500)
 	w.work()
@@ -50,14 +51,14 @@ func busy(t *testing.T) *world {
 			w.write(stream, &eventv1.ReplicaFailed{Slot: 1})
 		}
 		if job < len(w.records) {
-			w.records[job].Rev = 1000 // not the begin of a stream
+			w.records[job].Rev = 1000 // Revision 0 would mark the start of a stream.
 		}
 	}
 	return w
 }
 
-// TestShelfShowsTheSame: every list, count and search answers the same, whether jobs are on the shelf or have rows of
-// their own.
+// TestPackingDoesNotChangeResults checks that every list, count and search returns the same with
+// and without packing.
 func TestPackingDoesNotChangeResults(t *testing.T) {
 	w := busy(t)
 	want, got := openFor(t, w.records, "", noPacking), openFor(t, w.records, "", quiet)
@@ -67,7 +68,7 @@ func TestPackingDoesNotChangeResults(t *testing.T) {
 	}
 	sameRows(t, want, got)
 	if n := len(checkedPackedJobs(t, got.current)); n < 200 || len(checkedPackedJobs(t, want.current)) > 0 {
-		t.Fatalf("%d jobs on the shelf", n)
+		t.Fatalf("%d packed jobs, want at least 200, and none without packing", n)
 	}
 	all := pages(t, MaxPage, func(p Page) ([]JobRow, string, error) { return want.Jobs(t.Context(), JobQuery{Page: p}) })
 	since, until := all[len(all)*3/4].Submitted, all[len(all)/4].Submitted
@@ -92,7 +93,7 @@ func TestPackingDoesNotChangeResults(t *testing.T) {
 	}
 	attempts := map[string]AttemptQuery{
 		"worker": {Worker: w.keys[3]}, "returned by a worker": {Worker: w.keys[3], Outcomes: []Outcome{OutcomeReturned, OutcomeRejected}},
-		"odd ones of a worker": {Worker: w.keys[3], Outcomes: []Outcome{OutcomeRejected, OutcomeDispatched}}, "odd": {Outcomes: []Outcome{OutcomeRejected}},
+		"other outcomes of a worker": {Worker: w.keys[3], Outcomes: []Outcome{OutcomeRejected, OutcomeDispatched}}, "odd": {Outcomes: []Outcome{OutcomeRejected}},
 	}
 	for _, j := range all[:min(len(all), 80)] {
 		attempts["job "+j.ID] = AttemptQuery{Job: j.ID}
@@ -135,21 +136,22 @@ func TestPackingDoesNotChangeResults(t *testing.T) {
 	}
 }
 
-// same asks two models, for small pages and for large ones.
+// same runs a query on two models, with a small and a large page size, and compares the results.
 func same(t *testing.T, what string, want, got *Model, ask func(m *Model, limit int) any) {
 	t.Helper()
 	for _, limit := range []int{7, MaxPage} {
 		a, b := ask(want, limit), ask(got, limit)
-		if reflect.DeepEqual(a, b) { // much quicker
+		if reflect.DeepEqual(a, b) { // This is much faster than cmp.Diff.
 			continue
 		}
 		if d := cmp.Diff(a, b, protocmp.Transform()); d != "" {
-			t.Fatalf("%s, pages of %d (-rows +shelf):\n%s", what, limit, d)
+			t.Fatalf("%s, pages of %d (-unpacked +packed):\n%s", what, limit, d)
 		}
 	}
 }
 
-// wholeJobs turns all pages of a list whose pages end with a whole job.
+// wholeJobs returns the attempts of all pages. Unlike pages, it allows a page to exceed the limit
+// to complete a job.
 func wholeJobs(t *testing.T, m *Model, q AttemptQuery) (all []Attempt) {
 	t.Helper()
 	for {
@@ -162,7 +164,8 @@ func wholeJobs(t *testing.T, m *Model, q AttemptQuery) (all []Attempt) {
 	}
 }
 
-// TestVersionBeforeTheShelf: a database that a build without a shelf has left goes on where it ended.
+// TestUpgradeFromVersion3 checks that a database without packed rows is upgraded and keeps its
+// position.
 func TestUpgradeFromVersion3(t *testing.T) {
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
@@ -176,18 +179,18 @@ func TestUpgradeFromVersion3(t *testing.T) {
 	}
 	m = openFor(t, w.records, path, quiet)
 	if m.Position() != w.records[half-1].Pos {
-		t.Fatalf("begun anew: at %d, want %d", m.Position(), w.records[half-1].Pos)
+		t.Fatalf("the database was not upgraded in place: position %d, want %d", m.Position(), w.records[half-1].Pos)
 	}
 	apply(t, m, w.records[half:])
 	want := openFor(t, w.records, "", noPacking)
 	apply(t, want, w.records)
 	sameRows(t, want, m)
 	if len(checkedPackedJobs(t, m.current)) == 0 {
-		t.Fatal("nothing went to the shelf")
+		t.Fatal("no job was packed")
 	}
 }
 
-// TestVersionWithATableOfIDs: the jobs on its shelf are found by their stems.
+// TestUpgradeFromVersion4 checks that the table of packed job IDs is converted to ID prefix marks.
 func TestUpgradeFromVersion4(t *testing.T) {
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
@@ -207,7 +210,8 @@ func TestUpgradeFromVersion4(t *testing.T) {
 	sameRows(t, want, openFor(t, w.records, path, quiet))
 }
 
-// TestDamagedShelf: a row that cannot be unpacked is damage like any other.
+// TestCorruptPackedRow checks that a packed row that cannot be decoded triggers a rebuild like any
+// other corruption.
 func TestCorruptPackedRow(t *testing.T) {
 	w := busy(t)
 	m := openFor(t, w.records, filepath.Join(t.TempDir(), "rows.db"), quiet)
@@ -215,7 +219,7 @@ func TestCorruptPackedRow(t *testing.T) {
 	must(t, m.current.w.run(t.Context(), "UPDATE shelf SET data = x'00ff'"))
 	lost := m.Lost()
 	if _, _, err := m.Jobs(t.Context(), JobQuery{Page: Page{Limit: MaxPage}}); err == nil {
-		t.Fatal("nobody noticed")
+		t.Fatal("a query of the corrupt row succeeded")
 	}
 	<-lost
 	catchUp(t, m, w.records)
@@ -224,7 +228,7 @@ func TestCorruptPackedRow(t *testing.T) {
 	}
 }
 
-// BenchmarkLists reports what a page costs of a model with many jobs.
+// BenchmarkLists measures the cost of one page in a model with many jobs.
 func BenchmarkLists(b *testing.B) {
 	all := stream(20_000, 500)
 	for name, o := range map[string]Options{"rows": noPacking, "shelf": quiet} {
@@ -276,7 +280,7 @@ func BenchmarkLists(b *testing.B) {
 	}
 }
 
-// keyOf is a worker that got something.
+// keyOf returns the key of a worker that received a task.
 func keyOf(all []events.Record) []byte {
 	for _, r := range all {
 		if f, err := events.Decode(r); err == nil {

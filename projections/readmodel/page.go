@@ -10,21 +10,23 @@ import (
 	"time"
 )
 
-// A place in a list is a letter for the list's order and the number of the last row shown.
+// A page cursor is one of these letters, which identifies the order of the list, followed by the
+// sort key of the last row returned.
 const (
-	orderCreated    = 'b' // rows in the order in which they began
-	orderDispatched = 'h' // jobs in the order of a worker's hand-overs
+	orderCreated    = 'b' // rows in order of creation
+	orderDispatched = 'h' // jobs in order of dispatch to one worker
 	orderByJob      = 'j' // attempts in the order of their jobs
 	orderDead       = 'd'
 	orderVerdict    = 'v'
-	orderSlot       = 's' // attempts of a job by slot
+	orderSlot       = 's' // attempts of one job by slot
 	orderKey        = 'k'
-	orderCaught     = 'c' // workers that returned wrong results, before those of orderBegun
+	orderCaught     = 'c' // workers that returned wrong results; the others follow in orderCreated
 
 	maxCursor = math.MaxInt64
 )
 
-// open reads a place: rows with numbers below the one returned are still to be shown.
+// parse validates the page's cursor for the given order. The page consists of up to limit rows with
+// sort keys below before.
 func (p Page) parse(order byte) (before int64, limit int, err error) {
 	limit = p.Limit
 	if limit <= 0 {
@@ -46,15 +48,15 @@ func (p Page) parse(order byte) (before int64, limit int, err error) {
 
 func cursorOf(order byte, n int64) string { return string(order) + strconv.FormatInt(n, 10) }
 
-// source is one walk along an index, from the newest row down. Its text has the parameters ?1: rows below this number,
-// ?2: rows from this number on, ?3: how many.
+// A source is a walk: a scan of one index from the newest row down. Its SQL text selects at most ?3
+// sort keys in the range [?2, ?1).
 type source struct {
 	text   string
-	args   []any       // ?4 and on
-	packed *packedWalk // instead of the text
+	args   []any       // parameters from ?4 on
+	packed *packedWalk // if non-nil, used instead of text
 }
 
-// numbers are those that a source yields first.
+// numbers appends the source's first limit sort keys in [from, before) to seqs.
 func (s *source) numbers(ctx context.Context, c *conn, before, from int64, limit int, seqs []int64) ([]int64, error) {
 	if s.packed == nil {
 		err := c.each(ctx, s.text, append([]any{before, from, limit}, s.args...), func(r row) error {
@@ -74,7 +76,8 @@ func (s *source) numbers(ctx context.Context, c *conn, before, from int64, limit
 	return seqs, err
 }
 
-// newest merges walks: the numbers of the rows of a page, and the place of the next one.
+// newest merges the sources and returns the sort keys of one page, in descending order, and the
+// cursor of the next page.
 func newest(ctx context.Context, c *conn, order byte, before, from int64, limit int, sources []source) (seqs []int64, next string, err error) {
 	for _, s := range sources {
 		if seqs, err = s.numbers(ctx, c, before, from, limit+1, seqs); err != nil {
@@ -83,7 +86,7 @@ func newest(ctx context.Context, c *conn, order byte, before, from int64, limit 
 		if len(sources) > 1 && len(seqs) > limit {
 			slices.SortFunc(seqs, func(a, b int64) int { return int(min(max(b-a, -1), 1)) })
 			seqs = seqs[:limit+1]
-			from = seqs[limit] + 1 // only newer ones are of interest
+			from = seqs[limit] + 1 // Only newer rows can still make it into the page.
 		}
 	}
 	slices.SortFunc(seqs, func(a, b int64) int { return int(min(max(b-a, -1), 1)) })
@@ -94,7 +97,7 @@ func newest(ctx context.Context, c *conn, order byte, before, from int64, limit 
 	return seqs, next, nil
 }
 
-// fetch reads the rows of a page one by one, along their primary key.
+// fetch runs the query text once for each key in seqs and returns the scanned rows.
 func fetch[T any](ctx context.Context, c *conn, text string, seqs []int64, scan func(row) T) ([]T, error) {
 	rows := make([]T, 0, len(seqs))
 	for _, seq := range seqs {
@@ -105,7 +108,8 @@ func fetch[T any](ctx context.Context, c *conn, text string, seqs []int64, scan 
 	return rows, nil
 }
 
-// any of them, as a mask over small numbers; none: all.
+// mask returns a bit mask of the values, ignoring any outside [0, 63). An empty list matches
+// everything, so it yields all bits.
 func mask[T ~int32 | ~uint8](values []T) int64 {
 	if len(values) == 0 {
 		return -1
@@ -119,19 +123,20 @@ func mask[T ~int32 | ~uint8](values []T) int64 {
 	return m
 }
 
-// texts is a list for json_each; nil: no filter.
+// jsonList encodes values as an argument for json_each. It returns nil, meaning no filter, for a
+// nil slice.
 func jsonList(values []string) any {
 	if values == nil {
 		return nil
 	}
-	list, err := json.Marshal(values) // never fails for strings; invalid UTF-8 becomes valid
+	list, err := json.Marshal(values) // This cannot fail for strings; invalid UTF-8 is replaced.
 	if err != nil {
 		return "[]"
 	}
 	return string(list)
 }
 
-// orNone is nil for no bytes.
+// orNone returns b, or nil (SQL NULL) if b is empty.
 func orNone(b []byte) any {
 	if len(b) == 0 {
 		return nil
@@ -139,7 +144,7 @@ func orNone(b []byte) any {
 	return b
 }
 
-// span is a range of times in microseconds; zero times do not bound it.
+// timeRange converts a time range to Unix microseconds. A zero time leaves that end unbounded.
 func timeRange(since, until time.Time) (from, to int64) {
 	from, to = math.MinInt64, math.MaxInt64
 	if !since.IsZero() {
@@ -154,13 +159,13 @@ func timeRange(since, until time.Time) (from, to int64) {
 func checkFilter(lengths ...int) error {
 	for _, n := range lengths {
 		if n > MaxFilter {
-			return fmt.Errorf("%w: a filter of %d values, at most %d", ErrQuery, n, MaxFilter)
+			return fmt.Errorf("%w: a filter has %d values, but the limit is %d", ErrQuery, n, MaxFilter)
 		}
 	}
 	return nil
 }
 
-// timeOf is the time of a column, zero for 0.
+// timeOf converts a column in Unix microseconds to a time. It returns the zero time for 0.
 func timeOf(us int64) time.Time {
 	if us == 0 {
 		return time.Time{}
@@ -178,8 +183,8 @@ func distinct[T comparable](values []T) []T {
 	return out
 }
 
-// FilterPage returns a page of those rows of a list that keep accepts. It reads on until the page is full or the list
-// ends, so a page is empty only at the end.
+// FilterPage returns a page of the rows from list for which keep returns true. It reads until the
+// page is full or the list ends, so only the last page can be empty.
 func FilterPage[R any](ctx context.Context, p Page, list func(context.Context, Page) ([]R, string, error), keep func(R) bool) (kept []R, next string, err error) {
 	for {
 		rows, next, err := list(ctx, p)

@@ -10,10 +10,10 @@ import (
 
 const running = operatorv1.PipelineState_PIPELINE_STATE_RUNNING
 
-// maxStages bounds the stages that are kept of a pipeline.
+// maxStages limits the number of stages stored per pipeline.
 const maxStages = 256
 
-// pipeline is a pipeline's row in memory, with its stages.
+// A pipeline is the in-memory form of a row of the pipelines table, with its stages.
 type pipeline struct {
 	seq, position    int64
 	id, name, tenant string
@@ -22,12 +22,12 @@ type pipeline struct {
 	submitted, ended int64
 	detail, by       string
 	outputBytes      uint64
-	submitFact       []byte // until it is stored
+	submitFact       []byte // encoded PipelineSubmitted; cleared once the row is stored
 
-	progress []stage // those that have begun, in order
+	progress []stage // the stages that have started, in order
 
 	stored, touched bool
-	storedState     operatorv1.PipelineState // as stored
+	storedState     operatorv1.PipelineState // state in the database
 }
 
 type stage struct {
@@ -36,10 +36,11 @@ type stage struct {
 	manifest                       []byte
 	size                           uint64
 	touched                        bool
-	holes                          map[uint32]bool // chunks whose job is a dead letter; nil: not read yet
+	// chunks whose job is dead-lettered; nil until read from the database
+	holes map[uint32]bool
 }
 
-// holeTurn is a chunk that has, or has no longer, a dead letter for a job.
+// A holeChange adds or removes a hole, which is a chunk whose job is dead-lettered.
 type holeChange struct {
 	pipeline     int64
 	stage, chunk uint32
@@ -106,7 +107,8 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 	b.touchPipeline(p)
 }
 
-// corrects reports whether a fact is about a completed pipeline of which an output was found to be wrong.
+// corrects reports whether fact may correct a completed pipeline, which happens when one of its
+// outputs turns out to be wrong.
 func corrects(p *pipeline, fact events.Fact) bool {
 	if p.state != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		return false
@@ -139,7 +141,7 @@ func (p *pipeline) end(s operatorv1.PipelineState, at int64, detail, by string) 
 	p.state, p.ended, p.detail, p.by = s, at, clipDetail(detail), clipDetail(by)
 }
 
-// at returns a stage, which begins if it has not; nil if there are too many.
+// at returns stage n, adding it if necessary. It returns nil if n is maxStages or more.
 func (p *pipeline) at(n uint32) *stage {
 	i, ok := slices.BinarySearchFunc(p.progress, n, func(s stage, n uint32) int { return int(s.stage) - int(n) })
 	if !ok {
@@ -151,7 +153,7 @@ func (p *pipeline) at(n uint32) *stage {
 	return &p.progress[i]
 }
 
-// holesOf are a stage's holes, nil when they cannot be read.
+// holesOf returns a stage's holes, or nil if reading them failed.
 func (b *batch) holesOf(p *pipeline, s *stage) map[uint32]bool {
 	if s.holes == nil {
 		holes, err := b.s.readHoles(b.ctx, p.seq, s.stage)
@@ -164,7 +166,7 @@ func (b *batch) holesOf(p *pipeline, s *stage) map[uint32]bool {
 	return s.holes
 }
 
-// settled counts a batch of chunks. A chunk that was a hole and is settled again fills it.
+// settled counts settled chunks. If a hole is settled again as verified, it stops being a hole.
 func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 	s := p.at(f.GetStage())
 	if s == nil {
@@ -202,7 +204,7 @@ func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {
 	b.holes = append(b.holes, holeChange{p.seq, s.stage, chunk, false})
 }
 
-// reopened takes back what chunks were settled with: holes are waited for again.
+// reopened marks reopened holes as pending again, so they count as neither settled nor failed.
 func (b *batch) reopened(p *pipeline, f *eventv1.ChunksReopened) {
 	s := p.at(f.GetStage())
 	if s == nil {

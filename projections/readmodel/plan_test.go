@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// statements are all texts of SQL among the package's constants, by name.
+// statements returns the SQL statements among the package's constants, by name.
 func statements(t *testing.T) map[string]string {
 	t.Helper()
 	files := token.NewFileSet()
@@ -64,8 +64,8 @@ func statements(t *testing.T) map[string]string {
 	return all
 }
 
-// TestPlans prepares every statement and looks at how SQLite would run it: no table that grows is read from one end to
-// the other, and no list is sorted.
+// TestPlans checks the query plan of every statement. No statement may scan the whole of a table
+// that grows, or sort its result.
 func TestPlans(t *testing.T) {
 	m := openFor(t, nil, "", quiet)
 	all := statements(t)
@@ -73,7 +73,8 @@ func TestPlans(t *testing.T) {
 		t.Fatalf("only %d statements found", len(all))
 	}
 	grows := regexp.MustCompile(`^SCAN (jobs|attempts|turns|pipelines|stages|holes|workers|sessions|modules|a|b|j|t|p|s)\b`)
-	reads := map[string]bool{"jobEnds": true, "trimModules": true} // the first and the last row; refusals, which are bounded
+	// These scan only the first and last row, and the bounded set of rejected modules.
+	reads := map[string]bool{"jobEnds": true, "trimModules": true}
 	sorts := map[string]bool{}
 	for name, text := range all {
 		var plan []string
@@ -87,7 +88,7 @@ func TestPlans(t *testing.T) {
 		}
 		for _, step := range plan {
 			if strings.HasPrefix(step, "SEARCH b ") && !strings.HasPrefix(step, "SEARCH b USING PRIMARY KEY (job=?)") {
-				t.Errorf("%s looks for later hand-overs in the wrong place: %q", name, step)
+				t.Errorf("%s uses the wrong index to find later dispatches: %q", name, step)
 			}
 			if grows.MatchString(step) && !reads[name] {
 				t.Errorf("%s reads a whole table: %q\n%s", name, plan, text)
@@ -99,7 +100,7 @@ func TestPlans(t *testing.T) {
 	}
 }
 
-// parameters counts the values that a statement wants.
+// parameters returns the number of parameters of a statement.
 func parameters(text string) int {
 	most := strings.Count(text, "?")
 	numbered := 0

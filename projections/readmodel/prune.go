@@ -12,8 +12,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// forgetStep bounds what one batch forgets beyond what it adds, so that a limit which was lowered is reached in small
-// steps.
+// pruneStep limits how many more rows a batch prunes than it adds, so that a lowered limit is
+// reached gradually.
 const pruneStep = 1000
 
 const (
@@ -36,7 +36,8 @@ const (
 	pipelineEndStates = 3
 )
 
-// forget holds closed jobs, ended pipelines and absent workers to their numbers.
+// prune deletes the oldest closed jobs, ended pipelines and inactive workers that exceed their
+// limits in Options.
 func (b *batch) prune(ctx context.Context) error {
 	for _, f := range []func(context.Context) error{b.pruneJobs, b.prunePipelines, b.pruneWorkers} {
 		if err := f(ctx); err != nil {
@@ -46,7 +47,9 @@ func (b *batch) prune(ctx context.Context) error {
 	return nil
 }
 
-// excess is how many rows are to be forgotten: what a sum of counters says, with what the batch changes, beyond a limit.
+// excess returns the number of rows to prune, which may be negative. *have caches the current
+// number of rows and is loaded with the query sum if it is negative. excess adds to it the batch's
+// changes to those counters of family that counts selects, and compares the result with limit.
 func (b *batch) excess(ctx context.Context, have *int64, sum string, family, limit int, counts func(counter) bool) (int, error) {
 	if limit < 0 {
 		return 0, nil
@@ -74,7 +77,7 @@ type pruneCandidate struct {
 	packed           bool
 }
 
-// oldest are the n that began first among lists that are in order.
+// oldest sorts all by creation order and returns the first n.
 func oldest(all []pruneCandidate, n int) []pruneCandidate {
 	slices.SortFunc(all, func(a, b pruneCandidate) int { return int(a.seq - b.seq) })
 	return all[:min(n, len(all))]
@@ -83,7 +86,7 @@ func oldest(all []pruneCandidate, n int) []pruneCandidate {
 func (b *batch) pruneJobs(ctx context.Context) error {
 	isClosed := func(c counter) bool { return slices.Contains(closedStates, operatorv1.JobState(c.b)) }
 	n, err := b.excess(ctx, &b.s.closedJobs, sumClosed, countJobs, b.s.opts.ClosedJobs, isClosed)
-	const atOnce = 16 * jobsPerPackedRow // all of them are unpacked
+	const atOnce = 16 * jobsPerPackedRow // This limits how many packed rows are decoded in memory at once.
 	for ; n > 0 && err == nil; n -= atOnce {
 		err = b.pruneOldestJobs(ctx, min(n, atOnce))
 	}
@@ -96,7 +99,7 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 		return err
 	}
 	before := int64(math.MaxInt64)
-	if len(all) >= n { // no later job is among the oldest
+	if len(all) >= n { // No later job can be among the n oldest.
 		before = all[n-1].seq
 	}
 	kinds := map[int64]bool{}
@@ -150,7 +153,8 @@ type packedRow struct {
 	jobs  []packedJob
 }
 
-// oldShelf are the jobs that have been on the shelf for longest, and their rows.
+// oldestPacked returns the oldest packed rows, enough to hold n jobs if there are that many, and
+// the jobs in them.
 func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, rows []packedRow, err error) {
 	all = make([]pruneCandidate, 0, n+jobsPerPackedRow)
 	err = b.s.w.each(ctx, oldestPackedRows, nil, func(r row) error {
@@ -206,7 +210,7 @@ func (b *batch) pruneWorkers(ctx context.Context) error {
 	if n <= 0 || err != nil {
 		return err
 	}
-	var groups [][2]int64 // tier and state of those that may be forgotten
+	var groups [][2]int64 // tier and state of the workers that may be pruned
 	err = b.s.w.each(ctx, listTiers, []any{countWorkers}, func(r row) error {
 		groups = append(groups, [2]int64{r.int(0), r.int(1)})
 		return nil

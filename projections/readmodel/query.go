@@ -8,59 +8,61 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// The refusals of queries. Doors map them once.
+// These are the errors of queries. Each API boundary maps them to its own status codes.
 var (
-	ErrPage     = errors.New("malformed place in a list")
-	ErrNotFound = errors.New("not found, or forgotten")
-	ErrQuery    = errors.New("query asks for too much at once")
-	// ErrRebuilding is the answer instead of ErrNotFound while the rows are not complete: see Partial. Lists and counts
-	// answer from the rows there are.
+	ErrPage     = errors.New("malformed page cursor")
+	ErrNotFound = errors.New("not found, or too old to be kept")
+	ErrQuery    = errors.New("query is out of range")
+	// ErrRebuilding is returned instead of ErrNotFound while the database is incomplete; see
+	// Model.Partial. Lists and counts return the rows that exist so far.
 	ErrRebuilding = errors.New("read model is being rebuilt")
 	ErrClosed     = errors.New("read model is closed")
 )
 
 const (
-	// DefaultPage and MaxPage bound the rows of a page.
+	// DefaultPage and MaxPage are the default and maximum number of rows in a page.
 	DefaultPage = 50
 	MaxPage     = 1000
-	// MaxFilter bounds the values of one filter.
+	// MaxFilter is the maximum number of values in one filter.
 	MaxFilter = 64
-	// CountLimit is where counts end that are taken row by row, those under filters that no counter stands for: it
-	// means so many or more.
+	// CountLimit caps the counts for filters that no stored counter covers, which are computed row
+	// by row. Such a count of CountLimit means that many or more.
 	CountLimit = 10_000
 )
 
-// Page is a part of a list. Lists show the newest first and stay in place while rows come and go: what was shown is not
-// shown again on a later page, and what stays is not skipped.
+// Page selects part of a list. Lists are ordered newest first, and pagination is stable while rows
+// are added and removed: no row is repeated on a later page, and no row that still exists is
+// skipped.
 type Page struct {
-	After string // where the part before ended: what the query returned as next; empty: from the start
-	Limit int    // rows, up to MaxPage; 0: DefaultPage
+	After string // cursor returned as next by the previous query; empty for the first page
+	Limit int    // maximum number of rows, up to MaxPage; 0 means DefaultPage
 }
 
-// JobQuery narrows the list of jobs. Zero fields do not. The order is that of submission; with Worker, that of the
-// worker's last hand-over.
+// JobQuery filters the list of jobs. Zero fields do not filter. Jobs are ordered by submission or,
+// if Worker is set, by their latest dispatch to that worker.
 type JobQuery struct {
 	Page
-	States   []operatorv1.JobState // any of them
-	Kinds    []eventv1.JobKind     // any of them
-	Tenants  []string              // any of them; nil: everybody's; empty but not nil: nobody's
+	States []operatorv1.JobState // matches any of these states
+	Kinds  []eventv1.JobKind     // matches any of these kinds
+	// matches any of these tenants; nil matches all, but an empty non-nil slice matches none
+	Tenants  []string
 	Pipeline string
 	Module   []byte
-	Worker   []byte    // jobs that were ever handed to this worker
-	Since    time.Time // submitted at or after
-	Until    time.Time // submitted before
+	Worker   []byte    // matches jobs that were ever dispatched to this worker
+	Since    time.Time // matches jobs submitted at or after this time
+	Until    time.Time // matches jobs submitted before this time
 }
 
-// AttemptQuery narrows the list of attempts. Zero fields do not. The order is that of the hand-overs; of all attempts
-// it is that of their jobs.
+// AttemptQuery filters the list of attempts. Zero fields do not filter. Model.Attempts describes
+// the order.
 type AttemptQuery struct {
 	Page
 	Job      string
 	Worker   []byte
-	Outcomes []Outcome // any of them
+	Outcomes []Outcome // matches any of these outcomes
 }
 
-// PipelineQuery narrows the list of pipelines. Zero fields do not.
+// PipelineQuery filters the list of pipelines. Zero fields do not filter.
 type PipelineQuery struct {
 	Page
 	States  []operatorv1.PipelineState
@@ -69,17 +71,19 @@ type PipelineQuery struct {
 	Until   time.Time
 }
 
-// WorkerQuery narrows the list of workers. Zero fields do not.
+// WorkerQuery filters the list of workers. Zero fields do not filter.
 type WorkerQuery struct {
 	Page
-	Tiers  []uint32 // any of them; 0 is a tier here: none
+	Tiers  []uint32 // matches any of these tiers; 0 matches workers without a tier
 	States []WorkerState
-	Search string // key in hex, from its beginning
-	// CaughtFirst puts the workers before all others that have returned a wrong result. With Search it does nothing.
+	Search string // prefix of the public key in hex
+	// CaughtFirst lists the workers that have returned a wrong result before all others. It is
+	// ignored if Search is set.
 	CaughtFirst bool
 }
 
-// DeadLetterQuery narrows the list of dead letters. Zero fields do not. The order is that in which they became ones.
+// DeadLetterQuery filters the list of dead letters. Zero fields do not filter. Jobs are ordered by
+// when they were dead-lettered.
 type DeadLetterQuery struct {
 	Page
 	Reasons  []eventv1.DeadLetterReason
@@ -87,32 +91,33 @@ type DeadLetterQuery struct {
 	Tenants  []string // as in JobQuery
 	Pipeline string
 	Module   []byte
-	Since    time.Time // dead-lettered at or after
-	Until    time.Time // dead-lettered before
+	Since    time.Time // matches jobs dead-lettered at or after this time
+	Until    time.Time // matches jobs dead-lettered before this time
 }
 
-// VerdictQuery narrows the list of verdicts. Zero fields do not. The order is that of the decisions.
+// VerdictQuery filters the list of verdicts. Zero fields do not filter. Verdicts are ordered by
+// when they were reached.
 type VerdictQuery struct {
 	Page
 	Tenants          []string // as in JobQuery
-	OnlyContradicted bool     // at least one worker said otherwise
+	OnlyContradicted bool     // matches only verdicts that contradict at least one result
 }
 
-// WorkerCount is how many workers there are of a tier in a state.
+// WorkerCount is the number of workers with a given tier and state.
 type WorkerCount struct {
 	Tier  uint32
 	State WorkerState
 	N     int64
 }
 
-// Totals are counts of everything, each from one counter.
+// Totals holds the overall counts. They come from stored counters, so CountLimit does not apply.
 type Totals struct {
 	Jobs         map[operatorv1.JobState]int64
 	Pipelines    map[operatorv1.PipelineState]int64
 	Workers      []WorkerCount
 	DeadLetters  map[eventv1.DeadLetterReason]int64
 	Modules      int64
-	Verdicts     int64 // ever taken, forgotten ones too
-	Contradicted int64 // verdicts with a result that they contradict, ever
-	Mismatches   int64 // ever
+	Verdicts     int64 // all verdicts ever reached, including those of pruned jobs
+	Contradicted int64 // all verdicts ever reached that contradict a result
+	Mismatches   int64 // all waves whose results ever disagreed
 }

@@ -20,7 +20,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// pages turns all pages of a list.
+// pages returns the rows of all pages of a list.
 func pages[R any](t *testing.T, limit int, list func(Page) ([]R, string, error)) (all []R) {
 	t.Helper()
 	for p := (Page{Limit: limit}); ; {
@@ -35,7 +35,8 @@ func pages[R any](t *testing.T, limit int, list func(Page) ([]R, string, error))
 	}
 }
 
-// TestPagesAreTheWhole: for every list, small pages show what one large page shows.
+// TestSmallPagesEqualOneLargePage checks for every list that paging through it returns the same
+// rows as one large page.
 func TestSmallPagesEqualOneLargePage(t *testing.T) {
 	w := randomWorld(21, 3000)
 	m := openFor(t, w.records, "", quiet)
@@ -54,7 +55,7 @@ func TestSmallPagesEqualOneLargePage(t *testing.T) {
 		"losses": anyOf(func(p Page) ([]Attempt, string, error) {
 			return m.Attempts(ctx, AttemptQuery{Page: p, Outcomes: Outcomes()[4:]})
 		}),
-		"odd of a worker": anyOf(func(p Page) ([]Attempt, string, error) {
+		"outcomes of a worker": anyOf(func(p Page) ([]Attempt, string, error) {
 			return m.Attempts(ctx, AttemptQuery{Page: p, Worker: w.keys[1], Outcomes: []Outcome{OutcomeReturned, OutcomeRejected, OutcomeRunning}})
 		}),
 		"pipelines": anyOf(func(p Page) ([]PipelineRow, string, error) { return m.Pipelines(ctx, PipelineQuery{Page: p}) }),
@@ -76,14 +77,14 @@ func TestSmallPagesEqualOneLargePage(t *testing.T) {
 	for name, list := range lists {
 		whole := fmt.Sprintf("%+v", pages(t, MaxPage, list))
 		if small := fmt.Sprintf("%+v", pages(t, 2, list)); small != whole {
-			t.Errorf("%s: pages of 2 show something else than one page", name)
+			t.Errorf("%s: pages of 2 rows differ from one large page", name)
 		}
 		if len(whole) < 10 {
 			t.Errorf("%s: the list is empty", name)
 		}
 		for _, bad := range []string{"x", "b", "b0", "b-1", "b01", "j99999999999999999999", "\x00", "kzz", strings.Repeat("b1", 300)} {
 			if rows, _, err := list(Page{After: bad, Limit: 3}); !errors.Is(err, ErrPage) {
-				t.Errorf("%s: place %q: %d rows, %v", name, bad, len(rows), err)
+				t.Errorf("%s: cursor %q: %d rows, %v; want ErrPage", name, bad, len(rows), err)
 			}
 		}
 	}
@@ -112,7 +113,8 @@ func anyOf[R any](list func(Page) ([]R, string, error)) func(Page) ([]any, strin
 	}
 }
 
-// TestAttemptsOfAJob shows them by slot, and those of everybody by whole jobs.
+// TestAttemptsOfAJob checks that one job's attempts are sorted by slot and that paging through all
+// attempts misses none.
 func TestAttemptsOfAJob(t *testing.T) {
 	w := randomWorld(22, 3000)
 	m := openFor(t, w.records, "", quiet)
@@ -147,11 +149,11 @@ func TestAttemptsOfAJob(t *testing.T) {
 		t.Errorf("attempts of a job: %+v", rows)
 	}
 	if rows, _, err := m.Attempts(t.Context(), AttemptQuery{Job: "nobody"}); err != nil || len(rows) > 0 {
-		t.Errorf("attempts of no job: %v, %v", rows, err)
+		t.Errorf("attempts of an unknown job: %v, %v", rows, err)
 	}
 }
 
-// TestTimes: a range of times holds what was submitted in it, and the series what happened in it.
+// TestTimes checks time range filters on jobs and the sums of the throughput series.
 func TestTimes(t *testing.T) {
 	w := randomWorld(23, 4000)
 	m := openFor(t, w.records, "", quiet)
@@ -208,7 +210,8 @@ func TestTimes(t *testing.T) {
 	}
 }
 
-// TestHostileStrings: texts in every field, in rows and in questions, are only texts.
+// TestHostileStrings checks that special characters in records and in queries are treated as plain
+// data.
 func TestHostileStrings(t *testing.T) {
 	nasty := []string{"'; DROP TABLE jobs; --", "\x00", "\xff\xfe", "<script>", strings.Repeat("x", 5000), "%_\\", "\u202e", "?1", "[]", `"`}
 	w := newWorld(func(int) int { return 0 })
@@ -269,7 +272,7 @@ func TestHostileStrings(t *testing.T) {
 	}
 }
 
-// checkAll asks every list once.
+// checkAll queries every list once.
 func checkAll(ctx context.Context, m *Model) error {
 	_, _, e1 := m.Jobs(ctx, JobQuery{})
 	_, _, e2 := m.Attempts(ctx, AttemptQuery{})
@@ -283,8 +286,8 @@ func checkAll(ctx context.Context, m *Model) error {
 	return errors.Join(e1, e2, e3, e4, e5, e6, e7, e8, e9)
 }
 
-// TestQueriesWhileItWrites: every answer is of one place, whatever is written meanwhile; a page that was begun goes on
-// without repeats; those who give up do not wait.
+// TestQueriesDuringWrites checks that, during concurrent writes, each result is a consistent
+// snapshot, pagination repeats no row, and queries honour their deadlines.
 func TestQueriesDuringWrites(t *testing.T) {
 	w := randomWorld(24, 4000/raceDivisor)
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
@@ -299,7 +302,7 @@ func TestQueriesDuringWrites(t *testing.T) {
 					}
 				})
 			}
-			readers.Go(func() { // and one who never waits for the answer
+			readers.Go(func() { // This reader's queries time out almost at once.
 				for ctx.Err() == nil {
 					short, stop := context.WithTimeout(ctx, 50*time.Microsecond)
 					if err := checkAll(short, m); err != nil && !errors.Is(err, context.DeadlineExceeded) && ctx.Err() == nil {
@@ -317,7 +320,8 @@ func TestQueriesDuringWrites(t *testing.T) {
 	}
 }
 
-// checkSnapshot holds the pages of the jobs against each other: new ones come in front, nothing twice.
+// checkSnapshot checks that the pages of jobs are in descending order without duplicates, and that
+// the totals are consistent.
 func checkSnapshot(t *testing.T, ctx context.Context, m *Model) {
 	seen := map[string]bool{}
 	last := events.Position(math.MaxInt64)
@@ -352,7 +356,8 @@ func checkSnapshot(t *testing.T, ctx context.Context, m *Model) {
 	}
 }
 
-// TestForgetting: closed jobs go beyond their number, in small steps; open and dead ones stay, and the counters hold.
+// TestPruning checks that closed jobs beyond the limit are pruned, that open and dead-lettered jobs
+// remain, and that the counters stay correct.
 func TestPruning(t *testing.T) {
 	w := randomWorld(25, 4000)
 	w.work()
@@ -389,7 +394,7 @@ func TestPruning(t *testing.T) {
 	}
 }
 
-// checkCountersAgainstRows counts the slow way.
+// checkCountersAgainstRows compares the counters with counts computed from the rows.
 func checkCountersAgainstRows(t *testing.T, m *Model) {
 	t.Helper()
 	must(t, m.current.script(t.Context(), "CREATE TEMP TABLE every AS SELECT seq, kind, state, tenant, pipeline FROM jobs"))
@@ -402,9 +407,9 @@ func checkCountersAgainstRows(t *testing.T, m *Model) {
 			EXCEPT SELECT scope, a, b, n FROM counters WHERE what = 2)`,
 		"jobs of pipelines": `SELECT count(*) FROM (SELECT pipeline, state, count(*) n FROM every WHERE pipeline <> '' GROUP BY 1, 2
 			EXCEPT SELECT scope, b, n FROM counters WHERE what = 3)`,
-		"counters too many": `SELECT (SELECT count(*) FROM counters WHERE what = 2) - (SELECT count(*) FROM (SELECT DISTINCT tenant, kind, state FROM every))`,
-		"workers":           `SELECT count(*) FROM (SELECT tier, state, count(*) n FROM workers GROUP BY 1, 2 EXCEPT SELECT a, b, n FROM counters WHERE what = 6)`,
-		"orphans":           `SELECT count(*) FROM (SELECT job FROM attempts UNION SELECT job FROM turns EXCEPT SELECT seq FROM every)`,
+		"surplus counters": `SELECT (SELECT count(*) FROM counters WHERE what = 2) - (SELECT count(*) FROM (SELECT DISTINCT tenant, kind, state FROM every))`,
+		"workers":          `SELECT count(*) FROM (SELECT tier, state, count(*) n FROM workers GROUP BY 1, 2 EXCEPT SELECT a, b, n FROM counters WHERE what = 6)`,
+		"orphans":          `SELECT count(*) FROM (SELECT job FROM attempts UNION SELECT job FROM turns EXCEPT SELECT seq FROM every)`,
 	} {
 		if _, err := m.current.w.one(t.Context(), text, nil, func(r row) {
 			if r.int(0) != 0 {

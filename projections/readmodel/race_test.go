@@ -2,5 +2,6 @@
 
 package readmodel
 
-// effort divides the length of the longer stories: SQLite is much slower under the race detector.
+// raceDivisor divides the length of the longer scenarios, because SQLite is much slower under the
+// race detector.
 const raceDivisor = 6

@@ -5,7 +5,7 @@ import (
 	"errors"
 )
 
-// read runs a question within one transaction, so that all its statements see the same rows.
+// read runs query in one transaction, so that all its statements see the same snapshot.
 func (s *store) read(ctx context.Context, query func(*conn) error) (err error) {
 	var c *conn
 	select {

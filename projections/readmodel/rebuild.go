@@ -8,13 +8,15 @@ import (
 	"time"
 )
 
-// maxCoalesce is how long a batch may wait for company while nobody waits for it.
+// maxCoalesce is the longest that a batch waits for more records while no caller is waiting for it.
 const maxCoalesce = 2 * time.Second
 
-// errLost tells the runner to read from the model's place again, which has moved back.
-var errLost = errors.New("read model was damaged and is built anew")
+// errLost signals that the model's position has moved back, so the runner must resume reading from
+// there.
+var errLost = errors.New("read model was corrupt and is being rebuilt")
 
-// Reset begins a rebuild. Queries are answered from the rows that are there until the rebuild has reached their place.
+// Reset starts a rebuild. The existing database serves queries until the rebuild has reached its
+// position.
 func (m *Model) Reset(ctx context.Context) error {
 	path := ""
 	if m.path != "" {
@@ -27,7 +29,7 @@ func (m *Model) Reset(ctx context.Context) error {
 	}
 	if m.next != nil {
 		if err := m.next.close(); err != nil {
-			m.opts.Logger.Warn("rebuild of the read model was given up", "error", err)
+			m.opts.Logger.Warn("closing an abandoned rebuild of the read model failed", "error", err)
 		}
 		m.next = nil
 	}
@@ -40,7 +42,7 @@ func (m *Model) Reset(ctx context.Context) error {
 	return nil
 }
 
-// finishRebuild puts a rebuild that has reached its goal in the place of what it was to replace.
+// finishRebuild replaces the current database with the rebuilt one once that has reached its goal.
 func (m *Model) finishRebuild(ctx context.Context) error {
 	m.mu.RLock()
 	done := m.next != nil && m.next.position() >= m.next.goal
@@ -55,8 +57,9 @@ func (m *Model) finishRebuild(ctx context.Context) error {
 		m.current, m.next = m.next, nil
 		return err
 	}
-	// Closing checkpoints the write-ahead log into its database, so that one file is all there is of each. If the
-	// process ends between these steps, the next start finds the old one, or none and the rebuild beside it.
+	// Closing a database checkpoints its write-ahead log, so each database is then a single file.
+	// If the process exits between these steps, the next start finds either the old database, or
+	// only the rebuilt file, and recovers in both cases.
 	err := errors.Join(m.current.close(), m.next.close())
 	if err == nil {
 		err = remove(m.path)
@@ -65,12 +68,12 @@ func (m *Model) finishRebuild(ctx context.Context) error {
 		err = os.Rename(m.rebuildPath(), m.path)
 	}
 	if err != nil {
-		m.opts.Logger.Warn("rebuild of the read model was not put into place", "error", err)
+		m.opts.Logger.Warn("replacing the read model with its rebuild failed", "error", err)
 	}
 	m.next = nil
 	m.current, err = m.openOrRecreate(ctx, m.path)
 	if err != nil {
-		m.current = &store{path: m.path, opts: m.opts} // to be begun by the next batch
+		m.current = &store{path: m.path, opts: m.opts} // The next Apply recreates this placeholder.
 		m.current.unusable.Store(true)
 		return fmt.Errorf("read model: %w", err)
 	}
@@ -80,7 +83,7 @@ func (m *Model) finishRebuild(ctx context.Context) error {
 	return nil
 }
 
-// Recover replaces a database that a query has found damaged.
+// Recover replaces a database that a query has found corrupt with an empty one.
 func (m *Model) Recover(ctx context.Context) error {
 	m.signalMu.Lock()
 	s := m.corrupt
@@ -91,7 +94,7 @@ func (m *Model) Recover(ctx context.Context) error {
 	return m.replace(ctx, s, errLost)
 }
 
-// replace deletes a database that is damaged and begins it anew.
+// replace deletes a corrupt database and creates an empty one in its place.
 func (m *Model) replace(ctx context.Context, s *store, why error) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -101,21 +104,21 @@ func (m *Model) replace(ctx context.Context, s *store, why error) error {
 		m.corrupt, m.lost = nil, make(chan struct{})
 	}
 	if s != m.current && s != m.next {
-		return nil // it has gone already
+		return nil // The database has already been replaced.
 	}
-	m.opts.Logger.Warn("read model is damaged, building it anew", "path", s.path, "error", why)
-	_ = s.close() // what it says of damage is known
+	m.opts.Logger.Warn("read model is corrupt; rebuilding it from the log", "path", s.path, "error", why)
+	_ = s.close() // An error here would only repeat the corruption.
 	s.unusable.Store(true)
 	s.reached.Store(0)
 	created, err := m.recreate(ctx, s.path)
 	if err != nil {
-		return fmt.Errorf("read model: %w", err) // the next batch tries again
+		return fmt.Errorf("read model: %w", err) // The next Apply tries again.
 	}
 	switch {
 	case s == m.next:
 		created.goal = max(created.goal, m.current.position())
 		m.next = created
-	case m.next != nil: // the rebuild goes on and will take its place
+	case m.next != nil: // The rebuild continues and will replace the empty database.
 		m.current = created
 		m.next.goal = max(m.next.goal, s.position())
 	default:

@@ -8,62 +8,65 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// JobRow is a job as lists show it. Times that have not come are zero.
+// JobRow is the summary of a job that appears in lists. The times of events that have not happened
+// are zero.
 type JobRow struct {
 	ID       string
 	State    operatorv1.JobState
 	Kind     eventv1.JobKind // never unspecified
 	Tenant   string
-	Pipeline string // empty: submitted alone
+	Pipeline string // empty if the job is not part of a pipeline
 	Stage    uint32
 	Chunk    uint32
-	Module   []byte // SHA-256 of the admitted module
+	Module   []byte // SHA-256 of the validated module
 	Priority int32
 	MinTier  uint32
 
-	Round        uint32 // from 1
-	Wave         uint32 // of the round, from 1
-	Slots        uint32 // opened in the round
-	Returned     uint32 // results recorded in the round
-	Mismatches   uint32 // waves that did not agree, in all rounds
-	Attempts     uint32 // hand-overs in all rounds
+	Round        uint32 // current round, from 1
+	Wave         uint32 // current wave of the round, from 1
+	Slots        uint32 // slots opened in the current round
+	Returned     uint32 // results recorded in the current round
+	Mismatches   uint32 // waves whose results disagreed, in all rounds
+	Attempts     uint32 // dispatches to workers, in all rounds
 	Contradicted uint32 // slots whose result the verdict contradicts
 
 	Submitted time.Time
-	Decided   time.Time // verified, dead-lettered, cancelled or discarded
+	Decided   time.Time // when the job was verified, dead-lettered, cancelled or discarded
 
-	Basis    eventv1.VerdictBasis     // verified only
-	Checksum []byte                   // verified only: the canonical one
-	Reason   eventv1.DeadLetterReason // dead-lettered and discarded only
-	Detail   string                   // why it was dead-lettered, cancelled or discarded
-	Position events.Position          // of its first record
+	Basis    eventv1.VerdictBasis     // set only if verified
+	Checksum []byte                   // checksum of the accepted result; set only if verified
+	Reason   eventv1.DeadLetterReason // set only if dead-lettered or discarded
+	Detail   string                   // reason why the job was dead-lettered, cancelled or discarded
+	Position events.Position          // log position of the job's first record
 }
 
-// Job is a job with everything that became of it.
+// Job is a job with its full history.
 type Job struct {
 	JobRow
-	Spec       *eventv1.JobSpec // without the answer of a ringer
+	Spec       *eventv1.JobSpec // without a ringer's expected checksum
 	Policy     *eventv1.JobPolicy
-	Verdict    *eventv1.TaskVerified    // nil: none
-	DeadLetter *eventv1.JobDeadLettered // nil: it is none
-	By         string                   // who cancelled or discarded it
-	ReplacedBy string                   // discarded only: the job that was edited out of it; Spec.Replaces is the way back
-	Refereeing bool                     // the referee was asked and has not answered
-	Referee    *eventv1.RefereeDecided  // of the round; nil: not asked, or no answer yet
+	Verdict    *eventv1.TaskVerified    // nil if there is no verdict
+	DeadLetter *eventv1.JobDeadLettered // nil unless the job was dead-lettered in the current round
+	By         string                   // user who cancelled or discarded the job
+	// ReplacedBy is the ID of the edited copy that replaces a discarded job. The copy's
+	// Spec.Replaces refers back to this job.
+	ReplacedBy string
+	Refereeing bool                    // whether a request to the referee is pending
+	Referee    *eventv1.RefereeDecided // the referee's decision in the current round, or nil
 
-	Votes       []Vote       // of the round, most groups first, then by checksum
-	Waves       []Wave       // of all rounds, in order
-	Assignments []Assignment // of all rounds, by slot
+	Votes       []Vote       // votes of the current round, by descending Groups and then by checksum
+	Waves       []Wave       // waves of all rounds, in order
+	Assignments []Assignment // slots of all rounds, in order
 }
 
-// Vote is one group of identical results.
+// Vote is a set of identical results.
 type Vote struct {
 	Checksum []byte
 	Status   eventv1.ResultStatus
-	Misfit   eventv1.OutputMisfit // how its output is not what the job asks for
+	Misfit   eventv1.OutputMisfit // how the output violates the job's output constraints, if it does
 	Slots    []uint32
-	Groups   uint32 // distinct identity groups in it: what counts
-	Decided  bool   // it is what the verdict says
+	Groups   uint32 // number of distinct identity groups, which is the weight of the vote
+	Decided  bool   // whether the verdict accepted this result
 }
 
 // Wave is a set of slots that were opened together.
@@ -71,14 +74,14 @@ type Wave struct {
 	Round, Wave      uint32
 	FirstSlot, Slots uint32
 	Opened           time.Time
-	Why              string          // empty for the first wave of the first round
-	Mismatch         []*eventv1.Vote // how it disagreed; nil: it did not
+	Why              string          // reason for opening the wave; empty for the first wave of the first round
+	Mismatch         []*eventv1.Vote // the disagreeing votes; nil if there was no mismatch
 }
 
-// SlotState is where a replica slot stands.
+// SlotState is the state of a replica slot.
 type SlotState string
 
-// The states of a slot.
+// These are the states of a slot.
 const (
 	SlotWaiting      SlotState = "waiting"
 	SlotDispatched   SlotState = "dispatched"
@@ -93,15 +96,16 @@ type Assignment struct {
 	Slot        uint32
 	Round, Wave uint32
 	State       SlotState
-	Failure     eventv1.SlotFailure // dead-lettered only
-	Attempts    []Attempt           // in order
+	Failure     eventv1.SlotFailure // set only if dead-lettered
+	Attempts    []Attempt           // oldest first
 }
 
-// Attempt is one hand-over of a slot to a worker. Times that have not come are zero.
+// Attempt is one dispatch of a slot to a worker. The times of events that have not happened are
+// zero.
 type Attempt struct {
 	Job     string
 	Slot    uint32
-	Attempt uint32 // from 1
+	Attempt uint32 // attempt number, from 1
 	Worker  []byte // ed25519 public key
 	Group   string // identity group
 
@@ -112,59 +116,59 @@ type Attempt struct {
 	RunDeadline time.Time // zero until acknowledged
 
 	Outcome  Outcome
-	Rejected eventv1.RejectReason // OutcomeRejected only
-	Detail   string               // of a loss or a rejection
-	Counts   bool                 // lost, and counted against the slot's attempts
+	Rejected eventv1.RejectReason // set only for OutcomeRejected
+	Detail   string               // explanation of a loss, rejection or cancellation
+	Counts   bool                 // whether the attempt was lost and counts towards the slot's attempt limit
 
-	// Of a result that was returned.
+	// The following fields, except Position, describe the returned result.
 	Status       eventv1.ResultStatus
-	Misfit       eventv1.OutputMisfit // how the output is not what the job asks for
+	Misfit       eventv1.OutputMisfit // how the output violates the job's output constraints, if it does
 	Checksum     []byte               // consensus checksum
 	Output       *eventv1.BlobRef
 	Fuel         uint64
-	RunMs        uint32 // 0: not measured
-	Attested     bool   // the worker signed it
-	Contradicted bool   // the verdict says otherwise
+	RunMs        uint32 // run time in milliseconds; 0 if not measured
+	Attested     bool   // whether the worker signed the result
+	Contradicted bool   // whether the verdict contradicts the result
 	Position     events.Position
 }
 
-// PipelineRow is a pipeline as lists show it.
+// PipelineRow is the summary of a pipeline that appears in lists.
 type PipelineRow struct {
 	ID           string
 	State        operatorv1.PipelineState
 	Name         string
 	Tenant       string
-	Stage        uint32 // the current one, or the last one
+	Stage        uint32 // the current stage, or the last one that ran
 	Stages       uint32
-	Chunks       uint32 // of the stage
-	Settled      uint32 // of the stage
-	StageFailed  uint32 // of the settled
+	Chunks       uint32 // number of chunks in that stage
+	Settled      uint32 // number of settled chunks in that stage
+	StageFailed  uint32 // number of those settled chunks that failed
 	StageStarted time.Time
-	Failed       uint32 // dead-lettered jobs of all stages
+	Failed       uint32 // number of dead-lettered jobs in all stages
 	Submitted    time.Time
 	Ended        time.Time
-	Detail       string // why it failed or was cancelled
-	By           string // who cancelled it
+	Detail       string // reason why the pipeline failed or was cancelled
+	By           string // user who cancelled the pipeline
 	OutputBytes  uint64
-	Position     events.Position // of its first record
+	Position     events.Position // log position of the pipeline's first record
 }
 
 // Pipeline is a pipeline with its stages.
 type Pipeline struct {
 	PipelineRow
 	Spec     *eventv1.PipelineSpec
-	Progress []Stage // one for each stage of the spec
+	Progress []Stage // one element per stage of Spec
 }
 
-// Stage is how far one stage of a pipeline is.
+// Stage is the progress of one stage of a pipeline.
 type Stage struct {
 	Stage     uint32
 	Name      string
 	Module    []byte
-	Manifest  *eventv1.BlobRef // nil: not cut yet
-	Chunks    uint32           // 0: not cut yet
+	Manifest  *eventv1.BlobRef // nil until the stage's input is split into chunks
+	Chunks    uint32           // 0 until the stage's input is split into chunks
 	Settled   uint32
-	Failed    uint32 // of the settled
+	Failed    uint32 // number of settled chunks that failed
 	Started   time.Time
 	Completed time.Time
 }
@@ -172,15 +176,16 @@ type Stage struct {
 // Chunk is one chunk of a stage.
 type Chunk struct {
 	Chunk  uint32
-	Job    string // its id; the job may not have been submitted yet
+	Job    string // ID of the chunk's job, which may not have been submitted yet
 	State  operatorv1.JobState
-	Output *eventv1.BlobRef // verified only
+	Output *eventv1.BlobRef // set only if verified
 }
 
-// WorkerState is the strongest reason why a worker does or does not get work.
+// WorkerState summarises whether a worker can receive work. If several states apply, the precedence
+// is banned, rejected, draining, connected.
 type WorkerState string
 
-// The states of a worker.
+// These are the states of a worker.
 const (
 	WorkerConnected    WorkerState = "connected"
 	WorkerDisconnected WorkerState = "disconnected"
@@ -189,27 +194,27 @@ const (
 	WorkerBanned       WorkerState = "banned"
 )
 
-// WorkerStates are all of them.
+// WorkerStates lists all worker states. The database stores a state as its index in this slice.
 var WorkerStates = []WorkerState{WorkerConnected, WorkerDisconnected, WorkerRejected, WorkerDraining, WorkerBanned}
 
-// Worker is a worker: what it claims, what it has proven, what it has done.
+// Worker describes a worker: its claimed and benchmarked capabilities, and its track record.
 type Worker struct {
 	Key        []byte // ed25519 public key
-	Owner      []byte // empty: none
+	Owner      []byte // empty if the worker has no owner
 	State      WorkerState
 	Connected  bool
-	Tier       uint32           // 0: none
-	Claim      *eventv1.Profile // nil: none yet
-	Proven     *eventv1.Proven  // nil: none
+	Tier       uint32           // 0 if the worker has no tier
+	Claim      *eventv1.Profile // self-reported capabilities; nil if not yet reported
+	Proven     *eventv1.Proven  // benchmark results, or nil
 	Group      string
-	Node       string // that it is or was connected to
+	Node       string // orchestrator member that the worker is or was last connected to
 	Record     *eventv1.Tally
-	ChunkBytes uint64 // that it is offered
+	ChunkBytes uint64 // chunk size offered to the worker
 	Rejection  eventv1.RejectionReason
-	Detail     string // of the state
+	Detail     string // explanation of State
 	Registered time.Time
 	LastSeen   time.Time
-	Sessions   uint64 // so far
+	Sessions   uint64 // total number of sessions so far
 	Position   events.Position
 }
 
@@ -219,11 +224,11 @@ type Session struct {
 	Group     string
 	Node      string
 	Connected time.Time
-	Ended     time.Time // zero: it stands
-	Why       string    // it ended
+	Ended     time.Time // zero while the session is open
+	Why       string    // reason why the session ended
 }
 
-// DeadLetter is a job that nobody could finish and nobody has discarded.
+// DeadLetter is a job that could not be completed and has not been discarded.
 type DeadLetter struct {
 	Job      string
 	Reason   eventv1.DeadLetterReason
@@ -239,7 +244,7 @@ type DeadLetter struct {
 	At       time.Time
 }
 
-// Verdict is a decided job.
+// Verdict describes a verified job.
 type Verdict struct {
 	Job          string
 	Tenant       string
@@ -248,14 +253,14 @@ type Verdict struct {
 	Basis        eventv1.VerdictBasis
 	Checksum     []byte
 	Fuel         uint64
-	Agreeing     []uint32 // slots
-	Contradicted []uint32 // slots
+	Agreeing     []uint32 // slots whose results agree with the verdict
+	Contradicted []uint32 // slots whose results the verdict contradicts
 	Round, Wave  uint32
-	Returned     uint32 // results it was taken from
+	Returned     uint32 // number of results that the verdict is based on
 	Votes        []Vote
 	Submitted    time.Time
 	Decided      time.Time
-	Position     events.Position // of the verdict
+	Position     events.Position // log position of the verdict
 }
 
 // Mismatch is a wave whose results did not agree.
@@ -264,7 +269,7 @@ type Mismatch struct {
 	Tenant   string
 	Pipeline string
 	Kind     eventv1.JobKind
-	State    operatorv1.JobState // of the job now
+	State    operatorv1.JobState // current state of the job
 	Round    uint32
 	Wave     uint32
 	Votes    []*eventv1.Vote
@@ -272,25 +277,25 @@ type Mismatch struct {
 	Position events.Position
 }
 
-// Module is an admitted or refused module.
+// Module is the result of validating a module.
 type Module struct {
 	Original []byte
-	Admitted *eventv1.ModuleAdmitted // nil: refused
-	Refused  *eventv1.ModuleRefused  // nil: admitted
+	Admitted *eventv1.ModuleAdmitted // nil if the module was rejected
+	Refused  *eventv1.ModuleRefused  // nil if the module was accepted
 	At       time.Time
 	Position events.Position
 }
 
-// Point is what happened within one step of a throughput series.
+// Point holds the event counts for one step of a throughput series.
 type Point struct {
-	At           time.Time // begin of the step
+	At           time.Time // start of the step
 	Submitted    uint64
 	Verified     uint64
 	DeadLettered uint64
-	Cancelled    uint64 // discarded too
+	Cancelled    uint64 // includes discarded jobs
 	Mismatches   uint64
 	Dispatched   uint64
-	Stripped     uint64 // hand-overs that were lost
-	Rejected     uint64 // results that were refused
-	Events       uint64 // records of all kinds
+	Stripped     uint64 // attempts that were lost
+	Rejected     uint64 // results that were rejected
+	Events       uint64 // records of all types
 }

@@ -19,10 +19,10 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// waitTimeout is for a machine that does other things as well.
+// waitTimeout is generous so that the tests pass on a loaded machine.
 const waitTimeout = 2 * time.Minute
 
-// fixture is a log with a read model that follows it.
+// A fixture is a log with a read model that follows it.
 type fixture struct {
 	t      *testing.T
 	log    *memlog.Log
@@ -86,18 +86,18 @@ func (h *fixture) wait(pos events.Position) {
 	ctx, cancel := context.WithTimeout(h.t.Context(), waitTimeout)
 	defer cancel()
 	if err := h.runner.WaitFor(ctx, h.model.Name(), pos); err != nil {
-		h.t.Fatalf("place %d: %v; %+v", pos, err, h.runner.Status())
+		h.t.Fatalf("waiting for position %d: %v; %+v", pos, err, h.runner.Status())
 	}
 }
 
-// TestReadYourWrites: what was appended before WaitFor is in the rows after it, every time.
+// TestReadYourWrites checks that an event is visible to queries as soon as WaitFor returns.
 func TestReadYourWrites(t *testing.T) {
 	h := newFixture(t)
 	for i := range 50 {
 		changed := h.model.Changed()
 		h.wait(h.submit(i))
 		if n := h.jobs(); n != int64(i+1) {
-			t.Fatalf("%d jobs after %d", n, i+1)
+			t.Fatalf("%d jobs, want %d", n, i+1)
 		}
 		<-changed
 	}
@@ -106,7 +106,8 @@ func TestReadYourWrites(t *testing.T) {
 	}
 }
 
-// TestRunnerRebuilds: a rebuild that was asked for ends at the same rows, and lists are full all the while.
+// TestRunnerRebuilds checks that counts stay complete during a requested rebuild and are correct
+// after it.
 func TestRunnerRebuilds(t *testing.T) {
 	h := newFixture(t)
 	var last events.Position
@@ -131,7 +132,8 @@ func TestRunnerRebuilds(t *testing.T) {
 	}
 }
 
-// TestRunnerRecovers: damage that a query finds while nothing is appended is repaired without anybody's help.
+// TestRunnerRecovers checks that corruption found by a query is repaired automatically, even if
+// nothing is appended.
 func TestRunnerRecovers(t *testing.T) {
 	h := newFixture(t)
 	var last events.Position
@@ -139,7 +141,8 @@ func TestRunnerRecovers(t *testing.T) {
 		last = h.submit(i)
 	}
 	h.wait(last)
-	if err := h.runner.Rebuild(t.Context(), h.model.Name()); err != nil { // leaves one file, read by nobody yet
+	// The rebuild leaves a single file that no connection has cached.
+	if err := h.runner.Rebuild(t.Context(), h.model.Name()); err != nil {
 		t.Fatal(err)
 	}
 	h.wait(last)
@@ -164,7 +167,7 @@ func TestRunnerRecovers(t *testing.T) {
 		return len(rows), err
 	}
 	if _, err := list(); err == nil {
-		t.Fatal("nobody noticed")
+		t.Fatal("a query of the corrupt database succeeded")
 	}
 	deadline := time.Now().Add(waitTimeout)
 	for {
@@ -180,7 +183,8 @@ func TestRunnerRecovers(t *testing.T) {
 	}
 }
 
-// TestFreshOnAnOldLog: a database that is begun on a log with a history says that it is being built until it holds it.
+// TestNewDatabaseIsPartialUntilCaughtUp checks that a new database on a non-empty log reports
+// ErrRebuilding until it has applied the existing events.
 func TestNewDatabaseIsPartialUntilCaughtUp(t *testing.T) {
 	h := newFixture(t)
 	end := h.write("job-old", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}, Policy: &eventv1.JobPolicy{Redundancy: 2}, Slots: 2})

@@ -1,17 +1,42 @@
 package readmodel
 
-// Version of the schema and of what is put into it, kept in the file. Another one there means: upgrade, or build anew.
+// version identifies the schema and the encoding of its contents. It is stored in the file. A file
+// with another version is upgraded or rebuilt.
 const version = 5
 
-// application marks the file as a read model ("shrd").
+// application is the SQLite application ID that marks the file as a read model ("shrd" in ASCII).
 const application = 0x73687264
 
-// schema is built for three things: a job that begins and ends within a batch costs few entries; every list walks an
-// index in its own order, so that a page costs the same however many rows there are; what is rare is indexed by
-// partial indexes, which cost nothing otherwise.
+// The schema has three goals. A job that starts and ends within one batch needs few index entries.
+// Every list scans an index in the list's order, so the cost of a page does not depend on the size
+// of the table. Rare cases use partial indexes, which cost nothing for other rows.
 //
-// Rows are numbered by the ordinal of the record that began them, counted from the begin of the log: a rebuild gives
-// them the same numbers. Times are microseconds since 1970, 0: not yet.
+// A row's sequence number (seq) is the ordinal of the record that created it, counted from the
+// start of the log, so a rebuild assigns the same numbers. Times are Unix microseconds, and 0 means
+// that the event has not happened.
+//
+// Any edit of the SQL text, even of a comment, makes every installation rebuild its database,
+// because store.initSchema compares the text with that in the file. The obscure names therefore
+// stay, and mean the following:
+//
+//	place            the single checkpoint row; see the type checkpoint
+//	  goal           log position at which a new or rebuilt database is complete
+//	shelf            packed rows, each with up to 64 verified jobs; see packed.go and decodePackedRow
+//	  first          lower bound of the row's job numbers, above all job numbers of the previous row
+//	  most           upper bound of all job, attempt and verdict numbers in this and earlier rows
+//	  at             submission time of the row's first job
+//	shelf_marks      inverted index of shelf: maps an attribute (list) and a value to the rows that contain it
+//	turns            the less common facts of a job, verbatim; see jobFact
+//	holes            chunks whose job is dead-lettered
+//	begun            the encoded JobSubmitted or PipelineSubmitted fact, without a ringer's expected checksum
+//	verdict_seq      ordinal of the record with the job's verdict
+//	dead_seq         ordinal of the record that dead-lettered the job
+//	attempts_odd     index of the attempts whose outcome is not OutcomeReturned (3)
+//	party            a worker's identity group
+//	claim, proven    a worker's self-reported profile and its benchmark results
+//	record           a worker's track record (eventv1.Tally)
+//	workers_caught   index of the workers that have returned a wrong result
+//	counters.what    the counter family; see counters.go
 const (
 	schema      = schemaRows + schemaShelf
 	schemaShelf = `

@@ -8,7 +8,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// attempt is a hand-over's row in memory.
+// An attempt is the in-memory form of a row of the attempts table.
 type attempt struct {
 	job           *job
 	slot, attempt uint32
@@ -20,10 +20,10 @@ type attempt struct {
 	stored, touched bool
 }
 
-// maxLive bounds the attempts of a job that stay in memory between batches.
+// maxLoadedAttempts limits the attempts of one job that stay in memory between batches.
 const maxLoadedAttempts = 128
 
-// attempt returns a hand-over's row, nil if there is none.
+// attempt returns attempt n of a job's slot, or nil if there is none.
 func (b *batch) attempt(j *job, slot, n uint32) *attempt {
 	for _, a := range j.loaded {
 		if a.slot == slot && a.attempt == n {
@@ -44,7 +44,7 @@ func (b *batch) attempt(j *job, slot, n uint32) *attempt {
 	return a
 }
 
-// last is the attempt that a slot is in, nil if there is none.
+// lastAttempt returns the latest attempt of a job's slot, or nil if there is none.
 func (b *batch) lastAttempt(j *job, slot uint32) *attempt {
 	var n uint32
 	if j.stored && b.err == nil {
@@ -65,7 +65,7 @@ func (b *batch) lastAttempt(j *job, slot uint32) *attempt {
 	return b.attempt(j, slot, n)
 }
 
-// rest lets go of attempts that are written and will hardly be spoken of again.
+// releaseAttempts drops the written attempts that are unlikely to change again from memory.
 func (j *job) releaseAttempts() {
 	if j.state != open || len(j.loaded) > maxLoadedAttempts {
 		j.loaded = nil
@@ -91,7 +91,7 @@ func (b *batch) touchAttempt(a *attempt) {
 	}
 }
 
-// slotOf splits the id of an assignment.
+// slotOf splits an assignment ID into its job ID and slot number.
 func slotOf(id string) (job string, slot uint32, ok bool) {
 	i := strings.LastIndexByte(id, '-')
 	if i < 0 {
@@ -128,7 +128,7 @@ func (b *batch) foldSlot(id string, fact events.Fact, p *Point) {
 	}
 }
 
-// attemptOf is the attempt that a fact speaks of.
+// attemptOf returns the attempt that a fact refers to, or nil.
 func (b *batch) attemptOf(j *job, slot uint32, fact events.Fact) *attempt {
 	if f, ok := fact.(interface{ GetAttempt() uint32 }); ok {
 		return b.attempt(j, slot, f.GetAttempt())
@@ -141,7 +141,7 @@ func (b *batch) attemptOf(j *job, slot uint32, fact events.Fact) *attempt {
 
 func (b *batch) dispatched(j *job, slot uint32, f *eventv1.AssignmentDispatched) {
 	if b.attempt(j, slot, f.GetAttempt()) != nil {
-		return // a repeat: no decision makes one
+		return // Ignore a duplicate dispatch, although Decide never produces one.
 	}
 	a := &attempt{
 		job: j, slot: slot, attempt: f.GetAttempt(), seq: b.ordinal, worker: f.GetWorker(), outcome: OutcomeDispatched,
@@ -153,7 +153,7 @@ func (b *batch) dispatched(j *job, slot uint32, f *eventv1.AssignmentDispatched)
 	b.touchAttempt(a)
 }
 
-// evolve takes in a fact about the attempt, and tells whether it knows it.
+// evolve applies a fact to the attempt and reports whether the attempt must be written.
 func (a *attempt) evolve(fact events.Fact, at int64) bool {
 	switch f := fact.(type) {
 	case *eventv1.TaskAcked:

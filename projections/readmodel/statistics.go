@@ -15,7 +15,7 @@ const (
 		FROM series WHERE step = ? AND at >= ? AND at < ?`
 )
 
-// Totals returns all counters, of one moment.
+// Totals returns a consistent snapshot of the overall counters.
 func (m *Model) Totals(ctx context.Context) (Totals, error) {
 	t := Totals{
 		Jobs: map[operatorv1.JobState]int64{}, Pipelines: map[operatorv1.PipelineState]int64{},
@@ -55,12 +55,14 @@ func (t *Totals) add(family, a, b, n int64) {
 	}
 }
 
-// Throughput returns what happened in [since, until) in steps of the given size, empty steps included, at most MaxPage
-// of them. Since is rounded down to a step. Steps are whole seconds; those of minutes and hours reach further back.
+// Throughput returns one Point per step in [since, until), including empty steps. since is rounded
+// down to a multiple of step. It returns ErrQuery if step is not a whole number of seconds or there
+// would be more than MaxPage points. Steps that are whole minutes or hours use data that is kept
+// longer; see Options.
 func (m *Model) Throughput(ctx context.Context, since, until time.Time, step time.Duration) ([]Point, error) {
 	size := int64(step / time.Second)
 	if size < 1 || step%time.Second != 0 {
-		return nil, fmt.Errorf("%w: a step of %v", ErrQuery, step)
+		return nil, fmt.Errorf("%w: the step is %v, but must be a positive whole number of seconds", ErrQuery, step)
 	}
 	begin := since.Unix() - mod(since.Unix(), size)
 	end := until.Unix()
@@ -69,7 +71,7 @@ func (m *Model) Throughput(ctx context.Context, since, until time.Time, step tim
 	}
 	n := (end - begin + size - 1) / size
 	if n > MaxPage {
-		return nil, fmt.Errorf("%w: %d steps, at most %d", ErrQuery, n, MaxPage)
+		return nil, fmt.Errorf("%w: the time range has %d steps, but the limit is %d", ErrQuery, n, MaxPage)
 	}
 	points := make([]Point, max(n, 0))
 	for i := range points {

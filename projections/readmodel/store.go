@@ -13,43 +13,45 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// cachedWorkers is how many workers a store remembers between batches, twice that at most.
+// cachedWorkers is the size of one generation of the worker cache.
 const cachedWorkers = 16_384
 
-// cachedJobs is the same of jobs: those that wait in line are read back when their turn comes.
+// cachedJobs is the size of one generation of the job cache. Queued jobs that were evicted are read
+// back when they are dispatched.
 const cachedJobs = 4096
 
-// store is one database: a connection that writes and some that read.
+// A store is one SQLite database, with one connection for writing and several for reading.
 //
-// The file is written in WAL mode with synchronous=NORMAL: only checkpoints sync, a few megabytes apart. What a power
-// cut takes back, rows and place together, is read from the log again; OFF would save those syncs too, but a power cut
-// could then leave a database that looks whole and is not.
+// The file uses WAL mode with synchronous=NORMAL, so only WAL checkpoints sync, every few
+// megabytes. A power loss may undo recent transactions, but it undoes the rows and the position
+// together, and the records are applied again from the log. synchronous=OFF would save those syncs
+// too, but a power loss could then corrupt the database undetectably.
 type store struct {
-	path string // empty: in memory
+	path string // empty for an in-memory database
 	opts Options
 
-	goal events.Position // where the rows are complete; written with the model's lock held
+	goal events.Position // position at which the database is complete; written with Model.mu held
 
-	w          *conn         // the writer's
-	checkpoint checkpoint    // of the writer
-	reached    atomic.Uint64 // the place's position, for everybody
-	unusable   atomic.Bool   // closed for its damage, and nothing could be begun in its place yet
-	folded     *batch        // not written yet; nil: nothing
-	// What the writer knows of the rows; only good for as long as every transaction succeeds.
+	w          *conn         // connection for writing
+	checkpoint checkpoint    // owned by the writer
+	reached    atomic.Uint64 // copy of checkpoint.position that any goroutine may read
+	unusable   atomic.Bool   // set if the store was closed as corrupt and no replacement could be created yet
+	folded     *batch        // records folded but not yet written, or nil
+	// These are the writer's caches. They are reset whenever a transaction fails.
 	jobs           cache[string, *job]
 	pipelines      cache[string, *pipeline]
 	workers        cache[string, *worker]
-	closedJobs     int64 // closed jobs there are; negative: not known
-	endedPipelines int64 // ended pipelines likewise
-	workerCount    int64 // workers likewise
+	closedJobs     int64 // number of closed jobs; negative if unknown
+	endedPipelines int64 // number of ended pipelines; negative if unknown
+	workerCount    int64 // number of workers; negative if unknown
 
-	readers  chan *conn // idle ones; in memory there is one connection for all, the writer's
-	readOnly []*conn    // those that only read
+	readers  chan *conn // idle connections; an in-memory database has only w, which readers share
+	readOnly []*conn    // all read-only connections
 }
 
 var (
-	errOtherVersion = errors.New("database of another version")
-	errOtherLog     = errors.New("database of another log")
+	errOtherVersion = errors.New("the database has a different schema version")
+	errOtherLog     = errors.New("the database was built from a different event log")
 )
 
 func dsn(path string, reader bool) string {
@@ -61,13 +63,13 @@ func dsn(path string, reader bool) string {
 	if reader {
 		q += "&_pragma=query_only(1)&_pragma=cache_size(-4096)"
 	} else {
-		q += "&_pragma=cache_size(-8192)" // KiB, of which the driver's allocator makes twice as many
+		q += "&_pragma=cache_size(-8192)" // The size is in KiB. The driver's allocator uses twice as much.
 	}
 	return "file:" + (&url.URL{Path: path}).EscapedPath() + "?" + q
 }
 
-// openStore opens what is at the path, or begins it. A database that is of no use is an error that is damage,
-// errOtherVersion or errOtherLog.
+// openStore opens or creates the database at path. If the database is unusable, the error satisfies
+// needsRebuild.
 func openStore(ctx context.Context, path string, log projections.StreamReader, o Options) (*store, error) {
 	s := &store{path: path, opts: o}
 	s.resetCaches()
@@ -91,7 +93,8 @@ func (s *store) open(ctx context.Context, log projections.StreamReader) (err err
 	return s.dialReaders()
 }
 
-// begin makes the schema in a new file, and refuses a file that has another one.
+// initSchema creates the schema in a new file. For an existing file, it upgrades the schema if it
+// can, and returns errOtherVersion if the schema still differs.
 func (s *store) initSchema(ctx context.Context) error {
 	var app, had int64
 	for text, to := range map[string]*int64{"PRAGMA application_id": &app, "PRAGMA user_version": &had} {
@@ -112,7 +115,7 @@ func (s *store) initSchema(ctx context.Context) error {
 		}
 		want, err := currentSchemaText()
 		if err == nil && (app != application || had != version || found != want) {
-			err = fmt.Errorf("%w: %d, want %d", errOtherVersion, had, version)
+			err = fmt.Errorf("%w: found %d, want %d", errOtherVersion, had, version)
 		}
 		if err != nil {
 			return err
@@ -123,7 +126,7 @@ func (s *store) initSchema(ctx context.Context) error {
 	return s.script(ctx, script)
 }
 
-// shape is the text of a database's schema, empty for a new one.
+// schemaText returns the SQL text of the database's schema, which is empty for a new database.
 func (c *conn) schemaText(ctx context.Context) (text string, err error) {
 	err = c.each(ctx, "SELECT name, sql FROM sqlite_schema ORDER BY type, name", nil, func(r row) error {
 		text += r.text(0) + ": " + r.text(1) + "\n"
@@ -132,7 +135,8 @@ func (c *conn) schemaText(ctx context.Context) (text string, err error) {
 	return text, err
 }
 
-// shapeOf is what a schema looks like in a database: a forgotten change of the version is found all the same.
+// schemaTextOf returns the schemaText of a database created with schema. Comparing this text
+// detects a schema change even if version was not increased.
 func schemaTextOf(schema string) (text string, err error) {
 	c, err := dial(":memory:")
 	if err != nil {
@@ -146,7 +150,7 @@ func schemaTextOf(schema string) (text string, err error) {
 
 var currentSchemaText = sync.OnceValues(func() (string, error) { return schemaTextOf(schema) })
 
-// script runs several statements.
+// script runs several statements without keeping them prepared.
 func (s *store) script(ctx context.Context, text string) error {
 	err := s.w.run(ctx, text)
 	if st := s.w.stmts[text]; st != nil {
@@ -156,8 +160,8 @@ func (s *store) script(ctx context.Context, text string) error {
 	return err
 }
 
-// check looks for damage: the structure of the pages of the small tables and of the free list. All pages of a large
-// database take minutes; damage in one that is read later is found then.
+// check runs SQLite's quick_check on the small tables to detect corruption. Checking all pages of a
+// large database would take minutes, so corruption elsewhere is detected when the page is read.
 func (s *store) check(ctx context.Context) error {
 	for _, table := range []string{"place", "counters", "series", "pipelines", "workers", "modules"} {
 		result := ""
@@ -171,7 +175,7 @@ func (s *store) check(ctx context.Context) error {
 	return nil
 }
 
-// damage is what a check found.
+// A corruptionError reports corruption found in a table.
 type corruptionError struct{ table, problem string }
 
 func (d *corruptionError) Error() string { return "table " + d.table + ": " + d.problem }
@@ -189,7 +193,8 @@ func (s *store) readCheckpoint(ctx context.Context) error {
 	return err
 }
 
-// check holds the place against the log: the last record must be where it was.
+// check returns errOtherLog unless the log has the checkpoint's last record at the same revision
+// and position.
 func (p *checkpoint) check(ctx context.Context, log projections.StreamReader) error {
 	if p.stream == "" {
 		return nil
@@ -226,7 +231,7 @@ func (s *store) dialReaders() error {
 	return nil
 }
 
-// close must be called when nobody reads or writes any more.
+// close closes all connections. No read or write may be in progress.
 func (s *store) close() error {
 	var err error
 	for _, c := range s.readOnly {
@@ -234,7 +239,7 @@ func (s *store) close() error {
 	}
 	s.readOnly = nil
 	if s.w != nil {
-		err = errors.Join(err, s.w.close()) // the last one to close checkpoints the WAL away
+		err = errors.Join(err, s.w.close()) // Closing the last connection checkpoints and removes the WAL.
 		s.w = nil
 	}
 	return err
@@ -251,10 +256,10 @@ func remove(path string) error {
 	return err
 }
 
-// position is the place up to which everything is in the rows.
+// position returns the log position up to which all records are applied.
 func (s *store) position() events.Position { return events.Position(s.reached.Load()) }
 
-// partial tells whether rows are missing that were to be there from the start.
+// partial reports whether the database is unusable or has not yet reached its goal.
 func (s *store) partial() bool { return s.unusable.Load() || s.position() < s.goal }
 
 func (s *store) resetCaches() {
@@ -262,7 +267,8 @@ func (s *store) resetCaches() {
 	s.closedJobs, s.endedPipelines, s.workerCount = -1, -1, -1
 }
 
-// apply folds a batch and writes it in one transaction, with the place that it leads to.
+// apply folds recs into the pending batch and writes the batch and the new checkpoint in one
+// transaction.
 func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Position) (malformed int, err error) {
 	b := s.fold(ctx, recs)
 	s.folded = nil
@@ -274,13 +280,13 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 		err = s.transact(b, to)
 	}
 	if err != nil {
-		s.resetCaches() // they speak of rows that were not written
+		s.resetCaches() // The caches hold changes that were not written.
 		return 0, err
 	}
 	s.checkpoint = to
 	s.reached.Store(uint64(upTo))
 	for _, j := range b.jobs {
-		if j.state != open { // hardly anything follows: it is read back then
+		if j.state != open { // A job that is not open rarely changes again, and is read back if it does.
 			s.jobs.drop(j.id)
 		}
 	}
@@ -290,7 +296,7 @@ func (s *store) apply(ctx context.Context, recs []events.Record, upTo events.Pos
 	return b.malformed, nil
 }
 
-// fold adds records to the batch that is not written yet.
+// fold adds records to the pending batch.
 func (s *store) fold(ctx context.Context, recs []events.Record) *batch {
 	defer s.useWriter()()
 	if s.folded == nil {
@@ -308,7 +314,8 @@ func (s *store) fold(ctx context.Context, recs []events.Record) *batch {
 	return b
 }
 
-// useWriter waits for the writer's connection, which a database in memory shares with the readers.
+// useWriter acquires the write connection, which an in-memory database shares with its readers. The
+// caller must call done.
 func (s *store) useWriter() (done func()) {
 	if s.path == "" {
 		<-s.readers
@@ -320,8 +327,8 @@ func (s *store) useWriter() (done func()) {
 	}
 }
 
-// transact writes the batch, all or nothing. A statement is not interrupted: between them the batch looks whether its
-// context has ended.
+// transact writes the batch and the checkpoint atomically. Statements are not interrupted; the
+// batch checks its context between them.
 func (s *store) transact(b *batch, to checkpoint) (err error) {
 	ctx := context.Background()
 	if err := s.w.run(ctx, "BEGIN IMMEDIATE"); err != nil {
@@ -341,7 +348,8 @@ func (s *store) transact(b *batch, to checkpoint) (err error) {
 	return s.w.run(ctx, "COMMIT")
 }
 
-// rollback ends a transaction that failed; some failures have ended it already.
+// rollback rolls back a failed transaction. Some failures have already ended the transaction, so it
+// ignores errors other than corruption.
 func (s *store) rollback() error {
 	err := s.w.run(context.Background(), "ROLLBACK")
 	if err != nil && !isCorrupt(err) {

@@ -5,13 +5,14 @@ import (
 	"fmt"
 )
 
-// upgrade leads from the schema of an older version to today's, and keeps all rows.
+// An upgrade converts a database from an older schema to the current one by running script. It
+// keeps all rows.
 type upgrade struct{ from, script string }
 
-// schemaShelfIDs is where version 4 had the ids of the jobs on the shelf.
+// schemaShelfIDs is the table in which version 4 indexed the IDs of packed jobs.
 const schemaShelfIDs = `CREATE TABLE shelf_ids (id TEXT PRIMARY KEY, seq INTEGER NOT NULL) WITHOUT ROWID;`
 
-// upgrades by the version that they begin with.
+// upgrades maps an old version to its upgrade.
 var upgrades = map[int64]upgrade{
 	3: {schemaRows, schemaShelf},
 	4: {schema + schemaShelfIDs, fmt.Sprintf(`
@@ -20,7 +21,8 @@ var upgrades = map[int64]upgrade{
 		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen)},
 }
 
-// upgrade returns the shape that the database has afterwards. One of another shape than its version says is left alone.
+// upgrade applies u and returns the resulting schema text. If found, the database's schema text,
+// does not match u.from, it leaves the database unchanged.
 func (s *store) upgrade(ctx context.Context, u upgrade, found string) (shape string, err error) {
 	want, err := schemaTextOf(u.from)
 	if err != nil || found != want {

@@ -16,10 +16,12 @@ const (
 	flagDrained
 	flagBanned
 	flagRejected
-	flagCaught // a verdict or a ringer contradicted it; the index workers_caught knows its number
+	// flagCaught means that the worker has returned a wrong result; see Caught. The index
+	// workers_caught hard-codes its value.
+	flagCaught
 )
 
-// worker is a worker's row in memory.
+// A worker is the in-memory form of a row of the workers table.
 type worker struct {
 	seq, position  int64
 	key            []byte
@@ -38,11 +40,11 @@ type worker struct {
 	sessions       uint64
 
 	stored, touched bool
-	storedState     uint8 // state as stored
+	storedState     uint8 // state in the database
 	storedTier      uint32
 }
 
-// sessionTurn is a session that began, or the end of those of a worker that still stand.
+// A sessionChange records that a session began, or that the worker's open session ended.
 type sessionChange struct {
 	worker      *worker
 	seq, at     int64
@@ -52,7 +54,7 @@ type sessionChange struct {
 	why         string
 }
 
-// state is the index in WorkerStates of the strongest reason.
+// state returns the index in WorkerStates of the worker's state.
 func (w *worker) state() uint8 {
 	s := WorkerDisconnected
 	switch {
@@ -122,12 +124,12 @@ func (b *batch) foldWorker(id string, fact events.Fact) {
 	}
 }
 
-// endSessions ends what stands: a worker has one session at a time.
+// endSessions ends the worker's open session. A worker has at most one.
 func (b *batch) endSessions(w *worker, why string) {
 	b.sessions = append(b.sessions, sessionChange{worker: w, at: b.at, why: clipDetail(why)})
 }
 
-// evolve takes in a worker's fact, and tells whether it knows it.
+// evolve applies a fact to the worker and reports whether it recognised the fact.
 func (w *worker) evolve(fact events.Fact) bool {
 	switch f := fact.(type) {
 	case *eventv1.WorkerRegistered:
@@ -146,7 +148,7 @@ func (w *worker) evolve(fact events.Fact) bool {
 		w.flags &^= flagRejected
 	case *eventv1.ChallengeFailed:
 		if f.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
-			break // no fault: it works without a card
+			break // This is not a fault, because the worker can run without a GPU.
 		}
 		w.detail = clipDetail(f.GetDetail())
 		if f.GetReason() == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
@@ -183,8 +185,8 @@ func (w *worker) evolve(fact events.Fact) bool {
 	return true
 }
 
-// Caught reports whether a worker with this record has returned a wrong result: a verdict contradicted it, or it failed a
-// ringer.
+// Caught reports whether a worker with this track record has returned a wrong result, that is,
+// whether a verdict contradicted it or it failed a ringer.
 func Caught(t *eventv1.Tally) bool { return t.GetContradicted() > 0 || t.GetRingersFailed() > 0 }
 
 func addTally(t, d *eventv1.Tally) {
@@ -200,7 +202,7 @@ func addTally(t, d *eventv1.Tally) {
 	t.RingersFailed += d.GetRingersFailed()
 }
 
-// message encodes a message for a column; nil stays nil.
+// message encodes a protobuf message for a column. A nil message becomes NULL.
 func message[M interface {
 	comparable
 	proto.Message
@@ -216,7 +218,7 @@ func message[M interface {
 	return data
 }
 
-// readMessage decodes a column; nil stays nil.
+// readMessage decodes a protobuf message from a column. It returns nil for NULL or invalid data.
 func readMessage[T any, M interface {
 	*T
 	proto.Message

@@ -17,9 +17,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// world is a small orchestrator: it plays the pure rooms and writes down what they record. Dice come from outside.
+// A world is a miniature orchestrator. It runs the pure entity logic and collects the resulting
+// records. The caller supplies the random numbers.
 type world struct {
-	intN    func(n int) int // 0 to n-1
+	intN    func(n int) int // returns a random number in [0, n)
 	records []events.Record
 	at      int64
 	head    events.Position
@@ -94,7 +95,7 @@ func (w *world) handleCommand(to actors.Address, cmd *eventv1.Command) {
 	if l == nil {
 		kind, ok := rooms.Of(to.Room)
 		if !ok {
-			panic("no room " + to.Room)
+			panic("unknown entity type " + to.Room)
 		}
 		l = &liveEntity{entity: kind.Open(to.ID)}
 		w.alive[to] = l
@@ -162,7 +163,7 @@ func (w *world) submit() string {
 	}
 	w.count++
 	id := events.DeriveEntityID(binary.BigEndian.AppendUint64(nil, w.count))
-	if w.count%3 > 0 { // many of these begin alike
+	if w.count%3 > 0 { // Many of these IDs share a prefix.
 		id = events.NewEntityID(time.UnixMilli(1_800_000_000_000+int64(w.count/10)), [10]byte([]byte(id)))
 	}
 	w.jobs = append(w.jobs, id)
@@ -204,7 +205,7 @@ func (w *world) submitChunks(e actors.SubmitChunks) {
 	}
 }
 
-// dispatch gives the slots that wait to workers.
+// dispatch assigns the waiting slots to workers.
 func (w *world) dispatch() {
 	for len(w.waiting) > 0 {
 		s := w.waiting[0]
@@ -243,7 +244,7 @@ func (w *world) returnResult(t actors.Task, output string, change func(*eventv1.
 	w.slot(t, &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: c}})
 }
 
-// work lets honest workers do everything there is.
+// work has honest workers complete all pending tasks.
 func (w *world) work() {
 	for len(w.waiting)+len(w.tasks) > 0 {
 		w.dispatch()
@@ -255,7 +256,7 @@ func (w *world) work() {
 	}
 }
 
-// step does one thing at random.
+// step performs one random action.
 func (w *world) step() {
 	switch n := w.intN(24); {
 	case n < 5:
@@ -360,7 +361,7 @@ func (w *world) stepWorker() {
 	}
 }
 
-// session is the one that a worker stands in, out of the facts.
+// session returns the ID of the worker's latest session, taken from the records.
 func (w *world) session(of actors.Address) []byte {
 	for i := len(w.records) - 1; i >= 0; i-- {
 		if r := &w.records[i]; r.Stream == of.Stream() && r.Type == "WorkerConnected" {
@@ -388,7 +389,7 @@ func (w *world) stepModule() {
 	}}})
 }
 
-// Read makes the world a log whose streams can be read.
+// Read implements projections.StreamReader.
 func (w *world) Read(_ context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return recordsOf(w.records).Read(context.Background(), stream, span)
 }
@@ -412,7 +413,7 @@ func (l recordsOf) Read(_ context.Context, stream string, span events.Span) iter
 	}
 }
 
-// Head is the end of the log.
+// Head returns the position of the last record.
 func (l recordsOf) Head(context.Context) (events.Position, error) {
 	if len(l) == 0 {
 		return 0, nil
@@ -420,7 +421,7 @@ func (l recordsOf) Head(context.Context) (events.Position, error) {
 	return l[len(l)-1].Pos, nil
 }
 
-// types counts the records by type, for those who want to know that a world is rich.
+// types returns the number of records of each type.
 func (w *world) types() map[string]int {
 	n := map[string]int{}
 	for _, r := range w.records {
@@ -429,7 +430,7 @@ func (w *world) types() map[string]int {
 	return n
 }
 
-// everHad tells whether a slot was ever handed to a worker.
+// wasDispatchedTo reports whether a slot was ever dispatched to a worker.
 func (w *world) wasDispatchedTo(slot actors.Address, key []byte) bool {
 	if w.dispatched == nil || w.dispatchedUpTo != len(w.records) {
 		w.dispatched, w.dispatchedUpTo = map[string]bool{}, len(w.records)
@@ -446,7 +447,7 @@ func (w *world) wasDispatchedTo(slot actors.Address, key []byte) bool {
 	return w.dispatched[slot.Stream()+string(key)]
 }
 
-// write records a fact that no room has decided.
+// write records a fact directly, bypassing the entity's Decide.
 func (w *world) write(stream string, f events.Fact) {
 	w.head++
 	w.count++

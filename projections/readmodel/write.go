@@ -9,7 +9,7 @@ import (
 const (
 	insertJob = `INSERT INTO jobs (seq, id, kind, state, tenant, pipeline, module, submitted, decided, contradicted, reason,
 		verdict_seq, dead_seq, body, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
-	// updateJob leaves alone what the indexes hold.
+	// updateJob changes no indexed column.
 	updateJob      = `UPDATE jobs SET body = ? WHERE seq = ?`
 	updateJobState = `UPDATE jobs SET state = ?, decided = ?, contradicted = ?, reason = ?, verdict_seq = ?, dead_seq = ?, body = ? WHERE seq = ?`
 	insertFact     = `INSERT INTO turns (job, seq, type, at, position, data) VALUES (?, ?, ?, ?, ?, ?)`
@@ -39,10 +39,10 @@ const (
 	putCheckpoint = `INSERT OR REPLACE INTO place (one, position, ordinal, stream, rev, at, id, goal) VALUES (1, ?, ?, ?, ?, ?, ?, ?)`
 )
 
-// keptRefusals is how many refused modules are kept.
+// keptRefusals is the number of rejected modules to keep.
 const keptRefusals = 10_000
 
-// write puts what the batch touched into the transaction that is open.
+// write writes the batch's changes within the open transaction.
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
 		b.writeJobs, b.writeAttempts, b.writePipelines, b.writeWorkers, b.writeSessions, b.writeModules,
@@ -106,7 +106,7 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	return nil
 }
 
-// orNull keeps rows that have no such number out of the partial indexes.
+// orNull returns nil (SQL NULL) for 0, which keeps the row out of the partial indexes.
 func orNull(n int64) any {
 	if n == 0 {
 		return nil
@@ -261,13 +261,15 @@ func moduleCounter(admitted bool) counter {
 	return counter{family: countTotals, a: totalRefused}
 }
 
-// place is where the rows stand.
+// A checkpoint records how far the log has been applied. It also identifies the last applied
+// record, so that a database built from a different log can be detected. It is stored in the place
+// table.
 type checkpoint struct {
 	position events.Position
 	ordinal  int64
 	stream   string
 	rev      uint64
-	at       events.Position // of the last record
+	at       events.Position // log position of the last applied record
 	id       events.ID
 }
 
