@@ -14,7 +14,7 @@ import (
 // keyLen is the length of a key: "ab/cd/" and 64 hex digits.
 const keyLen = 6 + 64
 
-// Key is a blob's name in the bucket, with two levels of folders: "ab/cd/abcd...".
+// Key returns a blob's name in the bucket, which has two directory levels: "ab/cd/abcd...".
 func Key(sum [32]byte) string {
 	name := hex.EncodeToString(sum[:])
 	return name[:2] + "/" + name[2:4] + "/" + name
@@ -23,18 +23,18 @@ func Key(sum [32]byte) string {
 // ParseKey is the inverse of Key.
 func ParseKey(key string) (sum [32]byte, err error) {
 	if len(key) != keyLen {
-		return sum, fmt.Errorf("blob key of %d bytes", len(key))
+		return sum, fmt.Errorf("blob key has the wrong length of %d bytes", len(key))
 	}
 	if _, err := hex.Decode(sum[:], []byte(key[6:])); err != nil {
 		return sum, fmt.Errorf("blob key: %w", err)
 	}
 	if Key(sum) != key {
-		return [32]byte{}, fmt.Errorf("blob key %q is not in its normal form", key)
+		return [32]byte{}, fmt.Errorf("blob key %q is not in canonical form", key)
 	}
 	return sum, nil
 }
 
-// isTemporary recognises a blob's key that is followed by a random part and a suffix.
+// isTemporary reports whether key is a blob's key followed by a random part and the given suffix.
 func isTemporary(key, suffix string) bool {
 	if len(key) <= keyLen || !strings.HasSuffix(key, suffix) {
 		return false
@@ -43,16 +43,17 @@ func isTemporary(key, suffix string) bool {
 	return err == nil
 }
 
-// localPath tells whether a store's address is a folder, and which.
+// localPath reports whether a store's address refers to a local directory, and returns its path if
+// so.
 func localPath(at string) (path string, local bool, err error) {
 	if at == "" {
-		return "", false, fmt.Errorf("%w: no address", ErrConfig)
+		return "", false, fmt.Errorf("%w: the address is empty", ErrConfig)
 	}
 	if !strings.Contains(at, "://") {
 		return at, true, nil
 	}
 	u, err := url.Parse(at)
-	if err != nil { // the error would quote the URL, which may hold a password
+	if err != nil { // Do not wrap err: it quotes the URL, which may contain a password.
 		return "", false, fmt.Errorf("%w: the address is not a valid URL: escape reserved characters", ErrConfig)
 	}
 	if u.Scheme != "file" {
@@ -64,7 +65,8 @@ func localPath(at string) (path string, local bool, err error) {
 	return filepath.FromSlash(u.Path), true, nil
 }
 
-// verified hashes what is read through it.
+// A verifyingReader hashes the data read through it and returns ErrCorrupt instead of io.EOF on a
+// mismatch.
 type verifyingReader struct {
 	r    io.ReadCloser
 	hash hash.Hash

@@ -13,16 +13,18 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// folder does for a bucket in a directory what the bucket's interface cannot: it syncs names and renews files.
+// A localDir provides the operations on a directory-backed bucket that the bucket interface lacks:
+// syncing directory entries, renewing modification times, and conditional removal.
 type localDir struct {
 	root   string
-	mu     sync.Mutex      // guards made
-	synced map[string]bool // folders whose own names are durable; at most 65,792
+	mu     sync.Mutex      // guards synced
+	synced map[string]bool // directories whose own entries are durable; at most 65,792
 }
 
 func newLocalDir(root string) *localDir { return &localDir{root: root, synced: make(map[string]bool)} }
 
-// sync makes a key's name durable: that of the file, and those of the folders above it the first time.
+// sync makes the directory entry of a key's file durable, and on first use those of its parent
+// directories.
 func (f *localDir) sync(key string) error {
 	for dir := path.Dir(key); ; dir = path.Dir(dir) {
 		if err := durable.SyncDir(f.path(dir)); err != nil {
@@ -40,8 +42,9 @@ func (f *localDir) sync(key string) error {
 
 func (f *localDir) path(key string) string { return filepath.Join(f.root, filepath.FromSlash(key)) }
 
-// touch sets a file's modification time to now and returns its size. If it reports true, removeOlder keeps the file: the file
-// still had its name after the time was set, so removeOlder renames it later and sees the new time.
+// touch sets a file's modification time to now and returns its size. If it reports true, a
+// concurrent removeOlder keeps the file: the file still had its name after the time was set, so
+// removeOlder renames it later and sees the new time.
 func (f *localDir) touch(key string) (size int64, ok bool) {
 	if os.Chtimes(f.path(key), time.Time{}, time.Now()) != nil {
 		return 0, false
@@ -53,11 +56,12 @@ func (f *localDir) touch(key string) (size int64, ok bool) {
 	return info.Size(), true
 }
 
-// sweptSuffix ends the name of a file that removeOlder has set aside.
+// sweptSuffix is the suffix of a file that removeOlder has temporarily renamed.
 const sweptSuffix = ".swept"
 
-// removeOlder removes a file unless it was modified at or after a time, even by another process at this very moment. It
-// renames the file first, so that nobody can touch it between the decision and the removal.
+// removeOlder removes a file unless it was modified at or after the given time, even concurrently
+// by another process. It renames the file first, so that touch cannot succeed between the check and
+// the removal.
 func (f *localDir) removeOlder(key string, before time.Time) (removed bool, err error) {
 	aside := key + "." + rand.Text() + sweptSuffix
 	if err := os.Rename(f.path(key), f.path(aside)); err != nil {
@@ -71,7 +75,7 @@ func (f *localDir) removeOlder(key string, before time.Time) (removed bool, err 
 	return err == nil, ignoreMissing(err)
 }
 
-// putBack gives a file that was set aside its name again.
+// restore gives a file that removeOlder renamed its original name.
 func (f *localDir) restore(aside string) error {
 	if err := os.Rename(f.path(aside), f.path(aside[:keyLen])); err != nil {
 		return ignoreMissing(err)

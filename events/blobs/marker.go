@@ -11,13 +11,14 @@ import (
 	"gocloud.dev/gcerrors"
 )
 
-// A marker is a small named object at the top of the bucket. It is not a blob, and a sweep leaves it alone.
+// A marker is a small named object at the top level of the bucket. It is not a blob, and sweeps
+// ignore it.
 type marker struct {
 	name string
 	data []byte
 }
 
-// maxMarkerBytes bounds what ReadMarker reads.
+// maxMarkerBytes is the maximum number of bytes that ReadMarker reads.
 const maxMarkerBytes = 16 << 10
 
 // ReadMarker returns the content of a marker, or ErrNotFound.
@@ -39,19 +40,20 @@ func (s *Store) WriteMarker(ctx context.Context, name string, data []byte) error
 	return s.writeChecked(ctx, name, data)
 }
 
-// DeleteMarker removes a marker. Removing one that does not exist is no error.
+// DeleteMarker removes a marker. It is not an error if the marker does not exist.
 func (s *Store) DeleteMarker(ctx context.Context, name string) error {
 	return unavailable(ctx, ignoreNotFound(s.bucket.Delete(ctx, name)))
 }
 
-// RequireMarker makes the bucket count as unavailable whenever it lacks a marker with this content. That tells a missing
-// directory or an empty mount point from a missing blob.
+// RequireMarker makes the store treat the bucket as unavailable whenever it lacks a marker with
+// this name and content. This distinguishes a missing directory or an empty mount point from a
+// missing blob.
 func (s *Store) RequireMarker(name string, data []byte) {
 	s.required.Store(&marker{name, bytes.Clone(data)})
 }
 
-// Check returns ErrUnavailable while the bucket cannot be read, lacks its required marker, or still refuses writes after one
-// has failed.
+// Check returns ErrUnavailable if the bucket cannot be read, lacks its required marker, or still
+// rejects writes after a failed write.
 func (s *Store) Check(ctx context.Context) error {
 	if err := s.checkMarker(ctx); err != nil || !s.writeFailed.Load() {
 		return err
@@ -98,8 +100,8 @@ func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error
 	return mounted()
 }
 
-// unavailable turns a failure of the bucket into an ErrUnavailable, unless the caller gave up. Clients see the text, so it
-// leaves out the server's paths.
+// unavailable wraps a bucket error in ErrUnavailable, unless ctx was cancelled. Clients see the
+// message, so it omits the server's paths.
 func unavailable(ctx context.Context, err error) error {
 	if err == nil {
 		return nil

@@ -48,7 +48,7 @@ func TestAnAbsentDirectoryIsUnavailableUntilItReturns(t *testing.T) {
 			_, err = s.Get(ctx, ref.Sum, 100)
 			must(t, err)
 			if _, err := s.Get(ctx, [32]byte{1}, 100); !errors.Is(err, ErrNotFound) {
-				t.Errorf("a blob that was never put: %v", err)
+				t.Errorf("Get of a blob that was never put: got %v, want ErrNotFound", err)
 			}
 		})
 	}

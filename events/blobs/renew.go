@@ -5,15 +5,16 @@ import (
 	"time"
 )
 
-// A sweep, possibly in another process, judges a blob by its modification time. So every acknowledgement of a blob in the
-// bucket first moves that time to the present.
+// A sweep, possibly in another process, determines a blob's age from its modification time. Every
+// call that acknowledges a blob in the bucket therefore updates that time first.
 
 // objectStoreSlack is how far the modification time in an object store may lag behind the last acknowledgement. There the
 // time changes only by writing the whole blob again. A sweep adds the slack to its minimum age.
 const objectStoreSlack = 10 * time.Minute
 
-// Renew makes a blob count as just put, so that a sweep leaves it alone until an event names it. It returns the blob's size,
-// or ErrNotFound. It does not renew a blob in the log, which is swept only while the log takes no appends.
+// Renew resets a blob's age as Put does, so that a sweep keeps it until an event refers to it. It
+// returns the blob's size, or ErrNotFound. It does not renew a blob that is staged in the log,
+// because the log is swept only while it accepts no appends.
 func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := s.staged(ctx, sum)
 	if !mayBeInBucket(err) {

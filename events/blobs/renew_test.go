@@ -22,7 +22,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// putOld puts a blob and makes it two hours old. It returns the blob's file too.
+// putOld puts a blob, backdates it by two hours, and returns its reference and file name.
 func putOld(t *testing.T, s *Store, data []byte) (Ref, string) {
 	t.Helper()
 	ref, err := s.Put(t.Context(), data)
@@ -39,7 +39,7 @@ func TestPutRestoresBlobSweptByAnotherProcess(t *testing.T) {
 	server, sweeper := openDir(t, dir), openDir(t, dir)
 	ref, _ := putOld(t, server, data)
 	if done, err := sweeper.Sweep(t.Context(), keepNone, time.Hour); err != nil || done.Removed != 1 {
-		t.Fatalf("%+v, %v", done, err)
+		t.Fatalf("Sweep = %+v, %v; want 1 removed", done, err)
 	}
 	_, err := server.Put(t.Context(), data)
 	must(t, err)
@@ -79,6 +79,6 @@ func TestSweepRestoresFileOfInterruptedSweep(t *testing.T) {
 	_, err = s.Get(t.Context(), ref.Sum, 100)
 	must(t, err)
 	if names, _ := filepath.Glob(file + "*"); len(names) != 1 {
-		t.Errorf("files: %q", names)
+		t.Errorf("files = %q, want only the blob", names)
 	}
 }

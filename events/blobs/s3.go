@@ -2,4 +2,4 @@
 
 package blobs
 
-import _ "gocloud.dev/blob/s3blob" // its SDK takes longer to build than is fair to those who only try the product
+import _ "gocloud.dev/blob/s3blob" // The S3 SDK is slow to compile, so it is included only with the s3 build tag.

@@ -1,9 +1,11 @@
-// Package blobs keeps content under its SHA-256: small blobs beside the events, in the log that can stage them, and
-// all others in a bucket.
+// Package blobs is a content-addressed store keyed by SHA-256. It keeps small blobs in the event
+// log, if the log implements events.Stager, and all other blobs in a bucket, which is a local
+// directory or an object store.
 //
-// A blob is durable before Put returns, except that a small one becomes durable with the next append to the log, which
-// fails if it does not. Every read verifies the hash. The store does not know who may read what, nor what is still
-// needed: Sweep asks.
+// A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
+// append, and that append fails if the blob cannot be made durable. Every read verifies the hash.
+// The store has no access control and does not track which blobs are in use; the caller of Sweep
+// supplies that information.
 package blobs
 
 import (
@@ -27,13 +29,15 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// The refusals of a store; test with errors.Is. ErrNotFound is an events.ErrNotFound too.
+// These are the errors of a store; test for them with errors.Is. ErrNotFound also matches
+// events.ErrNotFound.
 var (
 	ErrNotFound error = notFound{}
 	ErrTooLarge       = errors.New("blob is too large")
-	ErrCorrupt        = errors.New("blob is not what its name says")
-	ErrConfig         = errors.New("blob store is not configured well")
-	// ErrUnavailable means that the bucket cannot be used now. It says nothing about whether a blob exists.
+	ErrCorrupt        = errors.New("blob does not match its SHA-256")
+	ErrConfig         = errors.New("invalid blob store configuration")
+	// ErrUnavailable means that the bucket cannot be used at the moment. The blob may or may not
+	// exist.
 	ErrUnavailable = errors.New("blob store is unavailable")
 )
 
@@ -43,45 +47,50 @@ func (notFound) Error() string { return "no such blob" }
 
 func (notFound) Is(target error) bool { return target == events.ErrNotFound }
 
-// DefaultMaxBytes bounds one blob unless Options say otherwise.
+// DefaultMaxBytes is the default size limit of one blob.
 const DefaultMaxBytes = 1 << 30
 
-// Ref names a blob.
+// Ref identifies a blob.
 type Ref struct {
 	Sum  [sha256.Size]byte
-	Size uint64 // bytes
+	Size uint64 // in bytes
 }
 
-// Options of a store.
+// Options configures a Store.
 type Options struct {
-	// Log keeps blobs of up to events.MaxStagedBytes if it is an events.Stager. May be nil.
+	// Log stores blobs of up to events.MaxStagedBytes if it implements events.Stager. It may be
+	// nil.
 	Log events.Log
-	// MaxBytes bounds one blob. Default: DefaultMaxBytes.
+	// MaxBytes is the size limit of one blob. The default is DefaultMaxBytes.
 	MaxBytes int64
 }
 
-// Store is safe for concurrent use.
+// Store is a content-addressed blob store. It is safe for concurrent use.
 type Store struct {
 	bucket *blob.Bucket
-	dir    *localDir // of a local bucket, else nil
+	dir    *localDir // nil unless the bucket is a local directory
 	stager events.Stager
 	max    int64
 	slack  time.Duration // objectStoreSlack, or 0 for a directory or memory
 
 	required    atomic.Pointer[marker] // nil until RequireMarker
-	writeFailed atomic.Bool            // the last write to the bucket failed
+	writeFailed atomic.Bool            // whether the last write to the bucket failed
 
-	// A stripe is held while a blob of the bucket is written, or judged and removed, so that a sweep cannot remove
-	// what is being put.
+	// stripes are locks, indexed by the first byte of a blob's hash. One is held while a blob in
+	// the bucket is written, or checked and removed, so that a sweep cannot remove a blob that is
+	// being put.
 	stripes [256]sync.Mutex
 	written recentWrites
 }
 
-// Open opens the store in a bucket: a folder's path, which is made if need be, "mem://" for tests, or the URL of a
-// bucket whose driver is built in (s3.go).
+// Open opens the store at the given address, which is one of:
+//
+//   - the path or file URL of a directory, which is created if necessary
+//   - "mem://", for tests
+//   - the URL of a bucket whose driver is compiled in (see s3.go)
 func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if opts.MaxBytes < 0 {
-		return nil, fmt.Errorf("%w: negative limit", ErrConfig)
+		return nil, fmt.Errorf("%w: the blob size limit must not be negative", ErrConfig)
 	}
 	if opts.MaxBytes == 0 {
 		opts.MaxBytes = DefaultMaxBytes
@@ -106,7 +115,7 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	default:
 		scheme, _, _ := strings.Cut(at, "://")
 		if !blob.DefaultURLMux().ValidBucketScheme(scheme) {
-			return nil, fmt.Errorf("%w: no driver for %s:// is built in: folders always are, S3 with `go build -tags s3`", ErrConfig, scheme)
+			return nil, fmt.Errorf("%w: this binary has no driver for %s://; use a directory, or build with `go build -tags s3` for S3", ErrConfig, scheme)
 		}
 		s.slack = objectStoreSlack
 		s.bucket, err = blob.OpenBucket(ctx, at)
@@ -117,10 +126,11 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	return s, nil
 }
 
-// Close releases the bucket. The log is the caller's.
+// Close closes the bucket. It does not close the log.
 func (s *Store) Close() error { return s.bucket.Close() }
 
-// Put keeps data. Putting a blob again renews it for sweeps, and is cheap if it was put lately.
+// Put stores data and returns its reference. Putting a blob again resets its age for sweeps, and is
+// cheap if the blob was put recently.
 func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 	if int64(len(data)) > s.max {
 		return Ref{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), s.max)
@@ -136,7 +146,8 @@ func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 	return ref, s.upload(ctx, ref.Sum, data)
 }
 
-// upload writes a blob to the bucket, or renews it if this process wrote it lately and it is still there.
+// upload writes a blob to the bucket. If this process wrote the blob recently and it still exists,
+// upload only renews it.
 func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
@@ -155,13 +166,13 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 
 func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 	ctx, cancel := context.WithCancel(ctx)
-	defer cancel() // ends an unfinished upload without leaving anything under the key
+	defer cancel() // Cancelling aborts an unfinished upload without leaving anything under the key.
 	var file *os.File
 	w, err := s.bucket.NewWriter(ctx, key, &blob.WriterOptions{
 		ContentType: "application/octet-stream",
 		BeforeWrite: func(as func(any) bool) error {
 			if s.dir != nil && !as(&file) {
-				return errors.New("bucket hides its file")
+				return errors.New("the directory driver does not expose its file for syncing")
 			}
 			return nil
 		},
@@ -171,7 +182,7 @@ func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 	}
 	_, err = io.Copy(w, r)
 	if err == nil && file != nil {
-		err = file.Sync() // before it gets its name
+		err = file.Sync() // Sync before Close renames the file to its key.
 	}
 	if err != nil {
 		cancel()
@@ -186,7 +197,7 @@ func (s *Store) write(ctx context.Context, key string, r io.Reader) error {
 	return nil
 }
 
-// quietly drops the error of a close that only repeats why the upload was given up.
+// ignoreCanceled drops the context.Canceled that Close returns for a deliberately aborted upload.
 func ignoreCanceled(err error) error {
 	if errors.Is(err, context.Canceled) {
 		return nil
@@ -194,7 +205,7 @@ func ignoreCanceled(err error) error {
 	return err
 }
 
-// Get returns a blob of up to limit bytes, verified.
+// Get returns the verified content of a blob, or ErrTooLarge if it exceeds limit bytes.
 func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
 	data, err := s.staged(ctx, sum)
 	if err == nil && int64(len(data)) > limit {
@@ -240,13 +251,15 @@ func (s *Store) staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return data, nil
 }
 
-// elsewhere says whether a blob that the log did not give may be in the bucket. A log on a server may refuse its blobs to
-// somebody who may read the bucket.
+// mayBeInBucket reports whether the bucket should be tried after the log returned err. A remote log
+// may deny access to its blobs to a client that can read the bucket.
 func mayBeInBucket(err error) bool {
 	return errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrDenied)
 }
 
-// nowhere is why a blob was not found in the log, and then not in the bucket: what was refused is not known to be missing.
+// lookupError returns the error for a blob that neither the log nor the bucket returned. If the
+// bucket lacks the blob, the log's error is used, because a denied request does not show that the
+// blob is missing.
 func lookupError(logErr, bucketErr error) error {
 	if errors.Is(bucketErr, ErrNotFound) {
 		return logErr
@@ -261,12 +274,13 @@ func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, int
 	}
 	if size := r.Size(); size < 0 || size > s.max {
 		r.Close()
-		return nil, 0, fmt.Errorf("%w: %x has %d bytes", ErrCorrupt, sum, size)
+		return nil, 0, fmt.Errorf("%w: %x has the invalid size of %d bytes", ErrCorrupt, sum, size)
 	}
 	return r, r.Size(), nil
 }
 
-// readFailure classifies a failed read of the bucket. A blob counts as missing only if the right bucket is there.
+// readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the required
+// marker shows that the right bucket is mounted.
 func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
 	if gcerrors.Code(err) != gcerrors.NotFound {
 		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))
@@ -277,8 +291,9 @@ func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error 
 	return fmt.Errorf("%w: %x", ErrNotFound, sum)
 }
 
-// Open returns a blob's content as a stream. Its Read returns ErrCorrupt in place of io.EOF if the content was not
-// what its name says, so that whoever acts before the end acts on unverified bytes.
+// Open returns a reader for a blob's content, and its size. If the content does not match the hash,
+// Read returns ErrCorrupt instead of io.EOF. The data is therefore unverified until Read has
+// returned io.EOF.
 func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
 	data, err := s.staged(ctx, sum)
 	if err == nil {
@@ -294,7 +309,7 @@ func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, e
 	return &verifyingReader{r: r, hash: sha256.New(), sum: sum}, size, nil
 }
 
-// Size returns a blob's length in bytes, without reading it from the bucket.
+// Size returns a blob's length in bytes, without reading its content from the bucket.
 func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	data, err := s.staged(ctx, sum)
 	if !mayBeInBucket(err) {
@@ -307,7 +322,7 @@ func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
 	return a.Size, nil
 }
 
-// Has tells whether a blob is there, without reading it from the bucket.
+// Has reports whether a blob exists, without reading its content from the bucket.
 func (s *Store) Has(ctx context.Context, sum [32]byte) (bool, error) {
 	_, err := s.Size(ctx, sum)
 	if errors.Is(err, ErrNotFound) {

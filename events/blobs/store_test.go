@@ -24,14 +24,14 @@ func content(n, size int) []byte {
 	return b[:size]
 }
 
-// stores opens each kind of store.
+// forEachStore runs test as a subtest for each kind of store.
 func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store)) {
 	for name, open := range map[string]func(t *testing.T) (string, events.Log){
-		"folder":         func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
+		"directory":      func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
 		"file URL":       func(t *testing.T) (string, events.Log) { return "file://" + t.TempDir() + "/made", nil },
 		"memory":         func(*testing.T) (string, events.Log) { return "mem://", nil },
 		"memlog, memory": func(*testing.T) (string, events.Log) { return "mem://", memlog.New() },
-		"pebblelog, folder": func(t *testing.T) (string, events.Log) {
+		"pebblelog, directory": func(t *testing.T) (string, events.Log) {
 			l, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {
 				t.Fatal(err)
@@ -68,27 +68,27 @@ func TestPutAndGet(t *testing.T) {
 			data := content(size, size)
 			sum := sha256.Sum256(data)
 			if _, err := s.Get(ctx, sum, 1<<30); !errors.Is(err, ErrNotFound) {
-				t.Errorf("%d bytes, before: %v", size, err)
+				t.Errorf("%d bytes: Get before Put: %v", size, err)
 			}
 			if ok, err := s.Has(ctx, sum); ok || err != nil {
-				t.Errorf("%d bytes, before: %v, %v", size, ok, err)
+				t.Errorf("%d bytes: Has before Put = %v, %v", size, ok, err)
 			}
 			if _, err := s.Size(ctx, sum); !errors.Is(err, ErrNotFound) || !errors.Is(err, events.ErrNotFound) {
-				t.Errorf("%d bytes, before: %v", size, err)
+				t.Errorf("%d bytes: Size before Put: %v", size, err)
 			}
 			if _, _, err := s.Open(ctx, sum); !errors.Is(err, ErrNotFound) {
-				t.Errorf("%d bytes, before: %v", size, err)
+				t.Errorf("%d bytes: Open before Put: %v", size, err)
 			}
 			for range 2 {
 				if ref, err := s.Put(ctx, data); err != nil || ref != (Ref{sum, uint64(size)}) {
-					t.Fatalf("%d bytes: %v, %v", size, ref, err)
+					t.Fatalf("%d bytes: Put = %v, %v", size, ref, err)
 				}
 			}
 			if got, err := s.Get(ctx, sum, int64(size)); err != nil || !bytes.Equal(got, data) {
 				t.Errorf("%d bytes: got %d, %v", size, len(got), err)
 			}
 			if ok, err := s.Has(ctx, sum); !ok || err != nil {
-				t.Errorf("%d bytes: %v, %v", size, ok, err)
+				t.Errorf("%d bytes: Has = %v, %v", size, ok, err)
 			}
 			if n, err := s.Size(ctx, sum); n != int64(size) || err != nil {
 				t.Errorf("%d bytes: size %d, %v", size, n, err)
@@ -125,7 +125,7 @@ func TestLimits(t *testing.T) {
 	forEachStore(t, Options{MaxBytes: 100_000}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		if _, err := s.Put(ctx, content(1, 100_001)); !errors.Is(err, ErrTooLarge) {
-			t.Errorf("got %v", err)
+			t.Errorf("got %v, want ErrTooLarge", err)
 		}
 	})
 }
@@ -135,7 +135,7 @@ func TestSweep(t *testing.T) {
 		ctx := t.Context()
 		var refs []Ref
 		for i := range 6 {
-			ref, err := s.Put(ctx, content(i, 1000+i*40_000)) // some in the log, some in the bucket
+			ref, err := s.Put(ctx, content(i, 1000+i*40_000)) // Some blobs go to the log and some to the bucket.
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -143,10 +143,10 @@ func TestSweep(t *testing.T) {
 		}
 		wanted := func(sum [32]byte) bool { return sum == refs[0].Sum || sum == refs[5].Sum }
 		if done, err := s.Sweep(ctx, wanted, time.Hour); err != nil || done != (Swept{}) {
-			t.Errorf("all are young: %+v, %v", done, err)
+			t.Errorf("Sweep of recent blobs = %+v, %v; want no effect", done, err)
 		}
 		if _, err := s.Sweep(ctx, wanted, 0); !errors.Is(err, ErrConfig) {
-			t.Errorf("any age: %v", err)
+			t.Errorf("Sweep with age 0: got %v, want ErrConfig", err)
 		}
 		var done, dry Swept
 		deadline := time.Now().Add(2 * time.Minute)
@@ -164,7 +164,8 @@ func TestSweep(t *testing.T) {
 				t.Errorf("blob %d, not swept yet: %v, %v", i, ok, err)
 			}
 		}
-		for done.Removed < 4 && time.Now().Before(deadline) { // until they are a nanosecond old by every clock
+		// Repeat until the blobs are a nanosecond old by every clock.
+		for done.Removed < 4 && time.Now().Before(deadline) {
 			got, err := s.Sweep(ctx, wanted, time.Nanosecond)
 			if err != nil {
 				t.Fatal(err)
@@ -178,7 +179,7 @@ func TestSweep(t *testing.T) {
 		for i, ref := range refs {
 			ok, err := s.Has(ctx, ref.Sum)
 			if want := i == 0 || i == 5; ok != want || err != nil {
-				t.Errorf("blob %d: %v, %v", i, ok, err)
+				t.Errorf("blob %d after the sweep: Has = %v, %v", i, ok, err)
 			}
 		}
 		if ref, err := s.Put(ctx, content(3, 1000+3*40_000)); err != nil || ref != refs[3] {
@@ -203,7 +204,7 @@ func TestConcurrentPutsOfSameBlob(t *testing.T) {
 				default:
 				}
 				if done, err := s.Sweep(ctx, func([32]byte) bool { return false }, time.Hour); err != nil || done.Removed > 0 {
-					t.Errorf("%+v, %v", done, err)
+					t.Errorf("Sweep = %+v, %v; want nothing removed", done, err)
 				}
 			}
 		})
@@ -254,7 +255,7 @@ func TestCorruptionIsReported(t *testing.T) {
 		}
 		r.Close()
 	}
-	// Another process puts it right.
+	// A Put by another process repairs the blob.
 	again, err := Open(t.Context(), dir, Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -280,7 +281,7 @@ func TestCrashLeftoversAreSwept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// What an upload leaves that was cut off by the end of the process, and a stranger's file.
+	// Create the temporary file of an interrupted upload, and an unrelated file.
 	path := filepath.Join(dir, filepath.FromSlash(Key(ref.Sum)))
 	for _, name := range []string{path + ".1800000000000000000.tmp", filepath.Join(dir, "notes.txt")} {
 		if err := os.WriteFile(name, []byte("half"), 0o600); err != nil {
@@ -293,15 +294,15 @@ func TestCrashLeftoversAreSwept(t *testing.T) {
 	}
 	done, err := s.Sweep(ctx, func([32]byte) bool { return true }, time.Minute)
 	if err != nil || done != (Swept{Leftovers: 1}) {
-		t.Errorf("%+v, %v", done, err)
+		t.Errorf("Sweep = %+v, %v; want 1 leftover", done, err)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "notes.txt")); err != nil {
 		t.Error(err)
 	}
-	// An upload that is given up leaves nothing.
+	// A cancelled upload leaves no file.
 	cancel()
 	if _, err := s.Put(ctx, content(2, 5000)); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want context.Canceled", err)
 	}
 	left := 0
 	err = filepath.WalkDir(dir, func(_ string, d os.DirEntry, err error) error {
@@ -311,7 +312,7 @@ func TestCrashLeftoversAreSwept(t *testing.T) {
 		return err
 	})
 	if err != nil || left != 2 {
-		t.Errorf("%d files, %v", left, err)
+		t.Errorf("%d files remain, %v; want 2", left, err)
 	}
 }
 
@@ -323,7 +324,7 @@ func TestBadAddresses(t *testing.T) {
 		}
 	}
 	if _, err := Open(t.Context(), t.TempDir(), Options{MaxBytes: -1}); !errors.Is(err, ErrConfig) {
-		t.Errorf("got %v", err)
+		t.Errorf("got %v, want ErrConfig", err)
 	}
 }
 
@@ -341,12 +342,13 @@ func FuzzParseKey(f *testing.F) {
 	})
 }
 
-// shy is a log on a server that lets its caller read events alone.
+// A blobDenyingLog simulates a remote log that lets its client read events but not blobs.
 type blobDenyingLog struct{ *memlog.Log }
 
 func (blobDenyingLog) Staged(context.Context, [32]byte) ([]byte, error) { return nil, events.ErrDenied }
 
-// TestALogThatRefusesItsBlobs does not hide the bucket's, and its own are not said to be missing.
+// TestLogDeniesAccessToBlobs checks that blobs in the bucket stay readable, and that other blobs
+// yield ErrDenied rather than ErrNotFound.
 func TestLogDeniesAccessToBlobs(t *testing.T) {
 	at, data := t.TempDir(), content(1, 100)
 	before, err := Open(t.Context(), at, Options{})
@@ -372,7 +374,7 @@ func TestLogDeniesAccessToBlobs(t *testing.T) {
 		t.Errorf("size in the bucket: %d, %v", n, err)
 	}
 	if ok, err := s.Has(t.Context(), ref.Sum); err != nil || !ok {
-		t.Errorf("the bucket has it: %v, %v", ok, err)
+		t.Errorf("Has of a blob in the bucket = %v, %v", ok, err)
 	}
 	other := sha256.Sum256(content(2, 100))
 	_, getErr := s.Get(t.Context(), other, 100)
@@ -381,7 +383,7 @@ func TestLogDeniesAccessToBlobs(t *testing.T) {
 	_, hasErr := s.Has(t.Context(), other)
 	for _, err := range []error{getErr, openErr, sizeErr, hasErr} {
 		if !errors.Is(err, events.ErrDenied) || errors.Is(err, ErrNotFound) {
-			t.Errorf("what the log may have: %v", err)
+			t.Errorf("blob that is not in the bucket: got %v, want ErrDenied", err)
 		}
 	}
 }

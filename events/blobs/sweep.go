@@ -15,38 +15,43 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// StagedSweeper is what a log that stages blobs must also do so that a store can remove some.
+// StagedSweeper is implemented by a log whose staged blobs a Store can remove.
 type StagedSweeper interface {
-	// StagedBefore yields the sums of the blobs that were staged before the given time and not since.
+	// StagedBefore yields the SHA-256 sums of the blobs that were last staged before the given
+	// time.
 	StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error]
-	// Unstage removes a blob unless it was staged at or after the given time, and tells whether it did.
+	// Unstage removes a blob unless it was staged at or after the given time, and reports whether
+	// it removed the blob.
 	Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool, error)
-	// Reclaim erases the bytes of removed blobs, and gives their space back.
+	// Reclaim erases the content of removed blobs and frees their space.
 	Reclaim(ctx context.Context) error
 }
 
-// Swept says what a sweep did.
+// Swept is the result of a sweep.
 type Swept struct {
-	Kept, Removed int   // blobs older than the limit
-	Bytes         int64 // of those that were removed
-	Leftovers     int   // remains of interrupted uploads that were removed
+	Kept, Removed int   // numbers of blobs, counting only those older than the age limit
+	Bytes         int64 // total size of the removed blobs
+	Leftovers     int   // number of removed temporary files from interrupted uploads
 }
 
-// Sweep removes the blobs that were last put or renewed at least olderThan ago and that keep does not want. olderThan must
-// exceed the time between a Put and the append of the event that names the blob. Blobs in a remote log are not swept.
+// Sweep removes the blobs that were last put or renewed at least olderThan ago and for which keep
+// returns false. olderThan must exceed the time between a Put and the append of the event that
+// refers to the blob. Blobs in a remote log are not swept.
 //
-// A blob that any process puts or renews during the sweep stays. An object store has no conditional delete, so there a Put
-// by another process can be lost in the one round trip between the last look at the blob and its removal.
+// A blob that any process puts or renews during the sweep is kept, with one exception. An object
+// store has no conditional delete, so a Put by another process can be lost during the one round
+// trip between the final age check and the removal.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
 
-// Orphans says what Sweep would do, and removes nothing.
+// Orphans is a dry run of Sweep. It returns the same counts but removes nothing.
 func (s *Store) Orphans(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep, dry: true}, olderThan)
 }
 
-// UnwantedSince returns the key of a blob in the bucket that was put after a time and that keep does not want, or "".
+// UnwantedSince returns the key of a blob in the bucket that was put after since and for which keep
+// returns false. It returns "" if there is none.
 func (s *Store) UnwantedSince(ctx context.Context, keep func(sum [32]byte) bool, since time.Time) (string, error) {
 	for list := s.bucket.List(nil); ; {
 		obj, err := list.Next(ctx)
@@ -62,17 +67,17 @@ func (s *Store) UnwantedSince(ctx context.Context, keep func(sum [32]byte) bool,
 	}
 }
 
-// sweep is one walk over all blobs.
+// A sweep is the state of one pass over all blobs.
 type sweep struct {
 	keep   func(sum [32]byte) bool
-	dry    bool      // count only
-	before time.Time // blobs put since are not looked at
+	dry    bool      // whether to count without removing
+	before time.Time // blobs put at or after this time are skipped
 	done   Swept
 }
 
 func (s *Store) sweep(ctx context.Context, w *sweep, olderThan time.Duration) (Swept, error) {
 	if olderThan <= 0 {
-		return Swept{}, fmt.Errorf("%w: sweep of blobs of any age", ErrConfig)
+		return Swept{}, fmt.Errorf("%w: the minimum age of blobs to sweep must be positive", ErrConfig)
 	}
 	w.before = time.Now().Add(-olderThan)
 	if err := s.sweepLog(ctx, w); err != nil {
@@ -99,7 +104,8 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 			continue
 		}
 		data, err := s.stager.Staged(ctx, sum)
-		if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorrupt) { // what is broken goes too
+		// A corrupt blob is removed too.
+		if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorrupt) {
 			return err
 		}
 		removed := w.dry
@@ -119,8 +125,8 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 	return log.Reclaim(ctx)
 }
 
-// listAttempts is how often one part of a bucket is listed anew when files vanish under the listing, as those of
-// uploads in progress do.
+// listAttempts limits how often one prefix of a bucket is listed. A listing fails if a file
+// disappears during it, as the temporary file of an upload does.
 const listAttempts = 16
 
 func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {
@@ -134,7 +140,7 @@ func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {
 			if gcerrors.Code(err) != gcerrors.NotFound || attempt == listAttempts {
 				return err
 			}
-			if w.done.Kept = before.Kept; w.dry { // they will be met again
+			if w.done.Kept = before.Kept; w.dry { // The next attempt counts these blobs again.
 				w.done = before
 			}
 		}
@@ -152,7 +158,8 @@ func (s *Store) sweepPart(ctx context.Context, prefix string, w *sweep) error {
 		if err != nil {
 			return err
 		}
-		if s.dir != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) { // a sweep was interrupted before it had decided
+		// An earlier sweep was interrupted after it had renamed this file.
+		if s.dir != nil && !w.dry && isTemporary(obj.Key, sweptSuffix) {
 			if err := s.dir.restore(obj.Key); err != nil {
 				return err
 			}
@@ -171,7 +178,7 @@ func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep)
 	sum, err := ParseKey(obj.Key)
 	if err != nil {
 		if s.dir == nil || !isTemporary(obj.Key, ".tmp") {
-			return nil // not ours
+			return nil // The store did not create this object.
 		}
 		if !w.dry {
 			if err := ignoreNotFound(s.bucket.Delete(ctx, obj.Key)); err != nil {
@@ -216,7 +223,7 @@ func (s *Store) removeOld(ctx context.Context, sum [32]byte, listed *blob.ListOb
 	return true, ignoreNotFound(s.bucket.Delete(ctx, listed.Key))
 }
 
-// gone takes it as done when there is nothing to remove.
+// ignoreNotFound returns nil for a bucket's not-found error, and err otherwise.
 func ignoreNotFound(err error) error {
 	if gcerrors.Code(err) == gcerrors.NotFound {
 		return nil
@@ -224,14 +231,15 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
-// Delete removes a blob wherever it is. Removing what is not there is no error.
+// Delete removes a blob from both the log and the bucket. It is not an error if the blob does not
+// exist.
 func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	if log, ok := s.stager.(StagedSweeper); ok {
 		if _, err := log.Unstage(ctx, sum, time.UnixMicro(math.MaxInt64/2)); err != nil {
 			return fmt.Errorf("delete blob %x: %w", sum, err)
 		}
 	} else if _, err := s.staged(ctx, sum); err == nil {
-		return fmt.Errorf("delete blob %x, which only the log's server can: %w", sum, events.ErrUnsupported)
+		return fmt.Errorf("delete blob %x: it is in a remote event log, and only that log's server can delete it: %w", sum, events.ErrUnsupported)
 	}
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()

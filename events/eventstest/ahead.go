@@ -20,10 +20,10 @@ type AheadLog struct {
 	syncTime time.Duration
 
 	mu      sync.Mutex      // guards the fields below
-	pending []pendingAppend // not durable yet
+	pending []pendingAppend // appends that are not yet durable
 	durable events.Position // the highest position that a sync has covered
 	next    chan struct{}   // closed when the next sync is complete; nil while nothing is pending
-	last    chan struct{}   // the same for the most recently scheduled sync; nil before the first
+	last    chan struct{}   // like next, for the most recently scheduled sync; nil before the first
 	crashed bool
 }
 
@@ -35,7 +35,7 @@ type pendingAppend struct {
 
 var _ events.Ahead = (*AheadLog)(nil)
 
-// WithAhead wraps a log. Each sync takes syncTime.
+// WithAhead wraps log in an AheadLog whose simulated syncs each take syncTime.
 func WithAhead(log events.Log, syncTime time.Duration) *AheadLog {
 	return &AheadLog{Log: log, syncTime: syncTime}
 }
@@ -46,7 +46,7 @@ func (l *AheadLog) AppendAhead(
 ) (events.Appended, error) {
 	at, err := l.Log.Append(ctx, stream, want, evs...)
 	if err != nil {
-		return at, cmp.Or(l.Synced(ctx), err) // a refusal may rest on events that are not durable yet
+		return at, cmp.Or(l.Synced(ctx), err) // A conflict may depend on events that are not yet durable.
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -79,7 +79,7 @@ func (l *AheadLog) sync(previous <-chan struct{}, done chan<- struct{}) {
 	}
 }
 
-// failure is the result of every sync from now on. The caller holds mu.
+// failure returns the error that syncs report, which is non-nil after Crash. The caller holds mu.
 func (l *AheadLog) failure() error {
 	if l.crashed {
 		return unavailable()
@@ -133,7 +133,7 @@ func (l *AheadLog) StreamSynced(ctx context.Context, stream string) error {
 	return l.Synced(ctx)
 }
 
-// horizon is the last position that readers may see.
+// horizon returns the last position that readers may see.
 func (l *AheadLog) horizon() events.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -20,18 +20,18 @@ func testAppend(t *testing.T, l events.Log) {
 	b.JSON, b.Data, b.Meta = true, []byte(`{"b":1}`), nil
 	got := mustAppend(t, l, "job-1", events.Absent, a, b)
 	if got.Rev != 1 || got.Pos == 0 {
-		t.Fatalf("answer %+v", got)
+		t.Fatalf("Append = %+v, want revision 1 and a position", got)
 	}
 	other := mustAppend(t, l, "job-2", events.Absent, Draft("C"))
 	if other.Rev != 0 || other.Pos <= got.Pos {
-		t.Fatalf("answer %+v after %+v", other, got)
+		t.Fatalf("Append = %+v, want revision 0 at a position after %+v", other, got)
 	}
 	if head, err = l.Head(timeoutCtx(t)); err != nil || head != other.Pos {
 		t.Fatalf("head %v, %v, want %v", head, err, other.Pos)
 	}
 	rs, err := readStream(t, l, "job-1", events.Span{})
 	if err != nil || len(rs) != 2 {
-		t.Fatalf("%v, %v", rs, err)
+		t.Fatalf("Read = %v, %v; want 2 records", rs, err)
 	}
 	for i, want := range []events.Draft{a, b} {
 		r := rs[i]
@@ -39,19 +39,19 @@ func testAppend(t *testing.T, l events.Log) {
 			t.Errorf("read %+v, wrote %+v", r.Draft, want)
 		}
 		if r.Stream != "job-1" || r.Rev != uint64(i) || r.Pos == 0 || r.Pos > got.Pos {
-			t.Errorf("place %s %d %d", r.Stream, r.Rev, r.Pos)
+			t.Errorf("record has stream %s, revision %d, position %d", r.Stream, r.Rev, r.Pos)
 		}
 		if r.Time.Before(before) || r.Time.After(time.Now().Add(time.Second)) || r.Time.Location() != time.UTC {
-			t.Errorf("time %v", r.Time)
+			t.Errorf("record time %v is not the current time in UTC", r.Time)
 		}
 	}
 	_, err = readStream(t, l, "job-3", events.Span{})
 	wantErr(t, "missing stream", err, events.ErrNotFound)
 	if seen := types(readAll(t, l, 0, events.Filter{})); seen != "A0 B1 C0" {
-		t.Errorf("all: %s", seen)
+		t.Errorf("ReadAll = %s", seen)
 	}
 	if seen := types(readAll(t, l, got.Pos, events.Filter{})); seen != "C0" {
-		t.Errorf("all after: %s", seen)
+		t.Errorf("ReadAll after the first append = %s", seen)
 	}
 	if seen := readAll(t, l, other.Pos, events.Filter{}); len(seen) != 0 {
 		t.Errorf("after the head: %v", seen)
@@ -63,7 +63,7 @@ func testExpectations(t *testing.T, l events.Log) {
 	for _, c := range []struct {
 		stream string
 		want   events.Expect
-		got    events.Expect // of the conflict; Any: no conflict
+		got    events.Expect // expected Conflict.Got; Any means no conflict
 	}{
 		{"two", events.Absent, events.At(1)},
 		{"two", events.At(0), events.At(1)},
@@ -95,7 +95,7 @@ func testExpectations(t *testing.T, l events.Log) {
 	}
 	rs, err := readStream(t, l, "two", events.Span{})
 	if err != nil || types(rs) != "A0 B1 C2 C3 C4" {
-		t.Errorf("%s, %v", types(rs), err)
+		t.Errorf("Read = %s, %v", types(rs), err)
 	}
 }
 
@@ -108,7 +108,7 @@ func testRepeat(t *testing.T, l events.Log) {
 	second := mustAppend(t, l, "s", events.At(1), c)
 	mustAppend(t, l, "s", events.At(2), Draft("D"))
 	if again := mustAppend(t, l, "s", events.At(1), c); again != second {
-		t.Errorf("repeat behind others: %+v, first %+v", again, second)
+		t.Errorf("repeat after later appends: %+v, first %+v", again, second)
 	}
 	if again := mustAppend(t, l, "s", events.Absent, a, b); again != first {
 		t.Errorf("late repeat of the first append: %+v, first %+v", again, first)
@@ -119,16 +119,16 @@ func testRepeat(t *testing.T, l events.Log) {
 		evs  []events.Draft
 	}{
 		{"same ids, another expectation", events.At(0), []events.Draft{c}},
-		{"the same and more", events.At(1), []events.Draft{c, Draft("E"), Draft("F")}},
-		{"a part in another order", events.Absent, []events.Draft{b, a}},
-		{"another event in its place", events.At(1), []events.Draft{Draft("C")}},
+		{"same event followed by new ones", events.At(1), []events.Draft{c, Draft("E"), Draft("F")}},
+		{"same events in another order", events.Absent, []events.Draft{b, a}},
+		{"another event at the same revision", events.At(1), []events.Draft{Draft("C")}},
 	} {
 		_, err := l.Append(timeoutCtx(t), "s", no.want, no.evs...)
 		wantErr(t, no.what, err, events.ErrConflict)
 	}
 	rs, err := readStream(t, l, "s", events.Span{})
 	if err != nil || types(rs) != "A0 B1 C2 D3" {
-		t.Errorf("%s, %v", types(rs), err)
+		t.Errorf("Read = %s, %v", types(rs), err)
 	}
 }
 
@@ -157,7 +157,7 @@ func testLimits(t *testing.T, l events.Log) {
 		{"no id", "s", []events.Draft{noID}, events.ErrInvalid},
 		{"no type", "s", []events.Draft{noType}, events.ErrInvalid},
 		{"long type", "s", []events.Draft{longType}, events.ErrInvalid},
-		{"type that is no text", "s", []events.Draft{badType}, events.ErrInvalid},
+		{"type that is not UTF-8", "s", []events.Draft{badType}, events.ErrInvalid},
 		{"no stream", "", []events.Draft{Draft("A")}, events.ErrInvalid},
 		{"long stream", strings.Repeat("n", events.MaxStreamName+1), []events.Draft{Draft("A")}, events.ErrInvalid},
 		{"control character in the stream", "a\x00b", []events.Draft{Draft("A")}, events.ErrInvalid},
@@ -165,7 +165,7 @@ func testLimits(t *testing.T, l events.Log) {
 		_, err := l.Append(timeoutCtx(t), c.stream, events.Any, c.evs...)
 		wantErr(t, c.what, err, c.err)
 	}
-	wantErr(t, "delete of no stream", l.Delete(timeoutCtx(t), "", events.Any), events.ErrInvalid)
+	wantErr(t, "delete with an empty stream name", l.Delete(timeoutCtx(t), "", events.Any), events.ErrInvalid)
 	_, err := readStream(t, l, "s", events.Span{})
 	wantErr(t, "nothing was written", err, events.ErrNotFound)
 }
@@ -179,7 +179,7 @@ func testBuffersAreCopied(t *testing.T, l events.Log) {
 	for range 2 {
 		rs, err := readStream(t, l, "s", events.Span{})
 		if err != nil || string(rs[0].Data) != want {
-			t.Fatalf("%q, %v", rs[0].Data, err)
+			t.Fatalf("Read after modifying the buffers = %q, %v", rs[0].Data, err)
 		}
 		rs[0].Data[0], rs[0].Meta[0] = '!', '!'
 		rs = readAll(t, l, 0, events.Filter{})
@@ -190,7 +190,7 @@ func testBuffersAreCopied(t *testing.T, l events.Log) {
 		_ = append(rs[0].Meta, "more"...)
 		for tick, err := range l.Tail(ctx, 0, events.Filter{}) {
 			if err != nil || string(tick.Event.Data) != want {
-				t.Fatalf("%+v, %v", tick, err)
+				t.Fatalf("Tail after modifying the buffers = %+v, %v", tick, err)
 			}
 			tick.Event.Data[0] = '!'
 			break
@@ -203,7 +203,7 @@ func testDelete(t *testing.T, l events.Log) {
 	mustAppend(t, l, "s", events.Absent, a, Draft("B"))
 	mustAppend(t, l, "other", events.Absent, Draft("C"))
 	wantErr(t, "delete at another revision", l.Delete(timeoutCtx(t), "s", events.At(7)), events.ErrConflict)
-	wantErr(t, "delete what is not there", l.Delete(timeoutCtx(t), "none", events.Any), events.ErrNotFound)
+	wantErr(t, "delete of a missing stream", l.Delete(timeoutCtx(t), "none", events.Any), events.ErrNotFound)
 	if err := l.Delete(timeoutCtx(t), "s", events.At(1)); err != nil {
 		t.Fatal(err)
 	}
@@ -212,21 +212,21 @@ func testDelete(t *testing.T, l events.Log) {
 	_, err = readStream(t, l, "s", events.Span{Back: true})
 	wantErr(t, "read back after delete", err, events.ErrNotFound)
 	_, err = l.Append(timeoutCtx(t), "s", events.Exists, Draft("D"))
-	wantErr(t, "append to what exists", err, events.ErrConflict)
+	wantErr(t, "append to a deleted stream that expects Exists", err, events.ErrConflict)
 	wantErr(t, "delete twice", l.Delete(timeoutCtx(t), "s", events.Any), events.ErrNotFound)
 
 	again := mustAppend(t, l, "s", events.Absent, Draft("E"))
 	if again.Rev != 2 {
-		t.Errorf("revived at revision %d, want 2", again.Rev)
+		t.Errorf("recreated at revision %d, want 2", again.Rev)
 	}
 	mustAppend(t, l, "s", events.At(2), Draft("F"))
 	for _, span := range []events.Span{{}, {From: 1}, {From: 2}} {
 		if rs, err := readStream(t, l, "s", span); err != nil || types(rs) != "E2 F3" {
-			t.Errorf("%+v after revival: %s, %v", span, types(rs), err)
+			t.Errorf("%+v after recreation: %s, %v", span, types(rs), err)
 		}
 	}
 	if rs, err := readStream(t, l, "s", events.Span{Back: true}); err != nil || types(rs) != "F3 E2" {
-		t.Errorf("back after revival: %s, %v", types(rs), err)
+		t.Errorf("backward read after recreation: %s, %v", types(rs), err)
 	}
 	if rs, err := readStream(t, l, "s", events.Span{From: 9}); err != nil || len(rs) != 0 {
 		t.Errorf("beyond the end: %s, %v", types(rs), err)
@@ -235,18 +235,18 @@ func testDelete(t *testing.T, l events.Log) {
 		t.Fatal(err)
 	}
 	if again := mustAppend(t, l, "s", events.Any, Draft("G")); again.Rev != 4 {
-		t.Errorf("revived again at revision %d, want 4", again.Rev)
+		t.Errorf("recreated again at revision %d, want 4", again.Rev)
 	}
 	if rs, err := readStream(t, l, "other", events.Span{}); err != nil || types(rs) != "C0" {
 		t.Errorf("another stream: %s, %v", types(rs), err)
 	}
-	// A deleted stream is absent, and at its last revision too.
+	// A deleted stream matches both Absent and its last revision.
 	if err := l.Delete(timeoutCtx(t), "s", events.At(4)); err != nil {
 		t.Fatal(err)
 	}
 	_, err = l.Append(timeoutCtx(t), "s", events.At(3), Draft("H"))
 	wantErr(t, "append before the last revision", err, events.ErrConflict)
 	if again := mustAppend(t, l, "s", events.At(4), Draft("H")); again.Rev != 5 {
-		t.Errorf("revived at revision %d, want 5", again.Rev)
+		t.Errorf("recreated at revision %d, want 5", again.Rev)
 	}
 }

@@ -10,27 +10,27 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Fault is what becomes of one append.
+// Fault is the way in which an injected append failure behaves.
 type Fault int
 
-// The faults that a writer cannot tell apart by the answer: both are ErrUnavailable.
+// A writer cannot distinguish these faults, because both return ErrUnavailable.
 const (
-	NotPersisted Fault = iota + 1 // failed, and nothing was written
-	Persisted                     // failed, but everything was written
+	NotPersisted Fault = iota + 1 // The append fails and writes nothing.
+	Persisted                     // The append fails but writes all its events.
 )
 
-// errFault is the cause that a faulty log gives.
+// errFault is the cause wrapped in every injected error.
 var errFault = errors.New("injected fault")
 
-// Faults is a log that fails on command. It has the powers of the log within; those that are missing there answer
-// ErrUnsupported.
+// Faults is a log wrapper that injects failures on request. It implements events.Atomic and
+// events.Stager; their methods return ErrUnsupported if the wrapped log lacks them.
 type Faults struct {
 	log events.Log
 
-	mu      sync.Mutex // guards what follows
-	appends int        // appends begun
+	mu      sync.Mutex // guards the fields below
+	appends int        // number of appends started
 	faults  map[int]Fault
-	outage  chan struct{} // not nil during an outage; closed at its end
+	outage  chan struct{} // identifies the current outage; nil if there is none
 	began   chan struct{} // closed and replaced when an outage begins
 }
 
@@ -40,26 +40,27 @@ var (
 	_ events.Stager = (*Faults)(nil)
 )
 
-// Faulty wraps a log, which works until told otherwise.
+// Faulty wraps a log. The result behaves like the log until a fault is requested.
 func Faulty(log events.Log) *Faults {
 	return &Faults{log: log, faults: make(map[int]Fault), began: make(chan struct{})}
 }
 
-// FailAppend makes the n-th append from now fail, from 1. Repeated appends and appends to several streams count too.
+// FailAppend makes the n-th append from now fail, where 1 is the next append. Repeated appends and
+// calls of AppendAll count too.
 func (f *Faults) FailAppend(n int, how Fault) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.faults[f.appends+n] = how
 }
 
-// Appends is how many appends have begun.
+// Appends returns the number of appends started, not counting those rejected during an outage.
 func (f *Faults) Appends() int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.appends
 }
 
-// Outage makes every call fail with ErrUnavailable, tails in flight too, until end is called.
+// Outage makes every call fail with ErrUnavailable, including running tails, until end is called.
 func (f *Faults) Outage() (end func()) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -81,7 +82,8 @@ func (f *Faults) Outage() (end func()) {
 
 func unavailable() error { return fmt.Errorf("%w: %w", events.ErrUnavailable, errFault) }
 
-// state returns an error during an outage, and else the channel that is closed when the next one begins.
+// state returns an error during an outage. Otherwise it returns a channel that is closed when the
+// next outage begins.
 func (f *Faults) state() (<-chan struct{}, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -91,7 +93,7 @@ func (f *Faults) state() (<-chan struct{}, error) {
 	return f.began, nil
 }
 
-// next counts an append and returns what becomes of it.
+// next counts an append and returns its scheduled fault, or 0.
 func (f *Faults) next() (Fault, error) {
 	if _, err := f.state(); err != nil {
 		return 0, err
@@ -104,7 +106,7 @@ func (f *Faults) next() (Fault, error) {
 	return how, nil
 }
 
-// Append appends, or fails as told.
+// Append appends to the wrapped log, subject to outages and scheduled faults.
 func (f *Faults) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	how, err := f.next()
 	if err != nil || how == NotPersisted {
@@ -117,7 +119,7 @@ func (f *Faults) Append(ctx context.Context, stream string, want events.Expect, 
 	return got, err
 }
 
-// AppendAll appends, or fails as told.
+// AppendAll appends to the wrapped log, subject to outages and scheduled faults.
 func (f *Faults) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	at, ok := f.log.(events.Atomic)
 	if !ok {
@@ -134,7 +136,7 @@ func (f *Faults) AppendAll(ctx context.Context, parts ...events.Batch) ([]events
 	return got, err
 }
 
-// interrupted ends a read when an outage begins.
+// interrupted wraps a read so that it fails when an outage begins.
 func interrupted[T any](f *Faults, ctx context.Context, seq func(context.Context) iter.Seq2[T, error]) iter.Seq2[T, error] {
 	return func(yield func(T, error) bool) {
 		var none T
@@ -166,12 +168,12 @@ func interrupted[T any](f *Faults, ctx context.Context, seq func(context.Context
 	}
 }
 
-// Read reads, except during an outage.
+// Read calls the wrapped log's Read, and fails during an outage.
 func (f *Faults) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	return interrupted(f, ctx, func(ctx context.Context) iter.Seq2[events.Record, error] { return f.log.Read(ctx, stream, span) })
 }
 
-// ReadAll reads, except during an outage.
+// ReadAll calls the wrapped log's ReadAll, and fails during an outage.
 func (f *Faults) ReadAll(ctx context.Context, after events.Position, filter events.Filter) iter.Seq2[events.Record, error] {
 	return interrupted(f, ctx, func(ctx context.Context) iter.Seq2[events.Record, error] { return f.log.ReadAll(ctx, after, filter) })
 }
@@ -181,7 +183,7 @@ func (f *Faults) Tail(ctx context.Context, after events.Position, filter events.
 	return interrupted(f, ctx, func(ctx context.Context) iter.Seq2[events.Tick, error] { return f.log.Tail(ctx, after, filter) })
 }
 
-// Head answers, except during an outage.
+// Head calls the wrapped log's Head, and fails during an outage.
 func (f *Faults) Head(ctx context.Context) (events.Position, error) {
 	if _, err := f.state(); err != nil {
 		return 0, err
@@ -189,7 +191,7 @@ func (f *Faults) Head(ctx context.Context) (events.Position, error) {
 	return f.log.Head(ctx)
 }
 
-// Delete deletes, except during an outage.
+// Delete calls the wrapped log's Delete, and fails during an outage.
 func (f *Faults) Delete(ctx context.Context, stream string, want events.Expect) error {
 	if _, err := f.state(); err != nil {
 		return err
@@ -197,7 +199,7 @@ func (f *Faults) Delete(ctx context.Context, stream string, want events.Expect) 
 	return f.log.Delete(ctx, stream, want)
 }
 
-// Stage stages, except during an outage.
+// Stage calls the wrapped log's Stage, and fails during an outage.
 func (f *Faults) Stage(ctx context.Context, b events.Blob) error {
 	st, ok := f.log.(events.Stager)
 	if !ok {
@@ -209,7 +211,7 @@ func (f *Faults) Stage(ctx context.Context, b events.Blob) error {
 	return st.Stage(ctx, b)
 }
 
-// Staged returns a staged blob, except during an outage.
+// Staged calls the wrapped log's Staged, and fails during an outage.
 func (f *Faults) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	st, ok := f.log.(events.Stager)
 	if !ok {
@@ -221,5 +223,5 @@ func (f *Faults) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return st.Staged(ctx, sum)
 }
 
-// Close closes the log within.
+// Close closes the wrapped log.
 func (f *Faults) Close() error { return f.log.Close() }

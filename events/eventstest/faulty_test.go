@@ -39,7 +39,7 @@ func TestAppendsThatFail(t *testing.T) {
 		if n != c.want {
 			t.Errorf("fault %d left %d events, want %d", c.how, n, c.want)
 		}
-		// Either way the writer comes through by repeating.
+		// After either fault, repeating the append succeeds.
 		if got, err := l.Append(ctx, "s", events.At(0), b); err != nil || got.Rev != 1 {
 			t.Errorf("repeat after fault %d: %+v, %v", c.how, got, err)
 		}

@@ -14,7 +14,7 @@ import (
 func testAtomic(t *testing.T, l events.Log) {
 	at, ok := l.(events.Atomic)
 	if !ok {
-		t.Skip("this log is not atomic")
+		t.Skip("this log does not implement events.Atomic")
 	}
 	ctx := timeoutCtx(t)
 	a, b := Draft("A"), Draft("B")
@@ -25,7 +25,7 @@ func testAtomic(t *testing.T, l events.Log) {
 	}
 	first, err := at.AppendAll(ctx, parts...)
 	if err != nil || len(first) != 3 || first[0].Rev != 0 || first[1].Rev != 1 || first[1].Pos <= first[0].Pos || first[2] != (events.Appended{}) {
-		t.Fatalf("%+v, %v", first, err)
+		t.Fatalf("AppendAll = %+v, %v", first, err)
 	}
 	again, err := at.AppendAll(ctx, parts...)
 	if err != nil || fmt.Sprint(again) != fmt.Sprint(first) {
@@ -38,27 +38,27 @@ func testAtomic(t *testing.T, l events.Log) {
 	}{
 		{"failed check", []events.Batch{{Stream: "n", Events: []events.Draft{Draft("D")}}, {Stream: "x", Want: events.At(7)}}, events.ErrConflict},
 		{"failed part", []events.Batch{{Stream: "n", Events: []events.Draft{Draft("D")}}, {Stream: "x", Events: []events.Draft{Draft("E")}}}, events.ErrConflict},
-		{"a part that is there and one that is not", []events.Batch{{Stream: "x", Events: []events.Draft{a}}, {Stream: "n", Events: []events.Draft{Draft("D")}}}, events.ErrConflict},
+		{"one repeated part and one new part", []events.Batch{{Stream: "x", Events: []events.Draft{a}}, {Stream: "n", Events: []events.Draft{Draft("D")}}}, events.ErrConflict},
 		{"a stream twice", []events.Batch{{Stream: "n", Events: []events.Draft{Draft("D")}}, {Stream: "n", Want: events.Any}}, events.ErrInvalid},
 		{"no parts", nil, events.ErrInvalid},
 	} {
 		_, err := at.AppendAll(ctx, c.parts...)
 		wantErr(t, c.what, err, c.err)
 		_, err = readStream(t, l, "n", events.Span{})
-		wantErr(t, "nothing of: "+c.what, err, events.ErrNotFound)
+		wantErr(t, "nothing was written after: "+c.what, err, events.ErrNotFound)
 	}
 	if got, err := at.AppendAll(ctx, events.Batch{Stream: "x", Want: events.At(0)}); err != nil || got[0] != (events.Appended{}) {
-		t.Errorf("checks alone: %+v, %v", got, err)
+		t.Errorf("AppendAll with only checks = %+v, %v", got, err)
 	}
 	if got := types(readAll(t, l, 0, events.Filter{})); got != "A0 B0 C1" {
-		t.Errorf("all: %s", got)
+		t.Errorf("ReadAll = %s", got)
 	}
 }
 
 func testStager(t *testing.T, l events.Log) {
 	st, ok := l.(events.Stager)
 	if !ok {
-		t.Skip("this log stages nothing")
+		t.Skip("this log does not implement events.Stager")
 	}
 	ctx := timeoutCtx(t)
 	blob := func(n int) ([32]byte, []byte) {
@@ -73,7 +73,7 @@ func testStager(t *testing.T, l events.Log) {
 			t.Fatal(err)
 		}
 	}
-	data[0]++ // the log has its own copy
+	data[0]++ // The log must have its own copy.
 	mustAppend(t, l, "s", events.Absent, Draft("A"))
 	got, err := st.Staged(ctx, sum)
 	if err != nil || sha256.Sum256(got) != sum {
@@ -81,10 +81,10 @@ func testStager(t *testing.T, l events.Log) {
 	}
 	got[0]++
 	if got, err = st.Staged(ctx, sum); err != nil || sha256.Sum256(got) != sum {
-		t.Errorf("staged is not the reader's own: %v", err)
+		t.Errorf("modifying the result of Staged changed the stored blob: %v", err)
 	}
 	wantErr(t, "too large", st.Stage(ctx, events.NewBlob(make([]byte, events.MaxStagedBytes+1))), events.ErrTooLarge)
-	wantErr(t, "without a name", st.Stage(ctx, events.Blob{}), events.ErrInvalid)
+	wantErr(t, "zero Blob", st.Stage(ctx, events.Blob{}), events.ErrInvalid)
 	empty := sha256.Sum256(nil)
 	if err := st.Stage(ctx, events.NewBlob(nil)); err != nil {
 		t.Error(err)
@@ -110,11 +110,11 @@ func testStager(t *testing.T, l events.Log) {
 	}
 	wg.Wait()
 	if seen := types(readAll(t, l, 0, events.Filter{})); seen != "A0" {
-		t.Errorf("blobs are not events: %s", seen)
+		t.Errorf("ReadAll = %s, want only the event and no blobs", seen)
 	}
 }
 
-// testModel does at random what a small map can do too, and compares.
+// testModel makes random appends and compares the log with a map of streams.
 func testModel(t *testing.T, l events.Log) {
 	seed := rand.Uint64()
 	t.Logf("seed %d", seed)

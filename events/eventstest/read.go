@@ -38,11 +38,11 @@ func testSpans(t *testing.T, l events.Log) {
 	}
 	for r, err := range l.Read(timeoutCtx(t), "s", events.Span{}) {
 		if err != nil || r.Rev != 0 {
-			t.Errorf("%v, %v", r, err)
+			t.Errorf("first record = %v, %v", r, err)
 		}
-		break // leaving early is no error
+		break // Stopping early is allowed.
 	}
-	long := make([]events.Draft, 1500) // more than a reader may take at a time
+	long := make([]events.Draft, 1500) // more than a backend is likely to read in one batch
 	for i := range long {
 		long[i] = Draft("L")
 	}
@@ -105,7 +105,8 @@ func testFilters(t *testing.T, l events.Log) {
 	}
 }
 
-// testHandOver reads tails from different starts while many write.
+// testTailCatchUp runs several tails during concurrent appends. Each must see every event once and
+// in order.
 func testTailCatchUp(t *testing.T, l events.Log) {
 	const writers, each, tails = 8, 150, 4
 	mustAppend(t, l, "before", events.Absent, Draft("B"))
@@ -139,12 +140,13 @@ func testTailCatchUp(t *testing.T, l events.Log) {
 	}
 	for i := range seen {
 		if !slices.Equal(seen[i], want) {
-			t.Errorf("tail %d saw %d events, which are not the %d of the log", i, len(seen[i]), len(want))
+			t.Errorf("tail %d saw %d events that differ from the %d in the log", i, len(seen[i]), len(want))
 		}
 	}
 }
 
-// follow reads so many events from a tail, holds their order and their revisions, and waits for the tail to be live.
+// follow reads from a tail until it has n events and is live. It checks the order of positions and
+// revisions.
 func follow(ctx context.Context, t *testing.T, l events.Log, after events.Position, n int) (seen []events.Position) {
 	next := map[string]uint64{}
 	live, last := false, after
@@ -154,7 +156,7 @@ func follow(ctx context.Context, t *testing.T, l events.Log, after events.Positi
 			return seen
 		}
 		if tick.Pos < last || tick.Event != nil && tick.Pos != tick.Event.Pos || live && !tick.Live {
-			t.Errorf("place %d after %d, live %v after %v", tick.Pos, last, tick.Live, live)
+			t.Errorf("position %d after %d, live %v after %v", tick.Pos, last, tick.Live, live)
 		}
 		live, last = live || tick.Live, tick.Pos
 		if e := tick.Event; e != nil {
@@ -171,7 +173,8 @@ func follow(ctx context.Context, t *testing.T, l events.Log, after events.Positi
 	return seen
 }
 
-// testFilteredPlace waits for a tail whose filter passes nothing to say that it has seen the end.
+// testFilteredProgress checks that a tail whose filter matches nothing still reports that it has
+// reached the end of the log.
 func testFilteredProgress(t *testing.T, l events.Log) {
 	many := make([]events.Draft, 3000)
 	for i := range many {
@@ -185,7 +188,7 @@ func testFilteredProgress(t *testing.T, l events.Log) {
 			t.Fatal(err)
 		}
 		if tick.Event != nil {
-			t.Fatalf("event %+v", tick.Event)
+			t.Fatalf("unexpected event %+v", tick.Event)
 		}
 		if tick.Live && !appended {
 			appended = true
@@ -229,17 +232,17 @@ func testContext(t *testing.T, l events.Log) {
 		}
 		cancel()
 		if n != 2 || !errors.Is(last, context.Canceled) {
-			t.Errorf("%s: %d steps, error %v", name, n, last)
+			t.Errorf("%s: yielded %d times, last error %v", name, n, last)
 		}
 	}
-	// A tail that waits is woken by the end of its context.
+	// A waiting tail returns when its context is done.
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	for _, err = range l.Tail(ctx, 0, events.Filter{}) {
 	}
 	wantErr(t, "waiting tail", err, context.DeadlineExceeded)
 	if rs, err := readStream(t, l, "s", events.Span{}); err != nil || types(rs) != "A0 B1 C2" {
-		t.Errorf("%s, %v", types(rs), err)
+		t.Errorf("Read = %s, %v", types(rs), err)
 	}
 }
 
@@ -287,7 +290,7 @@ func testClose(t *testing.T, l events.Log) {
 	}
 	closed := make(chan error, 1)
 	go func() { closed <- l.Close() }()
-	for { // until Close has begun
+	for { // Wait until Close has begun.
 		if _, err := l.Head(ctx); err != nil {
 			wantErr(t, "head while closing", err, events.ErrClosed)
 			break
@@ -295,7 +298,7 @@ func testClose(t *testing.T, l events.Log) {
 	}
 	select {
 	case <-closed:
-		t.Error("closed before the readers had ended")
+		t.Error("Close returned before the readers had finished")
 	default:
 	}
 	close(closing)

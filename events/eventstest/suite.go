@@ -1,7 +1,8 @@
-// Package eventstest holds every event log to the same contract: one suite for all backends, and a log that fails on
-// command for the tests of those who use one.
+// Package eventstest supports tests that involve an event log. [Run] is the conformance suite that
+// every backend must pass; it tests the contract of [events.Log], not a backend's implementation.
+// [Faults] injects failures into a log, and [AheadLog] simulates delayed syncs.
 //
-// It is for tests alone. It tests what the contract says, not how a backend does it.
+// Only tests may import this package.
 package eventstest
 
 import (
@@ -17,31 +18,31 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// patience bounds every wait of a test for something that must happen.
+// waitTimeout limits every wait for something that must happen.
 const waitTimeout = 2 * time.Minute
 
-// Run holds the logs that open returns to the contract. Each test opens one and closes it. A log that has optional
-// powers is held to them too.
+// Run runs the conformance suite. Each subtest calls open for an empty log and closes the log
+// afterwards. The optional interfaces are tested if the log implements them.
 func Run(t *testing.T, open func(t *testing.T) events.Log) {
 	cases := []struct {
 		name string
 		run  func(t *testing.T, l events.Log)
 	}{
-		{"appends and reads back what was written", testAppend},
-		{"holds the writer to its expectation", testExpectations},
-		{"answers a repeat with the first answer", testRepeat},
-		{"reads the span asked for", testSpans},
+		{"appends events and reads them back", testAppend},
+		{"enforces expected revisions", testExpectations},
+		{"returns the original result for a repeated append", testRepeat},
+		{"reads the requested span", testSpans},
 		{"filters by prefix", testFilters},
-		{"refuses what is malformed or too large", testLimits},
-		{"gives readers their own bytes", testBuffersAreCopied},
-		{"hides a deleted stream and revives it", testDelete},
-		{"hands over from history to live without gap or repeat", testTailCatchUp},
-		{"tells a filtered tail its place", testFilteredProgress},
-		{"ends with its context", testContext},
-		{"ends calls in flight when closed", testClose},
-		{"appends to several streams, all or none", testAtomic},
+		{"rejects malformed or oversized input", testLimits},
+		{"shares no buffers with callers", testBuffersAreCopied},
+		{"deletes and recreates a stream", testDelete},
+		{"tails from history to live without gaps or duplicates", testTailCatchUp},
+		{"reports the progress of a filtered tail", testFilteredProgress},
+		{"honours context cancellation", testContext},
+		{"interrupts calls in progress when closed", testClose},
+		{"appends to several streams atomically", testAtomic},
 		{"stages blobs", testStager},
-		{"ends a stream for good", testTombstoner},
+		{"tombstones a stream", testTombstoner},
 		{"reads the whole log backwards", testBackward},
 		{"agrees with a model", testModel},
 	}
@@ -60,14 +61,14 @@ func Run(t *testing.T, open func(t *testing.T) events.Log) {
 
 var lastID atomic.Uint64
 
-// NewID returns an id that no other call of this process returns.
+// NewID returns an event ID that is unique within this process.
 func NewID() events.ID {
 	id := events.ID{0xee}
 	binary.BigEndian.PutUint64(id[8:], lastID.Add(1))
 	return id
 }
 
-// Draft returns an event of a type, with new id.
+// Draft returns an event of the given type with a new ID.
 func Draft(typ string) events.Draft {
 	return events.Draft{ID: NewID(), Type: typ, Data: []byte("data of " + typ), Meta: []byte("meta of " + typ)}
 }
@@ -78,7 +79,7 @@ func timeoutCtx(t *testing.T) context.Context {
 	return ctx
 }
 
-// must appends and fails the test if that fails.
+// mustAppend appends events and fails the test on error.
 func mustAppend(t *testing.T, l events.Log, stream string, want events.Expect, evs ...events.Draft) events.Appended {
 	t.Helper()
 	got, err := l.Append(timeoutCtx(t), stream, want, evs...)
@@ -88,7 +89,7 @@ func mustAppend(t *testing.T, l events.Log, stream string, want events.Expect, e
 	return got
 }
 
-// stream reads a whole stream.
+// readStream returns the records of a span of a stream.
 func readStream(t *testing.T, l events.Log, name string, span events.Span) ([]events.Record, error) {
 	t.Helper()
 	var got []events.Record
@@ -113,7 +114,7 @@ func readAll(t *testing.T, l events.Log, after events.Position, f events.Filter)
 	return got
 }
 
-// types lists records as "A0 B1": type and revision.
+// types formats the type and revision of each record, as in "A0 B1".
 func types(rs []events.Record) string {
 	var s strings.Builder
 	for i, r := range rs {

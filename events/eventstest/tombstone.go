@@ -10,7 +10,7 @@ import (
 func testTombstoner(t *testing.T, l events.Log) {
 	ts, ok := l.(events.Tombstoner)
 	if !ok {
-		t.Skip("this log ends no streams")
+		t.Skip("this log does not implement events.Tombstoner")
 	}
 	ctx := timeoutCtx(t)
 	first := Draft("A")
@@ -21,9 +21,9 @@ func testTombstoner(t *testing.T, l events.Log) {
 		t.Fatal(err)
 	}
 	_, err := ts.Tombstone(ctx, "s", events.At(7), Draft("$end"))
-	wantErr(t, "at another revision", err, events.ErrConflict)
+	wantErr(t, "tombstone at another revision", err, events.ErrConflict)
 	_, err = ts.Tombstone(ctx, "", events.Any, Draft("$end"))
-	wantErr(t, "of no stream", err, events.ErrInvalid)
+	wantErr(t, "tombstone with an empty stream name", err, events.ErrInvalid)
 	for _, c := range []struct {
 		stream string
 		want   events.Expect
@@ -47,15 +47,15 @@ func testTombstoner(t *testing.T, l events.Log) {
 		wantErr(t, "tombstone of "+c.stream, err, events.ErrDeleted)
 	}
 	_, err = l.Append(ctx, "s", events.Absent, first)
-	wantErr(t, "repeat of what was written", err, events.ErrDeleted)
+	wantErr(t, "repeat of an earlier append", err, events.ErrDeleted)
 	if at, ok := l.(events.Atomic); ok {
 		_, err := at.AppendAll(ctx, events.Batch{Stream: "n", Events: []events.Draft{Draft("N")}}, events.Batch{Stream: "s", Want: events.Any})
-		wantErr(t, "check of what has ended", err, events.ErrDeleted)
+		wantErr(t, "check of a tombstoned stream", err, events.ErrDeleted)
 		_, err = readStream(t, l, "n", events.Span{})
 		wantErr(t, "nothing was written", err, events.ErrNotFound)
 	}
 	if seen := types(readAll(t, l, 0, events.Filter{Types: []string{""}})); seen != "A0 B1 H0 C0 $end2 $end1 $end0" {
-		t.Errorf("all: %s", seen)
+		t.Errorf("ReadAll = %s", seen)
 	}
 	if rs, err := readStream(t, l, "other", events.Span{}); err != nil || types(rs) != "C0" {
 		t.Errorf("another stream: %s, %v", types(rs), err)
@@ -65,7 +65,7 @@ func testTombstoner(t *testing.T, l events.Log) {
 func testBackward(t *testing.T, l events.Log) {
 	bw, ok := l.(events.Backward)
 	if !ok {
-		t.Skip("this log does not read backwards")
+		t.Skip("this log does not implement events.Backward")
 	}
 	back := func(before events.Position, f events.Filter, limit int) (got []events.Record) {
 		t.Helper()
@@ -107,7 +107,7 @@ func testBackward(t *testing.T, l events.Log) {
 	mustAppend(t, l, "long", events.Absent, long...)
 	got := back(1<<64-1, events.Filter{}, 0)
 	if len(got) != 1503 {
-		t.Fatalf("%d records", len(got))
+		t.Fatalf("read %d records, want 1503", len(got))
 	}
 	forth := readAll(t, l, 0, events.Filter{})
 	for i := range got {

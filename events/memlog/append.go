@@ -22,7 +22,8 @@ func (l *Log) Append(ctx context.Context, name string, want events.Expect, evs .
 	return got[0], nil
 }
 
-// AppendAll adds events to several streams, all or none. The answer to a check, a part without events, is zero.
+// AppendAll atomically adds events to several streams. A batch without events only checks its
+// expectation, and its result is the zero Appended.
 func (l *Log) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	if err := events.CheckParts(parts); err != nil {
 		return nil, err
@@ -84,12 +85,14 @@ func (l *Log) conflict(p events.Batch) error {
 		return nil
 	}
 	if s != nil && !s.exists() && p.Want == events.At(uint64(len(s.indexes)-1)) {
-		return nil // a deleted stream is absent, and at its last revision too
+		return nil // A deleted stream matches both Absent and its last revision.
 	}
 	return &events.Conflict{Stream: p.Stream, Want: p.Want, Got: got}
 }
 
-// repeated looks for the parts where their expectations would have put them. A repeated check is not looked at again.
+// repeated reports whether the events of all parts are already stored at the revisions that their
+// expectations imply, and if so returns the original results. Parts without events are not checked
+// again.
 func (l *Log) repeated(parts []events.Batch) ([]events.Appended, bool) {
 	got := make([]events.Appended, len(parts))
 	seen := false
@@ -146,7 +149,7 @@ func (l *Log) Delete(ctx context.Context, name string, want events.Expect) error
 	return nil
 }
 
-// Tombstone ends a stream for good with a last record.
+// Tombstone appends a last record to a stream and deletes the stream permanently.
 func (l *Log) Tombstone(ctx context.Context, name string, want events.Expect, last events.Draft) (events.Appended, error) {
 	p := events.Batch{Stream: name, Want: want, Events: []events.Draft{last}}
 	if err := events.CheckAppend(name, p.Events); err != nil {
@@ -168,7 +171,7 @@ func (l *Log) Tombstone(ctx context.Context, name string, want events.Expect, la
 	return got, nil
 }
 
-// tell wakes the tails.
+// wakeTails wakes the waiting tails. l.mu must be held.
 func (l *Log) wakeTails() {
 	close(l.wake)
 	l.wake = make(chan struct{})
@@ -176,7 +179,7 @@ func (l *Log) wakeTails() {
 
 func now() time.Time { return time.Now().UTC().Round(0).Truncate(time.Microsecond) }
 
-// Stage keeps a copy of a blob.
+// Stage stores a copy of a blob.
 func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	if err := events.CheckStaged(content); err != nil {
 		return err
@@ -197,7 +200,7 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	return nil
 }
 
-// Staged returns what Stage kept.
+// Staged returns a copy of a staged blob, or events.ErrNotFound.
 func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return nil, err
@@ -212,7 +215,7 @@ func (l *Log) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 	return append(make([]byte, 0, len(b.data)), b.data...), nil
 }
 
-// StagedBefore yields the sums of the blobs that were last staged before the given time.
+// StagedBefore yields the SHA-256 sums of the blobs that were last staged before the given time.
 func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte, error] {
 	return func(yield func([32]byte, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -240,7 +243,8 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 	}
 }
 
-// Unstage removes a blob, unless it was staged again at or after the given time. It tells whether it did.
+// Unstage removes a blob unless it was staged again at or after the given time, and reports whether
+// it removed the blob.
 func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool, error) {
 	if err := l.beginCall(ctx); err != nil {
 		return false, err
@@ -256,5 +260,5 @@ func (l *Log) Unstage(ctx context.Context, sum [32]byte, before time.Time) (bool
 	return true, nil
 }
 
-// Reclaim has nothing to do: Unstage leaves no bytes behind.
+// Reclaim does nothing, because Unstage already frees a blob's memory.
 func (l *Log) Reclaim(context.Context) error { return nil }

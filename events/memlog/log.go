@@ -1,6 +1,8 @@
-// Package memlog is the event log in memory: the whole contract, and nothing survives the process.
+// Package memlog implements the event log in memory. It meets the whole [events.Log] contract
+// except that nothing survives the process.
 //
-// It is meant for tests and for trying things out. It never forgets a record, so its memory grows with its events.
+// It is meant for tests and experiments. It never discards a record, so its memory use grows with
+// the number of events.
 package memlog
 
 import (
@@ -13,12 +15,13 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// tailBatch is how many records a reader takes under one lock.
+// tailBatch is the number of records that a tail reads per acquisition of the lock.
 const tailBatch = 256
 
-// Log is an [events.Log] that has every optional power.
+// Log is an [events.Log] that also implements the optional interfaces [events.Atomic],
+// [events.Stager], [events.Tombstoner] and [events.Backward]. It is safe for concurrent use.
 type Log struct {
-	mu      sync.RWMutex // guards what follows
+	mu      sync.RWMutex // guards the fields through closed
 	records []events.Record
 	streams map[string]*stream
 	staged  map[[32]byte]blob
@@ -26,14 +29,14 @@ type Log struct {
 	closed  bool
 
 	done  chan struct{}  // closed by Close
-	calls sync.WaitGroup // calls in flight; Add only under mu and while not closed
+	calls sync.WaitGroup // calls in progress; Add requires mu to be held and closed to be false
 }
 
-// stream is one stream's part of the log.
+// A stream is the index of one stream's records.
 type stream struct {
-	indexes    []int // of its records in Log.records, by revision
+	indexes    []int // indexes into Log.records, by revision
 	hidden     int   // revisions below this were deleted
-	tombstoned bool  // for good; everything is hidden then
+	tombstoned bool  // whether the stream is permanently deleted; all its revisions are then hidden
 }
 
 func (s *stream) exists() bool { return s != nil && s.hidden < len(s.indexes) }
@@ -64,7 +67,8 @@ func New() *Log {
 	}
 }
 
-// begin counts a call in, unless ctx has ended or the log is closed.
+// beginCall registers a call in l.calls, unless ctx is done or the log is closed. On success the
+// caller must call l.calls.Done.
 func (l *Log) beginCall(ctx context.Context) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -78,7 +82,8 @@ func (l *Log) beginCall(ctx context.Context) error {
 	return nil
 }
 
-// Close ends every call in flight with ErrClosed and waits for them; it must not be called from within a read.
+// Close interrupts the calls in progress with ErrClosed and waits for them. It must not be called
+// from inside a read loop.
 func (l *Log) Close() error {
 	l.mu.Lock()
 	if !l.closed {
@@ -90,7 +95,7 @@ func (l *Log) Close() error {
 	return nil
 }
 
-// ended tells a reader that it must stop, and why.
+// stopError returns a non-nil error if a call must stop because the log is closed or ctx is done.
 func (l *Log) stopError(ctx context.Context) error {
 	select {
 	case <-l.done:
@@ -111,7 +116,8 @@ func (l *Log) Head(ctx context.Context) (events.Position, error) {
 	return events.Position(len(l.records)), nil
 }
 
-// Read yields a stream's events. Hidden ones are left out; a wholly hidden stream is not found.
+// Read yields a stream's events, except those hidden by Delete. It yields ErrNotFound if the stream
+// has no visible events and ErrDeleted if it is tombstoned.
 func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -158,7 +164,8 @@ func (l *Log) Read(ctx context.Context, name string, span events.Span) iter.Seq2
 	}
 }
 
-// ReadAll yields the events after a position that are there when it begins. It shows deleted streams too.
+// ReadAll yields the events after the given position that exist when the iteration starts. It
+// includes deleted streams.
 func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -181,7 +188,8 @@ func (l *Log) ReadAll(ctx context.Context, after events.Position, f events.Filte
 	}
 }
 
-// ReadAllBack yields the events before a position, newest first. It shows deleted streams too.
+// ReadAllBack yields the events before the given position, newest first. It includes deleted
+// streams.
 func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.Filter) iter.Seq2[events.Record, error] {
 	return func(yield func(events.Record, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -204,7 +212,7 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 	}
 }
 
-// Tail yields the events after a position and then follows the log.
+// Tail yields the events after the given position and then follows new appends.
 func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) iter.Seq2[events.Tick, error] {
 	return func(yield func(events.Tick, error) bool) {
 		if err := l.beginCall(ctx); err != nil {
@@ -212,7 +220,7 @@ func (l *Log) Tail(ctx context.Context, after events.Position, f events.Filter) 
 			return
 		}
 		defer l.calls.Done()
-		at, reported, live := after, after, false // told: the last place that the reader knows
+		at, reported, live := after, after, false // reported is the last position yielded to the reader.
 		for {
 			if err := l.stopError(ctx); err != nil {
 				yield(events.Tick{}, err)
