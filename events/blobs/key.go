@@ -8,7 +8,6 @@ import (
 	"net/url"
 	"path/filepath"
 	"strings"
-	"sync"
 )
 
 // keyLen is the length of a key: "ab/cd/" and 64 hex digits.
@@ -83,28 +82,3 @@ func (v *verifyingReader) Read(p []byte) (int, error) {
 }
 
 func (v *verifyingReader) Close() error { return v.r.Close() }
-
-// known remembers which blobs this process wrote to the bucket lately: if such a blob still exists, it is complete and
-// durable. It forgets by halves.
-type recentWrites struct {
-	mu         sync.Mutex // guards what follows
-	young, old map[[32]byte]bool
-}
-
-// maxKnown bounds one half.
-const maxRecentWrites = 32 << 10
-
-func (k *recentWrites) add(sum [32]byte) {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	if k.young == nil || len(k.young) >= maxRecentWrites {
-		k.old, k.young = k.young, make(map[[32]byte]bool)
-	}
-	k.young[sum] = true
-}
-
-func (k *recentWrites) has(sum [32]byte) bool {
-	k.mu.Lock()
-	defer k.mu.Unlock()
-	return k.young[sum] || k.old[sum]
-}

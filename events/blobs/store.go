@@ -21,6 +21,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	lru "github.com/hashicorp/golang-lru/v2"
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/fileblob"
 	"gocloud.dev/blob/memblob"
@@ -49,6 +50,9 @@ func (notFound) Is(target error) bool { return target == events.ErrNotFound }
 
 // DefaultMaxBytes is the default size limit of one blob.
 const DefaultMaxBytes = 1 << 30
+
+// maxRecentWrites is the capacity of Store.written.
+const maxRecentWrites = 32 << 10
 
 // Ref identifies a blob.
 type Ref struct {
@@ -80,7 +84,9 @@ type Store struct {
 	// the bucket is written, or checked and removed, so that a sweep cannot remove a blob that is
 	// being put.
 	stripes [256]sync.Mutex
-	written recentWrites
+	// written holds the blobs that this process recently wrote to the bucket. If such a blob still
+	// exists, it is complete and durable.
+	written *lru.Cache[[32]byte, struct{}]
 }
 
 // Open opens the store at the given address, which is one of:
@@ -95,7 +101,11 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if opts.MaxBytes == 0 {
 		opts.MaxBytes = DefaultMaxBytes
 	}
-	s := &Store{max: opts.MaxBytes}
+	written, err := lru.New[[32]byte, struct{}](maxRecentWrites)
+	if err != nil {
+		return nil, err
+	}
+	s := &Store{max: opts.MaxBytes, written: written}
 	s.stager, _ = opts.Log.(events.Stager)
 	path, local, err := localPath(at)
 	if err != nil {
@@ -152,7 +162,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.written.has(sum) {
+	if s.written.Contains(sum) {
 		if size, ok := s.touch(ctx, sum); ok && size == int64(len(data)) {
 			return nil
 		}
@@ -160,7 +170,7 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	if err := s.writeChecked(ctx, Key(sum), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
-	s.written.add(sum)
+	s.written.Add(sum, struct{}{})
 	return nil
 }
 
