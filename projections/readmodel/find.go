@@ -70,15 +70,15 @@ func (c *conn) findJobs(ctx context.Context, s *search) error {
 // findPacked searches the packed jobs. It stops only between two indexed ID prefixes, because the
 // jobs that share one are not sorted by ID.
 func (c *conn) findPacked(ctx context.Context, s *search) error {
-	stem := idPrefix(s.prefix)
-	return c.each(ctx, findPacked, []any{markIDPrefix, []byte(stem), []byte(prefixEnd(stem))}, func(r row) error {
-		if stem != string(r.blob(0)) && s.done() {
+	indexed := idPrefix(s.prefix)
+	return c.each(ctx, findPacked, []any{markIDPrefix, []byte(indexed), []byte(prefixEnd(indexed))}, func(r row) error {
+		if indexed != string(r.blob(0)) && s.done() {
 			return errStopWalk
 		}
-		stem = string(r.blob(0))
+		indexed = string(r.blob(0))
 		jobs, err := c.decodeCached(r.int(1), r.blob(2))
 		for i := range jobs {
-			if j := &jobs[i]; idPrefix(j.id) == stem && strings.HasPrefix(j.id, s.prefix) {
+			if j := &jobs[i]; idPrefix(j.id) == indexed && strings.HasPrefix(j.id, s.prefix) {
 				s.examine(j.row())
 			}
 		}

@@ -203,11 +203,11 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	if len(spec.GetKnownChecksum()) > 0 {
 		f = proto.CloneOf(f)
 		f.Spec.KnownChecksum = nil
-		begun, err := proto.Marshal(f)
+		submitFact, err := proto.Marshal(f)
 		if err != nil {
-			begun = nil // Store nothing rather than reveal a ringer's expected checksum.
+			submitFact = nil // Store nothing rather than reveal a ringer's expected checksum.
 		}
-		j.submitFact = begun
+		j.submitFact = submitFact
 	}
 	b.s.jobs.put(id, j)
 	b.touch(j)

@@ -116,12 +116,12 @@ func (v *jobView) loadRow(r row) {
 		v.job.Verdict = f
 	}
 	v.job.Refereeing, v.decided = b.refereeing, events.Position(b.verdictPosition)
-	var begun eventv1.JobSubmitted
-	if proto.Unmarshal(r.blob(12), &begun) == nil {
-		v.job.Spec, v.job.Policy = begun.GetSpec(), begun.GetPolicy()
+	var submitted eventv1.JobSubmitted
+	if proto.Unmarshal(r.blob(12), &submitted) == nil {
+		v.job.Spec, v.job.Policy = submitted.GetSpec(), submitted.GetPolicy()
 	}
 	v.failed = map[uint32]eventv1.SlotFailure{}
-	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: begun.GetFirstSlot(), Slots: begun.GetSlots(), Opened: v.job.Submitted}}
+	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: submitted.GetFirstSlot(), Slots: submitted.GetSlots(), Opened: v.job.Submitted}}
 }
 
 // loadPacked initialises the view from a packed job.

@@ -11,10 +11,10 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
-	jobroom "github.com/shardy-network/orchestrator/actors/job"
-	pipelineroom "github.com/shardy-network/orchestrator/actors/pipeline"
+	jobactor "github.com/shardy-network/orchestrator/actors/job"
+	pipelineactor "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/quorum"
-	workerroom "github.com/shardy-network/orchestrator/actors/worker"
+	workeractor "github.com/shardy-network/orchestrator/actors/worker"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -34,11 +34,11 @@ func TestRowsMatchEntityState(t *testing.T) {
 				continue
 			}
 			switch s := l.entity.State().(type) {
-			case jobroom.State:
+			case jobactor.State:
 				checkJob(t, w, m, to.ID, s)
-			case workerroom.State:
+			case workeractor.State:
 				checkWorker(t, m, s)
-			case pipelineroom.State:
+			case pipelineactor.State:
 				checkPipeline(t, m, to.ID, s)
 			}
 		}
@@ -46,11 +46,11 @@ func TestRowsMatchEntityState(t *testing.T) {
 	}
 }
 
-var phases = map[jobroom.Phase]operatorv1.JobState{
-	jobroom.Open: open, jobroom.Verified: verified, jobroom.DeadLettered: dead, jobroom.Cancelled: cancelled, jobroom.Discarded: discarded,
+var phases = map[jobactor.Phase]operatorv1.JobState{
+	jobactor.Open: open, jobactor.Verified: verified, jobactor.DeadLettered: dead, jobactor.Cancelled: cancelled, jobactor.Discarded: discarded,
 }
 
-func checkJob(t *testing.T, w *world, m *Model, id string, s jobroom.State) {
+func checkJob(t *testing.T, w *world, m *Model, id string, s jobactor.State) {
 	t.Helper()
 	got, err := m.Job(t.Context(), id)
 	if err != nil {
@@ -60,7 +60,7 @@ func checkJob(t *testing.T, w *world, m *Model, id string, s jobroom.State) {
 	spec.KnownChecksum = nil
 	returned := uint32(0)
 	for _, slot := range s.Slots {
-		if slot.Phase == jobroom.SlotReturned {
+		if slot.Phase == jobactor.SlotReturned {
 			returned++
 		}
 	}
@@ -87,7 +87,7 @@ func checkJob(t *testing.T, w *world, m *Model, id string, s jobroom.State) {
 		got.Verdict, got.DeadLetter, got.By, got.Checksum, 0, 0,
 	}
 	want := summary{
-		phases[s.Phase], s.Round, s.Wave, uint32(len(s.Slots)), returned, s.SubmittedUs, s.DecidedUs, s.Refereeing && s.Phase == jobroom.Open, spec, s.Policy,
+		phases[s.Phase], s.Round, s.Wave, uint32(len(s.Slots)), returned, s.SubmittedUs, s.DecidedUs, s.Refereeing && s.Phase == jobactor.Open, spec, s.Policy,
 		s.Verdict, s.DeadLetter, s.By, s.Verdict.GetChecksum(), len(s.Slots), 0,
 	}
 	for _, a := range got.Assignments {
@@ -103,11 +103,11 @@ func checkJob(t *testing.T, w *world, m *Model, id string, s jobroom.State) {
 }
 
 // checkVotes compares the votes with the results that the job has counted.
-func checkVotes(t *testing.T, s jobroom.State, got *Job) {
+func checkVotes(t *testing.T, s jobactor.State, got *Job) {
 	t.Helper()
 	want := map[string]int{}
 	for _, slot := range s.Slots {
-		if slot.Phase == jobroom.SlotReturned {
+		if slot.Phase == jobactor.SlotReturned {
 			sum := quorum.Checksum(slot.Result.Status, slot.Result.Fuel, slot.Result.Output)
 			want[string(sum[:])]++
 		}
@@ -127,7 +127,7 @@ func checkVotes(t *testing.T, s jobroom.State, got *Job) {
 	}
 }
 
-func checkSlot(t *testing.T, w *world, s jobroom.State, j *Job, got *Assignment) {
+func checkSlot(t *testing.T, w *world, s jobactor.State, j *Job, got *Assignment) {
 	t.Helper()
 	l := w.alive[actors.SlotAddress(j.ID, got.Slot)]
 	if l == nil || l.next == 0 {
@@ -140,7 +140,7 @@ func checkSlot(t *testing.T, w *world, s jobroom.State, j *Job, got *Assignment)
 	if n := uint32(len(got.Attempts)); n != slot.Attempt {
 		t.Fatalf("job %s slot %d: %d attempts, want %d", j.ID, got.Slot, n, slot.Attempt)
 	}
-	if got.Round != s.Round || s.Phase != jobroom.Open || slot.Attempt == 0 {
+	if got.Round != s.Round || s.Phase != jobactor.Open || slot.Attempt == 0 {
 		return
 	}
 	last := got.Attempts[len(got.Attempts)-1]
@@ -153,7 +153,7 @@ func checkSlot(t *testing.T, w *world, s jobroom.State, j *Job, got *Assignment)
 	}
 }
 
-func checkWorker(t *testing.T, m *Model, s workerroom.State) {
+func checkWorker(t *testing.T, m *Model, s workeractor.State) {
 	t.Helper()
 	got, err := m.Worker(t.Context(), s.Key)
 	if err != nil {
@@ -174,16 +174,16 @@ func checkWorker(t *testing.T, m *Model, s workerroom.State) {
 	}
 }
 
-func checkPipeline(t *testing.T, m *Model, id string, s pipelineroom.State) {
+func checkPipeline(t *testing.T, m *Model, id string, s pipelineactor.State) {
 	t.Helper()
 	got, err := m.Pipeline(t.Context(), id)
 	if err != nil {
 		t.Fatalf("pipeline %s: %v", id, err)
 	}
-	want := map[pipelineroom.Phase]operatorv1.PipelineState{
-		pipelineroom.Running: running, pipelineroom.Gathering: running,
-		pipelineroom.Completed: operatorv1.PipelineState_PIPELINE_STATE_COMPLETED,
-		pipelineroom.Failed:    operatorv1.PipelineState_PIPELINE_STATE_FAILED, pipelineroom.Cancelled: operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
+	want := map[pipelineactor.Phase]operatorv1.PipelineState{
+		pipelineactor.Running: running, pipelineactor.Gathering: running,
+		pipelineactor.Completed: operatorv1.PipelineState_PIPELINE_STATE_COMPLETED,
+		pipelineactor.Failed:    operatorv1.PipelineState_PIPELINE_STATE_FAILED, pipelineactor.Cancelled: operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
 	}[s.Phase]
 	if got.State != want || got.Stage != s.Stage || got.Chunks != s.Chunks || got.Settled != s.Settled || got.Failed != s.Failures ||
 		!proto.Equal(got.Spec, s.Spec) || got.OutputBytes != s.OutputBytes {
@@ -253,7 +253,7 @@ func checkCounts(t *testing.T, w *world, m *Model) {
 func expected(w *world, q JobQuery) int {
 	n := 0
 	for to, l := range w.alive {
-		s, ok := l.entity.State().(jobroom.State)
+		s, ok := l.entity.State().(jobactor.State)
 		if !ok || l.next == 0 || to.Room != actors.JobType {
 			continue
 		}

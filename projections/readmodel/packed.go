@@ -273,12 +273,12 @@ func (b *batch) changeMark(statement string, m mark, first int64) {
 	b.marks = append(b.marks, markChange{m, first, statement, len(b.marks)})
 }
 
-// toPacked converts the job to its packed form. The result points into bodies and tries, which the
+// toPacked converts the job to its packed form. The result points into bodies and attempts, which the
 // caller reuses.
-func (j *job) toPacked(bodies *coder, tries []packedAttempt) packedJob {
+func (j *job) toPacked(bodies *coder, attempts []packedAttempt) packedJob {
 	x := packedJob{
 		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
-		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), submitFact: j.submitFact, attempts: tries,
+		verdictSeq: j.verdictSeq, body: bodies.add(&j.jobBody), submitFact: j.submitFact, attempts: attempts,
 	}
 	for _, a := range j.loaded {
 		x.attempts = append(x.attempts, packedAttempt{a.slot, a.attempt, a.seq, a.worker, bodies.add(&a.attemptBody)})

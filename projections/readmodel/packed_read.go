@@ -41,8 +41,8 @@ func (c *conn) decodeCached(first int64, data []byte) ([]packedJob, error) {
 // findPackedJob returns the packed job with the given ID, or nil if there is none.
 func (c *conn) findPackedJob(ctx context.Context, id string) (found *packedJob, err error) {
 	w := &packedWalk{list: markIDPrefix, value: idPrefix(id), before: math.MaxInt64}
-	err = c.eachPackedRow(ctx, w, func(_ int64, unpack func() ([]packedJob, error)) error {
-		jobs, err := unpack()
+	err = c.eachPackedRow(ctx, w, func(_ int64, decode func() ([]packedJob, error)) error {
+		jobs, err := decode()
 		for i := range jobs {
 			if jobs[i].id == id {
 				found = &jobs[i]
@@ -63,7 +63,7 @@ type packedWalk struct {
 	begin, end int64
 	// pick calls show for each list item that a job contributes, with the item's sort key and, if
 	// it is an attempt, the attempt's index.
-	pick func(j *packedJob, show func(n int64, try int))
+	pick func(j *packedJob, show func(n int64, attempt int))
 	// byJob is set if the sort keys are job sequence numbers. The rows are then strictly ordered,
 	// so the walk can stop as soon as it has enough items.
 	byJob bool
@@ -100,7 +100,7 @@ func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxS
 // order. It returns at least limit items if there are that many, and may return more.
 func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit int) (found []packedItem, err error) {
 	newestFirst := func(a, b packedItem) int { return int(min(max(b.n-a.n, -1), 1)) }
-	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
+	err = c.eachPackedRow(ctx, w, func(most int64, decode func() ([]packedJob, error)) error {
 		if most < from {
 			return errStopWalk
 		}
@@ -110,12 +110,12 @@ func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit 
 				return errStopWalk
 			}
 		}
-		jobs, err := unpack()
+		jobs, err := decode()
 		for i := len(jobs) - 1; i >= 0; i-- {
 			j := &jobs[i]
-			w.pick(j, func(n int64, try int) {
+			w.pick(j, func(n int64, attempt int) {
 				if n < w.before && n >= from {
-					found = append(found, packedItem{n, j, try})
+					found = append(found, packedItem{n, j, attempt})
 				}
 			})
 		}
@@ -128,11 +128,11 @@ func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit 
 // countPacked returns the number of items of a walk, up to limit. It stops at the first row whose
 // sort keys are all below from.
 func (c *conn) countPacked(ctx context.Context, w *packedWalk, from, limit int64) (n int64, err error) {
-	err = c.eachPackedRow(ctx, w, func(most int64, unpack func() ([]packedJob, error)) error {
+	err = c.eachPackedRow(ctx, w, func(most int64, decode func() ([]packedJob, error)) error {
 		if most < from {
 			return errStopWalk
 		}
-		jobs, err := unpack()
+		jobs, err := decode()
 		for i := range jobs {
 			w.pick(&jobs[i], func(int64, int) { n++ })
 		}

@@ -34,9 +34,9 @@ func busy(t *testing.T) *world {
 	}
 	w.submitPipeline()
 	w.work()
-	settled := openFor(t, w.records, "", noPacking)
-	apply(t, settled, w.records)
-	rows, _, err := settled.Jobs(t.Context(), JobQuery{Page: Page{Limit: MaxPage}, States: []operatorv1.JobState{verified}})
+	unpacked := openFor(t, w.records, "", noPacking)
+	apply(t, unpacked, w.records)
+	rows, _, err := unpacked.Jobs(t.Context(), JobQuery{Page: Page{Limit: MaxPage}, States: []operatorv1.JobState{verified}})
 	must(t, err)
 	for i, j := range rows {
 		stream, job := "job-"+j.ID, len(w.records)
