@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func content(n, size int) []byte {
@@ -62,6 +63,7 @@ func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store))
 }
 
 func TestPutAndGet(t *testing.T) {
+	soaktest.SkipShort(t)
 	forEachStore(t, Options{}, func(t *testing.T, s *Store) {
 		ctx := t.Context()
 		for _, size := range []int{0, 1, 1024, events.MaxStagedBytes, events.MaxStagedBytes + 1, 3 << 20} {

@@ -14,11 +14,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestAppendAheadCallbacksRunInOrder mixes concurrent AppendAhead and Append calls. Callbacks must
 // run in position order, and only after the sync.
 func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{groupEvents: 16})
 	defer l.Close()
 	const writers, each = 8, 200
@@ -76,6 +79,7 @@ func TestAppendAheadCallbacksRunInOrder(t *testing.T) {
 // TestAppendAheadConflictAndRepeat checks that a conflict or a repeated append returns only after
 // the events that it depends on are durable.
 func TestAppendAheadConflictAndRepeat(t *testing.T) {
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
 	synced := make(chan error, 1)
@@ -106,6 +110,7 @@ func TestAppendAheadConflictAndRepeat(t *testing.T) {
 // TestCallbacksFailWhileCommitterIsStuck fails the log while the committer is blocked in a write.
 // The AppendAhead callbacks must still receive the error.
 func TestCallbacksFailWhileCommitterIsStuck(t *testing.T) {
+	t.Parallel()
 	var hangs atomic.Bool
 	stuck, release := make(chan struct{}, 1), make(chan struct{})
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // An archivingLog repeatedly archives all of its events while it is in use.
@@ -35,6 +36,8 @@ func (a *archivingLog) Append(ctx context.Context, stream string, want events.Ex
 
 // TestContractOfArchives checks that archiving is invisible to readers and writers.
 func TestContractOfArchives(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	eventstest.Run(t, func(t *testing.T) events.Log {
 		return &archivingLog{Log: open(t, t.TempDir(), Options{generationEntries: 8}), failed: func(err error) { t.Error(err) }}
 	})
@@ -78,6 +81,8 @@ func readEveryWay(t *testing.T, l *Log) (records []events.Record) {
 }
 
 func TestArchive(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	t.Run("segments", func(t *testing.T) { testArchive(t, false) })
 	t.Run("created in format 1", func(t *testing.T) { testArchive(t, true) })
 }
@@ -168,6 +173,7 @@ func testArchive(t *testing.T, legacy bool) {
 // TestInterruptedArchiveIsReplaced checks that Archive removes the incomplete archive that a
 // crashed process left behind.
 func TestInterruptedArchiveIsReplaced(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	left := filepath.Join(dir, "archive", "1-9.new")
 	if err := os.MkdirAll(left, 0o700); err != nil {
@@ -199,6 +205,8 @@ func TestInterruptedArchiveIsReplaced(t *testing.T) {
 // TestAutomaticArchiving checks that the background archiver creates only archives of at least the
 // minimum size.
 func TestAutomaticArchiving(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{ArchiveAfter: time.Nanosecond, archiveEvery: time.Millisecond, archiveMinEvents: 50})
 	for i := range 200 {
 		if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{1, byte(i)}, Type: "T"}); err != nil {

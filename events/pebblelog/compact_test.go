@@ -10,6 +10,7 @@ import (
 // TestSortedNamesLeaveFewSublevels checks that compactLevel0 limits the sublevels when each table
 // overlaps only the previous one.
 func TestSortedNamesLeaveFewSublevels(t *testing.T) {
+	t.Parallel()
 	l, err := Open("log", Options{fs: vfs.NewMem()})
 	must(t, err)
 	defer l.Close()

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // These environment variables make the test binary run as a child process that writes to a log.
@@ -99,11 +100,10 @@ func writer() int {
 // TestKill repeatedly kills a writing process at a random moment. After each kill, the log must
 // have no gaps and contain every acknowledged event.
 func TestKill(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
-	rounds := 5
-	if testing.Short() {
-		rounds = 2
-	}
+	rounds := soaktest.Size(2, 2, 5)
 	acked := map[string]uint64{} // maps "stream/revision" to position
 	for round := range rounds {
 		cmd := child(t, "writer", dir, envRound+"="+strconv.Itoa(round))
@@ -255,6 +255,8 @@ func afterFull(t *testing.T, dir string, out []byte) {
 
 // TestFullDisk simulates a full disk with a file size limit in a child process.
 func TestFullDisk(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	out, err := child(t, "filler", dir).Output()
 	if err != nil {

@@ -15,6 +15,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // errDisk is the error of injected faults.
@@ -71,10 +72,9 @@ func appendWithBlobs(ctx context.Context, l *Log, n int) (acked int, err error) 
 // run. The log must either continue or stop cleanly, and every acknowledged event and its blob must
 // survive a power loss.
 func TestEveryWriteMayFail(t *testing.T) {
-	step := int64(23)
-	if testing.Short() {
-		step = 197
-	}
+	soaktest.SkipShort(t)
+	t.Parallel()
+	step := soaktest.Size[int64](197, 67, 23)
 	healthy := newFaultyDisk(vfs.NewCrashableMem(), 0, true)
 	fillAndCrash(t, healthy, appendsPerRun)
 	writes := healthy.writes.Load()
@@ -158,7 +158,9 @@ func afterPowerLoss(t *testing.T, fs vfs.FS, acked int) {
 // concurrently. Without guardedFS, Pebble would continue with a partly updated list of tables and
 // panic.
 func TestManifestWriteMayFail(t *testing.T) {
-	for at := range int64(16) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for at := range soaktest.Size[int64](8, 8, 16) {
 		t.Run(fmt.Sprint(at), func(t *testing.T) {
 			t.Parallel()
 			disk := &faultyDisk{mem: vfs.NewCrashableMem(), at: at}
@@ -182,6 +184,7 @@ func TestManifestWriteMayFail(t *testing.T) {
 // TestPendingAppendsFailWhenLogFails checks that every concurrent appender receives the cause of a
 // failed write, and that none blocks forever.
 func TestPendingAppendsFailWhenLogFails(t *testing.T) {
+	t.Parallel()
 	var stuck atomic.Bool
 	fs := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if stuck.Load() && isSegment(op.Path) && op.Kind.ReadOrWrite() == errorfs.OpIsWrite {

@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -60,6 +61,7 @@ func sample(t *testing.T) (dir string, blob [32]byte) {
 }
 
 func TestFsckPassesAGoodLog(t *testing.T) {
+	t.Parallel()
 	dir, _ := sample(t)
 	rep, err := Fsck(dir)
 	if err != nil || rep != (Report{Events: 7, Streams: 3, Blobs: 2, Head: 7, Unsealed: 1}) {
@@ -70,6 +72,8 @@ func TestFsckPassesAGoodLog(t *testing.T) {
 // TestFsckLocatesCorruption corrupts one item of a valid log at a time. It uses format 1, in which
 // each item has its own key.
 func TestFsckLocatesCorruption(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	u64 := func(vs ...uint64) (b []byte) {
 		for _, v := range vs {
 			b = binary.BigEndian.AppendUint64(b, v)
@@ -170,6 +174,7 @@ func alter(db *pebble.DB, key []byte, f func(v []byte)) error {
 // TestReadsReportCorruption checks that each kind of read yields the records before a corrupt one
 // and then ErrCorrupt.
 func TestReadsReportCorruption(t *testing.T) {
+	t.Parallel()
 	dir, _ := sample(t)
 	dir = inFormat1(t, dir)
 	editPebble(t, dir, func(db *pebble.DB) error { return alter(db, eventKey(nil, 4), func(v []byte) { v[len(v)-1] ^= 1 }) })
@@ -206,6 +211,7 @@ func TestReadsReportCorruption(t *testing.T) {
 
 // TestBitRotOnDisk flips a bit in each Pebble table of a log in turn.
 func TestBitRotOnDisk(t *testing.T) {
+	t.Parallel()
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
 	if err := errors.Join(l.db.Flush(), l.Close()); err != nil {
@@ -240,6 +246,8 @@ func TestBitRotOnDisk(t *testing.T) {
 // TestBitRotInASegment checks that Fsck detects a flipped bit anywhere in a segment and reports the
 // stream of a corrupt record.
 func TestBitRotInASegment(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir, _ := sample(t)
 	l := open(t, dir, Options{})
 	name, end := l.segments.path(1), l.tip().end.offset
@@ -258,6 +266,7 @@ func TestBitRotInASegment(t *testing.T) {
 }
 
 func TestFsckNeedsAClosedLogOfThisFormat(t *testing.T) {
+	t.Parallel()
 	dir := t.TempDir()
 	l := open(t, dir, Options{})
 	if _, err := Fsck(dir); !errors.Is(err, ErrLocked) {

@@ -6,10 +6,14 @@ import (
 	"path/filepath"
 	"syscall"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestFullFileSystem fills a small tmpfs. It is skipped if mounting is not permitted.
 func TestFullFileSystem(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	if err := syscall.Mount("none", dir, "tmpfs", 0, "size=24m"); err != nil {
 		t.Skip("cannot mount a small file system:", err)

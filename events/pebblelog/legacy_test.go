@@ -48,6 +48,7 @@ func inFormat1(t *testing.T, dir string) string {
 // TestFormat1IsReadAndUpgraded checks that reads leave a format 1 log unchanged and that the first
 // append upgrades its format key.
 func TestFormat1IsReadAndUpgraded(t *testing.T) {
+	t.Parallel()
 	dir, blob := sample(t)
 	dir, ctx := inFormat1(t, dir), t.Context()
 	check := func(format string, revisions ...uint64) {

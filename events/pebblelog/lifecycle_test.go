@@ -12,11 +12,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestReopen checks that events keep their positions across restarts and that a repeat of an
 // earlier append is still recognised.
 func TestReopen(t *testing.T) {
+	t.Parallel()
 	dir, ctx := t.TempDir(), t.Context()
 	first := eventstest.Draft("A")
 	var want events.Appended
@@ -61,6 +63,7 @@ func TestReopen(t *testing.T) {
 
 // TestBackup makes backups during concurrent writes.
 func TestBackup(t *testing.T) {
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{})
 	ctx, cancel := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -113,6 +116,7 @@ func TestBackup(t *testing.T) {
 // TestStagedBlobsSurviveReopen checks that staged blobs survive a restart even if no event refers
 // to them.
 func TestStagedBlobsSurviveReopen(t *testing.T) {
+	t.Parallel()
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 10})
 	var sums [][32]byte
@@ -146,6 +150,8 @@ func TestStagedBlobsSurviveReopen(t *testing.T) {
 // TestUnstage runs Stage and Unstage concurrently, and checks that a recently staged blob is never
 // removed.
 func TestUnstage(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{})
 	defer l.Close()
 	ctx := t.Context()
@@ -154,7 +160,7 @@ func TestUnstage(t *testing.T) {
 	if ok, err := l.Unstage(ctx, sum, time.Now()); ok || err != nil {
 		t.Errorf("Unstage of an unknown blob = %v, %v", ok, err)
 	}
-	for range 300 {
+	for range soaktest.Size(60, 60, 300) {
 		var wg sync.WaitGroup
 		wg.Go(func() {
 			if _, err := l.Unstage(ctx, sum, time.Now()); err != nil {
@@ -187,6 +193,8 @@ func TestUnstage(t *testing.T) {
 // TestCancelledAppends checks that a cancelled append is stored completely or not at all, and that
 // the log does not retain the caller's buffers.
 func TestCancelledAppends(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{groupEvents: 4})
 	defer l.Close()
 	var wg sync.WaitGroup
@@ -227,6 +235,7 @@ func TestCancelledAppends(t *testing.T) {
 }
 
 func TestOptions(t *testing.T) {
+	t.Parallel()
 	for _, o := range []Options{{ArchiveAfter: -1}, {BlockCacheBytes: -1}, {MemTableBytes: 2 << 30}} {
 		if l, err := Open(t.TempDir(), o); err == nil {
 			l.Close()

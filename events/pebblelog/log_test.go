@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var quiet = slog.New(slog.DiscardHandler)
@@ -37,6 +38,8 @@ func open(t testing.TB, dir string, opts Options) *Log {
 }
 
 func TestContract(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, opts := range map[string]Options{
 		"defaults": {},
 		"nothing in memory": {
@@ -45,6 +48,7 @@ func TestContract(t *testing.T) {
 		"lingering": {lingerFrom: 2},
 	} {
 		t.Run(name, func(t *testing.T) {
+			t.Parallel()
 			eventstest.Run(t, func(t *testing.T) events.Log { return open(t, t.TempDir(), opts) })
 		})
 	}

@@ -13,6 +13,7 @@ import (
 )
 
 func TestRecordRoundTrip(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var d events.Draft
 		copy(d.ID[:], rapid.SliceOfN(rapid.Byte(), 16, 16).Draw(t, "id"))
@@ -106,6 +107,7 @@ func FuzzKeys(f *testing.F) {
 // TestStreamsAreNotMixedUp uses stream names that are prefixes of each other or resemble index
 // keys.
 func TestStreamsAreNotMixedUp(t *testing.T) {
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{generationEntries: 1})
 	defer l.Close()
 	streams := []string{"a", "a-", "a-0", "aa", "s/a", "a/", "é", "a b", "~"}

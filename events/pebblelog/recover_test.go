@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // unindexedLog returns a segment with three groups of one event each, and the end offsets of the
@@ -56,6 +57,8 @@ func flipped(b []byte, at int) []byte {
 // TestATornGroupIsDropped checks that an incomplete last group is dropped, whichever of its bytes
 // were lost, and that the log continues after the previous group.
 func TestATornGroupIsDropped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	segment, ends := unindexedLog(t)
 	for at := ends[1]; at < ends[2]; at += 3 {
 		for _, torn := range [][]byte{segment[:at], flipped(segment, at)} {
@@ -73,6 +76,8 @@ func TestATornGroupIsDropped(t *testing.T) {
 // TestCorruptionIsNotMistakenForTornWrite checks that Open reports corruption before the last group
 // instead of silently dropping acknowledged events.
 func TestCorruptionIsNotMistakenForTornWrite(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	segment, ends := unindexedLog(t)
 	for at := range ends[1] {
 		if _, err := Open("log", Options{Logger: quiet, fs: withSegment(t, flipped(segment, at))}); !errors.Is(err, events.ErrCorrupt) {
@@ -82,6 +87,7 @@ func TestCorruptionIsNotMistakenForTornWrite(t *testing.T) {
 }
 
 func TestOpenRejectsLostLastSegment(t *testing.T) {
+	t.Parallel()
 	for what, harm := range map[string]func(string) error{"removed": os.Remove, "cut": func(name string) error { return os.Truncate(name, 100) }} {
 		dir, _ := sample(t)
 		must(t, harm(filepath.Join(dir, segmentDir, segmentName(1))))
@@ -95,7 +101,9 @@ func TestOpenRejectsLostLastSegment(t *testing.T) {
 // results. The log has tiny segments and generations. Between operations it loses power, loses its
 // index, archives, reclaims, and is restored from backups.
 func TestMatchesMemlog(t *testing.T) {
-	for seed := range uint64(8) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](2, 2, 8) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			w := &modelTest{t: t, rng: rand.New(rand.NewPCG(seed, 1)), fs: vfs.NewCrashableMem(), dir: "log", model: memlog.New()}
 			w.open()

@@ -11,6 +11,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // slowFS delays every sync of a segment.
@@ -45,12 +46,17 @@ func (f *slowFile) SyncTo(n int64) (bool, error) {
 // TestSlowDiskIsLoggedOnce checks that consecutive slow commits are all counted but produce a
 // single warning.
 func TestSlowDiskIsLoggedOnce(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	var text bytes.Buffer
 	delay := new(atomic.Int64)
 	l, err := Open("log", Options{fs: slowFS{vfs.NewMem(), delay}, Logger: slog.New(slog.NewTextHandler(&text, nil))})
 	if err != nil {
 		t.Fatal(err)
 	}
+	must(t, l.Stage(t.Context(), events.NewBlob(nil))) // Create the segment while the disk is fast.
+	must(t, l.Synced(t.Context()))
+	before := l.SlowCommits()
 	delay.Store(int64(slowCommit + 10*time.Millisecond))
 	for i := range byte(2) {
 		if _, err := l.Append(t.Context(), "s", events.Any, events.Draft{ID: events.ID{1, i}, Type: "X"}); err != nil {
@@ -58,7 +64,7 @@ func TestSlowDiskIsLoggedOnce(t *testing.T) {
 		}
 	}
 	delay.Store(0)
-	if n := l.SlowCommits(); n != 2 {
+	if n := l.SlowCommits() - before; n != 2 {
 		t.Errorf("%d slow commits, want 2", n)
 	}
 	if err := l.Close(); err != nil {
@@ -72,6 +78,7 @@ func TestSlowDiskIsLoggedOnce(t *testing.T) {
 // TestPebbleHasDiskHealthChecks checks that Pebble's file system is wrapped in the health checks
 // that report a blocked sync.
 func TestPebbleHasDiskHealthChecks(t *testing.T) {
+	t.Parallel()
 	d := newGuardedFS(vfs.NewMem(), slog.New(slog.DiscardHandler))
 	po := Options{}.withDefaults().pebble(d, nil)
 	if po.FS == vfs.FS(d) || po.FS.Unwrap() != vfs.FS(d) {
@@ -80,6 +87,7 @@ func TestPebbleHasDiskHealthChecks(t *testing.T) {
 }
 
 func TestSlowDiskWarningsAreRateLimited(t *testing.T) {
+	t.Parallel()
 	var text bytes.Buffer
 	s := slowDiskLog{log: slog.New(slog.NewTextHandler(&text, nil))}
 	at := time.Unix(1_700_000_000, 0)

@@ -13,11 +13,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestStagedBlobs checks that staged blobs survive flushes and compactions, are included in
 // backups, and disappear when removed.
 func TestStagedBlobs(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	l := open(t, t.TempDir(), Options{generationEntries: 10})
 	defer l.Close()
 	ctx := t.Context()
@@ -80,6 +83,7 @@ func TestStagedBlobs(t *testing.T) {
 // TestReclaim checks that Reclaim erases a removed blob from the log's files but not from a backup
 // that shared them.
 func TestReclaim(t *testing.T) {
+	t.Parallel()
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{generationEntries: 1})
 	defer l.Close()

@@ -17,10 +17,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestBloomFilter checks that the filter has no false negatives and few false positives.
 func TestBloomFilter(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		var s bloomFilter
 		for _, h := range rapid.SliceOf(rapid.Uint64()).Draw(t, "members") {
@@ -57,7 +60,9 @@ func TestBloomFilter(t *testing.T) {
 // TestNoStreamIsCreatedTwice checks that an existing stream is always recognised: in a generation,
 // in Pebble, next to a gap, and when it predates the Bloom filters or a restart.
 func TestNoStreamIsCreatedTwice(t *testing.T) {
-	for seed := range uint64(8) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](2, 2, 8) {
 		rng, begun := rand.New(rand.NewPCG(seed, 0)), map[string]bool{}
 		opts := Options{fs: vfs.NewMem(), generationEntries: 16, missesBeforeBloom: 1 + 20*seed}
 		for round := range 3 {
@@ -82,6 +87,8 @@ func TestNoStreamIsCreatedTwice(t *testing.T) {
 // TestOnlyHashedNamesNeedFilters checks that sorted names never trigger the Bloom filters and their
 // scan of all streams.
 func TestOnlyHashedNamesNeedFilters(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for _, hashed := range []bool{false, true} {
 		l, err := Open("log", Options{fs: vfs.NewMem(), generationEntries: 1024, missesBeforeBloom: 50})
 		must(t, err)
@@ -105,6 +112,7 @@ func TestOnlyHashedNamesNeedFilters(t *testing.T) {
 // TestMissBudgetIsCapped checks that the Bloom filters are still built promptly for the first large
 // pipeline after ten million jobs with time-sorted IDs.
 func TestMissBudgetIsCapped(t *testing.T) {
+	t.Parallel()
 	s, g := streamFilter{baseBudget: 4096, missBudget: 4096}, new(generation)
 	g.heads.used = 10_000
 	for range 3000 {
@@ -118,6 +126,7 @@ func TestMissBudgetIsCapped(t *testing.T) {
 // TestASlowIndexReadDelaysNoOtherAppend blocks the read of one stream's head. The result of that read is stale when it
 // arrives, because the stream has grown and left memory again in the meantime.
 func TestASlowIndexReadDelaysNoOtherAppend(t *testing.T) {
+	t.Parallel()
 	var block atomic.Bool
 	blocked, release := make(chan struct{}), make(chan struct{})
 	opts := Options{generationEntries: 16, fs: errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {

@@ -11,6 +11,7 @@ import (
 // TestTombstoneSurvivesReopen tombstones an existing and a new stream, and checks both after
 // reopening the log.
 func TestTombstoneSurvivesReopen(t *testing.T) {
+	t.Parallel()
 	dir, ctx := t.TempDir(), t.Context()
 	l := open(t, dir, Options{})
 	if _, err := l.Append(ctx, "past", events.Absent, eventstest.Draft("A"), eventstest.Draft("B")); err != nil {

@@ -7,12 +7,14 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // TestCaughtFirst checks that workers that returned wrong results are listed first and that each
 // worker appears once, with and without filters.
 func TestCaughtFirst(t *testing.T) {
+	t.Parallel()
 	w := randomWorld(23, 500)
 	for _, i := range []int{1, 5, 7, 8} {
 		w.do(actors.WorkerAddress(w.keys[i]), &eventv1.Command{Kind: &eventv1.Command_RecordWork{RecordWork: &eventv1.RecordWork{
@@ -45,6 +47,8 @@ func TestCaughtFirst(t *testing.T) {
 
 // TestLatency checks that the quantiles match the jobs' own times to about 5%.
 func TestLatency(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := randomWorld(24, 4000)
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)

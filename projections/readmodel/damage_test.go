@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var quiet = Options{Logger: slog.New(slog.DiscardHandler)}
@@ -64,7 +65,10 @@ func catchUp(t *testing.T, m *Model, recs []events.Record) {
 // TestUnusableDatabasesAreRebuilt checks that the model opens and reaches the correct rows,
 // whatever is wrong with its file.
 func TestUnusableDatabasesAreRebuilt(t *testing.T) {
-	w, other := randomWorld(11, 800), randomWorld(12, 800)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	steps := soaktest.Size(200, 200, 800)
+	w, other := randomWorld(11, steps), randomWorld(12, steps)
 	want := referenceModel(t, w)
 	for name, harm := range map[string]func(t *testing.T, path string){
 		"deleted":       func(t *testing.T, path string) { must(t, os.Remove(path)) },
@@ -92,6 +96,7 @@ func TestUnusableDatabasesAreRebuilt(t *testing.T) {
 // TestOpenFailsOnDirectory checks that Open returns an error, and does not loop, if it cannot
 // recreate the database.
 func TestOpenFailsOnDirectory(t *testing.T) {
+	t.Parallel()
 	path := t.TempDir()
 	must(t, os.WriteFile(filepath.Join(path, "full"), nil, 0o600))
 	if _, err := Open(t.Context(), path, recordsOf(nil), quiet); err == nil {
@@ -102,7 +107,9 @@ func TestOpenFailsOnDirectory(t *testing.T) {
 // TestCorruptionWhileOpen overwrites the file of an open model. Whether the writer or a reader
 // detects it, the model must be rebuilt and serve queries again.
 func TestCorruptionWhileOpen(t *testing.T) {
-	w := randomWorld(13, 2500)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(13, soaktest.Size(500, 500, 2500))
 	want := referenceModel(t, w)
 	half := len(w.records) / 2
 	for _, finder := range []string{"writer", "reader"} {
@@ -155,7 +162,9 @@ func scribble(t *testing.T, path string) {
 // TestKilled copies the files of an open database between batches, as a crash would leave them.
 // Each copy must resume without skipping or repeating a record.
 func TestKilled(t *testing.T) {
-	w := randomWorld(14, 1500/raceDivisor+200)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(14, 1500/sizeDivisor()+200)
 	want := referenceModel(t, w)
 	dir := t.TempDir()
 	path := filepath.Join(dir, "rows.db")
@@ -188,7 +197,9 @@ func TestKilled(t *testing.T) {
 
 // TestTornWAL checks that a truncated write-ahead log yields an earlier, consistent position.
 func TestTornWAL(t *testing.T) {
-	w := randomWorld(15, 700/raceDivisor+200)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(15, 700/sizeDivisor()+200)
 	want := referenceModel(t, w)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	m := openFor(t, w.records, path, quiet)
@@ -214,7 +225,9 @@ func TestTornWAL(t *testing.T) {
 // TestAbortedTransaction checks that a batch that fails midway changes nothing and can be applied
 // again.
 func TestAbortedTransaction(t *testing.T) {
-	w := randomWorld(16, 2000/raceDivisor+200)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(16, 2000/sizeDivisor()+200)
 	want := referenceModel(t, w)
 	m := openFor(t, w.records, filepath.Join(t.TempDir(), "rows.db"), quiet)
 	half := len(w.records) / 2
@@ -245,7 +258,9 @@ func TestAbortedTransaction(t *testing.T) {
 // TestRebuildSurvivesARestart checks that an interrupted rebuild resumes while the old database
 // serves queries.
 func TestRebuildSurvivesARestart(t *testing.T) {
-	w := randomWorld(17, 1500/raceDivisor+200)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(17, 1500/sizeDivisor()+200)
 	want := referenceModel(t, w)
 	path := filled(t, w)
 	m, err := Open(t.Context(), path, recordsOf(w.records), quiet)
@@ -304,7 +319,9 @@ func sql(t *testing.T, path, text string) {
 // TestRecreateFailureIsRetried checks that the model returns errors while it cannot replace a
 // corrupt database, and recovers once it can.
 func TestRecreateFailureIsRetried(t *testing.T) {
-	w := randomWorld(18, 600)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(18, soaktest.Size(200, 200, 600))
 	want := referenceModel(t, w)
 	path := filled(t, w)
 	m := openFor(t, w.records, path, quiet)

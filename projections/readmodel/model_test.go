@@ -14,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -156,6 +157,8 @@ func randomWorld(seed uint64, steps int) *world {
 // TestBatchBoundariesDoNotMatter checks that any division of the log into batches, with or without
 // cache resets, gives the same rows as applying one event at a time.
 func TestBatchBoundariesDoNotMatter(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := randomWorld(rapid.Uint64().Draw(t, "world"), rapid.IntRange(1, 150/raceDivisor).Draw(t, "steps"))
 		one := openFor(t, w.records, "", Options{})
@@ -178,9 +181,11 @@ func TestBatchBoundariesDoNotMatter(t *testing.T) {
 
 // TestRebuild checks that a rebuild reproduces the same rows and that queries work during it.
 func TestRebuild(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
 		t.Run(name, func(t *testing.T) {
-			w := randomWorld(7, 1500/raceDivisor)
+			w := randomWorld(7, 1500/sizeDivisor())
 			want := openFor(t, w.records, "", Options{})
 			apply(t, want, w.records)
 			m := openFor(t, w.records, path, Options{})
@@ -213,7 +218,9 @@ func TestRebuild(t *testing.T) {
 // TestFoldingDoesNotMatter checks that folding, unfolding and refolding records gives the same
 // rows, and does not modify the decoded facts that other projections share.
 func TestFoldingDoesNotMatter(t *testing.T) {
-	for seed := range uint64(4) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](1, 1, 4) {
 		w, rng := randomWorld(seed, 400), rand.New(rand.NewPCG(seed, 2))
 		w.write("job-ringer", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{KnownChecksum: []byte("answer")}})
 		recs := slices.Clone(w.records)

@@ -15,6 +15,7 @@ import (
 	pipelineactor "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	workeractor "github.com/shardy-network/orchestrator/actors/worker"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -23,8 +24,10 @@ var ignoreUnexported = protocmp.Transform()
 
 // TestRowsMatchEntityState compares the query results for every entity with the entity's own state.
 func TestRowsMatchEntityState(t *testing.T) {
-	for seed := range uint64(2) {
-		w := randomWorld(100+seed, 1800/raceDivisor)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](1, 1, 2) {
+		w := randomWorld(100+seed, 1800/sizeDivisor())
 		m := openFor(t, w.records, "", Options{})
 		for i := 0; i < len(w.records); i += 97 {
 			apply(t, m, w.records[i:min(i+97, len(w.records))])

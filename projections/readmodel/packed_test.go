@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"google.golang.org/protobuf/testing/protocmp"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -24,7 +26,21 @@ var noPacking = Options{Logger: quiet.Logger, packFrom: math.MaxInt}
 // busy returns a world in which most jobs succeed, some fail, and some get further facts after
 // their verdict.
 func busy(t *testing.T) *world {
-	w := randomWorld(31, 2500/raceDivisor+500)
+	busyMu.Lock()
+	defer busyMu.Unlock()
+	if busyWorld == nil {
+		busyWorld = newBusyWorld(t)
+	}
+	return busyWorld
+}
+
+var (
+	busyMu    sync.Mutex
+	busyWorld *world // shared by the tests, which must not modify it
+)
+
+func newBusyWorld(t *testing.T) *world {
+	w := randomWorld(31, 2500/sizeDivisor()+500)
 	w.work()
 	for i := range 400 {
 		w.submit()
@@ -60,6 +76,8 @@ func busy(t *testing.T) *world {
 // TestPackingDoesNotChangeResults checks that every list, count and search returns the same with
 // and without packing.
 func TestPackingDoesNotChangeResults(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := busy(t)
 	want, got := openFor(t, w.records, "", noPacking), openFor(t, w.records, "", quiet)
 	apply(t, want, w.records)
@@ -95,7 +113,7 @@ func TestPackingDoesNotChangeResults(t *testing.T) {
 		"worker": {Worker: w.keys[3]}, "returned by a worker": {Worker: w.keys[3], Outcomes: []Outcome{OutcomeReturned, OutcomeRejected}},
 		"other outcomes of a worker": {Worker: w.keys[3], Outcomes: []Outcome{OutcomeRejected, OutcomeDispatched}}, "odd": {Outcomes: []Outcome{OutcomeRejected}},
 	}
-	for _, j := range all[:min(len(all), 80)] {
+	for _, j := range all[:min(len(all), soaktest.Size(20, 20, 80))] {
 		attempts["job "+j.ID] = AttemptQuery{Job: j.ID}
 		attempts["worker in job "+j.ID] = AttemptQuery{Job: j.ID, Worker: w.keys[3]}
 		attempts["rejected in job "+j.ID] = AttemptQuery{Job: j.ID, Outcomes: []Outcome{OutcomeRejected}}
@@ -127,7 +145,7 @@ func TestPackingDoesNotChangeResults(t *testing.T) {
 			return rows
 		})
 	}
-	for _, j := range all[:min(len(all), 300)] {
+	for _, j := range all[:min(len(all), soaktest.Size(60, 60, 300))] {
 		same(t, "job "+j.ID, want, got, func(m *Model, _ int) any {
 			job, err := m.Job(t.Context(), j.ID)
 			must(t, err)
@@ -167,6 +185,8 @@ func wholeJobs(t *testing.T, m *Model, q AttemptQuery) (all []Attempt) {
 // TestUpgradeFromVersion3 checks that a database without packed rows is upgraded and keeps its
 // position.
 func TestUpgradeFromVersion3(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	half := len(w.records) / 2
@@ -192,6 +212,8 @@ func TestUpgradeFromVersion3(t *testing.T) {
 
 // TestUpgradeFromVersion4 checks that the table of packed job IDs is converted to ID prefix marks.
 func TestUpgradeFromVersion4(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := busy(t)
 	path := filepath.Join(t.TempDir(), "rows.db")
 	m, err := Open(t.Context(), path, recordsOf(w.records), quiet)
@@ -213,6 +235,8 @@ func TestUpgradeFromVersion4(t *testing.T) {
 // TestCorruptPackedRow checks that a packed row that cannot be decoded triggers a rebuild like any
 // other corruption.
 func TestCorruptPackedRow(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := busy(t)
 	m := openFor(t, w.records, filepath.Join(t.TempDir(), "rows.db"), quiet)
 	apply(t, m, w.records)

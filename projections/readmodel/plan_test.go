@@ -67,6 +67,7 @@ func statements(t *testing.T) map[string]string {
 // TestPlans checks the query plan of every statement. No statement may scan the whole of a table
 // that grows, or sort its result.
 func TestPlans(t *testing.T) {
+	t.Parallel()
 	m := openFor(t, nil, "", quiet)
 	all := statements(t)
 	if len(all) < 70 {

@@ -16,6 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -38,7 +39,9 @@ func pages[R any](t *testing.T, limit int, list func(Page) ([]R, string, error))
 // TestSmallPagesEqualOneLargePage checks for every list that paging through it returns the same
 // rows as one large page.
 func TestSmallPagesEqualOneLargePage(t *testing.T) {
-	w := randomWorld(21, 3000)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(21, soaktest.Size(1000, 1000, 3000))
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	ctx := t.Context()
@@ -116,7 +119,8 @@ func anyOf[R any](list func(Page) ([]R, string, error)) func(Page) ([]any, strin
 // TestAttemptsOfAJob checks that one job's attempts are sorted by slot and that paging through all
 // attempts misses none.
 func TestAttemptsOfAJob(t *testing.T) {
-	w := randomWorld(22, 3000)
+	t.Parallel()
+	w := randomWorld(22, soaktest.Size(500, 500, 3000))
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	n := 0
@@ -155,7 +159,9 @@ func TestAttemptsOfAJob(t *testing.T) {
 
 // TestTimes checks time range filters on jobs and the sums of the throughput series.
 func TestTimes(t *testing.T) {
-	w := randomWorld(23, 4000)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(23, soaktest.Size(600, 600, 4000))
 	m := openFor(t, w.records, "", quiet)
 	apply(t, m, w.records)
 	all := pages(t, MaxPage, func(p Page) ([]JobRow, string, error) { return m.Jobs(t.Context(), JobQuery{Page: p}) })
@@ -213,6 +219,7 @@ func TestTimes(t *testing.T) {
 // TestHostileStrings checks that special characters in records and in queries are treated as plain
 // data.
 func TestHostileStrings(t *testing.T) {
+	t.Parallel()
 	nasty := []string{"'; DROP TABLE jobs; --", "\x00", "\xff\xfe", "<script>", strings.Repeat("x", 5000), "%_\\", "\u202e", "?1", "[]", `"`}
 	w := newWorld(func(int) int { return 0 })
 	for i, s := range nasty {
@@ -289,7 +296,8 @@ func checkAll(ctx context.Context, m *Model) error {
 // TestQueriesDuringWrites checks that, during concurrent writes, each result is a consistent
 // snapshot, pagination repeats no row, and queries honour their deadlines.
 func TestQueriesDuringWrites(t *testing.T) {
-	w := randomWorld(24, 4000/raceDivisor)
+	soaktest.SkipShort(t)
+	w := randomWorld(24, 4000/sizeDivisor())
 	for name, path := range map[string]string{"memory": "", "file": filepath.Join(t.TempDir(), "rows.db")} {
 		t.Run(name, func(t *testing.T) {
 			m := openFor(t, w.records, path, quiet)
@@ -359,7 +367,9 @@ func checkSnapshot(t *testing.T, ctx context.Context, m *Model) {
 // TestPruning checks that closed jobs beyond the limit are pruned, that open and dead-lettered jobs
 // remain, and that the counters stay correct.
 func TestPruning(t *testing.T) {
-	w := randomWorld(25, 4000)
+	soaktest.SkipShort(t)
+	t.Parallel()
+	w := randomWorld(25, soaktest.Size(1000, 1000, 4000))
 	w.work()
 	o := quiet
 	o.ClosedJobs, o.ClosedPipelines, o.Workers, o.Sessions = 20, 3, 5, 2

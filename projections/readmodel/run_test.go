@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -92,6 +93,7 @@ func (h *fixture) wait(pos events.Position) {
 
 // TestReadYourWrites checks that an event is visible to queries as soon as WaitFor returns.
 func TestReadYourWrites(t *testing.T) {
+	t.Parallel()
 	h := newFixture(t)
 	for i := range 50 {
 		changed := h.model.Changed()
@@ -109,6 +111,8 @@ func TestReadYourWrites(t *testing.T) {
 // TestRunnerRebuilds checks that counts stay complete during a requested rebuild and are correct
 // after it.
 func TestRunnerRebuilds(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	h := newFixture(t)
 	var last events.Position
 	for i := range 300 {
@@ -135,6 +139,8 @@ func TestRunnerRebuilds(t *testing.T) {
 // TestRunnerRecovers checks that corruption found by a query is repaired automatically, even if
 // nothing is appended.
 func TestRunnerRecovers(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	h := newFixture(t)
 	var last events.Position
 	for i := range 2000 {
@@ -186,6 +192,7 @@ func TestRunnerRecovers(t *testing.T) {
 // TestNewDatabaseIsPartialUntilCaughtUp checks that a new database on a non-empty log reports
 // ErrRebuilding until it has applied the existing events.
 func TestNewDatabaseIsPartialUntilCaughtUp(t *testing.T) {
+	t.Parallel()
 	h := newFixture(t)
 	end := h.write("job-old", &eventv1.JobSubmitted{Spec: &eventv1.JobSpec{Tenant: "a"}, Policy: &eventv1.JobPolicy{Redundancy: 2}, Slots: 2})
 	m, err := readmodel.Open(t.Context(), filepath.Join(t.TempDir(), "fresh.db"), h.log, readmodel.Options{})
