@@ -8,10 +8,10 @@ import (
 )
 
 const (
-	tooPoor   = ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE
-	overflow  = ledgerv1.ReceiptCode_RECEIPT_CODE_OVERFLOW
-	forbidden = ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED
-	outside   = ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
+	insufficientBalance = ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE
+	overflow            = ledgerv1.ReceiptCode_RECEIPT_CODE_OVERFLOW
+	forbidden           = ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED
+	outOfRange          = ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 )
 
 // jailed reports whether an account earns no bonus and judges nobody. A jail lasts until it is ended by an Unjail.
@@ -20,7 +20,7 @@ func jailed(a *ledgerv1.Account) bool { return a.JailedUntil != 0 || a.Tombstone
 func (d *draft) transfer(sender []byte, t *ledgerv1.Transfer) *refusal {
 	from := d.account(sender)
 	if from.Balance < t.Amount {
-		return refuse(tooPoor, "balance is %d", from.Balance)
+		return refuse(insufficientBalance, "balance is %d", from.Balance)
 	}
 	if !move(&from.Balance, &d.account(t.To).Balance, t.Amount) {
 		return refuse(overflow, "balance of the receiver")
@@ -36,10 +36,10 @@ func (d *draft) stakeSet(sender []byte, t *ledgerv1.StakeSet) *refusal {
 	case a.Stake >= t.Stake:
 		return nil // it is that high
 	case a.Balance < t.Stake-a.Stake:
-		return refuse(tooPoor, "balance is %d, %d are missing in the stake", a.Balance, t.Stake-a.Stake)
+		return refuse(insufficientBalance, "balance is %d, %d are missing in the stake", a.Balance, t.Stake-a.Stake)
 	}
 	more := t.Stake - a.Stake
-	if !move(&a.Balance, &a.Stake, more) || !move(&d.open.pots.balances, &d.open.pots.stakes, more) {
+	if !move(&a.Balance, &a.Stake, more) || !move(&d.tx.totals.balances, &d.tx.totals.stakes, more) {
 		return refuse(overflow, "stake")
 	}
 	return nil
@@ -50,19 +50,19 @@ func (d *draft) unstake(sender []byte, t *ledgerv1.Unstake) *refusal {
 	if a.Stake < t.Amount {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_STAKE, "stake is %d", a.Stake)
 	}
-	if light.Member(d.open.validators, sender) && a.Stake-t.Amount < d.params.MinValidatorStake {
+	if light.Member(d.tx.validators, sender) && a.Stake-t.Amount < d.params.MinValidatorStake {
 		return refuse(forbidden, "a validator keeps a stake of %d", d.params.MinValidatorStake)
 	}
-	release := later(d.height, d.params.UnbondingBlocks)
+	release := heightAfter(d.height, d.params.UnbondingBlocks)
 	n := len(a.Unbonding)
 	switch {
 	case n > 0 && a.Unbonding[n-1].Release == release: // of this block
 		a.Unbonding[n-1] = &ledgerv1.Unbonding{Amount: a.Unbonding[n-1].Amount + t.Amount, Release: release}
 	case n >= MaxUnbonding:
-		return refuse(outside, "%d parts of the stake are unbonding", n)
+		return refuse(outOfRange, "%d parts of the stake are unbonding", n)
 	default:
 		a.Unbonding = append(a.Unbonding, &ledgerv1.Unbonding{Amount: t.Amount, Release: release})
-		d.at(release, &ledgerv1.Due{Kind: &ledgerv1.Due_Release{Release: sender}})
+		d.schedule(release, &ledgerv1.Due{Kind: &ledgerv1.Due_Release{Release: sender}})
 	}
 	a.Stake -= t.Amount
 	return nil
@@ -72,12 +72,12 @@ func (d *draft) unstake(sender []byte, t *ledgerv1.Unstake) *refusal {
 func (d *draft) release(key []byte) {
 	a := d.account(key)
 	a.Unbonding = slices.DeleteFunc(a.Unbonding, func(u *ledgerv1.Unbonding) bool {
-		return u.Release <= d.height && move(&d.open.pots.stakes, &d.open.pots.balances, u.Amount) && give(a, u.Amount)
+		return u.Release <= d.height && move(&d.tx.totals.stakes, &d.tx.totals.balances, u.Amount) && credit(a, u.Amount)
 	})
 }
 
 // give adds to a balance. All money together fits, so a balance does.
-func give(a *ledgerv1.Account, amount uint64) bool {
+func credit(a *ledgerv1.Account, amount uint64) bool {
 	a.Balance += amount
 	return true
 }
@@ -104,7 +104,7 @@ func atRisk(a *ledgerv1.Account) uint64 {
 }
 
 // take takes an amount from a stake, then from what is unbonding, the latest first. There is as much.
-func take(a *ledgerv1.Account, amount uint64) {
+func deductStake(a *ledgerv1.Account, amount uint64) {
 	from := min(a.Stake, amount)
 	a.Stake -= from
 	amount -= from

@@ -13,7 +13,7 @@ import (
 // TestAccountPages holds that pages of any size, however little of the state each looks at, make the whole list.
 func TestAccountPages(t *testing.T) {
 	w := newWorld(t, shortParams())
-	everything(w)
+	executeEveryKind(w)
 	all := slices.Collect(w.State.Accounts())
 	rapid.Check(t, func(t *rapid.T) {
 		limit, look := rapid.IntRange(1, 30).Draw(t, "limit"), rapid.IntRange(1, 40).Draw(t, "look")
@@ -55,7 +55,7 @@ func TestAccountsAreCounted(t *testing.T) {
 	w.do(client, transfer(40, 1))
 	count("nobody born", w.State, n+2)
 	before := w.State
-	everything(w)
+	executeEveryKind(w)
 	count("the state before", before, n+2)
 	count("everything", w.State, len(slices.Collect(w.State.Accounts())))
 }

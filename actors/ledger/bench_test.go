@@ -12,11 +12,11 @@ import (
 )
 
 // crowd is a chain with many accounts beside those of the stories.
-func crowd(b *testing.B, n int) *world {
+func worldWithAccounts(b *testing.B, n int) *world {
 	w := newWorld(b, shortParams())
 	changes := make([]trie.Change, n)
 	for i := range changes {
-		key := crowdKey(i)
+		key := syntheticKey(i)
 		a := newAccount(key)
 		a.Balance, a.Stake, a.Settled, a.Earned = 1, uint64(i), 3, 12_345
 		changes[i] = trie.Change{Key: seal.AccountKey(key), Value: encode(a)}
@@ -28,12 +28,12 @@ func crowd(b *testing.B, n int) *world {
 	return w
 }
 
-func crowdKey(i int) []byte {
+func syntheticKey(i int) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 24), uint64(i)+1)
 }
 
 // perTransaction executes one block again and again, with the signatures checked before.
-func perTransaction(b *testing.B, s State, txs []Checked) {
+func benchmarkBlock(b *testing.B, s State, txs []Checked) {
 	b.Helper()
 	b.ReportAllocs()
 	for b.Loop() {
@@ -49,31 +49,31 @@ func perTransaction(b *testing.B, s State, txs []Checked) {
 }
 
 func BenchmarkTransfers(b *testing.B) {
-	w := crowd(b, 100_000)
+	w := worldWithAccounts(b, 100_000)
 	txs := make([]Checked, 500)
 	for i := range txs {
 		t := transfer(0, 1)
-		t.GetTransfer().To = crowdKey(i * 7)
+		t.GetTransfer().To = syntheticKey(i * 7)
 		txs[i] = w.tx([]int{val0, val1, val2, val3, client}[i%5], t)
 	}
-	perTransaction(b, w.State, txs)
+	benchmarkBlock(b, w.State, txs)
 }
 
 func BenchmarkSettlements(b *testing.B) {
-	w := crowd(b, 100_000)
+	w := worldWithAccounts(b, 100_000)
 	txs := make([]Checked, 500)
 	for i := range txs {
 		job := fmt.Sprintf("job-%d", i)
 		txs[i] = w.tx(val0, escrow(job, 5_000), settle(1_000, decision(job, []int{i % 32, 32 + i%32})))
 	}
-	perTransaction(b, w.State, txs)
+	benchmarkBlock(b, w.State, txs)
 }
 
 // BenchmarkCheck is the part with the signatures: of the sender, and of two workers.
 func BenchmarkCheck(b *testing.B) {
 	w := newWorld(b, shortParams())
 	for name, encoded := range map[string][]byte{
-		"transfer": w.signed(client, 5, transfer(stranger, 1)), "settlement": w.signed(val0, 5, settle(1_000, decision("j", []int{1, 2}))),
+		"transfer": w.signed(client, 5, transfer(unfunded, 1)), "settlement": w.signed(val0, 5, settle(1_000, decision("j", []int{1, 2}))),
 	} {
 		b.Run(name, func(b *testing.B) {
 			b.ReportAllocs()
@@ -87,14 +87,14 @@ func BenchmarkCheck(b *testing.B) {
 }
 
 func BenchmarkSnapshot100k(b *testing.B) {
-	w := crowd(b, 100_000)
+	w := worldWithAccounts(b, 100_000)
 	next, err := w.State.Propose(1, pub(val0), nil)
 	if err != nil {
 		b.Fatal(err)
 	}
 	runtime.GC()
 	for b.Loop() {
-		if got := imported(b, next.Header, next.State); got.Root() != next.State.Root() {
+		if got := snapshotRoundTrip(b, next.Header, next.State); got.Root() != next.State.Root() {
 			b.Fatal("another state")
 		}
 	}
@@ -102,10 +102,10 @@ func BenchmarkSnapshot100k(b *testing.B) {
 }
 
 func BenchmarkAccountProof(b *testing.B) {
-	w := crowd(b, 100_000)
+	w := worldWithAccounts(b, 100_000)
 	var p *ledgerv1.TrieProof
 	for i := 0; b.Loop(); i++ {
-		p = w.State.Prove(seal.AccountKey(crowdKey(i % 100_000)))
+		p = w.State.Prove(seal.AccountKey(syntheticKey(i % 100_000)))
 	}
 	if v, err := trie.Verify(w.State.Root(), p); err != nil || v == nil {
 		b.Fatal(err)

@@ -21,7 +21,7 @@ func (s State) Propose(nowUs int64, proposer []byte, txs []Checked) (Next, error
 	if !light.Member(s.validators, proposer) {
 		return Next{}, fmt.Errorf("%w: proposer %x is not a validator", ErrBlock, proposer)
 	}
-	h, next, err := s.follow(max(nowUs, s.timeUs), proposer, txs)
+	h, next, err := s.buildBlock(max(nowUs, s.timeUs), proposer, txs)
 	if err != nil {
 		return Next{}, err
 	}
@@ -38,7 +38,7 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 		return Next{}, fmt.Errorf("%w: %w", ErrBlock, err)
 	}
 	switch {
-	case !known(h.ProtoReflect()):
+	case !allFieldsKnown(h.ProtoReflect()):
 		return Next{}, fmt.Errorf("%w: header has fields of a newer version", ErrBlock)
 	case h.Height != s.height+1 || !bytes.Equal(h.Parent, s.head[:]):
 		return Next{}, fmt.Errorf("%w: height %d with parent %x, after %d %x", ErrBlock, h.Height, h.Parent, s.height, s.head)
@@ -49,7 +49,7 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 	case !light.Member(s.validators, h.Proposer):
 		return Next{}, fmt.Errorf("%w: proposer %x is not a validator", ErrBlock, h.Proposer)
 	}
-	want, next, err := s.follow(h.TimeUs, h.Proposer, txs)
+	want, next, err := s.buildBlock(h.TimeUs, h.Proposer, txs)
 	if err != nil {
 		return Next{}, err
 	}
@@ -67,7 +67,7 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 }
 
 // follow executes the next block and makes its header.
-func (s State) follow(timeUs int64, proposer []byte, txs []Checked) (*ledgerv1.Header, Next, error) {
+func (s State) buildBlock(timeUs int64, proposer []byte, txs []Checked) (*ledgerv1.Header, Next, error) {
 	state, receipts, err := s.Execute(s.height+1, txs)
 	if err != nil {
 		return nil, Next{}, err

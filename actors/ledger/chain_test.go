@@ -20,20 +20,20 @@ import (
 )
 
 // everything executes one good action of each kind.
-func everything(w *world) {
+func executeEveryKind(w *world) {
 	w.must(val0, escrow("j", 10_000), escrow("k", 10_000), settle(100, decision("j", trio)), slashFor(decision("j", trio, worker2)), refund("k"))
 	w.must(val0, anchorOf(head(val0, "log", 5, 1)))
-	w.must(client, stakeSet(1_000_000), unstake(1), transfer(stranger, 5_000), stakeSet(1_000_000))
+	w.must(client, stakeSet(1_000_000), unstake(1), transfer(unfunded, 5_000), stakeSet(1_000_000))
 	w.must(client, change(&ledgerv1.ValidatorChangeBody{Version: 2, Add: []*ledgerv1.Validator{{Key: pub(client), Name: "c"}}}, val0, val1, val2))
 	w.must(client, votes(val3, vote(val3, 1, 1, "a"), vote(val3, 1, 1, "b")))
-	w.do(stranger, transfer(client, 1<<60))
+	w.do(unfunded, transfer(client, 1<<60))
 }
 
 // TestGolden pins a state: whoever changes how things are encoded, or what they come to, makes another chain.
 func TestGolden(t *testing.T) {
 	w := newWorld(t, shortParams())
 	genesis := w.State.Head()
-	everything(w)
+	executeEveryKind(w)
 	root := w.State.Root()
 	head := w.State.Head()
 	for _, g := range []struct{ what, got, want string }{
@@ -50,14 +50,14 @@ func TestGolden(t *testing.T) {
 // TestReplay holds that the same blocks lead to the same state, also for who begins with a snapshot in between.
 func TestReplay(t *testing.T) {
 	w := newWorld(t, shortParams())
-	everything(w)
+	executeEveryKind(w)
 	w.skip(8)
 	for cut := range len(w.all) {
 		s := newWorld(t, shortParams()).State
 		var header []byte
 		for i, txs := range w.all {
 			if i == cut && header != nil {
-				s = imported(t, header, s)
+				s = snapshotRoundTrip(t, header, s)
 			}
 			next, err := s.Propose(int64(i), s.Validators().Validators[0].Key, txs)
 			if err != nil {
@@ -72,7 +72,7 @@ func TestReplay(t *testing.T) {
 }
 
 // imported is what comes out of a snapshot of the state, as it travels.
-func imported(t failer, header []byte, s State) State {
+func snapshotRoundTrip(t failer, header []byte, s State) State {
 	t.Helper()
 	i, err := NewImport(chain, header)
 	if err != nil {
@@ -101,15 +101,15 @@ func imported(t failer, header []byte, s State) State {
 	return out
 }
 
-func TestSpoiltSnapshots(t *testing.T) {
+func TestCorruptSnapshotsAreRejected(t *testing.T) {
 	w := newWorld(t, shortParams())
-	everything(w)
+	executeEveryKind(w)
 	next, err := w.State.Propose(9, pub(val0), nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	whole := slices.Collect(next.State.Chunks())[0]
-	for name, spoil := range map[string]func(*ledgerv1.SnapshotChunk){
+	for name, corrupt := range map[string]func(*ledgerv1.SnapshotChunk){
 		"nothing missing": func(*ledgerv1.SnapshotChunk) {},
 		"entry missing":   func(c *ledgerv1.SnapshotChunk) { c.Entries = c.Entries[1:] },
 		"entry changed":   func(c *ledgerv1.SnapshotChunk) { c.Entries[3].Value[0] ^= 1 },
@@ -126,7 +126,7 @@ func TestSpoiltSnapshots(t *testing.T) {
 			t.Fatal(err)
 		}
 		c := proto.CloneOf(whole)
-		spoil(c)
+		corrupt(c)
 		err = i.Add(c)
 		if err == nil {
 			_, err = i.Finish()
@@ -173,16 +173,16 @@ func TestSpoiltSnapshots(t *testing.T) {
 }
 
 // TestSpoiltBlocks holds that a header is refused if any of it is not what comes out.
-func TestSpoiltBlocks(t *testing.T) {
+func TestCorruptBlocksAreRejected(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.block()
-	txs := []Checked{w.tx(client, transfer(stranger, 5)), w.tx(client, transfer(stranger, 1<<60))}
+	txs := []Checked{w.tx(client, transfer(unfunded, 5)), w.tx(client, transfer(unfunded, 1<<60))}
 	next, err := w.State.Propose(77, pub(val2), txs)
 	if err != nil {
 		t.Fatal(err)
 	}
 	flip := func(b []byte) { b[5] ^= 1 }
-	for name, spoil := range map[string]func(*ledgerv1.Header){
+	for name, corrupt := range map[string]func(*ledgerv1.Header){
 		"chain":        func(h *ledgerv1.Header) { h.ChainId = "test-2" },
 		"height":       func(h *ledgerv1.Header) { h.Height++ },
 		"parent":       func(h *ledgerv1.Header) { flip(h.Parent) },
@@ -198,7 +198,7 @@ func TestSpoiltBlocks(t *testing.T) {
 		if err := proto.Unmarshal(next.Header, h); err != nil {
 			t.Fatal(err)
 		}
-		spoil(h)
+		corrupt(h)
 		if _, err := w.State.Verify(encode(h), txs); !errors.Is(err, ErrBlock) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -232,7 +232,7 @@ func TestSpoiltBlocks(t *testing.T) {
 func TestLightClient(t *testing.T) {
 	w := newWorld(t, shortParams())
 	c := light.Client{Chain: chain, Validators: w.State.Validators()}
-	next, err := w.State.Propose(5, pub(val1), []Checked{w.tx(client, transfer(stranger, 500))})
+	next, err := w.State.Propose(5, pub(val1), []Checked{w.tx(client, transfer(unfunded, 500))})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -243,7 +243,7 @@ func TestLightClient(t *testing.T) {
 			Validator: pub(n), Signature: seal.SignVote(chain, seal.VoteOf(cert, 1), keyOf(n)),
 		})
 	}
-	for n, want := range map[int]uint64{client: 5_000_000 - 510, stranger: 500, 31: 0} {
+	for n, want := range map[int]uint64{client: 5_000_000 - 510, unfunded: 500, 31: 0} {
 		a, _, err := c.Account(&ledgerv1.AccountProof{
 			Header: next.Header, Certificate: encode(cert), Account: pub(n), Proof: next.State.Prove(seal.AccountKey(pub(n))),
 		})
@@ -251,8 +251,8 @@ func TestLightClient(t *testing.T) {
 			t.Errorf("account %d: %v, %v", n, a, err)
 		}
 	}
-	for name, place := range map[string]Hash{"supply": seal.SupplyKey(), "params": seal.ParamsKey(), "validators": seal.ValidatorsKey()} {
-		if v, err := trie.Verify(next.State.Root(), next.State.Prove(place)); err != nil || v == nil {
+	for name, trieKey := range map[string]Hash{"supply": seal.SupplyKey(), "params": seal.ParamsKey(), "validators": seal.ValidatorsKey()} {
+		if v, err := trie.Verify(next.State.Root(), next.State.Prove(trieKey)); err != nil || v == nil {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
@@ -293,12 +293,12 @@ func TestFailureChangesNothing(t *testing.T) {
 func TestPermutation(t *testing.T) {
 	w := newWorld(t, shortParams())
 	txs := []Checked{
-		w.tx(client, transfer(stranger, 50)), w.tx(val0, escrow("j", 100)), w.tx(val1, escrow("j", 100)), w.tx(worker0, unstake(5)),
+		w.tx(client, transfer(unfunded, 50)), w.tx(val0, escrow("j", 100)), w.tx(val1, escrow("j", 100)), w.tx(worker0, unstake(5)),
 		w.tx(worker1, stakeSet(500_100)), w.tx(val2, anchorOf(head(val2, "log", 5, 1))),
 	}
-	places := []Hash{seal.SupplyKey(), seal.EscrowKey(pub(val0), "j"), seal.AnchorKey(pub(val2))}
-	for _, n := range everybody {
-		places = append(places, seal.AccountKey(pub(n)))
+	trieKeys := []Hash{seal.SupplyKey(), seal.EscrowKey(pub(val0), "j"), seal.AnchorKey(pub(val2))}
+	for _, n := range allKeys {
+		trieKeys = append(trieKeys, seal.AccountKey(pub(n)))
 	}
 	want, _, err := w.State.Execute(1, txs)
 	if err != nil {
@@ -309,34 +309,34 @@ func TestPermutation(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, place := range places {
-			if !bytes.Equal(got.trie.Get(place), want.trie.Get(place)) {
-				t.Fatalf("%x depends on the order", place)
+		for _, trieKey := range trieKeys {
+			if !bytes.Equal(got.trie.Get(trieKey), want.trie.Get(trieKey)) {
+				t.Fatalf("%x depends on the order", trieKey)
 			}
 		}
 	})
 }
 
 // TestManyDues aims more at one height than a block does, and more than a page holds.
-func TestManyDues(t *testing.T) {
+func TestDueTasksSpillIntoNextBlock(t *testing.T) {
 	w := newWorld(t, shortParams())
 	const many = MaxDuePages*duesPerPage + 1_000
 	d := newDraft(w.State, 1)
 	for i := range many {
-		place := Hash{byte(i), byte(i >> 8), byte(i >> 16), 1}
-		d.set(place, seen)
-		d.at(5, &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: place[:]}})
+		trieKey := Hash{byte(i), byte(i >> 8), byte(i >> 16), 1}
+		d.set(trieKey, marker)
+		d.schedule(5, &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: trieKey[:]}})
 		if i%777 == 0 { // over several blocks
-			d.keep()
-			s, err := d.close()
+			d.commitTx()
+			s, err := d.finish()
 			if err != nil {
 				t.Fatal(err)
 			}
 			d = newDraft(s, 1)
 		}
 	}
-	d.keep()
-	s, err := d.close()
+	d.commitTx()
+	s, err := d.finish()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -393,10 +393,10 @@ func TestMoney(t *testing.T) {
 		if r, fits := reward(a, stake, maxBonus, max(half, 1)); fits && (r < a || new(big.Int).SetUint64(r).Cmp(ratio(a, million+maxBonus, million)) > 0) {
 			t.Fatalf("reward %d for price %d", r, a)
 		}
-		if cost := penalty(stake, million/100, maxFactor, b, c); cost > stake || cost < part(stake, million/100) {
+		if cost := penalty(stake, million/100, maxFactor, b, c); cost > stake || cost < applyPPM(stake, million/100) {
 			t.Fatalf("penalty %d of a stake of %d", cost, stake)
 		}
-		if rep := min(a, million); judged(rep, true) > million || judged(rep, true) < rep || judged(rep, false) > rep {
+		if rep := min(a, million); nextReputation(rep, true) > million || nextReputation(rep, true) < rep || nextReputation(rep, false) > rep {
 			t.Fatal("reputation out of range")
 		}
 	})
@@ -425,7 +425,7 @@ func TestClone(t *testing.T) {
 
 func TestAccounts(t *testing.T) {
 	w := newWorld(t, shortParams())
-	everything(w)
+	executeEveryKind(w)
 	n := 0
 	for a := range w.State.Accounts() {
 		if got, known := w.State.Account(a.Key); !known || !proto.Equal(got, a) {
@@ -433,8 +433,8 @@ func TestAccounts(t *testing.T) {
 		}
 		n++
 	}
-	if n != len(everybody) || w.State.CountAccounts() != uint64(n) {
-		t.Errorf("%d accounts, counted %d, want %d", n, w.State.CountAccounts(), len(everybody))
+	if n != len(allKeys) || w.State.CountAccounts() != uint64(n) {
+		t.Errorf("%d accounts, counted %d, want %d", n, w.State.CountAccounts(), len(allKeys))
 	}
 	for range w.State.Accounts() {
 		break

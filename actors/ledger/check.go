@@ -40,7 +40,7 @@ func CheckWith(chain string, encoded []byte, attested proof.Attested) (Checked, 
 	if len(encoded) > MaxTransactionBytes {
 		return Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(encoded), MaxTransactionBytes)
 	}
-	body, signature, ok := open(encoded)
+	body, signature, ok := splitEnvelope(encoded)
 	if !ok {
 		return Checked{}, fmt.Errorf("%w: want a body and a signature, once each", ErrMalformed)
 	}
@@ -48,10 +48,10 @@ func CheckWith(chain string, encoded []byte, attested proof.Attested) (Checked, 
 	if err := unmarshal(body, t); err != nil {
 		return Checked{}, fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
-	if !known(t.ProtoReflect()) {
+	if !allFieldsKnown(t.ProtoReflect()) {
 		return Checked{}, fmt.Errorf("%w: it has fields of a newer version", ErrMalformed)
 	}
-	if err := checkFrame(chain, t); err != nil {
+	if err := checkCommonFields(chain, t); err != nil {
 		return Checked{}, err
 	}
 	for i, a := range t.Actions {
@@ -72,17 +72,17 @@ func CheckWith(chain string, encoded []byte, attested proof.Attested) (Checked, 
 
 // open takes a SignedTransaction apart. Only one encoding of a body and a signature is taken, so that nobody can make a
 // second transaction of the same id out of one.
-func open(encoded []byte) (body, signature []byte, ok bool) {
-	body, rest, ok := cut(encoded, 1)
+func splitEnvelope(encoded []byte) (body, signature []byte, ok bool) {
+	body, rest, ok := cutBytesField(encoded, 1)
 	if !ok {
 		return nil, nil, false
 	}
-	signature, rest, ok = cut(rest, 2)
+	signature, rest, ok = cutBytesField(rest, 2)
 	return body, signature, ok && len(rest) == 0 && len(body) > 0 && len(signature) == ed25519.SignatureSize
 }
 
 // cut reads one field of bytes from the front.
-func cut(b []byte, field protowire.Number) (value, rest []byte, ok bool) {
+func cutBytesField(b []byte, field protowire.Number) (value, rest []byte, ok bool) {
 	num, kind, n := protowire.ConsumeTag(b)
 	if n < 0 || num != field || kind != protowire.BytesType || n != protowire.SizeTag(num) {
 		return nil, nil, false
@@ -95,7 +95,7 @@ func cut(b []byte, field protowire.Number) (value, rest []byte, ok bool) {
 }
 
 // checkFrame looks at what all transactions have.
-func checkFrame(chain string, t *ledgerv1.Transaction) error {
+func checkCommonFields(chain string, t *ledgerv1.Transaction) error {
 	switch {
 	case t.ChainId != chain:
 		return fmt.Errorf("%w: %.40q, want %q", ErrChain, t.ChainId, chain)

@@ -24,18 +24,18 @@ func body(actions ...*ledgerv1.Action) *ledgerv1.Transaction {
 }
 
 func TestCheck(t *testing.T) {
-	good := Sign(body(transfer(stranger, 1)), keyOf(client))
+	good := Sign(body(transfer(unfunded, 1)), keyOf(client))
 	c, err := Check(chain, good)
 	if err != nil || !bytes.Equal(c.Encoded(), good) || c.Body().ValidUntil != 5 || c.ID() == (Hash{}) {
 		t.Fatalf("%v", err)
 	}
 	for name, f := range map[string]struct {
-		want  error
-		spoil func(*ledgerv1.Transaction)
+		want    error
+		corrupt func(*ledgerv1.Transaction)
 	}{
 		"another chain":   {ErrChain, func(b *ledgerv1.Transaction) { b.ChainId = "test-2" }},
 		"no chain":        {ErrChain, func(b *ledgerv1.Transaction) { b.ChainId = "" }},
-		"another sender":  {ErrSignature, func(b *ledgerv1.Transaction) { b.Sender = pub(stranger) }},
+		"another sender":  {ErrSignature, func(b *ledgerv1.Transaction) { b.Sender = pub(unfunded) }},
 		"short sender":    {ErrMalformed, func(b *ledgerv1.Transaction) { b.Sender = b.Sender[1:] }},
 		"short salt":      {ErrMalformed, func(b *ledgerv1.Transaction) { b.Salt = b.Salt[1:] }},
 		"no end":          {ErrMalformed, func(b *ledgerv1.Transaction) { b.ValidUntil = 0 }},
@@ -47,11 +47,11 @@ func TestCheck(t *testing.T) {
 		"newer field":     {ErrMalformed, func(b *ledgerv1.Transaction) { b.ProtoReflect().SetUnknown(unknownField()) }},
 		"newer parameter": {ErrMalformed, func(b *ledgerv1.Transaction) { b.Actions[0].GetTransfer().ProtoReflect().SetUnknown(unknownField()) }},
 	} {
-		b := body(transfer(stranger, 1))
-		f.spoil(b)
+		b := body(transfer(unfunded, 1))
+		f.corrupt(b)
 		if b.Actions != nil && b.Actions[0] == nil {
 			for i := range b.Actions {
-				b.Actions[i] = transfer(stranger, 1)
+				b.Actions[i] = transfer(unfunded, 1)
 			}
 		}
 		if _, err := Check(chain, Sign(b, keyOf(client))); !errors.Is(err, f.want) {
@@ -72,8 +72,8 @@ func unknownField() []byte {
 }
 
 // TestOneEncoding holds that a signed body has one form: nobody can make a second transaction of one id.
-func TestOneEncoding(t *testing.T) {
-	good := Sign(body(transfer(stranger, 1)), keyOf(client))
+func TestEncodingIsNotMalleable(t *testing.T) {
+	good := Sign(body(transfer(unfunded, 1)), keyOf(client))
 	var s ledgerv1.SignedTransaction
 	if err := proto.Unmarshal(good, &s); err != nil {
 		t.Fatal(err)
@@ -104,8 +104,8 @@ func TestForgedEvidence(t *testing.T) {
 	d := decision("j", trio, worker2)
 	change := change(&ledgerv1.ValidatorChangeBody{Version: 2}, val0, val1, val2)
 	for name, f := range map[string]struct {
-		action *ledgerv1.Action
-		spoil  func(*ledgerv1.Action)
+		action  *ledgerv1.Action
+		corrupt func(*ledgerv1.Action)
 	}{
 		"attestation":             {settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[1].Attestation[3] ^= 1 }},
 		"of another job":          {settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Job = "k" }},
@@ -134,7 +134,7 @@ func TestForgedEvidence(t *testing.T) {
 		}},
 	} {
 		a := proto.CloneOf(f.action)
-		f.spoil(a)
+		f.corrupt(a)
 		if _, err := Check(chain, Sign(body(a), keyOf(client))); !errors.Is(err, ErrEvidence) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -148,10 +148,10 @@ func TestForgedEvidence(t *testing.T) {
 }
 
 // TestShapes spoils the form of every kind of action.
-func TestShapes(t *testing.T) {
-	spoilt := func(a *ledgerv1.Action, spoil func(*ledgerv1.Action)) *ledgerv1.Action {
+func TestMalformedActionsAreRejected(t *testing.T) {
+	corrupted := func(a *ledgerv1.Action, corrupt func(*ledgerv1.Action)) *ledgerv1.Action {
 		a = proto.CloneOf(a)
-		spoil(a)
+		corrupt(a)
 		return a
 	}
 	d := decision("j", trio, worker2)
@@ -162,24 +162,24 @@ func TestShapes(t *testing.T) {
 	long := strings.Repeat("j", MaxJobBytes+1)
 	for name, a := range map[string]*ledgerv1.Action{
 		"transfer of nothing":     transfer(1, 0),
-		"transfer to nobody":      spoilt(transfer(1, 1), func(a *ledgerv1.Action) { a.GetTransfer().To = nil }),
+		"transfer to nobody":      corrupted(transfer(1, 1), func(a *ledgerv1.Action) { a.GetTransfer().To = nil }),
 		"stake of nothing":        stakeSet(0),
 		"unstake of nothing":      unstake(0),
 		"escrow of nothing":       escrow("j", 0),
 		"escrow of no job":        escrow("", 1),
 		"escrow of a long job":    escrow(long, 1),
 		"refund of no job":        refund(""),
-		"refund without reason":   spoilt(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 0 }),
-		"refund of odd reason":    spoilt(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 99 }),
+		"refund without reason":   corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 0 }),
+		"refund of odd reason":    corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 99 }),
 		"settled for nothing":     settle(0, d),
-		"settled and slashed":     spoilt(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Contradicted = d.Contradicted }),
+		"settled and slashed":     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Contradicted = d.Contradicted }),
 		"settled with nobody":     settle(1, decision("j", nil)),
 		"settled with too many":   settle(1, many),
 		"settled nothing":         {Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Price: 1}}},
-		"no checksum":             spoilt(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Checksum = nil }),
-		"status in two bytes":     spoilt(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = 256 + 1 }),
-		"status of none":          spoilt(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = eventv1.ResultStatus(0) }),
-		"no attestation":          spoilt(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Attestation = nil }),
+		"no checksum":             corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Checksum = nil }),
+		"status in two bytes":     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = 256 + 1 }),
+		"status of none":          corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = eventv1.ResultStatus(0) }),
+		"no attestation":          corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Attestation = nil }),
 		"slash of nobody":         slashFor(decision("j", trio)),
 		"equivocation of nothing": equivocationOf(&ledgerv1.Equivocation{}),
 		"one vote":                votes(1, vote(1, 1, 1, "a"), nil),
@@ -187,8 +187,8 @@ func TestShapes(t *testing.T) {
 		"long checkpoint":         anchorOf(make([]byte, MaxNoteBytes+1)),
 		"no checkpoint":           anchorOf(nil),
 		"unapproved":              change(&ledgerv1.ValidatorChangeBody{Version: 2}),
-		"odd change":              spoilt(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = []byte{1} }),
-		"newer change":            spoilt(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = unknownField() }),
+		"odd change":              corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = []byte{1} }),
+		"newer change":            corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = unknownField() }),
 		"joining without key":     change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{}}}, 0),
 		"long name":               change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Name: long}}}, 0),
 		"long address":            change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Addresses: []string{long + long + long}}}}, 0),

@@ -15,147 +15,147 @@ type draft struct {
 	height uint64
 	params *ledgerv1.Params
 
-	block, open layer
+	block, tx layer
 }
 
 // layer is a set of changes.
 type layer struct {
-	accounts   map[Hash]*ledgerv1.Account
-	values     map[Hash][]byte // of all other kinds; nil: taken out
-	order      []Hash          // of accounts and values, as they were first written
-	pots       pots
-	validators *ledgerv1.ValidatorSet
-	dues       []due
-	born       uint64 // accounts that were not there before
+	accounts    map[Hash]*ledgerv1.Account
+	values      map[Hash][]byte // of all other kinds; nil: taken out
+	order       []Hash          // of accounts and values, as they were first written
+	totals      supplyTotals
+	validators  *ledgerv1.ValidatorSet
+	dues        []scheduledTask
+	newAccounts uint64 // accounts that were not there before
 }
 
 // pots are the places where money can be, see ledgerv1.Supply.
-type pots struct {
+type supplyTotals struct {
 	balances, stakes, escrows, penalties, treasury, burned uint64
 	inWindow                                               uint64 // slashed
 }
 
 // due is what is to happen at a later height.
-type due struct {
+type scheduledTask struct {
 	height uint64
-	what   *ledgerv1.Due
+	task   *ledgerv1.Due
 }
 
-func newLayer(p pots, v *ledgerv1.ValidatorSet) layer {
-	return layer{accounts: map[Hash]*ledgerv1.Account{}, values: map[Hash][]byte{}, pots: p, validators: v}
+func newLayer(p supplyTotals, v *ledgerv1.ValidatorSet) layer {
+	return layer{accounts: map[Hash]*ledgerv1.Account{}, values: map[Hash][]byte{}, totals: p, validators: v}
 }
 
 func newDraft(s State, height uint64) *draft {
-	p := pots{
+	p := supplyTotals{
 		s.supply.Balances, s.supply.Stakes, s.supply.Escrows, s.supply.Penalties, s.supply.Treasury, s.supply.Burned,
 		s.supply.SlashedInWindow,
 	}
-	return &draft{base: s, height: height, params: s.params, block: newLayer(p, s.validators), open: newLayer(p, s.validators)}
+	return &draft{base: s, height: height, params: s.params, block: newLayer(p, s.validators), tx: newLayer(p, s.validators)}
 }
 
 // account returns an account that the transaction at hand may change.
 func (d *draft) account(key []byte) *ledgerv1.Account {
-	place := seal.AccountKey(key)
-	if a := d.open.accounts[place]; a != nil {
+	trieKey := seal.AccountKey(key)
+	if a := d.tx.accounts[trieKey]; a != nil {
 		return a
 	}
-	a := d.find(place)
+	a := d.find(trieKey)
 	if a == nil {
 		a = newAccount(key)
-		d.open.born++
+		d.tx.newAccounts++
 	} else {
 		a = cloneAccount(a)
 	}
-	d.open.accounts[place] = a
-	d.open.order = append(d.open.order, place)
+	d.tx.accounts[trieKey] = a
+	d.tx.order = append(d.tx.order, trieKey)
 	return a
 }
 
 // exists reports whether anybody ever gave anything to this key.
 func (d *draft) exists(key []byte) bool {
-	place := seal.AccountKey(key)
-	return d.open.accounts[place] != nil || d.find(place) != nil
+	trieKey := seal.AccountKey(key)
+	return d.tx.accounts[trieKey] != nil || d.find(trieKey) != nil
 }
 
 // find returns an account as it was before the transaction at hand; nil if there was none.
-func (d *draft) find(place Hash) *ledgerv1.Account {
-	if a := d.block.accounts[place]; a != nil {
+func (d *draft) find(trieKey Hash) *ledgerv1.Account {
+	if a := d.block.accounts[trieKey]; a != nil {
 		return a
 	}
-	return held[ledgerv1.Account](d.base, place)
+	return lookup[ledgerv1.Account](d.base, trieKey)
 }
 
 // get returns what lies at a place that is not an account's.
-func (d *draft) get(place Hash) []byte {
-	if v, ok := d.open.values[place]; ok {
+func (d *draft) get(trieKey Hash) []byte {
+	if v, ok := d.tx.values[trieKey]; ok {
 		return v
 	}
-	if v, ok := d.block.values[place]; ok {
+	if v, ok := d.block.values[trieKey]; ok {
 		return v
 	}
-	return d.base.trie.Get(place)
+	return d.base.trie.Get(trieKey)
 }
 
 // set puts something at a place that is not an account's; nil takes it out.
-func (d *draft) set(place Hash, value []byte) {
-	if _, again := d.open.values[place]; !again {
-		d.open.order = append(d.open.order, place)
+func (d *draft) set(trieKey Hash, value []byte) {
+	if _, again := d.tx.values[trieKey]; !again {
+		d.tx.order = append(d.tx.order, trieKey)
 	}
-	d.open.values[place] = value
+	d.tx.values[trieKey] = value
 }
 
 // at orders that something happens at a later height.
-func (d *draft) at(height uint64, what *ledgerv1.Due) {
-	d.open.dues = append(d.open.dues, due{height, what})
+func (d *draft) schedule(height uint64, task *ledgerv1.Due) {
+	d.tx.dues = append(d.tx.dues, scheduledTask{height, task})
 }
 
 // keep makes what the transaction at hand has changed a part of the block.
-func (d *draft) keep() {
-	for _, place := range d.open.order {
-		_, account := d.block.accounts[place]
-		_, value := d.block.values[place]
+func (d *draft) commitTx() {
+	for _, trieKey := range d.tx.order {
+		_, account := d.block.accounts[trieKey]
+		_, value := d.block.values[trieKey]
 		if !account && !value {
-			d.block.order = append(d.block.order, place)
+			d.block.order = append(d.block.order, trieKey)
 		}
-		if a := d.open.accounts[place]; a != nil {
-			d.block.accounts[place] = a
+		if a := d.tx.accounts[trieKey]; a != nil {
+			d.block.accounts[trieKey] = a
 		} else {
-			d.block.values[place] = d.open.values[place]
+			d.block.values[trieKey] = d.tx.values[trieKey]
 		}
 	}
-	d.block.dues = append(d.block.dues, d.open.dues...)
-	d.block.born += d.open.born
-	d.block.pots, d.block.validators = d.open.pots, d.open.validators
-	d.drop()
+	d.block.dues = append(d.block.dues, d.tx.dues...)
+	d.block.newAccounts += d.tx.newAccounts
+	d.block.totals, d.block.validators = d.tx.totals, d.tx.validators
+	d.rollbackTx()
 }
 
 // drop forgets what the transaction at hand has changed.
-func (d *draft) drop() {
-	clear(d.open.accounts)
-	clear(d.open.values)
-	d.open.order, d.open.dues, d.open.born = d.open.order[:0], d.open.dues[:0], 0
-	d.open.pots, d.open.validators = d.block.pots, d.block.validators
+func (d *draft) rollbackTx() {
+	clear(d.tx.accounts)
+	clear(d.tx.values)
+	d.tx.order, d.tx.dues, d.tx.newAccounts = d.tx.order[:0], d.tx.dues[:0], 0
+	d.tx.totals, d.tx.validators = d.block.totals, d.block.validators
 }
 
 // close makes the state after the block.
-func (d *draft) close() (State, error) {
-	d.fileDues()
+func (d *draft) finish() (State, error) {
+	d.storeScheduled()
 	changes := make([]trie.Change, 0, len(d.block.order)+2)
-	for _, place := range d.block.order {
-		value := d.block.values[place]
-		if a := d.block.accounts[place]; a != nil {
+	for _, trieKey := range d.block.order {
+		value := d.block.values[trieKey]
+		if a := d.block.accounts[trieKey]; a != nil {
 			value = encode(a)
 		}
-		changes = append(changes, trie.Change{Key: place, Value: value})
+		changes = append(changes, trie.Change{Key: trieKey, Value: value})
 	}
-	s, p := d.base, d.block.pots
+	s, p := d.base, d.block.totals
 	s.height = d.height
-	s.people += d.block.born
+	s.numAccounts += d.block.newAccounts
 	s.supply = &ledgerv1.Supply{
 		Total: s.supply.Total, Balances: p.balances, Stakes: p.stakes, Escrows: p.escrows, Penalties: p.penalties,
 		Treasury: p.treasury, Burned: p.burned, SlashedInWindow: p.inWindow,
 	}
-	if sum(s.supply) != s.supply.Total {
+	if sumSupply(s.supply) != s.supply.Total {
 		return State{}, fmt.Errorf("%w: money was made or lost at height %d", ErrBlock, d.height)
 	}
 	changes = append(changes, trie.Change{Key: seal.SupplyKey(), Value: encode(s.supply)})
@@ -169,6 +169,6 @@ func (d *draft) close() (State, error) {
 
 // sum is all the money there is. Each pot is at most MaxSupply, so four can be added, and the rest as well while the
 // promise holds.
-func sum(s *ledgerv1.Supply) uint64 {
+func sumSupply(s *ledgerv1.Supply) uint64 {
 	return s.Balances + s.Stakes + s.Escrows + s.Penalties + s.Treasury + s.Burned
 }

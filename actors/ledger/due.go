@@ -6,7 +6,7 @@ import (
 )
 
 // doDue does what is due at this height, page by page, after what earlier blocks have left.
-func (d *draft) doDue() {
+func (d *draft) runDueTasks() {
 	at, page := d.height, uint32(0)
 	cursor := d.get(seal.DueCursorKey())
 	if cursor != nil {
@@ -14,16 +14,16 @@ func (d *draft) doDue() {
 		at, page = c.Height, c.Page
 	}
 	for done := 0; done < MaxDuePages && at <= d.height; {
-		place := seal.DuePageKey(at, page)
-		v := d.get(place)
+		trieKey := seal.DuePageKey(at, page)
+		v := d.get(trieKey)
 		if v == nil {
 			at, page = at+1, 0
 			continue
 		}
-		for _, what := range decode(v, new(ledgerv1.DueList)).Dues {
-			d.fallDue(what)
+		for _, task := range decode(v, new(ledgerv1.DueList)).Dues {
+			d.runTask(task)
 		}
-		d.set(place, nil)
+		d.set(trieKey, nil)
 		page++
 		done++
 	}
@@ -33,12 +33,12 @@ func (d *draft) doDue() {
 	case cursor != nil:
 		d.set(seal.DueCursorKey(), nil)
 	}
-	d.keep()
+	d.commitTx()
 }
 
 // fallDue does one thing that was ordered before.
-func (d *draft) fallDue(what *ledgerv1.Due) {
-	switch k := what.Kind.(type) {
+func (d *draft) runTask(task *ledgerv1.Due) {
+	switch k := task.Kind.(type) {
 	case *ledgerv1.Due_Forget:
 		if len(k.Forget) == len(Hash{}) {
 			d.set(Hash(k.Forget), nil)
@@ -46,32 +46,32 @@ func (d *draft) fallDue(what *ledgerv1.Due) {
 	case *ledgerv1.Due_Release:
 		d.release(k.Release)
 	case *ledgerv1.Due_Refund:
-		d.payBack(k.Refund.GetOwner(), k.Refund.GetJob())
+		d.completeRefund(k.Refund.GetOwner(), k.Refund.GetJob())
 	case *ledgerv1.Due_Penalty:
-		d.execute(k.Penalty.GetOrchestrator(), k.Penalty.GetWorker(), k.Penalty.GetJob())
+		d.distributePenalty(k.Penalty.GetOrchestrator(), k.Penalty.GetWorker(), k.Penalty.GetJob())
 	case *ledgerv1.Due_Unslash:
-		d.open.pots.inWindow -= min(k.Unslash, d.open.pots.inWindow)
+		d.tx.totals.inWindow -= min(k.Unslash, d.tx.totals.inWindow)
 	}
 }
 
 // fileDues writes what the block has ordered behind what was ordered before for the same heights.
-func (d *draft) fileDues() {
+func (d *draft) storeScheduled() {
 	byHeight := map[uint64][]*ledgerv1.Due{}
 	var heights []uint64
 	for _, o := range d.block.dues {
 		if byHeight[o.height] == nil {
 			heights = append(heights, o.height)
 		}
-		byHeight[o.height] = append(byHeight[o.height], o.what)
+		byHeight[o.height] = append(byHeight[o.height], o.task)
 	}
 	for _, h := range heights {
-		d.file(h, byHeight[h])
+		d.appendToSchedule(h, byHeight[h])
 	}
-	d.keep()
+	d.commitTx()
 }
 
 // file fills the last page of a height, then begins new ones. The first page counts them.
-func (d *draft) file(height uint64, dues []*ledgerv1.Due) {
+func (d *draft) appendToSchedule(height uint64, dues []*ledgerv1.Due) {
 	first := decode(d.get(seal.DueKey(height)), new(ledgerv1.DueList))
 	page := max(first.Pages, 1) - 1
 	for last := first; len(dues) > 0; page++ {

@@ -30,12 +30,12 @@ func decode[M proto.Message](b []byte, m M) M {
 }
 
 // held reads what lies at a place of a state; nil if nothing does.
-func held[T any, M interface {
+func lookup[T any, M interface {
 	*T
 	proto.Message
-}](s State, place Hash,
+}](s State, trieKey Hash,
 ) M {
-	v := s.trie.Get(place)
+	v := s.trie.Get(trieKey)
 	if v == nil {
 		return nil
 	}
@@ -44,7 +44,7 @@ func held[T any, M interface {
 
 // known reports whether a message holds only fields that this version knows. What it does not know it could not execute
 // as a newer version does, and the two would part.
-func known(m protoreflect.Message) bool {
+func allFieldsKnown(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return false
 	}
@@ -54,10 +54,10 @@ func known(m protoreflect.Message) bool {
 		case f.Message() == nil:
 		case f.IsList():
 			for i := range v.List().Len() {
-				ok = ok && known(v.List().Get(i).Message())
+				ok = ok && allFieldsKnown(v.List().Get(i).Message())
 			}
 		default:
-			ok = known(v.Message())
+			ok = allFieldsKnown(v.Message())
 		}
 		return ok
 	})

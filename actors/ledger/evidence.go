@@ -14,22 +14,22 @@ import (
 func checkEvidence(chain string, sender []byte, a *ledgerv1.Action, attested proof.Attested) error {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_TaskVerified:
-		return decisionSigned(k.TaskVerified.Decision, attested)
+		return verifyDecision(k.TaskVerified.Decision, attested)
 	case *ledgerv1.Action_ConsensusMismatch:
-		return decisionSigned(k.ConsensusMismatch.Decision, attested)
+		return verifyDecision(k.ConsensusMismatch.Decision, attested)
 	case *ledgerv1.Action_Equivocation:
-		return pairSigned(chain, k.Equivocation)
+		return verifyEquivocation(chain, k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
-		return noteSigned(k.LogAnchor.Checkpoint, sender)
+		return verifyCheckpoint(k.LogAnchor.Checkpoint, sender)
 	case *ledgerv1.Action_ValidatorSet:
-		return approvalsSigned(seal.ValidatorsText(chain, k.ValidatorSet.Body), k.ValidatorSet.Approvals)
+		return verifyApprovals(seal.ValidatorsText(chain, k.ValidatorSet.Body), k.ValidatorSet.Approvals)
 	case *ledgerv1.Action_VoidSlash:
-		return approvalsSigned(seal.VoidText(chain, k.VoidSlash.Body), k.VoidSlash.Approvals)
+		return verifyApprovals(seal.VoidText(chain, k.VoidSlash.Body), k.VoidSlash.Approvals)
 	}
 	return nil
 }
 
-func decisionSigned(d *ledgerv1.Decision, attested proof.Attested) error {
+func verifyDecision(d *ledgerv1.Decision, attested proof.Attested) error {
 	for _, list := range [][]*ledgerv1.Result{d.Agreeing, d.Contradicted} {
 		for _, r := range list {
 			if !attested(statement(d.Job, d.Module, d.Input, r), r.Worker, r.Attestation) {
@@ -51,7 +51,7 @@ func statement(job string, module, input []byte, r *ledgerv1.Result) proof.State
 // checksum is what replicas are compared by.
 func checksum(r *ledgerv1.Result) Hash { return proof.Checksum(r.Status, r.Fuel, Hash(r.Output)) }
 
-func pairSigned(chain string, e *ledgerv1.Equivocation) error {
+func verifyEquivocation(chain string, e *ledgerv1.Equivocation) error {
 	switch k := e.Kind.(type) {
 	case *ledgerv1.Equivocation_Votes:
 		for _, v := range []*ledgerv1.Vote{k.Votes.First, k.Votes.Second} {
@@ -61,7 +61,7 @@ func pairSigned(chain string, e *ledgerv1.Equivocation) error {
 		}
 	case *ledgerv1.Equivocation_Checkpoints:
 		for _, note := range [][]byte{k.Checkpoints.First, k.Checkpoints.Second} {
-			if err := noteSigned(note, k.Checkpoints.Orchestrator); err != nil {
+			if err := verifyCheckpoint(note, k.Checkpoints.Orchestrator); err != nil {
 				return err
 			}
 		}
@@ -75,14 +75,14 @@ func pairSigned(chain string, e *ledgerv1.Equivocation) error {
 	return nil
 }
 
-func noteSigned(note, key []byte) error {
+func verifyCheckpoint(note, key []byte) error {
 	if _, err := checkpoint.Open(note, key); err != nil {
 		return fmt.Errorf("%w: %w", ErrEvidence, err)
 	}
 	return nil
 }
 
-func approvalsSigned(text []byte, approvals []*ledgerv1.ValidatorSignature) error {
+func verifyApprovals(text []byte, approvals []*ledgerv1.ValidatorSignature) error {
 	for _, s := range approvals {
 		if !seal.Verify(s.Validator, text, s.Signature) {
 			return fmt.Errorf("%w: approval of %x", ErrEvidence, s.Validator)

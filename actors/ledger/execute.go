@@ -8,7 +8,7 @@ import (
 )
 
 // seen is what lies where nothing but the place matters.
-var seen = []byte{1}
+var marker = []byte{1}
 
 // refusal says why an action fails. It never leaves the package but as a Receipt.
 type refusal struct {
@@ -26,21 +26,21 @@ func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt
 	if height != s.height+1 || height > MaxHeight {
 		return State{}, nil, fmt.Errorf("%w: height %d after %d", ErrBlock, height, s.height)
 	}
-	if err := s.fits(txs); err != nil {
+	if err := s.checkBlockLimits(txs); err != nil {
 		return State{}, nil, err
 	}
 	d := newDraft(s, height)
-	d.doDue()
+	d.runDueTasks()
 	receipts := make([]*ledgerv1.Receipt, len(txs))
 	for i, t := range txs {
-		receipts[i] = d.transact(t)
+		receipts[i] = d.executeTransaction(t)
 	}
-	next, err := d.close()
+	next, err := d.finish()
 	return next, receipts, err
 }
 
 // fits refuses what no honest validator would take for the transactions of a block.
-func (s State) fits(txs []Checked) error {
+func (s State) checkBlockLimits(txs []Checked) error {
 	if len(txs) > MaxBlockTransactions {
 		return fmt.Errorf("%w: %d transactions, limit %d", ErrBlock, len(txs), MaxBlockTransactions)
 	}
@@ -82,30 +82,30 @@ func screen(c Checked, height, window uint64, executed bool) *refusal {
 }
 
 // transact executes one transaction, all of it or none.
-func (d *draft) transact(c Checked) *ledgerv1.Receipt {
-	place := seal.TransactionKey(c.id)
-	if r := screen(c, d.height, d.params.WindowBlocks, d.get(place) != nil); r != nil {
+func (d *draft) executeTransaction(c Checked) *ledgerv1.Receipt {
+	trieKey := seal.TransactionKey(c.id)
+	if r := screen(c, d.height, d.params.WindowBlocks, d.get(trieKey) != nil); r != nil {
 		return receipt(c, 0, r)
 	}
-	d.set(place, seen)
-	d.at(later(c.body.ValidUntil, 1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: place[:]}})
-	if !d.charge(c.body.Sender) {
-		d.keep()
+	d.set(trieKey, marker)
+	d.schedule(heightAfter(c.body.ValidUntil, 1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: trieKey[:]}})
+	if !d.chargeFee(c.body.Sender) {
+		d.commitTx()
 		return receipt(c, 0, refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE, "the fee is %d", d.params.Fee))
 	}
-	d.keep()
+	d.commitTx()
 	for i, a := range c.body.Actions {
-		if r := d.act(c.body.Sender, a); r != nil {
-			d.drop()
+		if r := d.executeAction(c.body.Sender, a); r != nil {
+			d.rollbackTx()
 			return receipt(c, i, r)
 		}
 	}
-	d.keep()
+	d.commitTx()
 	return receipt(c, 0, nil)
 }
 
 // charge takes the fee, or what there is of it.
-func (d *draft) charge(sender []byte) bool {
+func (d *draft) chargeFee(sender []byte) bool {
 	if d.params.Fee == 0 {
 		return true
 	}
@@ -115,7 +115,7 @@ func (d *draft) charge(sender []byte) bool {
 	a := d.account(sender)
 	fee := min(d.params.Fee, a.Balance)
 	a.Balance -= fee
-	move(&d.open.pots.balances, &d.open.pots.treasury, fee)
+	move(&d.tx.totals.balances, &d.tx.totals.treasury, fee)
 	return fee == d.params.Fee
 }
 
@@ -128,7 +128,7 @@ func receipt(c Checked, action int, r *refusal) *ledgerv1.Receipt {
 }
 
 // act executes one action.
-func (d *draft) act(sender []byte, a *ledgerv1.Action) *refusal {
+func (d *draft) executeAction(sender []byte, a *ledgerv1.Action) *refusal {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_Transfer:
 		return d.transfer(sender, k.Transfer)

@@ -34,7 +34,7 @@ func Genesis(encoded []byte) (State, []byte, error) {
 		s.supply.Stakes += e.Stake
 		changes = append(changes, trie.Change{Key: seal.AccountKey(e.Key), Value: encode(a)})
 	}
-	s.people = uint64(len(g.Endowments))
+	s.numAccounts = uint64(len(g.Endowments))
 	s.supply.Total = s.supply.Balances + s.supply.Stakes
 	changes = append(changes,
 		trie.Change{Key: seal.ParamsKey(), Value: encode(s.params)},
@@ -59,7 +59,7 @@ func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 	if err := unmarshal(encoded, g); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrGenesis, err)
 	}
-	if !known(g.ProtoReflect()) {
+	if !allFieldsKnown(g.ProtoReflect()) {
 		return nil, fmt.Errorf("%w: it is for a newer version", ErrGenesis)
 	}
 	return g, ValidateGenesis(g)
@@ -67,7 +67,7 @@ func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 
 // ValidateGenesis refuses what makes no chain.
 func ValidateGenesis(g *ledgerv1.Genesis) error {
-	if !chainID(g.GetChainId()) {
+	if !validChainID(g.GetChainId()) {
 		return fmt.Errorf("%w: chain id %q, want 1 to 32 of a-z, 0-9 and dashes", ErrGenesis, g.GetChainId())
 	}
 	if g.TimeUs < 0 {
@@ -76,11 +76,11 @@ func ValidateGenesis(g *ledgerv1.Genesis) error {
 	if err := ValidateParams(g.Params); err != nil {
 		return fmt.Errorf("%w: %w", ErrGenesis, err)
 	}
-	stakes, err := endowed(g.Endowments)
+	stakes, err := checkEndowments(g.Endowments)
 	if err != nil {
 		return err
 	}
-	if why := unfitSet(g.Validators); why != "" {
+	if why := validatorSetProblem(g.Validators); why != "" {
 		return fmt.Errorf("%w: %s", ErrGenesis, why)
 	}
 	for _, v := range g.Validators {
@@ -92,7 +92,7 @@ func ValidateGenesis(g *ledgerv1.Genesis) error {
 }
 
 // endowed adds up what a genesis gives out and returns the stakes by key.
-func endowed(endowments []*ledgerv1.Endowment) (map[string]uint64, error) {
+func checkEndowments(endowments []*ledgerv1.Endowment) (map[string]uint64, error) {
 	stakes := make(map[string]uint64, len(endowments))
 	var total uint64
 	for _, e := range endowments {
@@ -113,7 +113,7 @@ func endowed(endowments []*ledgerv1.Endowment) (map[string]uint64, error) {
 	return stakes, nil
 }
 
-func chainID(id string) bool {
+func validChainID(id string) bool {
 	if len(id) < 1 || len(id) > 32 {
 		return false
 	}
@@ -126,13 +126,13 @@ func chainID(id string) bool {
 }
 
 // unfitSet says why these cannot be the validators of a chain; nothing if they can.
-func unfitSet(set []*ledgerv1.Validator) string {
+func validatorSetProblem(set []*ledgerv1.Validator) string {
 	if n := len(set); n != 1 && n < 4 || n > light.MaxValidators {
 		return fmt.Sprintf("%d validators, want 1 or 4 to %d", n, light.MaxValidators)
 	}
 	keys, peers := map[string]bool{}, map[string]bool{}
 	for _, v := range set {
-		if why := unfitValidator(v); why != "" {
+		if why := validatorProblem(v); why != "" {
 			return why
 		}
 		if keys[string(v.Key)] || len(v.Peer) > 0 && peers[string(v.Peer)] {
@@ -144,7 +144,7 @@ func unfitSet(set []*ledgerv1.Validator) string {
 }
 
 // unfitValidator says what is wrong with the form of a validator.
-func unfitValidator(v *ledgerv1.Validator) string {
+func validatorProblem(v *ledgerv1.Validator) string {
 	switch {
 	case len(v.GetKey()) != ed25519.PublicKeySize:
 		return fmt.Sprintf("validator with a key of %d bytes", len(v.GetKey()))

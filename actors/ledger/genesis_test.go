@@ -15,8 +15,8 @@ func TestDefaults(t *testing.T) {
 	}
 }
 
-func TestSpoiltParams(t *testing.T) {
-	for name, spoil := range map[string]func(*ledgerv1.Params){
+func TestInvalidParamsAreRejected(t *testing.T) {
+	for name, corrupt := range map[string]func(*ledgerv1.Params){
 		"no window":               func(p *ledgerv1.Params) { p.WindowBlocks = 0 },
 		"endless window":          func(p *ledgerv1.Params) { p.WindowBlocks = 1 << 33 },
 		"no appeal":               func(p *ledgerv1.Params) { p.AppealBlocks = 0 },
@@ -30,15 +30,15 @@ func TestSpoiltParams(t *testing.T) {
 		"claim after memory":      func(p *ledgerv1.Params) { p.ClaimBlocks = p.EvidenceBlocks },
 	} {
 		p := DefaultParams()
-		spoil(p)
+		corrupt(p)
 		if err := ValidateParams(p); !errors.Is(err, ErrParams) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func TestSpoiltGenesis(t *testing.T) {
-	for name, spoil := range map[string]func(*ledgerv1.Genesis){
+func TestInvalidGenesisIsRejected(t *testing.T) {
+	for name, corrupt := range map[string]func(*ledgerv1.Genesis){
 		"no name":             func(g *ledgerv1.Genesis) { g.ChainId = "" },
 		"capital name":        func(g *ledgerv1.Genesis) { g.ChainId = "Chain" },
 		"long name":           func(g *ledgerv1.Genesis) { g.ChainId = strings.Repeat("a", 33) },
@@ -54,11 +54,11 @@ func TestSpoiltGenesis(t *testing.T) {
 		"one twice":           func(g *ledgerv1.Genesis) { g.Validators[1].Key = g.Validators[0].Key },
 		"peer twice":          func(g *ledgerv1.Genesis) { g.Validators[1].Peer = g.Validators[0].Peer },
 		"poor validator":      func(g *ledgerv1.Genesis) { g.Endowments[0].Stake = 5 },
-		"unendowed validator": func(g *ledgerv1.Genesis) { g.Validators[0].Key = pub(stranger) },
+		"unendowed validator": func(g *ledgerv1.Genesis) { g.Validators[0].Key = pub(unfunded) },
 		"newer field":         func(g *ledgerv1.Genesis) { g.ProtoReflect().SetUnknown(unknownField()) },
 	} {
 		g := genesisOf(shortParams())
-		spoil(g)
+		corrupt(g)
 		if _, _, err := Genesis(encode(g)); !errors.Is(err, ErrGenesis) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -77,7 +77,7 @@ func TestSpoiltGenesis(t *testing.T) {
 }
 
 // TestGenesisIsItsBytes holds that other bytes make another chain, even where they lead to the same state.
-func TestGenesisIsItsBytes(t *testing.T) {
+func TestGenesisEncodingIdentifiesChain(t *testing.T) {
 	g := genesisOf(shortParams())
 	a, ha, err := Genesis(encode(g))
 	if err != nil {

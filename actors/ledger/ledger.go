@@ -70,12 +70,12 @@ var (
 // State is the ledger after a block. Nothing changes it: executing a block makes a new one, and both can be read by
 // several goroutines. What its methods return MUST NOT be changed. The zero State is of no use.
 type State struct {
-	chain  string
-	height uint64
-	head   Hash  // of the header of the last block
-	timeUs int64 // of the last block
-	trie   trie.Trie
-	people uint64 // accounts in the trie; none is ever taken out
+	chain       string
+	height      uint64
+	head        Hash  // of the header of the last block
+	timeUs      int64 // of the last block
+	trie        trie.Trie
+	numAccounts uint64 // accounts in the trie; none is ever taken out
 
 	// What nearly every block reads, as the trie holds it.
 	params     *ledgerv1.Params
@@ -120,26 +120,26 @@ func (s State) Account(key []byte) (a *ledgerv1.Account, known bool) {
 
 // Escrow returns what an owner locked for a job, or nil.
 func (s State) Escrow(owner []byte, job string) *ledgerv1.Escrow {
-	return held[ledgerv1.Escrow](s, seal.EscrowKey(owner, job))
+	return lookup[ledgerv1.Escrow](s, seal.EscrowKey(owner, job))
 }
 
 // Settled returns what is remembered of a job that an orchestrator paid for, or nil.
 func (s State) Settled(orchestrator []byte, job string) *ledgerv1.Settled {
-	return held[ledgerv1.Settled](s, seal.SettledKey(orchestrator, job))
+	return lookup[ledgerv1.Settled](s, seal.SettledKey(orchestrator, job))
 }
 
 // Penalty returns a penalty that is still frozen, or nil.
 func (s State) Penalty(orchestrator, worker []byte, job string) *ledgerv1.Penalty {
-	return held[ledgerv1.Penalty](s, seal.PenaltyKey(orchestrator, worker, job))
+	return lookup[ledgerv1.Penalty](s, seal.PenaltyKey(orchestrator, worker, job))
 }
 
 // Anchor returns the last log checkpoint of an orchestrator, or nil.
 func (s State) Anchor(orchestrator []byte) *ledgerv1.Anchor {
-	return held[ledgerv1.Anchor](s, seal.AnchorKey(orchestrator))
+	return lookup[ledgerv1.Anchor](s, seal.AnchorKey(orchestrator))
 }
 
 // Executed reports whether a transaction that has not yet expired was in a block.
 func (s State) Executed(id Hash) bool { return s.trie.Get(seal.TransactionKey(id)) != nil }
 
 // Prove returns the proof of what lies at a place (package seal names them), or that nothing does.
-func (s State) Prove(place Hash) *ledgerv1.TrieProof { return s.trie.Prove(place) }
+func (s State) Prove(trieKey Hash) *ledgerv1.TrieProof { return s.trie.Prove(trieKey) }

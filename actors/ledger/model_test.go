@@ -17,30 +17,30 @@ import (
 type model struct {
 	p                *ledgerv1.Params
 	h                uint64
-	people           map[int]*person
-	escrows          map[deal]mEscrow
-	settled          map[deal]mSettled
-	frozen           map[verdict]mPenalty
+	accounts         map[int]*modelAccount
+	escrows          map[jobKey]mEscrow
+	settled          map[jobKey]mSettled
+	frozen           map[penaltyKey]mPenalty
 	judged           map[[2]any]bool // worker and job
-	said             map[verdict]uint64
+	judgements       map[penaltyKey]uint64
 	window           []mSlashed
 	treasury, burned uint64
 	validators       map[int]bool
 }
 
-type person struct {
+type modelAccount struct {
 	balance, stake, rep, jail uint64
 	unbonding                 []mPart
 	tomb                      bool
 }
 
 type (
-	mPart struct{ amount, release uint64 }
-	deal  struct {
+	mPart  struct{ amount, release uint64 }
+	jobKey struct {
 		owner int
 		job   string
 	}
-	verdict struct {
+	penaltyKey struct {
 		owner, worker int
 		job           string
 	}
@@ -51,18 +51,18 @@ type (
 	}
 	mPenalty struct {
 		amount, due, lost, jail uint64
-		heirs                   []int
+		beneficiaries           []int
 	}
 	mSlashed struct{ amount, until uint64 }
 )
 
 func newModel(g *ledgerv1.Genesis) *model {
 	m := &model{
-		p: g.Params, people: map[int]*person{}, escrows: map[deal]mEscrow{}, settled: map[deal]mSettled{},
-		frozen: map[verdict]mPenalty{}, judged: map[[2]any]bool{}, said: map[verdict]uint64{}, validators: map[int]bool{},
+		p: g.Params, accounts: map[int]*modelAccount{}, escrows: map[jobKey]mEscrow{}, settled: map[jobKey]mSettled{},
+		frozen: map[penaltyKey]mPenalty{}, judged: map[[2]any]bool{}, judgements: map[penaltyKey]uint64{}, validators: map[int]bool{},
 	}
 	for _, e := range g.Endowments {
-		m.people[numberOf(e.Key)] = &person{balance: e.Balance, stake: e.Stake, rep: 500_000}
+		m.accounts[numberOf(e.Key)] = &modelAccount{balance: e.Balance, stake: e.Stake, rep: 500_000}
 	}
 	for _, v := range g.Validators {
 		m.validators[numberOf(v.Key)] = true
@@ -81,29 +81,29 @@ func numberOf(key []byte) int {
 
 func (m *model) clone() *model {
 	c := *m
-	c.people = map[int]*person{}
-	for n, p := range m.people {
+	c.accounts = map[int]*modelAccount{}
+	for n, p := range m.accounts {
 		q := *p
 		q.unbonding = slices.Clone(p.unbonding)
-		c.people[n] = &q
+		c.accounts[n] = &q
 	}
 	c.escrows, c.settled, c.frozen = maps.Clone(m.escrows), maps.Clone(m.settled), maps.Clone(m.frozen)
-	c.judged, c.said, c.validators = maps.Clone(m.judged), maps.Clone(m.said), maps.Clone(m.validators)
+	c.judged, c.judgements, c.validators = maps.Clone(m.judged), maps.Clone(m.judgements), maps.Clone(m.validators)
 	c.window = slices.Clone(m.window)
 	return &c
 }
 
-func (m *model) of(n int) *person {
-	if m.people[n] == nil {
-		m.people[n] = &person{rep: 500_000}
+func (m *model) of(n int) *modelAccount {
+	if m.accounts[n] == nil {
+		m.accounts[n] = &modelAccount{rep: 500_000}
 	}
-	return m.people[n]
+	return m.accounts[n]
 }
 
 // next is the beginning of a block.
 func (m *model) next() {
 	m.h++
-	for _, p := range m.people {
+	for _, p := range m.accounts {
 		p.unbonding = slices.DeleteFunc(p.unbonding, func(u mPart) bool {
 			if u.release == m.h {
 				p.balance += u.amount
@@ -119,8 +119,8 @@ func (m *model) next() {
 	}
 	for v, f := range m.frozen {
 		if f.due == m.h {
-			for _, n := range f.heirs {
-				share := f.amount / 2 / uint64(len(f.heirs))
+			for _, n := range f.beneficiaries {
+				share := f.amount / 2 / uint64(len(f.beneficiaries))
 				m.of(n).balance += share
 				m.burned -= share
 			}
@@ -129,8 +129,8 @@ func (m *model) next() {
 		}
 	}
 	m.window = slices.DeleteFunc(m.window, func(s mSlashed) bool { return s.until == m.h })
-	maps.DeleteFunc(m.settled, func(_ deal, s mSettled) bool { return m.h > s.height+m.p.EvidenceBlocks })
-	maps.DeleteFunc(m.said, func(_ verdict, at uint64) bool { return m.h > at+m.p.EvidenceBlocks })
+	maps.DeleteFunc(m.settled, func(_ jobKey, s mSettled) bool { return m.h > s.height+m.p.EvidenceBlocks })
+	maps.DeleteFunc(m.judgements, func(_ penaltyKey, at uint64) bool { return m.h > at+m.p.EvidenceBlocks })
 }
 
 // ratio is floor(a*b/c), without any care for overflow.
@@ -140,13 +140,13 @@ func ratio(a, b, c uint64) *big.Int {
 }
 
 func (m *model) stakes() (all uint64) {
-	for _, p := range m.people {
+	for _, p := range m.accounts {
 		all += p.risk()
 	}
 	return all
 }
 
-func (p *person) risk() uint64 {
+func (p *modelAccount) risk() uint64 {
 	all := p.stake
 	for _, u := range p.unbonding {
 		all += u.amount
@@ -162,7 +162,7 @@ func (m *model) inWindow() (all uint64) {
 }
 
 // lose takes a penalty from somebody.
-func (m *model) lose(n int, ppm, inWindow, all uint64) uint64 {
+func (m *model) penalize(n int, ppm, inWindow, all uint64) uint64 {
 	p := m.of(n)
 	rate := new(big.Int).SetUint64(ppm)
 	if all > 0 {
@@ -206,7 +206,7 @@ func (m *model) act(sender int, a *ledgerv1.Action) bool {
 		}
 		p.jail = 0
 	case *ledgerv1.Action_JobEscrow:
-		d := deal{sender, k.JobEscrow.Job}
+		d := jobKey{sender, k.JobEscrow.Job}
 		_, open := m.escrows[d]
 		_, done := m.settled[d]
 		if open || done || p.balance < k.JobEscrow.Amount {
@@ -215,7 +215,7 @@ func (m *model) act(sender int, a *ledgerv1.Action) bool {
 		p.balance -= k.JobEscrow.Amount
 		m.escrows[d] = mEscrow{amount: k.JobEscrow.Amount}
 	case *ledgerv1.Action_Refund:
-		d := deal{sender, k.Refund.Job}
+		d := jobKey{sender, k.Refund.Job}
 		e, open := m.escrows[d]
 		if !open || e.refundAt != 0 {
 			return false
@@ -234,7 +234,7 @@ func (m *model) act(sender int, a *ledgerv1.Action) bool {
 	return true
 }
 
-func (m *model) stakeSet(p *person, to uint64) bool {
+func (m *model) stakeSet(p *modelAccount, to uint64) bool {
 	if p.tomb || to > p.stake && p.balance < to-p.stake {
 		return false
 	}
@@ -245,7 +245,7 @@ func (m *model) stakeSet(p *person, to uint64) bool {
 	return true
 }
 
-func (m *model) unstake(n int, p *person, amount uint64) bool {
+func (m *model) unstake(n int, p *modelAccount, amount uint64) bool {
 	if p.stake < amount || m.validators[n] && p.stake-amount < m.p.MinValidatorStake {
 		return false
 	}
@@ -261,7 +261,7 @@ func (m *model) unstake(n int, p *person, amount uint64) bool {
 }
 
 func (m *model) settle(sender int, s *ledgerv1.Settlement) bool {
-	d := deal{sender, s.Decision.Job}
+	d := jobKey{sender, s.Decision.Job}
 	e, open := m.escrows[d]
 	_, done := m.settled[d]
 	if m.of(sender).tomb || done || !open || len(s.Decision.Agreeing) < 2 {
@@ -296,7 +296,7 @@ func (m *model) settle(sender int, s *ledgerv1.Settlement) bool {
 }
 
 func (m *model) slash(sender int, dec *ledgerv1.Decision) bool {
-	was, done := m.settled[deal{sender, dec.Job}]
+	was, done := m.settled[jobKey{sender, dec.Job}]
 	p := m.of(sender)
 	if !m.validators[sender] || p.tomb || p.jail != 0 || !done || was.fuel != dec.Agreeing[0].Fuel ||
 		len(dec.Agreeing)-len(dec.Contradicted) < 2 {
@@ -305,20 +305,20 @@ func (m *model) slash(sender int, dec *ledgerv1.Decision) bool {
 	inWindow, all := m.inWindow(), m.stakes()
 	for _, r := range dec.Contradicted {
 		n := numberOf(r.Worker)
-		v := verdict{sender, n, dec.Job}
-		if _, said := m.said[v]; said || m.judged[[2]any{n, dec.Job}] {
+		v := penaltyKey{sender, n, dec.Job}
+		if _, said := m.judgements[v]; said || m.judged[[2]any{n, dec.Job}] {
 			return false
 		}
-		m.said[v], m.judged[[2]any{n, dec.Job}] = m.h, true
+		m.judgements[v], m.judged[[2]any{n, dec.Job}] = m.h, true
 		w := m.of(n)
-		f := mPenalty{amount: m.lose(n, m.p.SlashWrongPpm, inWindow, all), due: m.h + m.p.AppealBlocks, lost: w.rep / 32}
+		f := mPenalty{amount: m.penalize(n, m.p.SlashWrongPpm, inWindow, all), due: m.h + m.p.AppealBlocks, lost: w.rep / 32}
 		w.rep -= f.lost
 		if w.rep < m.p.ReputationJailPpm && !w.tomb {
 			w.jail = max(w.jail, m.h+m.p.JailBlocks)
 			f.jail = w.jail
 		}
 		for _, g := range dec.Agreeing {
-			f.heirs = append(f.heirs, numberOf(g.Worker))
+			f.beneficiaries = append(f.beneficiaries, numberOf(g.Worker))
 		}
 		m.frozen[v] = f
 	}
@@ -326,11 +326,11 @@ func (m *model) slash(sender int, dec *ledgerv1.Decision) bool {
 }
 
 func (m *model) equivocate(n int) bool {
-	p, is := m.people[n]
+	p, is := m.accounts[n]
 	if !is || p.tomb {
 		return false
 	}
-	cost := m.lose(n, m.p.SlashEquivocationPpm, m.inWindow(), m.stakes())
+	cost := m.penalize(n, m.p.SlashEquivocationPpm, m.inWindow(), m.stakes())
 	p.tomb = true
 	m.treasury += cost / 2
 	m.burned += cost - cost/2
@@ -341,17 +341,17 @@ func (m *model) equivocate(n int) bool {
 }
 
 func (m *model) void(t *ledgerv1.SlashVoid) bool {
-	voices := 0
+	approvers := 0
 	for _, s := range t.Approvals {
 		if m.validators[numberOf(s.Validator)] {
-			voices++
+			approvers++
 		}
 	}
 	n := len(m.validators)
-	b, _ := voidOf(t)
-	v := verdict{numberOf(b.Orchestrator), numberOf(b.Worker), b.Job}
+	b, _ := parseSlashVoid(t)
+	v := penaltyKey{numberOf(b.Orchestrator), numberOf(b.Worker), b.Job}
 	f, frozen := m.frozen[v]
-	if 3*voices <= 2*n && !(n <= 3 && 2*voices > n) || !frozen {
+	if 3*approvers <= 2*n && !(n <= 3 && 2*approvers > n) || !frozen {
 		return false
 	}
 	w := m.of(v.worker)
@@ -367,7 +367,7 @@ func (m *model) void(t *ledgerv1.SlashVoid) bool {
 // transact is a transaction: fee first, then all or nothing.
 func (m *model) transact(t *ledgerv1.Transaction) (*model, bool) {
 	n := numberOf(t.Sender)
-	p := m.people[n]
+	p := m.accounts[n]
 	if p == nil {
 		return m, false
 	}
@@ -386,19 +386,19 @@ func (m *model) transact(t *ledgerv1.Transaction) (*model, bool) {
 	return try, true
 }
 
-var everybody = []int{val0, val1, val2, val3, worker0, worker1, worker2, worker3, client, stranger}
+var allKeys = []int{val0, val1, val2, val3, worker0, worker1, worker2, worker3, client, unfunded}
 
 // actions are drawn so that most make sense and some are hostile.
 func drawAction(t *rapid.T) *ledgerv1.Action {
 	job := rapid.SampledFrom([]string{"j", "k", "l"}).Draw(t, "job")
-	who := func() int { return rapid.SampledFrom(everybody).Draw(t, "who") }
+	who := func() int { return rapid.SampledFrom(allKeys).Draw(t, "who") }
 	amount := func() uint64 {
 		return rapid.OneOf(rapid.Uint64Range(1, 3_000), rapid.Uint64Range(1, 3_000_000),
 			rapid.SampledFrom([]uint64{1<<64 - 1, 1 << 63, 1 << 62, 1<<62 - 1})).Draw(t, "amount")
 	}
 	fuel := rapid.SampledFrom([]uint64{right, right, right, wrong}).Draw(t, "fuel")
 	split := func(most int) *ledgerv1.Decision {
-		order := rapid.Permutation(everybody).Draw(t, "workers")
+		order := rapid.Permutation(allKeys).Draw(t, "workers")
 		good := rapid.IntRange(1, 5).Draw(t, "agreeing")
 		d := decision(job, nil)
 		for _, n := range order[:good] {
@@ -435,13 +435,13 @@ func drawAction(t *rapid.T) *ledgerv1.Action {
 		n := who()
 		return votes(n, vote(n, 1<<30, 1, "a"), vote(n, 1<<30, 1, "b"))
 	}
-	return voidFor(rapid.IntRange(val0, val3).Draw(t, "judge"), who(), job, rapid.Permutation(everybody[:4]).Draw(t, "voices")[:3]...)
+	return voidFor(rapid.IntRange(val0, val3).Draw(t, "judge"), who(), job, rapid.Permutation(allKeys[:4]).Draw(t, "voices")[:3]...)
 }
 
 // drawWork is what an honest orchestrator does: it locks, pays and has liars punished.
 func drawWork(t *rapid.T) (sender int, actions []*ledgerv1.Action) {
 	job := rapid.SampledFrom([]string{"j", "k", "l"}).Draw(t, "job")
-	order := rapid.Permutation(everybody).Draw(t, "workers")
+	order := rapid.Permutation(allKeys).Draw(t, "workers")
 	bad := order[4 : 4+rapid.IntRange(1, 2).Draw(t, "liars")]
 	d := decision(job, order[:4], bad...)
 	return rapid.IntRange(val0, val3).Draw(t, "validator"), []*ledgerv1.Action{
@@ -461,7 +461,7 @@ func TestModel(t *testing.T) {
 		for range rapid.IntRange(1, 12).Draw(t, "blocks") {
 			var txs []Checked
 			for range rapid.IntRange(0, 4).Draw(t, "transactions") {
-				sender := rapid.SampledFrom(append(everybody, val0, val0, val1, val1)).Draw(t, "sender")
+				sender := rapid.SampledFrom(append(allKeys, val0, val0, val1, val1)).Draw(t, "sender")
 				actions := make([]*ledgerv1.Action, rapid.SampledFrom([]int{1, 1, 2, 3}).Draw(t, "actions"))
 				for i := range actions {
 					actions[i] = drawAction(t)
@@ -493,11 +493,11 @@ func TestModel(t *testing.T) {
 
 func compare(t *rapid.T, s State, m *model) {
 	t.Helper()
-	for _, n := range everybody {
+	for _, n := range allKeys {
 		a, _ := s.Account(pub(n))
-		p := m.people[n]
+		p := m.accounts[n]
 		if p == nil {
-			p = &person{rep: 500_000}
+			p = &modelAccount{rep: 500_000}
 		}
 		if a.Balance != p.balance || atRisk(a) != p.risk() || a.Stake != p.stake || a.ReputationPpm != p.rep || a.JailedUntil != p.jail || a.Tombstoned != p.tomb {
 			t.Fatalf("height %d: account %d is %v, want %+v", m.h, n, a, *p)
@@ -510,7 +510,7 @@ func compare(t *rapid.T, s State, m *model) {
 	if n := len(slices.Collect(s.Accounts())); s.CountAccounts() != uint64(n) {
 		t.Fatalf("height %d: %d accounts, counted %d", m.h, n, s.CountAccounts())
 	}
-	if sum(v) != v.Total || v.Total != 4*12_000_000+4*501_000+5_000_000 {
+	if sumSupply(v) != v.Total || v.Total != 4*12_000_000+4*501_000+5_000_000 {
 		t.Fatalf("height %d: supply %v", m.h, v)
 	}
 }

@@ -26,13 +26,13 @@ func scale(a, b, c uint64) (uint64, bool) {
 }
 
 // part is floor(amount*ppm/1e6) for at most a million ppm, which always fits.
-func part(amount, ppm uint64) uint64 {
+func applyPPM(amount, ppm uint64) uint64 {
 	q, _ := scale(amount, min(ppm, million), million)
 	return q
 }
 
 // count adds to a number that is only shown, never spent.
-func count(n *uint64, by uint64) {
+func addSaturating(n *uint64, by uint64) {
 	sum, carry := bits.Add64(*n, by, 0)
 	if carry != 0 {
 		sum = math.MaxUint64
@@ -41,10 +41,10 @@ func count(n *uint64, by uint64) {
 }
 
 // later is a height some blocks on. Heights and periods are bounded, so it fits.
-func later(height, blocks uint64) uint64 { return height + blocks }
+func heightAfter(height, blocks uint64) uint64 { return height + blocks }
 
 // judged is the moving average of a reputation after one more result: a thirty-second of the way, toward zero.
-func judged(ppm uint64, right bool) uint64 {
+func nextReputation(ppm uint64, right bool) uint64 {
 	if right {
 		return ppm + (million-min(ppm, million))/32
 	}
@@ -70,5 +70,5 @@ func penalty(stake, basicPpm, factor, inWindow, all uint64) uint64 {
 	} else if related, ok := scale(inWindow, factor*million, all); ok && related < million {
 		ppm = basicPpm + related
 	}
-	return part(stake, ppm)
+	return applyPPM(stake, ppm)
 }

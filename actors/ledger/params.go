@@ -11,10 +11,10 @@ const million = 1_000_000
 
 // Bounds of parameters that have no other.
 const (
-	maxBlocks  = 1 << 32
-	maxBonus   = 9 * million // ten times the base price at most
-	maxFactor  = 1000
-	unitOfCash = million // micro-units
+	maxBlocks         = 1 << 32
+	maxBonus          = 9 * million // ten times the base price at most
+	maxFactor         = 1000
+	microUnitsPerUnit = million // micro-units
 )
 
 // DefaultParams are the rules of a chain that makes a block a second at most and is used by operators who know each other.
@@ -32,14 +32,14 @@ func DefaultParams() *ledgerv1.Params {
 		CorrelationFactor:    3,      // a third of all stake slashed in one window loses everything, as with Ethereum
 		CorrelationBlocks:    86_400, // a day: colluders act together
 
-		StakeBonusPpm: million,            // stake at most doubles the base price, or the rich would get richer
-		StakeHalf:     1_000 * unitOfCash, // stake that earns half of it: concave, so splitting a stake gains little
-		TreasuryPpm:   20_000,             // 2 % for what all use
-		Fee:           100,                // a ten thousandth: what it costs others to remember a transaction
-		SlashOnQuorum: false,              // two liars must not outvote an honest worker: the referee confirms
+		StakeBonusPpm: million,                   // stake at most doubles the base price, or the rich would get richer
+		StakeHalf:     1_000 * microUnitsPerUnit, // stake that earns half of it: concave, so splitting a stake gains little
+		TreasuryPpm:   20_000,                    // 2 % for what all use
+		Fee:           100,                       // a ten thousandth: what it costs others to remember a transaction
+		SlashOnQuorum: false,                     // two liars must not outvote an honest worker: the referee confirms
 
-		MinValidatorStake: 10_000 * unitOfCash, // what an equivocation can cost must hurt
-		ReputationJailPpm: 250_000,             // from the first 500,000: some 22 wrong results in a row
+		MinValidatorStake: 10_000 * microUnitsPerUnit, // what an equivocation can cost must hurt
+		ReputationJailPpm: 250_000,                    // from the first 500,000: some 22 wrong results in a row
 	}
 }
 
@@ -65,9 +65,9 @@ func ValidateParams(p *ledgerv1.Params) error {
 			return fmt.Errorf("%w: %s is %d, want 1 to %d", ErrParams, b.name, b.n, uint64(maxBlocks))
 		}
 	}
-	most := []struct {
-		name    string
-		n, most uint64
+	limits := []struct {
+		name      string
+		n, limits uint64
 	}{
 		{"slash_wrong_ppm", p.SlashWrongPpm, million},
 		{"slash_equivocation_ppm", p.SlashEquivocationPpm, million},
@@ -79,9 +79,9 @@ func ValidateParams(p *ledgerv1.Params) error {
 		{"min_validator_stake", p.MinValidatorStake, MaxSupply},
 		{"fee", p.Fee, MaxSupply},
 	}
-	for _, m := range most {
-		if m.n > m.most {
-			return fmt.Errorf("%w: %s is %d, want %d at most", ErrParams, m.name, m.n, m.most)
+	for _, m := range limits {
+		if m.n > m.limits {
+			return fmt.Errorf("%w: %s is %d, want %d at most", ErrParams, m.name, m.n, m.limits)
 		}
 	}
 	switch {

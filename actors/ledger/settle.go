@@ -12,26 +12,26 @@ import (
 const badEvidence = ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE
 
 func (d *draft) escrow(sender []byte, e *ledgerv1.JobEscrow) *refusal {
-	place := seal.EscrowKey(sender, e.Job)
+	trieKey := seal.EscrowKey(sender, e.Job)
 	a := d.account(sender)
 	switch {
 	case d.get(seal.SettledKey(sender, e.Job)) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED, "job %s", e.Job)
-	case d.get(place) != nil:
+	case d.get(trieKey) != nil:
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS, "job %s", e.Job)
 	case a.Balance < e.Amount:
-		return refuse(tooPoor, "balance is %d", a.Balance)
-	case !move(&d.open.pots.balances, &d.open.pots.escrows, e.Amount):
+		return refuse(insufficientBalance, "balance is %d", a.Balance)
+	case !move(&d.tx.totals.balances, &d.tx.totals.escrows, e.Amount):
 		return refuse(overflow, "escrows")
 	}
 	a.Balance -= e.Amount
-	d.set(place, encode(&ledgerv1.Escrow{Amount: e.Amount, Opened: d.height}))
+	d.set(trieKey, encode(&ledgerv1.Escrow{Amount: e.Amount, Opened: d.height}))
 	return nil
 }
 
 func (d *draft) refund(sender []byte, r *ledgerv1.Refund) *refusal {
-	place := seal.EscrowKey(sender, r.Job)
-	v := d.get(place)
+	trieKey := seal.EscrowKey(sender, r.Job)
+	v := d.get(trieKey)
 	if v == nil {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW, "job %s", r.Job)
 	}
@@ -39,25 +39,25 @@ func (d *draft) refund(sender []byte, r *ledgerv1.Refund) *refusal {
 	if e.RefundAt != 0 {
 		return refuse(forbidden, "the refund is due at %d", e.RefundAt)
 	}
-	e.RefundAt = later(d.height, d.params.ClaimBlocks)
-	d.set(place, encode(e))
-	d.at(e.RefundAt, &ledgerv1.Due{Kind: &ledgerv1.Due_Refund{Refund: &ledgerv1.DueRefund{Owner: sender, Job: r.Job}}})
+	e.RefundAt = heightAfter(d.height, d.params.ClaimBlocks)
+	d.set(trieKey, encode(e))
+	d.schedule(e.RefundAt, &ledgerv1.Due{Kind: &ledgerv1.Due_Refund{Refund: &ledgerv1.DueRefund{Owner: sender, Job: r.Job}}})
 	return nil
 }
 
 // payBack carries a refund out, unless the escrow went to workers meanwhile.
-func (d *draft) payBack(owner []byte, job string) {
-	place := seal.EscrowKey(owner, job)
-	v := d.get(place)
+func (d *draft) completeRefund(owner []byte, job string) {
+	trieKey := seal.EscrowKey(owner, job)
+	v := d.get(trieKey)
 	if v == nil {
 		return
 	}
 	e := decode(v, new(ledgerv1.Escrow))
-	if e.RefundAt == 0 || e.RefundAt > d.height || !move(&d.open.pots.escrows, &d.open.pots.balances, e.Amount) {
+	if e.RefundAt == 0 || e.RefundAt > d.height || !move(&d.tx.totals.escrows, &d.tx.totals.balances, e.Amount) {
 		return
 	}
-	give(d.account(owner), e.Amount)
-	d.set(place, nil)
+	credit(d.account(owner), e.Amount)
+	d.set(trieKey, nil)
 }
 
 // settle pays the workers of a decision out of the sender's escrow for its job.
@@ -73,7 +73,7 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	if v == nil {
 		return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW, "job %s", job)
 	}
-	if r := unfitDecision(t.Decision); r != nil {
+	if r := checkPayable(t.Decision); r != nil {
 		return r
 	}
 	rewards, total, r := d.rewards(t)
@@ -82,21 +82,21 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	}
 	e := decode(v, new(ledgerv1.Escrow))
 	if total > e.Amount {
-		return refuse(tooPoor, "%d to pay, %d in escrow", total, e.Amount)
+		return refuse(insufficientBalance, "%d to pay, %d in escrow", total, e.Amount)
 	}
 	d.pay(sender, t.Decision, rewards)
-	move(&d.open.pots.escrows, &d.open.pots.balances, e.Amount-total)
-	give(d.account(sender), e.Amount-total)
+	move(&d.tx.totals.escrows, &d.tx.totals.balances, e.Amount-total)
+	credit(d.account(sender), e.Amount-total)
 	d.set(seal.EscrowKey(sender, job), nil)
 	settled := seal.SettledKey(sender, job)
 	d.set(settled, encode(&ledgerv1.Settled{Checksum: t.Decision.Checksum, Height: d.height}))
-	d.at(later(d.height, d.params.EvidenceBlocks+1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: settled[:]}})
+	d.schedule(heightAfter(d.height, d.params.EvidenceBlocks+1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: settled[:]}})
 	return nil
 }
 
 // unfitDecision says why nobody is paid for a decision; nil if somebody is.
-func unfitDecision(dec *ledgerv1.Decision) *refusal {
-	if r := unfitAgreeing(dec); r != nil {
+func checkPayable(dec *ledgerv1.Decision) *refusal {
+	if r := checkAgreeing(dec); r != nil {
 		return r
 	}
 	switch dec.Basis {
@@ -115,19 +115,19 @@ func unfitDecision(dec *ledgerv1.Decision) *refusal {
 }
 
 // unfitAgreeing says why the agreeing results do not carry the decision; nil if they do.
-func unfitAgreeing(dec *ledgerv1.Decision) *refusal {
+func checkAgreeing(dec *ledgerv1.Decision) *refusal {
 	for i, r := range dec.Agreeing {
 		if sum := checksum(r); !bytes.Equal(sum[:], dec.Checksum) {
 			return refuse(badEvidence, "agreeing result %d has another checksum", i)
 		}
-		if among(dec.Agreeing[:i], r.Worker) {
+		if containsWorker(dec.Agreeing[:i], r.Worker) {
 			return refuse(badEvidence, "agreeing worker %x is there twice", r.Worker)
 		}
 	}
 	return nil
 }
 
-func among(results []*ledgerv1.Result, worker []byte) bool {
+func containsWorker(results []*ledgerv1.Result, worker []byte) bool {
 	for _, r := range results {
 		if bytes.Equal(r.Worker, worker) {
 			return true
@@ -159,18 +159,18 @@ func (d *draft) rewards(t *ledgerv1.Settlement) (each []uint64, total uint64, re
 
 // pay gives the rewards out. The escrow holds them.
 func (d *draft) pay(sender []byte, dec *ledgerv1.Decision, rewards []uint64) {
-	counts := light.Member(d.open.validators, sender)
+	fromValidator := light.Member(d.tx.validators, sender)
 	for i, r := range dec.Agreeing {
 		a := d.account(r.Worker)
-		cut := part(rewards[i], d.params.TreasuryPpm)
+		cut := applyPPM(rewards[i], d.params.TreasuryPpm)
 		net := rewards[i] - cut
-		move(&d.open.pots.escrows, &d.open.pots.treasury, cut)
-		move(&d.open.pots.escrows, &d.open.pots.balances, net)
-		give(a, net)
-		count(&a.Earned, net)
-		count(&a.Settled, 1)
-		if counts {
-			a.ReputationPpm = judged(a.ReputationPpm, true)
+		move(&d.tx.totals.escrows, &d.tx.totals.treasury, cut)
+		move(&d.tx.totals.escrows, &d.tx.totals.balances, net)
+		credit(a, net)
+		addSaturating(&a.Earned, net)
+		addSaturating(&a.Settled, 1)
+		if fromValidator {
+			a.ReputationPpm = nextReputation(a.ReputationPpm, true)
 		}
 	}
 }

@@ -31,85 +31,85 @@ var (
 func checkShape(a *ledgerv1.Action) error {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
-		return first(keyed(k.Transfer.GetTo()), paid(k.Transfer.GetAmount()))
+		return firstError(checkKey(k.Transfer.GetTo()), checkAmount(k.Transfer.GetAmount()))
 	case *ledgerv1.Action_StakeSet:
-		return paid(k.StakeSet.GetStake())
+		return checkAmount(k.StakeSet.GetStake())
 	case *ledgerv1.Action_Unstake:
-		return paid(k.Unstake.GetAmount())
+		return checkAmount(k.Unstake.GetAmount())
 	case *ledgerv1.Action_Unjail:
 		return nil
 	case *ledgerv1.Action_JobEscrow:
-		return first(named(k.JobEscrow.GetJob()), paid(k.JobEscrow.GetAmount()))
+		return firstError(checkJobID(k.JobEscrow.GetJob()), checkAmount(k.JobEscrow.GetAmount()))
 	case *ledgerv1.Action_TaskVerified:
 		d := k.TaskVerified.GetDecision()
-		return first(paid(k.TaskVerified.GetPrice()), decided(d), when(len(d.GetContradicted()) > 0, errSlashing))
+		return firstError(checkAmount(k.TaskVerified.GetPrice()), checkDecisionShape(d), errIf(len(d.GetContradicted()) > 0, errSlashing))
 	case *ledgerv1.Action_Refund:
 		_, ok := eventv1.DeadLetterReason_name[int32(k.Refund.GetReason())]
-		return first(named(k.Refund.GetJob()), when(!ok || k.Refund.GetReason() == 0, errReason))
+		return firstError(checkJobID(k.Refund.GetJob()), errIf(!ok || k.Refund.GetReason() == 0, errReason))
 	case *ledgerv1.Action_ConsensusMismatch:
 		d := k.ConsensusMismatch.GetDecision()
-		return first(decided(d), when(len(d.GetContradicted()) == 0, errSlashing))
+		return firstError(checkDecisionShape(d), errIf(len(d.GetContradicted()) == 0, errSlashing))
 	case *ledgerv1.Action_Equivocation:
-		return pairShape(k.Equivocation)
+		return checkEquivocationShape(k.Equivocation)
 	case *ledgerv1.Action_LogAnchor:
-		return noted(k.LogAnchor.GetCheckpoint())
+		return checkNoteSize(k.LogAnchor.GetCheckpoint())
 	case *ledgerv1.Action_ValidatorSet:
-		_, err := changeOf(k.ValidatorSet)
-		return first(approved(k.ValidatorSet.GetApprovals()), err)
+		_, err := parseValidatorChange(k.ValidatorSet)
+		return firstError(checkApprovalsShape(k.ValidatorSet.GetApprovals()), err)
 	case *ledgerv1.Action_VoidSlash:
-		_, err := voidOf(k.VoidSlash)
-		return first(approved(k.VoidSlash.GetApprovals()), err)
+		_, err := parseSlashVoid(k.VoidSlash)
+		return firstError(checkApprovalsShape(k.VoidSlash.GetApprovals()), err)
 	}
 	return errKind
 }
 
 // decided looks at the form of a decision.
-func decided(d *ledgerv1.Decision) error {
-	err := first(named(d.GetJob()), digest(d.GetModule()), digest(d.GetInput()), digest(d.GetChecksum()),
-		when(len(d.GetAgreeing()) == 0 || len(d.GetAgreeing()) > MaxResults || len(d.GetContradicted()) > MaxResults, errResults))
+func checkDecisionShape(d *ledgerv1.Decision) error {
+	err := firstError(checkJobID(d.GetJob()), checkDigest(d.GetModule()), checkDigest(d.GetInput()), checkDigest(d.GetChecksum()),
+		errIf(len(d.GetAgreeing()) == 0 || len(d.GetAgreeing()) > MaxResults || len(d.GetContradicted()) > MaxResults, errResults))
 	for _, r := range d.GetAgreeing() {
-		err = first(err, replied(r))
+		err = firstError(err, checkResultShape(r))
 	}
 	for _, r := range d.GetContradicted() {
-		err = first(err, replied(r))
+		err = firstError(err, checkResultShape(r))
 	}
 	return err
 }
 
 // replied looks at the form of a result. Its status is signed as one byte, so a larger one could be taken for another.
-func replied(r *ledgerv1.Result) error {
+func checkResultShape(r *ledgerv1.Result) error {
 	known := r.GetStatus() >= eventv1.ResultStatus_RESULT_STATUS_OK && r.GetStatus() <= eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
-	return when(!known || len(r.GetWorker()) != ed25519.PublicKeySize || len(r.GetOutput()) != sha256.Size ||
+	return errIf(!known || len(r.GetWorker()) != ed25519.PublicKeySize || len(r.GetOutput()) != sha256.Size ||
 		len(r.GetAttestation()) != ed25519.SignatureSize, errResult)
 }
 
 // pairShape looks at the form of two statements that are said to contradict each other.
-func pairShape(e *ledgerv1.Equivocation) error {
+func checkEquivocationShape(e *ledgerv1.Equivocation) error {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
-		return first(keyed(k.Votes.GetValidator()), votedFor(k.Votes.GetFirst()), votedFor(k.Votes.GetSecond()))
+		return firstError(checkKey(k.Votes.GetValidator()), checkVoteShape(k.Votes.GetFirst()), checkVoteShape(k.Votes.GetSecond()))
 	case *ledgerv1.Equivocation_Checkpoints:
-		return first(keyed(k.Checkpoints.GetOrchestrator()), noted(k.Checkpoints.GetFirst()), noted(k.Checkpoints.GetSecond()))
+		return firstError(checkKey(k.Checkpoints.GetOrchestrator()), checkNoteSize(k.Checkpoints.GetFirst()), checkNoteSize(k.Checkpoints.GetSecond()))
 	case *ledgerv1.Equivocation_Results:
 		r := k.Results
-		return first(named(r.GetJob()), digest(r.GetModule()), digest(r.GetInput()), replied(r.GetFirst()), replied(r.GetSecond()))
+		return firstError(checkJobID(r.GetJob()), checkDigest(r.GetModule()), checkDigest(r.GetInput()), checkResultShape(r.GetFirst()), checkResultShape(r.GetSecond()))
 	}
 	return errKind
 }
 
 // changeOf reads what validators approved as a change of their set.
-func changeOf(c *ledgerv1.ValidatorChange) (*ledgerv1.ValidatorChangeBody, error) {
+func parseValidatorChange(c *ledgerv1.ValidatorChange) (*ledgerv1.ValidatorChangeBody, error) {
 	b := new(ledgerv1.ValidatorChangeBody)
-	if unmarshal(c.GetBody(), b) != nil || !known(b.ProtoReflect()) || len(b.Add) > light.MaxValidators || len(b.Remove) > light.MaxValidators {
+	if unmarshal(c.GetBody(), b) != nil || !allFieldsKnown(b.ProtoReflect()) || len(b.Add) > light.MaxValidators || len(b.Remove) > light.MaxValidators {
 		return nil, errBody
 	}
 	for _, v := range b.Add {
-		if why := unfitValidator(v); why != "" {
+		if why := validatorProblem(v); why != "" {
 			return nil, fmt.Errorf("%w: %s", errBody, why)
 		}
 	}
 	for _, key := range b.Remove {
-		if keyed(key) != nil {
+		if checkKey(key) != nil {
 			return nil, errKey
 		}
 	}
@@ -117,15 +117,15 @@ func changeOf(c *ledgerv1.ValidatorChange) (*ledgerv1.ValidatorChangeBody, error
 }
 
 // voidOf reads what validators approved as the end of a penalty.
-func voidOf(v *ledgerv1.SlashVoid) (*ledgerv1.SlashVoidBody, error) {
+func parseSlashVoid(v *ledgerv1.SlashVoid) (*ledgerv1.SlashVoidBody, error) {
 	b := new(ledgerv1.SlashVoidBody)
-	if unmarshal(v.GetBody(), b) != nil || !known(b.ProtoReflect()) {
+	if unmarshal(v.GetBody(), b) != nil || !allFieldsKnown(b.ProtoReflect()) {
 		return nil, errBody
 	}
-	return b, first(keyed(b.Orchestrator), keyed(b.Worker), named(b.Job))
+	return b, firstError(checkKey(b.Orchestrator), checkKey(b.Worker), checkJobID(b.Job))
 }
 
-func approved(signatures []*ledgerv1.ValidatorSignature) error {
+func checkApprovalsShape(signatures []*ledgerv1.ValidatorSignature) error {
 	if len(signatures) < 1 || len(signatures) > light.MaxValidators {
 		return errApproval
 	}
@@ -137,17 +137,19 @@ func approved(signatures []*ledgerv1.ValidatorSignature) error {
 	return nil
 }
 
-func votedFor(v *ledgerv1.Vote) error {
-	return when(len(v.GetBlock()) != sha256.Size || len(v.GetMetadata()) != sha256.Size || len(v.GetSignature()) != ed25519.SignatureSize, errVote)
+func checkVoteShape(v *ledgerv1.Vote) error {
+	return errIf(len(v.GetBlock()) != sha256.Size || len(v.GetMetadata()) != sha256.Size || len(v.GetSignature()) != ed25519.SignatureSize, errVote)
 }
 
-func keyed(b []byte) error    { return when(len(b) != ed25519.PublicKeySize, errKey) }
-func digest(b []byte) error   { return when(len(b) != sha256.Size, errDigest) }
-func paid(n uint64) error     { return when(n == 0, errAmount) }
-func named(job string) error  { return when(len(job) < 1 || len(job) > MaxJobBytes, errJob) }
-func noted(note []byte) error { return when(len(note) < 1 || len(note) > MaxNoteBytes, errNote) }
+func checkKey(b []byte) error     { return errIf(len(b) != ed25519.PublicKeySize, errKey) }
+func checkDigest(b []byte) error  { return errIf(len(b) != sha256.Size, errDigest) }
+func checkAmount(n uint64) error  { return errIf(n == 0, errAmount) }
+func checkJobID(job string) error { return errIf(len(job) < 1 || len(job) > MaxJobBytes, errJob) }
+func checkNoteSize(note []byte) error {
+	return errIf(len(note) < 1 || len(note) > MaxNoteBytes, errNote)
+}
 
-func when(wrong bool, err error) error {
+func errIf(wrong bool, err error) error {
 	if wrong {
 		return err
 	}
@@ -155,7 +157,7 @@ func when(wrong bool, err error) error {
 }
 
 // first is the first error of several.
-func first(errs ...error) error {
+func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {
 			return err

@@ -17,10 +17,10 @@ const minMargin = 2
 
 // slash punishes the contradicted workers of a decision that the sender has settled.
 func (d *draft) slash(sender []byte, dec *ledgerv1.Decision) *refusal {
-	if r := d.mayJudge(sender); r != nil {
+	if r := d.checkMaySlash(sender); r != nil {
 		return r
 	}
-	if r := d.unfitSlash(sender, dec); r != nil {
+	if r := d.checkSlashEvidence(sender, dec); r != nil {
 		return r
 	}
 	beneficiaries := make([][]byte, len(dec.Agreeing))
@@ -29,24 +29,24 @@ func (d *draft) slash(sender []byte, dec *ledgerv1.Decision) *refusal {
 	}
 	slices.SortFunc(beneficiaries, bytes.Compare)
 	// All are measured by the window as it was before: their order does not count.
-	inWindow, all := d.open.pots.inWindow, d.open.pots.stakes
+	inWindow, all := d.tx.totals.inWindow, d.tx.totals.stakes
 	for _, r := range dec.Contradicted {
-		places := []Hash{seal.EvidenceKey(attestationID(dec.Job, r)), seal.EvidenceKey(judgementID(sender, r.Worker, dec.Job))}
-		if d.get(places[0]) != nil || d.get(places[1]) != nil {
+		evidenceKeys := []Hash{seal.EvidenceKey(attestationID(dec.Job, r)), seal.EvidenceKey(judgementID(sender, r.Worker, dec.Job))}
+		if d.get(evidenceKeys[0]) != nil || d.get(evidenceKeys[1]) != nil {
 			return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN, "result of %x for job %s", r.Worker, dec.Job)
 		}
-		d.set(places[0], seen)
-		d.set(places[1], seen)
-		d.at(later(d.height, d.params.EvidenceBlocks+1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: places[1][:]}})
+		d.set(evidenceKeys[0], marker)
+		d.set(evidenceKeys[1], marker)
+		d.schedule(heightAfter(d.height, d.params.EvidenceBlocks+1), &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: evidenceKeys[1][:]}})
 		d.freeze(sender, r.Worker, dec.Job, beneficiaries, penaltyOf(d.params, d.params.SlashWrongPpm, inWindow, all))
 	}
 	return nil
 }
 
 // mayJudge refuses those who may not punish.
-func (d *draft) mayJudge(sender []byte) *refusal {
+func (d *draft) checkMaySlash(sender []byte) *refusal {
 	switch a := d.account(sender); {
-	case !light.Member(d.open.validators, sender):
+	case !light.Member(d.tx.validators, sender):
 		return refuse(forbidden, "only a validator slashes")
 	case a.Tombstoned:
 		return refuse(forbidden, "the key has equivocated")
@@ -57,7 +57,7 @@ func (d *draft) mayJudge(sender []byte) *refusal {
 }
 
 // unfitSlash says why a decision does not show that the contradicted workers were wrong.
-func (d *draft) unfitSlash(sender []byte, dec *ledgerv1.Decision) *refusal {
+func (d *draft) checkSlashEvidence(sender []byte, dec *ledgerv1.Decision) *refusal {
 	v := d.get(seal.SettledKey(sender, dec.Job))
 	if v == nil {
 		return refuse(badEvidence, "the sender has not settled job %s", dec.Job)
@@ -71,7 +71,7 @@ func (d *draft) unfitSlash(sender []byte, dec *ledgerv1.Decision) *refusal {
 	case !dec.Referee && !d.params.SlashOnQuorum:
 		return refuse(badEvidence, "the referee has not confirmed the result")
 	}
-	if r := unfitAgreeing(dec); r != nil {
+	if r := checkAgreeing(dec); r != nil {
 		return r
 	}
 	groups := map[Hash]int{}
@@ -81,7 +81,7 @@ func (d *draft) unfitSlash(sender []byte, dec *ledgerv1.Decision) *refusal {
 		switch {
 		case bytes.Equal(sum[:], dec.Checksum):
 			return refuse(badEvidence, "contradicted result %d agrees", i)
-		case among(dec.Contradicted[:i], r.Worker) || among(dec.Agreeing, r.Worker):
+		case containsWorker(dec.Contradicted[:i], r.Worker) || containsWorker(dec.Agreeing, r.Worker):
 			return refuse(badEvidence, "worker %x is there twice", r.Worker)
 		}
 		groups[sum]++
@@ -103,38 +103,38 @@ func penaltyOf(p *ledgerv1.Params, basicPpm, inWindow, all uint64) func(*ledgerv
 // freeze takes a penalty, which is given away when the time for appeals is over.
 func (d *draft) freeze(orchestrator, worker []byte, job string, beneficiaries [][]byte, cost func(*ledgerv1.Account) uint64) {
 	a := d.account(worker)
-	p := &ledgerv1.Penalty{Amount: cost(a), Due: later(d.height, d.params.AppealBlocks), Beneficiaries: beneficiaries}
-	take(a, p.Amount)
-	move(&d.open.pots.stakes, &d.open.pots.penalties, p.Amount)
-	d.correlate(p.Amount)
-	count(&a.Contradicted, 1)
-	count(&a.Slashed, p.Amount)
+	p := &ledgerv1.Penalty{Amount: cost(a), Due: heightAfter(d.height, d.params.AppealBlocks), Beneficiaries: beneficiaries}
+	deductStake(a, p.Amount)
+	move(&d.tx.totals.stakes, &d.tx.totals.penalties, p.Amount)
+	d.addToSlashWindow(p.Amount)
+	addSaturating(&a.Contradicted, 1)
+	addSaturating(&a.Slashed, p.Amount)
 	before := a.ReputationPpm
-	a.ReputationPpm = judged(before, false)
+	a.ReputationPpm = nextReputation(before, false)
 	p.ReputationLost = before - a.ReputationPpm
 	if a.ReputationPpm < d.params.ReputationJailPpm && !a.Tombstoned {
-		a.JailedUntil = max(a.JailedUntil, later(d.height, d.params.JailBlocks))
+		a.JailedUntil = max(a.JailedUntil, heightAfter(d.height, d.params.JailBlocks))
 		p.JailedUntil = a.JailedUntil
 	}
 	d.set(seal.PenaltyKey(orchestrator, worker, job), encode(p))
-	d.at(p.Due, &ledgerv1.Due{Kind: &ledgerv1.Due_Penalty{
+	d.schedule(p.Due, &ledgerv1.Due{Kind: &ledgerv1.Due_Penalty{
 		Penalty: &ledgerv1.DuePenalty{Orchestrator: orchestrator, Worker: worker, Job: job},
 	}})
 }
 
 // correlate remembers what was slashed for as long as it makes further faults dearer.
-func (d *draft) correlate(amount uint64) {
+func (d *draft) addToSlashWindow(amount uint64) {
 	if amount == 0 {
 		return
 	}
-	count(&d.open.pots.inWindow, amount)
-	d.at(later(d.height, d.params.CorrelationBlocks), &ledgerv1.Due{Kind: &ledgerv1.Due_Unslash{Unslash: amount}})
+	addSaturating(&d.tx.totals.inWindow, amount)
+	d.schedule(heightAfter(d.height, d.params.CorrelationBlocks), &ledgerv1.Due{Kind: &ledgerv1.Due_Unslash{Unslash: amount}})
 }
 
 // execute gives a penalty away: half to those who were right, in equal parts, and the rest is burned.
-func (d *draft) execute(orchestrator, worker []byte, job string) {
-	place := seal.PenaltyKey(orchestrator, worker, job)
-	v := d.get(place)
+func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
+	trieKey := seal.PenaltyKey(orchestrator, worker, job)
+	v := d.get(trieKey)
 	if v == nil {
 		return // it was voided
 	}
@@ -145,34 +145,34 @@ func (d *draft) execute(orchestrator, worker []byte, job string) {
 	if n := uint64(len(p.Beneficiaries)); n > 0 {
 		share := p.Amount / 2 / n
 		for _, key := range p.Beneficiaries {
-			if share > 0 && move(&d.open.pots.penalties, &d.open.pots.balances, share) {
+			if share > 0 && move(&d.tx.totals.penalties, &d.tx.totals.balances, share) {
 				a := d.account(key)
-				give(a, share)
-				count(&a.Earned, share)
+				credit(a, share)
+				addSaturating(&a.Earned, share)
 				p.Amount -= share
 			}
 		}
 	}
-	move(&d.open.pots.penalties, &d.open.pots.burned, p.Amount)
-	d.set(place, nil)
+	move(&d.tx.totals.penalties, &d.tx.totals.burned, p.Amount)
+	d.set(trieKey, nil)
 }
 
 // void gives a frozen penalty back, with what else the slash took.
 func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
-	if r := d.quorum(t.Approvals); r != nil {
+	if r := d.checkQuorum(t.Approvals); r != nil {
 		return r
 	}
-	b, err := voidOf(t)
+	b, err := parseSlashVoid(t)
 	if err != nil {
 		return refuse(badEvidence, "%v", err) // Check takes none
 	}
-	place := seal.PenaltyKey(b.Orchestrator, b.Worker, b.Job)
-	v := d.get(place)
+	trieKey := seal.PenaltyKey(b.Orchestrator, b.Worker, b.Job)
+	v := d.get(trieKey)
 	if v == nil {
 		return refuse(forbidden, "no such penalty is frozen")
 	}
 	p, a := decode(v, new(ledgerv1.Penalty)), d.account(b.Worker)
-	if !move(&d.open.pots.penalties, &d.open.pots.stakes, p.Amount) {
+	if !move(&d.tx.totals.penalties, &d.tx.totals.stakes, p.Amount) {
 		return refuse(overflow, "stakes")
 	}
 	a.Stake += p.Amount
@@ -182,7 +182,7 @@ func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
 	if p.JailedUntil != 0 && p.JailedUntil == a.JailedUntil {
 		a.JailedUntil = 0
 	}
-	d.set(place, nil)
+	d.set(trieKey, nil)
 	return nil
 }
 

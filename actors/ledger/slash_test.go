@@ -9,7 +9,7 @@ import (
 )
 
 // trio are as many as must be right before one who is wrong is punished.
-var trio = []int{worker0, worker1, stranger}
+var trio = []int{worker0, worker1, unfunded}
 
 // settled is a world in which val0 has settled job j with worker0 and worker1.
 func settled(t failer, p *ledgerv1.Params) *world {
@@ -43,11 +43,11 @@ func TestSlash(t *testing.T) {
 	expect(t, "frozen", w.State.Supply().Penalties, 0)
 	w.skip(at + 6)
 	expect(t, "window", w.State.Supply().SlashedInWindow, 0)
-	code(t, w, forbidden, client, voidFor(val0, worker2, "j", val0, val1, val2))
+	expectCode(t, w, forbidden, client, voidFor(val0, worker2, "j", val0, val1, val2))
 }
 
 func TestRefusedSlashes(t *testing.T) {
-	two, three, four := []int{worker0, worker1}, trio, []int{worker0, worker1, stranger, worker3}
+	two, three, four := []int{worker0, worker1}, trio, []int{worker0, worker1, unfunded, worker3}
 	w := settled(t, shortParams())
 	w.must(val1, escrow("j", 100))
 	for name, c := range map[string]struct {
@@ -65,8 +65,8 @@ func TestRefusedSlashes(t *testing.T) {
 		"agrees":                   {badEvidence, val0, decision("j", three, worker2), func(d *ledgerv1.Decision) { d.Contradicted[0] = result("j", worker2, right) }},
 		"was right and wrong":      {badEvidence, val0, decision("j", four, worker3), nil},
 		"wrong twice":              {badEvidence, val0, decision("j", four, worker2, worker2), nil},
-		"another decided checksum": {badEvidence, val0, decision("j", three, worker2), swapped},
-		"agreeing with another":    {badEvidence, val0, decision("j", three, worker2), func(d *ledgerv1.Decision) { d.Agreeing[1] = result("j", worker1, wronger) }},
+		"another decided checksum": {badEvidence, val0, decision("j", three, worker2), swapRightAndWrong},
+		"agreeing with another":    {badEvidence, val0, decision("j", three, worker2), func(d *ledgerv1.Decision) { d.Agreeing[1] = result("j", worker1, otherWrong) }},
 	} {
 		if c.change != nil {
 			c.change(c.d)
@@ -79,7 +79,7 @@ func TestRefusedSlashes(t *testing.T) {
 }
 
 // swapped makes the wrong the right.
-func swapped(d *ledgerv1.Decision) {
+func swapRightAndWrong(d *ledgerv1.Decision) {
 	for i, r := range d.Agreeing { // a worker's slot is its number
 		d.Agreeing[i] = result("j", int(r.Slot), wrong)
 	}
@@ -89,12 +89,12 @@ func swapped(d *ledgerv1.Decision) {
 }
 
 // TestTwoLiarsWhoDiffer holds that the margin is over the largest group, not over all.
-func TestTwoLiarsWhoDiffer(t *testing.T) {
+func TestMarginIsOverLargestWrongGroup(t *testing.T) {
 	w := settled(t, shortParams())
 	d := decision("j", []int{worker0, worker1, worker3}, worker2)
-	d.Contradicted = append(d.Contradicted, result("j", stranger, wronger))
+	d.Contradicted = append(d.Contradicted, result("j", unfunded, otherWrong))
 	w.must(val0, slashFor(d))
-	expect(t, "contradicted", w.account(stranger).Contradicted, 1)
+	expect(t, "contradicted", w.account(unfunded).Contradicted, 1)
 	expect(t, "contradicted", w.account(worker2).Contradicted, 1)
 }
 
@@ -112,15 +112,15 @@ func TestResultsArePunishedOnce(t *testing.T) {
 	w := settled(t, shortParams())
 	d := decision("j", trio, worker2)
 	w.must(val0, slashFor(d))
-	code(t, w, seenEvidence, val0, slashFor(d))
+	expectCode(t, w, seenEvidence, val0, slashFor(d))
 	w.must(val1, escrow("j", 10), settle(1, decision("j", []int{worker0, worker1})))
-	code(t, w, seenEvidence, val1, slashFor(d))
+	expectCode(t, w, seenEvidence, val1, slashFor(d))
 	w.skip(w.State.Height() + 30)
 	w.must(val0, escrow("j", 10), settle(1, decision("j", []int{worker0, worker1})))
-	code(t, w, seenEvidence, val0, slashFor(d))
+	expectCode(t, w, seenEvidence, val0, slashFor(d))
 	again := decision("j", []int{worker0, worker1, val2})
 	again.Contradicted = []*ledgerv1.Result{resultFor("j", worker2, 9, 9, wrong), resultFor("j", worker3, 8, 8, wrong)}
-	again.Agreeing = append(again.Agreeing, result("j", stranger, right), result("j", client, right))
+	again.Agreeing = append(again.Agreeing, result("j", unfunded, right), result("j", client, right))
 	w.must(val0, slashFor(again)) // other lies in later rounds
 }
 
@@ -129,11 +129,11 @@ func TestOldSlash(t *testing.T) {
 	at := w.State.Height()
 	w.skip(at + 9)
 	w.must(val0, slashFor(decision("j", trio, worker2))) // in the last block
-	code(t, w, badEvidence, val0, slashFor(decision("j", trio, worker3)))
+	expectCode(t, w, badEvidence, val0, slashFor(decision("j", trio, worker3)))
 }
 
 // TestOldSlashBehindDues holds that evidence is too old even while the memory of the job waits to be cleared.
-func TestOldSlashBehindDues(t *testing.T) {
+func TestEvidenceExpiresBeforeCleanup(t *testing.T) {
 	w := settled(t, shortParams())
 	d := newDraft(w.State, w.State.Height()+11)
 	r := d.slash(pub(val0), decision("j", trio, worker2))
@@ -151,8 +151,8 @@ func TestVoid(t *testing.T) {
 	if w.account(worker2).JailedUntil != w.State.Height()+3 {
 		t.Error("not jailed")
 	}
-	code(t, w, notApproved, worker2, voidFor(val0, worker2, "j", val0, val1))
-	code(t, w, forbidden, worker2, voidFor(val1, worker2, "j", val0, val1, val3))
+	expectCode(t, w, notApproved, worker2, voidFor(val0, worker2, "j", val0, val1))
+	expectCode(t, w, forbidden, worker2, voidFor(val1, worker2, "j", val0, val1, val3))
 	w.must(worker3, voidFor(val0, worker2, "j", val1, val2, val3))
 	after := w.account(worker2)
 	before.Balance = after.Balance // fees
@@ -162,21 +162,21 @@ func TestVoid(t *testing.T) {
 	w.skip(w.State.Height() + 5)
 	expect(t, "burned", w.State.Supply().Burned, 0)
 	expect(t, "frozen", w.State.Supply().Penalties, 0)
-	code(t, w, seenEvidence, val0, slashFor(decision("j", trio, worker2)))
+	expectCode(t, w, seenEvidence, val0, slashFor(decision("j", trio, worker2)))
 }
 
 func TestJail(t *testing.T) {
 	p := shortParams()
 	p.ReputationJailPpm, p.AppealBlocks = 490_000, 1
 	w := settled(t, p)
-	code(t, w, forbidden, worker2, unjail())
-	w.must(val0, slashFor(decision("j", []int{worker0, worker1, worker3, client}, worker2, val3)), transfer(stranger, 100))
+	expectCode(t, w, forbidden, worker2, unjail())
+	w.must(val0, slashFor(decision("j", []int{worker0, worker1, worker3, client}, worker2, val3)), transfer(unfunded, 100))
 	at := w.State.Height()
-	code(t, w, inJail, worker2, unjail())
+	expectCode(t, w, inJail, worker2, unjail())
 	w.skip(at + 5)
 	w.must(val1, escrow("k", 10_000), settle(1_000, decision("k", []int{worker2, val3})))
 	expect(t, "earned without bonus", w.account(worker2).Earned, 980)
-	code(t, w, inJail, val3, slashFor(decision("k", []int{worker2, worker1, client}, worker0)))
+	expectCode(t, w, inJail, val3, slashFor(decision("k", []int{worker2, worker1, client}, worker0)))
 	w.must(worker2, unjail())
 	w.must(val1, escrow("l", 10_000), settle(1_000, decision("l", []int{worker2, val3})))
 	if earned := w.account(worker2).Earned - 980; earned <= 980 {
@@ -205,8 +205,8 @@ func TestOrderOfResults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(order []int) [3]Hash {
 			w := newWorld(t, shortParams())
-			pay := decision("j", []int{worker0, worker1, worker3, client, stranger})
-			bad := decision("j", []int{worker0, worker1, worker3, client, stranger}, worker2, val2, val3)
+			pay := decision("j", []int{worker0, worker1, worker3, client, unfunded})
+			bad := decision("j", []int{worker0, worker1, worker3, client, unfunded}, worker2, val2, val3)
 			shuffled := func(rs []*ledgerv1.Result) (out []*ledgerv1.Result) {
 				for _, i := range order {
 					if i < len(rs) {
@@ -218,18 +218,18 @@ func TestOrderOfResults(t *testing.T) {
 			pay.Agreeing, bad.Agreeing, bad.Contradicted = shuffled(pay.Agreeing), shuffled(bad.Agreeing), shuffled(bad.Contradicted)
 			d := newDraft(w.State, 1)
 			for _, a := range []*ledgerv1.Action{escrow("j", 1_000_000), settle(12_345, pay), slashFor(bad)} {
-				if r := d.act(pub(val0), a); r != nil {
+				if r := d.executeAction(pub(val0), a); r != nil {
 					t.Fatalf("%v", r)
 				}
 			}
-			d.keep()
+			d.commitTx()
 			accounts := newDraft(w.State, 1)
-			for _, n := range []int{val0, val2, val3, worker0, worker1, worker2, worker3, client, stranger} {
+			for _, n := range []int{val0, val2, val3, worker0, worker1, worker2, worker3, client, unfunded} {
 				*accounts.account(pub(n)) = *cloneAccount(d.account(pub(n)))
 			}
-			accounts.keep()
-			accounts.block.pots = d.block.pots
-			s, err := accounts.close()
+			accounts.commitTx()
+			accounts.block.totals = d.block.totals
+			s, err := accounts.finish()
 			if err != nil {
 				t.Fatalf("%v", err)
 			}
@@ -267,13 +267,13 @@ func TestEquivocations(t *testing.T) {
 					t.Error("still a validator")
 				}
 			}
-			code(t, w, seenEvidence, client, c.action)
-			code(t, w, forbidden, c.accused, stakeSet(3_000_000))
+			expectCode(t, w, seenEvidence, client, c.action)
+			expectCode(t, w, forbidden, c.accused, stakeSet(3_000_000))
 			w.must(client, transfer(c.accused, 100_000))
-			code(t, w, forbidden, c.accused, escrow("j", 100), settle(1, decision("j", []int{worker0, worker2})))
-			code(t, w, forbidden, c.accused, slashFor(decision("j", []int{worker0, worker2}, worker3)))
+			expectCode(t, w, forbidden, c.accused, escrow("j", 100), settle(1, decision("j", []int{worker0, worker2})))
+			expectCode(t, w, forbidden, c.accused, slashFor(decision("j", []int{worker0, worker2}, worker3)))
 			back := &ledgerv1.ValidatorChangeBody{Version: w.State.Validators().Version + 1, Add: []*ledgerv1.Validator{{Key: pub(c.accused)}}}
-			code(t, w, forbidden, client, change(back, val0, val1, val2, val3))
+			expectCode(t, w, forbidden, client, change(back, val0, val1, val2, val3))
 		})
 	}
 }
@@ -289,7 +289,7 @@ func TestRefusedEquivocations(t *testing.T) {
 		"another view":          {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 19, 2, "b"))},
 		"another height":        {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 18, 1, "b"))},
 		"old votes":             {oldEvidence, votes(val1, vote(val1, 9, 1, "a"), vote(val1, 9, 1, "b"))},
-		"votes of nobody":       {forbidden, votes(stranger, vote(stranger, 30, 1, "a"), vote(stranger, 30, 1, "b"))},
+		"votes of nobody":       {forbidden, votes(unfunded, vote(unfunded, 30, 1, "a"), vote(unfunded, 30, 1, "b"))},
 		"another size":          {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 6, 2))},
 		"another origin":        {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "lag", 5, 2))},
 		"same root":             {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 5, 1))},
@@ -318,5 +318,5 @@ func TestLastValidatorStays(t *testing.T) {
 	if v := w.State.Validators(); v.Version != 4 || len(v.Validators) != 1 {
 		t.Fatalf("validators %v", v)
 	}
-	w.must(client, transfer(stranger, 1))
+	w.must(client, transfer(unfunded, 1))
 }

@@ -24,7 +24,7 @@ func (s State) Chunks() func(yield func(*ledgerv1.SnapshotChunk) bool) {
 		chunk := new(ledgerv1.SnapshotChunk)
 		const frame = 16 // the chunk's number
 		size := frame
-		for place, value := range s.trie.All(Hash{}) {
+		for trieKey, value := range s.trie.All(Hash{}) {
 			n := entrySize(value)
 			if size+n > MaxChunkBytes {
 				if !yield(chunk) {
@@ -33,7 +33,7 @@ func (s State) Chunks() func(yield func(*ledgerv1.SnapshotChunk) bool) {
 				chunk, size = &ledgerv1.SnapshotChunk{Chunk: chunk.Chunk + 1}, frame
 			}
 			size += n
-			chunk.Entries = append(chunk.Entries, &ledgerv1.SnapshotEntry{Key: place[:], Value: value})
+			chunk.Entries = append(chunk.Entries, &ledgerv1.SnapshotEntry{Key: trieKey[:], Value: value})
 		}
 		yield(chunk)
 	}
@@ -47,12 +47,12 @@ func entrySize(value []byte) int {
 
 // Import makes a state of the chunks of a snapshot. It is used by one goroutine, once.
 type Import struct {
-	header *ledgerv1.Header
-	head   Hash
-	trie   trie.Trie
-	last   []byte
-	chunks uint32
-	people uint64
+	header      *ledgerv1.Header
+	head        Hash
+	trie        trie.Trie
+	last        []byte
+	chunks      uint32
+	numAccounts uint64
 }
 
 // NewImport begins with the header of the block that the snapshot follows. The caller MUST have verified its certificate,
@@ -81,7 +81,7 @@ func (i *Import) Add(c *ledgerv1.SnapshotChunk) error {
 		changes[n] = trie.Change{Key: Hash(e.Key), Value: e.Value}
 		i.last = e.Key
 		if isAccount(Hash(e.Key), e.Value) {
-			i.people++
+			i.numAccounts++
 		}
 	}
 	i.trie = i.trie.Update(changes)
@@ -95,17 +95,17 @@ func (i *Import) Finish() (State, error) {
 		return State{}, fmt.Errorf("%w: root is %x, want %x", ErrSnapshot, root, i.header.State)
 	}
 	s := State{
-		chain: i.header.ChainId, height: i.header.Height, head: i.head, timeUs: i.header.TimeUs, trie: i.trie, people: i.people,
+		chain: i.header.ChainId, height: i.header.Height, head: i.head, timeUs: i.header.TimeUs, trie: i.trie, numAccounts: i.numAccounts,
 	}
-	s.params = held[ledgerv1.Params](s, seal.ParamsKey())
-	s.validators = held[ledgerv1.ValidatorSet](s, seal.ValidatorsKey())
-	s.supply = held[ledgerv1.Supply](s, seal.SupplyKey())
+	s.params = lookup[ledgerv1.Params](s, seal.ParamsKey())
+	s.validators = lookup[ledgerv1.ValidatorSet](s, seal.ValidatorsKey())
+	s.supply = lookup[ledgerv1.Supply](s, seal.SupplyKey())
 	switch {
 	case ValidateParams(s.params) != nil:
 		return State{}, fmt.Errorf("%w: parameters", ErrSnapshot)
 	case len(s.validators.GetValidators()) < 1 || len(s.validators.Validators) > light.MaxValidators:
 		return State{}, fmt.Errorf("%w: validators", ErrSnapshot)
-	case s.supply.GetTotal() == 0 || s.supply.Total > MaxSupply || sum(s.supply) != s.supply.Total:
+	case s.supply.GetTotal() == 0 || s.supply.Total > MaxSupply || sumSupply(s.supply) != s.supply.Total:
 		return State{}, fmt.Errorf("%w: money", ErrSnapshot)
 	}
 	return s, nil

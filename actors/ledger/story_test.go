@@ -23,7 +23,7 @@ const (
 )
 
 // code executes one transaction and compares what became of it.
-func code(t *testing.T, w *world, want ledgerv1.ReceiptCode, sender int, actions ...*ledgerv1.Action) {
+func expectCode(t *testing.T, w *world, want ledgerv1.ReceiptCode, sender int, actions ...*ledgerv1.Action) {
 	t.Helper()
 	if r := w.block(w.tx(sender, actions...))[0]; r.Code != want {
 		t.Errorf("receipt is %v (%s), want %v", r.Code, r.Detail, want)
@@ -32,20 +32,20 @@ func code(t *testing.T, w *world, want ledgerv1.ReceiptCode, sender int, actions
 
 func TestTransfer(t *testing.T) {
 	w := newWorld(t, shortParams())
-	w.must(client, transfer(stranger, 400))
+	w.must(client, transfer(unfunded, 400))
 	expect(t, "client", w.account(client).Balance, 5_000_000-400-10)
-	expect(t, "stranger", w.account(stranger).Balance, 400)
+	expect(t, "stranger", w.account(unfunded).Balance, 400)
 	expect(t, "treasury", w.State.Supply().Treasury, 10)
-	code(t, w, tooPoor, stranger, transfer(client, 391))
-	expect(t, "stranger, who has paid a fee", w.account(stranger).Balance, 390)
-	w.must(stranger, transfer(stranger, 380))
-	expect(t, "stranger, who paid himself", w.account(stranger).Balance, 380)
-	code(t, w, tooPoor, stranger, transfer(client, 370), transfer(client, 1))
-	expect(t, "stranger, of whose two transfers one was too much", w.account(stranger).Balance, 370)
-	w.must(stranger, transfer(client, 355))
-	code(t, w, tooPoor, stranger, transfer(client, 1))
-	expect(t, "stranger, who could not pay the whole fee", w.account(stranger).Balance, 0)
-	code(t, w, tooPoor, 31, transfer(client, 1))
+	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 391))
+	expect(t, "stranger, who has paid a fee", w.account(unfunded).Balance, 390)
+	w.must(unfunded, transfer(unfunded, 380))
+	expect(t, "stranger, who paid himself", w.account(unfunded).Balance, 380)
+	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 370), transfer(client, 1))
+	expect(t, "stranger, of whose two transfers one was too much", w.account(unfunded).Balance, 370)
+	w.must(unfunded, transfer(client, 355))
+	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 1))
+	expect(t, "stranger, who could not pay the whole fee", w.account(unfunded).Balance, 0)
+	expectCode(t, w, insufficientBalance, 31, transfer(client, 1))
 	if _, known := w.State.Account(pub(31)); known {
 		t.Error("somebody who has nothing got an account by failing")
 	}
@@ -56,8 +56,8 @@ func TestStake(t *testing.T) {
 	w.must(client, stakeSet(1_000))
 	w.must(client, stakeSet(900)) // it is that high
 	expect(t, "stake", w.account(client).Stake, 1_000)
-	code(t, w, tooPoor, client, stakeSet(1<<63))
-	code(t, w, noStake, client, unstake(1_001))
+	expectCode(t, w, insufficientBalance, client, stakeSet(1<<63))
+	expectCode(t, w, noStake, client, unstake(1_001))
 	w.must(client, unstake(400), unstake(100))
 	at := w.State.Height()
 	a := w.account(client)
@@ -70,7 +70,7 @@ func TestStake(t *testing.T) {
 	w.skip(at + 12)
 	expect(t, "balance after the release", w.account(client).Balance, before+500)
 	expect(t, "unbonding", uint64(len(w.account(client).Unbonding)), 0)
-	code(t, w, forbidden, val0, unstake(1_000_001))
+	expectCode(t, w, forbidden, val0, unstake(1_000_001))
 	w.must(val0, unstake(1_000_000))
 }
 
@@ -81,7 +81,7 @@ func TestUnbondingIsBounded(t *testing.T) {
 	for range MaxUnbonding {
 		w.must(worker0, unstake(1))
 	}
-	code(t, w, outside, worker0, unstake(1))
+	expectCode(t, w, outOfRange, worker0, unstake(1))
 	w.skip(200)
 	expect(t, "balance", w.account(worker0).Balance, 1_000-10*(MaxUnbonding+1)+MaxUnbonding)
 }
@@ -90,22 +90,22 @@ func TestSettlement(t *testing.T) {
 	w := newWorld(t, shortParams())
 	before := w.account(val0).Balance
 	w.must(val0, escrow("j", 10_000))
-	code(t, w, twiceEscrow, val0, escrow("j", 1))
-	code(t, w, tooPoor, val0, escrow("k", 1<<62))
-	d := decision("j", []int{worker0, stranger})
-	code(t, w, noEscrow, val1, settle(1_000, d))
+	expectCode(t, w, twiceEscrow, val0, escrow("j", 1))
+	expectCode(t, w, insufficientBalance, val0, escrow("k", 1<<62))
+	d := decision("j", []int{worker0, unfunded})
+	expectCode(t, w, noEscrow, val1, settle(1_000, d))
 	w.must(val0, settle(1_000, d))
 	// worker0's stake is stake_half: half of the bonus. 2 % of each go to the treasury.
 	expect(t, "worker0", w.account(worker0).Balance, 1_000+1_470)
-	expect(t, "stranger", w.account(stranger).Balance, 980)
+	expect(t, "stranger", w.account(unfunded).Balance, 980)
 	expect(t, "val0", w.account(val0).Balance, before-4*10-2_500)
 	expect(t, "escrows", w.State.Supply().Escrows, 0)
 	expect(t, "treasury", w.State.Supply().Treasury, 50+5*10)
-	expect(t, "reputation", w.account(stranger).ReputationPpm, 500_000+500_000/32)
-	expect(t, "settled", w.account(stranger).Settled, 1)
-	expect(t, "earned", w.account(stranger).Earned, 980)
-	code(t, w, twiceSettled, val0, settle(1_000, d))
-	code(t, w, twiceSettled, val0, escrow("j", 10))
+	expect(t, "reputation", w.account(unfunded).ReputationPpm, 500_000+500_000/32)
+	expect(t, "settled", w.account(unfunded).Settled, 1)
+	expect(t, "earned", w.account(unfunded).Earned, 980)
+	expectCode(t, w, twiceSettled, val0, settle(1_000, d))
+	expectCode(t, w, twiceSettled, val0, escrow("j", 10))
 	if w.State.Settled(pub(val0), "j") == nil {
 		t.Error("not remembered")
 	}
@@ -124,7 +124,7 @@ func TestRefusedSettlements(t *testing.T) {
 		price  uint64
 		change func(*ledgerv1.Decision)
 	}{
-		"dearer than the escrow":   {tooPoor, 5_000, func(*ledgerv1.Decision) {}},
+		"dearer than the escrow":   {insufficientBalance, 5_000, func(*ledgerv1.Decision) {}},
 		"reward overflows":         {overflow, 1<<64 - 1, func(*ledgerv1.Decision) {}},
 		"sum overflows":            {overflow, MaxSupply / 2, func(*ledgerv1.Decision) {}},
 		"quorum of one":            {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing = d.Agreeing[:1] }},
@@ -148,7 +148,7 @@ func TestRefusedSettlements(t *testing.T) {
 }
 
 // TestStrangersPay holds that anybody may pay, but that only validators' payments make a reputation.
-func TestStrangersPay(t *testing.T) {
+func TestNonValidatorPaymentKeepsReputation(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.must(client, escrow("j", 10_000), settle(1_000, decision("j", []int{worker0, worker1})))
 	expect(t, "reputation", w.account(worker0).ReputationPpm, FirstReputation)
@@ -159,12 +159,12 @@ func TestRefund(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.must(val0, escrow("j", 1_000), escrow("k", 1_000))
 	before := w.account(val0).Balance
-	code(t, w, noEscrow, val0, refund("l"))
-	code(t, w, noEscrow, val1, refund("j"))
+	expectCode(t, w, noEscrow, val0, refund("l"))
+	expectCode(t, w, noEscrow, val1, refund("j"))
 	w.must(val0, refund("j"), refund("k"))
 	at := w.State.Height()
-	code(t, w, forbidden, val0, refund("j"))
-	w.must(val0, settle(100, decision("k", []int{stranger, 31}))) // a settlement wins until then
+	expectCode(t, w, forbidden, val0, refund("j"))
+	w.must(val0, settle(100, decision("k", []int{unfunded, 31}))) // a settlement wins until then
 	w.skip(at + 2)
 	if w.State.Escrow(pub(val0), "j") == nil {
 		t.Error("paid back too early")
@@ -180,10 +180,10 @@ func TestRefund(t *testing.T) {
 func TestAnchors(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.must(val0, anchorOf(head(val0, "log", 5, 1)))
-	code(t, w, outside, val0, anchorOf(head(val0, "log", 5, 1)))
-	code(t, w, outside, val0, anchorOf(head(val0, "log", 4, 1)))
-	code(t, w, contradicts, val0, anchorOf(head(val0, "log", 5, 2)))
-	code(t, w, forbidden, val0, anchorOf(head(val0, "other", 9, 2)))
+	expectCode(t, w, outOfRange, val0, anchorOf(head(val0, "log", 5, 1)))
+	expectCode(t, w, outOfRange, val0, anchorOf(head(val0, "log", 4, 1)))
+	expectCode(t, w, contradicts, val0, anchorOf(head(val0, "log", 5, 2)))
+	expectCode(t, w, forbidden, val0, anchorOf(head(val0, "other", 9, 2)))
 	w.must(val0, anchorOf(head(val0, "log", 6, 2)))
 	a := w.State.Anchor(pub(val0))
 	if a.Size != 6 || a.Origin != "log" || a.Root[0] != 2 || a.Height != w.State.Height() {
@@ -193,37 +193,37 @@ func TestAnchors(t *testing.T) {
 		t.Error("another's anchor")
 	}
 	// The refused one stands in a block, so anybody can hold it against its signer.
-	w.must(stranger2(w), checkpoints(val0, head(val0, "log", 5, 1), head(val0, "log", 5, 2)))
-	code(t, w, forbidden, val0, anchorOf(head(val0, "log", 7, 2)))
+	w.must(fundedReporter(w), checkpoints(val0, head(val0, "log", 5, 1), head(val0, "log", 5, 2)))
+	expectCode(t, w, forbidden, val0, anchorOf(head(val0, "log", 7, 2)))
 }
 
 // stranger2 is somebody with a little money for fees.
-func stranger2(w *world) int {
-	w.must(client, transfer(stranger, 10_000))
-	return stranger
+func fundedReporter(w *world) int {
+	w.must(client, transfer(unfunded, 10_000))
+	return unfunded
 }
 
 func TestValidatorChange(t *testing.T) {
 	w := newWorld(t, shortParams())
 	join := &ledgerv1.Validator{Key: pub(client), Name: "c"}
 	b := &ledgerv1.ValidatorChangeBody{Version: 2, Add: []*ledgerv1.Validator{join}}
-	code(t, w, noStake, client, change(b, val0, val1, val2))
+	expectCode(t, w, noStake, client, change(b, val0, val1, val2))
 	w.must(client, stakeSet(1_000_000))
-	code(t, w, notApproved, client, change(b, val0, val1))
-	code(t, w, notApproved, client, change(b, val0, val1, val1, stranger))
+	expectCode(t, w, notApproved, client, change(b, val0, val1))
+	expectCode(t, w, notApproved, client, change(b, val0, val1, val1, unfunded))
 	b.Version = 3
-	code(t, w, wrongVersion, client, change(b, val0, val1, val2))
+	expectCode(t, w, wrongVersion, client, change(b, val0, val1, val2))
 	b.Version = 2
 	w.must(client, change(b, val2, val0, val1))
 	if n := len(w.State.Validators().Validators); n != 5 || w.State.Validators().Version != 2 {
 		t.Fatalf("%d validators of version %d", n, w.State.Validators().Version)
 	}
-	code(t, w, wrongVersion, client, change(b, val2, val0, val1, val3))
+	expectCode(t, w, wrongVersion, client, change(b, val2, val0, val1, val3))
 	three := &ledgerv1.ValidatorChangeBody{Version: 3, Remove: [][]byte{pub(val0), pub(val1)}}
-	code(t, w, outside, client, change(three, val0, val1, val2, val3))
-	code(t, w, forbidden, client, change(&ledgerv1.ValidatorChangeBody{Version: 3, Remove: [][]byte{pub(stranger)}}, val0, val1, val2, val3))
+	expectCode(t, w, outOfRange, client, change(three, val0, val1, val2, val3))
+	expectCode(t, w, forbidden, client, change(&ledgerv1.ValidatorChangeBody{Version: 3, Remove: [][]byte{pub(unfunded)}}, val0, val1, val2, val3))
 	twins := &ledgerv1.ValidatorChangeBody{Version: 3, Add: []*ledgerv1.Validator{{Key: pub(client), Peer: []byte{byte(val3)}}}}
-	code(t, w, outside, client, change(twins, val0, val1, val2, val3))
+	expectCode(t, w, outOfRange, client, change(twins, val0, val1, val2, val3))
 	moved := &ledgerv1.ValidatorChangeBody{
 		Version: 3, Add: []*ledgerv1.Validator{{Key: pub(client), Name: "d"}}, Remove: [][]byte{pub(val0)},
 	}
@@ -236,17 +236,17 @@ func TestValidatorChange(t *testing.T) {
 	w.must(val0, unstake(2_000_000)) // it has left: nothing holds its stake
 }
 
-func TestFrames(t *testing.T) {
+func TestExpiryAndReplayProtection(t *testing.T) {
 	w := newWorld(t, shortParams())
-	a := w.txUntil(client, 1, transfer(stranger, 1))
-	b := w.txUntil(client, 21, transfer(stranger, 1))
-	far := w.txUntil(client, 22, transfer(stranger, 1))
-	poor := w.tx(stranger, transfer(client, 1))
-	if w.State.Screen(a) != ok || w.State.Screen(far) != outside || w.State.Screen(poor) != tooPoor {
+	a := w.txUntil(client, 1, transfer(unfunded, 1))
+	b := w.txUntil(client, 21, transfer(unfunded, 1))
+	far := w.txUntil(client, 22, transfer(unfunded, 1))
+	poor := w.tx(unfunded, transfer(client, 1))
+	if w.State.Screen(a) != ok || w.State.Screen(far) != outOfRange || w.State.Screen(poor) != insufficientBalance {
 		t.Error("screened wrongly")
 	}
 	got := w.block(a, a, b, far)
-	for i, want := range []ledgerv1.ReceiptCode{ok, replayed, ok, outside} {
+	for i, want := range []ledgerv1.ReceiptCode{ok, replayed, ok, outOfRange} {
 		if got[i].Code != want {
 			t.Errorf("transaction %d: %v, want %v", i, got[i].Code, want)
 		}

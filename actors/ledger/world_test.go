@@ -28,7 +28,7 @@ const (
 	val0, val1, val2, val3             = 0, 1, 2, 3
 	worker0, worker1, worker2, worker3 = 10, 11, 12, 13
 	client                             = 20
-	stranger                           = 30
+	unfunded                           = 30
 )
 
 var keyring = map[int]ed25519.PrivateKey{}
@@ -206,7 +206,7 @@ func resultFor(job string, worker int, slot uint32, token, fuel uint64) *ledgerv
 	}
 }
 
-const right, wrong, wronger = 7, 8, 9 // fuel
+const right, wrong, otherWrong = 7, 8, 9 // fuel
 
 // decision is what the referee confirmed: some workers were right, some were wrong.
 func decision(job string, good []int, bad ...int) *ledgerv1.Decision {

@@ -41,19 +41,19 @@ func Decode(encoded []byte) (*ledgerv1.Claim, error) {
 // ones that the claim's changes go on from. An error, which is one of the package's, says why it proves nothing. The
 // client stays as it is.
 func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
-	worker, at, result, err := receipt(c)
+	worker, at, result, err := verifyReceipt(c)
 	if err != nil {
 		return Verdict{}, err
 	}
-	tx, settlement, err := settlementOf(c, client.Chain, result.Job)
+	tx, settlement, err := verifySettlement(c, client.Chain, result.Job)
 	if err != nil {
 		return Verdict{}, err
 	}
-	h, err := block(c, client)
+	h, err := verifyBlock(c, client)
 	if err != nil {
 		return Verdict{}, err
 	}
-	if err := included(c, h, tx.ID()); err != nil {
+	if err := verifyInclusion(c, h, tx.ID()); err != nil {
 		return Verdict{}, err
 	}
 	if fate := Judge(worker, result, settlement.Decision); fate != LeftOut {
@@ -71,7 +71,7 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 }
 
 // receipt is the result that the claim is about, as the orchestrator signed it.
-func receipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.RecordedResult, err error) {
+func verifyReceipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.RecordedResult, err error) {
 	if len(c.GetOrchestrator()) != ed25519.PublicKeySize {
 		return nil, 0, nil, fmt.Errorf("%w: key of %d bytes", ErrMalformed, len(c.GetOrchestrator()))
 	}
@@ -86,7 +86,7 @@ func receipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.Recorded
 }
 
 // settlementOf is the orchestrator's settlement of a job, with every signature in it checked.
-func settlementOf(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, s *ledgerv1.Settlement, err error) {
+func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, s *ledgerv1.Settlement, err error) {
 	tx, err = ledger.Check(chain, c.Transaction)
 	if err != nil {
 		return tx, nil, fmt.Errorf("%w: %w", ErrSettlement, err)
@@ -106,7 +106,7 @@ func settlementOf(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, s *l
 }
 
 // block is the header, which a quorum of the validators agreed on that the changes lead to.
-func block(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, error) {
+func verifyBlock(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, error) {
 	if len(c.Changes) > MaxChanges {
 		return nil, fmt.Errorf("%w: %d changes of validators", ErrMalformed, len(c.Changes))
 	}
@@ -133,7 +133,7 @@ func block(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, error) {
 }
 
 // included holds that the block has the transaction, and that it was carried out: failed ones are in blocks too.
-func included(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) error {
+func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) error {
 	r := new(ledgerv1.Receipt)
 	if len(c.Receipt) > maxReceiptBytes || proto.Unmarshal(c.Receipt, r) != nil {
 		return fmt.Errorf("%w: receipt of the transaction", ErrMalformed)
@@ -141,10 +141,10 @@ func included(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) error {
 	if c.Size > ledger.MaxBlockTransactions || c.Index >= c.Size {
 		return fmt.Errorf("%w: transaction %d of %d", ErrMalformed, c.Index, c.Size)
 	}
-	if err := leads(c.TransactionPath, c, h.Transactions, c.Transaction); err != nil {
+	if err := verifyMerklePath(c.TransactionPath, c, h.Transactions, c.Transaction); err != nil {
 		return err
 	}
-	if err := leads(c.ReceiptPath, c, h.Results, c.Receipt); err != nil {
+	if err := verifyMerklePath(c.ReceiptPath, c, h.Results, c.Receipt); err != nil {
 		return fmt.Errorf("its receipt: %w", err)
 	}
 	if !bytes.Equal(r.Transaction, id[:]) {
@@ -157,7 +157,7 @@ func included(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) error {
 }
 
 // leads holds that an entry lies at the claim's index under a root (RFC 6962).
-func leads(path [][]byte, c *ledgerv1.Claim, root, entry []byte) error {
+func verifyMerklePath(path [][]byte, c *ledgerv1.Claim, root, entry []byte) error {
 	if len(path) > maxPath {
 		return fmt.Errorf("%w: path of %d", ErrMalformed, len(path))
 	}

@@ -50,12 +50,12 @@ const (
 	Crowded
 )
 
-var fates = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out"}
+var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out"}
 
 // String names the fate.
 func (f Fate) String() string {
-	if int(f) < len(fates) {
-		return fates[f]
+	if int(f) < len(fateNames) {
+		return fateNames[f]
 	}
 	return "unknown"
 }

@@ -17,7 +17,7 @@ import (
 const right, wrong = 100, 200 // fuel, and so the checksum
 
 // cheat settles job "j" without worker 12, wherever in the block, and returns what proves it.
-func cheat(t failer, validators, before, after int) (*world, Evidence) {
+func omitWorker(t failer, validators, before, after int) (*world, Evidence) {
 	w := newWorld(t, validators)
 	var txs [][]byte
 	for range before {
@@ -31,13 +31,13 @@ func cheat(t failer, validators, before, after int) (*world, Evidence) {
 	return w, w.evidence(0, receiptOf(0, 12, right, "other", "j"), before)
 }
 
-func TestAWorkerThatIsLeftOutProvesIt(t *testing.T) {
+func TestOmittedWorkerCanProveClaim(t *testing.T) {
 	for _, validators := range []int{1, 4, 7} {
 		for before := range 4 {
 			for after := range 4 {
-				w, e := cheat(t, validators, before, after)
+				w, e := omitWorker(t, validators, before, after)
 				e.Result = 1
-				v, err := Check(w.claim(e), w.begin)
+				v, err := Check(w.claim(e), w.genesisClient)
 				if err != nil {
 					t.Fatalf("%d validators, %d before, %d after: %v", validators, before, after, err)
 				}
@@ -60,7 +60,7 @@ func TestClaimsFollowTheValidators(t *testing.T) {
 	w.replace(1, 6)
 	w.block(w.settle(0, decision("j", right, 10)))
 	e := w.evidence(0, receiptOf(0, 12, right, "j"), 0)
-	if _, err := Check(w.claim(e), w.begin); err != nil {
+	if _, err := Check(w.claim(e), w.genesisClient); err != nil {
 		t.Fatal(err)
 	}
 	all := e.Changes
@@ -78,7 +78,7 @@ func TestClaimsFollowTheValidators(t *testing.T) {
 		"one is no one": {[]*ledgerv1.ValidatorsProof{nil}, ErrBlock},
 	} {
 		e.Changes = c.changes
-		if _, err := Check(w.claim(e), w.begin); !errors.Is(err, c.want) {
+		if _, err := Check(w.claim(e), w.genesisClient); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
@@ -89,8 +89,8 @@ func TestClaimsFollowTheValidators(t *testing.T) {
 	}
 }
 
-func TestClaimsThatProveNothing(t *testing.T) {
-	w, e := cheat(t, 4, 1, 1)
+func TestInvalidClaimsAreRejected(t *testing.T) {
+	w, e := omitWorker(t, 4, 1, 1)
 	honest := w.settle(0, decision("k", right, 12, 13))
 	again := w.settle(0, decision("j", right, 10, 13))
 	requeued := decision("r", right, 13, 14)
@@ -105,9 +105,9 @@ func TestClaimsThatProveNothing(t *testing.T) {
 		w.settle(0, decision("full", right, many...)))
 	last := func(r *workerv1.Receipts, index int) Evidence { return w.evidence(0, r, index) }
 	for name, c := range map[string]struct {
-		e    Evidence
-		spot func(*ledgerv1.Claim)
-		want error
+		e      Evidence
+		tamper func(*ledgerv1.Claim)
+		want   error
 	}{
 		"sound":                          {e: last(receiptOf(0, 12, right, "l"), 4)},
 		"paid":                           {e: last(receiptOf(0, 12, right, "k"), 0), want: ErrUnfounded},
@@ -121,39 +121,39 @@ func TestClaimsThatProveNothing(t *testing.T) {
 		"settled by another":             {e: last(receiptOf(0, 12, right, "m"), 2), want: ErrSettlement},
 		"recorded by another":            {e: last(receiptOf(1, 12, right, "j"), 0), want: ErrReceipt},
 		"both by another, key of one":    {e: w.evidence(1, receiptOf(1, 12, right, "j"), 0), want: ErrSettlement},
-		"another result of the receipt":  {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Result = 1 }, want: ErrMalformed},
-		"another action":                 {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Action = 0 }, want: ErrSettlement},
-		"an action that is not there":    {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Action = 2 }, want: ErrMalformed},
-		"another place":                  {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Index = 1 }, want: ErrInclusion},
-		"a place outside":                {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Index = c.Size }, want: ErrMalformed},
-		"a block of another size":        {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Size = 1 }, want: ErrInclusion},
-		"no orchestrator":                {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Orchestrator = nil }, want: ErrMalformed},
-		"no certificate":                 {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Certificate = nil }, want: ErrBlock},
-		"no header":                      {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Header = nil }, want: ErrBlock},
-		"no paths":                       {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.TransactionPath = nil }, want: ErrInclusion},
-		"a receipt that is not there":    {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.ReceiptPath = nil }, want: ErrInclusion},
-		"a hash of another length":       {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.TransactionPath[0] = []byte{1} }, want: ErrMalformed},
-		"certificate of another block":   {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.blocks[0].Certificate) }, want: ErrBlock},
-		"too few validators":             {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1)) }, want: ErrBlock},
-		"strangers for validators":       {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1, 9)) }, want: ErrBlock},
-		"receipt of another transaction": {e: last(receiptOf(0, 11, right, "k"), 0), spot: func(c *ledgerv1.Claim) { c.Receipt = encoded(t, w.receipts[1][2]) }, want: ErrInclusion},
-		"success for the failed one": {e: last(receiptOf(0, 12, right, "j"), 1), spot: func(c *ledgerv1.Claim) {
+		"another result of the receipt":  {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Result = 1 }, want: ErrMalformed},
+		"another action":                 {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Action = 0 }, want: ErrSettlement},
+		"an action that is not there":    {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Action = 2 }, want: ErrMalformed},
+		"another place":                  {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = 1 }, want: ErrInclusion},
+		"a place outside":                {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = c.Size }, want: ErrMalformed},
+		"a block of another size":        {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Size = 1 }, want: ErrInclusion},
+		"no orchestrator":                {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Orchestrator = nil }, want: ErrMalformed},
+		"no certificate":                 {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = nil }, want: ErrBlock},
+		"no header":                      {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Header = nil }, want: ErrBlock},
+		"no paths":                       {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.TransactionPath = nil }, want: ErrInclusion},
+		"a receipt that is not there":    {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.ReceiptPath = nil }, want: ErrInclusion},
+		"a hash of another length":       {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.TransactionPath[0] = []byte{1} }, want: ErrMalformed},
+		"certificate of another block":   {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.blocks[0].Certificate) }, want: ErrBlock},
+		"too few validators":             {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1)) }, want: ErrBlock},
+		"strangers for validators":       {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1, 9)) }, want: ErrBlock},
+		"receipt of another transaction": {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Receipt = encoded(t, w.receipts[1][2]) }, want: ErrInclusion},
+		"success for the failed one": {e: last(receiptOf(0, 12, right, "j"), 1), tamper: func(c *ledgerv1.Claim) {
 			r := proto.CloneOf(w.receipts[1][1])
 			r.Code, r.Detail = ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ""
 			c.Receipt = encoded(t, r)
 		}, want: ErrInclusion},
 	} {
 		claim := w.claim(c.e)
-		if c.spot != nil {
-			c.spot(claim)
+		if c.tamper != nil {
+			c.tamper(claim)
 		}
-		if _, err := Check(claim, w.begin); !errors.Is(err, c.want) {
+		if _, err := Check(claim, w.genesisClient); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
 	e.Result = 1
 	for name, client := range map[string]light.Client{
-		"another ledger": {Chain: "claims-2", Validators: w.begin.Validators}, "no ledger": {},
+		"another ledger": {Chain: "claims-2", Validators: w.genesisClient.Validators}, "no ledger": {},
 		"other validators": {Chain: chain, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: []*ledgerv1.Validator{{Key: pub(9)}}}},
 	} {
 		if _, err := Check(w.claim(e), client); err == nil {
@@ -170,10 +170,10 @@ func encoded(t failer, m proto.Message) []byte {
 	return b
 }
 
-func TestEvidenceThatDoesNotFitMakesNoClaim(t *testing.T) {
-	w, e := cheat(t, 1, 1, 0)
+func TestMakeRejectsInconsistentEvidence(t *testing.T) {
+	w, e := omitWorker(t, 1, 1, 0)
 	w.block(w.filler(), w.filler())
-	for name, spoil := range map[string]func(*Evidence){
+	for name, corrupt := range map[string]func(*Evidence){
 		"no block":             func(e *Evidence) { e.Block = nil },
 		"receipts of another":  func(e *Evidence) { e.Results = w.receipts[1] },
 		"a receipt is missing": func(e *Evidence) { e.Results = e.Results[:1] },
@@ -185,7 +185,7 @@ func TestEvidenceThatDoesNotFitMakesNoClaim(t *testing.T) {
 		},
 	} {
 		bad := e
-		spoil(&bad)
+		corrupt(&bad)
 		if _, err := Make(bad); !errors.Is(err, ErrMalformed) && !errors.Is(err, ErrInclusion) && !errors.Is(err, ErrBlock) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -194,23 +194,23 @@ func TestEvidenceThatDoesNotFitMakesNoClaim(t *testing.T) {
 
 // Whatever is tampered with in a claim that proves something: it proves the same, or nothing.
 func TestTamperedClaimsProveNothingElse(t *testing.T) {
-	w, e := cheat(t, 4, 2, 1)
+	w, e := omitWorker(t, 4, 2, 1)
 	e.Result = 1
-	sound := encoded(t, w.claim(e))
-	want, err := Check(w.claim(e), w.begin)
+	valid := encoded(t, w.claim(e))
+	want, err := Check(w.claim(e), w.genesisClient)
 	if err != nil {
 		t.Fatal(err)
 	}
 	passed := 0
-	for i := range sound {
+	for i := range valid {
 		for bit := i % 4; bit < 8; bit += 4 {
-			bad := bytes.Clone(sound)
+			bad := bytes.Clone(valid)
 			bad[i] ^= 1 << bit
 			c, err := Decode(bad)
 			if err != nil {
 				continue
 			}
-			got, err := Check(c, w.begin)
+			got, err := Check(c, w.genesisClient)
 			if err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Fatalf("byte %d, bit %d: proves %v", i, bit, got)
 			}
@@ -219,15 +219,15 @@ func TestTamperedClaimsProveNothingElse(t *testing.T) {
 			}
 		}
 		if i%7 == 0 { // cuts
-			if c, err := Decode(sound[:i]); err == nil {
-				if _, err := Check(c, w.begin); err == nil {
+			if c, err := Decode(valid[:i]); err == nil {
+				if _, err := Check(c, w.genesisClient); err == nil {
 					t.Fatalf("cut at %d: passed", i)
 				}
 			}
 		}
 	}
-	if passed > len(sound)/40 { // the parts that have no weight, as the view's spare signatures
-		t.Fatalf("%d of %d changes made no difference", passed, 2*len(sound))
+	if passed > len(valid)/40 { // the parts that have no weight, as the view's spare signatures
+		t.Fatalf("%d of %d changes made no difference", passed, 2*len(valid))
 	}
 }
 
@@ -281,7 +281,7 @@ func TestMixedUpClaims(t *testing.T) {
 			}
 		}
 		holds := func(c *ledgerv1.Claim) (fact, bool) {
-			v, err := Check(c, w.begin)
+			v, err := Check(c, w.genesisClient)
 			if err != nil {
 				return fact{}, false
 			}
@@ -332,10 +332,10 @@ func TestMixedUpClaims(t *testing.T) {
 }
 
 func FuzzCheck(f *testing.F) {
-	w, e := cheat(f, 4, 2, 1)
+	w, e := omitWorker(f, 4, 2, 1)
 	e.Result = 1
 	f.Add(encoded(f, w.claim(e)))
-	want, err := Check(w.claim(e), w.begin)
+	want, err := Check(w.claim(e), w.genesisClient)
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -344,7 +344,7 @@ func FuzzCheck(f *testing.F) {
 		c, err := Decode(b)
 		if err == nil {
 			var got Verdict
-			if got, err = Check(c, w.begin); err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
+			if got, err = Check(c, w.genesisClient); err == nil && fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Fatalf("proves %v", got)
 			}
 		}
@@ -358,11 +358,11 @@ func FuzzCheck(f *testing.F) {
 }
 
 func BenchmarkCheck(b *testing.B) {
-	w, e := cheat(b, 4, 100, 100)
+	w, e := omitWorker(b, 4, 100, 100)
 	e.Result = 1
 	c := w.claim(e)
 	for b.Loop() {
-		if _, err := Check(c, w.begin); err != nil {
+		if _, err := Check(c, w.genesisClient); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -34,15 +34,15 @@ func pub(n int) []byte { return key(n).Public().(ed25519.PublicKey) }
 
 // world is a ledger with the certificates of its validators.
 type world struct {
-	t          failer
-	genesis    []byte
-	validators []int
-	begin      light.Client
-	state      ledger.State
-	blocks     []*ledgerv1.CertifiedBlock
-	receipts   [][]*ledgerv1.Receipt
-	changes    []*ledgerv1.ValidatorsProof
-	salt       uint64
+	t             failer
+	genesis       []byte
+	validators    []int
+	genesisClient light.Client
+	state         ledger.State
+	blocks        []*ledgerv1.CertifiedBlock
+	receipts      [][]*ledgerv1.Receipt
+	changes       []*ledgerv1.ValidatorsProof
+	salt          uint64
 }
 
 func newWorld(t failer, validators int) *world {
@@ -65,7 +65,7 @@ func newWorld(t failer, validators int) *world {
 	if w.state, _, err = ledger.Genesis(w.genesis); err != nil {
 		t.Fatalf("%v", err)
 	}
-	w.begin = light.Client{Chain: chain, Validators: w.state.Validators()}
+	w.genesisClient = light.Client{Chain: chain, Validators: w.state.Validators()}
 	return w
 }
 

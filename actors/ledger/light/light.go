@@ -179,12 +179,12 @@ func (c *Client) FollowTo(version uint64, changes []*ledgerv1.ValidatorsProof) e
 }
 
 // Held verifies what lies at a place (package seal names them) of the state after a block. Nil: nothing does.
-func (c *Client) Held(header, certificate []byte, proof *ledgerv1.TrieProof, place trie.Hash) ([]byte, *ledgerv1.Header, error) {
-	h, err := c.agreed(header, certificate)
+func (c *Client) Held(header, certificate []byte, proof *ledgerv1.TrieProof, trieKey trie.Hash) ([]byte, *ledgerv1.Header, error) {
+	h, err := c.verifyHeader(header, certificate)
 	if err != nil {
 		return nil, nil, err
 	}
-	if !bytes.Equal(proof.GetKey(), place[:]) {
+	if !bytes.Equal(proof.GetKey(), trieKey[:]) {
 		return nil, nil, fmt.Errorf("%w: proof of another key", ErrProof)
 	}
 	value, err := trie.Verify(trie.Hash(h.State), proof)
@@ -192,7 +192,7 @@ func (c *Client) Held(header, certificate []byte, proof *ledgerv1.TrieProof, pla
 }
 
 // agreed verifies a header by its encoded certificate, or as that of genesis.
-func (c *Client) agreed(header, certificate []byte) (*ledgerv1.Header, error) {
+func (c *Client) verifyHeader(header, certificate []byte) (*ledgerv1.Header, error) {
 	if len(certificate) == 0 && c.Genesis != (seal.Hash{}) && seal.HeaderHash(header) == c.Genesis {
 		return ParseHeader(c.Chain, header)
 	}

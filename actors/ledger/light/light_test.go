@@ -93,7 +93,7 @@ func TestOnlyAQuorumCounts(t *testing.T) {
 	})
 }
 
-func TestCertificatesOfOtherThings(t *testing.T) {
+func TestMismatchedCertificatesAreRejected(t *testing.T) {
 	set := setOf(1, 0, 4)
 	header, c := block(t, "chain", 9, 1, trie.Hash{1}, 0, 1, 2)
 	other, _ := block(t, "chain", 9, 1, trie.Hash{2}, 0, 1, 2)

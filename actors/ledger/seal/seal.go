@@ -55,7 +55,7 @@ func VoteText(chain string, v *ledgerv1.Vote) []byte {
 	if len(v.GetBlock()) != sha256.Size || len(v.GetMetadata()) != sha256.Size {
 		return nil
 	}
-	b := behind(nil, voteTag, chain)
+	b := appendTagged(nil, voteTag, chain)
 	b = binary.BigEndian.AppendUint64(b, v.GetHeight())
 	b = binary.BigEndian.AppendUint64(b, v.GetView())
 	b = append(b, v.GetBlock()...)
@@ -93,16 +93,16 @@ func VoteOf(c *ledgerv1.Certificate, validatorsVersion uint64) *ledgerv1.Vote {
 
 // ValidatorsText is what present validators sign to approve a new set: the encoded body of the change.
 func ValidatorsText(chain string, change []byte) []byte {
-	return append(behind(nil, validatorsTag, chain), change...)
+	return append(appendTagged(nil, validatorsTag, chain), change...)
 }
 
 // VoidText is what validators sign to void a penalty: the encoded body of the action.
 func VoidText(chain string, void []byte) []byte {
-	return append(behind(nil, voidTag, chain), void...)
+	return append(appendTagged(nil, voidTag, chain), void...)
 }
 
 // behind is a tag and a text behind its length.
-func behind(b []byte, tag, text string) []byte {
+func appendTagged(b []byte, tag, text string) []byte {
 	b = append(b, tag...)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(text)))
 	return append(b, text...)
@@ -110,7 +110,7 @@ func behind(b []byte, tag, text string) []byte {
 
 // Root is the RFC 6962 root over entries: the transactions of a block, or its encoded receipts.
 func Root(entries [][]byte) Hash {
-	root, err := tlog.TreeHash(int64(len(entries)), tree(entries))
+	root, err := tlog.TreeHash(int64(len(entries)), hashReader(entries))
 	if err != nil {
 		panic(err) // the reader never fails
 	}
@@ -119,7 +119,7 @@ func Root(entries [][]byte) Hash {
 
 // Path proves that an entry lies under the root, by RFC 6962. The index MUST be that of an entry.
 func Path(entries [][]byte, index int) [][]byte {
-	proof, err := tlog.ProveRecord(int64(len(entries)), int64(index), tree(entries))
+	proof, err := tlog.ProveRecord(int64(len(entries)), int64(index), hashReader(entries))
 	if err != nil {
 		panic(err) // likewise
 	}
@@ -131,7 +131,7 @@ func Path(entries [][]byte, index int) [][]byte {
 }
 
 // tree reads the hashes of the tree over entries.
-func tree(entries [][]byte) tlog.HashReader {
+func hashReader(entries [][]byte) tlog.HashReader {
 	var stored []tlog.Hash
 	read := tlog.HashReaderFunc(func(indexes []int64) ([]tlog.Hash, error) {
 		out := make([]tlog.Hash, len(indexes))
@@ -156,19 +156,19 @@ func tree(entries [][]byte) tlog.HashReader {
 func AccountKey(key []byte) trie.Hash { return trie.Key("account", key) }
 
 // EscrowKey is where an orchestrator's escrow for a job lies.
-func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", joined(owner, job)) }
+func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", joinKey(owner, job)) }
 
 // AnchorKey is where an orchestrator's last log checkpoint lies.
 func AnchorKey(orchestrator []byte) trie.Hash { return trie.Key("anchor", orchestrator) }
 
 // PenaltyKey is where a worker's frozen penalty for an orchestrator's job lies.
 func PenaltyKey(orchestrator, worker []byte, job string) trie.Hash {
-	return trie.Key("penalty", append(joined(orchestrator, ""), joined(worker, job)...))
+	return trie.Key("penalty", append(joinKey(orchestrator, ""), joinKey(worker, job)...))
 }
 
 // SettledKey is where it is remembered what an orchestrator's job was settled with.
 func SettledKey(orchestrator []byte, job string) trie.Hash {
-	return trie.Key("settled", joined(orchestrator, job))
+	return trie.Key("settled", joinKey(orchestrator, job))
 }
 
 // DueKey is where the first page of what happens at a height lies.
@@ -202,7 +202,7 @@ func SupplyKey() trie.Hash { return trie.Key("supply", nil) }
 func ParamsKey() trie.Hash { return trie.Key("params", nil) }
 
 // joined is a key of fixed length, or one behind its length, and a name.
-func joined(key []byte, name string) []byte {
+func joinKey(key []byte, name string) []byte {
 	b := binary.BigEndian.AppendUint16(nil, uint16(len(key)))
 	return append(append(b, key...), name...)
 }

@@ -72,7 +72,7 @@ func TestTextsDiffer(t *testing.T) {
 	})
 }
 
-func TestPlacesDiffer(t *testing.T) {
+func TestTrieKeysAreDistinct(t *testing.T) {
 	key := bytes.Repeat([]byte{1}, 32)
 	seen := map[Hash]string{}
 	for name, k := range map[string]Hash{

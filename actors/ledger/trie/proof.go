@@ -43,7 +43,7 @@ func Verify(root Hash, p *ledgerv1.TrieProof) (value []byte, err error) {
 		return nil, ErrProof
 	}
 	key := Hash(p.Key)
-	h, err := end(&key, p)
+	h, err := terminalHash(&key, p)
 	if err != nil {
 		return nil, err
 	}
@@ -69,7 +69,7 @@ func Verify(root Hash, p *ledgerv1.TrieProof) (value []byte, err error) {
 }
 
 // end is the hash of what the proof says lies where the path of its key ends.
-func end(key *Hash, p *ledgerv1.TrieProof) (Hash, error) {
+func terminalHash(key *Hash, p *ledgerv1.TrieProof) (Hash, error) {
 	switch {
 	case len(p.Value) > 0:
 		if len(p.OtherKey) != 0 || len(p.OtherValueHash) != 0 {

@@ -151,12 +151,12 @@ func (u *updater) update(n *node, changes []Change, depth int) *node {
 		return n
 	}
 	if n != nil && n.leaf() {
-		changes = u.lift(n, changes)
+		changes = u.reinsertLeaf(n, changes)
 		n = nil
 	}
 	if n == nil {
-		if only, ok := alone(changes); ok {
-			return u.plant(only)
+		if only, ok := soleInsertion(changes); ok {
+			return u.insertLeaf(only)
 		}
 	}
 	cut := sort.Search(len(changes), func(i int) bool { return bit(&changes[i].Key, depth) == 1 })
@@ -168,7 +168,7 @@ func (u *updater) update(n *node, changes []Change, depth int) *node {
 }
 
 // lift takes a leaf out and puts it among the changes, unless it is one of them.
-func (u *updater) lift(n *node, changes []Change) []Change {
+func (u *updater) reinsertLeaf(n *node, changes []Change) []Change {
 	u.size--
 	i, found := slices.BinarySearchFunc(changes, n.key, func(c Change, k Hash) int { return bytes.Compare(c.Key[:], k[:]) })
 	if found {
@@ -178,7 +178,7 @@ func (u *updater) lift(n *node, changes []Change) []Change {
 }
 
 // alone returns the only change that leaves a value behind; nil if there is none. ok is false if there are several.
-func alone(changes []Change) (only *Change, ok bool) {
+func soleInsertion(changes []Change) (only *Change, ok bool) {
 	for i := range changes {
 		if len(changes[i].Value) == 0 {
 			continue
@@ -191,7 +191,7 @@ func alone(changes []Change) (only *Change, ok bool) {
 	return only, true
 }
 
-func (u *updater) plant(c *Change) *node {
+func (u *updater) insertLeaf(c *Change) *node {
 	if c == nil {
 		return nil
 	}

@@ -47,7 +47,7 @@ func TestModel(t *testing.T) {
 			if before.Root() != root {
 				t.Fatal("an update changed the version before it")
 			}
-			agree(t, trie, model)
+			checkAgainstModel(t, trie, model)
 		}
 		var fresh Trie
 		for _, k := range shuffled(t, model) {
@@ -59,7 +59,7 @@ func TestModel(t *testing.T) {
 	})
 }
 
-func agree(t *rapid.T, trie Trie, model map[Hash][]byte) {
+func checkAgainstModel(t *rapid.T, trie Trie, model map[Hash][]byte) {
 	if trie.Len() != len(model) {
 		t.Fatalf("%d keys, want %d", trie.Len(), len(model))
 	}
@@ -176,13 +176,13 @@ func FuzzVerify(f *testing.F) {
 }
 
 func accounts(n int) []Change {
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	all := make([]Change, n)
 	for i := range all {
 		var name [8]byte
 		binary.BigEndian.PutUint64(name[:], uint64(i))
 		v := make([]byte, 64)
-		binary.BigEndian.PutUint64(v, dice.Uint64())
+		binary.BigEndian.PutUint64(v, rng.Uint64())
 		all[i] = Change{Key("account", name[:]), v}
 	}
 	return all
