@@ -14,7 +14,8 @@ const (
 	outOfRange          = ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 )
 
-// jailed reports whether an account earns no bonus and judges nobody. A jail lasts until it is ended by an Unjail.
+// jailed reports whether the account is barred from earning the stake bonus and from slashing
+// others. An account stays jailed after JailedUntil has passed, until it sends an Unjail action.
 func jailed(a *ledgerv1.Account) bool { return a.JailedUntil != 0 || a.Tombstoned }
 
 func (d *draft) transfer(sender []byte, t *ledgerv1.Transfer) *refusal {
@@ -34,7 +35,7 @@ func (d *draft) stakeSet(sender []byte, t *ledgerv1.StakeSet) *refusal {
 	case a.Tombstoned:
 		return refuse(forbidden, "the key has equivocated")
 	case a.Stake >= t.Stake:
-		return nil // it is that high
+		return nil // The stake is already high enough.
 	case a.Balance < t.Stake-a.Stake:
 		return refuse(insufficientBalance, "balance is %d, %d are missing in the stake", a.Balance, t.Stake-a.Stake)
 	}
@@ -56,7 +57,7 @@ func (d *draft) unstake(sender []byte, t *ledgerv1.Unstake) *refusal {
 	release := heightAfter(d.height, d.params.UnbondingBlocks)
 	n := len(a.Unbonding)
 	switch {
-	case n > 0 && a.Unbonding[n-1].Release == release: // of this block
+	case n > 0 && a.Unbonding[n-1].Release == release: // Merge with the entry created in this block.
 		a.Unbonding[n-1] = &ledgerv1.Unbonding{Amount: a.Unbonding[n-1].Amount + t.Amount, Release: release}
 	case n >= MaxUnbonding:
 		return refuse(outOfRange, "%d parts of the stake are unbonding", n)
@@ -68,7 +69,8 @@ func (d *draft) unstake(sender []byte, t *ledgerv1.Unstake) *refusal {
 	return nil
 }
 
-// release makes unbonding money whose time has come a part of the balance.
+// release moves the account's unbonding entries that have reached their release height into its
+// balance.
 func (d *draft) release(key []byte) {
 	a := d.account(key)
 	a.Unbonding = slices.DeleteFunc(a.Unbonding, func(u *ledgerv1.Unbonding) bool {
@@ -76,7 +78,8 @@ func (d *draft) release(key []byte) {
 	})
 }
 
-// give adds to a balance. All money together fits, so a balance does.
+// credit adds amount to the account's balance and always returns true. The balance cannot overflow,
+// because the total supply is at most MaxSupply.
 func credit(a *ledgerv1.Account, amount uint64) bool {
 	a.Balance += amount
 	return true
@@ -94,7 +97,8 @@ func (d *draft) unjail(sender []byte) *refusal {
 	return nil
 }
 
-// atRisk is what an account can lose: its stake, and what of it is unbonding.
+// atRisk returns the amount that can be slashed from an account: its stake plus its unbonding
+// entries.
 func atRisk(a *ledgerv1.Account) uint64 {
 	all := a.Stake
 	for _, u := range a.Unbonding {
@@ -103,7 +107,8 @@ func atRisk(a *ledgerv1.Account) uint64 {
 	return all
 }
 
-// take takes an amount from a stake, then from what is unbonding, the latest first. There is as much.
+// deductStake deducts amount from the account's stake and then from its unbonding entries, newest
+// first. amount must not exceed atRisk(a).
 func deductStake(a *ledgerv1.Account, amount uint64) {
 	from := min(a.Stake, amount)
 	a.Stake -= from

@@ -9,10 +9,10 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// CountAccounts is how many accounts there are. It costs nothing: the state keeps count.
+// CountAccounts returns the number of accounts in constant time.
 func (s State) CountAccounts() uint64 { return s.numAccounts }
 
-// Accounts yields all accounts, in the order of their places. It walks the whole state.
+// Accounts yields all accounts in the order of their trie keys. It scans the whole state.
 func (s State) Accounts() func(yield func(*ledgerv1.Account) bool) {
 	return func(yield func(*ledgerv1.Account) bool) {
 		for trieKey, v := range s.trie.All(Hash{}) {
@@ -23,8 +23,9 @@ func (s State) Accounts() func(yield func(*ledgerv1.Account) bool) {
 	}
 }
 
-// AccountsFrom returns accounts in the order of their places, from a place on: at most limit of them, found among the next
-// look entries of the state, whatever these are. more says that the state goes on behind them, at next.
+// AccountsFrom returns up to limit accounts in the order of their trie keys, starting at the key
+// from. It scans at most maxScanned state entries, including entries that are not accounts. If more
+// is true, the scan can be resumed at next.
 func (s State) AccountsFrom(from Hash, limit, maxScanned int) (accounts []*ledgerv1.Account, next Hash, more bool) {
 	for trieKey, v := range s.trie.All(from) {
 		if len(accounts) >= limit || maxScanned <= 0 {
@@ -38,10 +39,11 @@ func (s State) AccountsFrom(from Hash, limit, maxScanned int) (accounts []*ledge
 	return accounts, Hash{}, false
 }
 
-// accountEnd is how every account ends as it lies in the state: with the key, which leads to its place.
+// accountKeyTag is the protobuf tag and length of Account.key, the last field of every encoded
+// account. The account's trie key is derived from that field.
 var accountKeyTag = protowire.AppendVarint(protowire.AppendTag(nil, 11, protowire.BytesType), ed25519.PublicKeySize)
 
-// isAccount tells an account from all else in the state without decoding it.
+// isAccount reports whether a state entry is an account, without decoding it.
 func isAccount(trieKey Hash, value []byte) bool {
 	cut := len(value) - ed25519.PublicKeySize
 	tag := cut - len(accountKeyTag)

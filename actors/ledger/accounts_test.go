@@ -10,7 +10,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestAccountPages holds that pages of any size, however little of the state each looks at, make the whole list.
+// TestAccountPages checks that paging returns every account, for any page size and scan limit.
 func TestAccountPages(t *testing.T) {
 	w := newWorld(t, shortParams())
 	executeEveryKind(w)
@@ -25,7 +25,7 @@ func TestAccountPages(t *testing.T) {
 				t.Fatalf("%d accounts, limit %d", len(page), limit)
 			}
 			if got = append(got, page...); calls > w.State.Len() {
-				t.Fatal("the pages never end")
+				t.Fatal("paging does not terminate")
 			}
 		}
 		if !slices.EqualFunc(got, all, func(a, b *ledgerv1.Account) bool { return proto.Equal(a, b) }) {
@@ -34,8 +34,8 @@ func TestAccountPages(t *testing.T) {
 	})
 }
 
-// TestAccountsAreCounted also counts those that a failed transaction would have made, whose sender never had anything, and
-// those of a snapshot.
+// TestAccountsAreCounted checks CountAccounts against a full scan, including after a failed
+// transaction that would have created accounts.
 func TestAccountsAreCounted(t *testing.T) {
 	p := shortParams()
 	p.Fee = 0
@@ -48,14 +48,14 @@ func TestAccountsAreCounted(t *testing.T) {
 	}
 	n := len(slices.Collect(w.State.Accounts()))
 	count("genesis", w.State, n)
-	w.do(client, transfer(40, 1), transfer(41, 1<<60)) // fails, so nobody is born
+	w.do(client, transfer(40, 1), transfer(41, 1<<60)) // The transaction fails, so it creates no account.
 	count("failure", w.State, n)
 	w.block(w.tx(client, transfer(40, 1)), w.tx(client, transfer(40, 1)), w.tx(client, transfer(41, 1)))
-	count("two born", w.State, n+2)
+	count("two accounts created", w.State, n+2)
 	w.do(client, transfer(40, 1))
-	count("nobody born", w.State, n+2)
+	count("no account created", w.State, n+2)
 	before := w.State
 	executeEveryKind(w)
-	count("the state before", before, n+2)
+	count("earlier state", before, n+2)
 	count("everything", w.State, len(slices.Collect(w.State.Accounts())))
 }

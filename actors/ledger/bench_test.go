@@ -11,7 +11,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// crowd is a chain with many accounts beside those of the stories.
+// worldWithAccounts returns a world with n synthetic accounts in addition to the standard ones.
 func worldWithAccounts(b *testing.B, n int) *world {
 	w := newWorld(b, shortParams())
 	changes := make([]trie.Change, n)
@@ -32,7 +32,8 @@ func syntheticKey(i int) []byte {
 	return binary.BigEndian.AppendUint64(make([]byte, 24), uint64(i)+1)
 }
 
-// perTransaction executes one block again and again, with the signatures checked before.
+// benchmarkBlock repeatedly executes one block of already checked transactions and reports the time
+// per transaction.
 func benchmarkBlock(b *testing.B, s State, txs []Checked) {
 	b.Helper()
 	b.ReportAllocs()
@@ -69,7 +70,8 @@ func BenchmarkSettlements(b *testing.B) {
 	benchmarkBlock(b, w.State, txs)
 }
 
-// BenchmarkCheck is the part with the signatures: of the sender, and of two workers.
+// BenchmarkCheck measures signature verification: the sender's, and for a settlement also two
+// workers'.
 func BenchmarkCheck(b *testing.B) {
 	w := newWorld(b, shortParams())
 	for name, encoded := range map[string][]byte{
@@ -95,7 +97,7 @@ func BenchmarkSnapshot100k(b *testing.B) {
 	runtime.GC()
 	for b.Loop() {
 		if got := snapshotRoundTrip(b, next.Header, next.State); got.Root() != next.State.Root() {
-			b.Fatal("another state")
+			b.Fatal("the imported state has a different root")
 		}
 	}
 	b.ReportMetric(float64(b.Elapsed().Milliseconds())/float64(b.N), "ms/100k")

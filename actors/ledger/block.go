@@ -9,14 +9,15 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Next is a block that follows a state, and what it leads to.
+// Next is the result of executing the block that follows a state.
 type Next struct {
-	Header   []byte // encoded
+	Header   []byte // encoded ledgerv1.Header
 	Receipts []*ledgerv1.Receipt
 	State    State
 }
 
-// Propose makes the next block. Its time is nowUs, or the last block's if that is later. The proposer MUST be a validator.
+// Propose builds and executes the next block. The block's time is nowUs, or the previous block's
+// time if that is later. The proposer MUST be a validator.
 func (s State) Propose(nowUs int64, proposer []byte, txs []Checked) (Next, error) {
 	if !light.Member(s.validators, proposer) {
 		return Next{}, fmt.Errorf("%w: proposer %x is not a validator", ErrBlock, proposer)
@@ -30,8 +31,9 @@ func (s State) Propose(nowUs int64, proposer []byte, txs []Checked) (Next, error
 	return next, nil
 }
 
-// Verify executes a block that somebody proposed and refuses it if its header does not say what comes out. How far its
-// time may run ahead of the clock is for the caller to say, and so is who had to agree on it.
+// Verify executes a proposed block and returns an error if its header does not match the result.
+// The caller must check the block's certificate, and that its time is not too far ahead of the
+// clock.
 func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 	h, err := light.ParseHeader(s.chain, header)
 	if err != nil {
@@ -39,13 +41,13 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 	}
 	switch {
 	case !allFieldsKnown(h.ProtoReflect()):
-		return Next{}, fmt.Errorf("%w: header has fields of a newer version", ErrBlock)
+		return Next{}, fmt.Errorf("%w: header has unknown fields from a newer version", ErrBlock)
 	case h.Height != s.height+1 || !bytes.Equal(h.Parent, s.head[:]):
-		return Next{}, fmt.Errorf("%w: height %d with parent %x, after %d %x", ErrBlock, h.Height, h.Parent, s.height, s.head)
+		return Next{}, fmt.Errorf("%w: height %d with parent %x does not extend block %d with hash %x", ErrBlock, h.Height, h.Parent, s.height, s.head)
 	case h.TimeUs < s.timeUs:
-		return Next{}, fmt.Errorf("%w: its time is before its parent's", ErrBlock)
+		return Next{}, fmt.Errorf("%w: its timestamp is earlier than its parent's", ErrBlock)
 	case h.ValidatorsVersion != s.validators.Version:
-		return Next{}, fmt.Errorf("%w: validators of version %d, want %d", ErrBlock, h.ValidatorsVersion, s.validators.Version)
+		return Next{}, fmt.Errorf("%w: validator set version is %d, want %d", ErrBlock, h.ValidatorsVersion, s.validators.Version)
 	case !light.Member(s.validators, h.Proposer):
 		return Next{}, fmt.Errorf("%w: proposer %x is not a validator", ErrBlock, h.Proposer)
 	}
@@ -66,7 +68,7 @@ func (s State) Verify(header []byte, txs []Checked) (Next, error) {
 	return next, nil
 }
 
-// follow executes the next block and makes its header.
+// buildBlock executes the next block and builds its header.
 func (s State) buildBlock(timeUs int64, proposer []byte, txs []Checked) (*ledgerv1.Header, Next, error) {
 	state, receipts, err := s.Execute(s.height+1, txs)
 	if err != nil {
@@ -84,7 +86,8 @@ func (s State) buildBlock(timeUs int64, proposer []byte, txs []Checked) (*ledger
 	}, Next{Receipts: receipts, State: state}, nil
 }
 
-// EncodeReceipts are the leaves under the root of a block's results.
+// EncodeReceipts returns the encoded receipts, which are the leaves of the Merkle tree behind
+// Header.results.
 func EncodeReceipts(receipts []*ledgerv1.Receipt) [][]byte {
 	out := make([][]byte, len(receipts))
 	for i, r := range receipts {

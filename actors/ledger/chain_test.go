@@ -19,7 +19,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// everything executes one good action of each kind.
+// executeEveryKind executes successful actions of most kinds, followed by one failing transaction.
 func executeEveryKind(w *world) {
 	w.must(val0, escrow("j", 10_000), escrow("k", 10_000), settle(100, decision("j", trio)), slashFor(decision("j", trio, worker2)), refund("k"))
 	w.must(val0, anchorOf(head(val0, "log", 5, 1)))
@@ -29,7 +29,8 @@ func executeEveryKind(w *world) {
 	w.do(unfunded, transfer(client, 1<<60))
 }
 
-// TestGolden pins a state: whoever changes how things are encoded, or what they come to, makes another chain.
+// TestGolden pins the hashes of a fixed history. A change to the encoding or to the result of
+// execution would fork existing chains.
 func TestGolden(t *testing.T) {
 	w := newWorld(t, shortParams())
 	genesis := w.State.Head()
@@ -47,7 +48,8 @@ func TestGolden(t *testing.T) {
 	}
 }
 
-// TestReplay holds that the same blocks lead to the same state, also for who begins with a snapshot in between.
+// TestReplay checks that the same blocks produce the same state, even if the state is restored from
+// a snapshot along the way.
 func TestReplay(t *testing.T) {
 	w := newWorld(t, shortParams())
 	executeEveryKind(w)
@@ -66,12 +68,12 @@ func TestReplay(t *testing.T) {
 			s, header = next.State, next.Header
 		}
 		if s.Root() != w.State.Root() || s.Head() != w.State.Head() || s.Height() != w.State.Height() || s.TimeUs() != w.State.TimeUs() {
-			t.Fatalf("with a snapshot after %d blocks the state is another one", cut)
+			t.Fatalf("the final state differs when restored from a snapshot after %d blocks", cut)
 		}
 	}
 }
 
-// imported is what comes out of a snapshot of the state, as it travels.
+// snapshotRoundTrip exports s as encoded snapshot chunks and returns the state imported from them.
 func snapshotRoundTrip(t failer, header []byte, s State) State {
 	t.Helper()
 	i, err := NewImport(chain, header)
@@ -96,7 +98,7 @@ func snapshotRoundTrip(t failer, header []byte, s State) State {
 		t.Fatalf("%v", err)
 	}
 	if out.CountAccounts() != s.CountAccounts() {
-		t.Fatalf("%d accounts came out of %d", out.CountAccounts(), s.CountAccounts())
+		t.Fatalf("imported %d accounts, want %d", out.CountAccounts(), s.CountAccounts())
 	}
 	return out
 }
@@ -138,7 +140,7 @@ func TestCorruptSnapshotsAreRejected(t *testing.T) {
 	if _, err := NewImport("test-2", next.Header); !errors.Is(err, ErrSnapshot) {
 		t.Errorf("header of another chain: %v", err)
 	}
-	// A state that is no ledger, though its root is the header's.
+	// These states match the root in the header but are not valid ledger states.
 	for name, entries := range map[string][]trie.Change{
 		"nothing": nil,
 		"no money": {
@@ -172,7 +174,8 @@ func TestCorruptSnapshotsAreRejected(t *testing.T) {
 	}
 }
 
-// TestSpoiltBlocks holds that a header is refused if any of it is not what comes out.
+// TestCorruptBlocksAreRejected checks that a block is rejected if any header field differs from the
+// result of execution.
 func TestCorruptBlocksAreRejected(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.block()
@@ -221,14 +224,15 @@ func TestCorruptBlocksAreRejected(t *testing.T) {
 		}
 	}
 	if _, _, err := w.State.Execute(w.State.Height()+2, nil); !errors.Is(err, ErrBlock) {
-		t.Errorf("a height is left out: %v", err)
+		t.Errorf("skipped height: %v", err)
 	}
 	if late, err := w.State.Propose(-5, pub(val0), nil); err != nil || late.State.TimeUs() != w.State.TimeUs() {
 		t.Errorf("time runs backwards: %d, %v", late.State.TimeUs(), err)
 	}
 }
 
-// TestLightClient has somebody who holds only the genesis believe what the ledger proves.
+// TestLightClient checks that a light client that knows only the genesis validators accepts the
+// ledger's proofs.
 func TestLightClient(t *testing.T) {
 	w := newWorld(t, shortParams())
 	c := light.Client{Chain: chain, Validators: w.State.Validators()}
@@ -258,7 +262,8 @@ func TestLightClient(t *testing.T) {
 	}
 }
 
-// TestFailureChangesNothing holds that of a transaction that fails only the fee and the memory of it stay.
+// TestFailureChangesNothing checks that a failed transaction leaves only its fee and its replay
+// marker.
 func TestFailureChangesNothing(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, shortParams())
@@ -270,7 +275,7 @@ func TestFailureChangesNothing(t *testing.T) {
 		}
 		drawn := rapid.SliceOfN(rapid.SampledFrom(actions), 0, 6).Draw(t, "actions")
 		with := w.tx(sender, append(drawn, transfer(worker0, 1<<62))...)
-		w.salt-- // the same salt and length of life: only the actions differ
+		w.salt-- // Reuse the salt and expiry, so that only the actions differ.
 		without := w.tx(sender, transfer(worker0, 1<<62))
 		a, ra, err := w.State.Execute(w.State.Height()+1, []Checked{with})
 		if err != nil || ra[0].Code == ok {
@@ -280,16 +285,16 @@ func TestFailureChangesNothing(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		rename := func(s State, c Checked) trie.Trie { // all but what is remembered of its id
+		rename := func(s State, c Checked) trie.Trie { // Remove the entries that contain the transaction ID.
 			return s.trie.Update([]trie.Change{{Key: seal.TransactionKey(c.ID())}, {Key: seal.DueKey(c.body.ValidUntil + 1)}})
 		}
 		if rename(a, with).Root() != rename(b, without).Root() {
-			t.Fatal("a failure left something behind")
+			t.Fatal("a failed transaction changed the state")
 		}
 	})
 }
 
-// TestPermutation holds that transactions of different senders that touch different accounts may come in any order.
+// TestPermutation checks that transactions that touch different accounts commute.
 func TestPermutation(t *testing.T) {
 	w := newWorld(t, shortParams())
 	txs := []Checked{
@@ -317,7 +322,7 @@ func TestPermutation(t *testing.T) {
 	})
 }
 
-// TestManyDues aims more at one height than a block does, and more than a page holds.
+// TestDueTasksSpillIntoNextBlock schedules more tasks for one height than a single block runs.
 func TestDueTasksSpillIntoNextBlock(t *testing.T) {
 	w := newWorld(t, shortParams())
 	const many = MaxDuePages*duesPerPage + 1_000
@@ -326,7 +331,7 @@ func TestDueTasksSpillIntoNextBlock(t *testing.T) {
 		trieKey := Hash{byte(i), byte(i >> 8), byte(i >> 16), 1}
 		d.set(trieKey, marker)
 		d.schedule(5, &ledgerv1.Due{Kind: &ledgerv1.Due_Forget{Forget: trieKey[:]}})
-		if i%777 == 0 { // over several blocks
+		if i%777 == 0 { // Spread the scheduling over several drafts.
 			d.commitTx()
 			s, err := d.finish()
 			if err != nil {
@@ -356,10 +361,10 @@ func TestDueTasksSpillIntoNextBlock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if left := full - s.Len(); left < MaxDuePages*duesPerPage {
-		t.Errorf("block 5 did only %d", left)
+		t.Errorf("block 5 removed only %d entries", left)
 	}
 	if s.Len() == before {
-		t.Error("block 5 did all of it")
+		t.Error("block 5 ran all tasks, want some left for block 6")
 	}
 	if s, _, err = s.Execute(6, nil); err != nil {
 		t.Fatal(err)
@@ -379,15 +384,15 @@ func TestMoney(t *testing.T) {
 				t.Fatalf("%d*%d/%d is %d, %t", a, b, c, got, fits)
 			}
 		} else if fits {
-			t.Fatal("divided by nothing")
+			t.Fatal("scale accepted a zero divisor")
 		}
 		from, to := a, b
 		if move(&from, &to, c) {
 			if from != a-c || to < b || to-b != c {
-				t.Fatal("moved wrongly")
+				t.Fatal("move produced wrong amounts")
 			}
 		} else if from != a || to != b {
-			t.Fatal("refused, yet moved")
+			t.Fatal("move failed but changed the amounts")
 		}
 		stake, half := min(b, MaxSupply), min(c, MaxSupply)
 		if r, fits := reward(a, stake, maxBonus, max(half, 1)); fits && (r < a || new(big.Int).SetUint64(r).Cmp(ratio(a, million+maxBonus, million)) > 0) {
@@ -402,7 +407,7 @@ func TestMoney(t *testing.T) {
 	})
 }
 
-// TestClone holds that a copy of an account has all of it.
+// TestClone checks that cloneAccount copies every field.
 func TestClone(t *testing.T) {
 	a := new(ledgerv1.Account)
 	fields := a.ProtoReflect().Descriptor().Fields()

@@ -16,7 +16,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// body is a good transaction to spoil.
+// body returns a valid transaction body for tests to corrupt.
 func body(actions ...*ledgerv1.Action) *ledgerv1.Transaction {
 	return &ledgerv1.Transaction{
 		ChainId: chain, Sender: pub(client), Salt: make([]byte, 16), ValidUntil: 5, Actions: actions,
@@ -38,7 +38,7 @@ func TestCheck(t *testing.T) {
 		"another sender":  {ErrSignature, func(b *ledgerv1.Transaction) { b.Sender = pub(unfunded) }},
 		"short sender":    {ErrMalformed, func(b *ledgerv1.Transaction) { b.Sender = b.Sender[1:] }},
 		"short salt":      {ErrMalformed, func(b *ledgerv1.Transaction) { b.Salt = b.Salt[1:] }},
-		"no end":          {ErrMalformed, func(b *ledgerv1.Transaction) { b.ValidUntil = 0 }},
+		"no expiry":       {ErrMalformed, func(b *ledgerv1.Transaction) { b.ValidUntil = 0 }},
 		"endless":         {ErrMalformed, func(b *ledgerv1.Transaction) { b.ValidUntil = 1<<64 - 1 }},
 		"no action":       {ErrMalformed, func(b *ledgerv1.Transaction) { b.Actions = nil }},
 		"too many":        {ErrMalformed, func(b *ledgerv1.Transaction) { b.Actions = make([]*ledgerv1.Action, 65) }},
@@ -58,11 +58,11 @@ func TestCheck(t *testing.T) {
 			t.Errorf("%s: %v, want %v", name, err, f.want)
 		}
 	}
-	for i := range good { // no bit can be changed
+	for i := range good { // Flipping a bit in any byte must invalidate the transaction.
 		bad := bytes.Clone(good)
 		bad[i] ^= 1
 		if _, err := Check(chain, bad); err == nil {
-			t.Fatalf("byte %d changed, accepted", i)
+			t.Fatalf("Check accepted a transaction with byte %d changed", i)
 		}
 	}
 }
@@ -71,7 +71,8 @@ func unknownField() []byte {
 	return protowire.AppendVarint(protowire.AppendTag(nil, 99, protowire.VarintType), 1)
 }
 
-// TestOneEncoding holds that a signed body has one form: nobody can make a second transaction of one id.
+// TestEncodingIsNotMalleable checks that a signed body has exactly one accepted encoding, so that
+// two different transactions cannot share an ID.
 func TestEncodingIsNotMalleable(t *testing.T) {
 	good := Sign(body(transfer(unfunded, 1)), keyOf(client))
 	var s ledgerv1.SignedTransaction
@@ -83,7 +84,7 @@ func TestEncodingIsNotMalleable(t *testing.T) {
 	}
 	one, two := field(1, s.Body), field(2, s.Signature)
 	if !bytes.Equal(good, append(bytes.Clone(one), two...)) {
-		t.Fatal("the one form is another")
+		t.Fatal("the canonical encoding is not the body followed by the signature")
 	}
 	padded := append([]byte{0x0a}, binary.AppendUvarint(nil, uint64(len(s.Body)))...)
 	padded[len(padded)-1] |= 0x80
@@ -99,7 +100,7 @@ func TestEncodingIsNotMalleable(t *testing.T) {
 	}
 }
 
-// TestForgedEvidence spoils every kind of evidence in every part that is signed.
+// TestForgedEvidence corrupts each signed part of each kind of evidence.
 func TestForgedEvidence(t *testing.T) {
 	d := decision("j", trio, worker2)
 	change := change(&ledgerv1.ValidatorChangeBody{Version: 2}, val0, val1, val2)
@@ -139,7 +140,7 @@ func TestForgedEvidence(t *testing.T) {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	// Votes, approvals and attestations of another chain.
+	// Votes signed for one chain are not evidence on another.
 	b := body(votes(1, vote(1, 1, 1, "a"), vote(1, 1, 1, "b")))
 	b.ChainId = "test-2"
 	if _, err := Check("test-2", Sign(b, keyOf(client))); !errors.Is(err, ErrEvidence) {
@@ -147,7 +148,7 @@ func TestForgedEvidence(t *testing.T) {
 	}
 }
 
-// TestShapes spoils the form of every kind of action.
+// TestMalformedActionsAreRejected corrupts the structure of each kind of action.
 func TestMalformedActionsAreRejected(t *testing.T) {
 	corrupted := func(a *ledgerv1.Action, corrupt func(*ledgerv1.Action)) *ledgerv1.Action {
 		a = proto.CloneOf(a)
@@ -161,40 +162,40 @@ func TestMalformedActionsAreRejected(t *testing.T) {
 	}
 	long := strings.Repeat("j", MaxJobBytes+1)
 	for name, a := range map[string]*ledgerv1.Action{
-		"transfer of nothing":     transfer(1, 0),
-		"transfer to nobody":      corrupted(transfer(1, 1), func(a *ledgerv1.Action) { a.GetTransfer().To = nil }),
-		"stake of nothing":        stakeSet(0),
-		"unstake of nothing":      unstake(0),
-		"escrow of nothing":       escrow("j", 0),
-		"escrow of no job":        escrow("", 1),
-		"escrow of a long job":    escrow(long, 1),
-		"refund of no job":        refund(""),
-		"refund without reason":   corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 0 }),
-		"refund of odd reason":    corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 99 }),
-		"settled for nothing":     settle(0, d),
-		"settled and slashed":     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Contradicted = d.Contradicted }),
-		"settled with nobody":     settle(1, decision("j", nil)),
-		"settled with too many":   settle(1, many),
-		"settled nothing":         {Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Price: 1}}},
-		"no checksum":             corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Checksum = nil }),
-		"status in two bytes":     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = 256 + 1 }),
-		"status of none":          corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = eventv1.ResultStatus(0) }),
-		"no attestation":          corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Attestation = nil }),
-		"slash of nobody":         slashFor(decision("j", trio)),
-		"equivocation of nothing": equivocationOf(&ledgerv1.Equivocation{}),
-		"one vote":                votes(1, vote(1, 1, 1, "a"), nil),
-		"one answer":              answers("j", result("j", 1, 1), nil),
-		"long checkpoint":         anchorOf(make([]byte, MaxNoteBytes+1)),
-		"no checkpoint":           anchorOf(nil),
-		"unapproved":              change(&ledgerv1.ValidatorChangeBody{Version: 2}),
-		"odd change":              corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = []byte{1} }),
-		"newer change":            corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = unknownField() }),
-		"joining without key":     change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{}}}, 0),
-		"long name":               change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Name: long}}}, 0),
-		"long address":            change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Addresses: []string{long + long + long}}}}, 0),
-		"long peer id":            change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Peer: []byte(long)}}}, 0),
-		"leaving without key":     change(&ledgerv1.ValidatorChangeBody{Remove: [][]byte{{1}}}, 0),
-		"void of no job":          voidFor(0, 1, "", 0),
+		"transfer of nothing":                transfer(1, 0),
+		"transfer without recipient":         corrupted(transfer(1, 1), func(a *ledgerv1.Action) { a.GetTransfer().To = nil }),
+		"stake of nothing":                   stakeSet(0),
+		"unstake of nothing":                 unstake(0),
+		"escrow of nothing":                  escrow("j", 0),
+		"escrow of no job":                   escrow("", 1),
+		"escrow of a long job":               escrow(long, 1),
+		"refund of no job":                   refund(""),
+		"refund without reason":              corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 0 }),
+		"refund of odd reason":               corrupted(refund("j"), func(a *ledgerv1.Action) { a.GetRefund().Reason = 99 }),
+		"settlement with zero price":         settle(0, d),
+		"settled and slashed":                corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Contradicted = d.Contradicted }),
+		"settlement without workers":         settle(1, decision("j", nil)),
+		"settled with too many":              settle(1, many),
+		"settlement without decision":        {Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Price: 1}}},
+		"no checksum":                        corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Checksum = nil }),
+		"status in two bytes":                corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = 256 + 1 }),
+		"status of none":                     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Status = eventv1.ResultStatus(0) }),
+		"no attestation":                     corrupted(settle(1, d), func(a *ledgerv1.Action) { a.GetTaskVerified().Decision.Agreeing[0].Attestation = nil }),
+		"slash without contradicted results": slashFor(decision("j", trio)),
+		"equivocation of nothing":            equivocationOf(&ledgerv1.Equivocation{}),
+		"one vote":                           votes(1, vote(1, 1, 1, "a"), nil),
+		"one answer":                         answers("j", result("j", 1, 1), nil),
+		"long checkpoint":                    anchorOf(make([]byte, MaxNoteBytes+1)),
+		"no checkpoint":                      anchorOf(nil),
+		"unapproved":                         change(&ledgerv1.ValidatorChangeBody{Version: 2}),
+		"odd change":                         corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = []byte{1} }),
+		"newer change":                       corrupted(change(&ledgerv1.ValidatorChangeBody{}, 0), func(a *ledgerv1.Action) { a.GetValidatorSet().Body = unknownField() }),
+		"joining without key":                change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{}}}, 0),
+		"long name":                          change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Name: long}}}, 0),
+		"long address":                       change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Addresses: []string{long + long + long}}}}, 0),
+		"long peer id":                       change(&ledgerv1.ValidatorChangeBody{Add: []*ledgerv1.Validator{{Key: pub(1), Peer: []byte(long)}}}, 0),
+		"leaving without key":                change(&ledgerv1.ValidatorChangeBody{Remove: [][]byte{{1}}}, 0),
+		"void of no job":                     voidFor(0, 1, "", 0),
 	} {
 		if _, err := Check(chain, Sign(body(a), keyOf(client))); !errors.Is(err, ErrMalformed) {
 			t.Errorf("%s: %v", name, err)
@@ -202,7 +203,7 @@ func TestMalformedActionsAreRejected(t *testing.T) {
 	}
 }
 
-// FuzzCheck throws bytes at the door, as they are and signed by somebody.
+// FuzzCheck passes arbitrary bytes to Check, both unchanged and as a correctly signed body.
 func FuzzCheck(f *testing.F) {
 	for _, a := range everyAction() {
 		b := body(a)
@@ -211,7 +212,7 @@ func FuzzCheck(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if c, err := Check(chain, b); err == nil && !bytes.Equal(c.Encoded(), b) {
-			t.Error("other bytes")
+			t.Error("Encoded differs from the input")
 		}
 		w := new(ledgerv1.Transaction)
 		if proto.Unmarshal(b, w) != nil {
@@ -219,12 +220,12 @@ func FuzzCheck(f *testing.F) {
 		}
 		w.ChainId, w.Sender = chain, pub(client)
 		if c, err := Check(chain, Sign(w, keyOf(client))); err == nil && !ed25519.Verify(pub(client), seal.TransactionText(encode(w)), c.Encoded()[len(c.Encoded())-64:]) {
-			t.Error("unsigned, accepted")
+			t.Error("Check accepted a transaction with an invalid signature")
 		}
 	})
 }
 
-// everyAction is one good action of each kind.
+// everyAction returns one well-formed action of each kind.
 func everyAction() []*ledgerv1.Action {
 	d := decision("j", trio, worker2)
 	return []*ledgerv1.Action{
@@ -238,7 +239,8 @@ func everyAction() []*ledgerv1.Action {
 	}
 }
 
-// FuzzExecute executes any transaction that decodes, whoever would have signed it, over a chain that has seen everything.
+// FuzzExecute executes any well-formed transaction, without signature checks, on a state that has
+// escrows, a settlement, a penalty and unbonding stake.
 func FuzzExecute(f *testing.F) {
 	base := newWorld(f, shortParams())
 	base.must(val0, escrow("j", 10_000), settle(1, decision("j", trio)), slashFor(decision("j", trio, worker2)), unstake(5), refundable())
@@ -262,13 +264,13 @@ func FuzzExecute(f *testing.F) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for range 30 { // all that is due
+		for range 30 { // Run all scheduled tasks.
 			if s, _, err = s.Execute(s.Height()+1, nil); err != nil {
 				t.Fatal(err)
 			}
 		}
 		if receipts[0].Code == 0 {
-			t.Error("no code")
+			t.Error("the receipt has no code")
 		}
 	})
 }

@@ -8,8 +8,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// draft is a block while it is executed: what it has changed so far, and what the transaction at hand has changed on top.
-// The maps are only looked things up in; order says what was written, so that no result depends on the order of a map.
+// draft holds the changes of a block during its execution, in two layers above the base state:
+// block has the changes of finished transactions, and tx those of the current one. The maps are
+// used only for lookups. Iteration follows layer.order, so that no result depends on map order.
 type draft struct {
 	base   State
 	height uint64
@@ -18,24 +19,24 @@ type draft struct {
 	block, tx layer
 }
 
-// layer is a set of changes.
+// layer is a set of uncommitted changes to the state.
 type layer struct {
 	accounts    map[Hash]*ledgerv1.Account
-	values      map[Hash][]byte // of all other kinds; nil: taken out
-	order       []Hash          // of accounts and values, as they were first written
+	values      map[Hash][]byte // entries other than accounts; nil marks a deletion
+	order       []Hash          // keys of accounts and values, in order of first write
 	totals      supplyTotals
 	validators  *ledgerv1.ValidatorSet
 	dues        []scheduledTask
-	newAccounts uint64 // accounts that were not there before
+	newAccounts uint64 // number of accounts created
 }
 
-// pots are the places where money can be, see ledgerv1.Supply.
+// supplyTotals divides the money supply by category. See ledgerv1.Supply.
 type supplyTotals struct {
 	balances, stakes, escrows, penalties, treasury, burned uint64
-	inWindow                                               uint64 // slashed
+	inWindow                                               uint64 // amount slashed within the correlation window
 }
 
-// due is what is to happen at a later height.
+// scheduledTask is a task to be run at a later height.
 type scheduledTask struct {
 	height uint64
 	task   *ledgerv1.Due
@@ -53,7 +54,8 @@ func newDraft(s State, height uint64) *draft {
 	return &draft{base: s, height: height, params: s.params, block: newLayer(p, s.validators), tx: newLayer(p, s.validators)}
 }
 
-// account returns an account that the transaction at hand may change.
+// account returns the current transaction's mutable copy of an account. It creates the account if
+// it does not exist.
 func (d *draft) account(key []byte) *ledgerv1.Account {
 	trieKey := seal.AccountKey(key)
 	if a := d.tx.accounts[trieKey]; a != nil {
@@ -71,13 +73,13 @@ func (d *draft) account(key []byte) *ledgerv1.Account {
 	return a
 }
 
-// exists reports whether anybody ever gave anything to this key.
+// exists reports whether the key has an account.
 func (d *draft) exists(key []byte) bool {
 	trieKey := seal.AccountKey(key)
 	return d.tx.accounts[trieKey] != nil || d.find(trieKey) != nil
 }
 
-// find returns an account as it was before the transaction at hand; nil if there was none.
+// find returns an account as it was before the current transaction, or nil if it did not exist.
 func (d *draft) find(trieKey Hash) *ledgerv1.Account {
 	if a := d.block.accounts[trieKey]; a != nil {
 		return a
@@ -85,7 +87,7 @@ func (d *draft) find(trieKey Hash) *ledgerv1.Account {
 	return lookup[ledgerv1.Account](d.base, trieKey)
 }
 
-// get returns what lies at a place that is not an account's.
+// get returns the value at a trie key. It must not be used for accounts.
 func (d *draft) get(trieKey Hash) []byte {
 	if v, ok := d.tx.values[trieKey]; ok {
 		return v
@@ -96,7 +98,8 @@ func (d *draft) get(trieKey Hash) []byte {
 	return d.base.trie.Get(trieKey)
 }
 
-// set puts something at a place that is not an account's; nil takes it out.
+// set stores a value at a trie key, or deletes the entry if value is nil. It must not be used for
+// accounts.
 func (d *draft) set(trieKey Hash, value []byte) {
 	if _, again := d.tx.values[trieKey]; !again {
 		d.tx.order = append(d.tx.order, trieKey)
@@ -104,12 +107,12 @@ func (d *draft) set(trieKey Hash, value []byte) {
 	d.tx.values[trieKey] = value
 }
 
-// at orders that something happens at a later height.
+// schedule arranges for task to run at the start of the block at height.
 func (d *draft) schedule(height uint64, task *ledgerv1.Due) {
 	d.tx.dues = append(d.tx.dues, scheduledTask{height, task})
 }
 
-// keep makes what the transaction at hand has changed a part of the block.
+// commitTx merges the current transaction's changes into the block.
 func (d *draft) commitTx() {
 	for _, trieKey := range d.tx.order {
 		_, account := d.block.accounts[trieKey]
@@ -129,7 +132,7 @@ func (d *draft) commitTx() {
 	d.rollbackTx()
 }
 
-// drop forgets what the transaction at hand has changed.
+// rollbackTx discards the current transaction's changes.
 func (d *draft) rollbackTx() {
 	clear(d.tx.accounts)
 	clear(d.tx.values)
@@ -137,7 +140,7 @@ func (d *draft) rollbackTx() {
 	d.tx.totals, d.tx.validators = d.block.totals, d.block.validators
 }
 
-// close makes the state after the block.
+// finish applies the block's changes and returns the resulting state.
 func (d *draft) finish() (State, error) {
 	d.storeScheduled()
 	changes := make([]trie.Change, 0, len(d.block.order)+2)
@@ -156,7 +159,7 @@ func (d *draft) finish() (State, error) {
 		Treasury: p.treasury, Burned: p.burned, SlashedInWindow: p.inWindow,
 	}
 	if sumSupply(s.supply) != s.supply.Total {
-		return State{}, fmt.Errorf("%w: money was made or lost at height %d", ErrBlock, d.height)
+		return State{}, fmt.Errorf("%w: the money supply is not conserved at height %d", ErrBlock, d.height)
 	}
 	changes = append(changes, trie.Change{Key: seal.SupplyKey(), Value: encode(s.supply)})
 	if d.block.validators != s.validators {
@@ -167,8 +170,8 @@ func (d *draft) finish() (State, error) {
 	return s, nil
 }
 
-// sum is all the money there is. Each pot is at most MaxSupply, so four can be added, and the rest as well while the
-// promise holds.
+// sumSupply adds up all categories of the supply. Each is at most MaxSupply, so any four can be
+// added without overflow, and so can all six as long as the supply is conserved.
 func sumSupply(s *ledgerv1.Supply) uint64 {
 	return s.Balances + s.Stakes + s.Escrows + s.Penalties + s.Treasury + s.Burned
 }

@@ -5,7 +5,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// doDue does what is due at this height, page by page, after what earlier blocks have left.
+// runDueTasks runs the tasks scheduled for this height, page by page, after any backlog from
+// earlier blocks. It stops after MaxDuePages pages and stores a cursor from which the next block
+// continues.
 func (d *draft) runDueTasks() {
 	at, page := d.height, uint32(0)
 	cursor := d.get(seal.DueCursorKey())
@@ -36,7 +38,7 @@ func (d *draft) runDueTasks() {
 	d.commitTx()
 }
 
-// fallDue does one thing that was ordered before.
+// runTask runs one scheduled task.
 func (d *draft) runTask(task *ledgerv1.Due) {
 	switch k := task.Kind.(type) {
 	case *ledgerv1.Due_Forget:
@@ -54,7 +56,7 @@ func (d *draft) runTask(task *ledgerv1.Due) {
 	}
 }
 
-// fileDues writes what the block has ordered behind what was ordered before for the same heights.
+// storeScheduled appends the tasks scheduled by this block to the state's schedule for each height.
 func (d *draft) storeScheduled() {
 	byHeight := map[uint64][]*ledgerv1.Due{}
 	var heights []uint64
@@ -70,7 +72,8 @@ func (d *draft) storeScheduled() {
 	d.commitTx()
 }
 
-// file fills the last page of a height, then begins new ones. The first page counts them.
+// appendToSchedule fills the last page of a height and then adds new pages. The first page stores
+// the page count.
 func (d *draft) appendToSchedule(height uint64, dues []*ledgerv1.Due) {
 	first := decode(d.get(seal.DueKey(height)), new(ledgerv1.DueList))
 	page := max(first.Pages, 1) - 1

@@ -7,21 +7,23 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// canonical encodes what goes into the state, a header or a receipt. None of these messages holds a map or a float, so
-// their bytes follow from their content; a test pins them, because all validators must write the same ones.
+// canonical encodes state entries, headers and receipts. None of these messages contains a map or a
+// float, so their content determines their bytes. All validators must produce the same bytes;
+// TestGolden pins them.
 var canonical = proto.MarshalOptions{Deterministic: true}
 
 func encode(m proto.Message) []byte {
 	b, err := canonical.Marshal(m)
 	if err != nil {
-		return nil // only a text that is not UTF-8 fails, and none gets past Check or ParseGenesis
+		return nil // Only invalid UTF-8 fails, and Check and ParseGenesis reject it.
 	}
 	return b
 }
 
 func unmarshal(b []byte, m proto.Message) error { return proto.Unmarshal(b, m) }
 
-// decode reads what this package wrote. The root of the state vouches for it.
+// decode decodes a value that this package encoded. It returns no error, because the state root
+// authenticates the bytes.
 func decode[M proto.Message](b []byte, m M) M {
 	if unmarshal(b, m) != nil {
 		proto.Reset(m)
@@ -29,7 +31,7 @@ func decode[M proto.Message](b []byte, m M) M {
 	return m
 }
 
-// held reads what lies at a place of a state; nil if nothing does.
+// lookup decodes the entry at a trie key, or returns nil if there is none.
 func lookup[T any, M interface {
 	*T
 	proto.Message
@@ -42,8 +44,8 @@ func lookup[T any, M interface {
 	return decode(v, M(new(T)))
 }
 
-// known reports whether a message holds only fields that this version knows. What it does not know it could not execute
-// as a newer version does, and the two would part.
+// allFieldsKnown reports whether m and its nested messages have no unknown fields. This version
+// would ignore a field that a newer version executes, and their states would diverge.
 func allFieldsKnown(m protoreflect.Message) bool {
 	if len(m.GetUnknown()) > 0 {
 		return false
@@ -68,7 +70,8 @@ func newAccount(key []byte) *ledgerv1.Account {
 	return &ledgerv1.Account{Key: key, ReputationPpm: FirstReputation}
 }
 
-// cloneAccount copies what a draft changes. Parts of unbonding money are replaced, never changed.
+// cloneAccount returns a copy of a that a draft may modify. The Unbonding entries are shared, so
+// they must be replaced rather than modified.
 func cloneAccount(a *ledgerv1.Account) *ledgerv1.Account {
 	return &ledgerv1.Account{
 		Balance: a.Balance, Stake: a.Stake, Unbonding: append([]*ledgerv1.Unbonding(nil), a.Unbonding...),

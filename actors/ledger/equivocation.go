@@ -9,7 +9,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// equivocation punishes a key for two statements that cannot both be meant. It has signed both, so nobody is asked.
+// equivocation slashes and tombstones a key that signed two conflicting statements. The signatures
+// prove the fault, so no approval is needed.
 func (d *draft) equivocation(e *ledgerv1.Equivocation) *refusal {
 	accused, r := d.accused(e)
 	if r != nil {
@@ -33,7 +34,7 @@ func (d *draft) equivocation(e *ledgerv1.Equivocation) *refusal {
 	return nil
 }
 
-// accused says who has signed two statements that contradict each other.
+// accused returns the signer of the two statements in e, and a refusal if they do not conflict.
 func (d *draft) accused(e *ledgerv1.Equivocation) ([]byte, *refusal) {
 	switch k := e.Kind.(type) {
 	case *ledgerv1.Equivocation_Votes:
@@ -43,10 +44,11 @@ func (d *draft) accused(e *ledgerv1.Equivocation) ([]byte, *refusal) {
 	case *ledgerv1.Equivocation_Results:
 		return k.Results.First.Worker, checkConflictingResults(k.Results.First, k.Results.Second)
 	}
-	return nil, refuse(badEvidence, "no such evidence") // Check takes none
+	return nil, refuse(badEvidence, "no such evidence") // Unreachable after Check.
 }
 
-// votedTwice refuses two votes that one validator can both have meant.
+// checkDoubleVote returns a refusal unless a and b are votes for different blocks in the same
+// height and view, and are recent enough to be evidence.
 func (d *draft) checkDoubleVote(a, b *ledgerv1.Vote) *refusal {
 	switch {
 	case a.Height != b.Height || a.View != b.View || a.ValidatorsVersion != b.ValidatorsVersion:
@@ -59,13 +61,14 @@ func (d *draft) checkDoubleVote(a, b *ledgerv1.Vote) *refusal {
 	return nil
 }
 
-// logsDiffer refuses two checkpoints that can be heads of one log.
+// checkForkedLog returns a refusal unless the checkpoints give different roots for the same log at
+// the same size.
 func checkForkedLog(first, second []byte) *refusal {
 	a, err := checkpoint.Read(first)
 	b, err2 := checkpoint.Read(second)
 	switch {
 	case err != nil || err2 != nil:
-		return refuse(badEvidence, "malformed checkpoint") // Check takes none
+		return refuse(badEvidence, "malformed checkpoint") // Unreachable after Check.
 	case a.Origin != b.Origin || a.Size != b.Size:
 		return refuse(badEvidence, "the checkpoints are not of one log with one size")
 	case a.Root == b.Root:
@@ -74,7 +77,8 @@ func checkForkedLog(first, second []byte) *refusal {
 	return nil
 }
 
-// answeredTwice refuses two results of which a worker can have meant both.
+// checkConflictingResults returns a refusal unless a and b are different results from one worker
+// for the same slot and token.
 func checkConflictingResults(a, b *ledgerv1.Result) *refusal {
 	switch {
 	case !bytes.Equal(a.Worker, b.Worker) || a.Slot != b.Slot || a.Token != b.Token:
@@ -85,14 +89,14 @@ func checkConflictingResults(a, b *ledgerv1.Result) *refusal {
 	return nil
 }
 
-// anchor keeps the sender's log checkpoint.
+// anchor records the sender's latest log checkpoint.
 func (d *draft) anchor(sender []byte, t *ledgerv1.LogAnchor) *refusal {
 	if d.exists(sender) && d.account(sender).Tombstoned {
 		return refuse(forbidden, "the key has equivocated")
 	}
 	head, err := checkpoint.Read(t.Checkpoint)
 	if err != nil {
-		return refuse(badEvidence, "malformed checkpoint") // Check takes none
+		return refuse(badEvidence, "malformed checkpoint") // Unreachable after Check.
 	}
 	trieKey := seal.AnchorKey(sender)
 	if v := d.get(trieKey); v != nil {
@@ -106,7 +110,7 @@ func (d *draft) anchor(sender []byte, t *ledgerv1.LogAnchor) *refusal {
 	return nil
 }
 
-// unfitAnchor says why a checkpoint does not follow the one before.
+// checkAnchor returns a refusal unless head is a larger checkpoint of the same log as last.
 func checkAnchor(last *ledgerv1.Anchor, head checkpoint.Head) *refusal {
 	size := uint64(head.Size) // never negative
 	switch {

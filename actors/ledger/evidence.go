@@ -9,8 +9,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// checkEvidence verifies every signature in an action whose form is right. What the signed texts mean together is for
-// Execute to judge, so that the refusal stands in a block.
+// checkEvidence verifies every signature in a well-formed action. Execute decides whether the
+// signed statements prove anything, so that such a refusal is recorded in a block.
 func checkEvidence(chain string, sender []byte, a *ledgerv1.Action, attested proof.Attested) error {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_TaskVerified:
@@ -40,7 +40,7 @@ func verifyDecision(d *ledgerv1.Decision, attested proof.Attested) error {
 	return nil
 }
 
-// statement is what the worker of a result has signed.
+// statement returns the statement that the worker signed for result r.
 func statement(job string, module, input []byte, r *ledgerv1.Result) proof.Statement {
 	return proof.Statement{
 		Job: job, Slot: r.Slot, Token: r.Token, Module: Hash(module), Input: Hash(input),
@@ -48,7 +48,7 @@ func statement(job string, module, input []byte, r *ledgerv1.Result) proof.State
 	}
 }
 
-// checksum is what replicas are compared by.
+// checksum returns the digest by which the results of replicas are compared.
 func checksum(r *ledgerv1.Result) Hash { return proof.Checksum(r.Status, r.Fuel, Hash(r.Output)) }
 
 func verifyEquivocation(chain string, e *ledgerv1.Equivocation) error {

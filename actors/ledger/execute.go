@@ -7,21 +7,25 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// seen is what lies where nothing but the place matters.
+// marker is the value of state entries for which only the presence of the key matters.
 var marker = []byte{1}
 
-// refusal says why an action fails. It never leaves the package but as a Receipt.
+// refusal is the reason why an action failed. It leaves the package only as a Receipt.
 type refusal struct {
 	code   ledgerv1.ReceiptCode
 	detail string
 }
 
+// refuse returns a refusal with a formatted detail. The detail is stored in the receipt, and receipts are hashed into the block
+// header, so changing the wording of any call would fork existing chains.
 func refuse(code ledgerv1.ReceiptCode, format string, args ...any) *refusal {
 	return &refusal{code, fmt.Sprintf(format, args...)}
 }
 
-// Execute makes the next block's state and one receipt for each transaction, in order. It fails only for what never was
-// a block of this chain: another height, transactions that were not checked for this chain, or more of them than fit.
+// Execute executes the block at height and returns the new state and one receipt per transaction,
+// in order. A failed transaction is reported in its receipt. Execute returns an error only for an
+// invalid block: one with the wrong height, with transactions that were not checked for this chain,
+// or over the block limits.
 func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt, error) {
 	if height != s.height+1 || height > MaxHeight {
 		return State{}, nil, fmt.Errorf("%w: height %d after %d", ErrBlock, height, s.height)
@@ -39,7 +43,8 @@ func (s State) Execute(height uint64, txs []Checked) (State, []*ledgerv1.Receipt
 	return next, receipts, err
 }
 
-// fits refuses what no honest validator would take for the transactions of a block.
+// checkBlockLimits returns an error if txs exceed the limits of a block or were not checked for
+// this chain.
 func (s State) checkBlockLimits(txs []Checked) error {
 	if len(txs) > MaxBlockTransactions {
 		return fmt.Errorf("%w: %d transactions, limit %d", ErrBlock, len(txs), MaxBlockTransactions)
@@ -57,8 +62,9 @@ func (s State) checkBlockLimits(txs []Checked) error {
 	return nil
 }
 
-// Screen says what would become of a transaction in the next block as far as its frame decides it: replayed, expired, too
-// early, or too poor for the fee. It is for those who choose transactions; a block may hold the others too.
+// Screen reports whether the next block would reject the transaction before running its actions,
+// because it is a replay, has expired, expires too far in the future, or its sender cannot pay the
+// fee. It is meant for selecting transactions; a block that contains a rejected one is still valid.
 func (s State) Screen(c Checked) ledgerv1.ReceiptCode {
 	if r := screen(c, s.height+1, s.params.WindowBlocks, s.Executed(c.id)); r != nil {
 		return r.code
@@ -81,7 +87,8 @@ func screen(c Checked, height, window uint64, executed bool) *refusal {
 	return nil
 }
 
-// transact executes one transaction, all of it or none.
+// executeTransaction executes one transaction. Its actions take effect atomically, but the fee and
+// the replay marker remain even if an action fails.
 func (d *draft) executeTransaction(c Checked) *ledgerv1.Receipt {
 	trieKey := seal.TransactionKey(c.id)
 	if r := screen(c, d.height, d.params.WindowBlocks, d.get(trieKey) != nil); r != nil {
@@ -104,7 +111,8 @@ func (d *draft) executeTransaction(c Checked) *ledgerv1.Receipt {
 	return receipt(c, 0, nil)
 }
 
-// charge takes the fee, or what there is of it.
+// chargeFee deducts the fee, or the sender's whole balance if that is less, and reports whether the
+// fee was paid in full.
 func (d *draft) chargeFee(sender []byte) bool {
 	if d.params.Fee == 0 {
 		return true
@@ -127,7 +135,7 @@ func receipt(c Checked, action int, r *refusal) *ledgerv1.Receipt {
 	return out
 }
 
-// act executes one action.
+// executeAction executes one action and returns a refusal if it fails.
 func (d *draft) executeAction(sender []byte, a *ledgerv1.Action) *refusal {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_Transfer:
@@ -155,5 +163,5 @@ func (d *draft) executeAction(sender []byte, a *ledgerv1.Action) *refusal {
 	case *ledgerv1.Action_VoidSlash:
 		return d.void(k.VoidSlash)
 	}
-	return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED, "no such action") // Check takes none
+	return refuse(ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED, "no such action") // Unreachable after Check.
 }

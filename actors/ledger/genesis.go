@@ -16,7 +16,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Genesis makes the state that a chain begins with, and the encoded header of block 0.
+// Genesis returns the initial state of a chain and the encoded header of block 0.
 func Genesis(encoded []byte) (State, []byte, error) {
 	g, err := ParseGenesis(encoded)
 	if err != nil {
@@ -50,7 +50,7 @@ func Genesis(encoded []byte) (State, []byte, error) {
 	return s, header, nil
 }
 
-// ParseGenesis reads the bytes of a genesis and refuses those that make no chain.
+// ParseGenesis decodes and validates a genesis.
 func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 	if len(encoded) > MaxGenesisBytes {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrGenesis, len(encoded), MaxGenesisBytes)
@@ -60,18 +60,18 @@ func ParseGenesis(encoded []byte) (*ledgerv1.Genesis, error) {
 		return nil, fmt.Errorf("%w: %w", ErrGenesis, err)
 	}
 	if !allFieldsKnown(g.ProtoReflect()) {
-		return nil, fmt.Errorf("%w: it is for a newer version", ErrGenesis)
+		return nil, fmt.Errorf("%w: it has unknown fields from a newer version", ErrGenesis)
 	}
 	return g, ValidateGenesis(g)
 }
 
-// ValidateGenesis refuses what makes no chain.
+// ValidateGenesis returns an error that wraps ErrGenesis if g cannot start a chain.
 func ValidateGenesis(g *ledgerv1.Genesis) error {
 	if !validChainID(g.GetChainId()) {
 		return fmt.Errorf("%w: chain id %q, want 1 to 32 of a-z, 0-9 and dashes", ErrGenesis, g.GetChainId())
 	}
 	if g.TimeUs < 0 {
-		return fmt.Errorf("%w: time before 1970", ErrGenesis)
+		return fmt.Errorf("%w: its time is before 1970", ErrGenesis)
 	}
 	if err := ValidateParams(g.Params); err != nil {
 		return fmt.Errorf("%w: %w", ErrGenesis, err)
@@ -91,24 +91,25 @@ func ValidateGenesis(g *ledgerv1.Genesis) error {
 	return nil
 }
 
-// endowed adds up what a genesis gives out and returns the stakes by key.
+// checkEndowments validates the initial allocations of a genesis and returns the stakes by key.
 func checkEndowments(endowments []*ledgerv1.Endowment) (map[string]uint64, error) {
 	stakes := make(map[string]uint64, len(endowments))
 	var total uint64
 	for _, e := range endowments {
 		switch _, twice := stakes[string(e.GetKey())]; {
 		case len(e.GetKey()) != ed25519.PublicKeySize:
-			return nil, fmt.Errorf("%w: endowment of a key of %d bytes", ErrGenesis, len(e.GetKey()))
+			return nil, fmt.Errorf("%w: an endowment's key has %d bytes, want 32", ErrGenesis, len(e.GetKey()))
 		case twice:
 			return nil, fmt.Errorf("%w: %x is endowed twice", ErrGenesis, e.Key)
-		case e.Balance > MaxSupply || e.Stake > MaxSupply || total+e.Balance+e.Stake > MaxSupply: // three such numbers fit
-			return nil, fmt.Errorf("%w: more money than %d", ErrGenesis, uint64(MaxSupply))
+		// The sum cannot overflow.
+		case e.Balance > MaxSupply || e.Stake > MaxSupply || total+e.Balance+e.Stake > MaxSupply:
+			return nil, fmt.Errorf("%w: the endowments exceed the maximum supply of %d", ErrGenesis, uint64(MaxSupply))
 		}
 		stakes[string(e.Key)] = e.Stake
 		total += e.Balance + e.Stake
 	}
 	if total == 0 {
-		return nil, fmt.Errorf("%w: it gives out no money", ErrGenesis)
+		return nil, fmt.Errorf("%w: the endowments add up to zero", ErrGenesis)
 	}
 	return stakes, nil
 }
@@ -125,7 +126,8 @@ func validChainID(id string) bool {
 	return true
 }
 
-// unfitSet says why these cannot be the validators of a chain; nothing if they can.
+// validatorSetProblem describes why set is not a valid validator set, or returns "" if it is valid.
+// The text can become a receipt's detail and so must not change; see refuse.
 func validatorSetProblem(set []*ledgerv1.Validator) string {
 	if n := len(set); n != 1 && n < 4 || n > light.MaxValidators {
 		return fmt.Sprintf("%d validators, want 1 or 4 to %d", n, light.MaxValidators)
@@ -143,7 +145,8 @@ func validatorSetProblem(set []*ledgerv1.Validator) string {
 	return ""
 }
 
-// unfitValidator says what is wrong with the form of a validator.
+// validatorProblem describes why v is malformed, or returns "" if it is well formed. The text is
+// part of the result of validatorSetProblem.
 func validatorProblem(v *ledgerv1.Validator) string {
 	switch {
 	case len(v.GetKey()) != ed25519.PublicKeySize:

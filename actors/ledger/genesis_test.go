@@ -17,17 +17,17 @@ func TestDefaults(t *testing.T) {
 
 func TestInvalidParamsAreRejected(t *testing.T) {
 	for name, corrupt := range map[string]func(*ledgerv1.Params){
-		"no window":               func(p *ledgerv1.Params) { p.WindowBlocks = 0 },
-		"endless window":          func(p *ledgerv1.Params) { p.WindowBlocks = 1 << 33 },
-		"no appeal":               func(p *ledgerv1.Params) { p.AppealBlocks = 0 },
-		"slash of more than all":  func(p *ledgerv1.Params) { p.SlashWrongPpm = million + 1 },
-		"all to the treasury and": func(p *ledgerv1.Params) { p.TreasuryPpm = million + 1 },
-		"bonus without bound":     func(p *ledgerv1.Params) { p.StakeBonusPpm = maxBonus + 1 },
-		"bonus without half":      func(p *ledgerv1.Params) { p.StakeHalf = 0 },
-		"factor without bound":    func(p *ledgerv1.Params) { p.CorrelationFactor = maxFactor + 1 },
-		"fee of more than all":    func(p *ledgerv1.Params) { p.Fee = 1 << 63 },
-		"free before evidence":    func(p *ledgerv1.Params) { p.UnbondingBlocks = p.EvidenceBlocks },
-		"claim after memory":      func(p *ledgerv1.Params) { p.ClaimBlocks = p.EvidenceBlocks },
+		"no window":                              func(p *ledgerv1.Params) { p.WindowBlocks = 0 },
+		"endless window":                         func(p *ledgerv1.Params) { p.WindowBlocks = 1 << 33 },
+		"no appeal":                              func(p *ledgerv1.Params) { p.AppealBlocks = 0 },
+		"slash rate over 100%":                   func(p *ledgerv1.Params) { p.SlashWrongPpm = million + 1 },
+		"treasury share over 100%":               func(p *ledgerv1.Params) { p.TreasuryPpm = million + 1 },
+		"bonus without bound":                    func(p *ledgerv1.Params) { p.StakeBonusPpm = maxBonus + 1 },
+		"bonus without half":                     func(p *ledgerv1.Params) { p.StakeHalf = 0 },
+		"factor without bound":                   func(p *ledgerv1.Params) { p.CorrelationFactor = maxFactor + 1 },
+		"fee above the maximum supply":           func(p *ledgerv1.Params) { p.Fee = 1 << 63 },
+		"unbonding ends before evidence expires": func(p *ledgerv1.Params) { p.UnbondingBlocks = p.EvidenceBlocks },
+		"claim period outlasts evidence":         func(p *ledgerv1.Params) { p.ClaimBlocks = p.EvidenceBlocks },
 	} {
 		p := DefaultParams()
 		corrupt(p)
@@ -42,7 +42,7 @@ func TestInvalidGenesisIsRejected(t *testing.T) {
 		"no name":             func(g *ledgerv1.Genesis) { g.ChainId = "" },
 		"capital name":        func(g *ledgerv1.Genesis) { g.ChainId = "Chain" },
 		"long name":           func(g *ledgerv1.Genesis) { g.ChainId = strings.Repeat("a", 33) },
-		"before time":         func(g *ledgerv1.Genesis) { g.TimeUs = -1 },
+		"time before 1970":    func(g *ledgerv1.Genesis) { g.TimeUs = -1 },
 		"no params":           func(g *ledgerv1.Genesis) { g.Params = nil },
 		"no money":            func(g *ledgerv1.Genesis) { g.Endowments = nil },
 		"too much money":      func(g *ledgerv1.Genesis) { g.Endowments[0].Balance = MaxSupply },
@@ -51,7 +51,7 @@ func TestInvalidGenesisIsRejected(t *testing.T) {
 		"key of 31 bytes":     func(g *ledgerv1.Genesis) { g.Endowments[0].Key = g.Endowments[0].Key[1:] },
 		"no validator":        func(g *ledgerv1.Genesis) { g.Validators = nil },
 		"three validators":    func(g *ledgerv1.Genesis) { g.Validators = g.Validators[:3] },
-		"one twice":           func(g *ledgerv1.Genesis) { g.Validators[1].Key = g.Validators[0].Key },
+		"duplicate validator": func(g *ledgerv1.Genesis) { g.Validators[1].Key = g.Validators[0].Key },
 		"peer twice":          func(g *ledgerv1.Genesis) { g.Validators[1].Peer = g.Validators[0].Peer },
 		"poor validator":      func(g *ledgerv1.Genesis) { g.Endowments[0].Stake = 5 },
 		"unendowed validator": func(g *ledgerv1.Genesis) { g.Validators[0].Key = pub(unfunded) },
@@ -76,7 +76,8 @@ func TestInvalidGenesisIsRejected(t *testing.T) {
 	}
 }
 
-// TestGenesisIsItsBytes holds that other bytes make another chain, even where they lead to the same state.
+// TestGenesisEncodingIdentifiesChain checks that two encodings of a genesis start different chains,
+// even if their states are equal.
 func TestGenesisEncodingIdentifiesChain(t *testing.T) {
 	g := genesisOf(shortParams())
 	a, ha, err := Genesis(encode(g))
@@ -89,7 +90,7 @@ func TestGenesisEncodingIdentifiesChain(t *testing.T) {
 		t.Fatal(err)
 	}
 	if a.Root() != b.Root() || bytes.Equal(ha, hb) || a.Head() == b.Head() {
-		t.Error("two genesis files, one chain")
+		t.Error("want equal state roots and different headers for two encodings of one genesis")
 	}
 }
 

@@ -1,25 +1,32 @@
-// Package ledger is the state machine that orchestrators agree on: who has how much, who is paid for what, and who is
-// punished on which evidence.
+// Package ledger is the replicated state machine that orchestrators agree on. It holds balances and
+// stakes, pays workers for verified jobs, and slashes stake on signed evidence.
 //
-// It promises that the same blocks lead to the same state and receipts on every machine, that balances, stakes, escrows,
-// frozen penalties, treasury and burned money always sum to what genesis gave out, and that nothing which input holds
-// makes it panic, overflow or stop. It orders nothing, keeps no blocks and reads no clock: whoever calls it does.
+// It guarantees that the same blocks produce the same state and receipts on every machine; that
+// balances, stakes, escrows, frozen penalties, the treasury and burned money always add up to the
+// supply at genesis; and that no input makes it panic, overflow or halt. Ordering transactions,
+// storing blocks and reading the clock are left to the caller.
 //
-// The road of a transaction: Check looks at the bytes alone (size, shape, every signature in it) and may run anywhere, in
-// parallel, once; Execute does the rest, in order, and answers with a Receipt. A transaction that fails changes nothing
-// but the fee that it pays and the memory that it was there; one that is replayed, expired or too early changes nothing
-// at all, or whoever repeats it could spend its sender's money.
+// A transaction is processed in two steps. Check validates the bytes alone (size, structure and
+// every signature); it needs to run only once, and can run anywhere and in parallel. Execute
+// applies checked transactions in order and returns a Receipt for each. A failed transaction only
+// pays its fee and leaves a marker against replay. A transaction that is a replay, has expired or
+// expires too far in the future changes nothing at all; otherwise a third party could drain the
+// sender's balance by resubmitting it.
 //
-// What was decided where the plan was silent:
-//   - Only a validator slashes and only a validator's payments move reputations. Attestations name no orchestrator, so
-//     anybody who has read one could otherwise judge it with two keys of his own.
-//   - An attestation is punished once, whoever reports it, and that is remembered for good: it carries no height, so it
-//     never grows too old to be used again.
-//   - A tombstoned key is not punished for a further equivocation: all of them are one fault. The money is taken at once,
-//     half burned, half to the treasury; the reporter gets none, or reporting oneself would be cheap.
-//   - What is due at a height lies in pages; a block does at most MaxDuePages of them and leaves the rest to the next one,
-//     so that nobody can make one block expensive by aiming everything at it.
-//   - A validator cannot unstake below the minimum; it leaves the set first.
+// The less obvious rules are these:
+//
+//   - Only a validator can slash, and only a validator's payments change reputations. Attestations
+//     do not name an orchestrator, so otherwise anyone who has read one could outvote it with two
+//     keys of their own.
+//   - An attestation is slashed at most once, regardless of the reporter, and the record of that is
+//     permanent. An attestation carries no height, so it never expires as evidence.
+//   - A key that equivocates is tombstoned (banned permanently) and is not slashed for further
+//     equivocations. The penalty is taken immediately: half is burned and half goes to the
+//     treasury. The reporter gets nothing, because a reward would make it cheap to report oneself.
+//   - Tasks scheduled for a height are stored in pages. A block runs at most MaxDuePages of them
+//     and leaves the rest to the next block, so that an attacker cannot make one block expensive by
+//     scheduling everything for it.
+//   - A validator cannot unstake below the minimum stake until it has left the validator set.
 package ledger
 
 import (
@@ -31,86 +38,89 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Hash is a SHA-256.
+// Hash is a SHA-256 digest.
 type Hash = [sha256.Size]byte
 
-// Limits of what comes from outside.
+// Limits on untrusted input.
 const (
-	MaxTransactionBytes  = 64 << 10  // encoded SignedTransaction
-	MaxActions           = 64        // of a transaction
-	MaxBlockTransactions = 2048      // of a block
-	MaxBlockBytes        = 2 << 20   // of a block's transactions; one alone always fits
-	MaxGenesisBytes      = 16 << 20  // encoded Genesis
-	MaxJobBytes          = 128       // id of a job
-	MaxResults           = 32        // of one kind in a decision
-	MaxNoteBytes         = 1 << 10   // signed log checkpoint
-	MaxUnbonding         = 32        // parts of an account that wait for their release
-	MaxDuePages          = 64        // of 256 things each, done by one block
-	MaxSupply            = 1<<62 - 1 // micro-units: any two sums of money can be added
+	MaxTransactionBytes  = 64 << 10  // size of an encoded SignedTransaction
+	MaxActions           = 64        // actions per transaction
+	MaxBlockTransactions = 2048      // transactions per block
+	MaxBlockBytes        = 2 << 20   // total size of a block's transactions; any single one fits
+	MaxGenesisBytes      = 16 << 20  // size of an encoded Genesis
+	MaxJobBytes          = 128       // length of a job ID
+	MaxResults           = 32        // agreeing or contradicted results per decision
+	MaxNoteBytes         = 1 << 10   // size of a signed log checkpoint
+	MaxUnbonding         = 32        // unbonding entries per account
+	MaxDuePages          = 64        // pages of 256 scheduled tasks run per block
+	MaxSupply            = 1<<62 - 1 // in micro-units; adding two amounts cannot overflow
 	MaxHeight            = 1<<62 - 1
 	duesPerPage          = 256
 )
 
-// FirstReputation is that of an account nobody has judged, in millionths.
+// FirstReputation is the reputation of a new account, in parts per million.
 const FirstReputation = 500_000
 
-// The refusals. What a transaction does wrong against the state is a ReceiptCode.
+// Errors for invalid input. A valid transaction that fails against the state is reported with a
+// ReceiptCode instead.
 var (
 	ErrMalformed = errors.New("malformed transaction")
 	ErrTooLarge  = errors.New("transaction is too large")
 	ErrSignature = errors.New("transaction is not signed by its sender")
-	ErrChain     = errors.New("transaction of another chain")
-	ErrEvidence  = errors.New("evidence is not signed by those it accuses or names")
-	ErrGenesis   = errors.New("genesis makes no chain")
-	ErrParams    = errors.New("parameters contradict each other")
-	ErrBlock     = errors.New("block does not follow")
-	ErrSnapshot  = errors.New("snapshot is not the state of its block")
+	ErrChain     = errors.New("transaction is for another chain")
+	ErrEvidence  = errors.New("evidence has an invalid signature")
+	ErrGenesis   = errors.New("invalid genesis")
+	ErrParams    = errors.New("invalid ledger parameters")
+	ErrBlock     = errors.New("invalid next block")
+	ErrSnapshot  = errors.New("snapshot does not match the state of its block")
 )
 
-// State is the ledger after a block. Nothing changes it: executing a block makes a new one, and both can be read by
-// several goroutines. What its methods return MUST NOT be changed. The zero State is of no use.
+// State is the ledger's state after a block. It is immutable and safe for concurrent use: executing
+// a block returns a new State. Callers MUST NOT modify the values that its methods return. The zero
+// State is not usable.
 type State struct {
 	chain       string
 	height      uint64
-	head        Hash  // of the header of the last block
-	timeUs      int64 // of the last block
+	head        Hash  // hash of the last block's header
+	timeUs      int64 // time of the last block, in Unix microseconds
 	trie        trie.Trie
-	numAccounts uint64 // accounts in the trie; none is ever taken out
+	numAccounts uint64 // number of accounts; accounts are never deleted
 
-	// What nearly every block reads, as the trie holds it.
+	// Decoded copies of the trie entries that nearly every block reads.
 	params     *ledgerv1.Params
 	validators *ledgerv1.ValidatorSet
 	supply     *ledgerv1.Supply
 }
 
-// Chain is the chain's id.
+// Chain returns the chain ID.
 func (s State) Chain() string { return s.chain }
 
-// Height is that of the last block.
+// Height returns the height of the last block.
 func (s State) Height() uint64 { return s.height }
 
-// Head names the last block: the hash of its header.
+// Head returns the hash of the last block's header.
 func (s State) Head() Hash { return s.head }
 
-// TimeUs is the time that the last block claims.
+// TimeUs returns the time in the last block's header, in Unix microseconds.
 func (s State) TimeUs() int64 { return s.timeUs }
 
-// Root names the whole state.
+// Root returns the Merkle root of the state.
 func (s State) Root() Hash { return s.trie.Root() }
 
-// Params are the rules.
+// Params returns the chain's parameters.
 func (s State) Params() *ledgerv1.Params { return s.params }
 
-// Validators are those who agree on the next block.
+// Validators returns the validator set that must certify the next block.
 func (s State) Validators() *ledgerv1.ValidatorSet { return s.validators }
 
-// Supply is where all the money is.
+// Supply returns the money supply by category.
 func (s State) Supply() *ledgerv1.Supply { return s.supply }
 
-// Len is the number of entries of the state.
+// Len returns the number of entries in the state.
 func (s State) Len() int { return s.trie.Len() }
 
-// Account returns what belongs to a key. Of a key that never had anything it is an account that nobody has judged.
+// Account returns the account of a public key. If there is none, it returns an empty account with
+// FirstReputation, and known is false.
 func (s State) Account(key []byte) (a *ledgerv1.Account, known bool) {
 	if v := s.trie.Get(seal.AccountKey(key)); v != nil {
 		return decode(v, new(ledgerv1.Account)), true
@@ -118,17 +128,18 @@ func (s State) Account(key []byte) (a *ledgerv1.Account, known bool) {
 	return newAccount(key), false
 }
 
-// Escrow returns what an owner locked for a job, or nil.
+// Escrow returns the escrow that owner opened for a job, or nil.
 func (s State) Escrow(owner []byte, job string) *ledgerv1.Escrow {
 	return lookup[ledgerv1.Escrow](s, seal.EscrowKey(owner, job))
 }
 
-// Settled returns what is remembered of a job that an orchestrator paid for, or nil.
+// Settled returns the record of an orchestrator's settlement of a job, or nil if there is none or
+// it has expired.
 func (s State) Settled(orchestrator []byte, job string) *ledgerv1.Settled {
 	return lookup[ledgerv1.Settled](s, seal.SettledKey(orchestrator, job))
 }
 
-// Penalty returns a penalty that is still frozen, or nil.
+// Penalty returns a penalty that is still frozen (open to appeal), or nil.
 func (s State) Penalty(orchestrator, worker []byte, job string) *ledgerv1.Penalty {
 	return lookup[ledgerv1.Penalty](s, seal.PenaltyKey(orchestrator, worker, job))
 }
@@ -138,8 +149,10 @@ func (s State) Anchor(orchestrator []byte) *ledgerv1.Anchor {
 	return lookup[ledgerv1.Anchor](s, seal.AnchorKey(orchestrator))
 }
 
-// Executed reports whether a transaction that has not yet expired was in a block.
+// Executed reports whether the transaction was executed in a block. The record is deleted when the
+// transaction expires.
 func (s State) Executed(id Hash) bool { return s.trie.Get(seal.TransactionKey(id)) != nil }
 
-// Prove returns the proof of what lies at a place (package seal names them), or that nothing does.
+// Prove returns a Merkle proof of the value at a trie key, or of its absence. Package seal defines
+// the keys.
 func (s State) Prove(trieKey Hash) *ledgerv1.TrieProof { return s.trie.Prove(trieKey) }

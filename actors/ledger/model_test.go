@@ -13,7 +13,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// model is the ledger as one would write it without hashes, pages or drafts: maps of people's numbers.
+// model is a simple reference implementation of the ledger, without hashes, pages or drafts. It
+// identifies accounts by their test key number.
 type model struct {
 	p                *ledgerv1.Params
 	h                uint64
@@ -21,7 +22,7 @@ type model struct {
 	escrows          map[jobKey]mEscrow
 	settled          map[jobKey]mSettled
 	frozen           map[penaltyKey]mPenalty
-	judged           map[[2]any]bool // worker and job
+	judged           map[[2]any]bool // keyed by worker and job
 	judgements       map[penaltyKey]uint64
 	window           []mSlashed
 	treasury, burned uint64
@@ -100,7 +101,7 @@ func (m *model) of(n int) *modelAccount {
 	return m.accounts[n]
 }
 
-// next is the beginning of a block.
+// next starts a block and runs the tasks that are due.
 func (m *model) next() {
 	m.h++
 	for _, p := range m.accounts {
@@ -133,7 +134,7 @@ func (m *model) next() {
 	maps.DeleteFunc(m.judgements, func(_ penaltyKey, at uint64) bool { return m.h > at+m.p.EvidenceBlocks })
 }
 
-// ratio is floor(a*b/c), without any care for overflow.
+// ratio returns floor(a*b/c) in arbitrary precision.
 func ratio(a, b, c uint64) *big.Int {
 	x := new(big.Int).Mul(new(big.Int).SetUint64(a), new(big.Int).SetUint64(b))
 	return x.Div(x, new(big.Int).SetUint64(c))
@@ -161,7 +162,7 @@ func (m *model) inWindow() (all uint64) {
 	return all
 }
 
-// lose takes a penalty from somebody.
+// penalize deducts a penalty from account n and returns the amount.
 func (m *model) penalize(n int, ppm, inWindow, all uint64) uint64 {
 	p := m.of(n)
 	rate := new(big.Int).SetUint64(ppm)
@@ -186,7 +187,7 @@ func (m *model) penalize(n int, ppm, inWindow, all uint64) uint64 {
 	return cost
 }
 
-// act is one action: whether it works, and what it does.
+// act applies one action and reports whether it succeeded.
 func (m *model) act(sender int, a *ledgerv1.Action) bool {
 	p := m.of(sender)
 	switch k := a.Kind.(type) {
@@ -364,7 +365,7 @@ func (m *model) void(t *ledgerv1.SlashVoid) bool {
 	return true
 }
 
-// transact is a transaction: fee first, then all or nothing.
+// transact charges the fee and then applies all actions or none.
 func (m *model) transact(t *ledgerv1.Transaction) (*model, bool) {
 	n := numberOf(t.Sender)
 	p := m.accounts[n]
@@ -388,7 +389,7 @@ func (m *model) transact(t *ledgerv1.Transaction) (*model, bool) {
 
 var allKeys = []int{val0, val1, val2, val3, worker0, worker1, worker2, worker3, client, unfunded}
 
-// actions are drawn so that most make sense and some are hostile.
+// drawAction draws a random action. Most are plausible and some are hostile.
 func drawAction(t *rapid.T) *ledgerv1.Action {
 	job := rapid.SampledFrom([]string{"j", "k", "l"}).Draw(t, "job")
 	who := func() int { return rapid.SampledFrom(allKeys).Draw(t, "who") }
@@ -438,7 +439,8 @@ func drawAction(t *rapid.T) *ledgerv1.Action {
 	return voidFor(rapid.IntRange(val0, val3).Draw(t, "judge"), who(), job, rapid.Permutation(allKeys[:4]).Draw(t, "voices")[:3]...)
 }
 
-// drawWork is what an honest orchestrator does: it locks, pays and has liars punished.
+// drawWork draws an honest orchestrator's transaction: an escrow, a settlement and sometimes a
+// slash.
 func drawWork(t *rapid.T) (sender int, actions []*ledgerv1.Action) {
 	job := rapid.SampledFrom([]string{"j", "k", "l"}).Draw(t, "job")
 	order := rapid.Permutation(allKeys).Draw(t, "workers")
@@ -450,8 +452,8 @@ func drawWork(t *rapid.T) (sender int, actions []*ledgerv1.Action) {
 	}[:rapid.IntRange(2, 3).Draw(t, "far")]
 }
 
-// TestModel holds the ledger against the model over random blocks: which transactions work, what everybody has after each
-// block, and that no money is made or lost.
+// TestModel compares the ledger with the model over random blocks. It checks which transactions
+// succeed, every account after each block, and that the supply is conserved.
 func TestModel(t *testing.T) {
 	p := shortParams()
 	p.ReputationJailPpm = 490_000
@@ -476,7 +478,7 @@ func TestModel(t *testing.T) {
 			for i, c := range txs {
 				var works bool
 				if m, works = m.transact(c.body); works != (receipts[i].Code == ok) {
-					t.Fatalf("height %d: %v: the model says %v, the ledger %v (%s)", m.h, c.body.Actions, works, receipts[i].Code, receipts[i].Detail)
+					t.Fatalf("height %d: %v: success in the model is %v, but the ledger returned %v (%s)", m.h, c.body.Actions, works, receipts[i].Code, receipts[i].Detail)
 				}
 				counts[receipts[i].Code]++
 				for _, a := range c.body.Actions {

@@ -5,7 +5,8 @@ import (
 	"math/bits"
 )
 
-// move takes money out of one pot and puts it into another. It does nothing if there is too little, or too much.
+// move transfers amount from one counter to another. It returns false and changes nothing if from
+// is too small or to would overflow.
 func move(from, to *uint64, amount uint64) bool {
 	if *from < amount || *to > math.MaxUint64-amount && from != to {
 		return false
@@ -15,7 +16,7 @@ func move(from, to *uint64, amount uint64) bool {
 	return true
 }
 
-// scale is floor(a*b/c). It fails for what does not fit, and for c = 0.
+// scale returns floor(a*b/c). It returns false if the result overflows or c is 0.
 func scale(a, b, c uint64) (uint64, bool) {
 	hi, lo := bits.Mul64(a, b)
 	if hi >= c {
@@ -25,13 +26,15 @@ func scale(a, b, c uint64) (uint64, bool) {
 	return q, true
 }
 
-// part is floor(amount*ppm/1e6) for at most a million ppm, which always fits.
+// applyPPM returns floor(amount*ppm/1e6). It caps ppm at one million, so the result cannot
+// overflow.
 func applyPPM(amount, ppm uint64) uint64 {
 	q, _ := scale(amount, min(ppm, million), million)
 	return q
 }
 
-// count adds to a number that is only shown, never spent.
+// addSaturating adds by to *n, stopping at the maximum value. It is for counters, not for spendable
+// money.
 func addSaturating(n *uint64, by uint64) {
 	sum, carry := bits.Add64(*n, by, 0)
 	if carry != 0 {
@@ -40,10 +43,12 @@ func addSaturating(n *uint64, by uint64) {
 	*n = sum
 }
 
-// later is a height some blocks on. Heights and periods are bounded, so it fits.
+// heightAfter returns height+blocks. Heights and periods are bounded, so the sum cannot overflow.
 func heightAfter(height, blocks uint64) uint64 { return height + blocks }
 
-// judged is the moving average of a reputation after one more result: a thirty-second of the way, toward zero.
+// nextReputation updates a reputation, an exponential moving average, with one result. It moves
+// 1/32 of the way, rounded down, towards one million for a correct result and towards zero for a
+// wrong one.
 func nextReputation(ppm uint64, right bool) uint64 {
 	if right {
 		return ppm + (million-min(ppm, million))/32
@@ -51,8 +56,9 @@ func nextReputation(ppm uint64, right bool) uint64 {
 	return ppm - ppm/32
 }
 
-// reward is what a replica earns: floor(price * (1 + bonus*stake/(stake+half))), the factor in millionths, floored.
-// Stakes are at most MaxSupply and so is half of the bonus.
+// reward returns the payment for one replica: floor(price * (1 + bonus*stake/(stake+half))), where
+// the factor is rounded down to parts per million. stake and half are each at most MaxSupply, so
+// their sum cannot overflow.
 func reward(price, stake, bonusPpm, half uint64) (uint64, bool) {
 	var bonus uint64
 	if stake > 0 && bonusPpm > 0 {
@@ -61,8 +67,9 @@ func reward(price, stake, bonusPpm, half uint64) (uint64, bool) {
 	return scale(price, million+bonus, million)
 }
 
-// penalty is what a fault costs out of a stake: the basic part, and a multiple of the part of all stake that was slashed
-// in the window. Ethereum's correlation penalty: one fault is an accident, many at once are a plot.
+// penalty returns the amount to slash from a stake. The rate is basicPpm plus factor times the
+// fraction of all stake that was slashed within the window. This is Ethereum's correlation penalty:
+// an isolated fault is probably an accident, while many at once suggest collusion.
 func penalty(stake, basicPpm, factor, inWindow, all uint64) uint64 {
 	ppm := uint64(million)
 	if all == 0 || inWindow == 0 {

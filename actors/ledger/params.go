@@ -6,47 +6,60 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// million is one, in millionths.
+// million is 100 % in parts per million.
 const million = 1_000_000
 
-// Bounds of parameters that have no other.
+// Upper bounds for parameters that have no natural limit.
 const (
 	maxBlocks         = 1 << 32
-	maxBonus          = 9 * million // ten times the base price at most
+	maxBonus          = 9 * million // caps a reward at ten times the base price
 	maxFactor         = 1000
-	microUnitsPerUnit = million // micro-units
+	microUnitsPerUnit = million
 )
 
-// DefaultParams are the rules of a chain that makes a block a second at most and is used by operators who know each other.
+// DefaultParams returns parameters for a chain that produces at most one block per second and whose
+// operators know each other.
 func DefaultParams() *ledgerv1.Params {
 	return &ledgerv1.Params{
-		WindowBlocks:    600,     // ten busy minutes: longer than a leader change and a restart, short enough to remember
-		UnbondingBlocks: 604_800, // a week: evidence is good for less, so nobody can leave before it is found
-		EvidenceBlocks:  259_200, // three days: an operator's weekend
-		ClaimBlocks:     3_600,   // an hour for a settlement that overlaps a dead letter
-		AppealBlocks:    86_400,  // a day for validators to void a slash before the money is given away
-		JailBlocks:      86_400,  // a day without bonus: a broken machine is repaired in it
+		// ten minutes under load: outlasts a leader change and a restart, yet keeps few replay
+		// markers
+		WindowBlocks: 600,
+		// one week: longer than evidence is valid, so stake cannot be withdrawn before a fault is
+		// reported
+		UnbondingBlocks: 604_800,
+		EvidenceBlocks:  259_200, // three days, to cover a weekend
+		ClaimBlocks:     3_600,   // one hour, for a settlement that races with a dead letter
+		AppealBlocks:    86_400,  // one day for validators to void a slash before the money is distributed
+		JailBlocks:      86_400,  // one day without the bonus, enough to repair a broken machine
 
-		SlashWrongPpm:        10_000, // 1 %: a wrong result can be bad memory, many cannot (see the next two)
-		SlashEquivocationPpm: 50_000, // 5 %: nobody signs two things by accident
-		CorrelationFactor:    3,      // a third of all stake slashed in one window loses everything, as with Ethereum
-		CorrelationBlocks:    86_400, // a day: colluders act together
+		// 1 %: a single wrong result may be faulty memory; correlation raises the rate for many
+		SlashWrongPpm:        10_000,
+		SlashEquivocationPpm: 50_000, // 5 %: signing conflicting statements is not an accident
+		// as in Ethereum, the rate is 100 % once a third of all stake was slashed in the window
+		CorrelationFactor: 3,
+		CorrelationBlocks: 86_400, // one day, because colluders act at about the same time
 
-		StakeBonusPpm: million,                   // stake at most doubles the base price, or the rich would get richer
-		StakeHalf:     1_000 * microUnitsPerUnit, // stake that earns half of it: concave, so splitting a stake gains little
-		TreasuryPpm:   20_000,                    // 2 % for what all use
-		Fee:           100,                       // a ten thousandth: what it costs others to remember a transaction
-		SlashOnQuorum: false,                     // two liars must not outvote an honest worker: the referee confirms
+		// stake at most doubles the base price, which limits the advantage of wealth
+		StakeBonusPpm: million,
+		// the stake that earns half the bonus; the curve is concave, so splitting a stake gains
+		// little
+		StakeHalf:   1_000 * microUnitsPerUnit,
+		TreasuryPpm: 20_000, // 2 % for shared costs
+		Fee:         100,    // 0.0001 units, for the cost of storing a transaction
+		// the referee must confirm, so that two dishonest workers cannot get an honest one slashed
+		SlashOnQuorum: false,
 
-		MinValidatorStake: 10_000 * microUnitsPerUnit, // what an equivocation can cost must hurt
-		ReputationJailPpm: 250_000,                    // from the first 500,000: some 22 wrong results in a row
+		MinValidatorStake: 10_000 * microUnitsPerUnit, // large enough that the penalty for equivocation deters
+		// about 22 consecutive wrong results, starting from FirstReputation
+		ReputationJailPpm: 250_000,
 	}
 }
 
-// ValidateParams refuses rules under which promises of the package would not hold.
+// ValidateParams returns an error that wraps ErrParams if the package's guarantees would not hold
+// under p.
 func ValidateParams(p *ledgerv1.Params) error {
 	if p == nil {
-		return fmt.Errorf("%w: none are given", ErrParams)
+		return fmt.Errorf("%w: parameters are missing", ErrParams)
 	}
 	blocks := []struct {
 		name string
@@ -86,11 +99,11 @@ func ValidateParams(p *ledgerv1.Params) error {
 	}
 	switch {
 	case p.UnbondingBlocks <= p.EvidenceBlocks:
-		return fmt.Errorf("%w: stake is free before the evidence against it is too old", ErrParams)
+		return fmt.Errorf("%w: unbonding_blocks must exceed evidence_blocks, or stake could be withdrawn while evidence against it is valid", ErrParams)
 	case p.ClaimBlocks >= p.EvidenceBlocks:
-		return fmt.Errorf("%w: a settled job is forgotten before its refund is due", ErrParams)
+		return fmt.Errorf("%w: claim_blocks must be less than evidence_blocks, or a settlement would expire before the job's refund is due", ErrParams)
 	case p.StakeBonusPpm > 0 && p.StakeHalf == 0:
-		return fmt.Errorf("%w: a bonus needs a stake that earns half of it", ErrParams)
+		return fmt.Errorf("%w: stake_half must be positive when stake_bonus_ppm is set", ErrParams)
 	}
 	return nil
 }

@@ -45,7 +45,8 @@ func (d *draft) refund(sender []byte, r *ledgerv1.Refund) *refusal {
 	return nil
 }
 
-// payBack carries a refund out, unless the escrow went to workers meanwhile.
+// completeRefund returns an escrow to its owner, unless the job was settled after the refund was
+// requested.
 func (d *draft) completeRefund(owner []byte, job string) {
 	trieKey := seal.EscrowKey(owner, job)
 	v := d.get(trieKey)
@@ -60,7 +61,8 @@ func (d *draft) completeRefund(owner []byte, job string) {
 	d.set(trieKey, nil)
 }
 
-// settle pays the workers of a decision out of the sender's escrow for its job.
+// settle pays the agreeing workers of a decision from the sender's escrow for the job, and returns
+// the remainder to the sender.
 func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	job := t.Decision.Job
 	if d.account(sender).Tombstoned {
@@ -94,7 +96,8 @@ func (d *draft) settle(sender []byte, t *ledgerv1.Settlement) *refusal {
 	return nil
 }
 
-// unfitDecision says why nobody is paid for a decision; nil if somebody is.
+// checkPayable returns a refusal unless the decision is a quorum or referee verdict that its
+// agreeing results support.
 func checkPayable(dec *ledgerv1.Decision) *refusal {
 	if r := checkAgreeing(dec); r != nil {
 		return r
@@ -114,7 +117,8 @@ func checkPayable(dec *ledgerv1.Decision) *refusal {
 	return nil
 }
 
-// unfitAgreeing says why the agreeing results do not carry the decision; nil if they do.
+// checkAgreeing returns a refusal unless the agreeing results all have the decision's checksum and
+// come from distinct workers.
 func checkAgreeing(dec *ledgerv1.Decision) *refusal {
 	for i, r := range dec.Agreeing {
 		if sum := checksum(r); !bytes.Equal(sum[:], dec.Checksum) {
@@ -136,7 +140,7 @@ func containsWorker(results []*ledgerv1.Result, worker []byte) bool {
 	return false
 }
 
-// rewards are what each agreeing worker earns, and their sum.
+// rewards returns the reward of each agreeing worker and the sum of the rewards.
 func (d *draft) rewards(t *ledgerv1.Settlement) (each []uint64, total uint64, refused *refusal) {
 	each = make([]uint64, len(t.Decision.Agreeing))
 	for i, r := range t.Decision.Agreeing {
@@ -157,7 +161,8 @@ func (d *draft) rewards(t *ledgerv1.Settlement) (each []uint64, total uint64, re
 	return each, total, nil
 }
 
-// pay gives the rewards out. The escrow holds them.
+// pay moves the rewards from escrow to the workers, less the treasury's share. The escrow must
+// cover them.
 func (d *draft) pay(sender []byte, dec *ledgerv1.Decision, rewards []uint64) {
 	fromValidator := light.Member(d.tx.validators, sender)
 	for i, r := range dec.Agreeing {

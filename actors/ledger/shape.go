@@ -12,22 +12,22 @@ import (
 )
 
 var (
-	errKind     = errors.New("no action that this version knows")
+	errKind     = errors.New("unknown or missing kind of action")
 	errKey      = errors.New("a key has 32 bytes")
-	errAmount   = errors.New("an amount is at least 1")
+	errAmount   = errors.New("an amount must be at least 1")
 	errJob      = fmt.Errorf("the id of a job has 1 to %d bytes", MaxJobBytes)
-	errDigest   = errors.New("a digest has 32 bytes")
-	errResult   = errors.New("a result has a worker, a status from 1 to 4, an output digest and an attestation of 64 bytes")
-	errResults  = fmt.Errorf("a decision has 1 to %d results of a kind", MaxResults)
-	errReason   = errors.New("no known reason")
-	errNote     = fmt.Errorf("a signed checkpoint has 1 to %d bytes", MaxNoteBytes)
-	errApproval = fmt.Errorf("an approved text has 1 to %d approvals, of a key and 64 bytes each", light.MaxValidators)
+	errDigest   = errors.New("a digest must have 32 bytes")
+	errResult   = errors.New("a result must have a worker key, a status from 1 to 4, an output digest and a 64-byte attestation")
+	errResults  = fmt.Errorf("a decision must have an agreeing result, and at most %d agreeing and as many contradicted results", MaxResults)
+	errReason   = errors.New("unknown or missing refund reason")
+	errNote     = fmt.Errorf("a signed checkpoint must have 1 to %d bytes", MaxNoteBytes)
+	errApproval = fmt.Errorf("the action must have 1 to %d approvals, each with a key and a 64-byte signature", light.MaxValidators)
 	errBody     = errors.New("the approved text does not parse")
-	errVote     = errors.New("a vote is for a block of 32 bytes, with metadata of 32 and a signature of 64")
-	errSlashing = errors.New("contradicted results belong to a slash, and only to one")
+	errVote     = errors.New("a vote must have a 32-byte block hash, a 32-byte metadata hash and a 64-byte signature")
+	errSlashing = errors.New("a slash must have contradicted results, and a settlement must have none")
 )
 
-// checkShape looks at the form and bounds of one action.
+// checkShape validates the structure and size limits of one action.
 func checkShape(a *ledgerv1.Action) error {
 	switch k := a.GetKind().(type) {
 	case *ledgerv1.Action_Transfer:
@@ -63,7 +63,7 @@ func checkShape(a *ledgerv1.Action) error {
 	return errKind
 }
 
-// decided looks at the form of a decision.
+// checkDecisionShape validates the structure of a decision.
 func checkDecisionShape(d *ledgerv1.Decision) error {
 	err := firstError(checkJobID(d.GetJob()), checkDigest(d.GetModule()), checkDigest(d.GetInput()), checkDigest(d.GetChecksum()),
 		errIf(len(d.GetAgreeing()) == 0 || len(d.GetAgreeing()) > MaxResults || len(d.GetContradicted()) > MaxResults, errResults))
@@ -76,14 +76,15 @@ func checkDecisionShape(d *ledgerv1.Decision) error {
 	return err
 }
 
-// replied looks at the form of a result. Its status is signed as one byte, so a larger one could be taken for another.
+// checkResultShape validates the structure of a result. The status is signed as a single byte, so a
+// larger value could pass for a different status.
 func checkResultShape(r *ledgerv1.Result) error {
 	known := r.GetStatus() >= eventv1.ResultStatus_RESULT_STATUS_OK && r.GetStatus() <= eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
 	return errIf(!known || len(r.GetWorker()) != ed25519.PublicKeySize || len(r.GetOutput()) != sha256.Size ||
 		len(r.GetAttestation()) != ed25519.SignatureSize, errResult)
 }
 
-// pairShape looks at the form of two statements that are said to contradict each other.
+// checkEquivocationShape validates the structure of the two statements in e.
 func checkEquivocationShape(e *ledgerv1.Equivocation) error {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
@@ -97,7 +98,7 @@ func checkEquivocationShape(e *ledgerv1.Equivocation) error {
 	return errKind
 }
 
-// changeOf reads what validators approved as a change of their set.
+// parseValidatorChange decodes and validates the approved body of a validator set change.
 func parseValidatorChange(c *ledgerv1.ValidatorChange) (*ledgerv1.ValidatorChangeBody, error) {
 	b := new(ledgerv1.ValidatorChangeBody)
 	if unmarshal(c.GetBody(), b) != nil || !allFieldsKnown(b.ProtoReflect()) || len(b.Add) > light.MaxValidators || len(b.Remove) > light.MaxValidators {
@@ -116,7 +117,7 @@ func parseValidatorChange(c *ledgerv1.ValidatorChange) (*ledgerv1.ValidatorChang
 	return b, nil
 }
 
-// voidOf reads what validators approved as the end of a penalty.
+// parseSlashVoid decodes and validates the approved body of a request to void a penalty.
 func parseSlashVoid(v *ledgerv1.SlashVoid) (*ledgerv1.SlashVoidBody, error) {
 	b := new(ledgerv1.SlashVoidBody)
 	if unmarshal(v.GetBody(), b) != nil || !allFieldsKnown(b.ProtoReflect()) {
@@ -156,7 +157,7 @@ func errIf(wrong bool, err error) error {
 	return nil
 }
 
-// first is the first error of several.
+// firstError returns the first non-nil error, or nil.
 func firstError(errs ...error) error {
 	for _, err := range errs {
 		if err != nil {

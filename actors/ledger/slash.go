@@ -11,11 +11,11 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// minMargin is by how many workers a decision must lead over the largest group that agrees on something else before
-// anybody is punished for it.
+// minMargin is the number of workers by which the agreeing group must outnumber the largest group
+// with another result before any worker is slashed.
 const minMargin = 2
 
-// slash punishes the contradicted workers of a decision that the sender has settled.
+// slash penalises the contradicted workers of a decision that the sender has already settled.
 func (d *draft) slash(sender []byte, dec *ledgerv1.Decision) *refusal {
 	if r := d.checkMaySlash(sender); r != nil {
 		return r
@@ -28,7 +28,8 @@ func (d *draft) slash(sender []byte, dec *ledgerv1.Decision) *refusal {
 		beneficiaries[i] = r.Worker
 	}
 	slices.SortFunc(beneficiaries, bytes.Compare)
-	// All are measured by the window as it was before: their order does not count.
+	// Compute all penalties from the totals before this slash, so that the order of the results
+	// does not matter.
 	inWindow, all := d.tx.totals.inWindow, d.tx.totals.stakes
 	for _, r := range dec.Contradicted {
 		evidenceKeys := []Hash{seal.EvidenceKey(attestationID(dec.Job, r)), seal.EvidenceKey(judgementID(sender, r.Worker, dec.Job))}
@@ -43,7 +44,8 @@ func (d *draft) slash(sender []byte, dec *ledgerv1.Decision) *refusal {
 	return nil
 }
 
-// mayJudge refuses those who may not punish.
+// checkMaySlash returns a refusal unless the sender is a validator that is neither jailed nor
+// tombstoned.
 func (d *draft) checkMaySlash(sender []byte) *refusal {
 	switch a := d.account(sender); {
 	case !light.Member(d.tx.validators, sender):
@@ -56,7 +58,8 @@ func (d *draft) checkMaySlash(sender []byte) *refusal {
 	return nil
 }
 
-// unfitSlash says why a decision does not show that the contradicted workers were wrong.
+// checkSlashEvidence returns a refusal unless the decision proves that the contradicted workers
+// were wrong.
 func (d *draft) checkSlashEvidence(sender []byte, dec *ledgerv1.Decision) *refusal {
 	v := d.get(seal.SettledKey(sender, dec.Job))
 	if v == nil {
@@ -93,14 +96,16 @@ func (d *draft) checkSlashEvidence(sender []byte, dec *ledgerv1.Decision) *refus
 	return nil
 }
 
-// penaltyOf says what a fault costs an account.
+// penaltyOf returns a function that computes an account's penalty at the given base rate and window
+// totals.
 func penaltyOf(p *ledgerv1.Params, basicPpm, inWindow, all uint64) func(*ledgerv1.Account) uint64 {
 	return func(a *ledgerv1.Account) uint64 {
 		return penalty(atRisk(a), basicPpm, p.CorrelationFactor, inWindow, all)
 	}
 }
 
-// freeze takes a penalty, which is given away when the time for appeals is over.
+// freeze deducts a penalty from the worker's stake and holds it until the appeal period ends. It
+// also lowers the worker's reputation, and jails the worker if that falls below the threshold.
 func (d *draft) freeze(orchestrator, worker []byte, job string, beneficiaries [][]byte, cost func(*ledgerv1.Account) uint64) {
 	a := d.account(worker)
 	p := &ledgerv1.Penalty{Amount: cost(a), Due: heightAfter(d.height, d.params.AppealBlocks), Beneficiaries: beneficiaries}
@@ -122,7 +127,8 @@ func (d *draft) freeze(orchestrator, worker []byte, job string, beneficiaries []
 	}})
 }
 
-// correlate remembers what was slashed for as long as it makes further faults dearer.
+// addToSlashWindow counts a slashed amount towards the correlation penalty for the next
+// CorrelationBlocks blocks.
 func (d *draft) addToSlashWindow(amount uint64) {
 	if amount == 0 {
 		return
@@ -131,12 +137,13 @@ func (d *draft) addToSlashWindow(amount uint64) {
 	d.schedule(heightAfter(d.height, d.params.CorrelationBlocks), &ledgerv1.Due{Kind: &ledgerv1.Due_Unslash{Unslash: amount}})
 }
 
-// execute gives a penalty away: half to those who were right, in equal parts, and the rest is burned.
+// distributePenalty splits half of a frozen penalty equally among the workers whose result was
+// correct, and burns the rest.
 func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
 	trieKey := seal.PenaltyKey(orchestrator, worker, job)
 	v := d.get(trieKey)
 	if v == nil {
-		return // it was voided
+		return // The penalty was voided.
 	}
 	p := decode(v, new(ledgerv1.Penalty))
 	if p.Due > d.height {
@@ -157,14 +164,15 @@ func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
 	d.set(trieKey, nil)
 }
 
-// void gives a frozen penalty back, with what else the slash took.
+// void returns a frozen penalty to the worker's stake and reverses the slash's effects on
+// reputation, statistics and jail.
 func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
 	if r := d.checkQuorum(t.Approvals); r != nil {
 		return r
 	}
 	b, err := parseSlashVoid(t)
 	if err != nil {
-		return refuse(badEvidence, "%v", err) // Check takes none
+		return refuse(badEvidence, "%v", err) // Unreachable after Check.
 	}
 	trieKey := seal.PenaltyKey(b.Orchestrator, b.Worker, b.Job)
 	v := d.get(trieKey)
@@ -186,7 +194,8 @@ func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
 	return nil
 }
 
-// attestationID names one signed result. It carries no height, so it could be shown again for ever.
+// attestationID identifies one signed result. An attestation carries no height, so it could be
+// resubmitted indefinitely and its marker is never deleted.
 func attestationID(job string, r *ledgerv1.Result) Hash {
 	b := append([]byte("shardy/judged/v1\x00"), r.Worker...)
 	b = binary.BigEndian.AppendUint32(b, r.Slot)
@@ -194,7 +203,7 @@ func attestationID(job string, r *ledgerv1.Result) Hash {
 	return sha256.Sum256(append(b, job...))
 }
 
-// judgementID names what an orchestrator says about a worker's part in a job.
+// judgementID identifies an orchestrator's slash of one worker for one job.
 func judgementID(orchestrator, worker []byte, job string) Hash {
 	b := append([]byte("shardy/judgement/v1\x00"), orchestrator...)
 	b = append(b, worker...)

@@ -8,10 +8,10 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// trio are as many as must be right before one who is wrong is punished.
+// trio is the smallest group of agreeing workers that suffices to slash one wrong worker.
 var trio = []int{worker0, worker1, unfunded}
 
-// settled is a world in which val0 has settled job j with worker0 and worker1.
+// settled returns a world in which val0 has settled job j with worker0 and worker1.
 func settled(t failer, p *ledgerv1.Params) *world {
 	w := newWorld(t, p)
 	w.must(val0, escrow("j", 10_000), settle(1, decision("j", []int{worker0, worker1})))
@@ -20,7 +20,7 @@ func settled(t failer, p *ledgerv1.Params) *world {
 
 func TestSlash(t *testing.T) {
 	w := settled(t, shortParams())
-	w.must(worker2, unstake(499_000)) // what is unbonding is at risk too
+	w.must(worker2, unstake(499_000)) // Unbonding stake can be slashed too.
 	w.must(val0, slashFor(decision("j", trio, worker2)))
 	at := w.State.Height()
 	a := w.account(worker2)
@@ -34,7 +34,7 @@ func TestSlash(t *testing.T) {
 	before0, before1 := w.account(worker0).Balance, w.account(worker1).Balance
 	w.skip(at + 3)
 	if w.State.Penalty(pub(val0), pub(worker2), "j") == nil {
-		t.Fatal("no appeal is possible")
+		t.Fatal("the penalty was distributed before the appeal period ended")
 	}
 	w.skip(at + 4)
 	expect(t, "worker0", w.account(worker0).Balance, before0+833)
@@ -78,9 +78,9 @@ func TestRefusedSlashes(t *testing.T) {
 	expect(t, "frozen", w.State.Supply().Penalties, 0)
 }
 
-// swapped makes the wrong the right.
+// swapRightAndWrong makes the wrong result the decided one.
 func swapRightAndWrong(d *ledgerv1.Decision) {
-	for i, r := range d.Agreeing { // a worker's slot is its number
+	for i, r := range d.Agreeing { // A worker's slot equals its key number.
 		d.Agreeing[i] = result("j", int(r.Slot), wrong)
 	}
 	d.Contradicted[0] = result("j", worker2, right)
@@ -88,7 +88,8 @@ func swapRightAndWrong(d *ledgerv1.Decision) {
 	d.Checksum = sum[:]
 }
 
-// TestTwoLiarsWhoDiffer holds that the margin is over the largest group, not over all.
+// TestMarginIsOverLargestWrongGroup checks that the margin is measured against the largest group
+// with one wrong result, not against all wrong workers.
 func TestMarginIsOverLargestWrongGroup(t *testing.T) {
 	w := settled(t, shortParams())
 	d := decision("j", []int{worker0, worker1, worker3}, worker2)
@@ -107,7 +108,8 @@ func TestSlashOnQuorum(t *testing.T) {
 	w.must(val0, slashFor(d))
 }
 
-// TestResultsArePunishedOnce holds that nobody who has read a result on the ledger can use it again, ever.
+// TestResultsArePunishedOnce checks that an attestation on the ledger can never be reused for a
+// second slash.
 func TestResultsArePunishedOnce(t *testing.T) {
 	w := settled(t, shortParams())
 	d := decision("j", trio, worker2)
@@ -121,18 +123,19 @@ func TestResultsArePunishedOnce(t *testing.T) {
 	again := decision("j", []int{worker0, worker1, val2})
 	again.Contradicted = []*ledgerv1.Result{resultFor("j", worker2, 9, 9, wrong), resultFor("j", worker3, 8, 8, wrong)}
 	again.Agreeing = append(again.Agreeing, result("j", unfunded, right), result("j", client, right))
-	w.must(val0, slashFor(again)) // other lies in later rounds
+	w.must(val0, slashFor(again)) // New wrong results from later rounds can be slashed.
 }
 
 func TestOldSlash(t *testing.T) {
 	w := settled(t, shortParams())
 	at := w.State.Height()
 	w.skip(at + 9)
-	w.must(val0, slashFor(decision("j", trio, worker2))) // in the last block
+	w.must(val0, slashFor(decision("j", trio, worker2))) // This is the last block in which the evidence is valid.
 	expectCode(t, w, badEvidence, val0, slashFor(decision("j", trio, worker3)))
 }
 
-// TestOldSlashBehindDues holds that evidence is too old even while the memory of the job waits to be cleared.
+// TestEvidenceExpiresBeforeCleanup checks that evidence expires on time even if the settlement
+// record has not been deleted yet.
 func TestEvidenceExpiresBeforeCleanup(t *testing.T) {
 	w := settled(t, shortParams())
 	d := newDraft(w.State, w.State.Height()+11)
@@ -155,9 +158,9 @@ func TestVoid(t *testing.T) {
 	expectCode(t, w, forbidden, worker2, voidFor(val1, worker2, "j", val0, val1, val3))
 	w.must(worker3, voidFor(val0, worker2, "j", val1, val2, val3))
 	after := w.account(worker2)
-	before.Balance = after.Balance // fees
+	before.Balance = after.Balance // Ignore the fees.
 	if string(encode(before)) != string(encode(after)) {
-		t.Errorf("it was %v, after the void %v", before, after)
+		t.Errorf("the account was %v before the slash and is %v after the void", before, after)
 	}
 	w.skip(w.State.Height() + 5)
 	expect(t, "burned", w.State.Supply().Burned, 0)
@@ -184,7 +187,7 @@ func TestJail(t *testing.T) {
 	}
 }
 
-// TestCorrelation holds that a fault is the dearer, the more was slashed in the same window.
+// TestCorrelation checks that a penalty grows with the amount slashed in the same window.
 func TestCorrelation(t *testing.T) {
 	p := shortParams()
 	p.SlashEquivocationPpm = million / 2
@@ -200,7 +203,8 @@ func TestCorrelation(t *testing.T) {
 	expect(t, "slashed after the window", w.account(worker3).Slashed, 5_000)
 }
 
-// TestOrderOfResults holds that the order in which results are listed decides nothing.
+// TestOrderOfResults checks that the order of the results in a decision does not affect any
+// account.
 func TestOrderOfResults(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		run := func(order []int) [3]Hash {
@@ -237,7 +241,7 @@ func TestOrderOfResults(t *testing.T) {
 		}
 		order := rapid.Permutation([]int{0, 1, 2, 3, 4}).Draw(t, "order")
 		if run([]int{0, 1, 2, 3, 4}) != run(order) {
-			t.Fatal("another order, other money")
+			t.Fatal("the accounts depend on the order of the results")
 		}
 	})
 }
@@ -285,19 +289,19 @@ func TestRefusedEquivocations(t *testing.T) {
 		want   ledgerv1.ReceiptCode
 		action *ledgerv1.Action
 	}{
-		"same block":            {badEvidence, votes(val1, vote(val1, 30, 1, "a"), vote(val1, 30, 1, "a"))},
-		"another view":          {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 19, 2, "b"))},
-		"another height":        {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 18, 1, "b"))},
-		"old votes":             {oldEvidence, votes(val1, vote(val1, 9, 1, "a"), vote(val1, 9, 1, "b"))},
-		"votes of nobody":       {forbidden, votes(unfunded, vote(unfunded, 30, 1, "a"), vote(unfunded, 30, 1, "b"))},
-		"another size":          {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 6, 2))},
-		"another origin":        {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "lag", 5, 2))},
-		"same root":             {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 5, 1))},
-		"another token":         {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 1, 3, wrong))},
-		"another slot":          {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 2, 2, wrong))},
-		"another worker":        {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker2, 1, 2, wrong))},
-		"same result":           {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 1, 2, right))},
-		"highest height is new": {ok, votes(val1, vote(val1, 1<<64-1, 1, "a"), vote(val1, 1<<64-1, 1, "b"))},
+		"same block":                    {badEvidence, votes(val1, vote(val1, 30, 1, "a"), vote(val1, 30, 1, "a"))},
+		"another view":                  {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 19, 2, "b"))},
+		"another height":                {badEvidence, votes(val1, vote(val1, 19, 1, "a"), vote(val1, 18, 1, "b"))},
+		"old votes":                     {oldEvidence, votes(val1, vote(val1, 9, 1, "a"), vote(val1, 9, 1, "b"))},
+		"votes of an unknown key":       {forbidden, votes(unfunded, vote(unfunded, 30, 1, "a"), vote(unfunded, 30, 1, "b"))},
+		"another size":                  {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 6, 2))},
+		"another origin":                {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "lag", 5, 2))},
+		"same root":                     {badEvidence, checkpoints(val1, head(val1, "log", 5, 1), head(val1, "log", 5, 1))},
+		"another token":                 {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 1, 3, wrong))},
+		"another slot":                  {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 2, 2, wrong))},
+		"another worker":                {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker2, 1, 2, wrong))},
+		"same result":                   {badEvidence, answers("j", resultFor("j", worker1, 1, 2, right), resultFor("j", worker1, 1, 2, right))},
+		"maximum height is not expired": {ok, votes(val1, vote(val1, 1<<64-1, 1, "a"), vote(val1, 1<<64-1, 1, "b"))},
 	} {
 		if got := w.do(client, c.action); got != c.want {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
@@ -305,7 +309,7 @@ func TestRefusedEquivocations(t *testing.T) {
 	}
 }
 
-// TestLastValidatorStays holds that a chain does not end because its only validator has lied.
+// TestLastValidatorStays checks that the chain continues when its only validator equivocates.
 func TestLastValidatorStays(t *testing.T) {
 	w := newWorld(t, shortParams())
 	for n := val0; n <= val2; n++ {

@@ -12,17 +12,17 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Limits of snapshots.
+// Size limits for snapshots.
 const (
-	MaxChunkBytes = 1 << 20   // encoded SnapshotChunk
-	MaxEntryBytes = 512 << 10 // value of an entry; the largest is a full set of validators, of some 350 KiB
+	MaxChunkBytes = 1 << 20   // size of an encoded SnapshotChunk
+	MaxEntryBytes = 512 << 10 // size of an entry's value; the largest, a full validator set, is about 350 KiB
 )
 
-// Chunks yields the state in the order of its places, in chunks of at most MaxChunkBytes.
+// Chunks yields a snapshot of the state in trie key order, in chunks of at most MaxChunkBytes.
 func (s State) Chunks() func(yield func(*ledgerv1.SnapshotChunk) bool) {
 	return func(yield func(*ledgerv1.SnapshotChunk) bool) {
 		chunk := new(ledgerv1.SnapshotChunk)
-		const frame = 16 // the chunk's number
+		const frame = 16 // bytes reserved for the chunk number
 		size := frame
 		for trieKey, value := range s.trie.All(Hash{}) {
 			n := entrySize(value)
@@ -39,13 +39,14 @@ func (s State) Chunks() func(yield func(*ledgerv1.SnapshotChunk) bool) {
 	}
 }
 
-// entrySize is how many bytes an entry takes in a chunk.
+// entrySize returns the encoded size of an entry within a chunk.
 func entrySize(value []byte) int {
 	entry := 2 + protowire.SizeBytes(len(value)) + protowire.SizeBytes(len(Hash{}))
 	return 1 + protowire.SizeBytes(entry)
 }
 
-// Import makes a state of the chunks of a snapshot. It is used by one goroutine, once.
+// Import rebuilds a State from the chunks of a snapshot. It can be used once and is not safe for
+// concurrent use.
 type Import struct {
 	header      *ledgerv1.Header
 	head        Hash
@@ -55,8 +56,9 @@ type Import struct {
 	numAccounts uint64
 }
 
-// NewImport begins with the header of the block that the snapshot follows. The caller MUST have verified its certificate,
-// or trust it for another reason: all that is imported is held against it.
+// NewImport starts importing the snapshot taken after the block with the given header. The imported
+// state is verified only against this header, so the caller MUST have verified its certificate or
+// otherwise trust it.
 func NewImport(chain string, header []byte) (*Import, error) {
 	h, err := light.ParseHeader(chain, header)
 	if err != nil {
@@ -65,7 +67,8 @@ func NewImport(chain string, header []byte) (*Import, error) {
 	return &Import{header: h, head: seal.HeaderHash(header)}, nil
 }
 
-// Add takes the next chunk. Its values are kept and MUST NOT be changed any more.
+// Add imports the next chunk. It retains the chunk's values, which the caller MUST NOT modify
+// afterwards.
 func (i *Import) Add(c *ledgerv1.SnapshotChunk) error {
 	if c.GetChunk() != i.chunks {
 		return fmt.Errorf("%w: chunk %d, want %d", ErrSnapshot, c.GetChunk(), i.chunks)
@@ -89,7 +92,8 @@ func (i *Import) Add(c *ledgerv1.SnapshotChunk) error {
 	return nil
 }
 
-// Finish refuses what is not the state of the block.
+// Finish returns the imported state, or an error if it does not match the header's state root or is
+// not a valid ledger state.
 func (i *Import) Finish() (State, error) {
 	if root := i.trie.Root(); !bytes.Equal(root[:], i.header.State) {
 		return State{}, fmt.Errorf("%w: root is %x, want %x", ErrSnapshot, root, i.header.State)
@@ -102,11 +106,11 @@ func (i *Import) Finish() (State, error) {
 	s.supply = lookup[ledgerv1.Supply](s, seal.SupplyKey())
 	switch {
 	case ValidateParams(s.params) != nil:
-		return State{}, fmt.Errorf("%w: parameters", ErrSnapshot)
+		return State{}, fmt.Errorf("%w: the parameters are missing or invalid", ErrSnapshot)
 	case len(s.validators.GetValidators()) < 1 || len(s.validators.Validators) > light.MaxValidators:
-		return State{}, fmt.Errorf("%w: validators", ErrSnapshot)
+		return State{}, fmt.Errorf("%w: the validator set is empty or too large", ErrSnapshot)
 	case s.supply.GetTotal() == 0 || s.supply.Total > MaxSupply || sumSupply(s.supply) != s.supply.Total:
-		return State{}, fmt.Errorf("%w: money", ErrSnapshot)
+		return State{}, fmt.Errorf("%w: the money supply is out of range or does not add up", ErrSnapshot)
 	}
 	return s, nil
 }

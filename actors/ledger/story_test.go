@@ -22,7 +22,7 @@ const (
 	contradicts  = ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS
 )
 
-// code executes one transaction and compares what became of it.
+// expectCode executes one transaction and checks its receipt code.
 func expectCode(t *testing.T, w *world, want ledgerv1.ReceiptCode, sender int, actions ...*ledgerv1.Action) {
 	t.Helper()
 	if r := w.block(w.tx(sender, actions...))[0]; r.Code != want {
@@ -37,24 +37,24 @@ func TestTransfer(t *testing.T) {
 	expect(t, "stranger", w.account(unfunded).Balance, 400)
 	expect(t, "treasury", w.State.Supply().Treasury, 10)
 	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 391))
-	expect(t, "stranger, who has paid a fee", w.account(unfunded).Balance, 390)
+	expect(t, "balance after a failed transfer's fee", w.account(unfunded).Balance, 390)
 	w.must(unfunded, transfer(unfunded, 380))
-	expect(t, "stranger, who paid himself", w.account(unfunded).Balance, 380)
+	expect(t, "balance after a transfer to self", w.account(unfunded).Balance, 380)
 	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 370), transfer(client, 1))
-	expect(t, "stranger, of whose two transfers one was too much", w.account(unfunded).Balance, 370)
+	expect(t, "balance after the second of two transfers failed", w.account(unfunded).Balance, 370)
 	w.must(unfunded, transfer(client, 355))
 	expectCode(t, w, insufficientBalance, unfunded, transfer(client, 1))
-	expect(t, "stranger, who could not pay the whole fee", w.account(unfunded).Balance, 0)
+	expect(t, "balance after a partly paid fee", w.account(unfunded).Balance, 0)
 	expectCode(t, w, insufficientBalance, 31, transfer(client, 1))
 	if _, known := w.State.Account(pub(31)); known {
-		t.Error("somebody who has nothing got an account by failing")
+		t.Error("a failed transaction created an account for its sender")
 	}
 }
 
 func TestStake(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.must(client, stakeSet(1_000))
-	w.must(client, stakeSet(900)) // it is that high
+	w.must(client, stakeSet(900)) // The stake is already higher.
 	expect(t, "stake", w.account(client).Stake, 1_000)
 	expectCode(t, w, insufficientBalance, client, stakeSet(1<<63))
 	expectCode(t, w, noStake, client, unstake(1_001))
@@ -95,7 +95,8 @@ func TestSettlement(t *testing.T) {
 	d := decision("j", []int{worker0, unfunded})
 	expectCode(t, w, noEscrow, val1, settle(1_000, d))
 	w.must(val0, settle(1_000, d))
-	// worker0's stake is stake_half: half of the bonus. 2 % of each go to the treasury.
+	// worker0's stake equals stake_half, so it earns half the bonus. The treasury takes 2 % of each
+	// reward.
 	expect(t, "worker0", w.account(worker0).Balance, 1_000+1_470)
 	expect(t, "stranger", w.account(unfunded).Balance, 980)
 	expect(t, "val0", w.account(val0).Balance, before-4*10-2_500)
@@ -107,11 +108,11 @@ func TestSettlement(t *testing.T) {
 	expectCode(t, w, twiceSettled, val0, settle(1_000, d))
 	expectCode(t, w, twiceSettled, val0, escrow("j", 10))
 	if w.State.Settled(pub(val0), "j") == nil {
-		t.Error("not remembered")
+		t.Error("the settlement was not recorded")
 	}
 	w.skip(w.State.Height() + 12)
 	if w.State.Settled(pub(val0), "j") != nil {
-		t.Error("never forgotten")
+		t.Error("the settlement record did not expire")
 	}
 }
 
@@ -124,17 +125,17 @@ func TestRefusedSettlements(t *testing.T) {
 		price  uint64
 		change func(*ledgerv1.Decision)
 	}{
-		"dearer than the escrow":   {insufficientBalance, 5_000, func(*ledgerv1.Decision) {}},
-		"reward overflows":         {overflow, 1<<64 - 1, func(*ledgerv1.Decision) {}},
-		"sum overflows":            {overflow, MaxSupply / 2, func(*ledgerv1.Decision) {}},
-		"quorum of one":            {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing = d.Agreeing[:1] }},
-		"one worker twice":         {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing[1] = resultFor("j", worker0, 3, 4, right) }},
-		"another checksum":         {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing[1] = result("j", worker1, wrong) }},
-		"checksum of nobody":       {badEvidence, 1, func(d *ledgerv1.Decision) { d.Checksum[0]++ }},
-		"referee without referee":  {badEvidence, 1, func(d *ledgerv1.Decision) { d.Basis, d.Referee = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, false }},
-		"stress":                   {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = eventv1.VerdictBasis_VERDICT_BASIS_SINGLE }},
-		"known answer":             {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER }},
-		"verdict of unknown basis": {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = 77 }},
+		"price exceeds the escrow":   {insufficientBalance, 5_000, func(*ledgerv1.Decision) {}},
+		"reward overflows":           {overflow, 1<<64 - 1, func(*ledgerv1.Decision) {}},
+		"sum overflows":              {overflow, MaxSupply / 2, func(*ledgerv1.Decision) {}},
+		"quorum of one":              {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing = d.Agreeing[:1] }},
+		"one worker twice":           {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing[1] = resultFor("j", worker0, 3, 4, right) }},
+		"another checksum":           {badEvidence, 1, func(d *ledgerv1.Decision) { d.Agreeing[1] = result("j", worker1, wrong) }},
+		"checksum matches no result": {badEvidence, 1, func(d *ledgerv1.Decision) { d.Checksum[0]++ }},
+		"referee without referee":    {badEvidence, 1, func(d *ledgerv1.Decision) { d.Basis, d.Referee = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, false }},
+		"stress":                     {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = eventv1.VerdictBasis_VERDICT_BASIS_SINGLE }},
+		"known answer":               {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = eventv1.VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER }},
+		"verdict of unknown basis":   {forbidden, 1, func(d *ledgerv1.Decision) { d.Basis = 77 }},
 	} {
 		d := decision("j", two)
 		c.change(d)
@@ -147,7 +148,8 @@ func TestRefusedSettlements(t *testing.T) {
 	w.must(val0, settle(1_000, d))
 }
 
-// TestStrangersPay holds that anybody may pay, but that only validators' payments make a reputation.
+// TestNonValidatorPaymentKeepsReputation checks that any account can pay workers, but only a
+// validator's payment changes their reputation.
 func TestNonValidatorPaymentKeepsReputation(t *testing.T) {
 	w := newWorld(t, shortParams())
 	w.must(client, escrow("j", 10_000), settle(1_000, decision("j", []int{worker0, worker1})))
@@ -164,7 +166,8 @@ func TestRefund(t *testing.T) {
 	w.must(val0, refund("j"), refund("k"))
 	at := w.State.Height()
 	expectCode(t, w, forbidden, val0, refund("j"))
-	w.must(val0, settle(100, decision("k", []int{unfunded, 31}))) // a settlement wins until then
+	// A settlement is still possible until the refund is due.
+	w.must(val0, settle(100, decision("k", []int{unfunded, 31})))
 	w.skip(at + 2)
 	if w.State.Escrow(pub(val0), "j") == nil {
 		t.Error("paid back too early")
@@ -174,7 +177,7 @@ func TestRefund(t *testing.T) {
 		t.Error("not paid back")
 	}
 	expect(t, "val0", w.account(val0).Balance, before-4*10+1_000+800)
-	w.must(val0, escrow("j", 5)) // it was not settled: it can be tried again
+	w.must(val0, escrow("j", 5)) // The job was not settled, so it can be escrowed again.
 }
 
 func TestAnchors(t *testing.T) {
@@ -190,14 +193,15 @@ func TestAnchors(t *testing.T) {
 		t.Errorf("anchor %v", a)
 	}
 	if w.State.Anchor(pub(val1)) != nil {
-		t.Error("another's anchor")
+		t.Error("val1 has an anchor, want none")
 	}
-	// The refused one stands in a block, so anybody can hold it against its signer.
+	// The rejected checkpoint is public in a block, so anyone can submit it as evidence against its
+	// signer.
 	w.must(fundedReporter(w), checkpoints(val0, head(val0, "log", 5, 1), head(val0, "log", 5, 2)))
 	expectCode(t, w, forbidden, val0, anchorOf(head(val0, "log", 7, 2)))
 }
 
-// stranger2 is somebody with a little money for fees.
+// fundedReporter gives the unfunded key enough money for fees and returns it.
 func fundedReporter(w *world) int {
 	w.must(client, transfer(unfunded, 10_000))
 	return unfunded
@@ -233,7 +237,7 @@ func TestValidatorChange(t *testing.T) {
 	if set := w.State.Validators().Validators; len(set) != 1 || set[0].Name != "d" {
 		t.Fatalf("validators %v", set)
 	}
-	w.must(val0, unstake(2_000_000)) // it has left: nothing holds its stake
+	w.must(val0, unstake(2_000_000)) // val0 is no longer a validator, so the minimum stake does not apply.
 }
 
 func TestExpiryAndReplayProtection(t *testing.T) {
@@ -243,7 +247,7 @@ func TestExpiryAndReplayProtection(t *testing.T) {
 	far := w.txUntil(client, 22, transfer(unfunded, 1))
 	poor := w.tx(unfunded, transfer(client, 1))
 	if w.State.Screen(a) != ok || w.State.Screen(far) != outOfRange || w.State.Screen(poor) != insufficientBalance {
-		t.Error("screened wrongly")
+		t.Error("Screen returned a wrong code")
 	}
 	got := w.block(a, a, b, far)
 	for i, want := range []ledgerv1.ReceiptCode{ok, replayed, ok, outOfRange} {
@@ -251,9 +255,9 @@ func TestExpiryAndReplayProtection(t *testing.T) {
 			t.Errorf("transaction %d: %v, want %v", i, got[i].Code, want)
 		}
 	}
-	expect(t, "client, who pays nothing for what is repeated or early", w.account(client).Balance, 5_000_000-2*11)
+	expect(t, "client's balance (replayed and early transactions are free)", w.account(client).Balance, 5_000_000-2*11)
 	if w.State.Screen(a) != replayed || !w.State.Executed(b.ID()) {
-		t.Error("not remembered")
+		t.Error("executed transactions were not recorded")
 	}
 	got = w.block(a, far)
 	if got[0].Code != expired || got[1].Code != ok {
@@ -261,12 +265,12 @@ func TestExpiryAndReplayProtection(t *testing.T) {
 	}
 	w.skip(21)
 	if !w.State.Executed(b.ID()) {
-		t.Error("forgotten while it could be repeated")
+		t.Error("the replay marker was deleted before the transaction expired")
 	}
 	if got := w.block(b); got[0].Code != expired {
 		t.Errorf("%v, want expired", got[0].Code)
 	}
 	if w.State.Executed(b.ID()) {
-		t.Error("remembered for ever")
+		t.Error("the replay marker was not deleted after the transaction expired")
 	}
 }

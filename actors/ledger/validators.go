@@ -8,8 +8,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// quorum refuses what fewer than a quorum of the present validators approve. Check has verified the signatures; those of
-// others, or a second one, have no weight.
+// checkQuorum returns a refusal unless a quorum of the current validators is among the approvals.
+// Check has already verified the signatures. Duplicates and approvals by other keys are ignored.
 func (d *draft) checkQuorum(approvals []*ledgerv1.ValidatorSignature) *refusal {
 	set := d.tx.validators
 	approvers := map[string]bool{}
@@ -24,11 +24,12 @@ func (d *draft) checkQuorum(approvals []*ledgerv1.ValidatorSignature) *refusal {
 	return nil
 }
 
-// changeValidators makes the set that agrees on the blocks after this one.
+// changeValidators applies an approved change to the validator set. The new set certifies the
+// blocks after this one.
 func (d *draft) changeValidators(t *ledgerv1.ValidatorChange) *refusal {
 	b, err := parseValidatorChange(t)
 	if err != nil {
-		return refuse(badEvidence, "%v", err) // Check takes none
+		return refuse(badEvidence, "%v", err) // Unreachable after Check.
 	}
 	current := d.tx.validators
 	if b.Version != current.Version+1 {
@@ -55,7 +56,8 @@ func (d *draft) changeValidators(t *ledgerv1.ValidatorChange) *refusal {
 	return nil
 }
 
-// unfitMember says why a key cannot become a validator's.
+// checkCandidate returns a refusal if the key is tombstoned or has too little stake to become a
+// validator.
 func (d *draft) checkCandidate(key []byte) *refusal {
 	if !d.exists(key) {
 		if d.params.MinValidatorStake == 0 {
@@ -72,7 +74,8 @@ func (d *draft) checkCandidate(key []byte) *refusal {
 	return nil
 }
 
-// changed is the set without those who leave, with those who join or are replaced.
+// applyValidatorChange returns present without the removed validators and with the added ones. An
+// added validator replaces an existing one with the same key.
 func applyValidatorChange(present []*ledgerv1.Validator, b *ledgerv1.ValidatorChangeBody) []*ledgerv1.Validator {
 	gone := slices.Clone(b.Remove)
 	for _, v := range b.Add {
@@ -84,7 +87,8 @@ func applyValidatorChange(present []*ledgerv1.Validator, b *ledgerv1.ValidatorCh
 	return append(stay, b.Add...)
 }
 
-// expel takes a key out of the validators at once. The last one stays: a chain without validators would have ended.
+// expel removes a key from the validator set immediately. It never removes the last validator,
+// because that would halt the chain.
 func (d *draft) expel(key []byte) {
 	current := d.tx.validators
 	if !light.Member(current, key) || len(current.Validators) == 1 {

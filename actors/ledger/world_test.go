@@ -23,7 +23,8 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// The people of the stories: four validators, workers, a client, and a stranger who has nothing.
+// Key numbers used in the tests: four validators, four workers, a client, and a key without an
+// account.
 const (
 	val0, val1, val2, val3             = 0, 1, 2, 3
 	worker0, worker1, worker2, worker3 = 10, 11, 12, 13
@@ -44,7 +45,7 @@ func init() {
 func keyOf(n int) ed25519.PrivateKey { return keyring[n] }
 func pub(n int) []byte               { return keyring[n].Public().(ed25519.PublicKey) }
 
-// shortParams are rules under which everything happens within few blocks.
+// shortParams returns parameters whose periods last only a few blocks.
 func shortParams() *ledgerv1.Params {
 	p := DefaultParams()
 	p.WindowBlocks, p.UnbondingBlocks, p.EvidenceBlocks, p.ClaimBlocks = 20, 12, 10, 3
@@ -66,12 +67,12 @@ func genesisOf(p *ledgerv1.Params) *ledgerv1.Genesis {
 	return g
 }
 
-// world is a chain that blocks are added to.
+// world is a test chain.
 type world struct {
 	t     failer
 	State State
 	salt  uint64
-	all   [][]Checked // blocks
+	all   [][]Checked // transactions of each block so far
 }
 
 func newWorld(t failer, p *ledgerv1.Params) *world {
@@ -83,7 +84,7 @@ func newWorld(t failer, p *ledgerv1.Params) *world {
 	return &world{t: t, State: s}
 }
 
-// tx makes a transaction that is good for ten blocks.
+// tx returns a transaction that is valid for ten blocks.
 func (w *world) tx(sender int, actions ...*ledgerv1.Action) Checked {
 	return w.txUntil(sender, w.State.Height()+10, actions...)
 }
@@ -103,7 +104,7 @@ func (w *world) signed(sender int, until uint64, actions ...*ledgerv1.Action) []
 	return Sign(&ledgerv1.Transaction{ChainId: chain, Sender: pub(sender), Salt: salt, ValidUntil: until, Actions: actions}, keyOf(sender))
 }
 
-// block adds a block, which a second validator verifies.
+// block proposes a block, verifies it as a second validator would, and appends it.
 func (w *world) block(txs ...Checked) []*ledgerv1.Receipt {
 	w.t.Helper()
 	proposer := w.State.Validators().Validators[0].Key
@@ -116,7 +117,7 @@ func (w *world) block(txs ...Checked) []*ledgerv1.Receipt {
 		w.t.Fatalf("verify: %v", err)
 	}
 	if again.State.Root() != next.State.Root() || again.State.Head() != next.State.Head() {
-		w.t.Fatalf("two validators differ")
+		w.t.Fatalf("Propose and Verify produced different states")
 	}
 	w.State = next.State
 	w.all = append(w.all, txs)
@@ -129,7 +130,7 @@ func (w *world) do(sender int, actions ...*ledgerv1.Action) ledgerv1.ReceiptCode
 	return w.block(w.tx(sender, actions...))[0].Code
 }
 
-// must is do for what works.
+// must is like do but fails the test unless the transaction succeeds.
 func (w *world) must(sender int, actions ...*ledgerv1.Action) {
 	w.t.Helper()
 	if r := w.block(w.tx(sender, actions...))[0]; r.Code != ok {
@@ -190,7 +191,7 @@ func slashFor(d *ledgerv1.Decision) *ledgerv1.Action {
 
 var module, input = sha256.Sum256([]byte("module")), sha256.Sum256([]byte("input"))
 
-// result is a worker's signed answer. Answers with the same fuel agree.
+// result returns a worker's signed result. Results with the same fuel have the same checksum.
 func result(job string, worker int, fuel uint64) *ledgerv1.Result {
 	return resultFor(job, worker, uint32(worker), uint64(worker)+100, fuel)
 }
@@ -206,9 +207,10 @@ func resultFor(job string, worker int, slot uint32, token, fuel uint64) *ledgerv
 	}
 }
 
-const right, wrong, otherWrong = 7, 8, 9 // fuel
+const right, wrong, otherWrong = 7, 8, 9 // fuel values, which determine the checksum
 
-// decision is what the referee confirmed: some workers were right, some were wrong.
+// decision returns a decision confirmed by the referee, in which the good workers agree and the bad
+// ones are contradicted.
 func decision(job string, good []int, bad ...int) *ledgerv1.Decision {
 	d := &ledgerv1.Decision{
 		Job: job, Module: module[:], Input: input[:], Basis: eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, Referee: true,
@@ -253,7 +255,7 @@ func answers(job string, first, second *ledgerv1.Result) *ledgerv1.Action {
 	}})
 }
 
-// head is a signed checkpoint of the log of a key.
+// head returns a log checkpoint signed by key n.
 func head(n int, origin string, size int64, root byte) []byte {
 	b, err := checkpoint.Sign(checkpoint.Head{Origin: origin, Size: size, Root: tlog.Hash{root}}, keyOf(n))
 	if err != nil {
@@ -266,7 +268,7 @@ func anchorOf(note []byte) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_LogAnchor{LogAnchor: &ledgerv1.LogAnchor{Checkpoint: note}}}
 }
 
-// approve has validators sign a text.
+// approve returns the signers' signatures over text.
 func approve(text []byte, signers ...int) (out []*ledgerv1.ValidatorSignature) {
 	for _, n := range signers {
 		out = append(out, &ledgerv1.ValidatorSignature{Validator: pub(n), Signature: ed25519.Sign(keyOf(n), text)})
@@ -288,7 +290,7 @@ func voidFor(orchestrator, worker int, job string, signers ...int) *ledgerv1.Act
 	}}}
 }
 
-// expect compares numbers of an account or of the supply.
+// expect reports an error if the named amount differs from want.
 func expect(t *testing.T, what string, got, want uint64) {
 	t.Helper()
 	if got != want {

@@ -16,16 +16,16 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Limits of what is decoded.
+// Limits on decoded input.
 const (
-	MaxBytes   = 64 << 20 // encoded Claim
-	MaxChanges = 1024     // of validators
+	MaxBytes   = 64 << 20 // size of an encoded Claim
+	MaxChanges = 1024     // validator set changes per claim
 
 	maxReceiptBytes = 4 << 10
 	maxPath         = 64
 )
 
-// Decode reads an encoded claim. It checks nothing.
+// Decode decodes a claim without verifying it.
 func Decode(encoded []byte) (*ledgerv1.Claim, error) {
 	if len(encoded) > MaxBytes {
 		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrMalformed, len(encoded), MaxBytes)
@@ -37,9 +37,10 @@ func Decode(encoded []byte) (*ledgerv1.Claim, error) {
 	return c, nil
 }
 
-// Check says what a claim proves to somebody who trusts the validators that the client knows: those of genesis, or later
-// ones that the claim's changes go on from. An error, which is one of the package's, says why it proves nothing. The
-// client stays as it is.
+// Check verifies a claim and returns the facts that it proves. It trusts the client's validator
+// set, which is that of genesis or a later one from which the claim's validator changes continue.
+// If the claim proves nothing, the error wraps one of this package's errors. Check does not modify
+// the caller's client.
 func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 	worker, at, result, err := verifyReceipt(c)
 	if err != nil {
@@ -70,10 +71,11 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 	return v, nil
 }
 
-// receipt is the result that the claim is about, as the orchestrator signed it.
+// verifyReceipt verifies the orchestrator's signature on the receipts and returns the result that
+// the claim refers to.
 func verifyReceipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.RecordedResult, err error) {
 	if len(c.GetOrchestrator()) != ed25519.PublicKeySize {
-		return nil, 0, nil, fmt.Errorf("%w: key of %d bytes", ErrMalformed, len(c.GetOrchestrator()))
+		return nil, 0, nil, fmt.Errorf("%w: orchestrator key has %d bytes, want 32", ErrMalformed, len(c.GetOrchestrator()))
 	}
 	body, err := proof.VerifyRecorded(c.Orchestrator, nil, &workerv1.Receipts{Body: c.Receipts, Signature: c.Signature})
 	if err != nil {
@@ -85,7 +87,8 @@ func verifyReceipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.Re
 	return body.Worker, body.AtUs, body.Results[c.Result], nil
 }
 
-// settlementOf is the orchestrator's settlement of a job, with every signature in it checked.
+// verifySettlement verifies every signature in the claim's transaction and returns the
+// orchestrator's settlement of job.
 func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, s *ledgerv1.Settlement, err error) {
 	tx, err = ledger.Check(chain, c.Transaction)
 	if err != nil {
@@ -105,10 +108,11 @@ func verifySettlement(c *ledgerv1.Claim, chain, job string) (tx ledger.Checked, 
 	return tx, s, nil
 }
 
-// block is the header, which a quorum of the validators agreed on that the changes lead to.
+// verifyBlock applies the claim's validator changes and returns the header if a quorum of the
+// resulting set certified it.
 func verifyBlock(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, error) {
 	if len(c.Changes) > MaxChanges {
-		return nil, fmt.Errorf("%w: %d changes of validators", ErrMalformed, len(c.Changes))
+		return nil, fmt.Errorf("%w: too many validator set changes (%d)", ErrMalformed, len(c.Changes))
 	}
 	h, err := light.ParseHeader(client.Chain, c.Header)
 	if err != nil {
@@ -124,7 +128,7 @@ func verifyBlock(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, erro
 	}
 	certificate := new(ledgerv1.Certificate)
 	if len(c.Certificate) > light.MaxCertificateBytes || proto.Unmarshal(c.Certificate, certificate) != nil {
-		return nil, fmt.Errorf("%w: certificate", ErrMalformed)
+		return nil, fmt.Errorf("%w: the certificate is too large or cannot be decoded", ErrMalformed)
 	}
 	if err := light.VerifyCertificate(c.Header, client.Validators, certificate); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBlock, err)
@@ -132,11 +136,12 @@ func verifyBlock(c *ledgerv1.Claim, client light.Client) (*ledgerv1.Header, erro
 	return h, nil
 }
 
-// included holds that the block has the transaction, and that it was carried out: failed ones are in blocks too.
+// verifyInclusion checks that the block contains the transaction and that it succeeded. Blocks
+// contain failed transactions too.
 func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) error {
 	r := new(ledgerv1.Receipt)
 	if len(c.Receipt) > maxReceiptBytes || proto.Unmarshal(c.Receipt, r) != nil {
-		return fmt.Errorf("%w: receipt of the transaction", ErrMalformed)
+		return fmt.Errorf("%w: the transaction's receipt is too large or cannot be decoded", ErrMalformed)
 	}
 	if c.Size > ledger.MaxBlockTransactions || c.Index >= c.Size {
 		return fmt.Errorf("%w: transaction %d of %d", ErrMalformed, c.Index, c.Size)
@@ -148,7 +153,7 @@ func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) erro
 		return fmt.Errorf("its receipt: %w", err)
 	}
 	if !bytes.Equal(r.Transaction, id[:]) {
-		return fmt.Errorf("%w: receipt of transaction %.8x", ErrInclusion, r.Transaction)
+		return fmt.Errorf("%w: the receipt is for transaction %.8x", ErrInclusion, r.Transaction)
 	}
 	if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 		return fmt.Errorf("%w: %s", ErrFailed, r.Code)
@@ -156,15 +161,15 @@ func verifyInclusion(c *ledgerv1.Claim, h *ledgerv1.Header, id ledger.Hash) erro
 	return nil
 }
 
-// leads holds that an entry lies at the claim's index under a root (RFC 6962).
+// verifyMerklePath checks the RFC 6962 inclusion proof for entry at the claim's index.
 func verifyMerklePath(path [][]byte, c *ledgerv1.Claim, root, entry []byte) error {
 	if len(path) > maxPath {
-		return fmt.Errorf("%w: path of %d", ErrMalformed, len(path))
+		return fmt.Errorf("%w: Merkle path is too long (%d hashes)", ErrMalformed, len(path))
 	}
 	p := make(tlog.RecordProof, len(path))
 	for i, b := range path {
 		if len(b) != tlog.HashSize {
-			return fmt.Errorf("%w: hash of %d bytes", ErrMalformed, len(b))
+			return fmt.Errorf("%w: hash has %d bytes, want 32", ErrMalformed, len(b))
 		}
 		p[i] = tlog.Hash(b)
 	}

@@ -1,14 +1,17 @@
-// Package claim checks a worker's claim that an orchestrator left it out: that it recorded the worker's result, and then
-// settled the job on the ledger with that very result and without the worker.
+// Package claim verifies a worker's claim that an orchestrator left it unpaid: the orchestrator
+// signed a receipt for the worker's result, and then settled the job on the ledger with that same
+// result but without the worker.
 //
-// It promises that no claim passes unless one key signed both the receipt and the settlement, and a quorum of the
-// validators that follow from a genesis carried the settlement out; that no claim passes against an orchestrator which
-// pays everybody whose attested result agrees with the verdict; and that nothing but the claim and the genesis is needed.
+// A claim passes only if one key signed both the receipt and the settlement, and the settlement
+// succeeded in a block certified by a quorum of validators that derive from the genesis. No claim
+// passes against an orchestrator that pays every worker whose attested result agrees with the
+// verdict. Verification needs only the claim and the genesis.
 //
-// Limits: it proves nothing when receipt and settlement have different keys, as with several processes of one operator
-// that have a key each. A result of before a requeue has no voice, and where a requeue took place is the orchestrator's
-// word (Decision.first_slot): a lie about it is found in its log, not here. A quorum of the validators, also of those
-// who have left, can certify what never was.
+// There are three limits. A claim proves nothing if the receipt and the settlement are signed by
+// different keys, as happens when an operator runs several processes with a key each. Results from
+// before a requeue do not count, and the orchestrator itself states where the requeue happened
+// (Decision.first_slot); a false statement can be detected in its log, but not here. A quorum of
+// validators, including former validators, can certify a fabricated block.
 package claim
 
 import (
@@ -21,38 +24,42 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// The refusals of claims.
+// Errors returned for claims that prove nothing.
 var (
 	ErrMalformed  = errors.New("malformed claim")
-	ErrReceipt    = errors.New("the receipt is not the orchestrator's")
-	ErrSettlement = errors.New("the transaction is no settlement of the receipt's job by that orchestrator")
-	ErrBlock      = errors.New("the block is not one of this ledger")
+	ErrReceipt    = errors.New("the receipt is not signed by the orchestrator")
+	ErrSettlement = errors.New("the transaction is not that orchestrator's settlement of the receipt's job")
+	ErrBlock      = errors.New("the block does not belong to this ledger")
 	ErrInclusion  = errors.New("the transaction is not in the block")
-	ErrFailed     = errors.New("the transaction was not carried out")
+	ErrFailed     = errors.New("the transaction failed")
 	ErrUnfounded  = errors.New("the worker was not left out")
 )
 
-// Fate is what a settlement means for a recorded result of the same job and orchestrator.
+// Fate is the outcome of a settlement for a result that the same orchestrator recorded for the same
+// job.
 type Fate uint8
 
 const (
-	// Paid: the worker is among those that the settlement pays.
+	// Paid means that the settlement pays the worker.
 	Paid Fate = iota
-	// LeftOut: the settlement is for the same result, and the worker is not among the paid. The worker was cheated.
+	// LeftOut means that the settlement is for the same result but does not pay the worker. The
+	// worker was cheated.
 	LeftOut
-	// Contradicted: the verdict was for another result.
+	// Contradicted means that the verdict was for a different result.
 	Contradicted
-	// Unattested: the result came without an attestation; the ledger pays for no such result.
+	// Unattested means that the result had no attestation, so the ledger cannot pay for it.
 	Unattested
-	// EarlierRound: the orchestrator says that the job was requeued after the result.
+	// EarlierRound means that, according to the orchestrator, the job was requeued after the
+	// result.
 	EarlierRound
-	// Crowded: the settlement pays as many as a settlement can.
+	// Crowded means that the settlement already pays the maximum number of workers,
+	// ledger.MaxResults.
 	Crowded
 )
 
 var fateNames = [...]string{"paid", "left out", "contradicted", "unattested", "of an earlier round", "crowded out"}
 
-// String names the fate.
+// String returns the outcome in words.
 func (f Fate) String() string {
 	if int(f) < len(fateNames) {
 		return fateNames[f]
@@ -60,7 +67,8 @@ func (f Fate) String() string {
 	return "unknown"
 }
 
-// Judge says what a settlement means for a recorded result of a worker. Both MUST be of one job and one orchestrator.
+// Judge returns the outcome of the settled decision d for a worker's recorded result r. Both MUST
+// belong to the same job and orchestrator.
 func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate {
 	requeued := r.GetSlot() < d.GetFirstSlot()
 	for _, paid := range d.GetAgreeing() {
@@ -68,7 +76,7 @@ func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate
 			return Paid
 		}
 		if paid.GetSlot() < d.GetFirstSlot() {
-			requeued = false // a round does not begin behind results that it counts
+			requeued = false // The decision pays a result from before its own first slot, so FirstSlot is not credible.
 		}
 	}
 	switch {
@@ -84,22 +92,22 @@ func Judge(worker []byte, r *workerv1.RecordedResult, d *ledgerv1.Decision) Fate
 	return LeftOut
 }
 
-// Verdict is what a claim proves.
+// Verdict holds the facts that a verified claim proves.
 type Verdict struct {
 	Chain        string
-	Orchestrator []byte // key: it recorded the result, and it settled the job without it
-	Worker       []byte // key: who was left out
+	Orchestrator []byte // public key that recorded the result and settled the job
+	Worker       []byte // public key of the unpaid worker
 	Job          string
 	Slot         uint32
 	Token        uint64
-	Checksum     []byte // of the result, and of the verdict
-	RecordedUs   int64  // when the receipt was signed
+	Checksum     []byte // checksum of the result, equal to that of the verdict
+	RecordedUs   int64  // when the receipt was signed, in Unix microseconds
 	Transaction  ledger.Hash
-	Block        ledger.Hash // of its header
+	Block        ledger.Hash // hash of the block's header
 	Height       uint64
-	TimeUs       int64    // of the block
-	Price        uint64   // of each replica, before its multiplier
-	Paid         [][]byte // who was paid instead
+	TimeUs       int64    // time of the block, in Unix microseconds
+	Price        uint64   // base price per replica, before the stake bonus
+	Paid         [][]byte // public keys of the workers that were paid
 }
 
 func (v Verdict) String() string {

@@ -14,9 +14,10 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-const right, wrong = 100, 200 // fuel, and so the checksum
+const right, wrong = 100, 200 // fuel values, which determine the checksum
 
-// cheat settles job "j" without worker 12, wherever in the block, and returns what proves it.
+// omitWorker settles job "j" without worker 12, with the given numbers of other transactions before
+// and after it in the block, and returns the evidence.
 func omitWorker(t failer, validators, before, after int) (*world, Evidence) {
 	w := newWorld(t, validators)
 	var txs [][]byte
@@ -51,7 +52,8 @@ func TestOmittedWorkerCanProveClaim(t *testing.T) {
 	}
 }
 
-// The validators of the block need not be those of genesis: the claim shows how they became those.
+// TestClaimsFollowTheValidators checks that a claim can prove a block certified by validators other
+// than those of genesis.
 func TestClaimsFollowTheValidators(t *testing.T) {
 	w := newWorld(t, 4)
 	w.replace(3, 4)
@@ -68,21 +70,21 @@ func TestClaimsFollowTheValidators(t *testing.T) {
 		changes []*ledgerv1.ValidatorsProof
 		want    error
 	}{
-		"none":          {nil, ErrBlock},
-		"one is gone":   {append(all[:1:1], all[2:]...), ErrBlock},
-		"not the last":  {all[:2], ErrBlock},
-		"in disorder":   {[]*ledgerv1.ValidatorsProof{all[1], all[0], all[2]}, ErrBlock},
-		"one too many":  {append(all[:3:3], all[2]), ErrMalformed},
-		"one twice":     {[]*ledgerv1.ValidatorsProof{all[0], all[0], all[1], all[2]}, ErrBlock},
-		"far too many":  {make([]*ledgerv1.ValidatorsProof, MaxChanges+1), ErrMalformed},
-		"one is no one": {[]*ledgerv1.ValidatorsProof{nil}, ErrBlock},
+		"none":         {nil, ErrBlock},
+		"one missing":  {append(all[:1:1], all[2:]...), ErrBlock},
+		"last missing": {all[:2], ErrBlock},
+		"out of order": {[]*ledgerv1.ValidatorsProof{all[1], all[0], all[2]}, ErrBlock},
+		"one too many": {append(all[:3:3], all[2]), ErrMalformed},
+		"one twice":    {[]*ledgerv1.ValidatorsProof{all[0], all[0], all[1], all[2]}, ErrBlock},
+		"far too many": {make([]*ledgerv1.ValidatorsProof, MaxChanges+1), ErrMalformed},
+		"nil change":   {[]*ledgerv1.ValidatorsProof{nil}, ErrBlock},
 	} {
 		e.Changes = c.changes
 		if _, err := Check(w.claim(e), w.genesisClient); !errors.Is(err, c.want) {
 			t.Errorf("%s: %v, want %v", name, err, c.want)
 		}
 	}
-	// Somebody who already knows today's validators needs no changes.
+	// A client that already knows the current validators needs no changes.
 	e.Changes = nil
 	if _, err := Check(w.claim(e), light.Client{Chain: chain, Validators: w.state.Validators()}); err != nil {
 		t.Fatal(err)
@@ -124,8 +126,8 @@ func TestInvalidClaimsAreRejected(t *testing.T) {
 		"another result of the receipt":  {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Result = 1 }, want: ErrMalformed},
 		"another action":                 {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Action = 0 }, want: ErrSettlement},
 		"an action that is not there":    {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Action = 2 }, want: ErrMalformed},
-		"another place":                  {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = 1 }, want: ErrInclusion},
-		"a place outside":                {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = c.Size }, want: ErrMalformed},
+		"another index":                  {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = 1 }, want: ErrInclusion},
+		"index out of range":             {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Index = c.Size }, want: ErrMalformed},
 		"a block of another size":        {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Size = 1 }, want: ErrInclusion},
 		"no orchestrator":                {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Orchestrator = nil }, want: ErrMalformed},
 		"no certificate":                 {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = nil }, want: ErrBlock},
@@ -135,7 +137,7 @@ func TestInvalidClaimsAreRejected(t *testing.T) {
 		"a hash of another length":       {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.TransactionPath[0] = []byte{1} }, want: ErrMalformed},
 		"certificate of another block":   {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.blocks[0].Certificate) }, want: ErrBlock},
 		"too few validators":             {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1)) }, want: ErrBlock},
-		"strangers for validators":       {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1, 9)) }, want: ErrBlock},
+		"signed by a non-validator":      {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Certificate = encoded(t, w.certify(c.Header, 0, 1, 9)) }, want: ErrBlock},
 		"receipt of another transaction": {e: last(receiptOf(0, 11, right, "k"), 0), tamper: func(c *ledgerv1.Claim) { c.Receipt = encoded(t, w.receipts[1][2]) }, want: ErrInclusion},
 		"success for the failed one": {e: last(receiptOf(0, 12, right, "j"), 1), tamper: func(c *ledgerv1.Claim) {
 			r := proto.CloneOf(w.receipts[1][1])
@@ -157,7 +159,7 @@ func TestInvalidClaimsAreRejected(t *testing.T) {
 		"other validators": {Chain: chain, Validators: &ledgerv1.ValidatorSet{Version: 1, Validators: []*ledgerv1.Validator{{Key: pub(9)}}}},
 	} {
 		if _, err := Check(w.claim(e), client); err == nil {
-			t.Errorf("%s: passed", name)
+			t.Errorf("%s: Check accepted the claim", name)
 		}
 	}
 }
@@ -177,8 +179,8 @@ func TestMakeRejectsInconsistentEvidence(t *testing.T) {
 		"no block":             func(e *Evidence) { e.Block = nil },
 		"receipts of another":  func(e *Evidence) { e.Results = w.receipts[1] },
 		"a receipt is missing": func(e *Evidence) { e.Results = e.Results[:1] },
-		"place outside":        func(e *Evidence) { e.Index = 2 },
-		"negative place":       func(e *Evidence) { e.Index = -1 },
+		"index out of range":   func(e *Evidence) { e.Index = 2 },
+		"negative index":       func(e *Evidence) { e.Index = -1 },
 		"transactions of other": func(e *Evidence) {
 			e.Block = proto.CloneOf(e.Block)
 			e.Block.Block.Transactions = w.blocks[1].Block.Transactions
@@ -192,7 +194,8 @@ func TestMakeRejectsInconsistentEvidence(t *testing.T) {
 	}
 }
 
-// Whatever is tampered with in a claim that proves something: it proves the same, or nothing.
+// TestTamperedClaimsProveNothingElse checks that a valid claim with a flipped bit proves either the
+// same facts or nothing.
 func TestTamperedClaimsProveNothingElse(t *testing.T) {
 	w, e := omitWorker(t, 4, 2, 1)
 	e.Result = 1
@@ -218,21 +221,22 @@ func TestTamperedClaimsProveNothingElse(t *testing.T) {
 				passed++
 			}
 		}
-		if i%7 == 0 { // cuts
+		if i%7 == 0 { // Also try truncation.
 			if c, err := Decode(valid[:i]); err == nil {
 				if _, err := Check(c, w.genesisClient); err == nil {
-					t.Fatalf("cut at %d: passed", i)
+					t.Fatalf("Check accepted a claim truncated at byte %d", i)
 				}
 			}
 		}
 	}
-	if passed > len(valid)/40 { // the parts that have no weight, as the view's spare signatures
+	if passed > len(valid)/40 { // Only a few bytes, such as surplus signatures, may be irrelevant.
 		t.Fatalf("%d of %d changes made no difference", passed, 2*len(valid))
 	}
 }
 
-// TestMixedUpClaims has orchestrators that pay some of those whose results they recorded. Claims put together of whatever
-// was ever signed or built pass exactly for those that were left out.
+// TestMixedUpClaims simulates orchestrators that pay only some of the workers whose results they
+// recorded. Claims assembled from any mix of genuine parts must pass exactly for the workers that
+// were left out.
 func TestMixedUpClaims(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, 4)
@@ -240,7 +244,7 @@ func TestMixedUpClaims(t *testing.T) {
 			orchestrator, worker int
 			job                  string
 		}
-		left := map[fact]bool{} // the truth
+		left := map[fact]bool{} // workers that were really left out
 		var receipts []*workerv1.Receipts
 		var claims []*ledgerv1.Claim
 		for b := range rapid.IntRange(1, 2).Draw(t, "blocks") {
@@ -353,7 +357,7 @@ func FuzzCheck(f *testing.F) {
 				return
 			}
 		}
-		t.Fatalf("untyped %v", err)
+		t.Fatalf("the error wraps none of the package's errors: %v", err)
 	})
 }
 

@@ -13,20 +13,20 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Evidence is what a claim is made of.
+// Evidence is the input from which Make builds a claim.
 type Evidence struct {
-	Orchestrator []byte // key
+	Orchestrator []byte // public key
 	Receipts     *workerv1.Receipts
-	Result       int // of Receipts: the one that the claim is about
+	Result       int // index of the claimed result in Receipts
 	Block        *ledgerv1.CertifiedBlock
-	Results      []*ledgerv1.Receipt // of the block's transactions
-	Index        int                 // of the settlement's transaction in the block
-	Action       int                 // of the settlement in the transaction
+	Results      []*ledgerv1.Receipt // receipts of the block's transactions
+	Index        int                 // index of the settlement's transaction in the block
+	Action       int                 // index of the settlement among the transaction's actions
 	Changes      []*ledgerv1.ValidatorsProof
 }
 
-// Make puts a claim together. It refuses evidence that does not fit together, but whether it proves anything is for Check
-// to say.
+// Make builds a claim. It rejects inconsistent evidence, but only Check determines whether the
+// claim proves anything.
 func Make(e Evidence) (*ledgerv1.Claim, error) {
 	b := e.Block.GetBlock()
 	txs, results := b.GetTransactions(), ledger.EncodeReceipts(e.Results)
@@ -39,7 +39,7 @@ func Make(e Evidence) (*ledgerv1.Claim, error) {
 	}
 	txRoot, resultRoot := seal.Root(txs), seal.Root(results)
 	if !bytes.Equal(h.Transactions, txRoot[:]) || !bytes.Equal(h.Results, resultRoot[:]) {
-		return nil, fmt.Errorf("%w: block %d holds something else", ErrInclusion, h.Height)
+		return nil, fmt.Errorf("%w: the transactions or receipts do not match the header of block %d", ErrInclusion, h.Height)
 	}
 	certificate, err := proto.MarshalOptions{Deterministic: true}.Marshal(e.Block.GetCertificate())
 	if err != nil {

@@ -24,7 +24,8 @@ type failer interface {
 	Fatalf(format string, args ...any)
 }
 
-// Keys of validators are 0 to 7, of workers from 10 on. Validator 0 is the orchestrator that cheats.
+// key returns test key n. Validators use 0 to 7 and workers 10 and up. Validator 0 is the cheating
+// orchestrator.
 func key(n int) ed25519.PrivateKey {
 	seed := sha256.Sum256(fmt.Appendf(nil, "claim %d", n))
 	return ed25519.NewKeyFromSeed(seed[:])
@@ -32,7 +33,7 @@ func key(n int) ed25519.PrivateKey {
 
 func pub(n int) []byte { return key(n).Public().(ed25519.PublicKey) }
 
-// world is a ledger with the certificates of its validators.
+// world is a test ledger whose blocks are certified.
 type world struct {
 	t             failer
 	genesis       []byte
@@ -77,7 +78,7 @@ func (w *world) tx(sender int, actions ...*ledgerv1.Action) []byte {
 	}, key(sender))
 }
 
-// filler is a transaction of no interest.
+// filler returns an unrelated transaction.
 func (w *world) filler() []byte {
 	return w.tx(7, &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: pub(6), Amount: 1}}})
 }
@@ -116,7 +117,7 @@ func (w *world) certify(header []byte, signers ...int) *ledgerv1.Certificate {
 	return c
 }
 
-// replace makes other validators, in a block of its own.
+// replace swaps one validator for another, in a block of its own.
 func (w *world) replace(out, in int) {
 	w.t.Helper()
 	body, err := proto.Marshal(&ledgerv1.ValidatorChangeBody{
@@ -150,7 +151,8 @@ func (w *world) replace(out, in int) {
 	}
 }
 
-// Results with the same fuel agree. Worker n has slot n-10 and token n.
+// result returns a worker's signed result. Results with the same fuel agree. Worker n has slot n-10
+// and token n.
 func result(job string, worker int, fuel uint64) *ledgerv1.Result {
 	output := sha256.Sum256(binary.BigEndian.AppendUint64(nil, fuel))
 	s := recorded.Statement{
@@ -177,14 +179,14 @@ func decision(job string, fuel uint64, paid ...int) *ledgerv1.Decision {
 	return d
 }
 
-// settle pays for a job: two actions, of which the second is the settlement.
+// settle returns a transaction that pays for a job: an escrow followed by the settlement.
 func (w *world) settle(sender int, d *ledgerv1.Decision) []byte {
 	return w.tx(sender,
 		&ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: 10_000}}},
 		&ledgerv1.Action{Kind: &ledgerv1.Action_TaskVerified{TaskVerified: &ledgerv1.Settlement{Decision: d, Price: 5}}})
 }
 
-// receiptOf is what an orchestrator signs about results of a worker for jobs.
+// receiptOf returns the orchestrator's signed receipt for a worker's results of the given jobs.
 func receiptOf(orchestrator, worker int, fuel uint64, jobs ...string) *workerv1.Receipts {
 	return signedReceipt(orchestrator, worker, fuel, true, jobs...)
 }
@@ -199,7 +201,8 @@ func signedReceipt(orchestrator, worker int, fuel uint64, attested bool, jobs ..
 	return recorded.SignRecorded(key(orchestrator), pub(worker), 77, results)
 }
 
-// evidence speaks of the last block, and the first result of a receipt.
+// evidence returns evidence for the receipt's first result and the transaction at index in the last
+// block.
 func (w *world) evidence(orchestrator int, r *workerv1.Receipts, index int) Evidence {
 	n := len(w.blocks) - 1
 	return Evidence{

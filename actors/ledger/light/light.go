@@ -1,10 +1,10 @@
-// Package light checks the ledger for those who do not keep it: with nothing but a genesis and the validators of today it
-// verifies that a block was agreed on, and what an account held after it.
+// Package light is a light client for the ledger. Given only the genesis or the current validator
+// set, it verifies that a block was certified and proves the state of an account after that block.
 //
-// It promises that no block passes which fewer than a quorum of the known validators signed, that the known validators
-// change only by blocks that the ones before them agreed on, and that an account's proof leads to such a block. Limits:
-// it does not execute, so it trusts that a quorum of validators holds at least one honest one; and it cannot know that
-// there is no newer block.
+// It accepts a block only if a quorum of the known validators signed it, changes the known
+// validators only through a block that the previous set certified, and accepts a state proof only
+// against such a block. It does not execute transactions, so it assumes that every quorum contains
+// an honest validator. It also cannot tell whether a block is the latest.
 package light
 
 import (
@@ -20,17 +20,17 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The refusals of a light client.
+// Errors returned by the light client.
 var (
 	ErrMalformed   = errors.New("malformed header, certificate or proof")
-	ErrChain       = errors.New("block of another chain")
+	ErrChain       = errors.New("block is for another chain")
 	ErrQuorum      = errors.New("too few validators have signed")
-	ErrValidators  = errors.New("block of validators that are not known here")
-	ErrCertificate = errors.New("certificate of another block")
+	ErrValidators  = errors.New("block is certified by an unknown validator set")
+	ErrCertificate = errors.New("certificate is for another block")
 	ErrProof       = trie.ErrProof
 )
 
-// Limits of what is decoded.
+// Limits on decoded input.
 const (
 	MaxHeaderBytes      = 4 << 10
 	MaxCertificateBytes = 64 << 10
@@ -38,24 +38,26 @@ const (
 	MaxValidators       = 128
 )
 
-// Quorum is how many of n validators must sign a block: more than half of all and of the at most f = (n-1)/3 liars
-// together, so that any two quorums share an honest validator.
+// Quorum returns the number of signatures that a block needs from n validators: more than (n+f)/2,
+// where f = (n-1)/3 is the number of faulty validators tolerated. Any two quorums therefore share
+// an honest validator.
 func Quorum(n int) int {
 	f := (n - 1) / 3
 	return (n + f + 2) / 2
 }
 
-// Faults is how many of n validators may lie.
+// Faults returns the number of faulty validators that a set of n tolerates.
 func Faults(n int) int { return max(n-1, 0) / 3 }
 
-// ParseHeader reads a header of a chain. An empty chain means any.
+// ParseHeader decodes a block header and checks that it belongs to chain. An empty chain matches
+// any chain ID.
 func ParseHeader(chain string, b []byte) (*ledgerv1.Header, error) {
 	h := new(ledgerv1.Header)
 	if len(b) == 0 || len(b) > MaxHeaderBytes || proto.Unmarshal(b, h) != nil {
 		return nil, fmt.Errorf("%w: header", ErrMalformed)
 	}
 	if len(h.State) != 32 || len(h.Transactions) != 32 || len(h.Results) != 32 || len(h.Parent) != 32 {
-		return nil, fmt.Errorf("%w: header: a hash has 32 bytes", ErrMalformed)
+		return nil, fmt.Errorf("%w: header: every hash must have 32 bytes", ErrMalformed)
 	}
 	if chain != "" && h.ChainId != chain {
 		return nil, fmt.Errorf("%w: %q, want %q", ErrChain, h.ChainId, chain)
@@ -63,7 +65,7 @@ func ParseHeader(chain string, b []byte) (*ledgerv1.Header, error) {
 	return h, nil
 }
 
-// VerifyCertificate holds a certificate against the header it is for, and the validators that must agree on it.
+// VerifyCertificate checks that c certifies header with signatures from a quorum of set.
 func VerifyCertificate(header []byte, set *ledgerv1.ValidatorSet, c *ledgerv1.Certificate) error {
 	h, err := ParseHeader("", header)
 	if err != nil {
@@ -80,7 +82,7 @@ func VerifyCertificate(header []byte, set *ledgerv1.ValidatorSet, c *ledgerv1.Ce
 	}
 	vote, want := seal.VoteOf(c, set.Version), Quorum(len(set.Validators))
 	signed := map[string]bool{}
-	for _, s := range c.Signatures { // those that are not a validator's have no weight
+	for _, s := range c.Signatures { // Signatures from non-validators are ignored.
 		if len(signed) < want && Member(set, s.GetValidator()) && seal.VerifyVote(h.ChainId, vote, s.Validator, s.Signature) {
 			signed[string(s.Validator)] = true
 		}
@@ -91,20 +93,20 @@ func VerifyCertificate(header []byte, set *ledgerv1.ValidatorSet, c *ledgerv1.Ce
 	return nil
 }
 
-// Member reports whether a key is a validator's.
+// Member reports whether key belongs to a validator in set.
 func Member(set *ledgerv1.ValidatorSet, key []byte) bool {
 	return slices.ContainsFunc(set.GetValidators(), func(v *ledgerv1.Validator) bool { return bytes.Equal(v.GetKey(), key) })
 }
 
-// Client knows a chain and its validators. It is not safe for concurrent use.
+// Client tracks the validator set of one chain. It is not safe for concurrent use.
 type Client struct {
 	Chain      string
 	Validators *ledgerv1.ValidatorSet
-	Height     uint64    // of the last block that was verified
-	Genesis    seal.Hash // of the header of block 0, which nobody signs; zero: it is not believed
+	Height     uint64    // highest block verified so far
+	Genesis    seal.Hash // hash of the unsigned header of block 0; if zero, that block is not accepted
 }
 
-// Block verifies a header by its certificate.
+// Block verifies a header against its certificate and returns it decoded.
 func (c *Client) Block(header []byte, certificate *ledgerv1.Certificate) (*ledgerv1.Header, error) {
 	h, err := ParseHeader(c.Chain, header)
 	if err != nil {
@@ -117,7 +119,8 @@ func (c *Client) Block(header []byte, certificate *ledgerv1.Certificate) (*ledge
 	return h, nil
 }
 
-// Account verifies what an account held after a block. Nil: there was none.
+// Account verifies an account proof and returns the account as of the proof's block. The account is
+// nil if the proof shows that it did not exist.
 func (c *Client) Account(p *ledgerv1.AccountProof) (*ledgerv1.Account, *ledgerv1.Header, error) {
 	value, h, err := c.Held(p.GetHeader(), p.GetCertificate(), p.GetProof(), seal.AccountKey(p.GetAccount()))
 	if err != nil || value == nil {
@@ -130,7 +133,8 @@ func (c *Client) Account(p *ledgerv1.AccountProof) (*ledgerv1.Account, *ledgerv1
 	return a, h, nil
 }
 
-// Change moves on to the validators that a block made, by the proof that they lie in its state.
+// Change replaces the client's validator set with the one that proof shows in the state after the
+// certified block.
 func (c *Client) Change(header, certificate []byte, proof *ledgerv1.TrieProof) error {
 	value, h, err := c.Held(header, certificate, proof, seal.ValidatorsKey())
 	if err != nil {
@@ -140,15 +144,15 @@ func (c *Client) Change(header, certificate []byte, proof *ledgerv1.TrieProof) e
 	if value == nil || proto.Unmarshal(value, set) != nil || len(set.Validators) == 0 || len(set.Validators) > MaxValidators {
 		return fmt.Errorf("%w: validators", ErrMalformed)
 	}
-	if set.Version < c.Validators.GetVersion() { // one block may hold several changes
+	if set.Version < c.Validators.GetVersion() { // The version may skip, because one block can hold several changes.
 		return fmt.Errorf("%w: version %d after %d, at height %d", ErrValidators, set.Version, c.Validators.GetVersion(), h.Height)
 	}
 	c.Validators = set
 	return nil
 }
 
-// Follow is Change by a proof that must lead on: one that leaves the validators as they are is refused, so that whoever
-// sends them comes to an end.
+// Follow is like Change but rejects a proof that leaves the validator set's version unchanged, so
+// that a peer cannot send an endless sequence of proofs without progress.
 func (c *Client) Follow(p *ledgerv1.ValidatorsProof) error {
 	before := c.Validators
 	if err := c.Change(p.GetHeader(), p.GetCertificate(), p.GetProof()); err != nil {
@@ -156,13 +160,13 @@ func (c *Client) Follow(p *ledgerv1.ValidatorsProof) error {
 	}
 	if c.Validators.Version == before.GetVersion() {
 		c.Validators = before
-		return fmt.Errorf("%w: no change after version %d", ErrValidators, before.GetVersion())
+		return fmt.Errorf("%w: the proof does not advance the validator set beyond version %d", ErrValidators, before.GetVersion())
 	}
 	return nil
 }
 
-// FollowTo is Follow through changes, in order, until the validators of a version agree on blocks. Changes after it are left
-// alone.
+// FollowTo calls Follow for each change in order until the validator set has the given version. It
+// ignores the remaining changes.
 func (c *Client) FollowTo(version uint64, changes []*ledgerv1.ValidatorsProof) error {
 	for _, p := range changes {
 		if c.Validators.GetVersion() >= version {
@@ -178,20 +182,22 @@ func (c *Client) FollowTo(version uint64, changes []*ledgerv1.ValidatorsProof) e
 	return nil
 }
 
-// Held verifies what lies at a place (package seal names them) of the state after a block. Nil: nothing does.
+// Held verifies a proof for a trie key against a certified block and returns the value stored
+// there, or nil if the key is absent. Package seal defines the keys.
 func (c *Client) Held(header, certificate []byte, proof *ledgerv1.TrieProof, trieKey trie.Hash) ([]byte, *ledgerv1.Header, error) {
 	h, err := c.verifyHeader(header, certificate)
 	if err != nil {
 		return nil, nil, err
 	}
 	if !bytes.Equal(proof.GetKey(), trieKey[:]) {
-		return nil, nil, fmt.Errorf("%w: proof of another key", ErrProof)
+		return nil, nil, fmt.Errorf("%w: the proof is for another key", ErrProof)
 	}
 	value, err := trie.Verify(trie.Hash(h.State), proof)
 	return value, h, err
 }
 
-// agreed verifies a header by its encoded certificate, or as that of genesis.
+// verifyHeader verifies a header against its encoded certificate. The genesis header needs no
+// certificate.
 func (c *Client) verifyHeader(header, certificate []byte) (*ledgerv1.Header, error) {
 	if len(certificate) == 0 && c.Genesis != (seal.Hash{}) && seal.HeaderHash(header) == c.Genesis {
 		return ParseHeader(c.Chain, header)

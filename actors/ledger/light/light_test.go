@@ -31,7 +31,7 @@ func setOf(version uint64, first, n int) *ledgerv1.ValidatorSet {
 	return set
 }
 
-// block is a header over a state, signed by some keys.
+// block returns a header with the given state root and its certificate from signers.
 func block(t interface{ Fatal(...any) }, chain string, height, version uint64, state trie.Hash, signers ...int) ([]byte, *ledgerv1.Certificate) {
 	zero := make([]byte, 32)
 	header, err := proto.Marshal(&ledgerv1.Header{
@@ -66,12 +66,13 @@ func TestQuorum(t *testing.T) {
 	}
 	for n := 1; n <= MaxValidators; n++ {
 		if q, f := Quorum(n), Faults(n); 2*q-n <= f || q > n-f {
-			t.Errorf("n=%d: quorums of %d share only liars, or cannot be reached without %d liars", n, q, f)
+			t.Errorf("n=%d: two quorums of %d may share no honest validator, or a quorum needs some of the %d faulty ones", n, q, f)
 		}
 	}
 }
 
-// TestOnlyAQuorumCounts signs with any keys, members or not, twice or not, rightly or not.
+// TestOnlyAQuorumCounts checks certificates with random mixes of valid, corrupt, duplicate and
+// non-validator signatures.
 func TestOnlyAQuorumCounts(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.IntRange(1, 10).Draw(t, "n")
@@ -130,10 +131,11 @@ func TestMismatchedCertificatesAreRejected(t *testing.T) {
 	}
 }
 
-// TestFollowsTheValidators moves through changes of the set, and reads an account after the last.
+// TestFollowsTheValidators follows several validator set changes and then verifies an account.
 func TestFollowsTheValidators(t *testing.T) {
 	account := public(keyOf(99))
-	sets := []*ledgerv1.ValidatorSet{setOf(1, 0, 1), setOf(2, 0, 4), setOf(4, 2, 4)} // the last block changed them twice
+	// The last block changes the set twice.
+	sets := []*ledgerv1.ValidatorSet{setOf(1, 0, 1), setOf(2, 0, 4), setOf(4, 2, 4)}
 	client := &Client{Chain: "chain", Validators: sets[0]}
 	for i, next := range sets[1:] {
 		state := trie.Trie{}.Update([]trie.Change{{Key: seal.ValidatorsKey(), Value: encoded(t, next)}})
@@ -156,12 +158,12 @@ func TestFollowsTheValidators(t *testing.T) {
 			t.Fatal(err)
 		}
 		if err := client.Follow(p); !errors.Is(err, ErrValidators) || client.Validators.Version != next.Version {
-			t.Fatalf("what changes nothing: %v", err)
+			t.Fatalf("proof without a change: %v", err)
 		}
 		old := trie.Trie{}.Update([]trie.Change{{Key: seal.ValidatorsKey(), Value: encoded(t, sets[i])}})
 		header, c = block(t, "chain", uint64(i+1), next.Version, old.Root(), 0, 1, 2, 3, 4, 5)
 		if err := client.Change(header, encoded(t, c), old.Prove(seal.ValidatorsKey())); !errors.Is(err, ErrValidators) {
-			t.Fatalf("back: %v", err)
+			t.Fatalf("change to an older version: %v", err)
 		}
 	}
 	state := trie.Trie{}.Update([]trie.Change{{Key: seal.AccountKey(account), Value: encoded(t, &ledgerv1.Account{Balance: 7})}})
@@ -182,11 +184,11 @@ func TestFollowsTheValidators(t *testing.T) {
 	header, c = block(t, "chain", 4, 2, state.Root(), 0, 1, 2)
 	p.Header, p.Certificate = header, encoded(t, c)
 	if _, _, err := client.Account(p); !errors.Is(err, ErrValidators) {
-		t.Fatalf("validators of yesterday: %v", err)
+		t.Fatalf("block of an earlier validator set: %v", err)
 	}
 }
 
-// changesOf are the proofs that lead through sets of validators, each agreed on by the four of the one before.
+// changesOf returns the proofs that lead through sets, each certified by the preceding set.
 func changesOf(t *testing.T, sets ...*ledgerv1.ValidatorSet) (changes []*ledgerv1.ValidatorsProof) {
 	t.Helper()
 	for i, next := range sets[1:] {
@@ -198,21 +200,22 @@ func changesOf(t *testing.T, sets ...*ledgerv1.ValidatorSet) (changes []*ledgerv
 }
 
 func TestFollowTo(t *testing.T) {
-	changes := changesOf(t, setOf(1, 0, 4), setOf(2, 0, 4), setOf(4, 0, 3), setOf(5, 0, 4)) // two were expelled in one block
+	// Two validators were expelled in one block.
+	changes := changesOf(t, setOf(1, 0, 4), setOf(2, 0, 4), setOf(4, 0, 3), setOf(5, 0, 4))
 	for name, tt := range map[string]struct {
 		changes []*ledgerv1.ValidatorsProof
 		version uint64
 		want    error
 	}{
-		"to the last":    {changes, 5, nil},
-		"not further":    {changes, 4, nil},
-		"nowhere":        {nil, 1, nil},
-		"never was":      {changes, 3, ErrValidators},
-		"too few":        {changes[:1], 4, ErrValidators},
-		"one is missing": {changes[1:], 4, ErrValidators},
-		"another order":  {[]*ledgerv1.ValidatorsProof{changes[1], changes[0]}, 4, ErrValidators},
-		"no change":      {changesOf(t, setOf(1, 0, 4), setOf(1, 0, 4)), 2, ErrValidators},
-		"empty":          {[]*ledgerv1.ValidatorsProof{nil}, 2, ErrMalformed},
+		"to the last":     {changes, 5, nil},
+		"not further":     {changes, 4, nil},
+		"nowhere":         {nil, 1, nil},
+		"skipped version": {changes, 3, ErrValidators},
+		"too few":         {changes[:1], 4, ErrValidators},
+		"one is missing":  {changes[1:], 4, ErrValidators},
+		"another order":   {[]*ledgerv1.ValidatorsProof{changes[1], changes[0]}, 4, ErrValidators},
+		"no change":       {changesOf(t, setOf(1, 0, 4), setOf(1, 0, 4)), 2, ErrValidators},
+		"empty":           {[]*ledgerv1.ValidatorsProof{nil}, 2, ErrMalformed},
 	} {
 		c := &Client{Chain: "chain", Validators: setOf(1, 0, 4)}
 		if err := c.FollowTo(tt.version, tt.changes); !errors.Is(err, tt.want) {
@@ -223,7 +226,8 @@ func TestFollowTo(t *testing.T) {
 	}
 }
 
-// TestGenesisNeedsNoCertificate: nobody signs block 0; it is believed when its hash is known, and no other block is.
+// TestGenesisNeedsNoCertificate checks that block 0 is accepted without a certificate if its hash
+// is known, and that no other block is.
 func TestGenesisNeedsNoCertificate(t *testing.T) {
 	state := trie.Trie{}.Update([]trie.Change{{Key: seal.SupplyKey(), Value: []byte{8, 7}}})
 	header, _ := block(t, "chain", 0, 1, state.Root())
@@ -231,14 +235,14 @@ func TestGenesisNeedsNoCertificate(t *testing.T) {
 	proof := state.Prove(seal.SupplyKey())
 	c := &Client{Chain: "chain", Validators: setOf(1, 0, 4)}
 	if _, _, err := c.Held(header, nil, proof, seal.SupplyKey()); err == nil {
-		t.Fatal("a genesis that is not known was believed")
+		t.Fatal("accepted a genesis header whose hash is unknown")
 	}
 	c.Genesis = seal.HeaderHash(header)
 	if v, h, err := c.Held(header, nil, proof, seal.SupplyKey()); err != nil || len(v) != 2 || h.Height != 0 {
 		t.Fatalf("%x, %v", v, err)
 	}
 	if _, _, err := c.Held(later, nil, proof, seal.SupplyKey()); err == nil {
-		t.Fatal("a block without a certificate was believed")
+		t.Fatal("accepted a later block without a certificate")
 	}
 }
 

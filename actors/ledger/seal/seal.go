@@ -1,9 +1,9 @@
-// Package seal says what of the ledger is hashed and signed, byte by byte: transactions, headers, votes, approvals, roots
-// and the places of things in the trie of the state.
+// Package seal defines the exact bytes that the ledger hashes and signs for transactions, headers,
+// votes, approvals and Merkle roots, and the keys of the state trie.
 //
-// It promises that two different things never have the same text under one key (every text begins with its own tag, and
-// what has no fixed length comes behind its length), and that nothing is encoded a second time to be verified. It knows
-// no rule of the ledger.
+// The signed messages are unambiguous: each begins with its own domain separation tag, and
+// variable-length fields other than the last have a length prefix. Signatures are verified over the
+// bytes as received, never over a re-encoding. The package contains none of the ledger's rules.
 package seal
 
 import (
@@ -19,10 +19,10 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Hash is a SHA-256.
+// Hash is a SHA-256 digest.
 type Hash = [sha256.Size]byte
 
-// The tags of texts that are signed or hashed.
+// Domain separation tags for signed and hashed messages.
 const (
 	transactionTag = "shardy/transaction/v1\x00"
 	headerTag      = "shardy/block/v1\x00"
@@ -31,18 +31,18 @@ const (
 	voidTag        = "shardy/void/v1\x00"
 )
 
-// TransactionID names a transaction: the SHA-256 of its body.
+// TransactionID returns the ID of a transaction, the SHA-256 of its encoded body.
 func TransactionID(body []byte) Hash { return sha256.Sum256(body) }
 
-// TransactionText is what the sender signs.
+// TransactionText returns the message that a transaction's sender signs.
 func TransactionText(body []byte) []byte { return append([]byte(transactionTag), body...) }
 
-// SignTransaction makes a transaction of an encoded body.
+// SignTransaction signs an encoded transaction body.
 func SignTransaction(body []byte, key ed25519.PrivateKey) *ledgerv1.SignedTransaction {
 	return &ledgerv1.SignedTransaction{Body: body, Signature: ed25519.Sign(key, TransactionText(body))}
 }
 
-// HeaderHash names a block.
+// HeaderHash returns the hash that identifies a block, given its encoded header.
 func HeaderHash(header []byte) Hash {
 	h := sha256.New()
 	h.Write([]byte(headerTag))
@@ -50,7 +50,8 @@ func HeaderHash(header []byte) Hash {
 	return Hash(h.Sum(nil))
 }
 
-// VoteText is what a validator signs when it commits to a block; nil for a vote whose hashes are none.
+// VoteText returns the message that a validator signs to commit to a block, or nil if the vote's
+// hashes have the wrong length.
 func VoteText(chain string, v *ledgerv1.Vote) []byte {
 	if len(v.GetBlock()) != sha256.Size || len(v.GetMetadata()) != sha256.Size {
 		return nil
@@ -63,7 +64,7 @@ func VoteText(chain string, v *ledgerv1.Vote) []byte {
 	return binary.BigEndian.AppendUint64(b, v.GetValidatorsVersion())
 }
 
-// SignVote makes the signature of a vote; nil for one without a text.
+// SignVote returns the signature of a vote, or nil if the vote is malformed.
 func SignVote(chain string, v *ledgerv1.Vote, key ed25519.PrivateKey) []byte {
 	text := VoteText(chain, v)
 	if text == nil {
@@ -72,18 +73,19 @@ func SignVote(chain string, v *ledgerv1.Vote, key ed25519.PrivateKey) []byte {
 	return ed25519.Sign(key, text)
 }
 
-// VerifyVote reports whether the vote is the validator's.
+// VerifyVote reports whether signature is the validator's signature of the vote.
 func VerifyVote(chain string, v *ledgerv1.Vote, validator, signature []byte) bool {
 	text := VoteText(chain, v)
 	return text != nil && Verify(validator, text, signature)
 }
 
-// Verify reports whether the signature is the key's. A malformed key or signature is not.
+// Verify reports whether signature is a valid Ed25519 signature of text by key. It returns false
+// for a malformed key or signature.
 func Verify(key, text, signature []byte) bool {
 	return signatures.Verify(key, text, signature)
 }
 
-// VoteOf is what the certificate's signers have signed, without the signature.
+// VoteOf returns the unsigned vote that each of the certificate's signatures covers.
 func VoteOf(c *ledgerv1.Certificate, validatorsVersion uint64) *ledgerv1.Vote {
 	metadata := sha256.Sum256(c.GetMetadata())
 	return &ledgerv1.Vote{
@@ -91,37 +93,40 @@ func VoteOf(c *ledgerv1.Certificate, validatorsVersion uint64) *ledgerv1.Vote {
 	}
 }
 
-// ValidatorsText is what present validators sign to approve a new set: the encoded body of the change.
+// ValidatorsText returns the message that current validators sign to approve a validator set
+// change, given its encoded body.
 func ValidatorsText(chain string, change []byte) []byte {
 	return append(appendTagged(nil, validatorsTag, chain), change...)
 }
 
-// VoidText is what validators sign to void a penalty: the encoded body of the action.
+// VoidText returns the message that validators sign to void a penalty, given the action's encoded
+// body.
 func VoidText(chain string, void []byte) []byte {
 	return append(appendTagged(nil, voidTag, chain), void...)
 }
 
-// behind is a tag and a text behind its length.
+// appendTagged appends tag and the length-prefixed text to b.
 func appendTagged(b []byte, tag, text string) []byte {
 	b = append(b, tag...)
 	b = binary.BigEndian.AppendUint16(b, uint16(len(text)))
 	return append(b, text...)
 }
 
-// Root is the RFC 6962 root over entries: the transactions of a block, or its encoded receipts.
+// Root returns the RFC 6962 Merkle root of entries, which are a block's transactions or its encoded
+// receipts.
 func Root(entries [][]byte) Hash {
 	root, err := tlog.TreeHash(int64(len(entries)), hashReader(entries))
 	if err != nil {
-		panic(err) // the reader never fails
+		panic(err) // The reader never fails.
 	}
 	return Hash(root)
 }
 
-// Path proves that an entry lies under the root, by RFC 6962. The index MUST be that of an entry.
+// Path returns the RFC 6962 inclusion proof for entries[index]. The index MUST be in range.
 func Path(entries [][]byte, index int) [][]byte {
 	proof, err := tlog.ProveRecord(int64(len(entries)), int64(index), hashReader(entries))
 	if err != nil {
-		panic(err) // likewise
+		panic(err) // The reader never fails, so the index is out of range.
 	}
 	var path [][]byte
 	for _, h := range proof {
@@ -130,7 +135,7 @@ func Path(entries [][]byte, index int) [][]byte {
 	return path
 }
 
-// tree reads the hashes of the tree over entries.
+// hashReader builds the Merkle tree of entries and returns a reader for its hashes.
 func hashReader(entries [][]byte) tlog.HashReader {
 	var stored []tlog.Hash
 	read := tlog.HashReaderFunc(func(indexes []int64) ([]tlog.Hash, error) {
@@ -143,38 +148,39 @@ func hashReader(entries [][]byte) tlog.HashReader {
 	for i, e := range entries {
 		hashes, err := tlog.StoredHashes(int64(i), e, read)
 		if err != nil {
-			panic(err) // the reader above never fails
+			panic(err) // The reader never fails.
 		}
 		stored = append(stored, hashes...)
 	}
 	return read
 }
 
-// The places of things in the trie of the state.
+// The functions below return the keys of the state trie.
 
-// AccountKey is where an account lies.
+// AccountKey returns the trie key of the account with the given public key.
 func AccountKey(key []byte) trie.Hash { return trie.Key("account", key) }
 
-// EscrowKey is where an orchestrator's escrow for a job lies.
+// EscrowKey returns the trie key of an orchestrator's escrow for a job.
 func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", joinKey(owner, job)) }
 
-// AnchorKey is where an orchestrator's last log checkpoint lies.
+// AnchorKey returns the trie key of an orchestrator's latest log checkpoint.
 func AnchorKey(orchestrator []byte) trie.Hash { return trie.Key("anchor", orchestrator) }
 
-// PenaltyKey is where a worker's frozen penalty for an orchestrator's job lies.
+// PenaltyKey returns the trie key of a worker's frozen penalty for an orchestrator's job.
 func PenaltyKey(orchestrator, worker []byte, job string) trie.Hash {
 	return trie.Key("penalty", append(joinKey(orchestrator, ""), joinKey(worker, job)...))
 }
 
-// SettledKey is where it is remembered what an orchestrator's job was settled with.
+// SettledKey returns the trie key of the record of an orchestrator's settlement of a job.
 func SettledKey(orchestrator []byte, job string) trie.Hash {
 	return trie.Key("settled", joinKey(orchestrator, job))
 }
 
-// DueKey is where the first page of what happens at a height lies.
+// DueKey returns the trie key of the first page of tasks scheduled for a height.
 func DueKey(height uint64) trie.Hash { return DuePageKey(height, 0) }
 
-// DuePageKey is where a page of what happens at a height lies, the first being 0.
+// DuePageKey returns the trie key of a page of tasks scheduled for a height. Pages are numbered
+// from 0.
 func DuePageKey(height uint64, page uint32) trie.Hash {
 	b := binary.BigEndian.AppendUint64(nil, height)
 	if page > 0 {
@@ -183,25 +189,26 @@ func DuePageKey(height uint64, page uint32) trie.Hash {
 	return trie.Key("due", b)
 }
 
-// DueCursorKey is where it lies how far the work that was due is done, when it is behind.
+// DueCursorKey returns the trie key of the cursor into the scheduled tasks. The entry exists only
+// while there is a backlog.
 func DueCursorKey() trie.Hash { return trie.Key("cursor", nil) }
 
-// EvidenceKey is where it is remembered that evidence was used.
+// EvidenceKey returns the trie key that marks a piece of evidence as used.
 func EvidenceKey(id Hash) trie.Hash { return trie.Key("evidence", id[:]) }
 
-// TransactionKey is where it is remembered that a transaction was executed, until it expires.
+// TransactionKey returns the trie key that marks a transaction as executed until it expires.
 func TransactionKey(id Hash) trie.Hash { return trie.Key("transaction", id[:]) }
 
-// ValidatorsKey is where the validators of the next block lie.
+// ValidatorsKey returns the trie key of the validator set for the next block.
 func ValidatorsKey() trie.Hash { return trie.Key("validators", nil) }
 
-// SupplyKey is where it is counted where the money is.
+// SupplyKey returns the trie key of the money supply totals.
 func SupplyKey() trie.Hash { return trie.Key("supply", nil) }
 
-// ParamsKey is where the chain's parameters lie.
+// ParamsKey returns the trie key of the chain's parameters.
 func ParamsKey() trie.Hash { return trie.Key("params", nil) }
 
-// joined is a key of fixed length, or one behind its length, and a name.
+// joinKey returns the length-prefixed key followed by name.
 func joinKey(key []byte, name string) []byte {
 	b := binary.BigEndian.AppendUint16(nil, uint16(len(key)))
 	return append(append(b, key...), name...)

@@ -13,7 +13,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestRootIsRFC6962 holds the root against the definition, and against the empty tree of the RFC.
+// TestRootIsRFC6962 compares Root with the RFC's recursive definition, including the empty tree.
 func TestRootIsRFC6962(t *testing.T) {
 	var define func(entries [][]byte) Hash
 	define = func(entries [][]byte) Hash {
@@ -38,7 +38,7 @@ func TestRootIsRFC6962(t *testing.T) {
 	})
 }
 
-// TestVoteText pins the bytes that are signed: other implementations depend on them.
+// TestVoteText pins the signed bytes, because other implementations depend on them.
 func TestVoteText(t *testing.T) {
 	v := &ledgerv1.Vote{
 		Height: 1, View: 2, Block: bytes.Repeat([]byte{0xaa}, 32), Metadata: bytes.Repeat([]byte{0xbb}, 32), ValidatorsVersion: 3,
@@ -50,11 +50,12 @@ func TestVoteText(t *testing.T) {
 	}
 	v.Block = v.Block[:31]
 	if VoteText("c1", v) != nil || SignVote("c1", v, ed25519.NewKeyFromSeed(make([]byte, 32))) != nil || VerifyVote("c1", v, nil, nil) {
-		t.Fatal("a vote for something that is no hash has a text")
+		t.Fatal("a vote with a malformed block hash was encoded, signed or verified")
 	}
 }
 
-// TestTextsDiffer holds that no text of one kind can be taken for one of another, and none for another chain's.
+// TestTextsDiffer checks that signed messages of different kinds or chains never have the same
+// bytes.
 func TestTextsDiffer(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		a, b := rapid.StringN(0, 8, 8).Draw(t, "a"), rapid.StringN(0, 8, 8).Draw(t, "b")
@@ -76,13 +77,13 @@ func TestTrieKeysAreDistinct(t *testing.T) {
 	key := bytes.Repeat([]byte{1}, 32)
 	seen := map[Hash]string{}
 	for name, k := range map[string]Hash{
-		"account": AccountKey(key), "escrow": EscrowKey(key, "j"), "escrow of nobody": EscrowKey(nil, "j"), "anchor": AnchorKey(key),
+		"account": AccountKey(key), "escrow": EscrowKey(key, "j"), "escrow without owner": EscrowKey(nil, "j"), "anchor": AnchorKey(key),
 		"penalty": PenaltyKey(key, key, "j"), "evidence": EvidenceKey(Hash(key)), "transaction": TransactionKey(Hash(key)),
 		"validators": ValidatorsKey(), "supply": SupplyKey(), "params": ParamsKey(),
 		"settled": SettledKey(key, "j"), "due": DueKey(1), "second page": DuePageKey(1, 1), "next height": DueKey(2), "cursor": DueCursorKey(), "shifted": EscrowKey(key[:31], "\x01j"),
 	} {
 		if other, ok := seen[k]; ok {
-			t.Errorf("%s lies where %s lies", name, other)
+			t.Errorf("%s has the same trie key as %s", name, other)
 		}
 		seen[k] = name
 	}
@@ -93,6 +94,6 @@ func TestSignatures(t *testing.T) {
 	pub := key.Public().(ed25519.PublicKey)
 	tx := SignTransaction([]byte("body"), key)
 	if !Verify(pub, TransactionText(tx.Body), tx.Signature) || Verify(pub, tx.Body, tx.Signature) || Verify(pub[:31], nil, nil) || Verify(nil, nil, tx.Signature) {
-		t.Fatal("a signature is taken for what it is not")
+		t.Fatal("Verify rejected a valid signature or accepted an invalid one")
 	}
 }

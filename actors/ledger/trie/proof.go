@@ -7,13 +7,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// ErrProof refuses a proof that does not lead to the root.
-var ErrProof = errors.New("proof does not lead to the root")
+// ErrProof is returned for a proof that is malformed or does not hash to the root.
+var ErrProof = errors.New("proof does not match the state root")
 
-// maxDepth is the deepest that a leaf can lie.
+// maxDepth is the maximum depth of a leaf.
 const maxDepth = 8 * sha256.Size
 
-// Prove returns the proof of what the trie holds under a key: its value, or nothing.
+// Prove returns a Merkle proof of the value stored under key, or of its absence.
 func (t Trie) Prove(key Hash) *ledgerv1.TrieProof {
 	p := &ledgerv1.TrieProof{Key: key[:]}
 	n := t.root
@@ -37,7 +37,8 @@ func (t Trie) Prove(key Hash) *ledgerv1.TrieProof {
 	return p
 }
 
-// Verify returns the value that the proof shows to lie under its key, or nil when it shows that nothing does.
+// Verify checks p against root and returns the value under p's key, or nil if p proves that the key
+// is absent.
 func Verify(root Hash, p *ledgerv1.TrieProof) (value []byte, err error) {
 	if len(p.GetKey()) != sha256.Size || len(p.Siblings) > maxDepth {
 		return nil, ErrProof
@@ -68,7 +69,8 @@ func Verify(root Hash, p *ledgerv1.TrieProof) (value []byte, err error) {
 	return p.Value, nil
 }
 
-// end is the hash of what the proof says lies where the path of its key ends.
+// terminalHash returns the hash of the node at the end of the proof's path: the key's own leaf,
+// another key's leaf, or an empty subtree.
 func terminalHash(key *Hash, p *ledgerv1.TrieProof) (Hash, error) {
 	switch {
 	case len(p.Value) > 0:
@@ -87,7 +89,7 @@ func terminalHash(key *Hash, p *ledgerv1.TrieProof) (Hash, error) {
 	}
 	for depth := range p.Siblings {
 		if bit(key, depth) != bit(&other, depth) {
-			return Hash{}, ErrProof // it does not lie on this path
+			return Hash{}, ErrProof // The other leaf is not on this path.
 		}
 	}
 	return leafHash(&other, Hash(p.OtherValueHash)), nil

@@ -1,13 +1,15 @@
-// Package trie is a persistent sparse Merkle trie: a map from hashed keys to values whose root names its whole content.
+// Package trie implements a persistent sparse Merkle trie, a map from hashed keys to values whose
+// root hash commits to its entire content.
 //
-// It promises that the root depends on the content alone, never on the order in which it came to be; that a changed trie
-// leaves the old one as it was, so that speculation, rollback and snapshots are copies of a pointer; and that presence
-// and absence of every key can be proved. Limits: it lives in memory, and keys must be hashes (Key makes them), so that
-// nobody can choose how deep they lie.
+// The root depends only on the content, not on the order of updates. An update leaves the old
+// version unchanged, so speculative execution, rollback and snapshots only copy a pointer. The
+// presence or absence of any key can be proved. The trie is held in memory. Keys must be hashes
+// (see Key), so that an attacker cannot choose the depth of a leaf.
 //
-// A leaf's hash is SHA-256 of 0x00, its key and the SHA-256 of its value; an inner node's is SHA-256 of 0x01 and the
-// hashes of its two children; an empty child's is 32 zero bytes, and so is the root of an empty trie. A leaf lies at the
-// first depth at which it is alone.
+// The hash of a leaf is the SHA-256 of 0x00, its key and the SHA-256 of its value. The hash of an
+// inner node is the SHA-256 of 0x01 and the hashes of its two children. The hash of an empty child,
+// and the root of an empty trie, is 32 zero bytes. A leaf is stored at the smallest depth at which
+// no other key shares its prefix.
 package trie
 
 import (
@@ -17,10 +19,11 @@ import (
 	"sort"
 )
 
-// Hash is a SHA-256.
+// Hash is a SHA-256 digest.
 type Hash = [sha256.Size]byte
 
-// Key is where a thing of a kind lies: the SHA-256 of the kind, a zero byte and the thing's name. Kinds hold no zero byte.
+// Key returns the trie key for a named entry of the given kind: the SHA-256 of kind, a zero byte
+// and name. kind must not contain a zero byte.
 func Key(kind string, name []byte) Hash {
 	h := sha256.New()
 	h.Write([]byte(kind))
@@ -29,25 +32,25 @@ func Key(kind string, name []byte) Hash {
 	return Hash(h.Sum(nil))
 }
 
-// Trie is one version of the map. The zero Trie is empty. It is safe for concurrent use, because nothing changes it.
+// Trie is one immutable version of the map and is safe for concurrent use. The zero Trie is empty.
 type Trie struct {
 	root *node
 	size int
 }
 
-// Change is a new value for a key. An empty value takes the key out.
+// Change sets the value of a key. An empty value deletes the key.
 type Change struct {
 	Key   Hash
-	Value []byte // not copied: it must not be changed any more
+	Value []byte // retained by the trie; must not be modified afterwards
 }
 
-// Root is the hash of everything in the trie.
+// Root returns the root hash.
 func (t Trie) Root() Hash { return t.root.sum() }
 
-// Len is the number of keys.
+// Len returns the number of keys.
 func (t Trie) Len() int { return t.size }
 
-// Get returns a key's value, or nil. It must not be changed.
+// Get returns the value of key, or nil. The caller must not modify it.
 func (t Trie) Get(key Hash) []byte {
 	n := t.root
 	for depth := 0; n != nil && !n.leaf(); depth++ {
@@ -59,7 +62,8 @@ func (t Trie) Get(key Hash) []byte {
 	return n.value
 }
 
-// Update returns the trie with the changes made. Of several changes of one key the last one counts.
+// Update returns a new trie with the changes applied. If a key is changed more than once, the last
+// change wins.
 func (t Trie) Update(changes []Change) Trie {
 	sorted := slices.Clone(changes)
 	slices.SortStableFunc(sorted, func(a, b Change) int { return bytes.Compare(a.Key[:], b.Key[:]) })
@@ -75,12 +79,12 @@ func (t Trie) Update(changes []Change) Trie {
 	return Trie{root: u.update(t.root, kept, 0), size: u.size}
 }
 
-// All yields keys and values in the order of the keys, from the given one on.
+// All yields keys and values in key order, starting at from.
 func (t Trie) All(from Hash) func(yield func(Hash, []byte) bool) {
 	return func(yield func(Hash, []byte) bool) { t.root.walk(&from, 0, true, yield) }
 }
 
-// node is a leaf when it has no children. Nodes never change.
+// node is an immutable trie node. A node without children is a leaf.
 type node struct {
 	hash        Hash
 	left, right *node
@@ -97,10 +101,10 @@ func (n *node) sum() Hash {
 	return n.hash
 }
 
-// bit is the side on which a key lies at a depth: 0 is left.
+// bit returns the bit of key that selects the child at depth: 0 for left, 1 for right.
 func bit(key *Hash, depth int) byte { return key[depth>>3] >> (7 - depth&7) & 1 }
 
-// step returns the child on the key's side, and the other one.
+// step returns the child on the key's path and its sibling.
 func (n *node) step(key *Hash, depth int) (on, off *node) {
 	if bit(key, depth) == 0 {
 		return n.left, n.right
@@ -108,7 +112,7 @@ func (n *node) step(key *Hash, depth int) (on, off *node) {
 	return n.right, n.left
 }
 
-// walk visits leaves from a key on. edge says that the nodes above lie on the path to that key.
+// walk yields the leaves whose keys are at least from. edge is true if n is on the path to from.
 func (n *node) walk(from *Hash, depth int, edge bool, yield func(Hash, []byte) bool) bool {
 	switch {
 	case n == nil:
@@ -142,10 +146,11 @@ func innerHash(left, right *Hash) Hash {
 	return sha256.Sum256(b[:])
 }
 
-// updater makes changes and keeps count.
+// updater applies changes and tracks the number of keys.
 type updater struct{ size int }
 
-// update returns the subtree with the changes made, which are sorted, have distinct keys and belong below it.
+// update returns the subtree n with the changes applied. The changes must be sorted, have distinct
+// keys and belong below n.
 func (u *updater) update(n *node, changes []Change, depth int) *node {
 	if len(changes) == 0 {
 		return n
@@ -167,7 +172,8 @@ func (u *updater) update(n *node, changes []Change, depth int) *node {
 	return join(u.update(left, changes[:cut], depth+1), u.update(right, changes[cut:], depth+1))
 }
 
-// lift takes a leaf out and puts it among the changes, unless it is one of them.
+// reinsertLeaf removes leaf n from the count and adds it to changes, unless a change already
+// replaces it.
 func (u *updater) reinsertLeaf(n *node, changes []Change) []Change {
 	u.size--
 	i, found := slices.BinarySearchFunc(changes, n.key, func(c Change, k Hash) int { return bytes.Compare(c.Key[:], k[:]) })
@@ -177,7 +183,8 @@ func (u *updater) reinsertLeaf(n *node, changes []Change) []Change {
 	return slices.Insert(slices.Clone(changes), i, Change{n.key, n.value})
 }
 
-// alone returns the only change that leaves a value behind; nil if there is none. ok is false if there are several.
+// soleInsertion returns the only change that is not a deletion, or nil if there is none. ok is
+// false if there are several.
 func soleInsertion(changes []Change) (only *Change, ok bool) {
 	for i := range changes {
 		if len(changes[i].Value) == 0 {
@@ -199,7 +206,7 @@ func (u *updater) insertLeaf(c *Change) *node {
 	return newLeaf(*c)
 }
 
-// join makes the node above two subtrees. A leaf that is alone moves up.
+// join returns the parent of two subtrees. A leaf without a sibling takes the parent's position.
 func join(left, right *node) *node {
 	switch {
 	case left == nil && right == nil:

@@ -15,7 +15,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// key has few bits that differ, so that tries of a few keys are deep and leaves move up and down.
+// key returns keys with long common prefixes, so that small tries are deep and leaves often change
+// depth.
 func key(n uint16) (k Hash) {
 	binary.BigEndian.PutUint16(k[:], n&0x0f0f)
 	binary.BigEndian.PutUint16(k[30:], n)
@@ -28,7 +29,8 @@ func changes(t *rapid.T, label string) []Change {
 	}), 0, 40).Draw(t, label)
 }
 
-// TestModel holds the trie against a map: content, size, order, and a root that depends on the content alone.
+// TestModel compares the trie's content, size and order with a map, and checks that the root
+// depends only on the content.
 func TestModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		model := map[Hash][]byte{}
@@ -54,7 +56,7 @@ func TestModel(t *testing.T) {
 			fresh = fresh.Update([]Change{{k, model[k]}})
 		}
 		if fresh.Root() != trie.Root() {
-			t.Fatal("the same content has another root when it comes in another order")
+			t.Fatal("the root depends on the order of insertion")
 		}
 	})
 }
@@ -89,7 +91,8 @@ func shuffled(t *rapid.T, model map[Hash][]byte) []Hash {
 	return rapid.Permutation(keys).Draw(t, "order")
 }
 
-// TestProofs holds that every key's proof shows what the trie holds, and that no other claim passes with it.
+// TestProofs checks that every proof yields the key's value and that a forged proof cannot yield a
+// different one.
 func TestProofs(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		trie := Trie{}.Update(changes(t, "content"))
@@ -105,12 +108,12 @@ func TestProofs(t *testing.T) {
 		}
 		w, err := Verify(trie.Root(), forged)
 		if err == nil && !bytes.Equal(w, trie.Get(Hash(forged.Key))) {
-			t.Fatalf("a forged proof shows %x under %x, where %x is", w, forged.Key, trie.Get(Hash(forged.Key)))
+			t.Fatalf("a forged proof yields %x for key %x, whose value is %x", w, forged.Key, trie.Get(Hash(forged.Key)))
 		}
 	})
 }
 
-// forge changes one thing of a proof.
+// forge returns a copy of p with one part altered.
 func forge(t *rapid.T, p *ledgerv1.TrieProof) *ledgerv1.TrieProof {
 	f := proto.CloneOf(p)
 	other := key(rapid.Uint16Range(0, 200).Draw(t, "other"))

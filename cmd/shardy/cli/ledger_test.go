@@ -285,7 +285,7 @@ func TestForgedBalanceFailsVerification(t *testing.T) {
 		t.Error(out)
 	}
 	_, errOut := d.want(core.ExitRefused, "ledger", "balance", public, "--genesis", d.genesis)
-	if !strings.Contains(errOut, "proof does not lead to the root") {
+	if !strings.Contains(errOut, "proof does not match the state root") {
 		t.Error(errOut)
 	}
 	d.want(core.ExitRefused, "ledger", "proof", public, "-o", filepath.Join(d.dir, "p"))
