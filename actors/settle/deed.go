@@ -17,7 +17,7 @@ import (
 func (s *Settler) queue(d *ledgerv1.Deed) { s.state.Queue = append(s.state.Queue, d) }
 
 // cover is what must be locked to pay some replicas, whatever stake they have.
-func (s *Settler) cover(price uint64, replicas int) uint64 {
+func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 	n := uint64(max(replicas, 1))
 	each := ledger.MaxSupply / n
 	if hi, lo := bits.Mul64(price, million+s.config.BonusPpm); hi < million {
@@ -28,33 +28,33 @@ func (s *Settler) cover(price uint64, replicas int) uint64 {
 }
 
 // verified orders what follows from a verdict: payment of those who agreed, punishment of those who did not.
-func (s *Settler) verified(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
+func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	if f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
-		s.unpaid(j)
+		s.markUnpaid(j)
 		return
 	}
 	d := &ledgerv1.Decision{
 		Job: j.Id, Module: j.Module, Input: j.Input, Checksum: f.Checksum, Basis: f.Basis,
 		Referee: f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE, FirstSlot: j.FirstSlot,
 	}
-	d.Agreeing = results(j, f.Agreeing, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
+	d.Agreeing = attestedResults(j, f.Agreeing, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
 	if len(d.Agreeing) == 0 || !d.Referee && len(d.Agreeing) < 2 {
-		s.unpaid(j)
+		s.markUnpaid(j)
 		return
 	}
 	pay := &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel)}
 	if !j.Escrowed {
-		pay.Escrow = s.cover(pay.Price, len(d.Agreeing))
+		pay.Escrow = s.escrowAmount(pay.Price, len(d.Agreeing))
 	}
 	s.queue(pay)
-	if slash := contradicted(j, f, d); slash != nil {
-		s.punish(slash)
+	if slash := slashFor(j, f, d); slash != nil {
+		s.scheduleSlash(slash)
 	}
 }
 
 // wrong takes back what a verdict led to that turned out to be wrong, as far as it has not left. What is in a block stays:
 // nothing there shows the ledger that those who were paid lied.
-func (s *Settler) wrong(job string) {
+func (s *Settler) onCorrection(job string) {
 	of := func(d *ledgerv1.Deed) bool {
 		return d.Job == job && (d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_SLASH)
 	}
@@ -66,31 +66,31 @@ func (s *Settler) wrong(job string) {
 	d := s.state.Queue[i]
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, of)
 	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
-		s.unpaid(&ledgerv1.PendingJob{Id: job, Round: d.Round, Escrowed: d.Escrow == 0})
+		s.markUnpaid(&ledgerv1.PendingJob{Id: job, Round: d.Round, Escrowed: d.Escrow == 0})
 	}
 }
 
 // unpaid counts a verdict for which nobody can be paid on the ledger, and frees what was locked for it.
-func (s *Settler) unpaid(j *ledgerv1.PendingJob) {
+func (s *Settler) markUnpaid(j *ledgerv1.PendingJob) {
 	s.state.Unpaid++
-	s.giveBack(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
+	s.requestRefund(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
 }
 
 // contradicted is the slash that a verdict leads to; nil if it leads to none.
-func contradicted(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, paid *ledgerv1.Decision) *ledgerv1.Deed {
+func slashFor(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, paid *ledgerv1.Decision) *ledgerv1.Deed {
 	d := proto.CloneOf(paid)
-	d.Contradicted = results(j, f.Contradicted, func(sum [32]byte) bool { return !bytes.Equal(sum[:], f.Checksum) })
+	d.Contradicted = attestedResults(j, f.Contradicted, func(sum [32]byte) bool { return !bytes.Equal(sum[:], f.Checksum) })
 	d.Contradicted = slices.DeleteFunc(d.Contradicted, func(r *ledgerv1.Result) bool {
 		return slices.ContainsFunc(d.Agreeing, func(a *ledgerv1.Result) bool { return bytes.Equal(a.Worker, r.Worker) })
 	})
-	if len(d.Contradicted) == 0 || len(d.Agreeing)-largest(d.Contradicted) < 2 {
+	if len(d.Contradicted) == 0 || len(d.Agreeing)-largestGroup(d.Contradicted) < 2 {
 		return nil // the ledger punishes nobody for less
 	}
 	return &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_SLASH, Job: j.Id, Round: j.Round, Decision: d}
 }
 
 // punish sends a slash once the job is paid for, or has it wait for the referee.
-func (s *Settler) punish(slash *ledgerv1.Deed) {
+func (s *Settler) scheduleSlash(slash *ledgerv1.Deed) {
 	if !slash.Decision.Referee && !s.config.SlashOnQuorum {
 		if len(s.state.Doubts) >= MaxDoubts {
 			s.state.Doubts = slices.Delete(s.state.Doubts, 0, 1)
@@ -98,7 +98,7 @@ func (s *Settler) punish(slash *ledgerv1.Deed) {
 		s.state.Doubts = append(s.state.Doubts, slash)
 		return
 	}
-	if pay := s.paying(slash.Job); pay != nil {
+	if pay := s.pendingPayment(slash.Job); pay != nil {
 		pay.Then = slash
 		return
 	}
@@ -106,27 +106,27 @@ func (s *Settler) punish(slash *ledgerv1.Deed) {
 }
 
 // paying is the payment for a job that is not yet in a block; nil if there is none.
-func (s *Settler) paying(job string) *ledgerv1.Deed {
+func (s *Settler) pendingPayment(job string) *ledgerv1.Deed {
 	is := func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Job == job }
-	for _, deeds := range s.waiting() {
-		if i := slices.IndexFunc(deeds, is); i >= 0 {
-			return deeds[i]
+	for _, ops := range s.pendingOperations() {
+		if i := slices.IndexFunc(ops, is); i >= 0 {
+			return ops[i]
 		}
 	}
 	return nil
 }
 
 // locking reports whether the escrow of a job is not yet in a block.
-func (s *Settler) locking(job string) bool {
-	return slices.ContainsFunc(s.waiting(), func(deeds []*ledgerv1.Deed) bool {
-		return slices.ContainsFunc(deeds, func(d *ledgerv1.Deed) bool {
+func (s *Settler) escrowPending(job string) bool {
+	return slices.ContainsFunc(s.pendingOperations(), func(ops []*ledgerv1.Deed) bool {
+		return slices.ContainsFunc(ops, func(d *ledgerv1.Deed) bool {
 			return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && d.Job == job
 		})
 	})
 }
 
 // waiting are all deeds that are in no block, the youngest first.
-func (s *Settler) waiting() [][]*ledgerv1.Deed {
+func (s *Settler) pendingOperations() [][]*ledgerv1.Deed {
 	all := [][]*ledgerv1.Deed{s.state.Queue}
 	for _, t := range slices.Backward(s.state.Sent) {
 		all = append(all, t.Deeds)
@@ -135,10 +135,10 @@ func (s *Settler) waiting() [][]*ledgerv1.Deed {
 }
 
 // results are the attested results of some slots, one a worker, as far as their checksum is a fitting one.
-func results(j *ledgerv1.PendingJob, slots []uint32, fits func([32]byte) bool) (out []*ledgerv1.Result) {
+func attestedResults(j *ledgerv1.PendingJob, slots []uint32, fits func([32]byte) bool) (out []*ledgerv1.Result) {
 	workers := map[string]bool{}
 	for _, n := range slots {
-		slot := find(j, n)
+		slot := findSlot(j, n)
 		if slot == nil || len(slot.Result.Attestation) != ed25519.SignatureSize || len(out) == ledger.MaxResults {
 			continue
 		}
@@ -153,7 +153,7 @@ func results(j *ledgerv1.PendingJob, slots []uint32, fits func([32]byte) bool) (
 }
 
 // largest is how many results agree at most.
-func largest(all []*ledgerv1.Result) (most int) {
+func largestGroup(all []*ledgerv1.Result) (most int) {
 	groups := map[[32]byte]int{}
 	for _, r := range all {
 		sum := proof.Checksum(r.Status, r.Fuel, [32]byte(r.Output))
@@ -187,7 +187,7 @@ func (s *Settler) Confirm(job string, checksum [32]byte) {
 		s.state.Doubts = slices.Delete(s.state.Doubts, i, i+1)
 		if bytes.Equal(d.Decision.Checksum, checksum[:]) {
 			d.Decision.Referee = true
-			s.punish(d)
+			s.scheduleSlash(d)
 		}
 		return
 	}

@@ -28,12 +28,12 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 	s.state.Position = uint64(at)
 	if id, ok := strings.CutPrefix(stream, actors.JobType+"-"); ok {
-		s.hearJob(id, fact)
+		s.applyJobFact(id, fact)
 		return
 	}
 	if id, ok := strings.CutPrefix(stream, actors.AssignmentType+"-"); ok {
 		if job, slot, err := actors.ParseSlotID(id); err == nil && s.jobs[job] != nil {
-			hearSlot(s.jobs[job], slot, fact)
+			applySlotFact(s.jobs[job], slot, fact)
 		}
 	}
 }
@@ -41,34 +41,34 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 // Skip says that the log holds nothing more of interest up to a position.
 func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
 
-func (s *Settler) hearJob(id string, fact events.Fact) {
+func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	if f, ok := fact.(*eventv1.JobSubmitted); ok {
-		s.submitted(id, f)
+		s.onSubmitted(id, f)
 		return
 	}
 	j := s.jobs[id]
 	if j == nil { // it pays nothing, or it was settled
 		if events.Corrects(fact) {
-			s.wrong(id)
+			s.onCorrection(id)
 		}
 		return
 	}
 	switch f := fact.(type) {
 	case *eventv1.TaskVerified:
 		delete(s.jobs, id)
-		s.verified(j, f)
+		s.onVerdict(j, f)
 	case *eventv1.JobDeadLettered:
-		s.giveBack(j, f.Reason)
+		s.requestRefund(j, f.Reason)
 	case *eventv1.JobRequeued:
 		j.Round, j.FirstSlot, j.Slots = f.Round, f.FirstSlot, nil
 	case *eventv1.JobDiscarded, *eventv1.JobCancelled:
 		delete(s.jobs, id)
-		s.giveBack(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
+		s.requestRefund(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
 	}
 }
 
 // submitted opens the book of a job that pays: stress and lite_test do not.
-func (s *Settler) submitted(id string, f *eventv1.JobSubmitted) {
+func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	pays := spec.GetKind() == eventv1.JobKind_JOB_KIND_UNSPECIFIED || spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD
 	input, ok := proof.InputOf(spec)
@@ -81,13 +81,13 @@ func (s *Settler) submitted(id string, f *eventv1.JobSubmitted) {
 		replicas := max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
 		s.queue(&ledgerv1.Deed{
 			Kind: ledgerv1.DeedKind_DEED_KIND_ESCROW, Job: id, Round: 1,
-			Escrow: s.cover(s.config.Prices.Price(spec.FuelLimit), int(replicas)),
+			Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(replicas)),
 		})
 	}
 }
 
 // giveBack asks for an escrow back, once.
-func (s *Settler) giveBack(j *ledgerv1.PendingJob, why eventv1.DeadLetterReason) {
+func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterReason) {
 	if !j.Escrowed {
 		return
 	}
@@ -96,14 +96,14 @@ func (s *Settler) giveBack(j *ledgerv1.PendingJob, why eventv1.DeadLetterReason)
 }
 
 // hearSlot keeps what the worker of a slot has signed.
-func hearSlot(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
+func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		if len(f.Worker) == ed25519.PublicKeySize {
-			put(j, &ledgerv1.PendingSlot{Attempt: f.Attempt, Result: &ledgerv1.Result{Worker: f.Worker, Slot: n, Token: f.Token}})
+			putSlot(j, &ledgerv1.PendingSlot{Attempt: f.Attempt, Result: &ledgerv1.Result{Worker: f.Worker, Slot: n, Token: f.Token}})
 		}
 	case *eventv1.ResultReturned:
-		slot := find(j, n)
+		slot := findSlot(j, n)
 		if slot == nil || slot.Attempt != f.Attempt || len(f.GetOutput().GetSha256()) != sha256.Size {
 			return
 		}
@@ -113,7 +113,7 @@ func hearSlot(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 }
 
 // put replaces what is known of a slot. Slots are few and in order.
-func put(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
+func putSlot(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
 	i, found := slices.BinarySearchFunc(j.Slots, slot.Result.Slot, bySlot)
 	if found {
 		j.Slots[i] = slot
@@ -122,7 +122,7 @@ func put(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
 	j.Slots = slices.Insert(j.Slots, i, slot)
 }
 
-func find(j *ledgerv1.PendingJob, n uint32) *ledgerv1.PendingSlot {
+func findSlot(j *ledgerv1.PendingJob, n uint32) *ledgerv1.PendingSlot {
 	if i, found := slices.BinarySearchFunc(j.Slots, n, bySlot); found {
 		return j.Slots[i]
 	}
@@ -132,7 +132,7 @@ func find(j *ledgerv1.PendingJob, n uint32) *ledgerv1.PendingSlot {
 func bySlot(s *ledgerv1.PendingSlot, n uint32) int { return cmp.Compare(s.GetResult().GetSlot(), n) }
 
 // sorted are the open jobs by id.
-func (s *Settler) sorted() []*ledgerv1.PendingJob {
+func (s *Settler) sortedJobs() []*ledgerv1.PendingJob {
 	ids := slices.Sorted(maps.Keys(s.jobs))
 	out := make([]*ledgerv1.PendingJob, len(ids))
 	for i, id := range ids {

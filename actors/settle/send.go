@@ -14,7 +14,7 @@ import (
 )
 
 // room is what a transaction has for actions: what else it holds, and its signature, take less than the rest.
-const room = ledger.MaxTransactionBytes - 1<<10
+const maxActionBytes = ledger.MaxTransactionBytes - 1<<10
 
 // Seal makes transactions of what waits, as many as may be on their way at once, and returns the bodies of the new ones.
 // They MUST be stored with Encode before one of them is signed (seal.SignTransaction) and submitted.
@@ -25,19 +25,19 @@ func (s *Settler) Seal() [][]byte {
 	}
 	var bodies [][]byte
 	for len(s.state.Sent) < MaxSent {
-		deeds, acts := s.next()
-		if len(deeds) == 0 {
+		ops, acts := s.nextBatch()
+		if len(ops) == 0 {
 			break
 		}
-		until := s.until()
+		until := s.validUntil()
 		body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.Transaction{
-			ChainId: s.config.Chain, Sender: s.config.Sender, Salt: s.salt(deeds), ValidUntil: until, Actions: acts,
+			ChainId: s.config.Chain, Sender: s.config.Sender, Salt: s.salt(ops), ValidUntil: until, Actions: acts,
 		})
 		if err != nil { // a text that is not UTF-8: no block could hold it
-			s.state.Refused += uint64(len(deeds))
+			s.state.Refused += uint64(len(ops))
 			continue
 		}
-		s.state.Sent = append(s.state.Sent, &ledgerv1.SentDeeds{Body: body, ValidUntil: until, Deeds: deeds})
+		s.state.Sent = append(s.state.Sent, &ledgerv1.SentDeeds{Body: body, ValidUntil: until, Deeds: ops})
 		bodies = append(bodies, body)
 	}
 	return bodies
@@ -54,13 +54,13 @@ func (s *Settler) Sent() [][]byte {
 
 // until is the last height of a new transaction: the end of the next half life. Steps make it likely that one that is
 // made again after a crash is the same one.
-func (s *Settler) until() uint64 {
+func (s *Settler) validUntil() uint64 {
 	half := s.config.Life / 2
 	return (s.state.Height/half + 2) * half
 }
 
 // next takes deeds out of the queue that fit into one transaction.
-func (s *Settler) next() (deeds []*ledgerv1.Deed, acts []*ledgerv1.Action) {
+func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
 		if full || d.NotBefore > s.state.Height {
@@ -71,29 +71,29 @@ func (s *Settler) next() (deeds []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 		for _, a := range more {
 			n += proto.Size(a) + 8
 		}
-		if full = len(acts)+len(more) > ledger.MaxActions || size+n > room && len(acts) > 0; full {
+		if full = len(acts)+len(more) > ledger.MaxActions || size+n > maxActionBytes && len(acts) > 0; full {
 			return false
 		}
 		size += n
-		deeds, acts = append(deeds, d), append(acts, more...)
+		ops, acts = append(ops, d), append(acts, more...)
 		return true
 	})
-	return deeds, acts
+	return ops, acts
 }
 
 // salt names what a transaction does, so that the same deeds make the same transaction.
-func (s *Settler) salt(deeds []*ledgerv1.Deed) []byte {
+func (s *Settler) salt(ops []*ledgerv1.Deed) []byte {
 	h := sha256.New()
 	h.Write([]byte("shardy/salt/v1\x00"))
-	name := func(b []byte) {
+	writeField := func(b []byte) {
 		h.Write(binary.BigEndian.AppendUint32(nil, uint32(len(b))))
 		h.Write(b)
 	}
-	name([]byte(s.config.Chain))
-	name(s.config.Sender)
-	for _, d := range deeds {
-		name([]byte(d.Job))
-		name(d.Checkpoint)
+	writeField([]byte(s.config.Chain))
+	writeField(s.config.Sender)
+	for _, d := range ops {
+		writeField([]byte(d.Job))
+		writeField(d.Checkpoint)
 		b := binary.BigEndian.AppendUint32(nil, uint32(d.Kind))
 		b = binary.BigEndian.AppendUint32(b, d.Round)
 		h.Write(binary.BigEndian.AppendUint32(b, d.Tries))
@@ -128,7 +128,7 @@ func (s *Settler) Committed(height uint64, receipts []*ledgerv1.Receipt) []Refus
 		}
 		t := s.state.Sent[i]
 		s.state.Sent = slices.Delete(s.state.Sent, i, i+1)
-		refused = append(refused, s.answered(t, r)...)
+		refused = append(refused, s.applyReceipt(t, r)...)
 	}
 	s.expire()
 	return refused
@@ -137,16 +137,16 @@ func (s *Settler) Committed(height uint64, receipts []*ledgerv1.Receipt) []Refus
 // Unheard says that receipts up to the present height were not heard, and which transactions the ledger has executed. What
 // those of ours did is found out by sending their deeds anew: the ledger refuses what was done.
 func (s *Settler) Unheard(executed func(ledger.Hash) bool) {
-	s.takeBack(func(t *ledgerv1.SentDeeds) bool { return executed(seal.TransactionID(t.Body)) })
+	s.requeueSent(func(t *ledgerv1.SentDeeds) bool { return executed(seal.TransactionID(t.Body)) })
 }
 
 // expire makes those transactions wait anew that no further block can hold.
 func (s *Settler) expire() {
-	s.takeBack(func(t *ledgerv1.SentDeeds) bool { return t.ValidUntil <= s.state.Height })
+	s.requeueSent(func(t *ledgerv1.SentDeeds) bool { return t.ValidUntil <= s.state.Height })
 }
 
 // takeBack makes the deeds of some transactions wait anew.
-func (s *Settler) takeBack(which func(*ledgerv1.SentDeeds) bool) {
+func (s *Settler) requeueSent(which func(*ledgerv1.SentDeeds) bool) {
 	var late []*ledgerv1.Deed
 	s.state.Sent = slices.DeleteFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool {
 		if !which(t) {
@@ -155,58 +155,58 @@ func (s *Settler) takeBack(which func(*ledgerv1.SentDeeds) bool) {
 		late = append(late, t.Deeds...)
 		return true
 	})
-	s.again(late)
+	s.requeue(late)
 }
 
 // again makes deeds wait before all others. An escrow that is not wanted any more is forgotten: nobody would free it.
-func (s *Settler) again(deeds []*ledgerv1.Deed) {
-	deeds = slices.DeleteFunc(deeds, func(d *ledgerv1.Deed) bool {
+func (s *Settler) requeue(ops []*ledgerv1.Deed) {
+	ops = slices.DeleteFunc(ops, func(d *ledgerv1.Deed) bool {
 		d.Tries++
 		j := s.jobs[d.Job]
 		return d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW && (j == nil || !j.Escrowed)
 	})
-	s.state.Queue = append(deeds, s.state.Queue...)
+	s.state.Queue = append(ops, s.state.Queue...)
 }
 
 // answered says what becomes of the deeds of a transaction. If one of them failed, none was done.
-func (s *Settler) answered(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refused []Refusal) {
-	var again []*ledgerv1.Deed
+func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refused []Refusal) {
+	var retries []*ledgerv1.Deed
 	first := uint32(0)
 	for _, d := range t.Deeds {
 		last := first + uint32(len(actions(d)))
-		guilty := r.Action >= first && r.Action < last
+		failed := r.Action >= first && r.Action < last
 		first = last
 		switch {
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
-			s.done(d)
+			s.markDone(d)
 			continue
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // for a deed or for the fee: all wait
 			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
 				continue // the payment locks what it needs
 			}
-			if guilty && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {
+			if failed && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {
 				s.state.Refused++ // what was locked is too little, and stays so
 				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
 				continue
 			}
 			d.NotBefore = s.state.Height + min(uint64(1)<<min(d.Tries, 10), maxDelay)
-		case guilty && r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED:
-			switch s.judge(d, r.Code) {
-			case over:
+		case failed && r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED:
+			switch s.classifyFailure(d, r.Code) {
+			case obsolete:
 				continue
-			case never:
+			case permanent:
 				s.state.Refused++
 				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
 				continue
 			}
 		}
-		again = append(again, d)
+		retries = append(retries, d)
 	}
-	s.again(again)
+	s.requeue(retries)
 	return refused
 }
 
-func (s *Settler) done(d *ledgerv1.Deed) {
+func (s *Settler) markDone(d *ledgerv1.Deed) {
 	if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
 		s.state.Paid++
 	}
@@ -216,16 +216,16 @@ func (s *Settler) done(d *ledgerv1.Deed) {
 }
 
 // fate is what a failed deed comes to.
-type fate uint8
+type failureOutcome uint8
 
 const (
-	retry fate = iota
-	over       // it was done before, or is not needed any more
-	never
+	retry    failureOutcome = iota
+	obsolete                // it was done before, or is not needed any more
+	permanent
 )
 
 // judge says what a deed comes to that the ledger has refused.
-func (s *Settler) judge(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) fate {
+func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) failureOutcome {
 	const (
 		pay    = ledgerv1.DeedKind_DEED_KIND_PAY
 		refund = ledgerv1.DeedKind_DEED_KIND_REFUND
@@ -235,38 +235,38 @@ func (s *Settler) judge(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) fate {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED:
 		if d.Kind == pay {
-			s.done(d)
+			s.markDone(d)
 		}
-		return over
+		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS:
 		if d.Kind == pay {
 			d.Escrow = 0
 			return retry
 		}
-		return over
+		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW:
 		if d.Kind == pay {
-			d.Escrow = s.cover(d.Price, len(d.Decision.GetAgreeing()))
+			d.Escrow = s.escrowAmount(d.Price, len(d.Decision.GetAgreeing()))
 			return retry
 		}
-		if d.Kind == refund && s.locking(d.Job) {
+		if d.Kind == refund && s.escrowPending(d.Job) {
 			return retry
 		}
-		return over
+		return obsolete
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN:
 		if d.Kind == slash {
-			return over
+			return obsolete
 		}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED:
 		if d.Kind == refund {
-			return over // it was asked for
+			return obsolete // it was asked for
 		}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE:
 		if d.Kind == anchor {
-			return over // it is anchored, or a later one is
+			return obsolete // it is anchored, or a later one is
 		}
 	}
-	return never
+	return permanent
 }
 
 // Broken says that the ledger's Check refuses a transaction of ours. Those of its deeds go whose attestations are not
@@ -278,21 +278,21 @@ func (s *Settler) Broken(body []byte) (refused []Refusal) {
 	}
 	t := s.state.Sent[i]
 	s.state.Sent = slices.Delete(s.state.Sent, i, i+1)
-	var again []*ledgerv1.Deed
+	var retries []*ledgerv1.Deed
 	for _, d := range t.Deeds {
-		if len(t.Deeds) == 1 || !signed(d.Decision) {
+		if len(t.Deeds) == 1 || !attestationsValid(d.Decision) {
 			s.state.Refused++
 			refused = append(refused, Refusal{d.Kind, d.Job, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE, "its form or a signature is wrong"})
 			continue
 		}
-		again = append(again, d)
+		retries = append(retries, d)
 	}
-	s.again(again)
+	s.requeue(retries)
 	return refused
 }
 
 // signed reports whether all results of a decision are their workers'.
-func signed(d *ledgerv1.Decision) bool {
+func attestationsValid(d *ledgerv1.Decision) bool {
 	return !slices.ContainsFunc(slices.Concat(d.GetAgreeing(), d.GetContradicted()), func(r *ledgerv1.Result) bool {
 		return !proof.Statement{
 			Job: d.Job, Slot: r.Slot, Token: r.Token, Module: [32]byte(d.Module), Input: [32]byte(d.Input),

@@ -124,7 +124,7 @@ func Decode(c Config, checkpoint []byte) (*Settler, error) {
 	if err := proto.Unmarshal(checkpoint, s.state); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrCheckpoint, err)
 	}
-	if !sound(s.state) {
+	if !validState(s.state) {
 		return nil, fmt.Errorf("%w: a digest or a key is missing", ErrCheckpoint)
 	}
 	for _, j := range s.state.Jobs {
@@ -135,21 +135,21 @@ func Decode(c Config, checkpoint []byte) (*Settler, error) {
 }
 
 // sound reports whether a checkpoint holds what Encode writes, as far as anything here relies on it.
-func sound(state *ledgerv1.SettlerState) bool {
-	result := func(r *ledgerv1.Result) bool {
+func validState(state *ledgerv1.SettlerState) bool {
+	validResult := func(r *ledgerv1.Result) bool {
 		return len(r.GetAttestation()) == 0 || len(r.Output) == sha256.Size
 	}
-	deed := func(d *ledgerv1.Deed) bool {
+	validOperation := func(d *ledgerv1.Deed) bool {
 		dec := d.GetDecision()
 		return dec == nil || len(dec.Module) == sha256.Size && len(dec.Input) == sha256.Size && len(dec.Checksum) == sha256.Size &&
 			!slices.ContainsFunc(slices.Concat(dec.Agreeing, dec.Contradicted), func(r *ledgerv1.Result) bool { return len(r.GetOutput()) != sha256.Size })
 	}
-	deeds := slices.Concat(state.Queue, state.Doubts)
+	ops := slices.Concat(state.Queue, state.Doubts)
 	for _, t := range state.Sent {
-		deeds = append(deeds, t.Deeds...)
+		ops = append(ops, t.Deeds...)
 	}
-	for _, d := range deeds {
-		if !deed(d) || d.Then != nil && (!deed(d.Then) || d.Then.Then != nil) {
+	for _, d := range ops {
+		if !validOperation(d) || d.Then != nil && (!validOperation(d.Then) || d.Then.Then != nil) {
 			return false
 		}
 	}
@@ -162,7 +162,7 @@ func sound(state *ledgerv1.SettlerState) bool {
 		if len(j.Module) != sha256.Size || len(j.Input) != sha256.Size {
 			return false
 		}
-		if slices.ContainsFunc(j.Slots, func(slot *ledgerv1.PendingSlot) bool { return slot.GetResult() == nil || !result(slot.Result) }) {
+		if slices.ContainsFunc(j.Slots, func(slot *ledgerv1.PendingSlot) bool { return slot.GetResult() == nil || !validResult(slot.Result) }) {
 			return false
 		}
 	}
@@ -172,7 +172,7 @@ func sound(state *ledgerv1.SettlerState) bool {
 // Encode makes the checkpoint. The same book always makes the same bytes.
 func (s *Settler) Encode() ([]byte, error) {
 	whole := proto.CloneOf(s.state)
-	whole.Jobs = s.sorted()
+	whole.Jobs = s.sortedJobs()
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(whole)
 	if err != nil {
 		return nil, fmt.Errorf("settlement checkpoint: %w", err)

@@ -49,8 +49,8 @@ type entry struct {
 type scene struct {
 	t       fatal
 	log     []entry
-	heard   int
-	book    *Settler
+	applied int
+	settler *Settler
 	stored  []byte
 	state   ledger.State
 	pool    []ledger.Checked
@@ -85,11 +85,11 @@ func newScene(t fatal, c Config, balance uint64) *scene {
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
-	book, err := New(c)
+	settler, err := New(c)
 	if err != nil {
 		t.Fatalf("%v", err)
 	}
-	s := &scene{t: t, book: book, state: state, paid: map[string]int{}, slashed: map[string]int{}}
+	s := &scene{t: t, settler: settler, state: state, paid: map[string]int{}, slashed: map[string]int{}}
 	s.store()
 	return s
 }
@@ -131,10 +131,10 @@ const (
 )
 
 // whole is a job with as many honest workers and liars.
-func (s *scene) whole(job string, basis eventv1.VerdictBasis, honest, liars int) {
+func (s *scene) addJob(job string, basis eventv1.VerdictBasis, honest, dishonest int) {
 	s.submit(job, eventv1.JobKind_JOB_KIND_STANDARD)
 	var good, bad []uint32
-	for n := range uint32(honest + liars) {
+	for n := range uint32(honest + dishonest) {
 		if int(n) < honest {
 			s.work(job, n, int(n)+1, 2_000_000)
 			good = append(good, n)
@@ -147,18 +147,18 @@ func (s *scene) whole(job string, basis eventv1.VerdictBasis, honest, liars int)
 }
 
 // hear feeds the book some of the log.
-func (s *scene) hear(n int) {
+func (s *scene) applyLog(n int) {
 	for range n {
-		if s.heard < len(s.log) {
-			e := s.log[s.heard]
-			s.book.Hear(e.at, e.stream, e.fact)
-			s.heard++
+		if s.applied < len(s.log) {
+			e := s.log[s.applied]
+			s.settler.Hear(e.at, e.stream, e.fact)
+			s.applied++
 		}
 	}
 }
 
 func (s *scene) store() {
-	b, err := s.book.Encode()
+	b, err := s.settler.Encode()
 	if err != nil {
 		s.t.Fatalf("%v", err)
 	}
@@ -167,20 +167,20 @@ func (s *scene) store() {
 
 // send seals, stores and submits, in the order that is asked for.
 func (s *scene) send() {
-	s.book.Seal()
+	s.settler.Seal()
 	s.store()
 	s.submitAll()
 }
 
 func (s *scene) submitAll() {
-	for _, body := range s.book.Sent() {
+	for _, body := range s.settler.Sent() {
 		b, err := proto.Marshal(seal.SignTransaction(body, keys[0]))
 		if err != nil {
 			s.t.Fatalf("%v", err)
 		}
 		c, err := ledger.Check(chain, b)
 		if err != nil {
-			s.refused = append(s.refused, s.book.Broken(body)...)
+			s.refused = append(s.refused, s.settler.Broken(body)...)
 			continue
 		}
 		s.pool = append(s.pool, c)
@@ -208,18 +208,18 @@ func (s *scene) block() {
 		}
 	}
 	s.pool, s.state = nil, next.State
-	s.refused = append(s.refused, s.book.Committed(s.state.Height(), next.Receipts)...)
+	s.refused = append(s.refused, s.settler.Committed(s.state.Height(), next.Receipts)...)
 }
 
 // crash begins anew with a checkpoint.
 func (s *scene) crash(c Config, checkpoint []byte) {
-	book, err := Decode(c, checkpoint)
+	settler, err := Decode(c, checkpoint)
 	if err != nil {
 		s.t.Fatalf("%v", err)
 	}
-	s.book, s.heard = book, 0 // from the beginning: it passes over what it has heard
-	for s.heard < len(s.log) && s.log[s.heard].at <= book.Position() {
-		s.hear(1)
+	s.settler, s.applied = settler, 0 // from the beginning: it passes over what it has heard
+	for s.applied < len(s.log) && s.log[s.applied].at <= settler.Position() {
+		s.applyLog(1)
 	}
 	s.submitAll()
 }
@@ -227,15 +227,15 @@ func (s *scene) crash(c Config, checkpoint []byte) {
 // finish goes on until nothing is left to do.
 func (s *scene) finish() {
 	s.t.Helper()
-	s.hear(len(s.log))
+	s.applyLog(len(s.log))
 	for range 200 {
 		s.send()
 		s.block()
-		if _, waiting, sent := s.book.Open(); waiting+sent == 0 {
+		if _, waiting, sent := s.settler.Open(); waiting+sent == 0 {
 			return
 		}
 	}
-	_, waiting, sent := s.book.Open()
+	_, waiting, sent := s.settler.Open()
 	s.t.Fatalf("%d deeds and %d transactions are never done; refused %v", waiting, sent, s.refused)
 }
 
@@ -244,7 +244,7 @@ func TestPayments(t *testing.T) {
 		c := config()
 		c.Ahead = ahead
 		s := newScene(t, c, 10_000_000)
-		s.whole("j", quorum, 2, 0)
+		s.addJob("j", quorum, 2, 0)
 		s.finish()
 		rich, _ := s.state.Account(pub(1))
 		poor, _ := s.state.Account(pub(2))
@@ -254,7 +254,7 @@ func TestPayments(t *testing.T) {
 		if e := s.state.Supply().Escrows; e != 0 {
 			t.Errorf("%d stay locked", e)
 		}
-		if paid, refused, unpaid := s.book.Counts(); paid != 1 || refused != 0 || unpaid != 0 {
+		if paid, refused, unpaid := s.settler.Counts(); paid != 1 || refused != 0 || unpaid != 0 {
 			t.Errorf("counts %d %d %d", paid, refused, unpaid)
 		}
 	}
@@ -262,25 +262,25 @@ func TestPayments(t *testing.T) {
 
 func TestSlashes(t *testing.T) {
 	s := newScene(t, config(), 10_000_000)
-	s.whole("by-referee", referee, 4, 1)
-	s.whole("by-quorum", quorum, 4, 1)
-	s.whole("narrow", referee, 2, 1)
+	s.addJob("by-referee", referee, 4, 1)
+	s.addJob("by-quorum", quorum, 4, 1)
+	s.addJob("narrow", referee, 2, 1)
 	s.finish()
 	if s.slashed["by-referee"] != 1 || s.slashed["by-quorum"] != 0 || s.slashed["narrow"] != 0 {
 		t.Fatalf("slashed %v", s.slashed)
 	}
-	d := s.book.Doubts(10)
+	d := s.settler.Doubts(10)
 	if len(d) != 1 || d[0].Job != "by-quorum" {
 		t.Fatalf("doubts %v", d)
 	}
-	s.book.Confirm("by-quorum", d[0].Checksum)
+	s.settler.Confirm("by-quorum", d[0].Checksum)
 	s.finish()
-	if s.slashed["by-quorum"] != 1 || len(s.book.Doubts(10)) != 0 {
+	if s.slashed["by-quorum"] != 1 || len(s.settler.Doubts(10)) != 0 {
 		t.Fatalf("slashed %v", s.slashed)
 	}
-	s.whole("other", quorum, 4, 1)
-	s.hear(len(s.log))
-	s.book.Confirm("other", [32]byte{1}) // the referee finds something else
+	s.addJob("other", quorum, 4, 1)
+	s.applyLog(len(s.log))
+	s.settler.Confirm("other", [32]byte{1}) // the referee finds something else
 	s.finish()
 	if s.slashed["other"] != 0 {
 		t.Error("slashed for what the referee denies")
@@ -288,7 +288,7 @@ func TestSlashes(t *testing.T) {
 	c := config()
 	c.SlashOnQuorum = true
 	s = newScene(t, c, 10_000_000)
-	s.whole("j", quorum, 4, 1)
+	s.addJob("j", quorum, 4, 1)
 	s.finish()
 	if len(s.refused) != 1 || s.refused[0].Kind != ledgerv1.DeedKind_DEED_KIND_SLASH { // this chain wants a referee
 		t.Errorf("refused %v", s.refused)
@@ -321,10 +321,10 @@ func TestUnpaid(t *testing.T) {
 	if len(s.paid) != 0 || s.state.Supply().Escrows != 0 {
 		t.Errorf("paid %v, locked %d", s.paid, s.state.Supply().Escrows)
 	}
-	if _, refused, unpaid := s.book.Counts(); unpaid != 2 || refused != 0 {
+	if _, refused, unpaid := s.settler.Counts(); unpaid != 2 || refused != 0 {
 		t.Errorf("unpaid %d, refused %v", unpaid, s.refused)
 	}
-	if open, _, _ := s.book.Open(); open != 0 {
+	if open, _, _ := s.settler.Open(); open != 0 {
 		t.Errorf("%d jobs are still open", open)
 	}
 }
@@ -338,7 +338,7 @@ func TestRequeued(t *testing.T) {
 		s.submit("j", eventv1.JobKind_JOB_KIND_STANDARD)
 		s.work("j", 0, 1, 2_000_000)
 		s.write("job-j", &eventv1.JobDeadLettered{Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM})
-		s.hear(9)
+		s.applyLog(9)
 		for range wait {
 			s.send()
 			s.block()
@@ -360,10 +360,10 @@ func TestRequeued(t *testing.T) {
 	}
 }
 
-func TestPoor(t *testing.T) {
+func TestPaymentWaitsForFunds(t *testing.T) {
 	s := newScene(t, config(), 50)
-	s.whole("j", quorum, 2, 0)
-	s.hear(99)
+	s.addJob("j", quorum, 2, 0)
+	s.applyLog(99)
 	for range 5 {
 		s.send()
 		s.block()
@@ -396,8 +396,8 @@ func TestPoor(t *testing.T) {
 // TestBadAttestation holds that one bad signature in the log costs only its own job.
 func TestBadAttestation(t *testing.T) {
 	s := newScene(t, config(), 10_000_000)
-	s.whole("good", quorum, 2, 0)
-	s.whole("bad", quorum, 2, 0)
+	s.addJob("good", quorum, 2, 0)
+	s.addJob("bad", quorum, 2, 0)
 	for _, e := range s.log {
 		if f, ok := e.fact.(*eventv1.ResultReturned); ok && e.stream == "assignment-bad-1" {
 			f.Attestation[0] ^= 1
@@ -413,10 +413,10 @@ func TestBatches(t *testing.T) {
 	s := newScene(t, config(), 1_000_000_000)
 	const jobs = 150
 	for n := range jobs {
-		s.whole(fmt.Sprint("job-", n), quorum, 2, 0)
+		s.addJob(fmt.Sprint("job-", n), quorum, 2, 0)
 	}
-	s.hear(len(s.log))
-	if got := len(s.book.Seal()); got != (jobs*2+ledger.MaxActions-1)/ledger.MaxActions {
+	s.applyLog(len(s.log))
+	if got := len(s.settler.Seal()); got != (jobs*2+ledger.MaxActions-1)/ledger.MaxActions {
 		t.Errorf("%d transactions", got)
 	}
 	s.finish()
@@ -434,14 +434,14 @@ func TestExactlyOnce(t *testing.T) {
 		s := newScene(t, c, 1_000_000_000)
 		jobs := rapid.IntRange(1, 6).Draw(t, "jobs")
 		for n := range jobs {
-			s.whole(fmt.Sprint("j", n), rapid.SampledFrom([]eventv1.VerdictBasis{quorum, referee}).Draw(t, "basis"),
+			s.addJob(fmt.Sprint("j", n), rapid.SampledFrom([]eventv1.VerdictBasis{quorum, referee}).Draw(t, "basis"),
 				rapid.IntRange(2, 4).Draw(t, "honest"), rapid.IntRange(0, 1).Draw(t, "liars"))
 		}
 		older := [][]byte{s.stored}
 		for range rapid.IntRange(0, 30).Draw(t, "steps") {
 			switch rapid.IntRange(0, 8).Draw(t, "step") {
 			case 0, 1, 2:
-				s.hear(rapid.IntRange(1, 9).Draw(t, "facts"))
+				s.applyLog(rapid.IntRange(1, 9).Draw(t, "facts"))
 			case 3, 4:
 				s.send()
 				older = append(older, s.stored)
@@ -451,10 +451,10 @@ func TestExactlyOnce(t *testing.T) {
 				s.pool = slices.DeleteFunc(s.pool, func(ledger.Checked) bool { return rapid.Bool().Draw(t, "lost") })
 				s.block()
 			case 7:
-				before := s.book.Sent()
+				before := s.settler.Sent()
 				s.store()
 				s.crash(c, s.stored)
-				if after := s.book.Sent(); !slices.EqualFunc(before, after, bytes.Equal) {
+				if after := s.settler.Sent(); !slices.EqualFunc(before, after, bytes.Equal) {
 					t.Fatal("a crash made other transactions")
 				}
 			case 8:
@@ -478,14 +478,14 @@ func TestExactlyOnce(t *testing.T) {
 
 // TestSameAgain holds that the same facts and blocks from the same checkpoint make the same transactions, and that at no
 // time two transactions that could both be executed pay for one job.
-func TestSameAgain(t *testing.T) {
+func TestReplayIsDeterministic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newScene(t, config(), 1_000_000_000)
 		for n := range 5 {
-			s.whole(fmt.Sprint("j", n), referee, 3, 1)
+			s.addJob(fmt.Sprint("j", n), referee, 3, 1)
 		}
 		cut := rapid.IntRange(0, len(s.log)).Draw(t, "checkpoint")
-		s.hear(cut)
+		s.applyLog(cut)
 		s.send()
 		twin, err := Decode(config(), s.stored)
 		if err != nil {
@@ -494,17 +494,17 @@ func TestSameAgain(t *testing.T) {
 		for _, e := range s.log { // all of it: what was heard counts once
 			twin.Hear(e.at, e.stream, e.fact)
 		}
-		s.hear(len(s.log))
-		if !slices.EqualFunc(s.book.Seal(), twin.Seal(), bytes.Equal) {
+		s.applyLog(len(s.log))
+		if !slices.EqualFunc(s.settler.Seal(), twin.Seal(), bytes.Equal) {
 			t.Fatal("another transaction")
 		}
-		a, errA := s.book.Encode()
+		a, errA := s.settler.Encode()
 		b, errB := twin.Encode()
 		if errA != nil || errB != nil || !bytes.Equal(a, b) {
 			t.Fatal("another checkpoint")
 		}
 		pays := map[string]int{}
-		for _, sent := range s.book.state.Sent {
+		for _, sent := range s.settler.state.Sent {
 			for _, d := range sent.Deeds {
 				if d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY {
 					if pays[d.Job]++; pays[d.Job] > 1 {
@@ -521,18 +521,18 @@ func TestSameAgain(t *testing.T) {
 
 func TestAnchor(t *testing.T) {
 	s := newScene(t, config(), 10_000)
-	s.book.Anchor([]byte("old"))
-	s.book.Anchor([]byte("log\n1\n"))
-	bodies := s.book.Seal()
+	s.settler.Anchor([]byte("old"))
+	s.settler.Anchor([]byte("log\n1\n"))
+	bodies := s.settler.Seal()
 	if len(bodies) != 1 || !bytes.Contains(bodies[0], []byte("log\n1\n")) || bytes.Contains(bodies[0], []byte("old")) {
 		t.Fatalf("%q", bodies)
 	}
 	s.submitAll() // no signed note: the ledger's Check refuses it
-	if len(s.refused) != 1 || len(s.book.Sent()) != 0 {
+	if len(s.refused) != 1 || len(s.settler.Sent()) != 0 {
 		t.Errorf("refused %v", s.refused)
 	}
-	s.book.Anchor(make([]byte, ledger.MaxNoteBytes+1))
-	if len(s.book.Seal()) != 0 {
+	s.settler.Anchor(make([]byte, ledger.MaxNoteBytes+1))
+	if len(s.settler.Seal()) != 0 {
 		t.Error("anchored what no ledger takes")
 	}
 }
@@ -558,19 +558,19 @@ func TestPrices(t *testing.T) {
 			t.Fatal(err)
 		}
 		price, n := rapid.Uint64().Draw(t, "price"), rapid.IntRange(0, 64).Draw(t, "replicas")
-		if got := b.cover(price, n); got == 0 || got > ledger.MaxSupply {
+		if got := b.escrowAmount(price, n); got == 0 || got > ledger.MaxSupply {
 			t.Fatalf("lock %d", got)
 		}
 	})
 }
 
 func TestConfig(t *testing.T) {
-	for name, spoil := range map[string]func(*Config){
+	for name, corrupt := range map[string]func(*Config){
 		"no chain": func(c *Config) { c.Chain = "" }, "no sender": func(c *Config) { c.Sender = nil },
 		"short life": func(c *Config) { c.Life = 1 }, "bonus": func(c *Config) { c.BonusPpm = 1 << 40 },
 	} {
 		c := config()
-		spoil(&c)
+		corrupt(&c)
 		if _, err := New(c); !errors.Is(err, ErrConfig) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -579,28 +579,28 @@ func TestConfig(t *testing.T) {
 
 func FuzzDecode(f *testing.F) {
 	s := newScene(f, config(), 10_000)
-	s.whole("j", referee, 4, 1)
-	s.whole("k", quorum, 4, 1)
-	s.hear(len(s.log) - 1)
-	s.book.Seal()
+	s.addJob("j", referee, 4, 1)
+	s.addJob("k", quorum, 4, 1)
+	s.applyLog(len(s.log) - 1)
+	s.settler.Seal()
 	s.store()
 	f.Add(s.stored)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		book, err := Decode(config(), b)
+		settler, err := Decode(config(), b)
 		if err != nil {
 			return
 		}
 		for _, e := range s.log {
-			book.Hear(e.at, e.stream, e.fact)
+			settler.Hear(e.at, e.stream, e.fact)
 		}
-		book.Doubts(10)
-		book.Confirm("k", [32]byte{})
-		for _, body := range append(book.Seal(), book.Sent()...) {
+		settler.Doubts(10)
+		settler.Confirm("k", [32]byte{})
+		for _, body := range append(settler.Seal(), settler.Sent()...) {
 			id := seal.TransactionID(body)
-			book.Broken(body)
-			book.Committed(book.Height()+1, []*ledgerv1.Receipt{{Transaction: id[:], Code: ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW}})
+			settler.Broken(body)
+			settler.Committed(settler.Height()+1, []*ledgerv1.Receipt{{Transaction: id[:], Code: ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW}})
 		}
-		if _, err := book.Encode(); err != nil {
+		if _, err := settler.Encode(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -613,8 +613,8 @@ func TestCorrectedVerdict(t *testing.T) {
 		c := config()
 		c.Ahead = ahead
 		s := newScene(t, c, 10_000_000)
-		s.whole("wrong", quorum, 3, 1)
-		s.whole("right", quorum, 2, 0)
+		s.addJob("wrong", quorum, 3, 1)
+		s.addJob("right", quorum, 2, 0)
 		s.write("job-wrong", &eventv1.TaskVerified{Basis: referee, Contradicted: []uint32{0, 1, 2}, Corrects: true})
 		s.finish()
 		for range 5 {
@@ -623,7 +623,7 @@ func TestCorrectedVerdict(t *testing.T) {
 		if s.paid["wrong"] != 0 || s.paid["right"] != 1 || len(s.slashed) != 0 || s.state.Supply().Escrows != 0 {
 			t.Errorf("ahead %v: paid %v, slashed %v, locked %d", ahead, s.paid, s.slashed, s.state.Supply().Escrows)
 		}
-		if _, _, unpaid := s.book.Counts(); unpaid != 1 {
+		if _, _, unpaid := s.settler.Counts(); unpaid != 1 {
 			t.Errorf("ahead %v: %d unpaid", ahead, unpaid)
 		}
 	}

@@ -9,11 +9,11 @@ import (
 )
 
 // anchoring is what is known of anchors that are asked for.
-type anchoring struct {
-	next  time.Time // when to ask for a checkpoint
-	size  uint64    // of the last log checkpoint that was handed to the book
-	asked bool      // it has not been sealed yet
-	err   error     // why the log is not anchored; nil: it is, or will be
+type anchorState struct {
+	next    time.Time // when to ask for a checkpoint
+	size    uint64    // of the last log checkpoint that was handed to the book
+	pending bool      // it has not been sealed yet
+	err     error     // why the log is not anchored; nil: it is, or will be
 }
 
 // anchorIfDue holds the log against its anchor, and has its newest checkpoint anchored if it has grown.
@@ -30,15 +30,15 @@ func (s *Settlement) anchorIfDue() {
 	if !due {
 		return
 	}
-	defer s.pace.work()()
-	err := s.follows()
+	defer s.pace.startWork()()
+	err := s.verifyAnchor()
 	if err == nil {
 		err = s.anchorNewest()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.anchor.err = err
-	if err != nil && s.loud("anchor") {
+	if err != nil && s.shouldLog("anchor") {
 		s.config.Logger.Error("the log is not anchored", "error", err)
 	}
 }
@@ -50,7 +50,7 @@ func (s *Settlement) anchorNewest() error {
 		return err
 	}
 	s.mu.Lock()
-	wait := len(signed) == 0 || s.poor != nil
+	wait := len(signed) == 0 || s.shortfall != nil
 	if wait {
 		s.anchor.next = s.now().Add(min(s.config.AnchorEvery, time.Second))
 	}
@@ -58,12 +58,12 @@ func (s *Settlement) anchorNewest() error {
 	if wait {
 		return nil
 	}
-	return s.anchorTo(signed)
+	return s.queueAnchor(signed)
 }
 
 // follows holds the log against what the ledger has anchored of it.
-func (s *Settlement) follows() error {
-	a := s.config.Ledger.State().Anchor(s.rules.Sender)
+func (s *Settlement) verifyAnchor() error {
+	a := s.config.Ledger.State().Anchor(s.settlerConfig.Sender)
 	if a == nil {
 		return nil
 	}
@@ -75,13 +75,13 @@ func (s *Settlement) follows() error {
 
 // anchorTo hands a checkpoint to the book. The log MUST follow its anchor: another checkpoint would be evidence against the
 // own key.
-func (s *Settlement) anchorTo(signed []byte) error {
+func (s *Settlement) queueAnchor(signed []byte) error {
 	head, err := checkpoint.Open(signed, s.key().Public().(ed25519.PublicKey))
 	if err != nil {
 		return err
 	}
 	size := uint64(head.Size)
-	a := s.config.Ledger.State().Anchor(s.rules.Sender)
+	a := s.config.Ledger.State().Anchor(s.settlerConfig.Sender)
 	switch {
 	case a == nil:
 	case a.Origin != head.Origin:
@@ -94,7 +94,7 @@ func (s *Settlement) anchorTo(signed []byte) error {
 	if size <= s.anchor.size {
 		return nil
 	}
-	s.book.Anchor(signed)
-	s.anchor.size, s.anchor.asked = size, true
+	s.settler.Anchor(signed)
+	s.anchor.size, s.anchor.pending = size, true
 	return nil
 }

@@ -11,12 +11,12 @@ import (
 )
 
 // null is a chain whose blocks hold what is submitted at once, for nothing.
-type null struct {
-	*toy
+type discardingChain struct {
+	*fakeChain
 	check bool
 }
 
-func (n *null) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
+func (n *discardingChain) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
 	if !n.check {
 		return ledger.Hash{}, nil
 	}
@@ -44,15 +44,15 @@ func BenchmarkJob(b *testing.B) {
 				must(b, err)
 				all = append(all, r)
 			}
-			node := &null{toy: sc.chain, check: check}
+			node := &discardingChain{fakeChain: sc.chain, check: check}
 			sc.conf.Ledger = node
-			var hear, send, cpu time.Duration
+			var apply, send, cpu time.Duration
 			bytes := 0
 			n := 0
 			for b.Loop() {
 				b.StopTimer()
 				path := b.TempDir()
-				s, err := open(b.Context(), sc.conf, disk{path + "/book"}, time.Now, threadTime)
+				s, err := open(b.Context(), sc.conf, diskStorage{path + "/book"}, time.Now, threadTime)
 				must(b, err)
 				s.pace = newPacer(1000, time.Now, threadTime)
 				b.StartTimer()
@@ -62,9 +62,9 @@ func BenchmarkJob(b *testing.B) {
 					must(b, s.Apply(b.Context(), batch, batch[len(batch)-1].Pos))
 				}
 				half := time.Now()
-				s.stored = storing{} // long ago
-				s.pass(b.Context())
-				hear += half.Sub(begin)
+				s.stored = storeStats{} // long ago
+				s.sendOnce(b.Context())
+				apply += half.Sub(begin)
 				send += time.Since(half)
 				cpu += s.pace.total()
 				bytes = s.Status().Bytes
@@ -73,7 +73,7 @@ func BenchmarkJob(b *testing.B) {
 					b.Fatalf("%+v", st)
 				}
 			}
-			b.ReportMetric(float64(hear.Nanoseconds())/float64(n), "hear-ns/job")
+			b.ReportMetric(float64(apply.Nanoseconds())/float64(n), "hear-ns/job")
 			b.ReportMetric(float64(send.Nanoseconds())/float64(n), "send-ns/job")
 			b.ReportMetric(float64(cpu.Nanoseconds())/float64(n), "cpu-ns/job")
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(n), "ns/job")

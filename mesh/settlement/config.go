@@ -76,16 +76,16 @@ func (c Config) Validate() error {
 }
 
 func (c Config) withDefaults() Config {
-	or := func(d *time.Duration, usual time.Duration) {
+	setDefault := func(d *time.Duration, usual time.Duration) {
 		if *d == 0 {
 			*d = usual
 		}
 	}
-	or(&c.RefereeTime, 10*time.Minute)
-	or(&c.AnchorEvery, 30*time.Second)
-	or(&c.Linger, time.Second)
-	or(&c.Resubmit, 10*time.Second)
-	or(&c.SaveEvery, 30*time.Second)
+	setDefault(&c.RefereeTime, 10*time.Minute)
+	setDefault(&c.AnchorEvery, 30*time.Second)
+	setDefault(&c.Linger, time.Second)
+	setDefault(&c.Resubmit, 10*time.Second)
+	setDefault(&c.SaveEvery, 30*time.Second)
 	if c.Share == 0 {
 		c.Share = 0.03
 	}
@@ -96,7 +96,7 @@ func (c Config) withDefaults() Config {
 }
 
 // rules are what the book is kept by.
-func (c Config) rules() (settle.Config, error) {
+func (c Config) settlerConfig() (settle.Config, error) {
 	state := c.Ledger.State()
 	p := state.Params()
 	life := c.Life

@@ -33,74 +33,74 @@ func (s *Settlement) Batch() projections.Batch {
 func (s *Settlement) Position() events.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.book.Position()
+	return s.settler.Position()
 }
 
 // Apply hears a batch. It waits before while too much waits to be sent, and rests after it: the runner lags then, and
 // reads the log on its own instead of with the other projections.
 func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
-	if err := s.await(ctx); err != nil {
+	if err := s.awaitCapacity(ctx); err != nil {
 		return err
 	}
-	if err := s.recall(ctx, batch); err != nil {
+	if err := s.updateHorizon(ctx, batch); err != nil {
 		return err
 	}
-	if err := s.take(batch, upTo); err != nil {
+	if err := s.applyBatch(batch, upTo); err != nil {
 		return err
 	}
-	s.pace.rest(ctx)
+	s.pace.throttle(ctx)
 	return nil
 }
 
 // take hears a batch, or changes nothing.
-func (s *Settlement) take(batch []events.Record, upTo events.Position) error {
-	defer s.pace.work()()
+func (s *Settlement) applyBatch(batch []events.Record, upTo events.Position) error {
+	defer s.pace.startWork()()
 	facts, err := projections.Facts(batch)
 	if err != nil {
 		return err
 	}
 	s.mu.Lock()
 	for i := range batch {
-		s.hear(&batch[i], facts[i])
+		s.applyRecord(&batch[i], facts[i])
 	}
 	if n := len(batch); n > 0 {
 		last := &batch[n-1]
-		before := s.title.mark.last
+		before := s.header.logMark.last
 		if n > 1 {
 			before = batch[n-2].Pos
 		}
-		s.title.mark = mark{before: before, last: last.Pos, id: last.ID}
-		s.heard = s.now().Sub(last.Time)
+		s.header.logMark = logMark{before: before, last: last.Pos, id: last.ID}
+		s.lag = s.now().Sub(last.Time)
 		s.dirty = true
 	}
-	s.book.Skip(upTo)
-	s.look()
-	doubts := len(s.book.Doubts(1)) > 0
+	s.settler.Skip(upTo)
+	s.updateQueueState()
+	doubts := len(s.settler.Doubts(1)) > 0
 	s.mu.Unlock()
 	if len(batch) > 0 {
-		signal(s.kick)
+		signal(s.wakeSender)
 	}
 	if doubts {
-		signal(s.doubted)
+		signal(s.wakeReferee)
 	}
 	return nil
 }
 
 // hear takes in one record. It must be called with the lock held.
-func (s *Settlement) hear(r *events.Record, fact events.Fact) {
+func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	switch {
-	case r.Pos <= s.book.Position():
+	case r.Pos <= s.settler.Position():
 		return
-	case s.history && !r.Time.Before(s.title.born):
-		s.history = false // what follows was recorded after the book was begun
+	case s.inHistory && !r.Time.Before(s.header.created):
+		s.inHistory = false // what follows was recorded after the book was begun
 	}
-	if r.Time.Before(s.config.Since) || s.history && r.Time.Before(s.memory.time) {
-		s.title.passed++
-		s.book.Skip(r.Pos)
+	if r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time) {
+		s.header.skipped++
+		s.settler.Skip(r.Pos)
 		return
 	}
 	if fact != nil {
-		s.book.Hear(r.Pos, r.Stream, fact)
+		s.settler.Hear(r.Pos, r.Stream, fact)
 	}
 }
 
@@ -108,11 +108,11 @@ func (s *Settlement) hear(r *events.Record, fact events.Fact) {
 func (s *Settlement) Reset(context.Context) error { return ErrRebuild }
 
 // await waits until there is room for more deeds.
-func (s *Settlement) await(ctx context.Context) error {
+func (s *Settlement) awaitCapacity(ctx context.Context) error {
 	for {
 		s.mu.Lock()
-		_, waiting, _ := s.book.Open()
-		room, failed := s.room, s.failed
+		_, waiting, _ := s.settler.Open()
+		hasCapacity, failed := s.hasCapacity, s.failed
 		s.mu.Unlock()
 		if failed != nil {
 			return failed
@@ -121,7 +121,7 @@ func (s *Settlement) await(ctx context.Context) error {
 			return nil
 		}
 		select {
-		case <-room:
+		case <-hasCapacity:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -129,17 +129,17 @@ func (s *Settlement) await(ctx context.Context) error {
 }
 
 // look notes whether deeds wait. It must be called with the lock held.
-func (s *Settlement) look() {
-	_, waiting, _ := s.book.Open()
+func (s *Settlement) updateQueueState() {
+	_, waiting, _ := s.settler.Open()
 	switch {
 	case waiting == 0:
-		s.waits = time.Time{}
-	case s.waits.IsZero():
-		s.waits = s.now()
+		s.waitingSince = time.Time{}
+	case s.waitingSince.IsZero():
+		s.waitingSince = s.now()
 	}
 	if waiting < maxWaiting {
-		close(s.room)
-		s.room = make(chan struct{})
+		close(s.hasCapacity)
+		s.hasCapacity = make(chan struct{})
 	}
 }
 
@@ -150,25 +150,25 @@ type horizon struct {
 }
 
 const (
-	horizonBlocks = 100       // between two looks
-	horizonMargin = time.Hour // clocks of chain and log differ, and what is heard is paid somewhat later
-	freshMargin   = time.Minute
-	freshLook     = 250 * time.Millisecond
+	horizonBlocks     = 100       // between two looks
+	horizonMargin     = time.Hour // clocks of chain and log differ, and what is heard is paid somewhat later
+	freshMargin       = time.Minute
+	freshPollInterval = 250 * time.Millisecond
 )
 
 // recall finds out how far back the ledger remembers, while there are records from before the book. As long as the chain
 // has no block of about the time of the book or later nobody can say that: it may be that most of it is still to be fetched.
-func (s *Settlement) recall(ctx context.Context, batch []events.Record) error {
+func (s *Settlement) updateHorizon(ctx context.Context, batch []events.Record) error {
 	s.mu.Lock()
-	history, known, born := s.history, s.memory.height, s.title.born
+	history, known, created := s.inHistory, s.horizon.height, s.header.created
 	s.mu.Unlock()
-	if !history || len(batch) == 0 || !batch[0].Time.Before(born) {
+	if !history || len(batch) == 0 || !batch[0].Time.Before(created) {
 		return nil
 	}
 	state := s.config.Ledger.State()
-	for time.UnixMicro(state.TimeUs()).Before(born.Add(-freshMargin)) {
+	for time.UnixMicro(state.TimeUs()).Before(created.Add(-freshMargin)) {
 		s.setStale(true)
-		if sleep(ctx, freshLook); ctx.Err() != nil {
+		if sleep(ctx, freshPollInterval); ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 		state = s.config.Ledger.State()
@@ -184,14 +184,14 @@ func (s *Settlement) recall(ctx context.Context, batch []events.Record) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.memory = horizon{h, at.Add(horizonMargin)}
+	s.horizon = horizon{h, at.Add(horizonMargin)}
 	return nil
 }
 
 func (s *Settlement) setStale(is bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.stale = is; is && s.loud("stale") {
+	if s.stale = is; is && s.shouldLog("stale") {
 		s.config.Logger.Info("a new book of payments waits for a block before it hears what was recorded before it")
 	}
 }

@@ -123,7 +123,7 @@ func TestLive(t *testing.T) {
 		})
 		for n := range jobs {
 			sc := &scene{t: t, cmds: uint64(1+round*jobs+n) * 1000}
-			sc.into(log, fmt.Sprintf("j-%d-%d", round, n), 2+n%3, n%2)
+			sc.writeJobTo(log, fmt.Sprintf("j-%d-%d", round, n), 2+n%3, n%2)
 		}
 		want := uint64((round + 1) * jobs)
 		await(t, func() bool {
@@ -156,7 +156,7 @@ func TestLive(t *testing.T) {
 }
 
 // into writes a whole job into any log.
-func (sc *scene) into(log events.Log, id string, good, bad int) {
+func (sc *scene) writeJobTo(log events.Log, id string, good, bad int) {
 	own := memlog.New()
 	defer own.Close()
 	sc.log = own
@@ -249,7 +249,7 @@ func TestAnchors(t *testing.T) {
 	newest = head(keys[0], 9, 3)
 	sc.job("j", quorum, 2, 0)
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	rounds()
 	if st := sc.s.Status(); st.Anchored != 9 || st.Unanchored != nil {
 		t.Errorf("%+v", st)
@@ -257,7 +257,7 @@ func TestAnchors(t *testing.T) {
 }
 
 // TestTheLogIsTheQueue holds that what cannot be sent waits in the log, and that others are not held up by it.
-func TestTheLogIsTheQueue(t *testing.T) {
+func TestBackpressureLeavesRecordsInLog(t *testing.T) {
 	sc := newScene(t, 1_000_000_000, nil, nil)
 	sc.s.now = time.Now
 	sc.s.pace = newPacer(1, time.Now, threadTime)
@@ -293,7 +293,7 @@ func TestTheLogIsTheQueue(t *testing.T) {
 }
 
 // TestEnds holds that who waits for room is told when nothing is settled any more.
-func TestEnds(t *testing.T) {
+func TestBlockedApplyFailsWhenRunFails(t *testing.T) {
 	few := func(p *ledgerv1.Params) { p.EvidenceBlocks, p.UnbondingBlocks, p.CorrelationBlocks = 30, 60, 30 }
 	sc := newScene(t, 10_000_000, nil, few)
 	facts := worked("j", 0, 2, honest)
@@ -305,7 +305,7 @@ func TestEnds(t *testing.T) {
 		}
 		sc.write("job-"+id, verdict())
 	}
-	sc.hear(1 << 20)
+	sc.applyLog(1 << 20)
 	applied := make(chan error)
 	go func() { applied <- sc.apply(1) }()
 	for range 31 {
@@ -348,7 +348,7 @@ func (c *counter) Apply(_ context.Context, _ []events.Record, upTo events.Positi
 func (c *counter) Reset(context.Context) error { return nil }
 
 // TestShare holds the time worked to its share of the time gone by.
-func TestShare(t *testing.T) {
+func TestPacerLimitsCPUShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.2, time.Now, nil)
 		begin := time.Now()
@@ -356,10 +356,10 @@ func TestShare(t *testing.T) {
 		for range 2 {
 			all.Go(func() {
 				for range 100 {
-					end := p.work()
+					end := p.startWork()
 					time.Sleep(7 * time.Millisecond) // work
 					end()
-					p.rest(t.Context())
+					p.throttle(t.Context())
 				}
 			})
 		}
@@ -368,11 +368,11 @@ func TestShare(t *testing.T) {
 		if share := float64(p.total()) / float64(took); share > 0.21 || share < 0.17 {
 			t.Errorf("worked %s of %s", p.total(), took)
 		}
-		end := p.work()
+		end := p.startWork()
 		time.Sleep(time.Hour) // a call that hung
 		end()
 		at := time.Now()
-		p.rest(t.Context())
+		p.throttle(t.Context())
 		if d := time.Since(at); d > 10*time.Second {
 			t.Errorf("rests %s", d)
 		}
@@ -380,17 +380,17 @@ func TestShare(t *testing.T) {
 }
 
 // TestSleeps holds that an idle settlement does next to nothing.
-func TestSleeps(t *testing.T) {
+func TestSenderSleepsUntilNextDeadline(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
-	if d := sc.s.sleepFor(); d != idle {
+	if d := sc.s.sleepFor(); d != maxSleep {
 		t.Errorf("sleeps %s with nothing to do", d)
 	}
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
+	sc.applyLog(99)
 	if d := sc.s.sleepFor(); d > sc.s.config.Linger || d < sc.s.config.Linger/2 {
 		t.Errorf("sleeps %s with a deed that waits", d)
 	}
-	sc.pass()
+	sc.sendOnce()
 	if d := sc.s.sleepFor(); d < 8*time.Second || d > 10*time.Second {
 		t.Errorf("sleeps %s with a transaction on its way", d)
 	}
@@ -400,17 +400,17 @@ func TestSleeps(t *testing.T) {
 		t.Errorf("sleeps %s with a book to be stored", d)
 	}
 	sc.clock = sc.clock.Add(time.Minute)
-	writes := sc.shelf.writes
-	sc.s.pass(t.Context())
-	if sc.shelf.writes != writes+1 || sc.s.sleepFor() != idle {
-		t.Errorf("%d writes, sleeps %s", sc.shelf.writes-writes, sc.s.sleepFor())
+	writes := sc.storage.writes
+	sc.s.sendOnce(t.Context())
+	if sc.storage.writes != writes+1 || sc.s.sleepFor() != maxSleep {
+		t.Errorf("%d writes, sleeps %s", sc.storage.writes-writes, sc.s.sleepFor())
 	}
 }
 
 // TestThreadTime holds that what a piece of work takes is counted, and waiting is not.
 func TestThreadTime(t *testing.T) {
 	p := newPacer(1, time.Now, threadTime)
-	end := p.work()
+	end := p.startWork()
 	for from := p.spent(); p.spent()-from < 3*time.Millisecond; {
 	}
 	time.Sleep(500 * time.Millisecond)

@@ -36,7 +36,7 @@ func newPacer(cores float64, now func() time.Time, spent func() time.Duration) *
 }
 
 // work begins a piece of work of the calling goroutine, which MUST call the end of it.
-func (p *pacer) work() (end func()) {
+func (p *pacer) startWork() (end func()) {
 	runtime.LockOSThread()
 	from := p.spent()
 	return func() {
@@ -44,24 +44,24 @@ func (p *pacer) work() (end func()) {
 		runtime.UnlockOSThread()
 		p.mu.Lock()
 		defer p.mu.Unlock()
-		p.settle()
+		p.repay()
 		p.worked += d
 		p.debt = min(p.debt+d, maxDebt)
 	}
 }
 
 // settle takes off the debt what time has paid. It must be called with the lock held.
-func (p *pacer) settle() {
+func (p *pacer) repay() {
 	now := p.now()
 	p.debt = max(0, p.debt-time.Duration(float64(max(0, now.Sub(p.at)))*p.cores))
 	p.at = now
 }
 
 // due is how long to rest.
-func (p *pacer) due() time.Duration {
+func (p *pacer) delay() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.settle()
+	p.repay()
 	if p.debt <= burst {
 		return 0
 	}
@@ -69,8 +69,8 @@ func (p *pacer) due() time.Duration {
 }
 
 // rest waits until there is work to be done again, or ctx ends.
-func (p *pacer) rest(ctx context.Context) {
-	for d := p.due(); d > 0 && ctx.Err() == nil; d = p.due() {
+func (p *pacer) throttle(ctx context.Context) {
+	for d := p.delay(); d > 0 && ctx.Err() == nil; d = p.delay() {
 		sleep(ctx, d)
 	}
 }

@@ -14,33 +14,33 @@ import (
 )
 
 const (
-	submitTime = 10 * time.Second // one Submit may take
-	idle       = time.Minute      // most that the sender sleeps
-	grain      = time.Millisecond // least
-	lull       = time.Second      // for what is due and cannot be done
-	manyDeeds  = maxWaiting / 2   // from which on company is not waited for
-	poorFactor = 10               // how much longer deeds wait while there is no money
+	submitTimeout        = 10 * time.Second // one Submit may take
+	maxSleep             = time.Minute      // most that the sender sleeps
+	minSleep             = time.Millisecond // least
+	blockedSleep         = time.Second      // for what is due and cannot be done
+	largeBacklog         = maxWaiting / 2   // from which on company is not waited for
+	lowFundsLingerFactor = 10               // how much longer deeds wait while there is no money
 )
 
 // trip is a transaction on its way.
-type trip struct {
-	id     ledger.Hash
-	body   []byte
-	until  uint64 // last block that may hold it
-	need   uint64 // what the account must have for it, the fee not counted
-	trial  bool   // it may be sent without: escrows that fail are dropped, and do no harm
-	stored bool   // in the file, so that it may be signed
-	sent   int    // how often
-	next   time.Time
+type inFlightTx struct {
+	id          ledger.Hash
+	body        []byte
+	until       uint64 // last block that may hold it
+	need        uint64 // what the account must have for it, the fee not counted
+	speculative bool   // it may be sent without: escrows that fail are dropped, and do no harm
+	stored      bool   // in the file, so that it may be signed
+	submissions int    // how often
+	next        time.Time
 }
 
 // begin reads a sealed body.
-func begin(body []byte) (*trip, error) {
+func newInFlightTx(body []byte) (*inFlightTx, error) {
 	t := new(ledgerv1.Transaction)
 	if err := proto.Unmarshal(body, t); err != nil {
 		return nil, err
 	}
-	out := &trip{id: seal.TransactionID(body), body: body, until: t.ValidUntil}
+	out := &inFlightTx{id: seal.TransactionID(body), body: body, until: t.ValidUntil}
 	for i, a := range t.Actions {
 		e := a.GetJobEscrow()
 		if e == nil {
@@ -48,20 +48,20 @@ func begin(body []byte) (*trip, error) {
 		}
 		out.need = min(out.need+e.Amount, ledger.MaxSupply)
 		pays := i+1 < len(t.Actions) && t.Actions[i+1].GetTaskVerified().GetDecision().GetJob() == e.Job
-		out.trial = out.trial || !pays
+		out.speculative = out.speculative || !pays
 	}
 	return out, nil
 }
 
 // sending sends until ctx ends.
-func (s *Settlement) sending(ctx context.Context) {
+func (s *Settlement) sendLoop(ctx context.Context) {
 	for ctx.Err() == nil {
-		wait := s.pass(ctx)
-		s.pace.rest(ctx)
+		wait := s.sendOnce(ctx)
+		s.pace.throttle(ctx)
 		t := time.NewTimer(wait)
 		select {
 		case <-t.C:
-		case <-s.kick:
+		case <-s.wakeSender:
 		case <-ctx.Done():
 		}
 		t.Stop()
@@ -69,23 +69,23 @@ func (s *Settlement) sending(ctx context.Context) {
 }
 
 // pass does what is due, and returns when to look again: seal, store, sign and submit, in this order.
-func (s *Settlement) pass(ctx context.Context) time.Duration {
+func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
 	s.sealIfDue()
 	if s.storeDue() {
 		if err := s.store(); err != nil {
 			s.mu.Lock()
-			if s.loud("store") {
+			if s.shouldLog("store") {
 				s.config.Logger.Error("the book of the settlement was not written", "error", err)
 			}
 			s.mu.Unlock()
 		}
 	}
-	for _, t := range s.due() {
+	for _, t := range s.readyToSubmit() {
 		if !s.submit(ctx, t) {
 			break
 		}
-		s.pace.rest(ctx)
+		s.pace.throttle(ctx)
 	}
 	return s.sleepFor()
 }
@@ -98,57 +98,57 @@ func (s *Settlement) sealIfDue() {
 	if !s.sealDue(height) {
 		return
 	}
-	defer s.pace.work()()
-	for _, body := range s.book.Seal() {
-		s.carry(body)
+	defer s.pace.startWork()()
+	for _, body := range s.settler.Seal() {
+		s.addInFlight(body)
 	}
-	s.anchor.asked = false
-	s.waits = time.Time{}
-	s.look()
+	s.anchor.pending = false
+	s.waitingSince = time.Time{}
+	s.updateQueueState()
 }
 
 // carry puts a sealed body on the road. It must be called with the lock held.
-func (s *Settlement) carry(body []byte) {
-	t, err := begin(body)
+func (s *Settlement) addInFlight(body []byte) {
+	t, err := newInFlightTx(body)
 	if err != nil { // settle has just made it
-		s.trouble = err
+		s.lastErr = err
 		return
 	}
-	s.road = append(s.road, t)
+	s.inFlight = append(s.inFlight, t)
 	s.dirty = true
 }
 
 // sealDue must be called with the lock held.
 func (s *Settlement) sealDue(height uint64) bool {
-	_, waiting, sent := s.book.Open()
+	_, waiting, sent := s.settler.Open()
 	switch {
-	case waiting == 0 && !s.anchor.asked, sent >= settle.MaxSent, s.unstored():
+	case waiting == 0 && !s.anchor.pending, sent >= settle.MaxSent, s.hasUnstored():
 		return false
-	case height < s.book.Height() || height-s.book.Height() > s.rules.Life/4:
+	case height < s.settler.Height() || height-s.settler.Height() > s.settlerConfig.Life/4:
 		return false // the chain is not where the book was, or the book not where the chain is
-	case s.anchor.asked && s.poor == nil:
+	case s.anchor.pending && s.shortfall == nil:
 		return true
 	}
-	return !s.now().Before(s.ripe())
+	return !s.now().Before(s.sealTime())
 }
 
 // ripe is when what waits has waited for long enough. It must be called with the lock held.
-func (s *Settlement) ripe() time.Time {
-	_, waiting, sent := s.book.Open()
-	if waiting >= manyDeeds && sent <= settle.MaxSent/2 && s.poor == nil {
+func (s *Settlement) sealTime() time.Time {
+	_, waiting, sent := s.settler.Open()
+	if waiting >= largeBacklog && sent <= settle.MaxSent/2 && s.shortfall == nil {
 		return s.stored.at.Add(10 * s.stored.took) // writing the book costs a tenth at most
 	}
 	linger := s.config.Linger
-	if s.poor != nil {
-		linger *= poorFactor
+	if s.shortfall != nil {
+		linger *= lowFundsLingerFactor
 	}
-	return s.waits.Add(linger)
+	return s.waitingSince.Add(linger)
 }
 
 // unstored reports whether there is a transaction that is not in the file. It must be called with the lock held.
-func (s *Settlement) unstored() bool {
-	n := len(s.road)
-	return n > 0 && !s.road[n-1].stored
+func (s *Settlement) hasUnstored() bool {
+	n := len(s.inFlight)
+	return n > 0 && !s.inFlight[n-1].stored
 }
 
 func (s *Settlement) storeDue() bool {
@@ -157,28 +157,28 @@ func (s *Settlement) storeDue() bool {
 	if s.now().Before(s.retry.at) {
 		return false
 	}
-	return s.unstored() || s.dirty && s.now().Sub(s.stored.at) >= s.config.SaveEvery
+	return s.hasUnstored() || s.dirty && s.now().Sub(s.stored.at) >= s.config.SaveEvery
 }
 
 // due are the transactions that may be submitted now: what is stored, not too lately sent, and can be paid for.
-func (s *Settlement) due() []*trip {
+func (s *Settlement) readyToSubmit() []*inFlightTx {
 	state := s.config.Ledger.State()
-	account, _ := state.Account(s.rules.Sender)
+	account, _ := state.Account(s.settlerConfig.Sender)
 	fee := state.Params().GetFee()
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.now().Before(s.retry.at) || state.Height() < s.book.Height() {
+	if s.now().Before(s.retry.at) || state.Height() < s.settler.Height() {
 		return nil
 	}
-	var out []*trip
-	var bound uint64 // by what is on its way
+	var out []*inFlightTx
+	var reserved uint64 // by what is on its way
 	short := false
-	for _, t := range s.road {
-		if t.sent > 0 {
-			bound = min(bound+t.need+fee, ledger.MaxSupply)
+	for _, t := range s.inFlight {
+		if t.submissions > 0 {
+			reserved = min(reserved+t.need+fee, ledger.MaxSupply)
 		}
 	}
-	for _, t := range s.road {
+	for _, t := range s.inFlight {
 		if !t.stored || s.now().Before(t.next) || t.until <= state.Height() {
 			continue
 		}
@@ -186,49 +186,49 @@ func (s *Settlement) due() []*trip {
 			t.next = s.now().Add(s.config.Resubmit)
 			continue
 		}
-		if t.sent == 0 {
+		if t.submissions == 0 {
 			need := fee
-			if !t.trial {
+			if !t.speculative {
 				need = min(t.need+fee, ledger.MaxSupply)
 			}
 			if account.GetBalance() < need {
 				short = true
-				s.impoverish(need)
+				s.noteLowFunds(need)
 			}
-			if account.GetBalance() < min(bound+need, ledger.MaxSupply) {
+			if account.GetBalance() < min(reserved+need, ledger.MaxSupply) {
 				continue
 			}
-			bound += need
+			reserved += need
 		}
 		out = append(out, t)
 	}
-	if !short && s.poor != nil && account.GetBalance() >= s.poor.Needed {
-		s.poor = nil
+	if !short && s.shortfall != nil && account.GetBalance() >= s.shortfall.Needed {
+		s.shortfall = nil
 	}
 	return out
 }
 
 // impoverish notes that the account cannot pay. It must be called with the lock held.
-func (s *Settlement) impoverish(need uint64) {
-	account, _ := s.config.Ledger.State().Account(s.rules.Sender)
+func (s *Settlement) noteLowFunds(need uint64) {
+	account, _ := s.config.Ledger.State().Account(s.settlerConfig.Sender)
 	since := s.now()
-	if s.poor != nil {
-		since = s.poor.Since
+	if s.shortfall != nil {
+		since = s.shortfall.Since
 	}
-	s.poor = &Poverty{Needed: need, Balance: account.GetBalance(), Since: since}
-	if s.loud("money") {
-		s.config.Logger.Warn("settlement waits for money", "balance", s.poor.Balance, "needed", need)
+	s.shortfall = &Poverty{Needed: need, Balance: account.GetBalance(), Since: since}
+	if s.shouldLog("money") {
+		s.config.Logger.Warn("settlement waits for money", "balance", s.shortfall.Balance, "needed", need)
 	}
 }
 
 // submit signs one transaction and hands it to the node. It returns false if the node takes none now.
-func (s *Settlement) submit(ctx context.Context, t *trip) bool {
+func (s *Settlement) submit(ctx context.Context, t *inFlightTx) bool {
 	if ctx.Err() != nil {
 		return false
 	}
-	ctx, cancel := context.WithTimeout(ctx, submitTime)
+	ctx, cancel := context.WithTimeout(ctx, submitTimeout)
 	defer cancel()
-	end := s.pace.work()
+	end := s.pace.startWork()
 	encoded, err := proto.Marshal(seal.SignTransaction(t.body, s.key()))
 	if err == nil {
 		_, err = s.config.Ledger.Submit(ctx, encoded)
@@ -238,42 +238,42 @@ func (s *Settlement) submit(ctx context.Context, t *trip) bool {
 	defer s.mu.Unlock()
 	switch {
 	case err == nil:
-		if t.sent++; t.sent > 1 {
+		if t.submissions++; t.submissions > 1 {
 			s.resubmits++
 		}
-		t.next = s.now().Add(s.config.Resubmit << min(t.sent-1, 3))
+		t.next = s.now().Add(s.config.Resubmit << min(t.submissions-1, 3))
 		s.retry.succeeded()
-		s.trouble = nil
+		s.lastErr = nil
 		return true
-	case broken(err) && s.mend(t):
+	case isInvalid(err) && s.dropInvalid(t):
 		return true
 	}
-	s.trouble = err
+	s.lastErr = err
 	s.retry.failed(s.now())
 	t.next = s.now().Add(s.config.Resubmit) // others first: it may be about this one
-	if s.loud("submit") {
+	if s.shouldLog("submit") {
 		s.config.Logger.Warn("the node takes no transaction of the settlement", "error", err)
 	}
 	return false
 }
 
 // broken reports whether an error says that some deed of a transaction cannot be done.
-func broken(err error) bool {
+func isInvalid(err error) bool {
 	return errors.Is(err, ledger.ErrEvidence) || errors.Is(err, ledger.ErrMalformed) || errors.Is(err, ledger.ErrTooLarge)
 }
 
 // mend takes a transaction off the road that no block can hold, without the deeds that are to blame. It returns false if
 // none was found to be. It must be called with the lock held.
-func (s *Settlement) mend(t *trip) bool {
-	i := s.find(t.id[:])
+func (s *Settlement) dropInvalid(t *inFlightTx) bool {
+	i := s.findInFlight(t.id[:])
 	if i < 0 {
 		return true // a block was heard meanwhile
 	}
-	refused := s.book.Broken(t.body)
-	s.road = append(s.road[:i], s.road[i+1:]...)
+	refused := s.settler.Broken(t.body)
+	s.inFlight = append(s.inFlight[:i], s.inFlight[i+1:]...)
 	s.dirty = true
-	s.refused(refused)
-	s.look()
+	s.recordRefusals(refused)
+	s.updateQueueState()
 	return len(refused) > 0
 }
 
@@ -282,15 +282,15 @@ func (s *Settlement) sleepFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	now := s.now()
-	soonest := now.Add(idle)
+	soonest := now.Add(maxSleep)
 	at := func(t time.Time) {
 		if t.Before(soonest) {
 			soonest = t
 		}
 	}
-	_, waiting, sent := s.book.Open()
+	_, waiting, sent := s.settler.Open()
 	if waiting > 0 && sent < settle.MaxSent {
-		at(s.ripe())
+		at(s.sealTime())
 	}
 	if s.dirty {
 		at(s.stored.at.Add(s.config.SaveEvery))
@@ -298,14 +298,14 @@ func (s *Settlement) sleepFor() time.Duration {
 	if s.config.Checkpoint != nil {
 		at(s.anchor.next)
 	}
-	for _, t := range s.road {
+	for _, t := range s.inFlight {
 		at(t.next)
 	}
 	if soonest.Before(s.retry.at) {
 		soonest = s.retry.at
 	}
 	if wait := soonest.Sub(now); wait > 0 {
-		return max(wait, grain)
+		return max(wait, minSleep)
 	}
-	return lull // something is due that cannot be done yet: a block or money will come
+	return blockedSleep // something is due that cannot be done yet: a block or money will come
 }

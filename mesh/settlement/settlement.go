@@ -21,43 +21,43 @@ const maxWaiting = 2048
 
 // Settlement pays for what the log has verified. It is a projection: a runner feeds it, and Run does the rest.
 type Settlement struct {
-	config Config
-	rules  settle.Config
-	shelf  shelf
-	pace   *pacer
-	now    func() time.Time
-	blocks Blocks
+	config        Config
+	settlerConfig settle.Config
+	storage       storage
+	pace          *pacer
+	now           func() time.Time
+	blocks        Blocks
 
-	kick    chan struct{} // of capacity 1: the sender has something to look at
-	doubted chan struct{} // of capacity 1: there is a doubt
+	wakeSender  chan struct{} // of capacity 1: the sender has something to look at
+	wakeReferee chan struct{} // of capacity 1: there is a doubt
 
-	storing sync.Mutex // held while the file is written
+	storeMu sync.Mutex // held while the file is written
 
-	mu        sync.Mutex // guards what follows
-	book      *settle.Settler
-	title     title
-	history   bool          // records from before the book may still come
-	memory    horizon       // of the ledger, while they do
-	stale     bool          // the chain has no block from the time of the book yet, and history waits for one
-	dirty     bool          // the file is older than the book
-	stored    storing       // how the last write went
-	road      []*trip       // transactions that are in no block, in order
-	gap       bool          // blocks were passed over before the next one
-	waits     time.Time     // since when deeds wait; zero: none do
-	room      chan struct{} // closed and replaced when fewer wait
-	retry     backoff       // of what the node did not take
-	anchor    anchoring
-	poor      *Poverty
-	refusal   *Refused
-	heard     time.Duration // how old the last record was when it was heard
-	trouble   error         // the last failure of the node, the disk or a port; nil once that went well
-	failed    error         // it ended for good
-	resubmits uint64
-	quiet     map[string]time.Time // when a matter was last logged
+	mu           sync.Mutex // guards what follows
+	settler      *settle.Settler
+	header       fileHeader
+	inHistory    bool          // records from before the book may still come
+	horizon      horizon       // of the ledger, while they do
+	stale        bool          // the chain has no block from the time of the book yet, and history waits for one
+	dirty        bool          // the file is older than the book
+	stored       storeStats    // how the last write went
+	inFlight     []*inFlightTx // transactions that are in no block, in order
+	gap          bool          // blocks were passed over before the next one
+	waitingSince time.Time     // since when deeds wait; zero: none do
+	hasCapacity  chan struct{} // closed and replaced when fewer wait
+	retry        backoff       // of what the node did not take
+	anchor       anchorState
+	shortfall    *Poverty
+	refusal      *Refused
+	lag          time.Duration // how old the last record was when it was heard
+	lastErr      error         // the last failure of the node, the disk or a port; nil once that went well
+	failed       error         // it ended for good
+	resubmits    uint64
+	lastLogged   map[string]time.Time // when a matter was last logged
 }
 
 // storing is how writing the file went.
-type storing struct {
+type storeStats struct {
 	at    time.Time
 	took  time.Duration
 	bytes int
@@ -71,25 +71,25 @@ func Open(ctx context.Context, c Config) (*Settlement, error) {
 	if err := os.MkdirAll(filepath.Dir(c.File), 0o700); err != nil {
 		return nil, fmt.Errorf("settlement: %w", err)
 	}
-	return open(ctx, c, disk{c.File}, time.Now, threadTime)
+	return open(ctx, c, diskStorage{c.File}, time.Now, threadTime)
 }
 
-func open(ctx context.Context, c Config, shelf shelf, now func() time.Time, spent func() time.Duration) (*Settlement, error) {
+func open(ctx context.Context, c Config, shelf storage, now func() time.Time, spent func() time.Duration) (*Settlement, error) {
 	c = c.withDefaults()
-	rules, err := c.rules()
+	rules, err := c.settlerConfig()
 	if err != nil {
 		return nil, err
 	}
 	s := &Settlement{
-		config: c, rules: rules, shelf: shelf, now: now,
-		pace: newPacer(c.Share*float64(runtime.GOMAXPROCS(0)), now, spent),
-		kick: make(chan struct{}, 1), doubted: make(chan struct{}, 1), room: make(chan struct{}),
-		quiet: map[string]time.Time{},
+		config: c, settlerConfig: rules, storage: shelf, now: now,
+		pace:       newPacer(c.Share*float64(runtime.GOMAXPROCS(0)), now, spent),
+		wakeSender: make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
+		lastLogged: map[string]time.Time{},
 	}
 	s.anchor.next = now() // the log may be a restored one
 	switch b, err := shelf.read(); {
 	case errors.Is(err, os.ErrNotExist):
-		err = s.begin()
+		err = s.createState()
 		if err != nil {
 			return nil, err
 		}
@@ -100,20 +100,20 @@ func open(ctx context.Context, c Config, shelf shelf, now func() time.Time, spen
 			return nil, err
 		}
 	}
-	s.blocks = c.Ledger.Follow(s.book.Height() + 1)
-	signal(s.kick)
-	signal(s.doubted)
+	s.blocks = c.Ledger.Follow(s.settler.Height() + 1)
+	signal(s.wakeSender)
+	signal(s.wakeReferee)
 	return s, nil
 }
 
 // begin makes a new book. It is on disk before anything is heard, so that the log from before it is known for good.
-func (s *Settlement) begin() (err error) {
-	if s.book, err = settle.New(s.rules); err != nil {
+func (s *Settlement) createState() (err error) {
+	if s.settler, err = settle.New(s.settlerConfig); err != nil {
 		return err
 	}
-	s.book.Committed(s.config.Ledger.State().Height(), nil)
-	s.title = title{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.rules.Sender), born: s.now()}
-	s.history, s.dirty = true, true
+	s.settler.Committed(s.config.Ledger.State().Height(), nil)
+	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
+	s.inHistory, s.dirty = true, true
 	s.anchor.next = s.now() // so that a chain on which nothing else happens has a block from after the book
 	if err := s.store(); err != nil {
 		return fmt.Errorf("settlement: %w", err)
@@ -123,46 +123,46 @@ func (s *Settlement) begin() (err error) {
 
 // resume goes on with a stored book.
 func (s *Settlement) resume(ctx context.Context, b []byte) error {
-	t, book, err := decodeFile(b)
+	t, state, err := decodeFile(b)
 	if err != nil {
 		return err
 	}
-	if t.genesis != s.config.Ledger.Genesis() || !bytes.Equal(t.sender[:], s.rules.Sender) {
+	if t.genesis != s.config.Ledger.Genesis() || !bytes.Equal(t.sender[:], s.settlerConfig.Sender) {
 		return fmt.Errorf("%w: of another chain or key", ErrForeign)
 	}
-	if s.book, err = settle.Decode(s.rules, book); err != nil {
+	if s.settler, err = settle.Decode(s.settlerConfig, state); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
-	if err := t.mark.check(ctx, s.config.Log); err != nil {
+	if err := t.logMark.check(ctx, s.config.Log); err != nil {
 		return err
 	}
-	if err := s.remembered(s.config.Ledger.State().Height()); err != nil {
+	if err := s.checkNotForgotten(s.config.Ledger.State().Height()); err != nil {
 		return err
 	}
-	s.title, s.history = t, true
-	for _, body := range s.book.Sent() {
-		trip, err := begin(body)
+	s.header, s.inHistory = t, true
+	for _, body := range s.settler.Sent() {
+		tx, err := newInFlightTx(body)
 		if err != nil {
 			return fmt.Errorf("%w: %w", ErrDamaged, err)
 		}
-		trip.stored = true
-		s.road = append(s.road, trip)
+		tx.stored = true
+		s.inFlight = append(s.inFlight, tx)
 	}
-	s.stored = storing{at: s.now(), bytes: len(b)}
+	s.stored = storeStats{at: s.now(), bytes: len(b)}
 	return nil
 }
 
 // remembered refuses to go on at a height at which the ledger has forgotten what the book may have had paid.
-func (s *Settlement) remembered(height uint64) error {
+func (s *Settlement) checkNotForgotten(height uint64) error {
 	memory := s.config.Ledger.State().Params().GetEvidenceBlocks()
-	if at := s.book.Height(); height > at && height-at > memory {
+	if at := s.settler.Height(); height > at && height-at > memory {
 		return fmt.Errorf("%w: it ends at block %d, the chain is at %d and remembers %d blocks", ErrForgotten, at, height, memory)
 	}
 	return nil
 }
 
 // check looks for the last record heard where it was.
-func (m mark) check(ctx context.Context, log Log) error {
+func (m logMark) check(ctx context.Context, log Log) error {
 	if m.last == 0 {
 		return nil
 	}
@@ -186,16 +186,16 @@ func (s *Settlement) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
 	var all sync.WaitGroup
-	all.Go(func() { s.sending(ctx) })
+	all.Go(func() { s.sendLoop(ctx) })
 	if s.config.Referee != nil {
-		all.Go(func() { s.refereeing(ctx) })
+		all.Go(func() { s.refereeLoop(ctx) })
 	}
-	err := s.following(ctx)
+	err := s.followLoop(ctx)
 	if err != nil {
 		s.mu.Lock()
 		s.failed = err
-		close(s.room) // whoever waits for it is told
-		s.room = make(chan struct{})
+		close(s.hasCapacity) // whoever waits for it is told
+		s.hasCapacity = make(chan struct{})
 		s.mu.Unlock()
 	}
 	stop(err)
@@ -219,34 +219,34 @@ func (s *Settlement) Close() error {
 
 // store writes the book as it is now. What was sealed before may be signed when it returns nil.
 func (s *Settlement) store() error {
-	s.storing.Lock()
-	defer s.storing.Unlock()
-	begin, end := s.now(), s.pace.work()
+	s.storeMu.Lock()
+	defer s.storeMu.Unlock()
+	begin, end := s.now(), s.pace.startWork()
 	s.mu.Lock()
-	book, err := s.book.Encode()
+	state, err := s.settler.Encode()
 	var file []byte
 	if err == nil {
-		file = s.title.encode(book)
+		file = s.header.encode(state)
 	}
-	sealed := len(s.road)
-	inFile := append([]*trip(nil), s.road[:sealed]...)
+	sealed := len(s.inFlight)
+	inFile := append([]*inFlightTx(nil), s.inFlight[:sealed]...)
 	s.dirty = false
 	s.mu.Unlock()
 	if err == nil {
-		err = s.shelf.write(file)
+		err = s.storage.write(file)
 	}
 	end()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err != nil {
-		s.dirty, s.trouble = true, err
+		s.dirty, s.lastErr = true, err
 		s.retry.failed(s.now())
 		return err
 	}
 	for _, t := range inFile {
 		t.stored = true
 	}
-	s.stored = storing{at: s.now(), took: s.now().Sub(begin), bytes: len(file)}
+	s.stored = storeStats{at: s.now(), took: s.now().Sub(begin), bytes: len(file)}
 	return nil
 }
 
@@ -276,12 +276,12 @@ func signal(c chan struct{}) {
 }
 
 // loud reports whether a matter was not logged for a minute. It must be called with the lock held.
-func (s *Settlement) loud(matter string) bool {
+func (s *Settlement) shouldLog(topic string) bool {
 	now := s.now()
-	if last, said := s.quiet[matter]; said && now.Sub(last) < time.Minute {
+	if last, logged := s.lastLogged[topic]; logged && now.Sub(last) < time.Minute {
 		return false
 	}
-	s.quiet[matter] = now
+	s.lastLogged[topic] = now
 	return true
 }
 

@@ -20,7 +20,7 @@ func TestPays(t *testing.T) {
 			sc.job(fmt.Sprint("j", n), quorum, 2, 0)
 		}
 		sc.finish()
-		sc.payments(1)
+		sc.expectPayments(1)
 		poor, _ := sc.chain.State().Account(pub(3))
 		rich, _ := sc.chain.State().Account(pub(2))
 		if poor.Balance != 5*1_960 || rich.Balance <= 5*3_900 {
@@ -42,18 +42,18 @@ func TestRestartAnywhere(t *testing.T) {
 	sc.job("a", quorum, 2, 1)
 	sc.job("b", referee, 3, 1)
 	for range 30 {
-		sc.hear(1)
+		sc.applyLog(1)
 		must(t, sc.s.Close())
 		sc.start()
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 }
 
-func TestSlashesWhatTheRefereeSays(t *testing.T) {
+func TestSlashesOnlyWhenRefereeConfirms(t *testing.T) {
 	answers := map[string]func() ([32]byte, error){
 		"confirmed": func() ([32]byte, error) { return checksum(honest), nil },
-		"denied":    func() ([32]byte, error) { return checksum(lies), nil },
+		"denied":    func() ([32]byte, error) { return checksum(wrongFuel), nil },
 		"failing":   func() ([32]byte, error) { return [32]byte{}, errors.New("no such module") },
 	}
 	var asked []string
@@ -72,13 +72,13 @@ func TestSlashesWhatTheRefereeSays(t *testing.T) {
 	}
 	tries := map[string]int{}
 	for range 20 {
-		if sc.s.inquire(t.Context(), tries) == idleNow {
+		if sc.s.askReferee(t.Context(), tries) == nothingPending {
 			break
 		}
 	}
 	sc.finish()
-	sc.payments(1)
-	if got := sc.chain.slashed; len(got) != 1 || got[who(pub(0), "confirmed")] != 1 {
+	sc.expectPayments(1)
+	if got := sc.chain.slashed; len(got) != 1 || got[paymentKey(pub(0), "confirmed")] != 1 {
 		t.Errorf("slashed %v", got)
 	}
 	if fmt.Sprint(asked) != "[failing failing failing confirmed denied]" || sc.s.Status().Doubts != 0 || len(tries) != 0 {
@@ -94,7 +94,7 @@ func TestRefereeWithoutBudget(t *testing.T) {
 	sc.finish()
 	tries := map[string]int{}
 	for range 20 {
-		if sc.s.inquire(t.Context(), tries) != unanswered {
+		if sc.s.askReferee(t.Context(), tries) != retryLater {
 			t.Fatal("answered")
 		}
 	}
@@ -107,15 +107,15 @@ func TestQuorumSlashes(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, func(p *ledgerv1.Params) { p.SlashOnQuorum = true })
 	sc.job("j", quorum, 4, 1)
 	sc.finish()
-	if sc.chain.slashed[who(pub(0), "j")] != 1 || sc.s.Status().Doubts != 0 {
+	if sc.chain.slashed[paymentKey(pub(0), "j")] != 1 || sc.s.Status().Doubts != 0 {
 		t.Errorf("slashed %v", sc.chain.slashed)
 	}
 }
 
-func TestDeadLettersComeBack(t *testing.T) {
+func TestDeadLetterEscrowIsRefunded(t *testing.T) {
 	sc := newScene(t, 10_000_000, func(c *Config) { c.Ahead = true }, nil)
 	sc.write("job-d", submitted("d"))
-	sc.hear(99)
+	sc.applyLog(99)
 	sc.step()
 	if sc.chain.State().Escrow(pub(0), "d") == nil {
 		t.Fatal("nothing is locked ahead")
@@ -137,10 +137,10 @@ func TestNoMoney(t *testing.T) {
 			sc.job(fmt.Sprint("j", n), quorum, 2, 0)
 		}
 		for range 40 {
-			sc.hear(99)
+			sc.applyLog(99)
 			sc.step()
 		}
-		sc.payments(0)
+		sc.expectPayments(0)
 		st := sc.s.Status()
 		if st.Poor == nil || st.Poor.Needed == 0 || st.Refused != 0 {
 			t.Fatalf("ahead %t: %+v", ahead, st)
@@ -148,9 +148,9 @@ func TestNoMoney(t *testing.T) {
 		if n := sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE]; n > 5 {
 			t.Errorf("ahead %t: %d transactions failed for want of money", ahead, n)
 		}
-		sc.give(0, 9_000_000)
+		sc.fund(0, 9_000_000)
 		sc.finish()
-		sc.payments(1)
+		sc.expectPayments(1)
 		if sc.s.Status().Poor != nil {
 			t.Errorf("ahead %t: still poor", ahead)
 		}
@@ -158,13 +158,13 @@ func TestNoMoney(t *testing.T) {
 }
 
 // TestMoneyIsCounted holds that what is on its way is counted: no transaction fails although the money is short.
-func TestMoneyIsCounted(t *testing.T) {
+func TestInFlightFundsAreReserved(t *testing.T) {
 	sc := newScene(t, 1_200_000, nil, nil) // for some 150 of 400 jobs at once; what is not used comes back
 	for n := range 200 {
 		sc.job(fmt.Sprint("j", n), quorum, 2, 0)
 	}
-	sc.hear(1 << 20)
-	sc.pass()
+	sc.applyLog(1 << 20)
+	sc.sendOnce()
 	if st := sc.s.Status(); st.Sent != 7 || len(sc.chain.pool) >= 7 {
 		t.Fatalf("%d sealed, %d submitted", st.Sent, len(sc.chain.pool))
 	}
@@ -174,25 +174,25 @@ func TestMoneyIsCounted(t *testing.T) {
 	if n := sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE]; n > 0 {
 		t.Errorf("%d transactions failed for want of money", n)
 	}
-	sc.give(0, 9_000_000)
+	sc.fund(0, 9_000_000)
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 }
 
-func TestLostOnTheWay(t *testing.T) {
+func TestLostTransactionIsResubmitted(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.chain.drop = func(ledger.Hash) bool { return sc.chain.submits <= 3 }
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
-	sc.pass()
+	sc.applyLog(99)
+	sc.sendOnce()
 	for range 60 { // two minutes without a block
-		sc.pass()
+		sc.sendOnce()
 	}
 	if n := sc.chain.submits; n < 4 || n > 7 {
 		t.Fatalf("submitted %d times in two minutes", n)
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	if sc.s.Status().Resubmits < 3 {
 		t.Errorf("%+v", sc.s.Status())
 	}
@@ -203,19 +203,19 @@ func TestNodeRefuses(t *testing.T) {
 	busy := errors.New("too many transactions wait")
 	sc.chain.deny = busy
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
+	sc.applyLog(99)
 	for range 20 {
-		sc.pass()
+		sc.sendOnce()
 	}
 	if st := sc.s.Status(); !errors.Is(st.Err, busy) || st.Sent != 1 {
 		t.Fatalf("%+v", st)
 	}
 	sc.chain.deny = nil
 	for range 30 {
-		sc.pass()
+		sc.sendOnce()
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	if st := sc.s.Status(); st.Err != nil {
 		t.Errorf("%+v", st)
 	}
@@ -236,9 +236,9 @@ func TestBadAttestation(t *testing.T) {
 	}
 	sc.write("job-bad", verdict)
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	st := sc.s.Status()
-	if sc.chain.paid[who(pub(0), "bad")] != 0 || st.Refused != 1 || st.LastRefusal == nil || st.LastRefusal.Job != "bad" ||
+	if sc.chain.paid[paymentKey(pub(0), "bad")] != 0 || st.Refused != 1 || st.LastRefusal == nil || st.LastRefusal.Job != "bad" ||
 		st.LastRefusal.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE {
 		t.Errorf("%v, %+v, %+v", sc.chain.paid, st, st.LastRefusal)
 	}
@@ -247,13 +247,13 @@ func TestBadAttestation(t *testing.T) {
 func TestStaleBlocks(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
-	sc.pass()
-	before := sc.shelf.file // its transaction is on its way
+	sc.applyLog(99)
+	sc.sendOnce()
+	before := sc.storage.file // its transaction is on its way
 	sc.chain.block()
 	sc.follow()
 	for _, b := range sc.chain.blocks { // heard twice
-		sc.s.block(b)
+		sc.s.applyBlock(b)
 	}
 	if st := sc.s.Status(); st.Paid != 1 || st.Sent != 0 {
 		t.Fatalf("%+v", st)
@@ -261,22 +261,22 @@ func TestStaleBlocks(t *testing.T) {
 	for range 3 {
 		sc.chain.block()
 	}
-	sc.shelf.file = before // a restart with a book that is older than the blocks
+	sc.storage.file = before // a restart with a book that is older than the blocks
 	sc.start()
 	sc.follow()
 	if st := sc.s.Status(); st.Paid != 1 || st.Sent != 0 || st.Height != sc.chain.State().Height() {
 		t.Fatalf("%+v", st)
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 }
 
 // TestSkippedBlocks has the block with the payment be one that a snapshot left out.
 func TestSkippedBlocks(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
-	sc.pass()
+	sc.applyLog(99)
+	sc.sendOnce()
 	again := sc.chain.pool
 	for range 5 {
 		sc.chain.block()
@@ -284,12 +284,12 @@ func TestSkippedBlocks(t *testing.T) {
 	sc.chain.low = sc.chain.State().Height()
 	sc.chain.blocks[sc.chain.low-1].Receipts = nil
 	sc.follow()
-	if st := sc.s.Status(); st.Paid != 0 || st.Sent != 0 || st.Waiting != 1 || st.Height != 5 || len(sc.s.road) != 0 {
-		t.Fatalf("%+v, %d on the road", st, len(sc.s.road))
+	if st := sc.s.Status(); st.Paid != 0 || st.Sent != 0 || st.Waiting != 1 || st.Height != 5 || len(sc.s.inFlight) != 0 {
+		t.Fatalf("%+v, %d on the road", st, len(sc.s.inFlight))
 	}
 	sc.chain.pool = again // somebody repeats it: no news
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	if st := sc.s.Status(); st.Paid != 1 || st.Refused != 0 || sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED] != 1 {
 		t.Errorf("%+v, %v", st, sc.chain.codes)
 	}
@@ -299,8 +299,8 @@ func TestSkippedBlocks(t *testing.T) {
 func TestSnapshotBlock(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
-	sc.pass()
+	sc.applyLog(99)
+	sc.sendOnce()
 	sc.chain.block()
 	sc.chain.blocks[0].Receipts = nil
 	sc.chain.blocks[0].Block.Block.Transactions = [][]byte{{1}}
@@ -309,7 +309,7 @@ func TestSnapshotBlock(t *testing.T) {
 		t.Fatalf("%+v", st)
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 }
 
 func TestForgotten(t *testing.T) {
@@ -320,39 +320,39 @@ func TestForgotten(t *testing.T) {
 	for range 31 {
 		sc.chain.block()
 	}
-	if _, err := open(t.Context(), sc.conf, sc.shelf, sc.now, nil); !errors.Is(err, ErrForgotten) {
+	if _, err := open(t.Context(), sc.conf, sc.storage, sc.now, nil); !errors.Is(err, ErrForgotten) {
 		t.Fatalf("%v", err)
 	}
 	sc.chain.low = sc.chain.State().Height()
 	if err := sc.tryFollow(); !errors.Is(err, ErrForgotten) {
 		t.Fatalf("going on behind a snapshot: %v", err)
 	}
-	sc.shelf.file, sc.clock = nil, time.Now() // the operator removed it
+	sc.storage.file, sc.clock = nil, time.Now() // the operator removed it
 	sc.start()
 	sc.job("new", quorum, 2, 0)
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	if n := sc.s.Status().Passed; n != 6 {
 		t.Errorf("%d records were passed over", n)
 	}
-	if sc.chain.paid[who(pub(0), "j")] != 1 {
-		t.Errorf("what the ledger had forgotten was paid %d times", sc.chain.paid[who(pub(0), "j")])
+	if sc.chain.paid[paymentKey(pub(0), "j")] != 1 {
+		t.Errorf("what the ledger had forgotten was paid %d times", sc.chain.paid[paymentKey(pub(0), "j")])
 	}
 }
 
 // TestNewBook holds that a lost book pays nothing twice while the ledger remembers, and all that was not paid.
-func TestNewBook(t *testing.T) {
+func TestLostStateFilePaysEachJobOnce(t *testing.T) {
 	sc := newScene(t, 10_000_000, func(c *Config) { c.Ahead = true }, nil)
 	sc.job("paid", quorum, 2, 0)
 	sc.finish()
 	sc.job("unpaid", quorum, 2, 0)
-	sc.shelf.file = nil
+	sc.storage.file = nil
 	sc.start()
 	if sc.s.Position() != 0 {
 		t.Fatalf("begins at %d", sc.s.Position())
 	}
 	sc.finish()
-	sc.payments(1)
+	sc.expectPayments(1)
 	if st := sc.s.Status(); st.Passed != 0 || st.Paid != 2 || st.Refused != 0 || sc.chain.State().Supply().Escrows != 0 {
 		t.Errorf("%+v, %d locked", st, sc.chain.State().Supply().Escrows)
 	}
@@ -361,9 +361,9 @@ func TestNewBook(t *testing.T) {
 func TestSince(t *testing.T) {
 	sc := newScene(t, 10_000_000, func(c *Config) { c.Since = time.Now().Add(time.Hour) }, nil)
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
+	sc.applyLog(99)
 	sc.step()
-	sc.payments(0)
+	sc.expectPayments(0)
 	if st := sc.s.Status(); st.Passed != 6 || st.Waiting != 0 {
 		t.Errorf("%+v", st)
 	}
@@ -372,7 +372,7 @@ func TestSince(t *testing.T) {
 func TestReset(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
-	sc.hear(99)
+	sc.applyLog(99)
 	at := sc.s.Position()
 	if err := sc.s.Reset(t.Context()); !errors.Is(err, ErrRebuild) || sc.s.Position() != at {
 		t.Errorf("%v, at %d", err, sc.s.Position())
@@ -383,23 +383,23 @@ func TestTwoOrchestrators(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	conf := sc.conf
 	conf.Key = keys[1]
-	other := &scene{t: t, log: sc.log, chain: sc.chain, shelf: &memory{}, clock: sc.clock, conf: conf}
+	other := &scene{t: t, log: sc.log, chain: sc.chain, storage: &memStorage{}, clock: sc.clock, conf: conf}
 	other.start()
 	for n := range 40 {
 		sc.job(fmt.Sprint("j", n), quorum, 2, 0) // both have decided the same jobs, and both pay
 	}
 	for range 10 {
-		sc.hear(60)
-		other.hear(99)
-		sc.pass()
-		other.pass()
+		sc.applyLog(60)
+		other.applyLog(99)
+		sc.sendOnce()
+		other.sendOnce()
 		sc.chain.block()
 		sc.follow()
 		other.follow()
 	}
-	sc.payments(1)
+	sc.expectPayments(1)
 	for _, j := range sc.jobs {
-		if n := sc.chain.paid[who(pub(1), j)]; n != 1 {
+		if n := sc.chain.paid[paymentKey(pub(1), j)]; n != 1 {
 			t.Fatalf("the other paid %s %d times", j, n)
 		}
 	}
@@ -410,13 +410,13 @@ func TestTwoOrchestrators(t *testing.T) {
 
 func TestConfig(t *testing.T) {
 	good := newScene(t, 1, nil, nil).conf
-	for name, spoil := range map[string]func(*Config){
+	for name, corrupt := range map[string]func(*Config){
 		"no key": func(c *Config) { c.Key = nil }, "no ledger": func(c *Config) { c.Ledger = nil }, "no log": func(c *Config) { c.Log = nil },
 		"no file": func(c *Config) { c.File = "" }, "share": func(c *Config) { c.Share = 1.5 }, "time": func(c *Config) { c.Linger = -1 },
 		"life": func(c *Config) { c.Life = 21 }, "short life": func(c *Config) { c.Life = 1 },
 	} {
 		c := good
-		spoil(&c)
+		corrupt(&c)
 		if c.File != "" {
 			c.File = t.TempDir() + "/book"
 		}

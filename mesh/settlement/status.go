@@ -58,13 +58,13 @@ func (s *Settlement) Status() Status {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	out := Status{
-		Position: s.book.Position(), Height: s.book.Height(), Lag: s.heard, Passed: s.title.passed, Stale: s.stale,
-		Doubts: len(s.book.Doubts(settle.MaxDoubts)), LastRefusal: s.refusal, Poor: s.poor,
-		Anchored: state.Anchor(s.rules.Sender).GetSize(), Unanchored: s.anchor.err,
-		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: s.trouble, Failed: s.failed, Resubmits: s.resubmits,
+		Position: s.settler.Position(), Height: s.settler.Height(), Lag: s.lag, Passed: s.header.skipped, Stale: s.stale,
+		Doubts: len(s.settler.Doubts(settle.MaxDoubts)), LastRefusal: s.refusal, Poor: s.shortfall,
+		Anchored: state.Anchor(s.settlerConfig.Sender).GetSize(), Unanchored: s.anchor.err,
+		Stored: s.stored.at, Bytes: s.stored.bytes, Worked: s.pace.total(), Err: s.lastErr, Failed: s.failed, Resubmits: s.resubmits,
 	}
-	out.Paid, out.Refused, out.Unpaid = s.book.Counts()
-	out.Open, out.Waiting, out.Sent = s.book.Open()
+	out.Paid, out.Refused, out.Unpaid = s.settler.Counts()
+	out.Open, out.Waiting, out.Sent = s.settler.Open()
 	if h := state.Height(); h > out.Height {
 		out.Behind = h - out.Height
 	}

@@ -77,7 +77,7 @@ func genesis(t fatal, balance uint64, change func(*ledgerv1.Params)) []byte {
 }
 
 // toy is a chain in memory that orders what it is told to.
-type toy struct {
+type fakeChain struct {
 	t       fatal
 	genesis ledger.Hash
 	now     func() time.Time
@@ -97,25 +97,25 @@ type toy struct {
 	drop     func(ledger.Hash) bool // lost on the way
 }
 
-func newToy(t fatal, encoded []byte, now func() time.Time) *toy {
+func newFakeChain(t fatal, encoded []byte, now func() time.Time) *fakeChain {
 	t.Helper()
 	state, header, err := ledger.Genesis(encoded)
 	must(t, err)
-	return &toy{
+	return &fakeChain{
 		t: t, genesis: seal.HeaderHash(header), now: now, state: state, changed: make(chan struct{}), low: 1,
 		paid: map[string]int{}, slashed: map[string]int{}, codes: map[ledgerv1.ReceiptCode]int{},
 	}
 }
 
-func (c *toy) State() ledger.State {
+func (c *fakeChain) State() ledger.State {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.state
 }
 
-func (c *toy) Genesis() ledger.Hash { return c.genesis }
+func (c *fakeChain) Genesis() ledger.Hash { return c.genesis }
 
-func (c *toy) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
+func (c *fakeChain) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.deny != nil {
@@ -139,7 +139,7 @@ func (c *toy) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
 }
 
 // block orders what is in the pool.
-func (c *toy) block() {
+func (c *fakeChain) block() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	next, err := c.state.Propose(c.now().UnixMicro(), pub(0), c.pool)
@@ -152,10 +152,10 @@ func (c *toy) block() {
 		body := c.pool[i].Body()
 		for _, a := range body.Actions {
 			if t := a.GetTaskVerified(); t != nil {
-				c.paid[who(body.Sender, t.Decision.Job)]++
+				c.paid[paymentKey(body.Sender, t.Decision.Job)]++
 			}
 			if t := a.GetConsensusMismatch(); t != nil {
-				c.slashed[who(body.Sender, t.Decision.Job)]++
+				c.slashed[paymentKey(body.Sender, t.Decision.Job)]++
 			}
 		}
 	}
@@ -171,16 +171,16 @@ func (c *toy) block() {
 	}
 }
 
-func who(sender []byte, job string) string { return fmt.Sprintf("%x/%s", sender[:4], job) }
+func paymentKey(sender []byte, job string) string { return fmt.Sprintf("%x/%s", sender[:4], job) }
 
-func (c *toy) Follow(from uint64) Blocks { return &toyBlocks{c, from} }
+func (c *fakeChain) Follow(from uint64) Blocks { return &fakeBlocks{c, from} }
 
-type toyBlocks struct {
-	c    *toy
+type fakeBlocks struct {
+	c    *fakeChain
 	next uint64
 }
 
-func (b *toyBlocks) Next(ctx context.Context) (chain.Committed, error) {
+func (b *fakeBlocks) Next(ctx context.Context) (chain.Committed, error) {
 	for {
 		b.c.mu.Lock()
 		changed, n, low := b.c.changed, uint64(len(b.c.blocks)), b.c.low
@@ -203,7 +203,7 @@ func (b *toyBlocks) Next(ctx context.Context) (chain.Committed, error) {
 	}
 }
 
-func (b *toyBlocks) Skip() uint64 {
+func (b *fakeBlocks) Skip() uint64 {
 	b.c.mu.Lock()
 	defer b.c.mu.Unlock()
 	b.next = max(b.next, b.c.low)
@@ -211,21 +211,21 @@ func (b *toyBlocks) Skip() uint64 {
 }
 
 // memory is a shelf that can fail before or after it has written.
-type memory struct {
+type memStorage struct {
 	file   []byte
 	writes int
 	before error // failed and not persisted
 	after  error // failed but persisted
 }
 
-func (m *memory) read() ([]byte, error) {
+func (m *memStorage) read() ([]byte, error) {
 	if m.file == nil {
 		return nil, os.ErrNotExist
 	}
 	return bytes.Clone(m.file), nil
 }
 
-func (m *memory) write(b []byte) error {
+func (m *memStorage) write(b []byte) error {
 	if m.before != nil {
 		return m.before
 	}
@@ -236,21 +236,21 @@ func (m *memory) write(b []byte) error {
 
 // scene is a log, a chain and a settlement between them, worked by hand.
 type scene struct {
-	t     fatal
-	log   *memlog.Log
-	chain *toy
-	shelf *memory
-	s     *Settlement
-	clock time.Time
-	conf  Config
-	jobs  []string // that must be paid
-	cmds  uint64
+	t       fatal
+	log     *memlog.Log
+	chain   *fakeChain
+	storage *memStorage
+	s       *Settlement
+	clock   time.Time
+	conf    Config
+	jobs    []string // that must be paid
+	cmds    uint64
 }
 
 func newScene(t fatal, balance uint64, change func(*Config), params func(*ledgerv1.Params)) *scene {
 	t.Helper()
-	sc := &scene{t: t, log: memlog.New(), shelf: &memory{}, clock: time.Now()}
-	sc.chain = newToy(t, genesis(t, balance, params), sc.now)
+	sc := &scene{t: t, log: memlog.New(), storage: &memStorage{}, clock: time.Now()}
+	sc.chain = newFakeChain(t, genesis(t, balance, params), sc.now)
 	sc.conf = Config{
 		Key: keys[0], Ledger: sc.chain, Log: sc.log, File: "-", Life: 10, Share: 1,
 		Prices: settle.Schedule{PerMegafuel: 1_000, Least: 5}, Logger: quiet,
@@ -268,7 +268,7 @@ func (sc *scene) now() time.Time { return sc.clock }
 func (sc *scene) start() {
 	sc.t.Helper()
 	var err error
-	sc.s, err = open(context.Background(), sc.conf, sc.shelf, sc.now, nil)
+	sc.s, err = open(context.Background(), sc.conf, sc.storage, sc.now, nil)
 	must(sc.t, err)
 }
 
@@ -316,10 +316,10 @@ func checksum(fuel uint64) [32]byte {
 }
 
 const (
-	quorum  = eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
-	referee = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
-	honest  = 2_000_000 // fuel
-	lies    = 1_000_000
+	quorum    = eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
+	referee   = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
+	honest    = 2_000_000 // fuel
+	wrongFuel = 1_000_000
 )
 
 // job writes a whole job with so many honest workers and liars.
@@ -335,7 +335,7 @@ func (sc *scene) job(id string, basis eventv1.VerdictBasis, good, bad int) {
 			verdict.Agreeing = append(verdict.Agreeing, n)
 		} else {
 			verdict.Contradicted = append(verdict.Contradicted, n)
-			fuel = lies
+			fuel = wrongFuel
 		}
 		sc.write(actors.SlotAddress(id, n).Stream(), worked(id, n, int(n)+2, fuel)...)
 	}
@@ -344,7 +344,7 @@ func (sc *scene) job(id string, basis eventv1.VerdictBasis, good, bad int) {
 }
 
 // hear applies at most n records of the log.
-func (sc *scene) hear(n int) {
+func (sc *scene) applyLog(n int) {
 	sc.t.Helper()
 	must(sc.t, sc.apply(n))
 }
@@ -364,9 +364,9 @@ func (sc *scene) apply(n int) error {
 }
 
 // pass lets time go by and the sender look.
-func (sc *scene) pass() {
+func (sc *scene) sendOnce() {
 	sc.clock = sc.clock.Add(2 * time.Second)
-	sc.s.pass(context.Background())
+	sc.s.sendOnce(context.Background())
 }
 
 // follow hears the blocks that are there.
@@ -379,24 +379,24 @@ func (sc *scene) tryFollow() error {
 	for {
 		ctx, end := context.WithCancel(context.Background())
 		end()
-		if next := sc.s.blocks.(*toyBlocks).next; next > sc.chain.State().Height() {
+		if next := sc.s.blocks.(*fakeBlocks).next; next > sc.chain.State().Height() {
 			return nil
 		}
 		b, err := sc.s.blocks.Next(ctx)
 		if errors.Is(err, chain.ErrPruned) {
-			if err := sc.s.skip(); err != nil {
+			if err := sc.s.skipPruned(); err != nil {
 				return err
 			}
 			continue
 		}
 		must(sc.t, err)
-		sc.s.block(b)
+		sc.s.applyBlock(b)
 	}
 }
 
 func (sc *scene) step() {
 	sc.t.Helper()
-	sc.pass()
+	sc.sendOnce()
 	sc.chain.block()
 	sc.follow()
 }
@@ -405,7 +405,7 @@ func (sc *scene) step() {
 func (sc *scene) finish() {
 	sc.t.Helper()
 	for range 300 {
-		sc.hear(1 << 20)
+		sc.applyLog(1 << 20)
 		sc.step()
 		if st := sc.s.Status(); st.Waiting+st.Sent == 0 {
 			return
@@ -416,17 +416,17 @@ func (sc *scene) finish() {
 }
 
 // payments checks that each job was paid so often.
-func (sc *scene) payments(want int) {
+func (sc *scene) expectPayments(want int) {
 	sc.t.Helper()
 	for _, j := range sc.jobs {
-		if got := sc.chain.paid[who(pub(0), j)]; got != want {
+		if got := sc.chain.paid[paymentKey(pub(0), j)]; got != want {
 			sc.t.Fatalf("job %s was paid %d times, want %d", j, got, want)
 		}
 	}
 }
 
 // give makes a transfer of the rich client wait for the next block.
-func (sc *scene) give(to int, amount uint64) {
+func (sc *scene) fund(to int, amount uint64) {
 	sc.t.Helper()
 	tx := ledger.Sign(&ledgerv1.Transaction{
 		ChainId: chainID, Sender: pub(20), Salt: make([]byte, 16), ValidUntil: sc.chain.State().Height() + 1,
