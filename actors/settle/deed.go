@@ -16,7 +16,8 @@ import (
 
 func (s *Settler) queue(d *ledgerv1.Deed) { s.state.Queue = append(s.state.Queue, d) }
 
-// cover is what must be locked to pay some replicas, whatever stake they have.
+// escrowAmount returns an escrow large enough to pay the given number of replicas at the maximum
+// stake bonus.
 func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 	n := uint64(max(replicas, 1))
 	each := ledger.MaxSupply / n
@@ -27,7 +28,8 @@ func (s *Settler) escrowAmount(price uint64, replicas int) uint64 {
 	return max(each*n, 1)
 }
 
-// verified orders what follows from a verdict: payment of those who agreed, punishment of those who did not.
+// onVerdict queues the operations for a verdict: a payment to the agreeing workers and possibly a
+// slash of the contradicted ones.
 func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	if f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && f.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
 		s.markUnpaid(j)
@@ -52,8 +54,9 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 	}
 }
 
-// wrong takes back what a verdict led to that turned out to be wrong, as far as it has not left. What is in a block stays:
-// nothing there shows the ledger that those who were paid lied.
+// onCorrection cancels the payment and slash for a verdict that was later corrected, if they are
+// not yet in a transaction. Operations that were sent stand, because the ledger has no evidence
+// that the paid workers were wrong.
 func (s *Settler) onCorrection(job string) {
 	of := func(d *ledgerv1.Deed) bool {
 		return d.Job == job && (d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_SLASH)
@@ -70,13 +73,13 @@ func (s *Settler) onCorrection(job string) {
 	}
 }
 
-// unpaid counts a verdict for which nobody can be paid on the ledger, and frees what was locked for it.
+// markUnpaid counts a verdict that the ledger cannot pay and requests a refund of its escrow.
 func (s *Settler) markUnpaid(j *ledgerv1.PendingJob) {
 	s.state.Unpaid++
 	s.requestRefund(j, eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM)
 }
 
-// contradicted is the slash that a verdict leads to; nil if it leads to none.
+// slashFor returns the slash operation for a verdict, or nil if no worker can be slashed.
 func slashFor(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, paid *ledgerv1.Decision) *ledgerv1.Deed {
 	d := proto.CloneOf(paid)
 	d.Contradicted = attestedResults(j, f.Contradicted, func(sum [32]byte) bool { return !bytes.Equal(sum[:], f.Checksum) })
@@ -84,12 +87,13 @@ func slashFor(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, paid *ledgerv1.De
 		return slices.ContainsFunc(d.Agreeing, func(a *ledgerv1.Result) bool { return bytes.Equal(a.Worker, r.Worker) })
 	})
 	if len(d.Contradicted) == 0 || len(d.Agreeing)-largestGroup(d.Contradicted) < 2 {
-		return nil // the ledger punishes nobody for less
+		return nil // The ledger requires a margin of two workers.
 	}
 	return &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_SLASH, Job: j.Id, Round: j.Round, Decision: d}
 }
 
-// punish sends a slash once the job is paid for, or has it wait for the referee.
+// scheduleSlash queues a slash to be sent after the job's payment, or holds it until the referee
+// confirms the verdict.
 func (s *Settler) scheduleSlash(slash *ledgerv1.Deed) {
 	if !slash.Decision.Referee && !s.config.SlashOnQuorum {
 		if len(s.state.Doubts) >= MaxDoubts {
@@ -105,7 +109,7 @@ func (s *Settler) scheduleSlash(slash *ledgerv1.Deed) {
 	s.queue(slash)
 }
 
-// paying is the payment for a job that is not yet in a block; nil if there is none.
+// pendingPayment returns the job's payment if it is not yet in a block, or nil.
 func (s *Settler) pendingPayment(job string) *ledgerv1.Deed {
 	is := func(d *ledgerv1.Deed) bool { return d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Job == job }
 	for _, ops := range s.pendingOperations() {
@@ -116,7 +120,7 @@ func (s *Settler) pendingPayment(job string) *ledgerv1.Deed {
 	return nil
 }
 
-// locking reports whether the escrow of a job is not yet in a block.
+// escrowPending reports whether the job has an escrow operation that is not yet in a block.
 func (s *Settler) escrowPending(job string) bool {
 	return slices.ContainsFunc(s.pendingOperations(), func(ops []*ledgerv1.Deed) bool {
 		return slices.ContainsFunc(ops, func(d *ledgerv1.Deed) bool {
@@ -125,7 +129,8 @@ func (s *Settler) escrowPending(job string) bool {
 	})
 }
 
-// waiting are all deeds that are in no block, the youngest first.
+// pendingOperations returns the operations that are not yet in a block: first the queue, then each
+// in-flight transaction, newest first.
 func (s *Settler) pendingOperations() [][]*ledgerv1.Deed {
 	all := [][]*ledgerv1.Deed{s.state.Queue}
 	for _, t := range slices.Backward(s.state.Sent) {
@@ -134,7 +139,8 @@ func (s *Settler) pendingOperations() [][]*ledgerv1.Deed {
 	return all
 }
 
-// results are the attested results of some slots, one a worker, as far as their checksum is a fitting one.
+// attestedResults returns the attested results of the given slots whose checksum satisfies fits, at
+// most one per worker and ledger.MaxResults in total.
 func attestedResults(j *ledgerv1.PendingJob, slots []uint32, fits func([32]byte) bool) (out []*ledgerv1.Result) {
 	workers := map[string]bool{}
 	for _, n := range slots {
@@ -152,7 +158,7 @@ func attestedResults(j *ledgerv1.PendingJob, slots []uint32, fits func([32]byte)
 	return out
 }
 
-// largest is how many results agree at most.
+// largestGroup returns the size of the largest group of results with the same checksum.
 func largestGroup(all []*ledgerv1.Result) (most int) {
 	groups := map[[32]byte]int{}
 	for _, r := range all {
@@ -163,13 +169,14 @@ func largestGroup(all []*ledgerv1.Result) (most int) {
 	return most
 }
 
-// Doubt is a job whose contradicted workers are punished once the orchestrator itself has computed it.
+// Doubt is a slash that awaits confirmation. The job's contradicted workers are slashed only after
+// the referee has recomputed the job.
 type Doubt struct {
 	Job      string
-	Checksum [32]byte // that the verdict named
+	Checksum [32]byte // checksum of the verdict
 }
 
-// Doubts are what waits for Confirm, the oldest first, at most n.
+// Doubts returns up to n slashes that await Confirm, oldest first.
 func (s *Settler) Doubts(n int) []Doubt {
 	out := make([]Doubt, 0, min(n, len(s.state.Doubts)))
 	for _, d := range s.state.Doubts[:min(n, len(s.state.Doubts))] {
@@ -178,7 +185,8 @@ func (s *Settler) Doubts(n int) []Doubt {
 	return out
 }
 
-// Confirm says what the referee found. Only if it is what the verdict named somebody is punished.
+// Confirm reports the referee's checksum for a job. The pending slash is sent if the checksum
+// matches the verdict, and dropped otherwise.
 func (s *Settler) Confirm(job string, checksum [32]byte) {
 	for i, d := range s.state.Doubts {
 		if d.Job != job {
@@ -193,14 +201,15 @@ func (s *Settler) Confirm(job string, checksum [32]byte) {
 	}
 }
 
-// Anchor has a signed checkpoint of the log anchored with the next transaction. Of several the last one counts.
+// Anchor schedules a signed log checkpoint for the next Seal. It replaces any checkpoint that has
+// not been sealed yet, and ignores one larger than ledger.MaxNoteBytes.
 func (s *Settler) Anchor(checkpoint []byte) {
 	if len(checkpoint) <= ledger.MaxNoteBytes {
 		s.state.Checkpoint = checkpoint
 	}
 }
 
-// actions are what a deed puts into a transaction.
+// actions returns the ledger actions that carry out an operation.
 func actions(d *ledgerv1.Deed) []*ledgerv1.Action {
 	lock := &ledgerv1.Action{Kind: &ledgerv1.Action_JobEscrow{JobEscrow: &ledgerv1.JobEscrow{Job: d.Job, Amount: d.Escrow}}}
 	switch d.Kind {

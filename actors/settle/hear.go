@@ -15,13 +15,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Types are the facts that Hear wants. It passes over all others.
+// Types lists the event types that Hear uses. It ignores all others.
 var Types = []string{
 	"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled",
 	"AssignmentDispatched", "ResultReturned",
 }
 
-// Hear takes in a fact of the log. What it has heard before, by its position, it passes over.
+// Hear applies the fact at a log position. It ignores positions that it has already processed.
 func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	if uint64(at) <= s.state.Position {
 		return
@@ -38,7 +38,7 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 }
 
-// Skip says that the log holds nothing more of interest up to a position.
+// Skip advances the log position to to, when the records up to there need no processing.
 func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
 
 func (s *Settler) applyJobFact(id string, fact events.Fact) {
@@ -47,7 +47,7 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 		return
 	}
 	j := s.jobs[id]
-	if j == nil { // it pays nothing, or it was settled
+	if j == nil { // The job is not payable or is already decided.
 		if events.Corrects(fact) {
 			s.onCorrection(id)
 		}
@@ -67,7 +67,7 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	}
 }
 
-// submitted opens the book of a job that pays: stress and lite_test do not.
+// onSubmitted starts tracking a job if it is payable. Stress and lite_test jobs are not.
 func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	pays := spec.GetKind() == eventv1.JobKind_JOB_KIND_UNSPECIFIED || spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD
@@ -86,7 +86,7 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	}
 }
 
-// giveBack asks for an escrow back, once.
+// requestRefund queues a refund of the job's escrow, at most once.
 func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterReason) {
 	if !j.Escrowed {
 		return
@@ -95,7 +95,7 @@ func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterRe
 	s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_REFUND, Job: j.Id, Round: j.Round, Reason: max(why, 1)})
 }
 
-// hearSlot keeps what the worker of a slot has signed.
+// applySlotFact records the parts of the statement that a slot's worker signs, and the signature.
 func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
@@ -112,7 +112,7 @@ func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 	}
 }
 
-// put replaces what is known of a slot. Slots are few and in order.
+// putSlot inserts or replaces a slot in j.Slots, a short slice sorted by slot number.
 func putSlot(j *ledgerv1.PendingJob, slot *ledgerv1.PendingSlot) {
 	i, found := slices.BinarySearchFunc(j.Slots, slot.Result.Slot, bySlot)
 	if found {
@@ -131,7 +131,7 @@ func findSlot(j *ledgerv1.PendingJob, n uint32) *ledgerv1.PendingSlot {
 
 func bySlot(s *ledgerv1.PendingSlot, n uint32) int { return cmp.Compare(s.GetResult().GetSlot(), n) }
 
-// sorted are the open jobs by id.
+// sortedJobs returns the open jobs sorted by ID.
 func (s *Settler) sortedJobs() []*ledgerv1.PendingJob {
 	ids := slices.Sorted(maps.Keys(s.jobs))
 	out := make([]*ledgerv1.PendingJob, len(ids))

@@ -13,11 +13,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// room is what a transaction has for actions: what else it holds, and its signature, take less than the rest.
+// maxActionBytes is the size budget for a transaction's actions. The remaining 1 KiB covers the
+// other fields and the signature.
 const maxActionBytes = ledger.MaxTransactionBytes - 1<<10
 
-// Seal makes transactions of what waits, as many as may be on their way at once, and returns the bodies of the new ones.
-// They MUST be stored with Encode before one of them is signed (seal.SignTransaction) and submitted.
+// Seal batches queued operations into transactions, until MaxSent are in flight, and returns the
+// bodies of the new ones. The caller MUST store the result of Encode before it signs
+// (seal.SignTransaction) and submits any of them.
 func (s *Settler) Seal() [][]byte {
 	if s.state.Checkpoint != nil {
 		s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_ANCHOR, Checkpoint: s.state.Checkpoint})
@@ -33,7 +35,7 @@ func (s *Settler) Seal() [][]byte {
 		body, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.Transaction{
 			ChainId: s.config.Chain, Sender: s.config.Sender, Salt: s.salt(ops), ValidUntil: until, Actions: acts,
 		})
-		if err != nil { // a text that is not UTF-8: no block could hold it
+		if err != nil { // A string is not valid UTF-8, so no block could hold the transaction.
 			s.state.Refused += uint64(len(ops))
 			continue
 		}
@@ -43,7 +45,7 @@ func (s *Settler) Seal() [][]byte {
 	return bodies
 }
 
-// Sent are the bodies of all transactions on their way.
+// Sent returns the bodies of all in-flight transactions.
 func (s *Settler) Sent() [][]byte {
 	out := make([][]byte, len(s.state.Sent))
 	for i, t := range s.state.Sent {
@@ -52,14 +54,15 @@ func (s *Settler) Sent() [][]byte {
 	return out
 }
 
-// until is the last height of a new transaction: the end of the next half life. Steps make it likely that one that is
-// made again after a crash is the same one.
+// validUntil returns the expiry height for a new transaction. It advances in steps of half of
+// Config.Life, so that a transaction rebuilt after a crash is likely to be identical to the
+// original.
 func (s *Settler) validUntil() uint64 {
 	half := s.config.Life / 2
 	return (s.state.Height/half + 2) * half
 }
 
-// next takes deeds out of the queue that fit into one transaction.
+// nextBatch removes from the queue as many ready operations as fit into one transaction.
 func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	size, full := 0, false
 	s.state.Queue = slices.DeleteFunc(s.state.Queue, func(d *ledgerv1.Deed) bool {
@@ -81,7 +84,8 @@ func (s *Settler) nextBatch() (ops []*ledgerv1.Deed, acts []*ledgerv1.Action) {
 	return ops, acts
 }
 
-// salt names what a transaction does, so that the same deeds make the same transaction.
+// salt derives a transaction's salt from its operations, so that the same operations produce the
+// same transaction.
 func (s *Settler) salt(ops []*ledgerv1.Deed) []byte {
 	h := sha256.New()
 	h.Write([]byte("shardy/salt/v1\x00"))
@@ -101,7 +105,7 @@ func (s *Settler) salt(ops []*ledgerv1.Deed) []byte {
 	return h.Sum(nil)[:16]
 }
 
-// Refusal is a deed that the ledger will never do.
+// Refusal describes an operation that the ledger has rejected permanently.
 type Refusal struct {
 	Kind   ledgerv1.DeedKind
 	Job    string
@@ -109,9 +113,10 @@ type Refusal struct {
 	Detail string
 }
 
-// Committed takes in the receipts of a block. Blocks MUST be heard in order; one that was heard before changes nothing,
-// and of one that is left out (the node began anew with a snapshot) it is found out later what it did: the ledger refuses
-// what was done. It returns what has failed for good.
+// Committed applies the receipts of a block and returns the operations that failed permanently.
+// Blocks MUST be passed in order; a repeated block is ignored. Blocks may be skipped, for example
+// when the node restores a snapshot. The affected operations are then sent again, and the ledger
+// rejects those that it has already executed.
 func (s *Settler) Committed(height uint64, receipts []*ledgerv1.Receipt) []Refusal {
 	if height <= s.state.Height {
 		return nil
@@ -134,18 +139,19 @@ func (s *Settler) Committed(height uint64, receipts []*ledgerv1.Receipt) []Refus
 	return refused
 }
 
-// Unheard says that receipts up to the present height were not heard, and which transactions the ledger has executed. What
-// those of ours did is found out by sending their deeds anew: the ledger refuses what was done.
+// Unheard tells the Settler that it has missed receipts up to the current height. executed reports
+// whether the ledger has executed a transaction. The outcome of such a transaction is unknown, so
+// its operations are queued again; the ledger rejects those that already succeeded.
 func (s *Settler) Unheard(executed func(ledger.Hash) bool) {
 	s.requeueSent(func(t *ledgerv1.SentDeeds) bool { return executed(seal.TransactionID(t.Body)) })
 }
 
-// expire makes those transactions wait anew that no further block can hold.
+// expire requeues the operations of transactions that have expired.
 func (s *Settler) expire() {
 	s.requeueSent(func(t *ledgerv1.SentDeeds) bool { return t.ValidUntil <= s.state.Height })
 }
 
-// takeBack makes the deeds of some transactions wait anew.
+// requeueSent removes the in-flight transactions that which selects and requeues their operations.
 func (s *Settler) requeueSent(which func(*ledgerv1.SentDeeds) bool) {
 	var late []*ledgerv1.Deed
 	s.state.Sent = slices.DeleteFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool {
@@ -158,7 +164,8 @@ func (s *Settler) requeueSent(which func(*ledgerv1.SentDeeds) bool) {
 	s.requeue(late)
 }
 
-// again makes deeds wait before all others. An escrow that is not wanted any more is forgotten: nobody would free it.
+// requeue puts operations at the front of the queue. It drops an escrow that is no longer needed,
+// because no later operation would release it.
 func (s *Settler) requeue(ops []*ledgerv1.Deed) {
 	ops = slices.DeleteFunc(ops, func(d *ledgerv1.Deed) bool {
 		d.Tries++
@@ -168,7 +175,8 @@ func (s *Settler) requeue(ops []*ledgerv1.Deed) {
 	s.state.Queue = append(ops, s.state.Queue...)
 }
 
-// answered says what becomes of the deeds of a transaction. If one of them failed, none was done.
+// applyReceipt completes, requeues or drops each operation of a transaction according to its
+// receipt. Transactions are atomic: if one operation failed, none took effect.
 func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refused []Refusal) {
 	var retries []*ledgerv1.Deed
 	first := uint32(0)
@@ -180,12 +188,13 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 			s.markDone(d)
 			continue
-		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // for a deed or for the fee: all wait
+		// The balance did not cover an operation or the fee, so all operations back off.
+		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
 			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
-				continue // the payment locks what it needs
+				continue // Drop it: the payment will open its own escrow.
 			}
 			if failed && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {
-				s.state.Refused++ // what was locked is too little, and stays so
+				s.state.Refused++ // The existing escrow is too small and cannot grow.
 				refused = append(refused, Refusal{d.Kind, d.Job, r.Code, r.Detail})
 				continue
 			}
@@ -215,16 +224,17 @@ func (s *Settler) markDone(d *ledgerv1.Deed) {
 	}
 }
 
-// fate is what a failed deed comes to.
+// failureOutcome is the way to handle an operation that the ledger rejected.
 type failureOutcome uint8
 
 const (
 	retry    failureOutcome = iota
-	obsolete                // it was done before, or is not needed any more
+	obsolete                // already done, or no longer needed
 	permanent
 )
 
-// judge says what a deed comes to that the ledger has refused.
+// classifyFailure decides how to handle an operation that the ledger rejected with code. It may
+// adjust the operation for a retry or count it as done.
 func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) failureOutcome {
 	const (
 		pay    = ledgerv1.DeedKind_DEED_KIND_PAY
@@ -259,18 +269,19 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 		}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_ALLOWED:
 		if d.Kind == refund {
-			return obsolete // it was asked for
+			return obsolete // The refund was already requested.
 		}
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE:
 		if d.Kind == anchor {
-			return obsolete // it is anchored, or a later one is
+			return obsolete // This checkpoint or a later one is already anchored.
 		}
 	}
 	return permanent
 }
 
-// Broken says that the ledger's Check refuses a transaction of ours. Those of its deeds go whose attestations are not
-// their workers'; the others are sent anew.
+// Broken reports that ledger.Check rejected one of the Settler's transactions. It drops and returns
+// the operations with invalid attestations, or the only operation if there is just one, and
+// requeues the others.
 func (s *Settler) Broken(body []byte) (refused []Refusal) {
 	i := slices.IndexFunc(s.state.Sent, func(t *ledgerv1.SentDeeds) bool { return slices.Equal(t.Body, body) })
 	if i < 0 {
@@ -282,7 +293,7 @@ func (s *Settler) Broken(body []byte) (refused []Refusal) {
 	for _, d := range t.Deeds {
 		if len(t.Deeds) == 1 || !attestationsValid(d.Decision) {
 			s.state.Refused++
-			refused = append(refused, Refusal{d.Kind, d.Job, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE, "its form or a signature is wrong"})
+			refused = append(refused, Refusal{d.Kind, d.Job, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE, "the operation is malformed or has an invalid signature"})
 			continue
 		}
 		retries = append(retries, d)
@@ -291,7 +302,7 @@ func (s *Settler) Broken(body []byte) (refused []Refusal) {
 	return refused
 }
 
-// signed reports whether all results of a decision are their workers'.
+// attestationsValid reports whether every result in a decision is signed by its worker.
 func attestationsValid(d *ledgerv1.Decision) bool {
 	return !slices.ContainsFunc(slices.Concat(d.GetAgreeing(), d.GetContradicted()), func(r *ledgerv1.Result) bool {
 		return !proof.Statement{

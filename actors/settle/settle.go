@@ -1,15 +1,22 @@
-// Package settle turns what an orchestrator's log says about jobs into transactions of the ledger: who is paid for which
-// result, who is punished for which, and what is given back.
+// Package settle turns the job events in an orchestrator's log into ledger transactions: escrows,
+// payments, slashes and refunds. Each such operation is a ledgerv1.Deed.
 //
-// It promises that what was decided is paid once: the same facts and blocks from the same checkpoint make the same
-// transactions, a transaction is made anew only when the old one can no longer be executed, and a payment that turns out
-// to have been made counts as made. It computes no verdict, signs nothing and sends nothing; it trusts the attestations
-// in the log, which the door has verified, until the ledger's Check says otherwise.
+// It guarantees that each verdict is paid once. The same facts and blocks, applied to the same
+// checkpoint, produce the same transactions; a transaction is replaced only when the old one can no
+// longer be executed; and a payment that the ledger reports as already made counts as made. The
+// package does not compute verdicts, sign or send. It trusts the attestations in the log, which the
+// worker gateway has verified, unless ledger.Check rejects them.
 //
-// The order that its owner MUST keep: Seal, store Encode, then sign and submit; hear every block in order by Committed;
-// after a restart Decode, go on in the log behind Position, and submit again what Sent holds. A new book is told the
-// chain's height by Committed(height, nil) before it seals anything. A checkpoint older than the chain's evidence_blocks
-// must not be used: by then the ledger has forgotten what it paid.
+// The caller MUST follow this order:
+//
+//   - To send, call Seal, store the result of Encode, and only then sign and submit.
+//   - Pass every block to Committed in order.
+//   - After a restart, call Decode, resume the log after Position, and resubmit the transactions
+//     that Sent returns.
+//   - Give a new Settler the chain's height with Committed(height, nil) before the first Seal.
+//
+// A checkpoint older than the chain's evidence_blocks must not be used, because the ledger has by
+// then deleted the records that prevent a second payment.
 package settle
 
 import (
@@ -27,31 +34,32 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The refusals.
+// Errors returned by New and Decode.
 var (
-	ErrConfig     = errors.New("settlement is configured wrongly")
-	ErrCheckpoint = errors.New("checkpoint of settlement is damaged")
+	ErrConfig     = errors.New("invalid settlement configuration")
+	ErrCheckpoint = errors.New("settlement checkpoint is corrupt")
 )
 
-// Limits of what is kept.
+// Limits on the Settler's state and retries.
 const (
-	MaxSent   = 64     // transactions on their way
-	MaxDoubts = 10_000 // slashes that wait for the referee; the oldest give way
-	maxDelay  = 1_000  // blocks between two tries of what there is no money for
-	maxTries  = 20     // of a payment that its escrow does not cover
+	MaxSent   = 64     // transactions in flight
+	MaxDoubts = 10_000 // slashes awaiting the referee; the oldest is dropped first
+	maxDelay  = 1_000  // longest backoff after a lack of funds, in blocks
+	maxTries  = 20     // attempts at a payment that exceeds its escrow
 )
 
-// million is one, in millionths.
+// million is 100 % in parts per million.
 const million = 1_000_000
 
-// Schedule is what an operator pays.
+// Schedule is an operator's price list. All amounts are in micro-units.
 type Schedule struct {
-	PerMegafuel uint64 // micro-units for a million units of fuel, rounded up
-	Least       uint64 // micro-units for any replica; 0 means 1
-	Most        uint64 // micro-units for any replica; 0 means no bound below the supply
+	PerMegafuel uint64 // price per million units of fuel; the total is rounded up
+	Least       uint64 // minimum price per replica; 0 means 1
+	Most        uint64 // maximum price per replica; 0 means ledger.MaxSupply
 }
 
-// Price is what each agreeing replica earns before its multiplier.
+// Price returns the base price of one agreeing replica that used the given fuel, before the stake
+// bonus.
 func (s Schedule) Price(fuel uint64) uint64 {
 	most := s.Most
 	if most == 0 || most > ledger.MaxSupply {
@@ -66,45 +74,48 @@ func (s Schedule) Price(fuel uint64) uint64 {
 	return min(max(price, s.Least, 1), most)
 }
 
-// Config says for whom and how it is settled.
+// Config configures a Settler.
 type Config struct {
 	Chain  string
-	Sender []byte // the orchestrator's ed25519 key
+	Sender []byte // the orchestrator's Ed25519 public key
 	Prices Schedule
-	// Ahead locks money when a job is submitted, so that workers can see it; what is too much comes back. Otherwise it is
-	// locked and paid in one transaction, and nothing has to be given back.
+	// Ahead opens an escrow when a job is submitted, so that workers can see that it is funded. The
+	// surplus is returned later. Otherwise escrow and payment are in one transaction, and no
+	// refunds are needed.
 	Ahead bool
-	// BonusPpm is the chain's stake_bonus_ppm: escrows must cover the best paid workers.
+	// BonusPpm is the chain's stake_bonus_ppm. Escrows must cover the maximum bonus.
 	BonusPpm uint64
-	// SlashOnQuorum is the chain's slash_on_quorum: slashes need no referee.
+	// SlashOnQuorum is the chain's slash_on_quorum. If it is set, slashes need no confirmation by
+	// the referee.
 	SlashOnQuorum bool
-	// Life is for how many blocks a transaction is good, at least half of it. 0 means 100; at most the chain's window.
+	// Life is the maximum number of blocks for which a transaction is valid; it is valid for at
+	// least half as many. 0 means 100. Life must not exceed the chain's window_blocks.
 	Life uint64
 }
 
-// Validate refuses what cannot work.
+// Validate returns an error that wraps ErrConfig if c is invalid.
 func (c Config) Validate() error {
 	switch {
 	case c.Chain == "":
-		return fmt.Errorf("%w: no chain", ErrConfig)
+		return fmt.Errorf("%w: the chain ID is empty", ErrConfig)
 	case len(c.Sender) != ed25519.PublicKeySize:
-		return fmt.Errorf("%w: the sender's key has %d bytes", ErrConfig, len(c.Sender))
+		return fmt.Errorf("%w: the sender's key has %d bytes, want 32", ErrConfig, len(c.Sender))
 	case c.Life == 1 || c.Life > 1<<32:
-		return fmt.Errorf("%w: transactions are good for %d blocks", ErrConfig, c.Life)
+		return fmt.Errorf("%w: transaction lifetime is %d blocks, want 2 to 2^32", ErrConfig, c.Life)
 	case c.BonusPpm > 1<<32:
-		return fmt.Errorf("%w: bonus of %d", ErrConfig, c.BonusPpm)
+		return fmt.Errorf("%w: stake bonus of %d ppm is too large", ErrConfig, c.BonusPpm)
 	}
 	return nil
 }
 
-// Settler is one orchestrator's book of payments. It is used by one goroutine at a time.
+// Settler holds the settlement state of one orchestrator. It is not safe for concurrent use.
 type Settler struct {
 	config Config
 	jobs   map[string]*ledgerv1.PendingJob
-	state  *ledgerv1.SettlerState // all but the jobs
+	state  *ledgerv1.SettlerState // everything except the open jobs
 }
 
-// New makes an empty book, for the beginning of the log.
+// New returns an empty Settler, positioned at the start of the log.
 func New(c Config) (*Settler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -115,7 +126,7 @@ func New(c Config) (*Settler, error) {
 	return &Settler{config: c, jobs: map[string]*ledgerv1.PendingJob{}, state: new(ledgerv1.SettlerState)}, nil
 }
 
-// Decode makes a book of a checkpoint.
+// Decode restores a Settler from a checkpoint made by Encode.
 func Decode(c Config, checkpoint []byte) (*Settler, error) {
 	s, err := New(c)
 	if err != nil {
@@ -134,7 +145,8 @@ func Decode(c Config, checkpoint []byte) (*Settler, error) {
 	return s, nil
 }
 
-// sound reports whether a checkpoint holds what Encode writes, as far as anything here relies on it.
+// validState reports whether a decoded checkpoint satisfies the invariants that this package relies
+// on, such as the lengths of digests.
 func validState(state *ledgerv1.SettlerState) bool {
 	validResult := func(r *ledgerv1.Result) bool {
 		return len(r.GetAttestation()) == 0 || len(r.Output) == sha256.Size
@@ -169,7 +181,7 @@ func validState(state *ledgerv1.SettlerState) bool {
 	return true
 }
 
-// Encode makes the checkpoint. The same book always makes the same bytes.
+// Encode returns a checkpoint of the Settler. The encoding is deterministic.
 func (s *Settler) Encode() ([]byte, error) {
 	whole := proto.CloneOf(s.state)
 	whole.Jobs = s.sortedJobs()
@@ -180,19 +192,20 @@ func (s *Settler) Encode() ([]byte, error) {
 	return b, nil
 }
 
-// Position is the place in the log up to which everything was heard.
+// Position returns the log position up to which all facts have been applied.
 func (s *Settler) Position() events.Position { return events.Position(s.state.Position) }
 
-// Height is the last block that was heard.
+// Height returns the height of the last block passed to Committed.
 func (s *Settler) Height() uint64 { return s.state.Height }
 
-// Open is how many jobs are not decided, how many deeds wait to be sent, and how many transactions are on their way.
+// Open returns the numbers of undecided jobs, queued operations and in-flight transactions.
 func (s *Settler) Open() (jobs, waiting, sent int) {
 	return len(s.jobs), len(s.state.Queue), len(s.state.Sent)
 }
 
-// Counts are how many jobs were paid, how many deeds the ledger refused for good, and how many verified jobs could not be
-// paid because too few of their results carry an attestation.
+// Counts returns the numbers of paid jobs, of operations that the ledger rejected permanently, and
+// of verified jobs that could not be paid, for example because too few of their results have an
+// attestation.
 func (s *Settler) Counts() (paid, refused, unpaid uint64) {
 	return s.state.Paid, s.state.Refused, s.state.Unpaid
 }

@@ -34,7 +34,8 @@ var keys = func() (k [16]ed25519.PrivateKey) {
 
 func pub(n int) []byte { return keys[n].Public().(ed25519.PublicKey) }
 
-// orchestrator is key 0, the only validator; workers are 1 and up.
+// config returns the configuration of the orchestrator, which has key 0 and is the only validator.
+// Workers have keys 1 and up.
 func config() Config {
 	return Config{Chain: chain, Sender: pub(0), Prices: Schedule{PerMegafuel: 1_000, Least: 5}, BonusPpm: million, Life: 10}
 }
@@ -45,7 +46,8 @@ type entry struct {
 	fact   events.Fact
 }
 
-// scene is a log, a book that hears it, and a chain that takes the transactions.
+// scene is a test fixture of a log, a Settler that reads it, and a chain that executes the
+// transactions.
 type scene struct {
 	t       fatal
 	log     []entry
@@ -54,7 +56,7 @@ type scene struct {
 	stored  []byte
 	state   ledger.State
 	pool    []ledger.Checked
-	paid    map[string]int // blocks in which a job was paid
+	paid    map[string]int // number of successful payments per job
 	slashed map[string]int
 	refused []Refusal
 }
@@ -106,7 +108,7 @@ func (s *scene) submit(job string, kind eventv1.JobKind) {
 	})
 }
 
-// work is a worker that takes a slot and answers. Answers with the same fuel agree.
+// work logs the dispatch of a slot to a worker and its result. Results with the same fuel agree.
 func (s *scene) work(job string, slot uint32, worker int, fuel uint64) {
 	stream := actors.SlotAddress(job, slot).Stream()
 	out := sha256.Sum256(binary.BigEndian.AppendUint64(nil, fuel))
@@ -130,7 +132,7 @@ const (
 	referee = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
 )
 
-// whole is a job with as many honest workers and liars.
+// addJob logs a complete job with the given numbers of honest and dishonest workers.
 func (s *scene) addJob(job string, basis eventv1.VerdictBasis, honest, dishonest int) {
 	s.submit(job, eventv1.JobKind_JOB_KIND_STANDARD)
 	var good, bad []uint32
@@ -146,7 +148,7 @@ func (s *scene) addJob(job string, basis eventv1.VerdictBasis, honest, dishonest
 	s.verify(job, 2_000_000, basis, good, bad)
 }
 
-// hear feeds the book some of the log.
+// applyLog passes up to n more log entries to the Settler.
 func (s *scene) applyLog(n int) {
 	for range n {
 		if s.applied < len(s.log) {
@@ -165,7 +167,7 @@ func (s *scene) store() {
 	s.stored = b
 }
 
-// send seals, stores and submits, in the order that is asked for.
+// send seals, stores and submits, in the required order.
 func (s *scene) send() {
 	s.settler.Seal()
 	s.store()
@@ -187,7 +189,7 @@ func (s *scene) submitAll() {
 	}
 }
 
-// block makes a block of the pool and has the book hear it.
+// block builds a block from the pool and passes its receipts to the Settler.
 func (s *scene) block() {
 	s.t.Helper()
 	next, err := s.state.Propose(0, pub(0), s.pool)
@@ -211,20 +213,20 @@ func (s *scene) block() {
 	s.refused = append(s.refused, s.settler.Committed(s.state.Height(), next.Receipts)...)
 }
 
-// crash begins anew with a checkpoint.
+// crash restarts the Settler from a checkpoint.
 func (s *scene) crash(c Config, checkpoint []byte) {
 	settler, err := Decode(c, checkpoint)
 	if err != nil {
 		s.t.Fatalf("%v", err)
 	}
-	s.settler, s.applied = settler, 0 // from the beginning: it passes over what it has heard
+	s.settler, s.applied = settler, 0 // Replay from the start; the Settler ignores positions it has processed.
 	for s.applied < len(s.log) && s.log[s.applied].at <= settler.Position() {
 		s.applyLog(1)
 	}
 	s.submitAll()
 }
 
-// finish goes on until nothing is left to do.
+// finish sends and commits until no operation is pending.
 func (s *scene) finish() {
 	s.t.Helper()
 	s.applyLog(len(s.log))
@@ -236,7 +238,7 @@ func (s *scene) finish() {
 		}
 	}
 	_, waiting, sent := s.settler.Open()
-	s.t.Fatalf("%d deeds and %d transactions are never done; refused %v", waiting, sent, s.refused)
+	s.t.Fatalf("%d operations and %d transactions are still pending; refused %v", waiting, sent, s.refused)
 }
 
 func TestPayments(t *testing.T) {
@@ -252,7 +254,7 @@ func TestPayments(t *testing.T) {
 			t.Errorf("ahead %t: paid %d and %d for 2,000,000 fuel", ahead, poor.Balance, rich.Balance)
 		}
 		if e := s.state.Supply().Escrows; e != 0 {
-			t.Errorf("%d stay locked", e)
+			t.Errorf("%d remains in escrow, want 0", e)
 		}
 		if paid, refused, unpaid := s.settler.Counts(); paid != 1 || refused != 0 || unpaid != 0 {
 			t.Errorf("counts %d %d %d", paid, refused, unpaid)
@@ -280,17 +282,18 @@ func TestSlashes(t *testing.T) {
 	}
 	s.addJob("other", quorum, 4, 1)
 	s.applyLog(len(s.log))
-	s.settler.Confirm("other", [32]byte{1}) // the referee finds something else
+	s.settler.Confirm("other", [32]byte{1}) // The referee's result differs from the verdict.
 	s.finish()
 	if s.slashed["other"] != 0 {
-		t.Error("slashed for what the referee denies")
+		t.Error("a worker was slashed although the referee contradicted the verdict")
 	}
 	c := config()
 	c.SlashOnQuorum = true
 	s = newScene(t, c, 10_000_000)
 	s.addJob("j", quorum, 4, 1)
 	s.finish()
-	if len(s.refused) != 1 || s.refused[0].Kind != ledgerv1.DeedKind_DEED_KIND_SLASH { // this chain wants a referee
+	// This chain requires the referee's confirmation.
+	if len(s.refused) != 1 || s.refused[0].Kind != ledgerv1.DeedKind_DEED_KIND_SLASH {
 		t.Errorf("refused %v", s.refused)
 	}
 }
@@ -329,7 +332,8 @@ func TestUnpaid(t *testing.T) {
 	}
 }
 
-// TestRequeued holds that a dead letter's money comes back, and that a requeued job is paid all the same.
+// TestRequeued checks that a dead letter's escrow is refunded and that the job is still paid after
+// a requeue.
 func TestRequeued(t *testing.T) {
 	for _, wait := range []int{0, 1, 6} {
 		c := config()
@@ -346,7 +350,7 @@ func TestRequeued(t *testing.T) {
 		s.write("job-j", &eventv1.JobRequeued{Round: 2})
 		s.work("j", 2, 2, 2_000_000)
 		s.work("j", 3, 3, 2_000_000)
-		s.verify("j", 2_000_000, quorum, []uint32{0, 2, 3}, nil) // slot 0 was of the round before
+		s.verify("j", 2_000_000, quorum, []uint32{0, 2, 3}, nil) // Slot 0 belongs to the previous round.
 		s.finish()
 		if a, _ := s.state.Account(pub(1)); s.paid["j"] != 1 || a.Balance != 0 {
 			t.Errorf("after %d blocks: paid %v, worker 1 has %d", wait, s.paid, a.Balance)
@@ -389,11 +393,12 @@ func TestPaymentWaitsForFunds(t *testing.T) {
 	s.pool = append(s.pool, gift)
 	s.finish()
 	if s.paid["j"] != 1 {
-		t.Error("money came, and nobody was paid")
+		t.Error("the job was not paid after funds arrived")
 	}
 }
 
-// TestBadAttestation holds that one bad signature in the log costs only its own job.
+// TestBadAttestation checks that an invalid signature in the log prevents only the payment of its
+// own job.
 func TestBadAttestation(t *testing.T) {
 	s := newScene(t, config(), 10_000_000)
 	s.addJob("good", quorum, 2, 0)
@@ -425,8 +430,8 @@ func TestBatches(t *testing.T) {
 	}
 }
 
-// TestExactlyOnce has everything happen that can between the log and the chain: any interleaving, lost and repeated
-// transactions, crashes, also back to an older checkpoint. In the end each verified job was paid in one block.
+// TestExactlyOnce checks that each verified job is paid exactly once under random interleavings,
+// lost and repeated transactions, and crashes, including restarts from an older checkpoint.
 func TestExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := config()
@@ -455,7 +460,7 @@ func TestExactlyOnce(t *testing.T) {
 				s.store()
 				s.crash(c, s.stored)
 				if after := s.settler.Sent(); !slices.EqualFunc(before, after, bytes.Equal) {
-					t.Fatal("a crash made other transactions")
+					t.Fatal("the in-flight transactions differ after a restart")
 				}
 			case 8:
 				s.crash(c, rapid.SampledFrom(older).Draw(t, "older"))
@@ -471,13 +476,13 @@ func TestExactlyOnce(t *testing.T) {
 			s.block()
 		}
 		if s.state.Supply().Escrows != 0 || len(s.refused) != 0 {
-			t.Fatalf("%d stay locked, refused %v", s.state.Supply().Escrows, s.refused)
+			t.Fatalf("%d remains in escrow, refused %v", s.state.Supply().Escrows, s.refused)
 		}
 	})
 }
 
-// TestSameAgain holds that the same facts and blocks from the same checkpoint make the same transactions, and that at no
-// time two transactions that could both be executed pay for one job.
+// TestReplayIsDeterministic checks that the same facts from the same checkpoint produce the same
+// transactions, and that no two in-flight transactions pay for the same job.
 func TestReplayIsDeterministic(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newScene(t, config(), 1_000_000_000)
@@ -491,17 +496,17 @@ func TestReplayIsDeterministic(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, e := range s.log { // all of it: what was heard counts once
+		for _, e := range s.log { // Replay the whole log; processed positions are ignored.
 			twin.Hear(e.at, e.stream, e.fact)
 		}
 		s.applyLog(len(s.log))
 		if !slices.EqualFunc(s.settler.Seal(), twin.Seal(), bytes.Equal) {
-			t.Fatal("another transaction")
+			t.Fatal("the restored Settler sealed different transactions")
 		}
 		a, errA := s.settler.Encode()
 		b, errB := twin.Encode()
 		if errA != nil || errB != nil || !bytes.Equal(a, b) {
-			t.Fatal("another checkpoint")
+			t.Fatal("the restored Settler encodes a different checkpoint")
 		}
 		pays := map[string]int{}
 		for _, sent := range s.settler.state.Sent {
@@ -527,13 +532,13 @@ func TestAnchor(t *testing.T) {
 	if len(bodies) != 1 || !bytes.Contains(bodies[0], []byte("log\n1\n")) || bytes.Contains(bodies[0], []byte("old")) {
 		t.Fatalf("%q", bodies)
 	}
-	s.submitAll() // no signed note: the ledger's Check refuses it
+	s.submitAll() // The checkpoint is not signed, so ledger.Check rejects it.
 	if len(s.refused) != 1 || len(s.settler.Sent()) != 0 {
 		t.Errorf("refused %v", s.refused)
 	}
 	s.settler.Anchor(make([]byte, ledger.MaxNoteBytes+1))
 	if len(s.settler.Seal()) != 0 {
-		t.Error("anchored what no ledger takes")
+		t.Error("an oversized checkpoint was sealed")
 	}
 }
 
@@ -541,7 +546,7 @@ func TestPrices(t *testing.T) {
 	s := Schedule{PerMegafuel: 1_000, Least: 5, Most: 1_000_000}
 	for fuel, want := range map[uint64]uint64{0: 5, 1: 5, 5_001: 6, 1_000_000: 1_000, 1_000_001: 1_001, math.MaxUint64: 1_000_000} {
 		if got := s.Price(fuel); got != want {
-			t.Errorf("%d fuel for %d, want %d", fuel, got, want)
+			t.Errorf("Price(%d) = %d, want %d", fuel, got, want)
 		}
 	}
 	if got := (Schedule{PerMegafuel: math.MaxUint64}).Price(math.MaxUint64); got != ledger.MaxSupply {
@@ -559,7 +564,7 @@ func TestPrices(t *testing.T) {
 		}
 		price, n := rapid.Uint64().Draw(t, "price"), rapid.IntRange(0, 64).Draw(t, "replicas")
 		if got := b.escrowAmount(price, n); got == 0 || got > ledger.MaxSupply {
-			t.Fatalf("lock %d", got)
+			t.Fatalf("escrow amount %d is out of range", got)
 		}
 	})
 }
@@ -606,8 +611,8 @@ func FuzzDecode(f *testing.F) {
 	})
 }
 
-// TestCorrectedVerdict: nobody is paid or punished for a verdict that was found wrong before its payment left, and what
-// was locked for it comes back.
+// TestCorrectedVerdict checks that a verdict corrected before its payment was sent leads to no
+// payment or slash, and that its escrow is refunded.
 func TestCorrectedVerdict(t *testing.T) {
 	for _, ahead := range []bool{false, true} {
 		c := config()

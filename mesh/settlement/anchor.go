@@ -8,15 +8,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 )
 
-// anchoring is what is known of anchors that are asked for.
+// anchorState tracks the anchoring of the log's checkpoints on the ledger.
 type anchorState struct {
-	next    time.Time // when to ask for a checkpoint
-	size    uint64    // of the last log checkpoint that was handed to the book
-	pending bool      // it has not been sealed yet
-	err     error     // why the log is not anchored; nil: it is, or will be
+	next    time.Time // when to fetch the next checkpoint
+	size    uint64    // size of the last checkpoint passed to the settler
+	pending bool      // that checkpoint has not been sealed yet
+	err     error     // why the log cannot be anchored, or nil
 }
 
-// anchorIfDue holds the log against its anchor, and has its newest checkpoint anchored if it has grown.
+// anchorIfDue verifies the log against its anchor on the ledger and queues its newest checkpoint if
+// the log has grown.
 func (s *Settlement) anchorIfDue() {
 	if s.config.Checkpoint == nil {
 		return
@@ -39,11 +40,12 @@ func (s *Settlement) anchorIfDue() {
 	defer s.mu.Unlock()
 	s.anchor.err = err
 	if err != nil && s.shouldLog("anchor") {
-		s.config.Logger.Error("the log is not anchored", "error", err)
+		s.config.Logger.Error("cannot anchor the log on the ledger", "error", err)
 	}
 }
 
-// anchorNewest has the newest checkpoint anchored. Until there is one, or money for it, it is looked for more often.
+// anchorNewest queues the newest checkpoint. While there is no checkpoint or the account lacks
+// funds, it retries at least once a second.
 func (s *Settlement) anchorNewest() error {
 	signed, err := s.config.Checkpoint()
 	if err != nil {
@@ -61,20 +63,21 @@ func (s *Settlement) anchorNewest() error {
 	return s.queueAnchor(signed)
 }
 
-// follows holds the log against what the ledger has anchored of it.
+// verifyAnchor checks that the local log extends the checkpoint anchored on the ledger.
 func (s *Settlement) verifyAnchor() error {
 	a := s.config.Ledger.State().Anchor(s.settlerConfig.Sender)
 	if a == nil {
 		return nil
 	}
 	if err := s.config.Hold(a.Size, [32]byte(a.Root)); err != nil {
-		return fmt.Errorf("%w: %w. Bring back the newest copy of the data folder; if it is lost, begin a new folder with a new key", ErrAnchor, err)
+		return fmt.Errorf("%w: %w. Restore the newest copy of the data directory; if it is lost, start a new directory with a new key", ErrAnchor, err)
 	}
 	return nil
 }
 
-// anchorTo hands a checkpoint to the book. The log MUST follow its anchor: another checkpoint would be evidence against the
-// own key.
+// queueAnchor passes a checkpoint to the settler if it is larger than the anchored one. The caller
+// MUST have called verifyAnchor, because a conflicting checkpoint would be evidence of equivocation
+// against the orchestrator's own key.
 func (s *Settlement) queueAnchor(signed []byte) error {
 	head, err := checkpoint.Open(signed, s.key().Public().(ed25519.PublicKey))
 	if err != nil {
@@ -85,7 +88,7 @@ func (s *Settlement) queueAnchor(signed []byte) error {
 	switch {
 	case a == nil:
 	case a.Origin != head.Origin:
-		return fmt.Errorf("%w: it is named %q, the anchored one %q", ErrAnchor, head.Origin, a.Origin)
+		return fmt.Errorf("%w: the log's origin is %q, but the anchor's is %q", ErrAnchor, head.Origin, a.Origin)
 	case size <= a.Size:
 		return nil
 	}

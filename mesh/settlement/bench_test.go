@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// null is a chain whose blocks hold what is submitted at once, for nothing.
+// discardingChain accepts and discards every transaction, after checking it if check is set.
 type discardingChain struct {
 	*fakeChain
 	check bool
@@ -24,9 +24,9 @@ func (n *discardingChain) Submit(_ context.Context, tx []byte) (ledger.Hash, err
 	return c.ID(), err
 }
 
-// BenchmarkJob is what the settlement of one verified job of two replicas takes of the processor: all from the records of
-// the log to transactions that are signed and handed over, the book written to disk as it has to be. What the node then
-// does (two attestations to be verified, above all) is not in it.
+// BenchmarkJob measures the CPU time to settle one verified job with two replicas, from log records
+// to signed and submitted transactions, including writing the state file. The "alone" variant
+// excludes the node's work, which is mainly verifying two attestations.
 func BenchmarkJob(b *testing.B) {
 	for _, check := range []bool{false, true} {
 		name := "alone"
@@ -62,7 +62,7 @@ func BenchmarkJob(b *testing.B) {
 					must(b, s.Apply(b.Context(), batch, batch[len(batch)-1].Pos))
 				}
 				half := time.Now()
-				s.stored = storeStats{} // long ago
+				s.stored = storeStats{} // Make the last write appear long ago.
 				s.sendOnce(b.Context())
 				apply += half.Sub(begin)
 				send += time.Since(half)

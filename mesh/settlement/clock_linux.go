@@ -5,11 +5,11 @@ import (
 	"time"
 )
 
-// threadTime is the processor time that the calling thread has taken.
+// threadTime returns the CPU time that the calling thread has used.
 func threadTime() time.Duration {
 	var u syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_THREAD, &u); err != nil {
-		return 0 // the kernel is older than this program can be
+		return 0 // Every kernel that Go supports has RUSAGE_THREAD.
 	}
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

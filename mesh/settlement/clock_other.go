@@ -4,5 +4,5 @@ package settlement
 
 import "time"
 
-// threadTime is nil: time gone by counts as taken.
+// threadTime is nil on this platform, so the pacer counts elapsed time as CPU time.
 var threadTime func() time.Duration

@@ -10,67 +10,75 @@ import (
 	"github.com/shardy-network/orchestrator/actors/settle"
 )
 
-// The refusals.
+// Errors returned by this package.
 var (
-	ErrConfig    = errors.New("settlement is configured wrongly")
-	ErrDamaged   = errors.New("book of the settlement is damaged")
-	ErrForeign   = errors.New("book of the settlement is another one's")
-	ErrForgotten = errors.New("book of the settlement is older than the ledger's memory")
-	ErrRebuild   = errors.New("a settlement is not rebuilt: it would pay again; remove its book while the process is down")
+	ErrConfig    = errors.New("invalid settlement configuration")
+	ErrDamaged   = errors.New("settlement state file is damaged")
+	ErrForeign   = errors.New("settlement state file belongs to another installation")
+	ErrForgotten = errors.New("settlement state is older than the ledger's settlement records")
+	ErrRebuild   = errors.New("settlement cannot be rebuilt, because it would pay again; to start over, remove its state file while the process is stopped")
 	ErrAnchor    = errors.New("log contradicts its anchor on the ledger")
 )
 
-// Config says what is settled, for whom and how. Zero numbers mean their defaults.
+// Config configures a Settlement. A zero number or duration selects the default.
 type Config struct {
-	Key    ed25519.PrivateKey // of the orchestrator; pays
+	Key    ed25519.PrivateKey // the orchestrator's key, whose account pays
 	Ledger Ledger
-	Log    Log    // that the facts come from
-	File   string // of the book
+	Log    Log    // the event log that is settled
+	File   string // path of the state file
 
 	Prices settle.Schedule
-	// Ahead locks money when a job is submitted, so that its workers can see it; otherwise it is locked and paid at once.
+	// Ahead opens an escrow when a job is submitted, so that workers can see that it is funded.
+	// Otherwise escrow and payment are in one transaction.
 	Ahead bool
-	// Life is for how many blocks a transaction is good, 100; at most the chain's window.
+	// Life is the number of blocks for which a transaction is valid. It must not exceed the chain's
+	// window_blocks. The default is 100, or window_blocks if that is less.
 	Life uint64
-	// Since leaves unpaid what was recorded before.
+	// Since is a cutoff: events recorded before it are not settled.
 	Since time.Time
 
-	Referee     Referee       // nil: nobody is punished for what only a quorum says
-	RefereeTime time.Duration // for one job, 10 min
+	Referee     Referee       // if nil, slashes that need the referee's confirmation are never sent
+	RefereeTime time.Duration // timeout for recomputing one job; default 10 min
 
-	// Checkpoint returns the newest signed checkpoint of the log, of Key. Nil: the log is not anchored.
+	// Checkpoint returns the newest checkpoint of the log, signed by Key. If Checkpoint is nil, the
+	// log is not anchored.
 	Checkpoint func() ([]byte, error)
-	// Hold MUST return an error unless the log had this root at this size, which the ledger has anchored, and SHOULD see to
-	// it that nothing else is signed. It is needed with Checkpoint.
+	// Hold verifies the log against the size and root anchored on the ledger. It MUST return an
+	// error unless the log had this root at this size, and SHOULD then prevent further checkpoints
+	// from being signed. It is required if Checkpoint is set.
 	Hold        func(size uint64, root [32]byte) error
-	AnchorEvery time.Duration // 30 s
+	AnchorEvery time.Duration // interval between anchors; default 30 s
 
-	// Share is the part of the processors (of GOMAXPROCS) that may be taken, 0.03; at most 1. What the node does with a
-	// transaction after Submit is not part of it.
+	// Share is the fraction of the CPUs (GOMAXPROCS) that settlement may use, at most 1. The
+	// default is 0.03. It does not include the node's work on a transaction after Submit returns.
 	Share float64
 
-	Linger    time.Duration // for how long deeds wait for company in a transaction, 1 s
-	Resubmit  time.Duration // after which a transaction that is in no block is submitted again, 10 s; then twice that, up to eight times
-	SaveEvery time.Duration // how old the book's file may get while nothing is signed, 30 s
+	Linger time.Duration // Linger is how long operations wait for others to batch with. The default is 1 s.
+	// Resubmit is the delay before an uncommitted transaction is submitted again. It doubles with
+	// each attempt, up to eight times its value. The default is 10 s.
+	Resubmit time.Duration
+	// SaveEvery is how long changes may remain unsaved while no transaction is signed. The default
+	// is 30 s.
+	SaveEvery time.Duration
 
-	Logger *slog.Logger // nil: slog.Default()
+	Logger *slog.Logger // default slog.Default()
 }
 
-// Validate refuses what cannot work.
+// Validate returns an error that wraps ErrConfig if c is invalid.
 func (c Config) Validate() error {
 	switch {
 	case len(c.Key) != ed25519.PrivateKeySize:
-		return fmt.Errorf("%w: the key has %d bytes", ErrConfig, len(c.Key))
+		return fmt.Errorf("%w: the private key has %d bytes, want 64", ErrConfig, len(c.Key))
 	case c.Ledger == nil || c.Log == nil:
-		return fmt.Errorf("%w: ledger and log are needed", ErrConfig)
+		return fmt.Errorf("%w: Ledger and Log are required", ErrConfig)
 	case c.Checkpoint != nil && c.Hold == nil:
-		return fmt.Errorf("%w: nothing holds the log against its anchor", ErrConfig)
+		return fmt.Errorf("%w: Hold is required when Checkpoint is set", ErrConfig)
 	case c.File == "":
-		return fmt.Errorf("%w: no file for the book", ErrConfig)
+		return fmt.Errorf("%w: the path of the state file is empty", ErrConfig)
 	case !(c.Share >= 0 && c.Share <= 1):
-		return fmt.Errorf("%w: a share of %g of the processors", ErrConfig, c.Share)
+		return fmt.Errorf("%w: CPU share is %g, want 0 to 1", ErrConfig, c.Share)
 	case c.RefereeTime < 0 || c.AnchorEvery < 0 || c.Linger < 0 || c.Resubmit < 0 || c.SaveEvery < 0:
-		return fmt.Errorf("%w: negative time", ErrConfig)
+		return fmt.Errorf("%w: durations must not be negative", ErrConfig)
 	}
 	return nil
 }
@@ -95,7 +103,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// rules are what the book is kept by.
+// settlerConfig derives the settler's configuration from c and the chain's parameters.
 func (c Config) settlerConfig() (settle.Config, error) {
 	state := c.Ledger.State()
 	p := state.Params()
@@ -104,7 +112,7 @@ func (c Config) settlerConfig() (settle.Config, error) {
 		life = min(100, p.WindowBlocks)
 	}
 	if life > p.WindowBlocks {
-		return settle.Config{}, fmt.Errorf("%w: transactions are good for %d blocks, the chain allows %d", ErrConfig, life, p.WindowBlocks)
+		return settle.Config{}, fmt.Errorf("%w: transaction lifetime is %d blocks, but the chain allows at most %d", ErrConfig, life, p.WindowBlocks)
 	}
 	rules := settle.Config{
 		Chain: state.Chain(), Sender: c.Key.Public().(ed25519.PublicKey), Prices: c.Prices, Ahead: c.Ahead,

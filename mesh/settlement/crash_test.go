@@ -18,21 +18,21 @@ import (
 
 var errKill = errors.New("the process is killed here")
 
-// TestCrashPoints kills the process at each step of the road of a payment.
+// TestCrashPoints simulates a crash at each step of a payment.
 func TestCrashPoints(t *testing.T) {
 	for name, until := range map[string]func(*scene){
-		"before anything":               func(*scene) {},
-		"after hearing":                 func(sc *scene) { sc.applyLog(99) },
-		"half heard":                    func(sc *scene) { sc.applyLog(4) },
-		"sealed, not stored":            func(sc *scene) { sc.applyLog(99); sc.storage.before = errKill; sc.sendOnce() },
-		"sealed, stored, said not to":   func(sc *scene) { sc.applyLog(99); sc.storage.after = errKill; sc.sendOnce() },
-		"stored, not signed":            func(sc *scene) { sc.applyLog(99); sc.chain.deny = errKill; sc.sendOnce() },
-		"submitted, lost":               func(sc *scene) { sc.applyLog(99); sc.sendOnce(); sc.chain.pool = nil },
-		"submitted":                     func(sc *scene) { sc.applyLog(99); sc.sendOnce() },
-		"submitted, answer lost":        func(sc *scene) { sc.applyLog(99); loseSubmitResponse(sc); sc.sendOnce(); sc.chain.deny = nil },
-		"in a block, not heard":         func(sc *scene) { sc.applyLog(99); sc.sendOnce(); sc.chain.block() },
-		"in a block, heard, not stored": func(sc *scene) { sc.applyLog(99); sc.step() },
-		"heard and stored":              func(sc *scene) { sc.applyLog(99); sc.step(); must(sc.t, sc.s.Close()) },
+		"before anything":                        func(*scene) {},
+		"after applying the log":                 func(sc *scene) { sc.applyLog(99) },
+		"log partly applied":                     func(sc *scene) { sc.applyLog(4) },
+		"sealed, not stored":                     func(sc *scene) { sc.applyLog(99); sc.storage.before = errKill; sc.sendOnce() },
+		"sealed, stored, write reported failure": func(sc *scene) { sc.applyLog(99); sc.storage.after = errKill; sc.sendOnce() },
+		"stored, not signed":                     func(sc *scene) { sc.applyLog(99); sc.chain.deny = errKill; sc.sendOnce() },
+		"submitted, lost":                        func(sc *scene) { sc.applyLog(99); sc.sendOnce(); sc.chain.pool = nil },
+		"submitted":                              func(sc *scene) { sc.applyLog(99); sc.sendOnce() },
+		"submitted, response lost":               func(sc *scene) { sc.applyLog(99); loseSubmitResponse(sc); sc.sendOnce(); sc.chain.deny = nil },
+		"in a block, not applied":                func(sc *scene) { sc.applyLog(99); sc.sendOnce(); sc.chain.block() },
+		"in a block, applied, not stored":        func(sc *scene) { sc.applyLog(99); sc.step() },
+		"applied and stored":                     func(sc *scene) { sc.applyLog(99); sc.step(); must(sc.t, sc.s.Close()) },
 	} {
 		for _, ahead := range []bool{false, true} {
 			t.Run(fmt.Sprint(name, ", ahead ", ahead), func(t *testing.T) {
@@ -56,7 +56,7 @@ func TestCrashPoints(t *testing.T) {
 	}
 }
 
-// answerLost has the node take a transaction and say that it did not.
+// loseSubmitResponse makes the next Submit accept the transaction but return an error.
 func loseSubmitResponse(sc *scene) {
 	sc.chain.onSubmit = func(tx []byte) error {
 		c, err := ledger.Check(chainID, tx)
@@ -67,11 +67,11 @@ func loseSubmitResponse(sc *scene) {
 	}
 }
 
-// signedUnstored fails if a transaction has left that the file does not hold.
+// checkStoredBeforeSigned fails the test if a submitted transaction is missing from the state file.
 func checkStoredBeforeSigned(sc *scene) {
 	sc.t.Helper()
 	if st := sc.s.Status(); len(sc.s.inFlight) != st.Sent {
-		sc.t.Fatalf("%d transactions on the road, the book has %d", len(sc.s.inFlight), st.Sent)
+		sc.t.Fatalf("%d transactions are in flight, but the settler has %d", len(sc.s.inFlight), st.Sent)
 	}
 	for _, c := range sc.chain.pool {
 		id := c.ID()
@@ -83,8 +83,8 @@ func checkStoredBeforeSigned(sc *scene) {
 	}
 }
 
-// TestExactlyOnce has everything happen in any order: facts, passes, failing disks and nodes, lost transactions and
-// answers, blocks, blocks that are not kept, kills, and transfers. In the end each verified job was paid once.
+// TestExactlyOnce checks that each verified job is paid exactly once under any order of facts,
+// sends, disk and node failures, lost transactions and responses, pruned blocks and crashes.
 func TestExactlyOnce(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		sc := newScene(t, rapid.SampledFrom([]uint64{10_000, 10_000_000}).Draw(t, "money"), func(c *Config) {
@@ -107,7 +107,7 @@ func TestExactlyOnce(t *testing.T) {
 			case 5, 6:
 				sc.chain.block()
 				sc.follow()
-			case 7: // the disk or the node fails
+			case 7: // The disk or the node fails.
 				switch rapid.IntRange(0, 3).Draw(t, "what") {
 				case 0:
 					sc.storage.before = errKill
@@ -124,7 +124,7 @@ func TestExactlyOnce(t *testing.T) {
 				sc.chain.pool = nil
 			case 9:
 				sc.start()
-			case 10: // a snapshot: what was in these blocks is never heard
+			case 10: // A snapshot is installed, so the receipts of these blocks are never seen.
 				sc.chain.block()
 				sc.chain.low = sc.chain.State().Height()
 				sc.chain.blocks[sc.chain.low-1].Receipts = nil
@@ -158,12 +158,12 @@ func TestExactlyOnce(t *testing.T) {
 	})
 }
 
-// TestAllLost has the folder with the book and the chain be lost: what was paid long ago is not paid again while the chain
-// is fetched, although it looks like a young one.
+// TestLostStateAndChainDoNotPayTwice loses both the state file and the local chain. Old jobs must
+// not be paid again while the chain is syncing and still looks young.
 func TestLostStateAndChainDoNotPayTwice(t *testing.T) {
 	few := func(p *ledgerv1.Params) { p.EvidenceBlocks, p.UnbondingBlocks, p.CorrelationBlocks = 30, 60, 30 }
 	sc := newScene(t, 10_000_000, nil, few)
-	old := newScene(t, 10_000_000, nil, few) // the others' chain, on which the job was paid
+	old := newScene(t, 10_000_000, nil, few) // the peers' copy of the chain, on which the job was paid
 	old.log, old.conf.Log = sc.log, sc.log
 	old.clock = old.clock.Add(-10 * time.Minute)
 	sc.job("j", quorum, 2, 0)
@@ -179,14 +179,14 @@ func TestLostStateAndChainDoNotPayTwice(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	sc.chain.mu.Lock()
-	sc.chain.state, sc.chain.blocks = old.chain.state, old.chain.blocks // fetched
+	sc.chain.state, sc.chain.blocks = old.chain.state, old.chain.blocks // The sync completes.
 	sc.chain.mu.Unlock()
 	select {
 	case err := <-applied:
-		t.Fatalf("heard before the chain had a block of today: %v", err)
+		t.Fatalf("Apply returned before the chain had a recent block: %v", err)
 	case <-time.After(2 * freshPollInterval):
 	}
-	sc.chain.block() // an anchor, or somebody else's
+	sc.chain.block() // This stands for an anchor or any other new block.
 	must(t, <-applied)
 	if err := sc.tryFollow(); err != nil {
 		t.Fatal(err)
@@ -196,7 +196,8 @@ func TestLostStateAndChainDoNotPayTwice(t *testing.T) {
 	}
 }
 
-// TestTorn cuts the file at each byte and flips one at each: it is refused, never taken for a new book.
+// TestDamagedFileIsRejected truncates the file at each byte and flips a bit in each byte. Open must
+// reject the file and never start with empty state.
 func TestDamagedFileIsRejected(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
@@ -213,7 +214,7 @@ func TestDamagedFileIsRejected(t *testing.T) {
 				t.Fatalf("at byte %d of %d: %v", i, len(whole), err)
 			}
 			if bytes.Equal(sc.storage.file, whole) {
-				t.Fatal("it was written over")
+				t.Fatal("the damaged file was overwritten")
 			}
 		}
 	}
@@ -249,7 +250,7 @@ func TestDisk(t *testing.T) {
 	if _, err := d.read(); !errors.Is(err, os.ErrNotExist) {
 		t.Fatal(err)
 	}
-	must(t, os.WriteFile(d.path+".new", []byte("left by a kill, and longer than the book"), 0o600))
+	must(t, os.WriteFile(d.path+".new", []byte("left by a crash, and longer than the state"), 0o600))
 	for _, b := range []string{"first", "second one", "3"} {
 		must(t, d.write([]byte(b)))
 		if got, err := d.read(); err != nil || string(got) != b {
@@ -261,7 +262,7 @@ func TestDisk(t *testing.T) {
 	}
 	must(t, os.Mkdir(d.path+".new", 0o700))
 	if err := d.write([]byte("4")); err == nil {
-		t.Fatal("written to a folder")
+		t.Fatal("write succeeded although the temporary path is a directory")
 	}
 	if got, err := d.read(); err != nil || string(got) != "3" {
 		t.Fatalf("%q, %v", got, err)

@@ -1,35 +1,43 @@
-// Package settlement makes an orchestrator's verdicts transactions of the ledger: it is the shell of actors/settle, which
-// decides what is paid, punished and given back.
+// Package settlement submits an orchestrator's verdicts to the ledger as transactions. It performs
+// the I/O for actors/settle, which decides on payments, slashes and refunds.
 //
-// It promises that what the log has verified is paid once, whatever moment the process is killed in, that nothing on the
-// road of a job waits for it, and that it takes no more than its share of the processor: the log is the queue, and a
-// settlement that falls behind is late, not lost. Limits: it settles what one log says with one key, in one process; its
-// memory is what settle keeps (some 700 bytes an open job, as many again for each of some thousands that wait), and what
-// its account cannot pay waits until money comes.
+// Each verdict in the log is paid once, even if the process is killed at any point. Jobs never wait
+// for settlement, and settlement uses only a configured share of the CPU: the log serves as its
+// queue, so falling behind delays payments but loses none. One Settlement handles one log with one
+// key in one process. It uses about 700 bytes of memory per open job, and as much again for each of
+// up to a few thousand queued operations. Operations that the account cannot afford wait until it
+// is funded.
 //
-// # What is stored when
+// # Durability
 //
-// The book is one file, written whole: a new file, synced, renamed, its folder synced. It may be older than what was heard
-// (facts and blocks are heard again), but never older than a transaction that was signed. A kill may come
+// The settlement state is one file that is replaced atomically: write a new file, sync it, rename
+// it, sync the directory. The file may lag behind the processed facts and blocks, which are then
+// replayed, but it always contains every transaction that has been signed. After a crash:
 //
-//	before the file is written    nothing was signed; the same facts make the same transactions
-//	after it, before a submit     what is in the file is submitted after the restart
-//	after a submit                it is submitted again, which has no effect: it is the same transaction
-//	after its block               the block is heard again, by its height in the file
+//	before the file is written    nothing was signed; the same facts produce the same transactions
+//	after that, before a submit   the transactions in the file are submitted after the restart
+//	after a submit                the same transaction is submitted again, which has no effect
+//	after its block               the block is replayed, starting from the height in the file
 //
-// A file that is damaged is ErrDamaged, and one of another chain, key or log ErrForeign: neither ever becomes a new book
-// by itself. One that is older than what the ledger remembers (evidence_blocks) is ErrForgotten: it may be a copy from
-// before payments that nobody could recognise any more.
+// Open returns ErrDamaged for a corrupt file and ErrForeign for a file that belongs to another
+// chain, key or log; it never replaces either with empty state. It returns ErrForgotten for a file
+// older than the ledger's settlement records (evidence_blocks), because the file may be a copy from
+// before payments that the ledger would no longer recognise as duplicates.
 //
-// # A new book
+// # Starting without a state file
 //
-// Without a file the log is heard from its beginning, and what it says is paid. Most of that may have been paid before:
-// the ledger refuses it (ALREADY_SETTLED), and the book takes that for paid. Only what the ledger has forgotten could be
-// paid twice, so of the records from before the book those are passed over that are older than the ledger's memory, or
-// than Config.Since. They are counted (Status.Passed), not paid. How far the memory reaches is known once the chain has a
-// block from about the time of the book (an anchor makes one): with the book the chain may have been lost, and is fetched
-// again. Until then nothing from before the book is heard (Status.Stale).
+// Without a file, the log is processed from the start and its verdicts are paid. Most may have been
+// paid before; the ledger rejects those with ALREADY_SETTLED, and they count as paid. Only jobs
+// whose settlement record has expired could be paid twice. Log records that predate the state file
+// are therefore skipped if they are older than the ledger's settlement records. Records older than
+// Config.Since are always skipped. Status.Passed counts both.
 //
-// Therefore Reset, a rebuild that any operator of the screens may ask for, is refused (ErrRebuild): it would cost fees and
-// find nothing. Who means it removes the file while the process is down.
+// How far back the ledger's records reach is known only once the local chain has a block from about
+// the time when the state file was created, because the chain may have been lost together with the
+// file and still be syncing. Anchoring the log produces such a block. Until then, earlier records
+// are not processed and Status.Stale is true.
+//
+// Reset, which any dashboard operator can request for a projection, returns ErrRebuild, because a
+// rebuild would cost fees and find nothing to pay. To start over deliberately, remove the file
+// while the process is stopped.
 package settlement

@@ -7,14 +7,15 @@ import (
 )
 
 const (
-	maxRefereeTries   = 3               // of the referee at one job
-	minRefereeBackoff = time.Second     // pause when there is no budget, or a job failed; it doubles
-	maxRefereeBackoff = 5 * time.Minute // at most
+	maxRefereeTries   = 3           // failed attempts per job before its slash is dropped
+	minRefereeBackoff = time.Second // first delay after ErrBudget or a failure; it doubles
+	maxRefereeBackoff = 5 * time.Minute
 )
 
-// refereeing asks the referee about one doubt at a time, the oldest first, until ctx ends.
+// refereeLoop asks the referee to confirm pending slashes one at a time, oldest first, until ctx is
+// done.
 func (s *Settlement) refereeLoop(ctx context.Context) {
-	tries := map[string]int{} // of the oldest doubt
+	tries := map[string]int{} // failed attempts for the oldest pending slash
 	wait := time.Duration(0)
 	for ctx.Err() == nil {
 		switch s.askReferee(ctx, tries) {
@@ -33,7 +34,7 @@ func (s *Settlement) refereeLoop(ctx context.Context) {
 	}
 }
 
-// answer is what came of asking the referee.
+// refereeOutcome is the result of askReferee.
 type refereeOutcome uint8
 
 const (
@@ -42,7 +43,8 @@ const (
 	retryLater
 )
 
-// inquire asks about the oldest doubt. Nobody is punished for a job that the referee cannot compute.
+// askReferee asks the referee about the oldest pending slash. It drops the slash if the referee
+// repeatedly fails to compute the job.
 func (s *Settlement) askReferee(ctx context.Context, tries map[string]int) refereeOutcome {
 	s.mu.Lock()
 	doubts := s.settler.Doubts(1)
@@ -69,8 +71,8 @@ func (s *Settlement) askReferee(ctx context.Context, tries map[string]int) refer
 		if n < maxRefereeTries {
 			return retryLater
 		}
-		s.config.Logger.Info("the referee gives up, nobody is punished", "job", job, "error", err)
-		sum = [32]byte{} // the checksum of no job
+		s.config.Logger.Info("dropping a slash because the referee cannot compute the job", "job", job, "error", err)
+		sum = [32]byte{} // The zero checksum matches no verdict.
 	}
 	clear(tries)
 	s.settler.Confirm(job, sum)

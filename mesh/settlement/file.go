@@ -15,18 +15,18 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// The file of a book is
+// The layout of the state file is as follows. Integers are big endian.
 //
-//	magic     8 bytes, with the version
-//	sum       4 bytes, big endian: CRC-32C of all that follows
+//	magic     8 bytes, including the format version
+//	sum       4 bytes: CRC-32C of everything after it
 //	genesis   32 bytes: hash of the chain's genesis
-//	sender    32 bytes: key of the account that pays
-//	born      8 bytes, big endian: when the book was begun, microseconds since 1970
-//	passed    8 bytes: records that were passed over
-//	before    8 bytes: position of the record heard before the last one, 0 before all
-//	last      8 bytes: position of the last record heard, 0: none
-//	id        16 bytes: of that record
-//	book      the rest: a SettlerState
+//	sender    32 bytes: public key of the paying account
+//	created   8 bytes: when the state was created, in Unix microseconds
+//	skipped   8 bytes: number of log records skipped as too old
+//	before    8 bytes: position of the record processed before the last one, or 0
+//	last      8 bytes: position of the last record processed, or 0
+//	id        16 bytes: ID of that record
+//	state     the remainder: an encoded SettlerState
 const (
 	magic        = "shardyB1"
 	headerBytes  = len(magic) + 4 + 32 + 32 + 4*8 + 16
@@ -35,7 +35,7 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// title is what a file says about a book.
+// fileHeader is the fixed-size header of the state file.
 type fileHeader struct {
 	genesis [32]byte
 	sender  [32]byte
@@ -44,13 +44,14 @@ type fileHeader struct {
 	logMark logMark
 }
 
-// mark names the last record heard, to recognise the log again.
+// logMark identifies the last record processed, so that a restart can verify that the log is the
+// same one.
 type logMark struct {
 	before, last events.Position
 	id           events.ID
 }
 
-// encode makes the file of a book.
+// encode returns the contents of the state file for an encoded SettlerState.
 func (t fileHeader) encode(state []byte) []byte {
 	b := make([]byte, len(magic)+4, headerBytes+len(state))
 	copy(b, magic)
@@ -66,13 +67,13 @@ func (t fileHeader) encode(state []byte) []byte {
 	return b
 }
 
-// decodeFile takes a file apart. The book shares its bytes.
+// decodeFile verifies and splits a state file. The returned state aliases b.
 func decodeFile(b []byte) (t fileHeader, state []byte, err error) {
 	if len(b) < headerBytes || string(b[:len(magic)]) != magic {
-		return fileHeader{}, nil, fmt.Errorf("%w: not a book of this version", ErrDamaged)
+		return fileHeader{}, nil, fmt.Errorf("%w: the file is truncated or has an unknown format", ErrDamaged)
 	}
 	if sum := binary.BigEndian.Uint32(b[len(magic):]); sum != crc32.Checksum(b[len(magic)+4:], castagnoli) {
-		return fileHeader{}, nil, fmt.Errorf("%w: checksum differs", ErrDamaged)
+		return fileHeader{}, nil, fmt.Errorf("%w: checksum mismatch", ErrDamaged)
 	}
 	r := bytes.NewReader(b[len(magic)+4:])
 	var numbers struct{ Born, Passed, Before, Last uint64 }
@@ -88,15 +89,15 @@ func decodeFile(b []byte) (t fileHeader, state []byte, err error) {
 	return t, b[headerBytes:], nil
 }
 
-// shelf is where the book lies. What write was given MUST be durable when it returns nil; when it fails, either that or
-// what was there before is there.
+// storage persists the state file. When write returns nil, the data MUST be durable. When it fails,
+// the storage holds either the new or the previous contents.
 type storage interface {
-	// read returns what was written last, or os.ErrNotExist.
+	// read returns the last contents written, or os.ErrNotExist.
 	read() ([]byte, error)
 	write(b []byte) error
 }
 
-// disk is a file.
+// diskStorage is a storage backed by a file.
 type diskStorage struct{ path string }
 
 func (d diskStorage) read() ([]byte, error) {
@@ -105,12 +106,13 @@ func (d diskStorage) read() ([]byte, error) {
 		return nil, err
 	}
 	if info.Size() > maxFileBytes {
-		return nil, fmt.Errorf("%w: %d bytes", ErrDamaged, info.Size())
+		return nil, fmt.Errorf("%w: the file is too large (%d bytes)", ErrDamaged, info.Size())
 	}
 	return os.ReadFile(d.path)
 }
 
-// write always makes the new file under the same name: kills leave one copy behind, not many.
+// write replaces the file atomically. The temporary file has a fixed name, so that repeated crashes
+// leave at most one behind.
 func (d diskStorage) write(b []byte) error {
 	temp := d.path + ".new"
 	f, err := os.OpenFile(temp, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)

@@ -11,7 +11,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// following hears every block until ctx ends, and then returns nil, or until blocks end.
+// followLoop applies each committed block. It returns nil when ctx is done, or the error that ended
+// the stream of blocks.
 func (s *Settlement) followLoop(ctx context.Context) error {
 	for {
 		b, err := s.blocks.Next(ctx)
@@ -30,7 +31,8 @@ func (s *Settlement) followLoop(ctx context.Context) error {
 	}
 }
 
-// skip goes on behind blocks that are not there any more. What they did is found out from the ledger's refusals.
+// skipPruned advances to the oldest retained block. Operations executed in the skipped blocks are
+// detected later, when the ledger rejects them as duplicates.
 func (s *Settlement) skipPruned() error {
 	to := s.blocks.Skip()
 	s.mu.Lock()
@@ -38,13 +40,14 @@ func (s *Settlement) skipPruned() error {
 	if err := s.checkNotForgotten(to); err != nil {
 		return err
 	}
-	s.config.Logger.Warn("settlement passes over blocks that are not kept", "from", s.settler.Height()+1, "to", to-1)
+	s.config.Logger.Warn("settlement is skipping pruned blocks", "from", s.settler.Height()+1, "to", to-1)
 	s.gap = true
 	return nil
 }
 
-// unheard takes from the road what was executed in blocks whose receipts are not there: they were passed over, or came
-// with a snapshot. It must be called with the lock held.
+// recoverMissedReceipts requeues the in-flight transactions that were executed in blocks whose
+// receipts are unavailable, because the blocks were pruned or came with a snapshot. s.mu must be
+// held.
 func (s *Settlement) recoverMissedReceipts() {
 	s.gap = false
 	executed := s.config.Ledger.State().Executed
@@ -53,7 +56,7 @@ func (s *Settlement) recoverMissedReceipts() {
 	s.dirty = true
 }
 
-// block hears one block. Only receipts of own transactions are looked at.
+// applyBlock applies one block. Only the receipts of this Settlement's transactions are used.
 func (s *Settlement) applyBlock(b chain.Committed) {
 	end := s.pace.startWork()
 	s.mu.Lock()
@@ -84,7 +87,7 @@ func (s *Settlement) applyBlock(b chain.Committed) {
 	}
 }
 
-// find is the place of a transaction on the road, or -1. It must be called with the lock held.
+// findInFlight returns the index of a transaction in s.inFlight, or -1. s.mu must be held.
 func (s *Settlement) findInFlight(id []byte) int {
 	if len(id) != len(ledger.Hash{}) {
 		return -1
@@ -97,7 +100,7 @@ func (s *Settlement) findInFlight(id []byte) int {
 	return -1
 }
 
-// money notes what a receipt says about the own account. It must be called with the lock held.
+// noteFunds records whether a receipt shows that the account has enough funds. s.mu must be held.
 func (s *Settlement) noteFunds(t *inFlightTx, r *ledgerv1.Receipt) {
 	switch r.Code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
@@ -107,12 +110,13 @@ func (s *Settlement) noteFunds(t *inFlightTx, r *ledgerv1.Receipt) {
 	}
 }
 
-// refused notes what the ledger will never do. It must be called with the lock held.
+// recordRefusals records and logs operations that the ledger rejected permanently. s.mu must be
+// held.
 func (s *Settlement) recordRefusals(all []settle.Refusal) {
 	for _, r := range all {
 		s.refusal = &Refused{Refusal: r, Height: s.settler.Height(), At: s.now()}
 		if s.shouldLog("refused " + r.Code.String()) {
-			s.config.Logger.Warn("the ledger refuses a deed for good", "kind", r.Kind, "job", r.Job, "code", r.Code, "detail", r.Detail)
+			s.config.Logger.Warn("the ledger permanently rejected a settlement operation", "kind", r.Kind, "job", r.Job, "code", r.Code, "detail", r.Detail)
 		}
 	}
 }

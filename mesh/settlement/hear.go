@@ -18,26 +18,28 @@ var (
 	_ projections.Batcher    = (*Settlement)(nil)
 )
 
-// Name is "settlement".
+// Name returns "settlement".
 func (s *Settlement) Name() string { return "settlement" }
 
-// Filter passes the facts that settle wants.
+// Filter selects the event types in settle.Types.
 func (s *Settlement) Filter() events.Filter { return filter() }
 
-// Batch asks the runner for a few batches a second, none so large that its rest is a long one.
+// Batch asks the runner for a few batches per second, each small enough that the CPU throttling
+// pause after it is short.
 func (s *Settlement) Batch() projections.Batch {
 	return projections.Batch{Records: 1024, Bytes: 2 << 20, MinCoalesce: 250 * time.Millisecond}
 }
 
-// Position is the place in the log up to which everything was heard.
+// Position returns the log position up to which all records have been processed.
 func (s *Settlement) Position() events.Position {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.settler.Position()
 }
 
-// Apply hears a batch. It waits before while too much waits to be sent, and rests after it: the runner lags then, and
-// reads the log on its own instead of with the other projections.
+// Apply processes a batch of records. It first blocks while too many operations are queued, and
+// afterwards sleeps to stay within the CPU share. If settlement lags as a result, the runner reads
+// the log for it separately, so other projections are not delayed.
 func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	if err := s.awaitCapacity(ctx); err != nil {
 		return err
@@ -52,7 +54,7 @@ func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo even
 	return nil
 }
 
-// take hears a batch, or changes nothing.
+// applyBatch applies all records of a batch, or none if it returns an error.
 func (s *Settlement) applyBatch(batch []events.Record, upTo events.Position) error {
 	defer s.pace.startWork()()
 	facts, err := projections.Facts(batch)
@@ -86,13 +88,13 @@ func (s *Settlement) applyBatch(batch []events.Record, upTo events.Position) err
 	return nil
 }
 
-// hear takes in one record. It must be called with the lock held.
+// applyRecord applies one record, or skips it if it is too old to be paid. s.mu must be held.
 func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	switch {
 	case r.Pos <= s.settler.Position():
 		return
 	case s.inHistory && !r.Time.Before(s.header.created):
-		s.inHistory = false // what follows was recorded after the book was begun
+		s.inHistory = false // All further records are newer than the state file.
 	}
 	if r.Time.Before(s.config.Since) || s.inHistory && r.Time.Before(s.horizon.time) {
 		s.header.skipped++
@@ -104,10 +106,10 @@ func (s *Settlement) applyRecord(r *events.Record, fact events.Fact) {
 	}
 }
 
-// Reset is refused with ErrRebuild.
+// Reset always returns ErrRebuild.
 func (s *Settlement) Reset(context.Context) error { return ErrRebuild }
 
-// await waits until there is room for more deeds.
+// awaitCapacity blocks until fewer than maxWaiting operations are queued, Run fails or ctx is done.
 func (s *Settlement) awaitCapacity(ctx context.Context) error {
 	for {
 		s.mu.Lock()
@@ -128,7 +130,8 @@ func (s *Settlement) awaitCapacity(ctx context.Context) error {
 	}
 }
 
-// look notes whether deeds wait. It must be called with the lock held.
+// updateQueueState updates waitingSince and wakes awaitCapacity if the queue has capacity. s.mu
+// must be held.
 func (s *Settlement) updateQueueState() {
 	_, waiting, _ := s.settler.Open()
 	switch {
@@ -143,21 +146,22 @@ func (s *Settlement) updateQueueState() {
 	}
 }
 
-// horizon is how far back the ledger remembers what it paid.
+// horizon is the time back to which the ledger still has settlement records.
 type horizon struct {
-	height uint64    // of the chain, when it was looked at
-	time   time.Time // zero: it remembers all
+	height uint64    // chain height at which the horizon was computed
+	time   time.Time // zero if no record has expired yet
 }
 
 const (
-	horizonBlocks     = 100       // between two looks
-	horizonMargin     = time.Hour // clocks of chain and log differ, and what is heard is paid somewhat later
+	horizonBlocks     = 100       // blocks between recomputations
+	horizonMargin     = time.Hour // allows for clock skew between chain and log, and for the delay until payment
 	freshMargin       = time.Minute
 	freshPollInterval = 250 * time.Millisecond
 )
 
-// recall finds out how far back the ledger remembers, while there are records from before the book. As long as the chain
-// has no block of about the time of the book or later nobody can say that: it may be that most of it is still to be fetched.
+// updateHorizon recomputes the horizon while records that predate the state file are being
+// processed. It first waits until the chain has a block from about the file's creation time or
+// later. Until then the node may still be syncing, and the horizon would be wrong.
 func (s *Settlement) updateHorizon(ctx context.Context, batch []events.Record) error {
 	s.mu.Lock()
 	history, known, created := s.inHistory, s.horizon.height, s.header.created
@@ -192,11 +196,12 @@ func (s *Settlement) setStale(is bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.stale = is; is && s.shouldLog("stale") {
-		s.config.Logger.Info("a new book of payments waits for a block before it hears what was recorded before it")
+		s.config.Logger.Info("settlement has no saved state and waits for a recent block before it processes older events")
 	}
 }
 
-// timeOf is when a block was made, or the first one after it that is there.
+// timeOf returns the time of the block at height, or of the oldest retained block if that one was
+// pruned.
 func (s *Settlement) timeOf(ctx context.Context, height uint64) (time.Time, error) {
 	f := s.config.Ledger.Follow(height)
 	b, err := f.Next(ctx)

@@ -28,11 +28,12 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// orderer makes blocks of a real chain from what is submitted, as a single validator's engine does.
+// orderer commits submitted transactions to a real chain, like the consensus engine of a single
+// validator.
 type orderer struct {
 	t     testing.TB
 	chain *chain.Chain
-	maker *chaintest.Maker // its keys
+	maker *chaintest.Maker // provides the validator's keys
 
 	mu   sync.Mutex
 	pool [][]byte
@@ -49,7 +50,7 @@ func (o *orderer) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
 	return c.ID(), nil
 }
 
-// order makes a block now and then until ctx ends.
+// order commits the pending transactions periodically until ctx is done.
 func (o *orderer) order(ctx context.Context) {
 	tick := time.NewTicker(5 * time.Millisecond)
 	defer tick.Stop()
@@ -79,7 +80,8 @@ func (o *orderer) order(ctx context.Context) {
 	}
 }
 
-// TestLive is the whole road as a process has it: a log on disk, a runner, a chain on disk, restarts in between.
+// TestLive runs settlement end to end with a log and a chain on disk, a projection runner and
+// restarts.
 func TestLive(t *testing.T) {
 	dir := t.TempDir()
 	log, err := pebblelog.Open(filepath.Join(dir, "log"), pebblelog.Options{Logger: quiet})
@@ -133,7 +135,7 @@ func TestLive(t *testing.T) {
 		stop()
 		all.Wait()
 		if round == 1 {
-			must(t, s.Close()) // the others are killed
+			must(t, s.Close()) // The other rounds end without Close, as in a crash.
 		}
 		if st := s.Status(); st.Refused != 0 || st.Failed != nil {
 			t.Fatalf("%+v %+v", st, st.LastRefusal)
@@ -146,7 +148,7 @@ func TestLive(t *testing.T) {
 	}
 	want := 0
 	for n := range jobs {
-		if n%2 == 1 && n%3 > 0 { // a liar against three or four
+		if n%2 == 1 && n%3 > 0 { // One wrong worker against three or four correct ones is slashed.
 			want += rounds
 		}
 	}
@@ -155,7 +157,7 @@ func TestLive(t *testing.T) {
 	}
 }
 
-// into writes a whole job into any log.
+// writeJobTo appends the events of a complete job to log.
 func (sc *scene) writeJobTo(log events.Log, id string, good, bad int) {
 	own := memlog.New()
 	defer own.Close()
@@ -170,16 +172,16 @@ func (sc *scene) writeJobTo(log events.Log, id string, good, bad int) {
 
 func await(t *testing.T, done func() bool, what func() any) {
 	t.Helper()
-	deadline := time.Now().Add(2 * time.Minute) // on a busy machine
+	deadline := time.Now().Add(2 * time.Minute) // generous, for a busy machine
 	for !done() {
 		if time.Now().After(deadline) {
-			t.Fatalf("never: %+v", what())
+			t.Fatalf("timed out: %+v", what())
 		}
 		time.Sleep(2 * time.Millisecond)
 	}
 }
 
-// growing makes checkpoints of a log that grows each time it is asked.
+// growing returns a Checkpoint function for a log that grows with each call.
 func growing(key ed25519.PrivateKey) func() ([]byte, error) {
 	size := int64(0)
 	return func() ([]byte, error) {
@@ -199,19 +201,19 @@ func head(key ed25519.PrivateKey, size int64, root byte) []byte {
 
 func TestAnchors(t *testing.T) {
 	newest, asked := head(keys[0], 5, 1), 0
-	var history error // what the tree says of the anchor
+	var history error // the result of Hold
 	sc := newScene(t, 10_000_000, func(c *Config) {
 		c.AnchorEvery = 10 * time.Second
 		c.Checkpoint = func() ([]byte, error) { asked++; return newest, nil }
 		c.Hold = func(size uint64, root [32]byte) error {
 			if a := c.Ledger.State().Anchor(pub(0)); a.Size != size || !bytes.Equal(a.Root, root[:]) {
-				t.Errorf("held against %d records with root %x, anchored is %v", size, root, a)
+				t.Errorf("Hold was called with size %d and root %x, but the anchor is %v", size, root, a)
 			}
 			return history
 		}
 	}, nil)
 	rounds := func() {
-		for range 30 { // a minute
+		for range 30 { // one minute of simulated time
 			sc.step()
 		}
 	}
@@ -226,7 +228,7 @@ func TestAnchors(t *testing.T) {
 		t.Fatalf("%+v in %d transactions", st, transactions())
 	}
 
-	// A restored log: however long it gets, it is not anchored as long as its history is another.
+	// A restored log that has diverged from its anchor is never anchored, however long it grows.
 	history = errors.New("another root")
 	for _, size := range []int64{6, 7, 9, 9000} {
 		newest = head(keys[0], size, 2)
@@ -256,7 +258,8 @@ func TestAnchors(t *testing.T) {
 	}
 }
 
-// TestTheLogIsTheQueue holds that what cannot be sent waits in the log, and that others are not held up by it.
+// TestBackpressureLeavesRecordsInLog checks that records stay in the log while transactions cannot
+// be sent, and that other projections are not delayed.
 func TestBackpressureLeavesRecordsInLog(t *testing.T) {
 	sc := newScene(t, 1_000_000_000, nil, nil)
 	sc.s.now = time.Now
@@ -267,7 +270,7 @@ func TestBackpressureLeavesRecordsInLog(t *testing.T) {
 	for n := range jobs {
 		id := fmt.Sprint("j", n)
 		sc.write("job-"+id, submitted(id))
-		for slot := range uint32(2) { // their signatures are wrong, and nobody looks before Submit
+		for slot := range uint32(2) { // The signatures are invalid, but nothing checks them before Submit.
 			sc.write(fmt.Sprintf("assignment-%s-%d", id, slot), takenBy(fact, int(slot)+2)...)
 		}
 		sc.write("job-"+id, verdict())
@@ -288,11 +291,12 @@ func TestBackpressureLeavesRecordsInLog(t *testing.T) {
 	await(t, func() bool { st := sc.s.Status(); return st.Sent == settle.MaxSent && st.Waiting >= maxWaiting }, func() any { return sc.s.Status() })
 	st := sc.s.Status()
 	if st.Waiting > maxWaiting+1024 || st.Position >= end {
-		t.Fatalf("%d wait at %d of %d", st.Waiting, st.Position, end)
+		t.Fatalf("%d operations are queued at position %d of %d", st.Waiting, st.Position, end)
 	}
 }
 
-// TestEnds holds that who waits for room is told when nothing is settled any more.
+// TestBlockedApplyFailsWhenRunFails checks that an Apply that waits for capacity returns the error
+// that ended Run.
 func TestBlockedApplyFailsWhenRunFails(t *testing.T) {
 	few := func(p *ledgerv1.Params) { p.EvidenceBlocks, p.UnbondingBlocks, p.CorrelationBlocks = 30, 60, 30 }
 	sc := newScene(t, 10_000_000, nil, few)
@@ -314,17 +318,17 @@ func TestBlockedApplyFailsWhenRunFails(t *testing.T) {
 	sc.chain.low = 31
 	sc.chain.deny = context.DeadlineExceeded
 	if err := sc.s.Run(t.Context()); !errors.Is(err, ErrForgotten) {
-		t.Fatalf("ends with %v", err)
+		t.Fatalf("Run returned %v, want ErrForgotten", err)
 	}
 	if err := <-applied; !errors.Is(err, ErrForgotten) {
-		t.Errorf("who waited is told %v", err)
+		t.Errorf("the blocked Apply returned %v, want ErrForgotten", err)
 	}
 	if st := sc.s.Status(); !errors.Is(st.Failed, ErrForgotten) {
 		t.Errorf("%+v", st)
 	}
 }
 
-// counter is another projection.
+// counter is a second projection that only tracks its position.
 type counter struct {
 	mu sync.Mutex
 	at events.Position
@@ -347,7 +351,7 @@ func (c *counter) Apply(_ context.Context, _ []events.Record, upTo events.Positi
 
 func (c *counter) Reset(context.Context) error { return nil }
 
-// TestShare holds the time worked to its share of the time gone by.
+// TestPacerLimitsCPUShare checks the ratio of work time to elapsed time.
 func TestPacerLimitsCPUShare(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newPacer(0.2, time.Now, nil)
@@ -357,7 +361,7 @@ func TestPacerLimitsCPUShare(t *testing.T) {
 			all.Go(func() {
 				for range 100 {
 					end := p.startWork()
-					time.Sleep(7 * time.Millisecond) // work
+					time.Sleep(7 * time.Millisecond) // simulated work
 					end()
 					p.throttle(t.Context())
 				}
@@ -369,17 +373,17 @@ func TestPacerLimitsCPUShare(t *testing.T) {
 			t.Errorf("worked %s of %s", p.total(), took)
 		}
 		end := p.startWork()
-		time.Sleep(time.Hour) // a call that hung
+		time.Sleep(time.Hour) // Simulate a call that hangs.
 		end()
 		at := time.Now()
 		p.throttle(t.Context())
 		if d := time.Since(at); d > 10*time.Second {
-			t.Errorf("rests %s", d)
+			t.Errorf("throttled for %s, want at most 10s", d)
 		}
 	})
 }
 
-// TestSleeps holds that an idle settlement does next to nothing.
+// TestSenderSleepsUntilNextDeadline checks that the sender does not poll while nothing is due.
 func TestSenderSleepsUntilNextDeadline(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	if d := sc.s.sleepFor(); d != maxSleep {
@@ -388,16 +392,16 @@ func TestSenderSleepsUntilNextDeadline(t *testing.T) {
 	sc.job("j", quorum, 2, 0)
 	sc.applyLog(99)
 	if d := sc.s.sleepFor(); d > sc.s.config.Linger || d < sc.s.config.Linger/2 {
-		t.Errorf("sleeps %s with a deed that waits", d)
+		t.Errorf("sleeps %s with a queued operation", d)
 	}
 	sc.sendOnce()
 	if d := sc.s.sleepFor(); d < 8*time.Second || d > 10*time.Second {
-		t.Errorf("sleeps %s with a transaction on its way", d)
+		t.Errorf("sleeps %s with a transaction in flight", d)
 	}
 	sc.chain.block()
 	sc.follow()
 	if d := sc.s.sleepFor(); d < 10*time.Second || d > 30*time.Second {
-		t.Errorf("sleeps %s with a book to be stored", d)
+		t.Errorf("sleeps %s with unsaved state", d)
 	}
 	sc.clock = sc.clock.Add(time.Minute)
 	writes := sc.storage.writes
@@ -407,7 +411,7 @@ func TestSenderSleepsUntilNextDeadline(t *testing.T) {
 	}
 }
 
-// TestThreadTime holds that what a piece of work takes is counted, and waiting is not.
+// TestThreadTime checks that the pacer counts CPU time but not time spent sleeping.
 func TestThreadTime(t *testing.T) {
 	p := newPacer(1, time.Now, threadTime)
 	end := p.startWork()

@@ -7,26 +7,28 @@ import (
 	"time"
 )
 
-// What may be worked without a rest, and what is remembered of long work.
+// burst is the CPU time that may be used without a pause. maxDebt caps the CPU time that later
+// pauses must make up for.
 const (
 	burst   = 2 * time.Millisecond
 	maxDebt = 2 * time.Second
 )
 
-// pacer holds work to a share of the processors: who has worked rests until the time worked is no more than the share of
-// the time gone by.
+// pacer limits work to a share of the CPUs. After working, a goroutine sleeps until the CPU time
+// used is within that share of the elapsed time.
 type pacer struct {
-	cores float64 // that may be kept busy
+	cores float64 // number of CPUs that may be kept busy
 	now   func() time.Time
-	spent func() time.Duration // by the calling thread, so far
+	spent func() time.Duration // CPU time used so far by the calling thread
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	debt   time.Duration
 	at     time.Time
-	worked time.Duration // ever
+	worked time.Duration // total CPU time counted
 }
 
-// newPacer counts what spent says. Nil: the time of the clock, as on systems that do not tell threads apart.
+// newPacer returns a pacer that measures work with spent. If spent is nil, as on systems without
+// per-thread CPU time, it uses elapsed time.
 func newPacer(cores float64, now func() time.Time, spent func() time.Duration) *pacer {
 	if spent == nil {
 		begin := now()
@@ -35,7 +37,8 @@ func newPacer(cores float64, now func() time.Time, spent func() time.Duration) *
 	return &pacer{cores: cores, now: now, spent: spent, at: now()}
 }
 
-// work begins a piece of work of the calling goroutine, which MUST call the end of it.
+// startWork starts measuring the calling goroutine's CPU time. The same goroutine MUST call the
+// returned function when the work is finished.
 func (p *pacer) startWork() (end func()) {
 	runtime.LockOSThread()
 	from := p.spent()
@@ -50,14 +53,14 @@ func (p *pacer) startWork() (end func()) {
 	}
 }
 
-// settle takes off the debt what time has paid. It must be called with the lock held.
+// repay reduces the debt by the CPU time earned since the last call. p.mu must be held.
 func (p *pacer) repay() {
 	now := p.now()
 	p.debt = max(0, p.debt-time.Duration(float64(max(0, now.Sub(p.at)))*p.cores))
 	p.at = now
 }
 
-// due is how long to rest.
+// delay returns how long to sleep before more work is allowed.
 func (p *pacer) delay() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -68,7 +71,7 @@ func (p *pacer) delay() time.Duration {
 	return time.Duration(float64(p.debt-burst) / p.cores)
 }
 
-// rest waits until there is work to be done again, or ctx ends.
+// throttle sleeps until more work is allowed or ctx is done.
 func (p *pacer) throttle(ctx context.Context) {
 	for d := p.delay(); d > 0 && ctx.Err() == nil; d = p.delay() {
 		sleep(ctx, d)

@@ -14,27 +14,27 @@ import (
 )
 
 const (
-	submitTimeout        = 10 * time.Second // one Submit may take
-	maxSleep             = time.Minute      // most that the sender sleeps
-	minSleep             = time.Millisecond // least
-	blockedSleep         = time.Second      // for what is due and cannot be done
-	largeBacklog         = maxWaiting / 2   // from which on company is not waited for
-	lowFundsLingerFactor = 10               // how much longer deeds wait while there is no money
+	submitTimeout        = 10 * time.Second // timeout for one Submit call
+	maxSleep             = time.Minute      // longest sleep of the sender
+	minSleep             = time.Millisecond // shortest sleep of the sender
+	blockedSleep         = time.Second      // sleep while work is due but blocked
+	largeBacklog         = maxWaiting / 2   // queue length at which Config.Linger no longer applies
+	lowFundsLingerFactor = 10               // multiplies Config.Linger while funds are short
 )
 
-// trip is a transaction on its way.
+// inFlightTx is a sealed transaction that is not yet in a block.
 type inFlightTx struct {
 	id          ledger.Hash
 	body        []byte
-	until       uint64 // last block that may hold it
-	need        uint64 // what the account must have for it, the fee not counted
-	speculative bool   // it may be sent without: escrows that fail are dropped, and do no harm
-	stored      bool   // in the file, so that it may be signed
-	submissions int    // how often
+	until       uint64 // last height at which it is valid
+	need        uint64 // balance that it requires, excluding the fee
+	speculative bool   // may be sent without that balance, because a failed advance escrow is simply dropped
+	stored      bool   // saved in the state file, so it may be signed
+	submissions int    // number of successful Submit calls
 	next        time.Time
 }
 
-// begin reads a sealed body.
+// newInFlightTx decodes a sealed transaction body.
 func newInFlightTx(body []byte) (*inFlightTx, error) {
 	t := new(ledgerv1.Transaction)
 	if err := proto.Unmarshal(body, t); err != nil {
@@ -53,7 +53,7 @@ func newInFlightTx(body []byte) (*inFlightTx, error) {
 	return out, nil
 }
 
-// sending sends until ctx ends.
+// sendLoop runs the sender until ctx is done.
 func (s *Settlement) sendLoop(ctx context.Context) {
 	for ctx.Err() == nil {
 		wait := s.sendOnce(ctx)
@@ -68,7 +68,8 @@ func (s *Settlement) sendLoop(ctx context.Context) {
 	}
 }
 
-// pass does what is due, and returns when to look again: seal, store, sign and submit, in this order.
+// sendOnce seals, stores, signs and submits whatever is due, in that order, and returns how long to
+// sleep.
 func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
 	s.sealIfDue()
@@ -76,7 +77,7 @@ func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 		if err := s.store(); err != nil {
 			s.mu.Lock()
 			if s.shouldLog("store") {
-				s.config.Logger.Error("the book of the settlement was not written", "error", err)
+				s.config.Logger.Error("cannot write the settlement state file", "error", err)
 			}
 			s.mu.Unlock()
 		}
@@ -90,7 +91,7 @@ func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	return s.sleepFor()
 }
 
-// sealIfDue makes transactions of what waits.
+// sealIfDue batches queued operations into transactions if sealDue allows it.
 func (s *Settlement) sealIfDue() {
 	height := s.config.Ledger.State().Height()
 	s.mu.Lock()
@@ -107,10 +108,10 @@ func (s *Settlement) sealIfDue() {
 	s.updateQueueState()
 }
 
-// carry puts a sealed body on the road. It must be called with the lock held.
+// addInFlight adds a sealed body to s.inFlight. s.mu must be held.
 func (s *Settlement) addInFlight(body []byte) {
 	t, err := newInFlightTx(body)
-	if err != nil { // settle has just made it
+	if err != nil { // This is unexpected, because the settler has just encoded the body.
 		s.lastErr = err
 		return
 	}
@@ -118,25 +119,25 @@ func (s *Settlement) addInFlight(body []byte) {
 	s.dirty = true
 }
 
-// sealDue must be called with the lock held.
+// sealDue reports whether to seal now, given the chain's height. s.mu must be held.
 func (s *Settlement) sealDue(height uint64) bool {
 	_, waiting, sent := s.settler.Open()
 	switch {
 	case waiting == 0 && !s.anchor.pending, sent >= settle.MaxSent, s.hasUnstored():
 		return false
 	case height < s.settler.Height() || height-s.settler.Height() > s.settlerConfig.Life/4:
-		return false // the chain is not where the book was, or the book not where the chain is
+		return false // The chain is behind the settler, or the settler is too far behind the chain.
 	case s.anchor.pending && s.shortfall == nil:
 		return true
 	}
 	return !s.now().Before(s.sealTime())
 }
 
-// ripe is when what waits has waited for long enough. It must be called with the lock held.
+// sealTime returns the time at which the queued operations should be sealed. s.mu must be held.
 func (s *Settlement) sealTime() time.Time {
 	_, waiting, sent := s.settler.Open()
 	if waiting >= largeBacklog && sent <= settle.MaxSent/2 && s.shortfall == nil {
-		return s.stored.at.Add(10 * s.stored.took) // writing the book costs a tenth at most
+		return s.stored.at.Add(10 * s.stored.took) // Spend at most a tenth of the time on writing the file.
 	}
 	linger := s.config.Linger
 	if s.shortfall != nil {
@@ -145,7 +146,8 @@ func (s *Settlement) sealTime() time.Time {
 	return s.waitingSince.Add(linger)
 }
 
-// unstored reports whether there is a transaction that is not in the file. It must be called with the lock held.
+// hasUnstored reports whether an in-flight transaction is not yet in the state file. s.mu must be
+// held.
 func (s *Settlement) hasUnstored() bool {
 	n := len(s.inFlight)
 	return n > 0 && !s.inFlight[n-1].stored
@@ -160,7 +162,8 @@ func (s *Settlement) storeDue() bool {
 	return s.hasUnstored() || s.dirty && s.now().Sub(s.stored.at) >= s.config.SaveEvery
 }
 
-// due are the transactions that may be submitted now: what is stored, not too lately sent, and can be paid for.
+// readyToSubmit returns the transactions that are stored, were not submitted too recently, and are
+// covered by the account's balance.
 func (s *Settlement) readyToSubmit() []*inFlightTx {
 	state := s.config.Ledger.State()
 	account, _ := state.Account(s.settlerConfig.Sender)
@@ -171,7 +174,7 @@ func (s *Settlement) readyToSubmit() []*inFlightTx {
 		return nil
 	}
 	var out []*inFlightTx
-	var reserved uint64 // by what is on its way
+	var reserved uint64 // funds needed by transactions that were already submitted
 	short := false
 	for _, t := range s.inFlight {
 		if t.submissions > 0 {
@@ -182,7 +185,7 @@ func (s *Settlement) readyToSubmit() []*inFlightTx {
 		if !t.stored || s.now().Before(t.next) || t.until <= state.Height() {
 			continue
 		}
-		if state.Executed(t.id) { // its block is still to be heard
+		if state.Executed(t.id) { // Its block has not been applied yet.
 			t.next = s.now().Add(s.config.Resubmit)
 			continue
 		}
@@ -208,7 +211,7 @@ func (s *Settlement) readyToSubmit() []*inFlightTx {
 	return out
 }
 
-// impoverish notes that the account cannot pay. It must be called with the lock held.
+// noteLowFunds records that the account's balance is too low. s.mu must be held.
 func (s *Settlement) noteLowFunds(need uint64) {
 	account, _ := s.config.Ledger.State().Account(s.settlerConfig.Sender)
 	since := s.now()
@@ -217,11 +220,12 @@ func (s *Settlement) noteLowFunds(need uint64) {
 	}
 	s.shortfall = &Poverty{Needed: need, Balance: account.GetBalance(), Since: since}
 	if s.shouldLog("money") {
-		s.config.Logger.Warn("settlement waits for money", "balance", s.shortfall.Balance, "needed", need)
+		s.config.Logger.Warn("settlement is waiting for funds", "balance", s.shortfall.Balance, "needed", need)
 	}
 }
 
-// submit signs one transaction and hands it to the node. It returns false if the node takes none now.
+// submit signs one transaction and submits it to the node. It returns false if the caller should
+// stop submitting for now.
 func (s *Settlement) submit(ctx context.Context, t *inFlightTx) bool {
 	if ctx.Err() != nil {
 		return false
@@ -250,24 +254,25 @@ func (s *Settlement) submit(ctx context.Context, t *inFlightTx) bool {
 	}
 	s.lastErr = err
 	s.retry.failed(s.now())
-	t.next = s.now().Add(s.config.Resubmit) // others first: it may be about this one
+	t.next = s.now().Add(s.config.Resubmit) // Try the others first, in case this transaction is the cause.
 	if s.shouldLog("submit") {
-		s.config.Logger.Warn("the node takes no transaction of the settlement", "error", err)
+		s.config.Logger.Warn("the node rejected a settlement transaction", "error", err)
 	}
 	return false
 }
 
-// broken reports whether an error says that some deed of a transaction cannot be done.
+// isInvalid reports whether err means that an operation in the transaction can never be executed.
 func isInvalid(err error) bool {
 	return errors.Is(err, ledger.ErrEvidence) || errors.Is(err, ledger.ErrMalformed) || errors.Is(err, ledger.ErrTooLarge)
 }
 
-// mend takes a transaction off the road that no block can hold, without the deeds that are to blame. It returns false if
-// none was found to be. It must be called with the lock held.
+// dropInvalid removes an invalid transaction from s.inFlight, drops the operations that make it
+// invalid, and requeues the others. It returns false if it found no invalid operation. s.mu must be
+// held.
 func (s *Settlement) dropInvalid(t *inFlightTx) bool {
 	i := s.findInFlight(t.id[:])
 	if i < 0 {
-		return true // a block was heard meanwhile
+		return true // A block removed it in the meantime.
 	}
 	refused := s.settler.Broken(t.body)
 	s.inFlight = append(s.inFlight[:i], s.inFlight[i+1:]...)
@@ -277,7 +282,7 @@ func (s *Settlement) dropInvalid(t *inFlightTx) bool {
 	return len(refused) > 0
 }
 
-// sleepFor is how long there is nothing to do, unless somebody kicks.
+// sleepFor returns how long the sender may sleep unless it is woken.
 func (s *Settlement) sleepFor() time.Duration {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -307,5 +312,5 @@ func (s *Settlement) sleepFor() time.Duration {
 	if wait := soonest.Sub(now); wait > 0 {
 		return max(wait, minSleep)
 	}
-	return blockedSleep // something is due that cannot be done yet: a block or money will come
+	return blockedSleep // Work is due but must wait for a block or for funds.
 }

@@ -16,10 +16,12 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// maxWaiting is how many deeds may wait to be sent before Apply waits for them: as many as may be on their way at once.
+// maxWaiting is the number of queued operations at which Apply blocks. It equals the number of
+// payments that can be in flight.
 const maxWaiting = 2048
 
-// Settlement pays for what the log has verified. It is a projection: a runner feeds it, and Run does the rest.
+// Settlement pays for the jobs that the log records as verified. It is a projection: a runner
+// passes records to Apply, and Run sends the resulting transactions.
 type Settlement struct {
 	config        Config
 	settlerConfig settle.Config
@@ -28,42 +30,43 @@ type Settlement struct {
 	now           func() time.Time
 	blocks        Blocks
 
-	wakeSender  chan struct{} // of capacity 1: the sender has something to look at
-	wakeReferee chan struct{} // of capacity 1: there is a doubt
+	wakeSender  chan struct{} // capacity 1; signals new work for sendLoop
+	wakeReferee chan struct{} // capacity 1; signals a slash that awaits the referee
 
-	storeMu sync.Mutex // held while the file is written
+	storeMu sync.Mutex // serialises writes of the state file
 
-	mu           sync.Mutex // guards what follows
+	mu           sync.Mutex // guards the fields below
 	settler      *settle.Settler
 	header       fileHeader
-	inHistory    bool          // records from before the book may still come
-	horizon      horizon       // of the ledger, while they do
-	stale        bool          // the chain has no block from the time of the book yet, and history waits for one
-	dirty        bool          // the file is older than the book
-	stored       storeStats    // how the last write went
-	inFlight     []*inFlightTx // transactions that are in no block, in order
-	gap          bool          // blocks were passed over before the next one
-	waitingSince time.Time     // since when deeds wait; zero: none do
-	hasCapacity  chan struct{} // closed and replaced when fewer wait
-	retry        backoff       // of what the node did not take
+	inHistory    bool          // records older than the state file may still arrive
+	horizon      horizon       // used while inHistory is true
+	stale        bool          // older records are waiting for a block as recent as the state file
+	dirty        bool          // there are changes that the file lacks
+	stored       storeStats    // describes the last successful write
+	inFlight     []*inFlightTx // sealed transactions that are not yet in a block, oldest first
+	gap          bool          // blocks were skipped before the next one
+	waitingSince time.Time     // when the queue became non-empty; zero if it is empty
+	hasCapacity  chan struct{} // closed and replaced when the queue is below maxWaiting
+	retry        backoff       // delays retries after a failed submit or write
 	anchor       anchorState
 	shortfall    *Poverty
 	refusal      *Refused
-	lag          time.Duration // how old the last record was when it was heard
-	lastErr      error         // the last failure of the node, the disk or a port; nil once that went well
-	failed       error         // it ended for good
+	lag          time.Duration // age of the last record when it was processed
+	lastErr      error         // last submit or write error; cleared by a successful submit
+	failed       error         // the error that ended Run
 	resubmits    uint64
-	lastLogged   map[string]time.Time // when a matter was last logged
+	lastLogged   map[string]time.Time // last log time per topic, for rate limiting
 }
 
-// storing is how writing the file went.
+// storeStats describes a write of the state file.
 type storeStats struct {
 	at    time.Time
 	took  time.Duration
 	bytes int
 }
 
-// Open reads the book, or begins one, and holds it against chain, key and log.
+// Open loads the state file and checks that it matches the chain, the key and the log. It creates
+// the file if there is none.
 func Open(ctx context.Context, c Config) (*Settlement, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
@@ -86,7 +89,7 @@ func open(ctx context.Context, c Config, shelf storage, now func() time.Time, sp
 		wakeSender: make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
 		lastLogged: map[string]time.Time{},
 	}
-	s.anchor.next = now() // the log may be a restored one
+	s.anchor.next = now() // Verify the anchor at once, because the log may have been restored from a backup.
 	switch b, err := shelf.read(); {
 	case errors.Is(err, os.ErrNotExist):
 		err = s.createState()
@@ -106,7 +109,8 @@ func open(ctx context.Context, c Config, shelf storage, now func() time.Time, sp
 	return s, nil
 }
 
-// begin makes a new book. It is on disk before anything is heard, so that the log from before it is known for good.
+// createState creates empty state. It writes the file before any record is processed, so that the
+// creation time, which separates old records from new ones, is durable.
 func (s *Settlement) createState() (err error) {
 	if s.settler, err = settle.New(s.settlerConfig); err != nil {
 		return err
@@ -114,21 +118,21 @@ func (s *Settlement) createState() (err error) {
 	s.settler.Committed(s.config.Ledger.State().Height(), nil)
 	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
 	s.inHistory, s.dirty = true, true
-	s.anchor.next = s.now() // so that a chain on which nothing else happens has a block from after the book
+	s.anchor.next = s.now() // Anchor at once, so that even an idle chain gets a block newer than the state file.
 	if err := s.store(); err != nil {
 		return fmt.Errorf("settlement: %w", err)
 	}
 	return nil
 }
 
-// resume goes on with a stored book.
+// resume restores the state from the contents of a state file.
 func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	t, state, err := decodeFile(b)
 	if err != nil {
 		return err
 	}
 	if t.genesis != s.config.Ledger.Genesis() || !bytes.Equal(t.sender[:], s.settlerConfig.Sender) {
-		return fmt.Errorf("%w: of another chain or key", ErrForeign)
+		return fmt.Errorf("%w: it was written for another chain or key", ErrForeign)
 	}
 	if s.settler, err = settle.Decode(s.settlerConfig, state); err != nil {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
@@ -152,16 +156,17 @@ func (s *Settlement) resume(ctx context.Context, b []byte) error {
 	return nil
 }
 
-// remembered refuses to go on at a height at which the ledger has forgotten what the book may have had paid.
+// checkNotForgotten returns ErrForgotten if, at height, the ledger may have deleted the records of
+// payments made since the settler's last block.
 func (s *Settlement) checkNotForgotten(height uint64) error {
 	memory := s.config.Ledger.State().Params().GetEvidenceBlocks()
 	if at := s.settler.Height(); height > at && height-at > memory {
-		return fmt.Errorf("%w: it ends at block %d, the chain is at %d and remembers %d blocks", ErrForgotten, at, height, memory)
+		return fmt.Errorf("%w: it ends at block %d, but the chain is at block %d and keeps records for %d blocks", ErrForgotten, at, height, memory)
 	}
 	return nil
 }
 
-// check looks for the last record heard where it was.
+// check verifies that the log still has the last processed record at the same position.
 func (m logMark) check(ctx context.Context, log Log) error {
 	if m.last == 0 {
 		return nil
@@ -175,13 +180,14 @@ func (m logMark) check(ctx context.Context, log Log) error {
 		}
 		break
 	}
-	return fmt.Errorf("%w: the log does not hold its last record", ErrForeign)
+	return fmt.Errorf("%w: the log does not contain the last record that it processed", ErrForeign)
 }
 
 func filter() events.Filter { return events.Filter{Types: settle.Types} }
 
-// Run sends transactions, follows the blocks and asks the referee until ctx ends, and then returns nil, or until the book
-// cannot be kept any more: ErrForgotten, or what the blocks end with. From then on Apply fails with that too.
+// Run sends transactions, follows the chain and consults the referee. It returns nil when ctx is
+// done. It returns ErrForgotten or the error of the block stream if settlement cannot continue, and
+// Apply then fails with the same error.
 func (s *Settlement) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)
@@ -194,7 +200,7 @@ func (s *Settlement) Run(ctx context.Context) error {
 	if err != nil {
 		s.mu.Lock()
 		s.failed = err
-		close(s.hasCapacity) // whoever waits for it is told
+		close(s.hasCapacity) // Wake a blocked Apply so that it returns the error.
 		s.hasCapacity = make(chan struct{})
 		s.mu.Unlock()
 	}
@@ -203,7 +209,7 @@ func (s *Settlement) Run(ctx context.Context) error {
 	return err
 }
 
-// Close stores the book. The runner and Run must have ended.
+// Close saves the state. The runner and Run must have stopped.
 func (s *Settlement) Close() error {
 	s.mu.Lock()
 	dirty := s.dirty
@@ -217,7 +223,8 @@ func (s *Settlement) Close() error {
 	return nil
 }
 
-// store writes the book as it is now. What was sealed before may be signed when it returns nil.
+// store writes the state file. Once it returns nil, the transactions sealed before the call may be
+// signed.
 func (s *Settlement) store() error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()
@@ -250,7 +257,7 @@ func (s *Settlement) store() error {
 	return nil
 }
 
-// backoff is when to try again what failed.
+// backoff is an exponential backoff. at is the earliest time of the next attempt.
 type backoff struct {
 	at   time.Time
 	wait time.Duration
@@ -275,7 +282,7 @@ func signal(c chan struct{}) {
 	}
 }
 
-// loud reports whether a matter was not logged for a minute. It must be called with the lock held.
+// shouldLog limits logging to one message per topic per minute. s.mu must be held.
 func (s *Settlement) shouldLog(topic string) bool {
 	now := s.now()
 	if last, logged := s.lastLogged[topic]; logged && now.Sub(last) < time.Minute {
@@ -285,5 +292,5 @@ func (s *Settlement) shouldLog(topic string) bool {
 	return true
 }
 
-// key is the orchestrator's.
+// key returns the orchestrator's private key.
 func (s *Settlement) key() ed25519.PrivateKey { return s.config.Key }

@@ -31,12 +31,12 @@ func TestPays(t *testing.T) {
 			t.Errorf("ahead %t: %+v", ahead, st)
 		}
 		if e := sc.chain.State().Supply().Escrows; e != 0 {
-			t.Errorf("ahead %t: %d stay locked", ahead, e)
+			t.Errorf("ahead %t: %d remains in escrow", ahead, e)
 		}
 	}
 }
 
-// TestNoJobIsLost takes the log in bites, so that every fact is once the last one before a restart.
+// TestRestartAnywhere restarts after every record of the log.
 func TestRestartAnywhere(t *testing.T) {
 	sc := newScene(t, 10_000_000, func(c *Config) { c.Ahead = true }, nil)
 	sc.job("a", quorum, 2, 1)
@@ -68,7 +68,7 @@ func TestSlashesOnlyWhenRefereeConfirms(t *testing.T) {
 	}
 	sc.finish()
 	if len(sc.chain.slashed) != 0 || sc.s.Status().Doubts != 3 {
-		t.Fatalf("slashed %v before the referee spoke, %d doubts", sc.chain.slashed, sc.s.Status().Doubts)
+		t.Fatalf("slashed %v before the referee confirmed; %d slashes are pending", sc.chain.slashed, sc.s.Status().Doubts)
 	}
 	tries := map[string]int{}
 	for range 20 {
@@ -99,7 +99,7 @@ func TestRefereeWithoutBudget(t *testing.T) {
 		}
 	}
 	if sc.s.Status().Doubts != 1 {
-		t.Error("a doubt was given up for want of budget")
+		t.Error("a pending slash was dropped because the referee had no budget")
 	}
 }
 
@@ -118,7 +118,7 @@ func TestDeadLetterEscrowIsRefunded(t *testing.T) {
 	sc.applyLog(99)
 	sc.step()
 	if sc.chain.State().Escrow(pub(0), "d") == nil {
-		t.Fatal("nothing is locked ahead")
+		t.Fatal("no escrow was opened in advance")
 	}
 	sc.write("job-d", &eventv1.JobDeadLettered{Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM})
 	sc.finish()
@@ -126,7 +126,7 @@ func TestDeadLetterEscrowIsRefunded(t *testing.T) {
 		sc.chain.block()
 	}
 	if sc.chain.State().Supply().Escrows != 0 {
-		t.Error("a dead letter's money stays locked")
+		t.Error("the dead letter's escrow was not refunded")
 	}
 }
 
@@ -146,20 +146,21 @@ func TestNoMoney(t *testing.T) {
 			t.Fatalf("ahead %t: %+v", ahead, st)
 		}
 		if n := sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE]; n > 5 {
-			t.Errorf("ahead %t: %d transactions failed for want of money", ahead, n)
+			t.Errorf("ahead %t: %d transactions failed for lack of funds", ahead, n)
 		}
 		sc.fund(0, 9_000_000)
 		sc.finish()
 		sc.expectPayments(1)
 		if sc.s.Status().Poor != nil {
-			t.Errorf("ahead %t: still poor", ahead)
+			t.Errorf("ahead %t: the status still reports a shortfall", ahead)
 		}
 	}
 }
 
-// TestMoneyIsCounted holds that what is on its way is counted: no transaction fails although the money is short.
+// TestInFlightFundsAreReserved checks that the sender reserves funds for in-flight transactions, so
+// that none fails when funds are short.
 func TestInFlightFundsAreReserved(t *testing.T) {
-	sc := newScene(t, 1_200_000, nil, nil) // for some 150 of 400 jobs at once; what is not used comes back
+	sc := newScene(t, 1_200_000, nil, nil) // This covers about 150 escrows at once; their surplus is returned.
 	for n := range 200 {
 		sc.job(fmt.Sprint("j", n), quorum, 2, 0)
 	}
@@ -172,7 +173,7 @@ func TestInFlightFundsAreReserved(t *testing.T) {
 		sc.step()
 	}
 	if n := sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE]; n > 0 {
-		t.Errorf("%d transactions failed for want of money", n)
+		t.Errorf("%d transactions failed for lack of funds", n)
 	}
 	sc.fund(0, 9_000_000)
 	sc.finish()
@@ -221,7 +222,7 @@ func TestNodeRefuses(t *testing.T) {
 	}
 }
 
-// TestBadAttestation holds that a signature that is none costs only its own job.
+// TestBadAttestation checks that an invalid signature prevents only the payment of its own job.
 func TestBadAttestation(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("good", quorum, 2, 0)
@@ -249,10 +250,10 @@ func TestStaleBlocks(t *testing.T) {
 	sc.job("j", quorum, 2, 0)
 	sc.applyLog(99)
 	sc.sendOnce()
-	before := sc.storage.file // its transaction is on its way
+	before := sc.storage.file // The transaction is in flight in this copy.
 	sc.chain.block()
 	sc.follow()
-	for _, b := range sc.chain.blocks { // heard twice
+	for _, b := range sc.chain.blocks { // Apply the blocks a second time.
 		sc.s.applyBlock(b)
 	}
 	if st := sc.s.Status(); st.Paid != 1 || st.Sent != 0 {
@@ -261,7 +262,7 @@ func TestStaleBlocks(t *testing.T) {
 	for range 3 {
 		sc.chain.block()
 	}
-	sc.storage.file = before // a restart with a book that is older than the blocks
+	sc.storage.file = before // Restart with a state file that is older than the blocks.
 	sc.start()
 	sc.follow()
 	if st := sc.s.Status(); st.Paid != 1 || st.Sent != 0 || st.Height != sc.chain.State().Height() {
@@ -271,7 +272,7 @@ func TestStaleBlocks(t *testing.T) {
 	sc.expectPayments(1)
 }
 
-// TestSkippedBlocks has the block with the payment be one that a snapshot left out.
+// TestSkippedBlocks checks a payment whose block was skipped by a snapshot.
 func TestSkippedBlocks(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
@@ -285,9 +286,9 @@ func TestSkippedBlocks(t *testing.T) {
 	sc.chain.blocks[sc.chain.low-1].Receipts = nil
 	sc.follow()
 	if st := sc.s.Status(); st.Paid != 0 || st.Sent != 0 || st.Waiting != 1 || st.Height != 5 || len(sc.s.inFlight) != 0 {
-		t.Fatalf("%+v, %d on the road", st, len(sc.s.inFlight))
+		t.Fatalf("%+v, %d in flight", st, len(sc.s.inFlight))
 	}
-	sc.chain.pool = again // somebody repeats it: no news
+	sc.chain.pool = again // A third party replays the transaction, which has no effect.
 	sc.finish()
 	sc.expectPayments(1)
 	if st := sc.s.Status(); st.Paid != 1 || st.Refused != 0 || sc.chain.codes[ledgerv1.ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED] != 1 {
@@ -295,7 +296,7 @@ func TestSkippedBlocks(t *testing.T) {
 	}
 }
 
-// TestSnapshotBlock has the payment be in the one block that came with a snapshot, without its receipts.
+// TestSnapshotBlock checks a payment in the snapshot's own block, whose receipts are unavailable.
 func TestSnapshotBlock(t *testing.T) {
 	sc := newScene(t, 10_000_000, nil, nil)
 	sc.job("j", quorum, 2, 0)
@@ -325,22 +326,23 @@ func TestForgotten(t *testing.T) {
 	}
 	sc.chain.low = sc.chain.State().Height()
 	if err := sc.tryFollow(); !errors.Is(err, ErrForgotten) {
-		t.Fatalf("going on behind a snapshot: %v", err)
+		t.Fatalf("following the chain after a snapshot: %v", err)
 	}
-	sc.storage.file, sc.clock = nil, time.Now() // the operator removed it
+	sc.storage.file, sc.clock = nil, time.Now() // The operator removes the file.
 	sc.start()
 	sc.job("new", quorum, 2, 0)
 	sc.finish()
 	sc.expectPayments(1)
 	if n := sc.s.Status().Passed; n != 6 {
-		t.Errorf("%d records were passed over", n)
+		t.Errorf("%d records were skipped, want 6", n)
 	}
 	if sc.chain.paid[paymentKey(pub(0), "j")] != 1 {
-		t.Errorf("what the ledger had forgotten was paid %d times", sc.chain.paid[paymentKey(pub(0), "j")])
+		t.Errorf("the job whose settlement record expired was paid %d times, want 1", sc.chain.paid[paymentKey(pub(0), "j")])
 	}
 }
 
-// TestNewBook holds that a lost book pays nothing twice while the ledger remembers, and all that was not paid.
+// TestLostStateFilePaysEachJobOnce checks that, after the state file is lost, unpaid jobs are paid
+// and jobs that the ledger still records are not paid again.
 func TestLostStateFilePaysEachJobOnce(t *testing.T) {
 	sc := newScene(t, 10_000_000, func(c *Config) { c.Ahead = true }, nil)
 	sc.job("paid", quorum, 2, 0)
@@ -349,7 +351,7 @@ func TestLostStateFilePaysEachJobOnce(t *testing.T) {
 	sc.storage.file = nil
 	sc.start()
 	if sc.s.Position() != 0 {
-		t.Fatalf("begins at %d", sc.s.Position())
+		t.Fatalf("position is %d, want 0", sc.s.Position())
 	}
 	sc.finish()
 	sc.expectPayments(1)
@@ -386,7 +388,7 @@ func TestTwoOrchestrators(t *testing.T) {
 	other := &scene{t: t, log: sc.log, chain: sc.chain, storage: &memStorage{}, clock: sc.clock, conf: conf}
 	other.start()
 	for n := range 40 {
-		sc.job(fmt.Sprint("j", n), quorum, 2, 0) // both have decided the same jobs, and both pay
+		sc.job(fmt.Sprint("j", n), quorum, 2, 0) // Both orchestrators have decided the same jobs, and both pay.
 	}
 	for range 10 {
 		sc.applyLog(60)
@@ -430,6 +432,6 @@ func TestConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s.Name() != "settlement" || len(s.Filter().Types) != len(settle.Types) {
-		t.Error("another projection")
+		t.Error("unexpected projection name or filter")
 	}
 }

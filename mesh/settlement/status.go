@@ -7,52 +7,52 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// Poverty is what the account lacks.
+// Poverty describes a shortfall of funds in the paying account.
 type Poverty struct {
-	Needed  uint64 // micro-units, for the next transaction
+	Needed  uint64 // micro-units required for the next transaction
 	Balance uint64
 	Since   time.Time
 }
 
-// Refused is a deed that the ledger will never do.
+// Refused describes an operation that the ledger has rejected permanently.
 type Refused struct {
 	settle.Refusal
-	Height uint64 // at which that became known
+	Height uint64 // height at which the rejection was seen
 	At     time.Time
 }
 
-// Status is how a settlement fares.
+// Status is a snapshot of a Settlement's progress and health.
 type Status struct {
-	Position events.Position // in the log: heard up to here
-	Height   uint64          // of the last block that was heard
-	Behind   uint64          // blocks that are there and were not heard
-	Lag      time.Duration   // how old the last record was when it was heard
+	Position events.Position // log position up to which records were processed
+	Height   uint64          // height of the last block processed
+	Behind   uint64          // committed blocks not yet processed
+	Lag      time.Duration   // age of the last record when it was processed
 
-	Paid    uint64 // jobs
-	Refused uint64 // deeds, for good
-	Unpaid  uint64 // verified jobs without enough attestations
-	Passed  uint64 // records from before the ledger's memory, or before Config.Since
+	Paid    uint64 // jobs paid
+	Refused uint64 // operations rejected permanently
+	Unpaid  uint64 // verified jobs that could not be paid, such as those without enough attestations
+	Passed  uint64 // records skipped as older than the ledger's settlement records or Config.Since
 
-	Open    int // jobs that are not decided
-	Waiting int // deeds that are in no transaction
-	Sent    int // transactions that are in no block
-	Doubts  int // slashes that wait for the referee
+	Open    int // undecided jobs
+	Waiting int // queued operations that are not yet in a transaction
+	Sent    int // transactions that are not yet in a block
+	Doubts  int // slashes that await the referee
 
-	Stale       bool     // a new book hears nothing from before it until there is a block from after it
-	LastRefusal *Refused // nil: none since the start
-	Poor        *Poverty // nil: the account can pay
-	Anchored    uint64   // size of the log that the ledger has anchored
-	Unanchored  error    // why the log is not anchored any more: ErrAnchor, or a port's; nil: it is, or will be
+	Stale       bool     // new state is waiting for a recent block before it processes older records
+	LastRefusal *Refused // nil if there was none since Open
+	Poor        *Poverty // nil if the account has enough funds
+	Anchored    uint64   // log size anchored on the ledger
+	Unanchored  error    // why anchoring fails (ErrAnchor or an error from Config.Checkpoint), or nil
 
-	Stored    time.Time     // when the book was last written
-	Bytes     int           // of it
-	Worked    time.Duration // since the start
-	Err       error         // the last failure of the node, the disk or a port; nil once it went well
-	Failed    error         // why it has ended; nil: it has not
-	Resubmits uint64        // since the start
+	Stored    time.Time     // when the state file was last written
+	Bytes     int           // size of the state file
+	Worked    time.Duration // CPU time used since Open
+	Err       error         // last submit or write error; cleared by a successful submit
+	Failed    error         // the error that ended Run, or nil
+	Resubmits uint64        // resubmissions since Open
 }
 
-// Status tells how the settlement fares.
+// Status returns the current status.
 func (s *Settlement) Status() Status {
 	state := s.config.Ledger.State()
 	s.mu.Lock()

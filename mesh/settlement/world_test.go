@@ -52,7 +52,8 @@ func must(t fatal, err error) {
 	}
 }
 
-// Keys 0 and 1 are orchestrators, 2 to 15 workers, 20 a rich client.
+// genesis returns the test genesis. Keys 0 and 1 are orchestrators, 2 to 15 are workers, and 20 is
+// a rich client.
 func genesis(t fatal, balance uint64, change func(*ledgerv1.Params)) []byte {
 	t.Helper()
 	p := ledger.DefaultParams()
@@ -76,7 +77,7 @@ func genesis(t fatal, balance uint64, change func(*ledgerv1.Params)) []byte {
 	return b
 }
 
-// toy is a chain in memory that orders what it is told to.
+// fakeChain is an in-memory chain that commits a block when the test calls block.
 type fakeChain struct {
 	t       fatal
 	genesis ledger.Hash
@@ -85,16 +86,16 @@ type fakeChain struct {
 	mu       sync.Mutex
 	state    ledger.State
 	pool     []ledger.Checked
-	blocks   []chain.Committed // from height 1 on
-	low      uint64            // blocks below are gone
+	blocks   []chain.Committed // starting at height 1
+	low      uint64            // blocks below this height are pruned
 	changed  chan struct{}
-	paid     map[string]int // by sender and job: blocks that paid
+	paid     map[string]int // successful payments, by paymentKey
 	slashed  map[string]int
 	codes    map[ledgerv1.ReceiptCode]int
 	submits  int
-	deny     error                  // what Submit answers
-	onSubmit func([]byte) error     // asked first
-	drop     func(ledger.Hash) bool // lost on the way
+	deny     error                  // if set, returned by Submit
+	onSubmit func([]byte) error     // called before a transaction is checked
+	drop     func(ledger.Hash) bool // reports whether to lose an accepted transaction
 }
 
 func newFakeChain(t fatal, encoded []byte, now func() time.Time) *fakeChain {
@@ -138,7 +139,7 @@ func (c *fakeChain) Submit(_ context.Context, tx []byte) (ledger.Hash, error) {
 	return checked.ID(), nil
 }
 
-// block orders what is in the pool.
+// block commits the pool as one block.
 func (c *fakeChain) block() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -210,7 +211,7 @@ func (b *fakeBlocks) Skip() uint64 {
 	return b.next
 }
 
-// memory is a shelf that can fail before or after it has written.
+// memStorage is a storage that can fail before or after a write takes effect.
 type memStorage struct {
 	file   []byte
 	writes int
@@ -234,7 +235,7 @@ func (m *memStorage) write(b []byte) error {
 	return m.after
 }
 
-// scene is a log, a chain and a settlement between them, worked by hand.
+// scene is a test fixture of a log, a chain and a Settlement that the test drives step by step.
 type scene struct {
 	t       fatal
 	log     *memlog.Log
@@ -243,7 +244,7 @@ type scene struct {
 	s       *Settlement
 	clock   time.Time
 	conf    Config
-	jobs    []string // that must be paid
+	jobs    []string // jobs that must be paid
 	cmds    uint64
 }
 
@@ -264,7 +265,7 @@ func newScene(t fatal, balance uint64, change func(*Config), params func(*ledger
 
 func (sc *scene) now() time.Time { return sc.clock }
 
-// start opens the settlement on what is on the shelf, as after a crash.
+// start opens the Settlement from its storage, as after a crash.
 func (sc *scene) start() {
 	sc.t.Helper()
 	var err error
@@ -296,7 +297,7 @@ func submitted(job string) *eventv1.JobSubmitted {
 	}
 }
 
-// worked is what a worker's slot writes. Answers with the same fuel agree.
+// worked returns the facts of a slot that a worker completes. Results with the same fuel agree.
 func worked(job string, slot uint32, worker int, fuel uint64) []events.Fact {
 	out := sha256.Sum256(binary.BigEndian.AppendUint64(nil, fuel))
 	st := proof.Statement{
@@ -318,11 +319,11 @@ func checksum(fuel uint64) [32]byte {
 const (
 	quorum    = eventv1.VerdictBasis_VERDICT_BASIS_QUORUM
 	referee   = eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
-	honest    = 2_000_000 // fuel
+	honest    = 2_000_000 // fuel values, which determine the checksum
 	wrongFuel = 1_000_000
 )
 
-// job writes a whole job with so many honest workers and liars.
+// job logs a complete job with the given numbers of honest and dishonest workers.
 func (sc *scene) job(id string, basis eventv1.VerdictBasis, good, bad int) {
 	sc.t.Helper()
 	sc.write("job-"+id, submitted(id))
@@ -343,7 +344,7 @@ func (sc *scene) job(id string, basis eventv1.VerdictBasis, good, bad int) {
 	sc.jobs = append(sc.jobs, id)
 }
 
-// hear applies at most n records of the log.
+// applyLog applies at most n records of the log.
 func (sc *scene) applyLog(n int) {
 	sc.t.Helper()
 	must(sc.t, sc.apply(n))
@@ -363,13 +364,13 @@ func (sc *scene) apply(n int) error {
 	return sc.s.Apply(context.Background(), batch, upTo)
 }
 
-// pass lets time go by and the sender look.
+// sendOnce advances the clock and runs the sender once.
 func (sc *scene) sendOnce() {
 	sc.clock = sc.clock.Add(2 * time.Second)
 	sc.s.sendOnce(context.Background())
 }
 
-// follow hears the blocks that are there.
+// follow applies all committed blocks.
 func (sc *scene) follow() {
 	sc.t.Helper()
 	must(sc.t, sc.tryFollow())
@@ -401,7 +402,7 @@ func (sc *scene) step() {
 	sc.follow()
 }
 
-// finish goes on until nothing is left to be done.
+// finish runs until no operation is pending.
 func (sc *scene) finish() {
 	sc.t.Helper()
 	for range 300 {
@@ -412,10 +413,10 @@ func (sc *scene) finish() {
 		}
 	}
 	st := sc.s.Status()
-	sc.t.Fatalf("never done: %+v, refusal %+v", st, st.LastRefusal)
+	sc.t.Fatalf("operations are still pending: %+v, refusal %+v", st, st.LastRefusal)
 }
 
-// payments checks that each job was paid so often.
+// expectPayments checks that each job was paid want times.
 func (sc *scene) expectPayments(want int) {
 	sc.t.Helper()
 	for _, j := range sc.jobs {
@@ -425,7 +426,7 @@ func (sc *scene) expectPayments(want int) {
 	}
 }
 
-// give makes a transfer of the rich client wait for the next block.
+// fund adds a transfer from the rich client to the next block.
 func (sc *scene) fund(to int, amount uint64) {
 	sc.t.Helper()
 	tx := ledger.Sign(&ledgerv1.Transaction{
@@ -437,7 +438,7 @@ func (sc *scene) fund(to int, amount uint64) {
 	sc.chain.pool = append(sc.chain.pool, c)
 }
 
-// takenBy is what another worker would write, with a signature that is none.
+// takenBy returns facts with the worker replaced, which makes the attestation invalid.
 func takenBy(facts []events.Fact, worker int) []events.Fact {
 	d := proto.CloneOf(facts[0].(*eventv1.AssignmentDispatched))
 	d.Worker = pub(worker)
