@@ -26,12 +26,12 @@ func (c *Chain) Accept(ctx context.Context, blocks []*ledgerv1.CertifiedBlock) (
 	if c.failed != nil {
 		return 0, c.failed
 	}
-	done, err := c.passOver(blocks)
+	done, err := c.skipKnown(blocks)
 	for err == nil && done < len(blocks) {
 		if err = ctx.Err(); err != nil {
 			break
 		}
-		n := batchOf(blocks[done:])
+		n := batchSize(blocks[done:])
 		var accepted int
 		accepted, err = c.accept(blocks[done : done+n])
 		done += accepted
@@ -40,7 +40,7 @@ func (c *Chain) Accept(ctx context.Context, blocks []*ledgerv1.CertifiedBlock) (
 }
 
 // batchOf is how many blocks are written at once: what is verified and not yet written is bounded.
-func batchOf(blocks []*ledgerv1.CertifiedBlock) int {
+func batchSize(blocks []*ledgerv1.CertifiedBlock) int {
 	size := 0
 	for i, b := range blocks {
 		for _, t := range b.GetBlock().GetTransactions() {
@@ -54,7 +54,7 @@ func batchOf(blocks []*ledgerv1.CertifiedBlock) int {
 }
 
 // passOver counts the blocks in front that the chain has already.
-func (c *Chain) passOver(blocks []*ledgerv1.CertifiedBlock) (int, error) {
+func (c *Chain) skipKnown(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	height := c.Height()
 	for i, b := range blocks {
 		h, err := light.ParseHeader(c.id, b.GetBlock().GetHeader())
@@ -64,7 +64,7 @@ func (c *Chain) passOver(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 		if h.Height > height {
 			return i, nil
 		}
-		if err := c.same(h.Height, b); err != nil {
+		if err := c.checkSameBlock(h.Height, b); err != nil {
 			return i, err
 		}
 	}
@@ -72,12 +72,12 @@ func (c *Chain) passOver(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 }
 
 // same refuses a block at a committed height that is not the one committed there.
-func (c *Chain) same(height uint64, b *ledgerv1.CertifiedBlock) error {
-	there, err := c.Block(height)
+func (c *Chain) checkSameBlock(height uint64, b *ledgerv1.CertifiedBlock) error {
+	stored, err := c.Block(height)
 	if err != nil {
 		return nil // pruned: nothing is known, and nothing depends on it
 	}
-	if !bytes.Equal(there.Block.Header, b.GetBlock().GetHeader()) {
+	if !bytes.Equal(stored.Block.Header, b.GetBlock().GetHeader()) {
 		return fmt.Errorf("%w: height %d", ErrFork, height)
 	}
 	return nil
@@ -86,8 +86,8 @@ func (c *Chain) same(height uint64, b *ledgerv1.CertifiedBlock) error {
 // accept verifies blocks and appends those before the first bad one.
 func (c *Chain) accept(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	v := *c.view.Load()
-	n, refused := c.linked(v.state, blocks)
-	n, refused = earlier(n, refused)(c.certified(v.state.Validators(), blocks[:n]))
+	n, refused := c.checkLinks(v.state, blocks)
+	n, refused = earlier(n, refused)(c.checkCertificates(v.state.Validators(), blocks[:n]))
 	checked, err := c.checkAll(blocks[:n])
 	n, refused = earlier(n, refused)(len(checked), err)
 	views := make([]view, 0, n)
@@ -117,7 +117,7 @@ func earlier(n int, err error) func(int, error) (int, error) {
 }
 
 // linked counts the blocks that follow a state and each other, by their headers.
-func (c *Chain) linked(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (int, error) {
+func (c *Chain) checkLinks(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	height, parent := s.Height(), s.Head()
 	for i, b := range blocks {
 		header := b.GetBlock().GetHeader()
@@ -129,7 +129,7 @@ func (c *Chain) linked(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (int, 
 			return i, fmt.Errorf("%w: height %d with parent %x, after %d %x", ErrGap, h.Height, h.Parent, height, parent)
 		}
 		height, parent = h.Height, seal.HeaderHash(header)
-		if _, err := c.cfg.Trusted.vouches(height, parent); err != nil {
+		if _, err := c.cfg.Trusted.matches(height, parent); err != nil {
 			return i, err
 		}
 	}
@@ -138,15 +138,15 @@ func (c *Chain) linked(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (int, 
 
 // certified counts the blocks in front that a quorum of these validators has signed. It ends without an error where a
 // block is of later validators: they are known when the blocks before it are executed.
-func (c *Chain) certified(set *ledgerv1.ValidatorSet, blocks []*ledgerv1.CertifiedBlock) (int, error) {
-	of := len(blocks)
+func (c *Chain) checkCertificates(set *ledgerv1.ValidatorSet, blocks []*ledgerv1.CertifiedBlock) (int, error) {
+	count := len(blocks)
 	for i, b := range blocks {
 		if h, err := light.ParseHeader(c.id, b.Block.Header); err != nil || h.ValidatorsVersion != set.GetVersion() {
-			of = max(i, 1)
+			count = max(i, 1)
 			break
 		}
 	}
-	n, err := c.firstBad(of, func(i int) error {
+	n, err := c.firstFailure(count, func(i int) error {
 		return light.VerifyCertificate(blocks[i].Block.Header, set, blocks[i].Certificate)
 	})
 	if err != nil {
@@ -158,27 +158,27 @@ func (c *Chain) certified(set *ledgerv1.ValidatorSet, blocks []*ledgerv1.Certifi
 // checkAll checks the transactions of blocks, in parallel, and returns those of all blocks before the first bad one.
 func (c *Chain) checkAll(blocks []*ledgerv1.CertifiedBlock) ([][]ledger.Checked, error) {
 	if len(blocks) == 1 { // as an engine commits them: what it has proposed or verified
-		if d, ok := c.drafts.get(blocks[0].GetBlock().GetHeader()); ok && d.of(blocks[0].Block.Transactions) {
+		if d, ok := c.drafts.get(blocks[0].GetBlock().GetHeader()); ok && d.hasTransactions(blocks[0].Block.Transactions) {
 			return [][]ledger.Checked{d.checked}, nil
 		}
 	}
-	good, refused := c.firstBad(len(blocks), func(i int) error { return c.holds(blocks[i].Block) })
-	type place struct{ block, index int }
-	var places []place
+	good, refused := c.firstFailure(len(blocks), func(i int) error { return c.checkTransactionRoot(blocks[i].Block) })
+	type txIndex struct{ block, index int }
+	var indexes []txIndex
 	checked := make([][]ledger.Checked, good)
 	for i, b := range blocks[:good] {
 		checked[i] = make([]ledger.Checked, len(b.Block.Transactions))
 		for j := range b.Block.Transactions {
-			places = append(places, place{i, j})
+			indexes = append(indexes, txIndex{i, j})
 		}
 	}
-	n, err := c.firstBad(len(places), func(i int) (err error) {
-		p := places[i]
+	n, err := c.firstFailure(len(indexes), func(i int) (err error) {
+		p := indexes[i]
 		checked[p.block][p.index], err = c.verified.check(c.id, blocks[p.block].Block.Transactions[p.index])
 		return err
 	})
 	if err != nil {
-		good, refused = places[n].block, err
+		good, refused = indexes[n].block, err
 	}
 	if refused != nil {
 		refused = fmt.Errorf("%w: %w", ErrRefused, refused)
@@ -187,7 +187,7 @@ func (c *Chain) checkAll(blocks []*ledgerv1.CertifiedBlock) ([][]ledger.Checked,
 }
 
 // holds refuses a block that does not hold the transactions of its header, or more than any block can.
-func (c *Chain) holds(b *ledgerv1.Block) error {
+func (c *Chain) checkTransactionRoot(b *ledgerv1.Block) error {
 	h, err := light.ParseHeader(c.id, b.GetHeader())
 	if err != nil {
 		return err
@@ -210,7 +210,7 @@ func (c *Chain) execute(s ledger.State, header []byte, checked []ledger.Checked)
 }
 
 // firstBad calls f for 0..n-1, in parallel, and returns the first index that is refused, or n.
-func (c *Chain) firstBad(n int, f func(i int) error) (int, error) {
+func (c *Chain) firstFailure(n int, f func(i int) error) (int, error) {
 	errs := make([]error, n)
 	const stride = 8
 	var g errgroup.Group
@@ -250,7 +250,7 @@ func (c *Chain) append(views []view) error {
 			return err
 		}
 	}
-	if err := c.keepChanges(c.State(), views); err != nil {
+	if err := c.storeChanges(c.State(), views); err != nil {
 		c.failed = fmt.Errorf("%w: %w", ErrFailed, err)
 		return c.failed
 	}
@@ -271,5 +271,5 @@ func (c *Chain) publish(v view) {
 	c.drafts.clear()
 	old := c.view.Swap(&v)
 	close(old.changed)
-	c.orderSnapshot()
+	c.requestSnapshot()
 }

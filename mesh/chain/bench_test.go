@@ -21,7 +21,7 @@ func BenchmarkCatchUp(b *testing.B) {
 			b.Fatal(err)
 		}
 		b.StopTimer()
-		shut(b, c)
+		mustClose(b, c)
 		b.StartTimer()
 	}
 	b.ReportMetric(100*float64(b.N)/b.Elapsed().Seconds(), "blocks/s")
@@ -53,7 +53,7 @@ func BenchmarkSnapshot(b *testing.B) {
 			b.Fatal(err)
 		}
 		b.StopTimer()
-		shut(b, c)
+		mustClose(b, c)
 		b.StartTimer()
 	}
 }

@@ -110,11 +110,11 @@ type view struct {
 
 // Chain is an open chain. Its methods may be called from several goroutines, until Close.
 type Chain struct {
-	cfg     Config
-	id      string // of the chain
-	genesis ledgerHash
-	origin  *ledgerv1.CertifiedBlock // block 0
-	workers int
+	cfg          Config
+	id           string // of the chain
+	genesis      ledgerHash
+	genesisBlock *ledgerv1.CertifiedBlock // block 0
+	workers      int
 
 	lock      *os.File
 	segments  *segments
@@ -128,10 +128,10 @@ type Chain struct {
 	commit sync.Mutex // held while a block is made a part of the chain
 	failed error      // guarded by commit: why nothing may be written any more
 
-	exports chan view     // to the goroutine that writes snapshots; holds one
-	stop    chan struct{} // closed by Close
-	closing sync.Once
-	writer  sync.WaitGroup // the goroutine that writes snapshots
+	snapshotRequests chan view     // to the goroutine that writes snapshots; holds one
+	stop             chan struct{} // closed by Close
+	closing          sync.Once
+	writer           sync.WaitGroup // the goroutine that writes snapshots
 }
 
 // Open opens a chain and makes its state.
@@ -152,7 +152,7 @@ func Open(cfg Config) (_ *Chain, err error) {
 	}
 	c := &Chain{
 		cfg: cfg, lock: lock, workers: runtime.GOMAXPROCS(0), verified: newVerified(cfg.CacheBytes, cfg.Attested), recent: newRecent(),
-		exports: make(chan view, 1), stop: make(chan struct{}),
+		snapshotRequests: make(chan view, 1), stop: make(chan struct{}),
 	}
 	if err := c.open(); err != nil {
 		if c.segments != nil {
@@ -165,14 +165,14 @@ func Open(cfg Config) (_ *Chain, err error) {
 	}
 	c.writer.Add(1)
 	go c.writeSnapshots()
-	c.orderSnapshot() // one that a crash has prevented
+	c.requestSnapshot() // one that a crash has prevented
 	return c, nil
 }
 
 // readGenesis returns the genesis that the folder is of, and leaves it there when it is new.
 func (c *Chain) readGenesis() ([]byte, error) {
 	path := filepath.Join(c.cfg.Dir, "genesis")
-	there, err := os.ReadFile(path)
+	stored, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if len(c.cfg.Genesis) == 0 {
@@ -184,10 +184,10 @@ func (c *Chain) readGenesis() ([]byte, error) {
 		return c.cfg.Genesis, durable.Replace(path, c.cfg.Genesis)
 	case err != nil:
 		return nil, err
-	case len(c.cfg.Genesis) > 0 && !bytes.Equal(there, c.cfg.Genesis):
-		return nil, fmt.Errorf("%w: the folder is of %x, given is %x", ErrGenesis, sha256.Sum256(there), sha256.Sum256(c.cfg.Genesis))
+	case len(c.cfg.Genesis) > 0 && !bytes.Equal(stored, c.cfg.Genesis):
+		return nil, fmt.Errorf("%w: the folder is of %x, given is %x", ErrGenesis, sha256.Sum256(stored), sha256.Sum256(c.cfg.Genesis))
 	}
-	return there, nil
+	return stored, nil
 }
 
 // Close ends the goroutine of the chain and closes its files. Whoever waits for something is told ErrClosed.

@@ -22,23 +22,23 @@ func TestReopen(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	dir := t.TempDir()
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
-	agree(t, c, m)
+	checkState(t, c, m)
 	m.Grow(10, 3)
 	m.Swap(chaintest.Key(5))
 	m.Grow(10, 1)
 	if n, err := c.Accept(t.Context(), m.Blocks); n != 21 || err != nil {
 		t.Fatal(n, err)
 	}
-	agree(t, c, m)
+	checkState(t, c, m)
 	if _, err := Open(Config{Dir: dir}); !errors.Is(err, ErrLocked) {
 		t.Fatalf("a second process: %v", err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 	if _, err := Open(Config{Dir: dir, Genesis: chaintest.New(t, 1, 1).Genesis}); !errors.Is(err, ErrGenesis) {
 		t.Fatalf("another genesis: %v", err)
 	}
 	c = open(t, Config{Dir: dir})
-	agree(t, c, m)
+	checkState(t, c, m)
 	for i, want := range m.Blocks {
 		got, err := c.At(uint64(i) + 1)
 		if err != nil || !proto.Equal(got.Block, want) || len(got.Receipts) != len(m.Receipts[i]) {
@@ -63,10 +63,10 @@ func TestReopenAtASnapshot(t *testing.T) {
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, c, 10)
-	shut(t, c)
+	awaitSnapshot(t, c, 10)
+	mustClose(t, c)
 	c = open(t, cfg)
-	defer shut(t, c)
+	defer mustClose(t, c)
 	b, err := c.Follow(10).Next(t.Context())
 	if err != nil || !slices.EqualFunc(b.Receipts, m.Receipts[9], func(a, b *ledgerv1.Receipt) bool { return proto.Equal(a, b) }) {
 		t.Fatalf("%d receipts of %d: %v", len(b.Receipts), len(m.Receipts[9]), err)
@@ -84,7 +84,7 @@ func TestCommitIsIdempotent(t *testing.T) {
 			}
 		}
 	}
-	agree(t, c, m)
+	checkState(t, c, m)
 	other := chaintest.New(t, 1, 2)
 	other.Grow(1, 1)
 	if err := c.Commit(other.Blocks[0].Block, other.Blocks[0].Certificate); !errors.Is(err, ErrFork) {
@@ -97,8 +97,8 @@ func TestCommitIsIdempotent(t *testing.T) {
 }
 
 // TestRefusals spoils one thing of a block at a time. Blocks before the bad one are kept.
-func TestRefusals(t *testing.T) {
-	for name, spoil := range map[string]func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock){
+func TestInvalidBlocksAreRejected(t *testing.T) {
+	for name, corrupt := range map[string]func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock){
 		"no block":       func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) { b.Block = nil },
 		"no certificate": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) { b.Certificate = nil },
 		"too few signatures": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
@@ -116,25 +116,25 @@ func TestRefusals(t *testing.T) {
 			b.Block.Transactions[0] = tx
 		},
 		"wrong state": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.State[0] ^= 1 })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.State[0] ^= 1 })
 		},
 		"wrong results": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.Results[0] ^= 1 })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.Results[0] ^= 1 })
 		},
 		"wrong parent": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.Parent[0] ^= 1 })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.Parent[0] ^= 1 })
 		},
 		"wrong validators": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.ValidatorsVersion++ })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.ValidatorsVersion++ })
 		},
 		"wrong height": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.Height++ })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.Height++ })
 		},
 		"another chain": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.ChainId = "test-2" })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.ChainId = "test-2" })
 		},
 		"no proposer": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
-			again(m, b, func(h *ledgerv1.Header) { h.Proposer = nil })
+			rewriteHeader(m, b, func(h *ledgerv1.Header) { h.Proposer = nil })
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -145,7 +145,7 @@ func TestRefusals(t *testing.T) {
 			for i, b := range m.Blocks {
 				blocks[i] = proto.CloneOf(b)
 			}
-			spoil(m, blocks[3])
+			corrupt(m, blocks[3])
 			n, err := c.Accept(t.Context(), blocks)
 			if n != 3 || !errors.Is(err, ErrRefused) && !errors.Is(err, ErrGap) {
 				t.Fatalf("%d blocks accepted, %v", n, err)
@@ -153,19 +153,19 @@ func TestRefusals(t *testing.T) {
 			if n, err := c.Accept(t.Context(), m.Blocks); n != 6 || err != nil {
 				t.Fatalf("after the refusal: %d, %v", n, err)
 			}
-			agree(t, c, m)
+			checkState(t, c, m)
 		})
 	}
 }
 
 // again makes a header anew, with a certificate as liars beyond the fault model would make it.
-func again(m *chaintest.Maker, b *ledgerv1.CertifiedBlock, change func(h *ledgerv1.Header)) {
+func rewriteHeader(m *chaintest.Maker, b *ledgerv1.CertifiedBlock, change func(h *ledgerv1.Header)) {
 	h, err := light.ParseHeader("", b.Block.Header)
 	if err != nil {
 		m.T.Fatal(err)
 	}
 	change(h)
-	if b.Block.Header, err = stable.Marshal(h); err != nil {
+	if b.Block.Header, err = deterministic.Marshal(h); err != nil {
 		m.T.Fatal(err)
 	}
 	b.Certificate = m.Certify(b.Block.Header)
@@ -209,7 +209,7 @@ func TestProposeVerifyCommit(t *testing.T) {
 		if c.change != nil {
 			c.change(h)
 		}
-		b, err := stable.Marshal(h)
+		b, err := deterministic.Marshal(h)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -283,7 +283,7 @@ func TestAwaitAndFollow(t *testing.T) {
 		_, err := f.Next(context.Background())
 		got <- answer{err: err}
 	}()
-	shut(t, c)
+	mustClose(t, c)
 	if a := <-got; !errors.Is(a.err, ErrClosed) {
 		t.Fatal(a.err)
 	}
@@ -313,7 +313,7 @@ func TestAccountProof(t *testing.T) {
 }
 
 // wait waits until a snapshot is on disk.
-func wait(t testing.TB, c *Chain, height uint64) {
+func awaitSnapshot(t testing.TB, c *Chain, height uint64) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); c.Status().Snapshot < height; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -332,15 +332,15 @@ func TestSnapshotsAndPruning(t *testing.T) {
 		if _, err := c.Accept(t.Context(), m.Blocks[len(m.Blocks)-10:]); err != nil {
 			t.Fatal(err)
 		}
-		wait(t, c, m.State.Height())
+		awaitSnapshot(t, c, m.State.Height())
 	}
 	m.Grow(3, 1)
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 	c = open(t, cfg)
-	agree(t, c, m)
+	checkState(t, c, m)
 	s := c.Status()
 	if s.Low <= 30 || s.Low > 41 || s.Snapshot != 50 {
 		t.Fatalf("%+v", s)
@@ -363,7 +363,7 @@ func TestSnapshotsAndPruning(t *testing.T) {
 	if f := c.Follow(1); f.Skip() != s.Low {
 		t.Fatal("a follower that is late does not go on with what is kept")
 	}
-	shut(t, c)
+	mustClose(t, c)
 
 	// A snapshot that rots is passed over; without any, nothing leads to the blocks that are left.
 	for _, h := range []string{"50", "40"} {
@@ -378,8 +378,8 @@ func TestSnapshotsAndPruning(t *testing.T) {
 		}
 		if h == "50" {
 			c = open(t, cfg)
-			agree(t, c, m)
-			shut(t, c)
+			checkState(t, c, m)
+			mustClose(t, c)
 		}
 	}
 	if _, err := Open(cfg); !errors.Is(err, ErrDamaged) {
@@ -394,7 +394,7 @@ func TestInstall(t *testing.T) {
 	if _, err := source.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, source, 10)
+	awaitSnapshot(t, source, 10)
 	manifest, err := source.Manifest(10)
 	if err != nil {
 		t.Fatal(err)
@@ -440,16 +440,16 @@ func TestInstall(t *testing.T) {
 		if b, err := c.Block(10); err != nil || !proto.Equal(b, m.Blocks[9]) {
 			t.Fatal(err)
 		}
-		shut(t, c)
+		mustClose(t, c)
 		c = open(t, Config{Dir: dir})
 	}
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, c, m)
-	shut(t, c)
+	checkState(t, c, m)
+	mustClose(t, c)
 	c = open(t, Config{Dir: dir})
-	agree(t, c, m)
+	checkState(t, c, m)
 }
 
 // TestTrust installs a snapshot of validators that only the trusted hash vouches for.
@@ -461,7 +461,7 @@ func TestTrust(t *testing.T) {
 	if _, err := source.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, source, 10)
+	awaitSnapshot(t, source, 10)
 	manifest, err := source.Manifest(10)
 	if err != nil {
 		t.Fatal(err)

@@ -27,8 +27,8 @@ const (
 )
 
 const (
-	changesMagic = "shardy validators 1\n" // then the hash of the genesis
-	changesHead  = len(changesMagic) + 32
+	changesMagic      = "shardy validators 1\n" // then the hash of the genesis
+	changesHeaderSize = len(changesMagic) + 32
 )
 
 // changes are the proofs of how the validators changed: a file that only grows. One goroutine writes, before the block of
@@ -73,14 +73,14 @@ func (s *changes) load(genesis ledgerHash) (lost int64, err error) {
 		return 0, err
 	}
 	r := bufio.NewReaderSize(s.file, 64<<10)
-	head := make([]byte, changesHead)
+	head := make([]byte, changesHeaderSize)
 	switch _, err := io.ReadFull(r, head); {
 	case err != nil || string(head[:len(changesMagic)]) != changesMagic:
 		return 0, fmt.Errorf("%w: the file of validators does not begin as one", ErrDamaged)
 	case ledgerHash(head[len(changesMagic):]) != genesis:
 		return 0, fmt.Errorf("%w: the validators are of another chain", ErrGenesis)
 	}
-	if s.all, s.size, err = scanChanges(r, int64(changesHead), info.Size()); err != nil {
+	if s.all, s.size, err = scanChanges(r, int64(changesHeaderSize), info.Size()); err != nil {
 		return 0, err
 	}
 	if s.size == info.Size() {
@@ -92,17 +92,17 @@ func (s *changes) load(genesis ledgerHash) (lost int64, err error) {
 // scanChanges reads whole records that ascend, and returns where they end.
 func scanChanges(r io.Reader, at, size int64) (all []change, end int64, err error) {
 	var last change
-	for size-at >= recordHead {
-		b := make([]byte, recordHead)
+	for size-at >= recordHeaderSize {
+		b := make([]byte, recordHeaderSize)
 		if _, err := io.ReadFull(r, b); err != nil {
 			return nil, 0, err
 		}
 		length := int64(binary.BigEndian.Uint32(b))
-		if length > min(maxBody, size-at-recordHead) {
+		if length > min(maxBody, size-at-recordHeaderSize) {
 			break
 		}
-		b = slices.Grow(b, int(length))[:recordHead+int(length)]
-		if _, err := io.ReadFull(r, b[recordHead:]); err != nil {
+		b = slices.Grow(b, int(length))[:recordHeaderSize+int(length)]
+		if _, err := io.ReadFull(r, b[recordHeaderSize:]); err != nil {
 			return nil, 0, err
 		}
 		c, _, err := cutChange(b)
@@ -130,45 +130,45 @@ func cutChange(b []byte) (c change, proof []byte, err error) {
 }
 
 // made is a change that is to be kept.
-type made struct {
+type provenChange struct {
 	change
 	proof *ledgerv1.ValidatorsProof
 }
 
 // madeBy returns the change that a block made to these validators; false: it made none.
-func madeBy(before *ledgerv1.ValidatorSet, v view) (made, bool, error) {
+func validatorChangeOf(before *ledgerv1.ValidatorSet, v view) (provenChange, bool, error) {
 	after := v.state.Validators()
 	if after.GetVersion() <= before.GetVersion() {
-		return made{}, false, nil
+		return provenChange{}, false, nil
 	}
-	certificate, err := stable.Marshal(v.block.Certificate)
+	certificate, err := deterministic.Marshal(v.block.Certificate)
 	if err != nil {
-		return made{}, false, fmt.Errorf("encode certificate: %w", err)
+		return provenChange{}, false, fmt.Errorf("encode certificate: %w", err)
 	}
-	return made{
+	return provenChange{
 		change{height: v.state.Height(), from: before.GetVersion(), to: after.GetVersion()},
 		&ledgerv1.ValidatorsProof{Header: v.block.Block.Header, Certificate: certificate, Proof: v.state.Prove(seal.ValidatorsKey())},
 	}, true, nil
 }
 
 // append writes changes and syncs them. After an error nothing may be appended until the folder is opened anew.
-func (s *changes) append(new []made) error {
-	if len(new) == 0 {
+func (s *changes) append(added []provenChange) error {
+	if len(added) == 0 {
 		return nil
 	}
 	var b []byte
-	for i := range new {
-		m := &new[i]
-		encoded, err := stable.Marshal(m.proof)
+	for i := range added {
+		m := &added[i]
+		encoded, err := deterministic.Marshal(m.proof)
 		if err != nil {
 			return err
 		}
 		at := len(b)
-		b = append(b, make([]byte, recordHead)...)
+		b = append(b, make([]byte, recordHeaderSize)...)
 		b = binary.AppendUvarint(binary.AppendUvarint(b, m.from), m.to)
 		b = append(b, encoded...)
 		m.at, m.size = s.size+int64(at), len(b)-at
-		closeRecord(b[at:], m.height, 0)
+		writeRecordHeader(b[at:], m.height, 0)
 	}
 	if _, err := s.file.WriteAt(b, s.size); err != nil {
 		return err
@@ -178,7 +178,7 @@ func (s *changes) append(new []made) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, m := range new {
+	for _, m := range added {
 		s.all = append(s.all, m.change)
 	}
 	s.size += int64(len(b))
@@ -186,7 +186,7 @@ func (s *changes) append(new []made) error {
 }
 
 // forget takes away the changes of blocks from a height on.
-func (s *changes) forget(height uint64) error {
+func (s *changes) truncateFrom(height uint64) error {
 	n := slices.IndexFunc(s.all, func(c change) bool { return c.height >= height })
 	if n < 0 {
 		return nil
@@ -198,22 +198,22 @@ func (s *changes) forget(height uint64) error {
 }
 
 // again keeps a change that is found once more when blocks are executed at the opening.
-func (s *changes) again(m made) error {
+func (s *changes) restore(m provenChange) error {
 	for _, c := range s.all {
 		if c.height == m.height && c.from == m.from && c.to == m.to {
-			if there, err := s.read(c); err == nil && bytes.Equal(there.Header, m.proof.Header) {
+			if stored, err := s.read(c); err == nil && bytes.Equal(stored.Header, m.proof.Header) {
 				return nil
 			}
 		}
 	}
-	if err := s.forget(m.height); err != nil {
+	if err := s.truncateFrom(m.height); err != nil {
 		return err
 	}
-	return s.append([]made{m})
+	return s.append([]provenChange{m})
 }
 
 // lead reports whether the changes lead from the validators of genesis to those of a version, without a gap.
-func (s *changes) lead(to uint64, height uint64) bool {
+func (s *changes) reachVersion(to uint64, height uint64) bool {
 	version := uint64(1)
 	for _, c := range s.all {
 		if c.height > height || c.from != version {
@@ -288,10 +288,10 @@ func (c *Chain) Changes(after uint64, limit int) (_ []*ledgerv1.ValidatorsProof,
 }
 
 // keepChanges puts on disk how blocks that follow a state change the validators.
-func (c *Chain) keepChanges(before ledger.State, views []view) error {
-	var all []made
+func (c *Chain) storeChanges(before ledger.State, views []view) error {
+	var all []provenChange
 	for _, v := range views {
-		m, ok, err := madeBy(before.Validators(), v)
+		m, ok, err := validatorChangeOf(before.Validators(), v)
 		if err != nil {
 			return err
 		}

@@ -14,7 +14,7 @@ import (
 )
 
 // changing makes 23 blocks: 20 replace a validator, one expels two at once, and two change nothing.
-func changing(t testing.TB) *chaintest.Maker {
+func makeChangingChain(t testing.TB) *chaintest.Maker {
 	m := chaintest.New(t, 7, 2)
 	m.Grow(1, 1)
 	for i := range 20 {
@@ -26,7 +26,7 @@ func changing(t testing.TB) *chaintest.Maker {
 }
 
 // followed is a light client that knew only genesis, after all that a chain proves to it.
-func followed(t testing.TB, m *chaintest.Maker, c *Chain, limit int) *light.Client {
+func followChanges(t testing.TB, m *chaintest.Maker, c *Chain, limit int) *light.Client {
 	t.Helper()
 	first, _, err := ledger.Genesis(m.Genesis)
 	if err != nil {
@@ -50,10 +50,10 @@ func followed(t testing.TB, m *chaintest.Maker, c *Chain, limit int) *light.Clie
 	return client
 }
 
-func current(t testing.TB, m *chaintest.Maker, c *Chain) {
+func checkUpToDate(t testing.TB, m *chaintest.Maker, c *Chain) {
 	t.Helper()
-	agree(t, c, m)
-	if got, want := followed(t, m, c, 7).Validators, m.State.Validators(); got.Version != want.Version || len(got.Validators) != len(want.Validators) {
+	checkState(t, c, m)
+	if got, want := followChanges(t, m, c, 7).Validators, m.State.Validators(); got.Version != want.Version || len(got.Validators) != len(want.Validators) {
 		t.Fatalf("changes lead to version %d, want %d", got.Version, want.Version)
 	}
 }
@@ -61,7 +61,7 @@ func current(t testing.TB, m *chaintest.Maker, c *Chain) {
 // TestChanges follows the validators from genesis on: through two changes in one block, behind pruned blocks, after a
 // restart, and when a folder has lost, or never had, what it knew of them.
 func TestChanges(t *testing.T) {
-	m := changing(t)
+	m := makeChangingChain(t)
 	dir := t.TempDir()
 	cfg := Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 10, KeepBlocks: 2, SegmentBytes: 100}
 	c := open(t, cfg)
@@ -70,11 +70,11 @@ func TestChanges(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wait(t, c, 20)
+	awaitSnapshot(t, c, 20)
 	if v := m.State.Validators().Version; v != 23 {
 		t.Fatalf("version %d", v)
 	}
-	current(t, m, c)
+	checkUpToDate(t, m, c)
 	for version, want := range map[uint64]int{0: 21, 1: 21, 20: 2, 21: 1, 23: 0, 99: 0} {
 		if changes, more, err := c.Changes(version, 0); err != nil || more || len(changes) != want {
 			t.Errorf("after version %d: %d changes, %v %v, want %d", version, len(changes), more, err, want)
@@ -83,13 +83,13 @@ func TestChanges(t *testing.T) {
 	if _, _, err := c.Changes(22, 0); !errors.Is(err, ErrPruned) {
 		t.Errorf("a set that no block ended with: %v", err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 	c = open(t, cfg)
-	current(t, m, c)
+	checkUpToDate(t, m, c)
 	if c.Status().Low == 1 {
 		t.Fatal("nothing was pruned")
 	}
-	shut(t, c)
+	mustClose(t, c)
 	if err := os.Remove(filepath.Join(dir, "validators")); err != nil {
 		t.Fatal(err)
 	}
@@ -100,18 +100,18 @@ func TestChanges(t *testing.T) {
 	if changes, more, err := c.Changes(20, 0); err != nil || more || len(changes) != 2 {
 		t.Fatal(changes, more, err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 
 	cfg.Dir, cfg.KeepBlocks = t.TempDir(), 0
 	c = open(t, cfg)
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 	if err := os.Remove(filepath.Join(cfg.Dir, "validators")); err != nil {
 		t.Fatal(err)
 	}
-	current(t, m, open(t, cfg)) // all blocks are there
+	checkUpToDate(t, m, open(t, cfg)) // all blocks are there
 }
 
 // TestTornChanges cuts and spoils the last write of changes at every byte, with their block on disk and without it.
@@ -140,7 +140,7 @@ func TestTornChanges(t *testing.T) {
 		t.Fatal(err)
 	}
 	whole, blocksWhole := read(path), read(blocks)
-	shut(t, c)
+	mustClose(t, c)
 	stride := 7
 	if testing.Short() {
 		stride = 97
@@ -153,8 +153,8 @@ func TestTornChanges(t *testing.T) {
 		case 2:
 			torn = append(torn, bytes.Repeat([]byte{0xa5}, 100)...)
 		}
-		for _, there := range [][]byte{blocksBefore, blocksWhole} {
-			if err := errors.Join(os.WriteFile(path, torn, 0o600), os.WriteFile(blocks, there, 0o600)); err != nil {
+		for _, stored := range [][]byte{blocksBefore, blocksWhole} {
+			if err := errors.Join(os.WriteFile(path, torn, 0o600), os.WriteFile(blocks, stored, 0o600)); err != nil {
 				t.Fatal(err)
 			}
 			c, err := Open(Config{Dir: dir})
@@ -162,27 +162,27 @@ func TestTornChanges(t *testing.T) {
 				t.Fatalf("cut at %d: %v", cut, err)
 			}
 			want := uint64(2)
-			if len(there) > len(blocksBefore) {
+			if len(stored) > len(blocksBefore) {
 				want = 4
 			}
-			if got := followed(t, m, c, 1).Validators.Version; got != want || c.Validators().Version != want {
+			if got := followChanges(t, m, c, 1).Validators.Version; got != want || c.Validators().Version != want {
 				t.Fatalf("cut at %d: version %d, want %d", cut, got, want)
 			}
 			if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 				t.Fatalf("cut at %d: %v", cut, err)
 			}
-			current(t, m, c)
-			shut(t, c)
+			checkUpToDate(t, m, c)
+			mustClose(t, c)
 		}
 	}
-	for at := range changesHead {
-		spoilt := bytes.Clone(whole)
-		spoilt[at] ^= 4
-		if err := os.WriteFile(path, spoilt, 0o600); err != nil {
+	for at := range changesHeaderSize {
+		corrupted := bytes.Clone(whole)
+		corrupted[at] ^= 4
+		if err := os.WriteFile(path, corrupted, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if c, err := Open(Config{Dir: dir}); err == nil {
-			shut(t, c)
+			mustClose(t, c)
 			t.Fatalf("byte %d changed, and opened", at)
 		}
 	}
@@ -190,7 +190,7 @@ func TestTornChanges(t *testing.T) {
 
 // FuzzScanChanges reads files of changes that anybody may have written to.
 func FuzzScanChanges(f *testing.F) {
-	m := changing(f)
+	m := makeChangingChain(f)
 	dir := f.TempDir()
 	c := open(f, Config{Dir: dir, Genesis: m.Genesis})
 	if _, err := c.Accept(f.Context(), m.Blocks[:5]); err != nil {
@@ -200,8 +200,8 @@ func FuzzScanChanges(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(whole[changesHead:])
-	f.Add(whole[changesHead : len(whole)-3])
+	f.Add(whole[changesHeaderSize:])
+	f.Add(whole[changesHeaderSize : len(whole)-3])
 	f.Fuzz(func(t *testing.T, data []byte) {
 		all, end, err := scanChanges(bytes.NewReader(data), 0, int64(len(data)))
 		if err != nil || end > int64(len(data)) {

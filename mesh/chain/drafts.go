@@ -26,7 +26,7 @@ type draft struct {
 }
 
 // of reports whether a block of the same header holds the draft's transactions, byte by byte.
-func (d draft) of(txs [][]byte) bool {
+func (d draft) hasTransactions(txs [][]byte) bool {
 	return slices.EqualFunc(txs, d.checked, func(tx []byte, c ledger.Checked) bool { return bytes.Equal(tx, c.Encoded()) })
 }
 
@@ -67,11 +67,11 @@ func (c *Chain) Check(encoded []byte) (ledger.Checked, error) { return c.verifie
 // Propose makes the header of a block of these transactions after the last one.
 func (c *Chain) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
 	v := c.view.Load()
-	if err := v.follows(at); err != nil {
+	if err := v.checkNext(at); err != nil {
 		return nil, err
 	}
 	checked := make([]ledger.Checked, len(txs))
-	n, err := c.firstBad(len(txs), func(i int) (err error) {
+	n, err := c.firstFailure(len(txs), func(i int) (err error) {
 		checked[i], err = c.Check(txs[i])
 		return err
 	})
@@ -87,7 +87,7 @@ func (c *Chain) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
 }
 
 // follows refuses a place that is not the one after the view.
-func (v *view) follows(at Place) error {
+func (v *view) checkNext(at Place) error {
 	if at.Height != v.state.Height()+1 {
 		return fmt.Errorf("%w: height %d after %d", ErrGap, at.Height, v.state.Height())
 	}
@@ -101,7 +101,7 @@ func (v *view) follows(at Place) error {
 // nothing.
 func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 	v := c.view.Load()
-	if err := v.follows(at); err != nil {
+	if err := v.checkNext(at); err != nil {
 		return err
 	}
 	h, err := light.ParseHeader(c.id, b.GetHeader())
@@ -111,13 +111,13 @@ func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 	if !bytes.Equal(h.Proposer, at.Proposer) || h.Height != at.Height || h.ValidatorsVersion != at.ValidatorsVersion {
 		return fmt.Errorf("%w: header of %d by %x, version %d", ErrRefused, h.Height, h.Proposer, h.ValidatorsVersion)
 	}
-	if again, err := stable.Marshal(h); err != nil || !bytes.Equal(again, b.Header) {
+	if again, err := deterministic.Marshal(h); err != nil || !bytes.Equal(again, b.Header) {
 		return fmt.Errorf("%w: header is not encoded as proposers do", ErrRefused)
 	}
 	if latest := c.cfg.Now().Add(c.cfg.ClockAhead).UnixMicro(); h.TimeUs > max(latest, v.state.TimeUs()) {
 		return fmt.Errorf("%w: its time is %s ahead", ErrRefused, time.Duration(h.TimeUs-c.cfg.Now().UnixMicro())*time.Microsecond)
 	}
-	if d, ok := c.drafts.get(b.Header); ok && d.of(b.Transactions) {
+	if d, ok := c.drafts.get(b.Header); ok && d.hasTransactions(b.Transactions) {
 		return nil
 	}
 	checked, err := c.checkAll([]*ledgerv1.CertifiedBlock{{Block: b}})
@@ -141,7 +141,7 @@ func (c *Chain) Commit(b *ledgerv1.Block, certificate *ledgerv1.Certificate) err
 		return c.failed
 	}
 	blocks := []*ledgerv1.CertifiedBlock{{Block: b, Certificate: certificate}}
-	if done, err := c.passOver(blocks); done > 0 || err != nil {
+	if done, err := c.skipKnown(blocks); done > 0 || err != nil {
 		return err
 	}
 	_, err := c.accept(blocks)

@@ -7,7 +7,7 @@ import (
 )
 
 // orderSnapshot has the present state written when it is its turn. While one is being written, only the newest waits.
-func (c *Chain) orderSnapshot() {
+func (c *Chain) requestSnapshot() {
 	v := c.view.Load()
 	h := v.state.Height()
 	if h == 0 || h%c.cfg.SnapshotBlocks != 0 || h <= c.snapshots.newest() {
@@ -15,12 +15,12 @@ func (c *Chain) orderSnapshot() {
 	}
 	for {
 		select {
-		case c.exports <- *v:
+		case c.snapshotRequests <- *v:
 			return
 		default:
 		}
 		select {
-		case <-c.exports:
+		case <-c.snapshotRequests:
 		default:
 		}
 	}
@@ -31,7 +31,7 @@ func (c *Chain) writeSnapshots() {
 	defer c.writer.Done()
 	for {
 		select {
-		case v := <-c.exports:
+		case v := <-c.snapshotRequests:
 			c.writeSnapshot(v)
 		case <-c.stop:
 			return

@@ -16,34 +16,34 @@ const maxRecent = 1 << 17
 // recent knows where the last transactions are.
 type recent struct {
 	mu    sync.Mutex
-	at    map[ledgerHash]spot
+	at    map[ledgerHash]txLocation
 	order []ledgerHash // as they came; a ring when it is full
 	next  int          // of the ring
 }
 
 // spot is where a transaction is. One that its block did not execute (it was too early, or expired) has no final spot.
-type spot struct {
+type txLocation struct {
 	height uint64
 	index  uint32
 	final  bool
 }
 
-func newRecent() *recent { return &recent{at: map[ledgerHash]spot{}} }
+func newRecent() *recent { return &recent{at: map[ledgerHash]txLocation{}} }
 
 // add notes what was in the block that led to a state.
 func (r *recent) add(s ledger.State, receipts []*ledgerv1.Receipt) {
-	r.note(s.Height(), receipts, func(receipt *ledgerv1.Receipt) bool { return s.Executed(ledgerHash(receipt.Transaction)) })
+	r.record(s.Height(), receipts, func(receipt *ledgerv1.Receipt) bool { return s.Executed(ledgerHash(receipt.Transaction)) })
 }
 
 // addOld notes what was in a block whose state is no longer there.
 func (r *recent) addOld(height uint64, receipts []*ledgerv1.Receipt) {
-	r.note(height, receipts, func(receipt *ledgerv1.Receipt) bool {
+	r.record(height, receipts, func(receipt *ledgerv1.Receipt) bool {
 		return receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED && receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 	})
 }
 
 // note keeps the block that executed a transaction: a repetition, or a block that held it too early, does not hide it.
-func (r *recent) note(height uint64, receipts []*ledgerv1.Receipt, executed func(*ledgerv1.Receipt) bool) {
+func (r *recent) record(height uint64, receipts []*ledgerv1.Receipt, executed func(*ledgerv1.Receipt) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for i, receipt := range receipts {
@@ -51,20 +51,20 @@ func (r *recent) note(height uint64, receipts []*ledgerv1.Receipt, executed func
 			continue
 		}
 		id := ledgerHash(receipt.Transaction)
-		here := spot{height, uint32(i), executed(receipt)}
-		there, known := r.at[id]
-		if known && (there.final || !here.final) {
+		here := txLocation{height, uint32(i), executed(receipt)}
+		stored, known := r.at[id]
+		if known && (stored.final || !here.final) {
 			continue
 		}
 		if !known {
-			r.remember(id)
+			r.track(id)
 		}
 		r.at[id] = here
 	}
 }
 
 // remember forgets the oldest when there is no room.
-func (r *recent) remember(id ledgerHash) {
+func (r *recent) track(id ledgerHash) {
 	if len(r.order) < maxRecent {
 		r.order = append(r.order, id)
 		return
@@ -74,7 +74,7 @@ func (r *recent) remember(id ledgerHash) {
 	r.next = (r.next + 1) % maxRecent
 }
 
-func (r *recent) get(id ledgerHash) (spot, bool) {
+func (r *recent) get(id ledgerHash) (txLocation, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	s, ok := r.at[id]
@@ -106,7 +106,7 @@ func (c *Chain) Await(ctx context.Context, id ledger.Hash) (Outcome, error) {
 	}
 }
 
-func (c *Chain) outcome(s spot, id ledgerHash) (Outcome, error) {
+func (c *Chain) outcome(s txLocation, id ledgerHash) (Outcome, error) {
 	b, err := c.At(s.height)
 	if err != nil {
 		return Outcome{}, err
@@ -144,7 +144,7 @@ func (c *Chain) At(height uint64) (Committed, error) {
 	case height > v.state.Height():
 		return Committed{}, fmt.Errorf("%w: block %d", ErrNotFound, height)
 	case height == 0:
-		return Committed{0, seal.HeaderHash(c.origin.Block.Header), c.origin, nil}, nil
+		return Committed{0, seal.HeaderHash(c.genesisBlock.Block.Header), c.genesisBlock, nil}, nil
 	}
 	r, err := c.segments.read(height)
 	if err != nil {

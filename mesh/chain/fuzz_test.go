@@ -31,10 +31,10 @@ func FuzzScan(f *testing.F) {
 	f.Add(whole[:len(whole)-5])
 	f.Add(append(bytes.Clone(whole[:200]), whole[100:]...))
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if len(data) < segmentHead {
+		if len(data) < segmentHeaderSize {
 			return
 		}
-		at, next := segmentHead, uint64(1)
+		at, next := segmentHeaderSize, uint64(1)
 		end, missing, err := scan(data, 1, func(where int, r record) {
 			if where != at || r.height != next {
 				t.Fatalf("record %d at %d, want %d at %d", r.height, where, next, at)
@@ -59,7 +59,7 @@ func FuzzRecordBody(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(b[recordHead:])
+	f.Add(b[recordHeaderSize:])
 	f.Fuzz(func(t *testing.T, body []byte) {
 		block, receipts, err := record{height: 1, body: body}.decode()
 		if err == nil && len(receipts) != len(block.Block.Transactions) {

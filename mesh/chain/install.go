@@ -16,8 +16,8 @@ import (
 // verified before anything is changed; the blocks before it are given up. It is on disk when Install returns, and so is
 // the road to its validators; nil: they are those of the chain, or the snapshot is the trusted one. An error that wraps
 // ledger.ErrSnapshot is the fault of who made the manifest: its chunks do not lead to its block.
-func (c *Chain) Install(m *ledgerv1.SnapshotManifest, road *Road, chunk func(n uint32) ([]byte, error)) error {
-	encoded, err := stable.Marshal(m)
+func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n uint32) ([]byte, error)) error {
+	encoded, err := deterministic.Marshal(m)
 	if err != nil || len(encoded) > MaxManifestBytes {
 		return fmt.Errorf("%w: manifest of %d bytes", ErrRefused, len(encoded))
 	}
@@ -26,10 +26,10 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, road *Road, chunk func(n u
 	if c.failed != nil {
 		return c.failed
 	}
-	if road == nil {
-		road = c.Road()
+	if path == nil {
+		path = c.Road()
 	}
-	if err := road.Trusts(m.GetBlock()); err != nil {
+	if err := path.Trusts(m.GetBlock()); err != nil {
 		return err
 	}
 	header, err := light.ParseHeader(c.id, m.Block.Block.Header)
@@ -56,12 +56,12 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, road *Road, chunk func(n u
 		}
 		return errors.Join(err, os.RemoveAll(temp))
 	}
-	if err := c.keepRoad(road, header, m.Block, state); err != nil { // before the snapshot, as with blocks
+	if err := c.storePath(path, header, m.Block, state); err != nil { // before the snapshot, as with blocks
 		return errors.Join(err, os.RemoveAll(temp))
 	}
 	if err := c.snapshots.finish(temp, header.Height, encoded); err != nil {
-		if gone := c.changes.forget(c.Height() + 1); gone != nil {
-			c.failed = fmt.Errorf("%w: %w", ErrFailed, gone)
+		if truncErr := c.changes.truncateFrom(c.Height() + 1); truncErr != nil {
+			c.failed = fmt.Errorf("%w: %w", ErrFailed, truncErr)
 		}
 		return errors.Join(err, c.failed, os.RemoveAll(temp))
 	}

@@ -53,7 +53,7 @@ func TestKill(t *testing.T) {
 		t.Skip("starts processes")
 	}
 	dir := t.TempDir()
-	said := uint64(0)
+	reported := uint64(0)
 	for round := range 4 {
 		p := exec.Command(os.Args[0], "-test.run=^TestVictim$")
 		p.Env = append(os.Environ(), victimDir+"="+dir)
@@ -64,30 +64,30 @@ func TestKill(t *testing.T) {
 		if err := p.Start(); err != nil {
 			t.Fatal(err)
 		}
-		began := said
+		began := reported
 		for lines := bufio.NewScanner(out); lines.Scan(); {
 			h, ok := strings.CutPrefix(lines.Text(), "committed ")
 			if !ok {
 				continue
 			}
 			n, err := strconv.ParseUint(h, 10, 64)
-			if err != nil || n < said {
-				t.Errorf("it had committed %d, and begins with %q", said, h)
+			if err != nil || n < reported {
+				t.Errorf("it had committed %d, and begins with %q", reported, h)
 			}
-			if said = n; said > began+uint64(11+3*round) {
+			if reported = n; reported > began+uint64(11+3*round) {
 				_ = p.Process.Kill()
 			}
 		}
 		_ = p.Wait() // it was killed
-		if said <= began {
+		if reported <= began {
 			t.Fatal("it committed nothing")
 		}
 	}
 	m := chaintest.New(t, 1, 20)
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
-	if c.Height() < said {
-		t.Fatalf("height %d, it had committed %d", c.Height(), said)
+	if c.Height() < reported {
+		t.Fatalf("height %d, it had committed %d", c.Height(), reported)
 	}
 	m.Grow(int(c.Height()), 2)
-	agree(t, c, m)
+	checkState(t, c, m)
 }

@@ -16,11 +16,11 @@ func open(t testing.TB, cfg Config) *Chain {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { shut(t, c) })
+	t.Cleanup(func() { mustClose(t, c) })
 	return c
 }
 
-func shut(t testing.TB, c *Chain) {
+func mustClose(t testing.TB, c *Chain) {
 	t.Helper()
 	if err := c.Close(); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func shut(t testing.TB, c *Chain) {
 }
 
 // agree holds a chain against the blocks that were made.
-func agree(t testing.TB, c *Chain, m *chaintest.Maker) {
+func checkState(t testing.TB, c *Chain, m *chaintest.Maker) {
 	t.Helper()
 	if c.Height() != m.State.Height() || c.State().Root() != m.State.Root() || c.State().Head() != m.State.Head() {
 		t.Fatalf("height %d root %x, want %d %x", c.Height(), c.State().Root(), m.State.Height(), m.State.Root())

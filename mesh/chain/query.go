@@ -47,12 +47,12 @@ func (c *Chain) AccountProof(key []byte) (*ledgerv1.AccountProof, error) {
 
 // Prove proves what lies at a place of the state after the last block (package seal names the places), or that nothing
 // does: with the header whose root it leads to, and the certificate, which is empty for genesis.
-func (c *Chain) Prove(place ledger.Hash) (header, certificate []byte, proof *ledgerv1.TrieProof, err error) {
+func (c *Chain) Prove(key ledger.Hash) (header, certificate []byte, proof *ledgerv1.TrieProof, err error) {
 	v := c.view.Load()
 	if v.block.Certificate != nil {
-		if certificate, err = stable.Marshal(v.block.Certificate); err != nil {
+		if certificate, err = deterministic.Marshal(v.block.Certificate); err != nil {
 			return nil, nil, nil, fmt.Errorf("encode certificate: %w", err)
 		}
 	}
-	return v.block.Block.Header, certificate, v.state.Prove(place), nil
+	return v.block.Block.Header, certificate, v.state.Prove(key), nil
 }

@@ -25,7 +25,7 @@ const MaxBlockBytes = ledger.MaxBlockBytes + 8*ledger.MaxBlockTransactions + lig
 //
 // The body is the encoded CertifiedBlock behind its length (uvarint), then each receipt behind its own.
 const (
-	recordHead = 24
+	recordHeaderSize = 24
 	// maxBody bounds a body. A receipt has a code and a detail of a line.
 	maxBody = MaxBlockBytes + 1<<10*ledger.MaxBlockTransactions
 )
@@ -42,27 +42,27 @@ func appendRecord(b []byte, height, synced uint64, block *ledgerv1.CertifiedBloc
 		return nil, fmt.Errorf("encode block %d: %w", height, err)
 	}
 	at := len(b)
-	b = append(b, make([]byte, recordHead)...)
-	b = appendCounted(b, encoded)
+	b = append(b, make([]byte, recordHeaderSize)...)
+	b = appendLengthPrefixed(b, encoded)
 	for _, r := range receipts {
-		b = appendCounted(b, r)
+		b = appendLengthPrefixed(b, r)
 	}
-	if n := len(b) - at - recordHead; n > maxBody {
+	if n := len(b) - at - recordHeaderSize; n > maxBody {
 		return nil, fmt.Errorf("block %d: record of %d bytes, limit %d", height, n, maxBody)
 	}
-	closeRecord(b[at:], height, synced)
+	writeRecordHeader(b[at:], height, synced)
 	return b, nil
 }
 
 // closeRecord writes the head of a record whose body is there.
-func closeRecord(r []byte, height, synced uint64) {
-	binary.BigEndian.PutUint32(r, uint32(len(r)-recordHead))
+func writeRecordHeader(r []byte, height, synced uint64) {
+	binary.BigEndian.PutUint32(r, uint32(len(r)-recordHeaderSize))
 	binary.BigEndian.PutUint64(r[8:], height)
 	binary.BigEndian.PutUint64(r[16:], synced)
 	binary.BigEndian.PutUint32(r[4:], crc32.Checksum(r[8:], castagnoli))
 }
 
-func appendCounted(b, p []byte) []byte {
+func appendLengthPrefixed(b, p []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(p))), p...)
 }
 
@@ -75,32 +75,32 @@ type record struct {
 
 // cutRecord reads the record at the front. errTorn: there is no whole one.
 func cutRecord(b []byte) (record, error) {
-	if len(b) < recordHead {
+	if len(b) < recordHeaderSize {
 		return record{}, errTorn
 	}
 	length := int64(binary.BigEndian.Uint32(b))
-	if length > maxBody || length > int64(len(b)-recordHead) {
+	if length > maxBody || length > int64(len(b)-recordHeaderSize) {
 		return record{}, errTorn
 	}
-	end := recordHead + int(length)
+	end := recordHeaderSize + int(length)
 	if crc32.Checksum(b[8:end], castagnoli) != binary.BigEndian.Uint32(b[4:]) {
 		return record{}, errTorn
 	}
 	return record{
-		height: binary.BigEndian.Uint64(b[8:]), synced: binary.BigEndian.Uint64(b[16:]), size: end, body: b[recordHead:end],
+		height: binary.BigEndian.Uint64(b[8:]), synced: binary.BigEndian.Uint64(b[16:]), size: end, body: b[recordHeaderSize:end],
 	}, nil
 }
 
 // decode reads the block and its receipts.
 func (r record) decode() (*ledgerv1.CertifiedBlock, []*ledgerv1.Receipt, error) {
-	encoded, rest, ok := cutCounted(r.body)
+	encoded, rest, ok := cutLengthPrefixed(r.body)
 	block := new(ledgerv1.CertifiedBlock)
 	if !ok || proto.Unmarshal(encoded, block) != nil || block.Block == nil {
 		return nil, nil, fmt.Errorf("%w: block %d cannot be read", ErrDamaged, r.height)
 	}
 	receipts := make([]*ledgerv1.Receipt, 0, len(block.Block.Transactions))
 	for len(rest) > 0 {
-		encoded, rest, ok = cutCounted(rest)
+		encoded, rest, ok = cutLengthPrefixed(rest)
 		receipt := new(ledgerv1.Receipt)
 		if !ok || proto.Unmarshal(encoded, receipt) != nil {
 			return nil, nil, fmt.Errorf("%w: receipts of block %d cannot be read", ErrDamaged, r.height)
@@ -113,7 +113,7 @@ func (r record) decode() (*ledgerv1.CertifiedBlock, []*ledgerv1.Receipt, error) 
 	return block, receipts, nil
 }
 
-func cutCounted(b []byte) (p, rest []byte, ok bool) {
+func cutLengthPrefixed(b []byte) (p, rest []byte, ok bool) {
 	n, k := binary.Uvarint(b)
 	if k <= 0 || n > uint64(len(b)-k) {
 		return nil, nil, false

@@ -21,7 +21,7 @@ func (c *Chain) open() error {
 		return fmt.Errorf("%w: %w", ErrDamaged, err)
 	}
 	c.id, c.genesis = state.Chain(), sha256.Sum256(genesis)
-	c.origin = &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}
+	c.genesisBlock = &ledgerv1.CertifiedBlock{Block: &ledgerv1.Block{Header: header}}
 	if c.segments, err = openSegmentsIn(filepath.Join(c.cfg.Dir, "blocks"), c.genesis, c.cfg.SegmentBytes); err != nil {
 		return err
 	}
@@ -31,13 +31,13 @@ func (c *Chain) open() error {
 	if err := c.openChanges(); err != nil {
 		return err
 	}
-	v, err := c.base(view{state: state, block: c.origin})
+	v, err := c.loadBase(view{state: state, block: c.genesisBlock})
 	if err != nil {
 		return err
 	}
-	if !c.changes.lead(v.state.Validators().GetVersion(), v.state.Height()) {
+	if !c.changes.reachVersion(v.state.Validators().GetVersion(), v.state.Height()) {
 		if c.segments.low() == 1 { // the blocks tell
-			v = view{state: state, block: c.origin}
+			v = view{state: state, block: c.genesisBlock}
 		} else {
 			c.cfg.Log.Warn("changes of validators are not known from the beginning", "height", v.state.Height())
 		}
@@ -45,23 +45,23 @@ func (c *Chain) open() error {
 	if err := c.replay(v); err != nil {
 		return err
 	}
-	if err := c.trusting(); err != nil {
+	if err := c.checkTrustedBlock(); err != nil {
 		return err
 	}
-	return c.changes.forget(c.Height() + 1)
+	return c.changes.truncateFrom(c.Height() + 1)
 }
 
 // trusting refuses a folder that holds another block than the trusted one at its height.
-func (c *Chain) trusting() error {
+func (c *Chain) checkTrustedBlock() error {
 	t := c.cfg.Trusted
 	if t.Height == 0 || t.Height > c.Height() {
 		return nil
 	}
-	there, err := c.At(t.Height)
+	stored, err := c.At(t.Height)
 	if err != nil {
 		return nil // pruned: nothing can be said
 	}
-	if _, err := t.vouches(t.Height, there.Hash); err != nil {
+	if _, err := t.matches(t.Height, stored.Hash); err != nil {
 		return fmt.Errorf("%w: %w", ErrFork, err)
 	}
 	return nil
@@ -77,7 +77,7 @@ func (c *Chain) openChanges() (err error) {
 }
 
 // base returns the last view that is on disk as a whole, from which the blocks on disk lead on.
-func (c *Chain) base(genesis view) (view, error) {
+func (c *Chain) loadBase(genesis view) (view, error) {
 	heights := c.snapshots.list()
 	var bad error
 	for i := len(heights) - 1; i >= 0; i-- {
@@ -118,7 +118,7 @@ func unusable(err error) bool {
 
 // remember notes where the transactions of the last blocks up to a height are, as far as those blocks can be read: the
 // state does not depend on them. It returns the receipts of the last one, unless that came with a snapshot.
-func (c *Chain) remember(last uint64) (receipts []*ledgerv1.Receipt) {
+func (c *Chain) indexOldBlocks(last uint64) (receipts []*ledgerv1.Receipt) {
 	const blocks = 1000
 	first := max(c.segments.low(), 1)
 	if last > blocks {
@@ -144,7 +144,7 @@ func (c *Chain) remember(last uint64) (receipts []*ledgerv1.Receipt) {
 
 // replay executes the blocks on disk that follow a view.
 func (c *Chain) replay(v view) error {
-	v.receipts = c.remember(v.state.Height())
+	v.receipts = c.indexOldBlocks(v.state.Height())
 	const batch = 64
 	for h := v.state.Height() + 1; h < c.segments.next; {
 		var blocks []*ledgerv1.CertifiedBlock
@@ -171,10 +171,10 @@ func (c *Chain) replay(v view) error {
 			}
 			before := v.state.Validators()
 			v = view{state: next.State, block: b, receipts: next.Receipts}
-			if m, changed, err := madeBy(before, v); err != nil {
+			if m, changed, err := validatorChangeOf(before, v); err != nil {
 				return err
 			} else if changed {
-				if err := c.changes.again(m); err != nil {
+				if err := c.changes.restore(m); err != nil {
 					return err
 				}
 			}

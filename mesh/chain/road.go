@@ -23,8 +23,8 @@ type Trusted struct {
 
 // Limits of a Road. Who is further behind needs a trusted block.
 const (
-	maxRoadChanges = 1 << 16
-	maxRoadBytes   = 32 << 20
+	maxPathChanges = 1 << 16
+	maxPathBytes   = 32 << 20
 )
 
 // Road leads from the validators of a chain to later ones, by the proof of every change between them (Changes of another
@@ -34,7 +34,7 @@ const (
 type Road struct {
 	chain   *Chain
 	client  light.Client
-	changes []made
+	changes []provenChange
 	size    int
 }
 
@@ -50,7 +50,7 @@ func (r *Road) Version() uint64 { return r.client.Validators.GetVersion() }
 // Add goes on by a change. An error that wraps ErrRefused is the fault of the change: it is not the next one, or was not
 // agreed on. ErrTrust: the way is too long.
 func (r *Road) Add(p *ledgerv1.ValidatorsProof) error {
-	if r.size += proto.Size(p); r.size > maxRoadBytes || len(r.changes) == maxRoadChanges {
+	if r.size += proto.Size(p); r.size > maxPathBytes || len(r.changes) == maxPathChanges {
 		return fmt.Errorf("%w: more changes of validators than are followed", ErrTrust)
 	}
 	next := r.client
@@ -64,7 +64,7 @@ func (r *Road) Add(p *ledgerv1.ValidatorsProof) error {
 	if h.Height <= r.client.Height {
 		return fmt.Errorf("%w: validators changed at height %d, and then at %d", ErrRefused, r.client.Height, h.Height)
 	}
-	r.changes = append(r.changes, made{change{height: h.Height, from: r.Version(), to: next.Validators.Version}, p})
+	r.changes = append(r.changes, provenChange{change{height: h.Height, from: r.Version(), to: next.Validators.Version}, p})
 	r.client = next
 	return nil
 }
@@ -82,7 +82,7 @@ func (r *Road) stale() bool {
 }
 
 // ends reports whether a certified block is of the validators at the end of the road.
-func (r *Road) ends(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock) error {
+func (r *Road) checkCertified(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock) error {
 	if n := len(r.changes); n > 0 && h.Height <= r.changes[n-1].height {
 		return fmt.Errorf("%w: block %d is of validators of %d", ErrRefused, h.Height, r.changes[n-1].height)
 	}
@@ -96,35 +96,35 @@ func (r *Road) ends(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock) error {
 // here have signed, and that is not the trusted one. An error that wraps ErrTrust says nothing about who sent it.
 func (c *Chain) Trusts(b *ledgerv1.CertifiedBlock) error { return c.trusts(b, c.Road()) }
 
-func (c *Chain) trusts(b *ledgerv1.CertifiedBlock, road *Road) error {
-	if len(road.changes) == 0 {
-		road = c.Road() // the chain may have gone on
+func (c *Chain) trusts(b *ledgerv1.CertifiedBlock, path *Road) error {
+	if len(path.changes) == 0 {
+		path = c.Road() // the chain may have gone on
 	}
 	header := b.GetBlock().GetHeader()
 	h, err := light.ParseHeader(c.id, header)
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
-	if err := c.holds(b.Block); err != nil {
+	if err := c.checkTransactionRoot(b.Block); err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	hash := seal.HeaderHash(header)
-	if trusted, err := c.cfg.Trusted.vouches(h.Height, hash); trusted || err != nil {
+	if trusted, err := c.cfg.Trusted.matches(h.Height, hash); trusted || err != nil {
 		return err
 	}
 	switch {
-	case road.stale():
+	case path.stale():
 		return fmt.Errorf("%w: the chain has gone on since the way to it was asked for", ErrTrust)
-	case h.ValidatorsVersion != road.Version():
+	case h.ValidatorsVersion != path.Version():
 		return fmt.Errorf("%w: block %d is of validators of version %d", ErrTrust, h.Height, h.ValidatorsVersion)
-	case len(road.changes) > 0 && c.cfg.Trusted.Height > c.Height():
+	case len(path.changes) > 0 && c.cfg.Trusted.Height > c.Height():
 		return fmt.Errorf("%w: block %d is not the trusted one, of %d", ErrTrust, h.Height, c.cfg.Trusted.Height)
 	}
-	return road.ends(h, b)
+	return path.checkCertified(h, b)
 }
 
 // vouches reports whether a block is the trusted one, and refuses another one of its height.
-func (t Trusted) vouches(height uint64, hash ledger.Hash) (bool, error) {
+func (t Trusted) matches(height uint64, hash ledger.Hash) (bool, error) {
 	if t.Height == 0 || t.Height != height {
 		return false, nil
 	}
@@ -136,29 +136,29 @@ func (t Trusted) vouches(height uint64, hash ledger.Hash) (bool, error) {
 
 // leads reports whether the road leads to the validators of a snapshot, as far as can be told: they have signed its block,
 // and are those in its state when its block did not change them.
-func (r *Road) leads(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) bool {
-	if r.stale() || r.Version() != h.ValidatorsVersion || r.ends(h, b) != nil {
+func (r *Road) matchesSnapshot(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) bool {
+	if r.stale() || r.Version() != h.ValidatorsVersion || r.checkCertified(h, b) != nil {
 		return false
 	}
-	there := state.Validators()
-	return there.GetVersion() != r.Version() || proto.Equal(there, r.client.Validators)
+	stored := state.Validators()
+	return stored.GetVersion() != r.Version() || proto.Equal(stored, r.client.Validators)
 }
 
 // keepRoad puts on disk how the validators became those of a snapshot. When that is not known there is a gap, and Changes
 // says so; but only the trusted snapshot may be of validators to whom no road leads.
-func (c *Chain) keepRoad(road *Road, h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) error {
-	if len(road.changes) == 0 {
-		road = c.Road()
+func (c *Chain) storePath(path *Road, h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) error {
+	if len(path.changes) == 0 {
+		path = c.Road()
 	}
-	if !road.leads(h, b, state) {
+	if !path.matchesSnapshot(h, b, state) {
 		if c.cfg.Trusted.Height != h.Height {
 			return fmt.Errorf("%w: snapshot of %d is of other validators than those who have signed it", ErrRefused, h.Height)
 		}
 		c.cfg.Log.Warn("changes of validators before the snapshot are not known", "height", h.Height)
 		return nil
 	}
-	all := slices.Clone(road.changes)
-	last, changed, err := madeBy(road.client.Validators, view{state: state, block: b})
+	all := slices.Clone(path.changes)
+	last, changed, err := validatorChangeOf(path.client.Validators, view{state: state, block: b})
 	if err != nil {
 		return err
 	}

@@ -12,14 +12,14 @@ import (
 )
 
 // accepted is a chain that has all blocks, with a snapshot of the last one.
-func accepted(t testing.TB, m *chaintest.Maker) (*Chain, *ledgerv1.SnapshotManifest, func(uint32) ([]byte, error)) {
+func chainWithSnapshot(t testing.TB, m *chaintest.Maker) (*Chain, *ledgerv1.SnapshotManifest, func(uint32) ([]byte, error)) {
 	t.Helper()
 	height := m.State.Height()
 	c := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: height})
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
-	wait(t, c, height)
+	awaitSnapshot(t, c, height)
 	manifest, err := c.Manifest(height)
 	if err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func accepted(t testing.TB, m *chaintest.Maker) (*Chain, *ledgerv1.SnapshotManif
 }
 
 // road leads as far as a chain proves, or to a version.
-func road(t testing.TB, from, by *Chain, version uint64) *Road {
+func buildPath(t testing.TB, from, by *Chain, version uint64) *Road {
 	t.Helper()
 	r := from.Road()
 	changes, more, err := by.Changes(r.Version(), 0)
@@ -48,7 +48,7 @@ func road(t testing.TB, from, by *Chain, version uint64) *Road {
 
 // TestRoad installs a snapshot of validators whom nobody of genesis is among, and hands on what led there, also after a
 // restart and to a third chain. The snapshot's own block changes the validators, or does not.
-func TestRoad(t *testing.T) {
+func TestInstallAcrossValidatorChanges(t *testing.T) {
 	for name, last := range map[string]func(m *chaintest.Maker){
 		"change in the last block": func(m *chaintest.Maker) { m.Expel(m.Validators[1]) },
 		"change before":            func(m *chaintest.Maker) { m.Grow(1, 1) },
@@ -61,7 +61,7 @@ func TestRoad(t *testing.T) {
 			}
 			m.Expel(m.Validators[0], m.Validators[3])
 			last(m)
-			by, manifest, chunk := accepted(t, m)
+			by, manifest, chunk := chainWithSnapshot(t, m)
 			dir := t.TempDir()
 			c := open(t, Config{Dir: dir, Genesis: m.Genesis})
 			if _, err := c.Accept(t.Context(), m.Blocks[:3]); err != nil {
@@ -70,40 +70,40 @@ func TestRoad(t *testing.T) {
 			if err := c.Install(manifest, nil, chunk); !errors.Is(err, ErrTrust) {
 				t.Fatalf("without a road: %v", err)
 			}
-			r := road(t, c, by, 8)
+			r := buildPath(t, c, by, 8)
 			if _, err := c.Accept(t.Context(), m.Blocks[3:4]); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.Install(manifest, r, chunk); !errors.Is(err, ErrTrust) {
 				t.Fatalf("a road that is no longer good: %v", err)
 			}
-			if err := c.Install(manifest, road(t, c, by, 8), chunk); err != nil {
+			if err := c.Install(manifest, buildPath(t, c, by, 8), chunk); err != nil {
 				t.Fatal(err)
 			}
 			for range 2 {
-				current(t, m, c)
-				shut(t, c)
+				checkUpToDate(t, m, c)
+				mustClose(t, c)
 				c = open(t, Config{Dir: dir})
 			}
 			third := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis})
-			if err := third.Install(manifest, road(t, third, c, 8), chunk); err != nil {
+			if err := third.Install(manifest, buildPath(t, third, c, 8), chunk); err != nil {
 				t.Fatal(err)
 			}
 			m.Grow(1, 1)
 			if _, err := third.Accept(t.Context(), m.Blocks[len(m.Blocks)-1:]); err != nil {
 				t.Fatal(err)
 			}
-			current(t, m, third)
+			checkUpToDate(t, m, third)
 		})
 	}
 }
 
 // TestRoadRefuses spoils proofs. The road stays where it was, and a good change still leads on.
-func TestRoadRefuses(t *testing.T) {
+func TestRoadRejectsInvalidProofs(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
 	m.Swap(chaintest.Key(6))
-	by, _, _ := accepted(t, m)
+	by, _, _ := chainWithSnapshot(t, m)
 	changes, _, err := by.Changes(1, 0)
 	if err != nil || len(changes) != 2 {
 		t.Fatal(changes, err)
@@ -143,17 +143,17 @@ func TestRoadRefuses(t *testing.T) {
 func TestRoadIsBounded(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
-	by, _, _ := accepted(t, m)
+	by, _, _ := chainWithSnapshot(t, m)
 	changes, _, err := by.Changes(1, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis}).Road()
-	r.changes = make([]made, maxRoadChanges)
+	r.changes = make([]provenChange, maxPathChanges)
 	if err := r.Add(changes[0]); !errors.Is(err, ErrTrust) {
 		t.Fatal(err)
 	}
-	r.changes, r.size = nil, maxRoadBytes
+	r.changes, r.size = nil, maxPathBytes
 	if err := r.Add(changes[0]); !errors.Is(err, ErrTrust) {
 		t.Fatal(err)
 	}
@@ -165,7 +165,7 @@ func TestRoadIsBounded(t *testing.T) {
 
 // TestOldKeys has those who left sign another history from genesis on. Without a trusted block it cannot be told from the
 // right one; with one, neither its snapshots nor its blocks are taken, and the right ones are.
-func TestOldKeys(t *testing.T) {
+func TestLongRangeAttack(t *testing.T) {
 	right := chaintest.New(t, 4, 2)
 	right.Grow(1, 1)
 	right.Swap(chaintest.Key(5))
@@ -173,26 +173,26 @@ func TestOldKeys(t *testing.T) {
 	wrong := chaintest.New(t, 4, 2)
 	wrong.Swap(chaintest.Key(6))
 	wrong.Grow(5, 2)
-	byRight, good, goodChunk := accepted(t, right)
-	byWrong, bad, badChunk := accepted(t, wrong)
+	byRight, good, goodChunk := chainWithSnapshot(t, right)
+	byWrong, bad, badChunk := chainWithSnapshot(t, wrong)
 
 	dir := t.TempDir()
 	misled := open(t, Config{Dir: dir, Genesis: right.Genesis})
-	if err := misled.Install(bad, road(t, misled, byWrong, 2), badChunk); err != nil {
+	if err := misled.Install(bad, buildPath(t, misled, byWrong, 2), badChunk); err != nil {
 		t.Fatalf("what cannot be told apart: %v", err)
 	}
-	if err := misled.Install(good, road(t, misled, byRight, 2), goodChunk); err == nil {
+	if err := misled.Install(good, buildPath(t, misled, byRight, 2), goodChunk); err == nil {
 		t.Fatal("a chain goes from one history to another")
 	}
 	head := right.State.Head()
 	trusted := Trusted{Height: right.State.Height(), Hash: head[:]}
-	shut(t, misled)
+	mustClose(t, misled)
 	if c, err := Open(Config{Dir: dir, Trusted: Trusted{Height: bad.Block.Certificate.Height, Hash: head[:]}}); !errors.Is(err, ErrFork) {
-		shut(t, c)
+		mustClose(t, c)
 		t.Fatalf("a folder that has another block than the trusted one: %v", err)
 	}
 	c := open(t, Config{Dir: t.TempDir(), Genesis: right.Genesis, Trusted: trusted})
-	if err := c.Install(bad, road(t, c, byWrong, 2), badChunk); !errors.Is(err, ErrTrust) {
+	if err := c.Install(bad, buildPath(t, c, byWrong, 2), badChunk); !errors.Is(err, ErrTrust) {
 		t.Fatalf("the wrong history, by snapshot: %v", err)
 	}
 	if n, err := c.Accept(t.Context(), wrong.Blocks[:5]); n != 4 || !errors.Is(err, ErrRefused) {
@@ -200,10 +200,10 @@ func TestOldKeys(t *testing.T) {
 	}
 	c = open(t, Config{Dir: t.TempDir(), Genesis: right.Genesis, Trusted: trusted})
 	// A road of the wrong history does not come with the right snapshot.
-	if err := c.Install(good, road(t, c, byWrong, 2), goodChunk); err != nil {
+	if err := c.Install(good, buildPath(t, c, byWrong, 2), goodChunk); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, c, right)
+	checkState(t, c, right)
 	if _, _, err := c.Changes(1, 0); !errors.Is(err, ErrPruned) {
 		t.Fatalf("a history that is not this chain's: %v", err)
 	}
@@ -215,7 +215,7 @@ func TestOldKeys(t *testing.T) {
 		t.Fatalf("changes after the gap: %v %v", changes, err)
 	}
 	c = open(t, Config{Dir: t.TempDir(), Genesis: right.Genesis, Trusted: trusted})
-	if err := c.Install(good, road(t, c, byRight, 2), goodChunk); err != nil {
+	if err := c.Install(good, buildPath(t, c, byRight, 2), goodChunk); err != nil {
 		t.Fatal(err)
 	}
 	if changes, _, err := c.Changes(1, 0); err != nil || len(changes) != 1 {

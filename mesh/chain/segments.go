@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	segmentMagic = "shardy blocks 1\n" // then the hash of the genesis
-	segmentHead  = len(segmentMagic) + 32
-	segmentEnd   = ".blocks"
-	indexEnd     = ".index"
-	maxSegment   = 1 << 30
-	openSegments = 8 // full segments that are kept open to be read
+	segmentMagic      = "shardy blocks 1\n" // then the hash of the genesis
+	segmentHeaderSize = len(segmentMagic) + 32
+	segmentSuffix     = ".blocks"
+	indexSuffix       = ".index"
+	maxSegment        = 1 << 30
+	maxOpenSegments   = 8 // full segments that are kept open to be read
 )
 
 // segments are the blocks on disk: a row of files without a gap, of which only the last one grows. One goroutine writes;
@@ -47,8 +47,8 @@ type segment struct {
 	offsets []uint32 // where the records begin
 }
 
-func (s *segments) path(first uint64, ending string) string {
-	return filepath.Join(s.dir, fmt.Sprintf("%020d%s", first, ending))
+func (s *segments) path(first uint64, suffix string) string {
+	return filepath.Join(s.dir, fmt.Sprintf("%020d%s", first, suffix))
 }
 
 // openSegmentsIn opens a folder of blocks. Damage at the end is cut off when it cannot have been acknowledged.
@@ -60,7 +60,7 @@ func openSegmentsIn(dir string, genesis ledgerHash, limit int64) (*segments, err
 		return nil, err
 	}
 	s := &segments{dir: dir, genesis: genesis, limit: limit}
-	first, err := listHeights(dir, segmentEnd)
+	first, err := listHeights(dir, segmentSuffix)
 	if err != nil || len(first) == 0 {
 		return s, err
 	}
@@ -69,14 +69,14 @@ func openSegmentsIn(dir string, genesis ledgerHash, limit int64) (*segments, err
 }
 
 // listHeights returns the heights that name what a folder holds, ascending.
-func listHeights(dir, ending string) ([]uint64, error) {
+func listHeights(dir, suffix string) ([]uint64, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
 	var heights []uint64
 	for _, e := range entries {
-		name, ok := strings.CutSuffix(e.Name(), ending)
+		name, ok := strings.CutSuffix(e.Name(), suffix)
 		if h, err := strconv.ParseUint(name, 10, 64); ok && err == nil && len(name) == 20 {
 			heights = append(heights, h)
 		}
@@ -106,18 +106,18 @@ func (s *segments) openLast() error {
 
 // load reads a whole segment and leaves it open to be written.
 func (s *segments) load(first uint64) ([]byte, *os.File, error) {
-	f, err := os.OpenFile(s.path(first, segmentEnd), os.O_RDWR, 0)
+	f, err := os.OpenFile(s.path(first, segmentSuffix), os.O_RDWR, 0)
 	if err != nil {
 		return nil, nil, err
 	}
-	data, err := s.slurp(f, first)
+	data, err := s.readAll(f, first)
 	if err != nil {
 		return nil, nil, errors.Join(err, f.Close())
 	}
 	return data, f, nil
 }
 
-func (s *segments) slurp(f *os.File, first uint64) ([]byte, error) {
+func (s *segments) readAll(f *os.File, first uint64) ([]byte, error) {
 	info, err := f.Stat()
 	if err != nil {
 		return nil, err
@@ -130,9 +130,9 @@ func (s *segments) slurp(f *os.File, first uint64) ([]byte, error) {
 		return nil, err
 	}
 	switch {
-	case len(data) < segmentHead || string(data[:len(segmentMagic)]) != segmentMagic:
+	case len(data) < segmentHeaderSize || string(data[:len(segmentMagic)]) != segmentMagic:
 		return nil, fmt.Errorf("%w: segment %d does not begin as one", ErrDamaged, first)
-	case ledgerHash(data[len(segmentMagic):segmentHead]) != s.genesis:
+	case ledgerHash(data[len(segmentMagic):segmentHeaderSize]) != s.genesis:
 		return nil, fmt.Errorf("%w: segment %d is of another chain", ErrGenesis, first)
 	}
 	return data, nil
@@ -141,7 +141,7 @@ func (s *segments) slurp(f *os.File, first uint64) ([]byte, error) {
 // scan visits the whole records of a segment and returns where they end and which height is missing next. What follows is
 // a torn tail, unless it holds a record that was written after that height had been synced.
 func scan(data []byte, first uint64, visit func(at int, r record)) (end int, next uint64, err error) {
-	end, next = segmentHead, first
+	end, next = segmentHeaderSize, first
 	for end < len(data) {
 		r, err := cutRecord(data[end:])
 		if err != nil {
@@ -154,9 +154,9 @@ func scan(data []byte, first uint64, visit func(at int, r record)) (end int, nex
 		end += r.size
 		next++
 	}
-	for at := end + 1; at+recordHead <= len(data); at++ {
+	for at := end + 1; at+recordHeaderSize <= len(data); at++ {
 		height := binary.BigEndian.Uint64(data[at+8:])
-		if height <= next || height-next > maxSegment/recordHead {
+		if height <= next || height-next > maxSegment/recordHeaderSize {
 			continue
 		}
 		if r, err := cutRecord(data[at:]); err == nil && r.synced >= next {
@@ -187,7 +187,7 @@ func (s *segments) low() uint64 {
 // nothing may be appended until the folder is opened anew: what is on disk is not known.
 func (s *segments) append(records [][]byte) error {
 	if s.last == nil || s.size >= s.limit {
-		if err := s.begin(); err != nil {
+		if err := s.startSegment(); err != nil {
 			return err
 		}
 	}
@@ -214,13 +214,13 @@ func (s *segments) append(records [][]byte) error {
 }
 
 // begin makes a new segment for the next block. Full ones get an index.
-func (s *segments) begin() error {
+func (s *segments) startSegment() error {
 	if s.last != nil {
-		if err := durable.Replace(s.path(s.last.first, indexEnd), encodeIndex(s.last.offsets)); err != nil {
+		if err := durable.Replace(s.path(s.last.first, indexSuffix), encodeIndex(s.last.offsets)); err != nil {
 			return err
 		}
 	}
-	path := s.path(s.next, segmentEnd)
+	path := s.path(s.next, segmentSuffix)
 	if err := durable.Replace(path, []byte(segmentMagic), s.genesis[:]); err != nil {
 		return err
 	}
@@ -234,14 +234,14 @@ func (s *segments) begin() error {
 		s.keepOpen(s.last)
 	}
 	s.first = append(s.first, s.next)
-	s.last, s.size = &segment{first: s.next, file: f}, int64(segmentHead)
+	s.last, s.size = &segment{first: s.next, file: f}, int64(segmentHeaderSize)
 	return nil
 }
 
 // keepOpen puts a segment in front of those that are open, and closes the last one when there are too many.
 func (s *segments) keepOpen(seg *segment) {
 	s.open = slices.Insert(s.open, 0, seg)
-	if n := len(s.open); n > openSegments {
+	if n := len(s.open); n > maxOpenSegments {
 		_ = s.open[n-1].file.Close() // nothing was written to it through this file since it was synced
 		s.open = s.open[:n-1]
 	}
@@ -269,7 +269,7 @@ func (s *segments) read(height uint64) (record, error) {
 }
 
 func (seg *segment) read(at int64, height uint64) (record, error) {
-	var head [recordHead]byte
+	var head [recordHeaderSize]byte
 	if _, err := seg.file.ReadAt(head[:], at); err != nil {
 		return record{}, fmt.Errorf("%w: block %d: %w", ErrDamaged, height, err)
 	}
@@ -277,7 +277,7 @@ func (seg *segment) read(at int64, height uint64) (record, error) {
 	if length > maxBody {
 		return record{}, fmt.Errorf("%w: block %d has %d bytes", ErrDamaged, height, length)
 	}
-	b := make([]byte, recordHead+int(length))
+	b := make([]byte, recordHeaderSize+int(length))
 	if _, err := seg.file.ReadAt(b, at); err != nil {
 		return record{}, fmt.Errorf("%w: block %d: %w", ErrDamaged, height, err)
 	}
@@ -313,12 +313,12 @@ func (s *segments) find(height uint64) (*segment, error) {
 
 // openFull opens a segment of count blocks, by its index or, without a good one, by reading it all.
 func (s *segments) openFull(first, count uint64) (*segment, error) {
-	index, err := os.ReadFile(s.path(first, indexEnd))
+	index, err := os.ReadFile(s.path(first, indexSuffix))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if offsets, ok := decodeIndex(index); ok && uint64(len(offsets)) == count {
-		f, err := os.Open(s.path(first, segmentEnd))
+		f, err := os.Open(s.path(first, segmentSuffix))
 		return &segment{first: first, file: f, offsets: offsets}, err
 	}
 	data, f, err := s.load(first)
@@ -334,7 +334,7 @@ func (s *segments) openFull(first, count uint64) (*segment, error) {
 		return nil, errors.Join(err, f.Close())
 	}
 	// Without an index it is only slower, so an error does not matter.
-	_ = durable.Replace(s.path(first, indexEnd), encodeIndex(seg.offsets))
+	_ = durable.Replace(s.path(first, indexSuffix), encodeIndex(seg.offsets))
 	return seg, nil
 }
 
@@ -367,7 +367,7 @@ func (s *segments) prune(below uint64) error {
 		}
 		gone := s.first[0]
 		s.first = slices.Delete(slices.Clone(s.first), 0, 1)
-		s.forget(gone)
+		s.closeSegment(gone)
 		s.mu.Unlock()
 		if err := s.remove(gone); err != nil {
 			return err
@@ -376,7 +376,7 @@ func (s *segments) prune(below uint64) error {
 }
 
 // forget closes a segment that is no longer to be read.
-func (s *segments) forget(first uint64) {
+func (s *segments) closeSegment(first uint64) {
 	s.open = slices.DeleteFunc(s.open, func(seg *segment) bool {
 		if seg.first == first {
 			_ = seg.file.Close() // it was only read
@@ -386,10 +386,10 @@ func (s *segments) forget(first uint64) {
 }
 
 func (s *segments) remove(first uint64) error {
-	if err := os.Remove(s.path(first, indexEnd)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(s.path(first, indexSuffix)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := os.Remove(s.path(first, segmentEnd)); err != nil {
+	if err := os.Remove(s.path(first, segmentSuffix)); err != nil {
 		return err
 	}
 	return durable.SyncDir(s.dir)
@@ -401,7 +401,7 @@ func (s *segments) restart(next uint64) error {
 	first, last := s.first, s.last
 	s.first, s.last, s.size, s.next = nil, nil, 0, next
 	for _, f := range first {
-		s.forget(f)
+		s.closeSegment(f)
 	}
 	s.mu.Unlock()
 	if last != nil {

@@ -27,16 +27,16 @@ const (
 const manifestName = "manifest" // encoded, then its SHA-256
 
 // stable encodes what is hashed. The messages hold neither maps nor floats.
-var stable = proto.MarshalOptions{Deterministic: true}
+var deterministic = proto.MarshalOptions{Deterministic: true}
 
 // snapshots are the states on disk: one folder each, which is there whole or not at all.
 type snapshots struct {
 	dir string
 
-	mu      sync.RWMutex
-	heights []uint64                   // ascending
-	asked   *ledgerv1.SnapshotManifest // of the chunk that was last read
-	askedAt uint64                     // its height
+	mu           sync.RWMutex
+	heights      []uint64                   // ascending
+	cached       *ledgerv1.SnapshotManifest // of the chunk that was last read
+	cachedHeight uint64                     // its height
 }
 
 func openSnapshots(dir string) (*snapshots, error) {
@@ -85,7 +85,7 @@ func (s *snapshots) write(state ledger.State, block *ledgerv1.CertifiedBlock, st
 			return ErrClosed
 		default:
 		}
-		encoded, err := stable.Marshal(chunk)
+		encoded, err := deterministic.Marshal(chunk)
 		if err != nil {
 			return err
 		}
@@ -97,7 +97,7 @@ func (s *snapshots) write(state ledger.State, block *ledgerv1.CertifiedBlock, st
 			return err
 		}
 	}
-	encoded, err := stable.Marshal(m)
+	encoded, err := deterministic.Marshal(m)
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (s *snapshots) manifest(height uint64) (*ledgerv1.SnapshotManifest, error) 
 // chunk reads an encoded chunk and holds it against the manifest: what has rotted here must not be given to others, who
 // would take it for a lie.
 func (s *snapshots) chunk(height uint64, n uint32) ([]byte, error) {
-	m, err := s.manifestAsked(height)
+	m, err := s.cachedManifest(height)
 	if err != nil {
 		return nil, err
 	}
@@ -168,9 +168,9 @@ func (s *snapshots) chunk(height uint64, n uint32) ([]byte, error) {
 }
 
 // manifestAsked is manifest, remembered for the next chunk.
-func (s *snapshots) manifestAsked(height uint64) (*ledgerv1.SnapshotManifest, error) {
+func (s *snapshots) cachedManifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	s.mu.RLock()
-	m, at := s.asked, s.askedAt
+	m, at := s.cached, s.cachedHeight
 	s.mu.RUnlock()
 	if m != nil && at == height {
 		return m, nil
@@ -181,7 +181,7 @@ func (s *snapshots) manifestAsked(height uint64) (*ledgerv1.SnapshotManifest, er
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.asked, s.askedAt = m, height
+	s.cached, s.cachedHeight = m, height
 	return m, nil
 }
 

@@ -23,7 +23,7 @@ func copyDir(t testing.TB, from string) string {
 
 func onlySegment(t testing.TB, dir string) string {
 	t.Helper()
-	names, err := filepath.Glob(filepath.Join(dir, "blocks", "*"+segmentEnd))
+	names, err := filepath.Glob(filepath.Join(dir, "blocks", "*"+segmentSuffix))
 	if err != nil || len(names) != 1 {
 		t.Fatal(names, err)
 	}
@@ -53,7 +53,7 @@ func TestTornAtAnyByte(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	shut(t, c)
+	mustClose(t, c)
 	fourth, err := cutRecord(whole[len(acknowledged):])
 	if err != nil {
 		t.Fatal(err)
@@ -87,8 +87,8 @@ func TestTornAtAnyByte(t *testing.T) {
 		if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 			t.Fatalf("cut at %d: %v", cut, err)
 		}
-		agree(t, c, m)
-		shut(t, c)
+		checkState(t, c, m)
+		mustClose(t, c)
 	}
 }
 
@@ -102,7 +102,7 @@ func TestDamageIsNotATornTail(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	shut(t, c)
+	mustClose(t, c)
 	path := onlySegment(t, dir)
 	whole, err := os.ReadFile(path)
 	if err != nil {
@@ -114,28 +114,28 @@ func TestDamageIsNotATornTail(t *testing.T) {
 		t.Fatal(err)
 	}
 	for at := 0; at < last; at += 7 {
-		spoilt := bytes.Clone(whole)
-		spoilt[at] ^= 0x10
-		if err := os.WriteFile(path, spoilt, 0o600); err != nil {
+		corrupted := bytes.Clone(whole)
+		corrupted[at] ^= 0x10
+		if err := os.WriteFile(path, corrupted, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		c, err := Open(Config{Dir: dir})
 		if err == nil {
 			h := c.Height()
-			shut(t, c)
+			mustClose(t, c)
 			t.Fatalf("byte %d changed: opened at height %d", at, h)
 		}
 		if !errors.Is(err, ErrDamaged) && !errors.Is(err, ErrGenesis) {
 			t.Fatalf("byte %d changed: %v", at, err)
 		}
-		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, spoilt) {
+		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, corrupted) {
 			t.Fatal("what is damaged was changed further", err)
 		}
 	}
 }
 
 // TestLeftovers opens folders as a crash leaves them between two steps.
-func TestLeftovers(t *testing.T) {
+func TestOpenAfterCrash(t *testing.T) {
 	m := chaintest.New(t, 1, 50)
 	dir := t.TempDir()
 	cfg := Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 4, SegmentBytes: 1000}
@@ -145,10 +145,10 @@ func TestLeftovers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	wait(t, c, 8)
-	shut(t, c)
-	first := func(h uint64) string { return filepath.Join("blocks", pad(h)+segmentEnd) }
-	segments, err := listHeights(filepath.Join(dir, "blocks"), segmentEnd)
+	awaitSnapshot(t, c, 8)
+	mustClose(t, c)
+	first := func(h uint64) string { return filepath.Join("blocks", pad(h)+segmentSuffix) }
+	segments, err := listHeights(filepath.Join(dir, "blocks"), segmentSuffix)
 	if err != nil || len(segments) < 4 {
 		t.Fatal(segments, err)
 	}
@@ -162,9 +162,9 @@ func TestLeftovers(t *testing.T) {
 		"a snapshot that was begun": {func(d string) error {
 			return os.MkdirAll(filepath.Join(d, "snapshots", pad(12)+durable.Ending, "x"), 0o700)
 		}, 1},
-		"no index": {func(d string) error { return removeAll(filepath.Join(d, "blocks", "*"+indexEnd)) }, 1},
+		"no index": {func(d string) error { return removeAll(filepath.Join(d, "blocks", "*"+indexSuffix)) }, 1},
 		"a torn index": {func(d string) error {
-			return os.WriteFile(filepath.Join(d, "blocks", pad(1)+indexEnd), []byte{1}, 0o600)
+			return os.WriteFile(filepath.Join(d, "blocks", pad(1)+indexSuffix), []byte{1}, 0o600)
 		}, 1},
 		"pruning that was begun":            {func(d string) error { return os.Remove(filepath.Join(d, first(1))) }, segments[1]},
 		"no snapshot":                       {func(d string) error { return os.RemoveAll(filepath.Join(d, "snapshots")) }, 1},
@@ -172,7 +172,7 @@ func TestLeftovers(t *testing.T) {
 		"a snapshot that lost a chunk":      {func(d string) error { return os.Remove(filepath.Join(d, "snapshots", pad(8), chunkName(0))) }, 1},
 		"a file that belongs to nobody":     {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", "notes.txt"), nil, 0o600) }, 1},
 		"an empty segment at the end":       {func(d string) error { return emptySegment(d, first(11), m) }, 1},
-		"an index of a segment that is not": {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", pad(99)+indexEnd), nil, 0o600) }, 1},
+		"an index of a segment that is not": {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", pad(99)+indexSuffix), nil, 0o600) }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			at := copyDir(t, dir)
@@ -182,7 +182,7 @@ func TestLeftovers(t *testing.T) {
 			cfg := cfg
 			cfg.Dir = at
 			again := open(t, cfg)
-			agree(t, again, m)
+			checkState(t, again, m)
 			if low := again.Status().Low; low != c.low {
 				t.Errorf("blocks from %d on, want %d", low, c.low)
 			}

@@ -20,11 +20,11 @@ var ErrSelf = errors.New("node: the evidence is against this orchestrator itself
 
 const (
 	// accusedBlocks is how long a transaction with evidence is valid. One that got lost is followed by a fresh one.
-	accusedBlocks = 60
+	accusationLifetime = 60
 	// maxTurns bounds the wait for others to accuse first, in heartbeats.
-	maxTurns = 8
+	maxStaggerHeartbeats = 8
 	// maxRest is how many blocks pass at most between two transactions for one accusation.
-	maxRest = 256
+	maxRetryBlocks = 256
 )
 
 // accuser makes transactions of evidence, until the accused is punished or cannot be any more. All who know of it do, one
@@ -35,27 +35,27 @@ type accuser struct {
 	reports chan *ledgerv1.Equivocation // from those who must not wait
 	wake    chan struct{}               // there is a block, or a charge; holds one
 
-	mu      sync.Mutex
-	charges []*charge // the list; what is in one belongs to the goroutine of run
+	mu          sync.Mutex
+	accusations []*accusation // the list; what is in one belongs to the goroutine of run
 }
 
 // charge is an accusation that is not decided.
-type charge struct {
-	evidence *ledgerv1.Equivocation
-	accused  []byte
-	due      time.Time   // not before: others come first
-	next     uint64      // not before this height
-	rest     uint64      // blocks to wait after the next attempt
-	tx       ledger.Hash // that is on its way; zero: none
-	until    uint64      // its last height
-	poor     bool        // it was said that there is no money for the fee
+type accusation struct {
+	evidence       *ledgerv1.Equivocation
+	accused        []byte
+	due            time.Time   // not before: others come first
+	next           uint64      // not before this height
+	backoff        uint64      // blocks to wait after the next attempt
+	tx             ledger.Hash // that is on its way; zero: none
+	until          uint64      // its last height
+	warnedLowFunds bool        // it was said that there is no money for the fee
 }
 
 func newAccuser(n *Node, path string) (*accuser, error) {
 	a := &accuser{n: n, path: path, reports: make(chan *ledgerv1.Equivocation, 64), wake: make(chan struct{}, 1)}
-	list, err := readDocket(path)
+	list, err := readAccusations(path)
 	switch {
-	case errors.Is(err, errDocket):
+	case errors.Is(err, errAccusationFile):
 		n.log.Error("accusations cannot be read and are set aside", "file", path, "error", err)
 		return a, os.Rename(path, path+".broken")
 	case err != nil:
@@ -79,7 +79,7 @@ func (n *Node) Accuse(e *ledgerv1.Equivocation) error {
 }
 
 // witnessed is told by the engine of two votes that contradict each other. It does not wait.
-func (a *accuser) witnessed(p *ledgerv1.VotePair) {
+func (a *accuser) reportDoubleVote(p *ledgerv1.VotePair) {
 	a.report(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})
 }
 
@@ -107,11 +107,11 @@ func (a *accuser) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		}
-		a.press(ctx)
+		a.advanceAll(ctx)
 	}
 }
 
-func (a *accuser) nudge() {
+func (a *accuser) notify() {
 	select {
 	case a.wake <- struct{}{}:
 	default:
@@ -126,33 +126,33 @@ func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if slices.ContainsFunc(a.charges, func(c *charge) bool { return bytes.Equal(c.accused, accused) }) {
+	if slices.ContainsFunc(a.accusations, func(c *accusation) bool { return bytes.Equal(c.accused, accused) }) {
 		return nil
 	}
-	_, verdict, err := a.trial(e)
+	_, receipt, err := a.simulate(e)
 	switch {
 	case err != nil:
 		return err
-	case a.punished(accused):
+	case a.tombstoned(accused):
 		return &Refusal{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN, Detail: "the key is tombstoned"}
-	case verdict.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // there may be money later
-	case verdict.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
-		return &Refusal{Code: verdict.Code, Detail: verdict.Detail}
+	case receipt.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // there may be money later
+	case receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
+		return &Refusal{Code: receipt.Code, Detail: receipt.Detail}
 	}
-	if len(a.charges) >= maxCharges {
-		return fmt.Errorf("%w: %d accusations", ErrFull, len(a.charges))
+	if len(a.accusations) >= maxAccusations {
+		return fmt.Errorf("%w: %d accusations", ErrFull, len(a.accusations))
 	}
-	a.charges = append(a.charges, &charge{evidence: e, accused: accused, due: time.Now().Add(a.turn(accused)), rest: 1})
+	a.accusations = append(a.accusations, &accusation{evidence: e, accused: accused, due: time.Now().Add(a.staggerDelay(accused)), backoff: 1})
 	a.n.log.Warn("a key contradicts itself and is accused", "key", fmt.Sprintf("%x", accused))
 	if save {
 		a.save()
 	}
-	a.nudge()
+	a.notify()
 	return nil
 }
 
 // punished reports whether a key has lost what it can lose. All that it signs twice is one fault.
-func (a *accuser) punished(key []byte) bool {
+func (a *accuser) tombstoned(key []byte) bool {
 	account, _ := a.n.chain.State().Account(key)
 	return account.Tombstoned
 }
@@ -171,10 +171,10 @@ func accusedBy(e *ledgerv1.Equivocation) []byte {
 }
 
 // trial makes a transaction of evidence and says what would become of it in the next block.
-func (a *accuser) trial(e *ledgerv1.Equivocation) (ledger.Checked, *ledgerv1.Receipt, error) {
+func (a *accuser) simulate(e *ledgerv1.Equivocation) (ledger.Checked, *ledgerv1.Receipt, error) {
 	s := a.n.chain.State()
 	tx := ledger.Sign(&ledgerv1.Transaction{
-		ChainId: s.Chain(), Sender: a.n.key, Salt: salt(), ValidUntil: s.Height() + min(s.Params().WindowBlocks, accusedBlocks),
+		ChainId: s.Chain(), Sender: a.n.key, Salt: salt(), ValidUntil: s.Height() + min(s.Params().WindowBlocks, accusationLifetime),
 		Actions: []*ledgerv1.Action{{Kind: &ledgerv1.Action_Equivocation{Equivocation: e}}},
 	}, a.n.cfg.Key)
 	c, err := ledger.Check(s.Chain(), tx)
@@ -189,7 +189,7 @@ func (a *accuser) trial(e *ledgerv1.Equivocation) (ledger.Checked, *ledgerv1.Rec
 }
 
 // turn is how long others are left to accuse a key first: the validators in an order that the key decides, then all others.
-func (a *accuser) turn(accused []byte) time.Duration {
+func (a *accuser) staggerDelay(accused []byte) time.Duration {
 	rank := func(key []byte) []byte {
 		h := sha256.Sum256(slices.Concat(accused, key))
 		return h[:]
@@ -199,69 +199,69 @@ func (a *accuser) turn(accused []byte) time.Duration {
 		if bytes.Equal(v.Key, accused) || bytes.Equal(v.Key, a.n.key) {
 			continue
 		}
-		if !a.n.votes() || bytes.Compare(rank(v.Key), own) < 0 {
+		if !a.n.isValidator() || bytes.Compare(rank(v.Key), own) < 0 {
 			before++
 		}
 	}
-	return time.Duration(min(before, maxTurns)) * a.n.cfg.Heartbeat
+	return time.Duration(min(before, maxStaggerHeartbeats)) * a.n.cfg.Heartbeat
 }
 
 // press looks what became of each accusation and makes the transactions that are due. Only this goroutine changes what is
 // in a charge; no lock is held meanwhile.
-func (a *accuser) press(ctx context.Context) {
+func (a *accuser) advanceAll(ctx context.Context) {
 	a.mu.Lock()
-	list := slices.Clone(a.charges)
+	list := slices.Clone(a.accusations)
 	a.mu.Unlock()
 	ctx, cancel := context.WithTimeout(ctx, a.n.cfg.Heartbeat/2)
 	defer cancel()
-	list = slices.DeleteFunc(list, func(c *charge) bool { return !a.decided(ctx, c) })
+	list = slices.DeleteFunc(list, func(c *accusation) bool { return !a.advance(ctx, c) })
 	if len(list) == 0 {
 		return
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	a.charges = slices.DeleteFunc(a.charges, func(c *charge) bool { return slices.Contains(list, c) })
+	a.accusations = slices.DeleteFunc(a.accusations, func(c *accusation) bool { return slices.Contains(list, c) })
 	a.save()
 }
 
 // decided reports whether an accusation is over.
-func (a *accuser) decided(ctx context.Context, c *charge) bool {
+func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 	s := a.n.chain.State()
 	if c.tx != (ledger.Hash{}) {
 		o, err := a.n.chain.Find(c.tx)
 		switch {
-		case err == nil && final(o.Receipt.Code):
-			a.over(c, o.Receipt)
+		case err == nil && isFinal(o.Receipt.Code):
+			a.logFinished(c, o.Receipt)
 			return true
 		case err == nil || s.Height() >= c.until: // refused for another reason, or lost
-			c.tx, c.next, c.rest = ledger.Hash{}, s.Height()+1+c.rest, min(2*c.rest, maxRest)
+			c.tx, c.next, c.backoff = ledger.Hash{}, s.Height()+1+c.backoff, min(2*c.backoff, maxRetryBlocks)
 		default:
 			return false
 		}
 	}
-	if a.punished(c.accused) {
-		a.over(c, &ledgerv1.Receipt{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN})
+	if a.tombstoned(c.accused) {
+		a.logFinished(c, &ledgerv1.Receipt{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN})
 		return true
 	}
 	if s.Height()+1 < c.next || time.Now().Before(c.due) || ctx.Err() != nil {
 		return false
 	}
 	if own, _ := s.Account(a.n.key); own.Balance < s.Params().Fee {
-		if !c.poor {
+		if !c.warnedLowFunds {
 			a.n.log.Warn("no money for the fee of an accusation", "balance", own.Balance, "fee", s.Params().Fee)
 		}
-		c.poor = true
+		c.warnedLowFunds = true
 		return false
 	}
-	tx, verdict, err := a.trial(c.evidence)
+	tx, receipt, err := a.simulate(c.evidence)
 	switch {
 	case err != nil:
 		a.n.log.Error("accusation dropped", "error", err)
 		return true
-	case final(verdict.Code) && verdict.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
-		a.over(c, verdict)
+	case isFinal(receipt.Code) && receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
+		a.logFinished(c, receipt)
 		return true
-	case verdict.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
+	case receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return false
 	}
 	if _, err := a.n.Submit(ctx, tx.Encoded()); err != nil {
@@ -273,7 +273,7 @@ func (a *accuser) decided(ctx context.Context, c *charge) bool {
 }
 
 // final reports whether a receipt ends an accusation: the accused is punished, or nothing will get it punished for this.
-func final(code ledgerv1.ReceiptCode) bool {
+func isFinal(code ledgerv1.ReceiptCode) bool {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN,
 		ledgerv1.ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE, ledgerv1.ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE,
@@ -283,17 +283,17 @@ func final(code ledgerv1.ReceiptCode) bool {
 	return false
 }
 
-func (a *accuser) over(c *charge, r *ledgerv1.Receipt) {
+func (a *accuser) logFinished(c *accusation, r *ledgerv1.Receipt) {
 	a.n.log.Info("accusation is over", "key", fmt.Sprintf("%x", c.accused), "code", r.Code, "detail", r.Detail)
 }
 
 // save leaves the accusations on disk. A disk that fails keeps nobody from accusing. The lock is held.
 func (a *accuser) save() {
-	list := make([]*ledgerv1.Equivocation, len(a.charges))
-	for i, c := range a.charges {
+	list := make([]*ledgerv1.Equivocation, len(a.accusations))
+	for i, c := range a.accusations {
 		list[i] = c.evidence
 	}
-	if err := writeDocket(a.path, list); err != nil {
+	if err := writeAccusations(a.path, list); err != nil {
 		a.n.log.Error("accusations not saved", "file", a.path, "error", err)
 	}
 }
@@ -301,5 +301,5 @@ func (a *accuser) save() {
 func (a *accuser) size() int {
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	return len(a.charges)
+	return len(a.accusations)
 }

@@ -44,7 +44,7 @@ func anchor(note []byte) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_LogAnchor{LogAnchor: &ledgerv1.LogAnchor{Checkpoint: note}}}
 }
 
-func logs(t *testing.T, i int) *ledgerv1.Equivocation {
+func conflictingCheckpoints(t *testing.T, i int) *ledgerv1.Equivocation {
 	return &ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Checkpoints{Checkpoints: &ledgerv1.CheckpointPair{
 		Orchestrator: chaintest.Public(chaintest.Key(i)), First: note(t, i, 5, 1), Second: note(t, i, 5, 2),
 	}}}
@@ -56,13 +56,13 @@ func tombstoned(n *Node, i int) bool {
 }
 
 // TestVotesTwice has a validator caught at signing two blocks: it loses money and its seat, and the others go on.
-func TestVotesTwice(t *testing.T) {
+func TestDoubleVoteExpelsValidator(t *testing.T) {
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
 	w.submit(nodes[0], transfer(nodes[0], 2000, 1), ok, nodes...)
 	stake, _ := nodes[0].Chain().State().Account(nodes[3].Key())
 	for _, n := range nodes[:3] { // as their engines tell when they see both
-		n.accuser.witnessed(twoVotes(3, 1, 1))
+		n.accuser.reportDoubleVote(twoVotes(3, 1, 1))
 	}
 	w.await("a seat less", func() bool {
 		for _, n := range nodes {
@@ -81,13 +81,13 @@ func TestVotesTwice(t *testing.T) {
 	w.await("a validator less", func() bool { return nodes[3].Status().Role == consensus.Observer })
 	w.submit(nodes[1], transfer(nodes[1], 2001, 1), ok, nodes...)
 	w.agree(nodes...)
-	if left, err := readDocket(nodes[0].accuser.path); err != nil || len(left) != 0 {
+	if left, err := readAccusations(nodes[0].accuser.path); err != nil || len(left) != 0 {
 		t.Fatal(left, err)
 	}
 }
 
 // TestLogsContradict has an orchestrator anchor two heads of one log.
-func TestLogsContradict(t *testing.T) {
+func TestConflictingAnchorsAreReported(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
 	contradicts := ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS
@@ -116,7 +116,7 @@ func TestLogsContradict(t *testing.T) {
 
 // TestAccusationWaits has an orchestrator without money for the fee: it makes no transaction, keeps the accusation across
 // a restart, and makes it when there is money.
-func TestAccusationWaits(t *testing.T) {
+func TestAccusationWaitsForFunds(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
 	me := chaintest.Key(0)
@@ -125,10 +125,10 @@ func TestAccusationWaits(t *testing.T) {
 	w.submit(n, transaction(n, me, &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{
 		To: chaintest.Public(chaintest.Key(2000)), Amount: a.Balance - fee,
 	}}}), ok)
-	if err := n.Accuse(logs(t, 2)); err != nil {
+	if err := n.Accuse(conflictingCheckpoints(t, 2)); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Accuse(logs(t, 2)); err != nil {
+	if err := n.Accuse(conflictingCheckpoints(t, 2)); err != nil {
 		t.Fatalf("a second time: %v", err)
 	}
 	height := n.Chain().Height()
@@ -149,7 +149,7 @@ func TestAccusationWaits(t *testing.T) {
 	w.await("a tombstone", func() bool { return tombstoned(n, 2) })
 	w.await("nothing to accuse", func() bool { return n.Status().Accusing == 0 })
 	var r *Refusal
-	if err := n.Accuse(logs(t, 2)); !errors.As(err, &r) || r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN {
+	if err := n.Accuse(conflictingCheckpoints(t, 2)); !errors.As(err, &r) || r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN {
 		t.Fatalf("of one that is punished: %v", err)
 	}
 }
@@ -157,11 +157,11 @@ func TestAccusationWaits(t *testing.T) {
 func TestAccuseRefuses(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
-	same := logs(t, 2)
+	same := conflictingCheckpoints(t, 2)
 	same.GetCheckpoints().Second = same.GetCheckpoints().First
-	forged := logs(t, 2)
+	forged := conflictingCheckpoints(t, 2)
 	forged.GetCheckpoints().Orchestrator = chaintest.Public(chaintest.Key(3))
-	stranger := logs(t, 4711)
+	stranger := conflictingCheckpoints(t, 4711)
 	code := func(err error) ledgerv1.ReceiptCode {
 		r, _ := errors.AsType[*Refusal](err)
 		if r == nil {
@@ -184,7 +184,7 @@ func TestAccuseRefuses(t *testing.T) {
 	if err := n.Accuse(nil); !errors.Is(err, ledger.ErrMalformed) {
 		t.Error(err)
 	}
-	if err := n.Accuse(logs(t, 0)); !errors.Is(err, ErrSelf) {
+	if err := n.Accuse(conflictingCheckpoints(t, 0)); !errors.Is(err, ErrSelf) {
 		t.Error(err)
 	}
 	if s := n.Status(); s.Accusing != 0 {
@@ -193,7 +193,7 @@ func TestAccuseRefuses(t *testing.T) {
 }
 
 // TestDocketDamaged opens a node whose file of accusations has rotted.
-func TestDocketDamaged(t *testing.T) {
+func TestDamagedAccusationFileIsSetAside(t *testing.T) {
 	w := newWorld(t, 1)
 	c := w.config(0)
 	path := filepath.Join(c.Dir, "accusations")
@@ -209,11 +209,11 @@ func TestDocketDamaged(t *testing.T) {
 	}
 }
 
-func FuzzDocket(f *testing.F) {
+func FuzzAccusationFile(f *testing.F) {
 	dir := f.TempDir()
 	path := filepath.Join(dir, "docket")
 	one := &ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: twoVotes(1, 5, 1)}}
-	if err := writeDocket(path, []*ledgerv1.Equivocation{one, one}); err != nil {
+	if err := writeAccusations(path, []*ledgerv1.Equivocation{one, one}); err != nil {
 		f.Fatal(err)
 	}
 	b, err := os.ReadFile(path)
@@ -222,11 +222,11 @@ func FuzzDocket(f *testing.F) {
 	}
 	f.Add(b)
 	f.Fuzz(func(t *testing.T, b []byte) {
-		list, err := parseDocket(b)
-		if err != nil && !errors.Is(err, errDocket) {
+		list, err := parseAccusations(b)
+		if err != nil && !errors.Is(err, errAccusationFile) {
 			t.Fatal(err)
 		}
-		if len(list) > maxCharges {
+		if len(list) > maxAccusations {
 			t.Fatal(len(list))
 		}
 	})

@@ -16,7 +16,7 @@ const searchedBlocks = 64
 
 // block looks for orchestrators whose logs contradict themselves: the ledger has refused a checkpoint because another one
 // of the same size is anchored. Both are signed, so both together are evidence.
-func (a *accuser) block(b chain.Committed) {
+func (a *accuser) scanBlock(b chain.Committed) {
 	for i, r := range b.Receipts {
 		if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS {
 			continue
@@ -26,7 +26,7 @@ func (a *accuser) block(b chain.Committed) {
 		}
 	}
 	if a.size() > 0 {
-		a.nudge()
+		a.notify()
 	}
 }
 
@@ -43,11 +43,11 @@ func (a *accuser) contradiction(b chain.Committed, i int, r *ledgerv1.Receipt) *
 		}}}
 	}
 	for _, earlier := range t.Actions[:r.Action] {
-		if other := earlier.GetLogAnchor().GetCheckpoint(); contradict(other, refused) {
+		if other := earlier.GetLogAnchor().GetCheckpoint(); checkpointsConflict(other, refused) {
 			return pair(other)
 		}
 	}
-	if other := a.n.chain.State().Anchor(t.Sender).GetCheckpoint(); contradict(other, refused) {
+	if other := a.n.chain.State().Anchor(t.Sender).GetCheckpoint(); checkpointsConflict(other, refused) {
 		return pair(other)
 	}
 	for h := b.Height; h > 0 && h+searchedBlocks > b.Height; h-- {
@@ -55,7 +55,7 @@ func (a *accuser) contradiction(b chain.Committed, i int, r *ledgerv1.Receipt) *
 		if err != nil {
 			return nil
 		}
-		if other := anchoredIn(at, t.Sender, refused); other != nil {
+		if other := findConflictingAnchor(at, t.Sender, refused); other != nil {
 			return pair(other)
 		}
 	}
@@ -63,7 +63,7 @@ func (a *accuser) contradiction(b chain.Committed, i int, r *ledgerv1.Receipt) *
 }
 
 // anchoredIn finds the checkpoint of a sender in a block that another one contradicts.
-func anchoredIn(b chain.Committed, sender, refused []byte) []byte {
+func findConflictingAnchor(b chain.Committed, sender, refused []byte) []byte {
 	for i, r := range b.Receipts {
 		if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 			continue
@@ -73,7 +73,7 @@ func anchoredIn(b chain.Committed, sender, refused []byte) []byte {
 			continue
 		}
 		for _, action := range t.Actions {
-			if other := action.GetLogAnchor().GetCheckpoint(); contradict(other, refused) {
+			if other := action.GetLogAnchor().GetCheckpoint(); checkpointsConflict(other, refused) {
 				return other
 			}
 		}
@@ -82,7 +82,7 @@ func anchoredIn(b chain.Committed, sender, refused []byte) []byte {
 }
 
 // contradict reports whether two checkpoints cannot be heads of one log.
-func contradict(a, b []byte) bool {
+func checkpointsConflict(a, b []byte) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return false
 	}

@@ -18,13 +18,13 @@ import (
 )
 
 // maxCharges bounds the accusations that are not decided. One for each key is enough: a key is punished once.
-const maxCharges = 256
+const maxAccusations = 256
 
-var errDocket = errors.New("broken file of accusations")
+var errAccusationFile = errors.New("broken file of accusations")
 
 // readDocket reads the accusations that were not decided when the process ended: Equivocations behind their lengths, and
 // the SHA-256 of all of them at the end. What they hold needs no trust: it is checked before it is used.
-func readDocket(path string) ([]*ledgerv1.Equivocation, error) {
+func readAccusations(path string) ([]*ledgerv1.Equivocation, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil
@@ -32,20 +32,20 @@ func readDocket(path string) ([]*ledgerv1.Equivocation, error) {
 	if err != nil {
 		return nil, err
 	}
-	b, err := io.ReadAll(io.LimitReader(f, maxCharges*ledger.MaxTransactionBytes+sha256.Size+1))
+	b, err := io.ReadAll(io.LimitReader(f, maxAccusations*ledger.MaxTransactionBytes+sha256.Size+1))
 	if err = errors.Join(err, f.Close()); err != nil {
 		return nil, err
 	}
-	return parseDocket(b)
+	return parseAccusations(b)
 }
 
-func parseDocket(b []byte) ([]*ledgerv1.Equivocation, error) {
+func parseAccusations(b []byte) ([]*ledgerv1.Equivocation, error) {
 	end := len(b) - sha256.Size
 	if end < 0 {
-		return nil, fmt.Errorf("%w: %d bytes", errDocket, len(b))
+		return nil, fmt.Errorf("%w: %d bytes", errAccusationFile, len(b))
 	}
 	if sum := sha256.Sum256(b[:end]); !bytes.Equal(sum[:], b[end:]) {
-		return nil, fmt.Errorf("%w: its sum is wrong", errDocket)
+		return nil, fmt.Errorf("%w: its sum is wrong", errAccusationFile)
 	}
 	r := bufio.NewReader(bytes.NewReader(b[:end]))
 	var list []*ledgerv1.Equivocation
@@ -56,17 +56,17 @@ func parseDocket(b []byte) ([]*ledgerv1.Equivocation, error) {
 			return list, nil
 		}
 		if err != nil {
-			return nil, fmt.Errorf("%w: %w", errDocket, err)
+			return nil, fmt.Errorf("%w: %w", errAccusationFile, err)
 		}
-		if len(list) == maxCharges {
-			return nil, fmt.Errorf("%w: more than %d", errDocket, maxCharges)
+		if len(list) == maxAccusations {
+			return nil, fmt.Errorf("%w: more than %d", errAccusationFile, maxAccusations)
 		}
 		list = append(list, e)
 	}
 }
 
 // writeDocket replaces the file: it is there whole or as it was.
-func writeDocket(path string, list []*ledgerv1.Equivocation) error {
+func writeAccusations(path string, list []*ledgerv1.Equivocation) error {
 	var b bytes.Buffer
 	for _, e := range list {
 		if _, err := protodelim.MarshalTo(&b, e); err != nil {

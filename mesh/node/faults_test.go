@@ -19,7 +19,7 @@ import (
 )
 
 // part keeps two groups from meeting, or lets them meet again.
-func (w *world) part(apart bool, left, right []*Node) {
+func (w *world) setPartition(apart bool, left, right []*Node) {
 	w.t.Helper()
 	for _, a := range left {
 		for _, b := range right {
@@ -46,7 +46,7 @@ func TestPartition(t *testing.T) {
 	w.submit(nodes[0], transfer(nodes[0], 2000, 1), ok, nodes...)
 	w.agree(nodes...)
 	height := nodes[0].Chain().Height()
-	w.part(true, nodes[:2], nodes[2:])
+	w.setPartition(true, nodes[:2], nodes[2:])
 	left, right := transfer(nodes[0], 2001, 1), transfer(nodes[2], 2002, 1)
 	for n, tx := range map[*Node][]byte{nodes[0]: left, nodes[2]: right} {
 		if _, err := n.Submit(w.ctx(), tx); err != nil {
@@ -59,7 +59,7 @@ func TestPartition(t *testing.T) {
 			t.Fatal("a half went on")
 		}
 	}
-	w.part(false, nodes[:2], nodes[2:])
+	w.setPartition(false, nodes[:2], nodes[2:])
 	for _, tx := range [][]byte{left, right} {
 		c, err := nodes[0].Chain().Check(tx)
 		if err != nil {
@@ -115,17 +115,17 @@ func TestAnnounced(t *testing.T) {
 }
 
 // met waits for whom a joiner can ask as long as it takes.
-func met(_ int, c *Config) { c.Meet = patience }
+func waitForPeers(_ int, c *Config) { c.Meet = timeout }
 
 // small makes snapshots soon and forgets blocks early.
-func small(_ int, c *Config) {
+func pruneEarly(_ int, c *Config) {
 	c.SnapshotBlocks, c.KeepBlocks, c.SegmentBytes = 4, 1, 100
 }
 
 func TestJoinByBlocks(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	w.tune = met
+	w.tune = waitForPeers
 	n := w.open(0)
 	for i := range 6 {
 		w.submit(n, transfer(n, 2000+i, 1), ok)
@@ -141,7 +141,7 @@ func TestJoinByBlocks(t *testing.T) {
 func TestJoinBySnapshot(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
-	w.tune = func(i int, c *Config) { small(i, c); met(i, c) }
+	w.tune = func(i int, c *Config) { pruneEarly(i, c); waitForPeers(i, c) }
 	n := w.open(0)
 	for i := range 10 {
 		w.submit(n, transfer(n, 2000+i, 1), ok)
@@ -156,18 +156,18 @@ func TestJoinBySnapshot(t *testing.T) {
 }
 
 // TestMetLate has a joiner that meets somebody only after it was opened, by another way than its mesh knows.
-func TestMetLate(t *testing.T) {
+func TestLatePeerTriggersSnapshotSync(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) {
-		small(i, c)
+		pruneEarly(i, c)
 		c.Mesh.Bootstrap = nil
 		if i == 1 {
 			c.Meet, c.Heartbeat = 10*time.Millisecond, time.Minute
 		}
 	}
 	n := w.open(0)
-	for i := range metBehind + 10 {
+	for i := range maxEngineLag + 10 {
 		w.submit(n, transfer(n, 2000+i, 1), ok)
 	}
 	began := time.Now()
@@ -192,17 +192,17 @@ func TestLeftBehind(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) {
-		small(i, c)
+		pruneEarly(i, c)
 		c.Heartbeat = 200 * time.Millisecond
 	}
 	n, o := w.open(0), w.open(1)
 	w.submit(n, transfer(n, 2000, 1), ok, o)
-	w.part(true, []*Node{n}, []*Node{o})
+	w.setPartition(true, []*Node{n}, []*Node{o})
 	for i := range 12 {
 		w.submit(n, transfer(n, 2001+i, 1), ok)
 	}
 	w.await("no blocks that the observer could go on by", func() bool { return n.Status().Low > o.Chain().Height()+1 })
-	w.part(false, []*Node{n}, []*Node{o})
+	w.setPartition(false, []*Node{n}, []*Node{o})
 	w.await("an observer that goes on", func() bool { return o.Chain().Height() == n.Chain().Height() })
 	w.submit(o, transfer(o, 2030, 1), ok, n)
 	w.agree(n, o)
@@ -251,7 +251,7 @@ func TestGrowth(t *testing.T) {
 }
 
 // TestEngineGivesUp takes the disk away: the node says that it has failed, and still ends well.
-func TestEngineGivesUp(t *testing.T) {
+func TestEngineFailureIsReported(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
 	if err := n.Chain().Close(); err != nil { // nothing can be committed any more

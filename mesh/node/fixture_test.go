@@ -21,7 +21,7 @@ import (
 )
 
 // patience is for a machine that does other things as well.
-const patience = 2 * time.Minute
+const timeout = 2 * time.Minute
 
 const heartbeat = time.Second
 
@@ -126,7 +126,7 @@ func (w *world) ready(nodes ...*Node) {
 // await polls, as it looks at what goes on between hosts.
 func (w *world) await(what string, done func() bool) {
 	w.t.Helper()
-	for end := time.Now().Add(patience); !done(); {
+	for end := time.Now().Add(timeout); !done(); {
 		if time.Now().After(end) {
 			w.t.Fatalf("timed out waiting for %s", what)
 		}
@@ -135,7 +135,7 @@ func (w *world) await(what string, done func() bool) {
 }
 
 func (w *world) ctx() context.Context {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(w.t.Context(), timeout)
 	w.t.Cleanup(cancel)
 	return ctx
 }

@@ -16,7 +16,7 @@ const announceDepth = 4
 
 // follow does what a committed block sets going, until ctx ends.
 func (n *Node) follow(ctx context.Context, f *chain.Follower) {
-	voted := n.votes()
+	wasValidator := n.isValidator()
 	for {
 		b, err := f.Next(ctx)
 		switch {
@@ -36,22 +36,22 @@ func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 				ids = append(ids, ledger.Hash(r.Transaction))
 			}
 		}
-		n.waiting.drop(ids...)
-		if votes := n.votes(); votes != voted {
-			voted = votes
-			n.waiting.nudge()
+		n.pool.drop(ids...)
+		if isValidator := n.isValidator(); isValidator != wasValidator {
+			wasValidator = isValidator
+			n.pool.notify()
 		}
 		n.announce(ctx, b)
-		n.accuser.block(b)
+		n.accuser.scanBlock(b)
 	}
 }
 
 // announce tells others of a block, unless it is old or one of them was first.
 func (n *Node) announce(ctx context.Context, b chain.Committed) {
-	if n.heard.Load() >= b.Height || n.chain.Height() > b.Height+announceDepth || b.Block.GetCertificate() == nil {
+	if n.highestKnown.Load() >= b.Height || n.chain.Height() > b.Height+announceDepth || b.Block.GetCertificate() == nil {
 		return
 	}
-	n.hear(b.Height)
+	n.noteHeight(b.Height)
 	if len(n.mesh.Host().Network().Peers()) == 0 {
 		return
 	}

@@ -18,15 +18,15 @@ import (
 // stuckLooks is how many looks in a row see others ahead and this node standing still before it begins anew. A look is two
 // heartbeats, and within one the engine has tried by itself.
 const (
-	stuckLooks    = 5
-	maxStuckLooks = 80
-	metBehind     = 64 // blocks; an engine fetches fewer by itself as fast
+	stuckChecks    = 5
+	maxStuckChecks = 80
+	maxEngineLag   = 64 // blocks; an engine fetches fewer by itself as fast
 )
 
 // keep catches up and keeps an engine running until ctx ends. An engine goes on by blocks alone: when nobody has the next
 // one any more, it is closed, and the chain goes on from a snapshot before another engine is opened.
-func (n *Node) keep(ctx context.Context) {
-	looks := stuckLooks
+func (n *Node) superviseEngine(ctx context.Context) {
+	checks := stuckChecks
 	for ctx.Err() == nil {
 		n.catchUp(ctx)
 		if ctx.Err() != nil {
@@ -35,27 +35,27 @@ func (n *Node) keep(ctx context.Context) {
 		e, err := n.openEngine()
 		if err != nil {
 			n.fail(err)
-			n.open()
+			n.markOpened()
 			return
 		}
 		n.engine.Store(e)
-		n.open()
-		e.Heard(n.heard.Load())
-		n.waiting.nudge()
+		n.markOpened()
+		e.Heard(n.highestKnown.Load())
+		n.pool.notify()
 		began := n.chain.Height()
-		n.watch(ctx, looks)
+		n.waitUntilStuck(ctx, checks)
 		n.engine.Store(nil)
 		if err := e.Close(); err != nil {
 			n.log.Warn("engine not closed well", "error", err)
 		}
-		if looks = min(2*looks, maxStuckLooks); n.chain.Height() > began {
-			looks = stuckLooks
+		if checks = min(2*checks, maxStuckChecks); n.chain.Height() > began {
+			checks = stuckChecks
 		}
 	}
 }
 
 // open tells Open that the engine runs, or never will.
-func (n *Node) open() {
+func (n *Node) markOpened() {
 	select {
 	case <-n.opened:
 	default:
@@ -67,36 +67,36 @@ func (n *Node) openEngine() (*consensus.Engine, error) {
 	return consensus.Open(consensus.Config{
 		Chain: n.chain.ID(), Key: n.cfg.Key, Dir: filepath.Join(n.cfg.Dir, "votes"),
 		Application: ordered.Application{Chain: n.chain}, Transport: consensus.NewStreams(n.mesh.Host(), n.log), Puller: n.client,
-		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, OnEquivocation: n.accuser.witnessed, OnFailure: n.fail, Log: n.log,
+		Heartbeat: n.cfg.Heartbeat, FreshLog: n.cfg.FreshLog, OnEquivocation: n.accuser.reportDoubleVote, OnFailure: n.fail, Log: n.log,
 	})
 }
 
 // catchUp brings the chain to where the others are. Those may have to be met first; a first node meets nobody.
 func (n *Node) catchUp(ctx context.Context) {
-	met, err := n.mesh.Host().EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted), eventbus.Name("shardy/node"))
+	peerEvents, err := n.mesh.Host().EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted), eventbus.Name("shardy/node"))
 	if err != nil {
 		n.fail(err)
 		return
 	}
-	defer met.Close()
-	patience := time.NewTimer(n.cfg.Meet)
-	defer patience.Stop()
+	defer peerEvents.Close()
+	timeout := time.NewTimer(n.cfg.Meet)
+	defer timeout.Stop()
 	for {
 		n.sync.Store(&Sync{Phase: Asking})
 		h, err := n.client.CatchUp(ctx)
-		n.hear(h)
+		n.noteHeight(h)
 		if !errors.Is(err, blocksync.ErrNoTarget) {
-			n.caughtUp(err)
+			n.recordSyncResult(err)
 			return
 		}
-		if !n.others() {
-			n.caughtUp(nil)
+		if !n.expectsPeers() {
+			n.recordSyncResult(nil)
 			return
 		}
 		select {
-		case <-met.Out():
-		case <-patience.C:
-			n.caughtUp(err)
+		case <-peerEvents.Out():
+		case <-timeout.C:
+			n.recordSyncResult(err)
 			return
 		case <-ctx.Done():
 			return
@@ -106,7 +106,7 @@ func (n *Node) catchUp(ctx context.Context) {
 
 // caughtUp notes how catching up ended. The engine goes on by itself from there, as far as blocks lead; a disk that fails
 // does not.
-func (n *Node) caughtUp(err error) {
+func (n *Node) recordSyncResult(err error) {
 	switch {
 	case err == nil:
 		n.sync.Store(&Sync{Phase: Current})
@@ -120,9 +120,9 @@ func (n *Node) caughtUp(err error) {
 }
 
 // others reports whether there may be somebody to ask. The validators of a chain that begins have nothing to tell each other.
-func (n *Node) others() bool {
+func (n *Node) expectsPeers() bool {
 	set := n.chain.Validators().GetValidators()
-	if n.votes() && (len(set) == 1 || n.chain.Height() == 0) {
+	if n.isValidator() && (len(set) == 1 || n.chain.Height() == 0) {
 		return false
 	}
 	return true
@@ -131,12 +131,12 @@ func (n *Node) others() bool {
 // watch returns when ctx ends, or when this node has stood still for so many looks while others were ahead. When nobody
 // could be asked before the engine was opened, the first one to be met is asked at once: a chain that is far behind does
 // not wait for the engine to find out that blocks do not lead there.
-func (n *Node) watch(ctx context.Context, looks int) {
-	var met <-chan any
+func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
+	var peerEvents <-chan any
 	if errors.Is(n.sync.Load().Err, blocksync.ErrNoTarget) {
 		if sub, err := n.mesh.Host().EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted), eventbus.Name("shardy/node")); err == nil {
 			defer sub.Close()
-			met = sub.Out()
+			peerEvents = sub.Out()
 		}
 	}
 	tick := time.NewTicker(2 * n.cfg.Heartbeat)
@@ -146,8 +146,8 @@ func (n *Node) watch(ctx context.Context, looks int) {
 		select {
 		case <-ctx.Done():
 			return
-		case <-met:
-			if h := n.chain.Height(); n.ahead(ctx) > h+metBehind && n.failure.Load() == nil {
+		case <-peerEvents:
+			if h := n.chain.Height(); n.networkHeight(ctx) > h+maxEngineLag && n.failure.Load() == nil {
 				return
 			}
 			continue
@@ -162,21 +162,21 @@ func (n *Node) watch(ctx context.Context, looks int) {
 			n.sync.Store(&Sync{Phase: Current})
 			continue
 		}
-		if n.ahead(ctx) <= h {
+		if n.networkHeight(ctx) <= h {
 			behind = 0
 			continue
 		}
-		if behind++; behind >= looks {
-			n.log.Warn("left behind, beginning anew", "height", h, "others", n.heard.Load())
+		if behind++; behind >= checks {
+			n.log.Warn("left behind, beginning anew", "height", h, "others", n.highestKnown.Load())
 			return
 		}
 	}
 }
 
 // ahead is how far the chain is known to be.
-func (n *Node) ahead(ctx context.Context) uint64 {
-	if n.heard.Load() > n.chain.Height() {
-		return n.heard.Load()
+func (n *Node) networkHeight(ctx context.Context) uint64 {
+	if n.highestKnown.Load() > n.chain.Height() {
+		return n.highestKnown.Load()
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
@@ -184,6 +184,6 @@ func (n *Node) ahead(ctx context.Context) uint64 {
 	if err != nil {
 		return 0
 	}
-	n.hear(target)
+	n.noteHeight(target)
 	return target
 }

@@ -27,13 +27,13 @@ type Node struct {
 	server *blocksync.Server
 	client *blocksync.Client
 
-	engine  atomic.Pointer[consensus.Engine] // nil: not yet, or just being started anew
-	heard   atomic.Uint64                    // the highest block known to be there
-	sync    atomic.Pointer[Sync]
-	waiting *waiting
-	purses  purses
-	accuser *accuser
-	liars   chan liar
+	engine       atomic.Pointer[consensus.Engine] // nil: not yet, or just being started anew
+	highestKnown atomic.Uint64                    // the highest block known to be there
+	sync         atomic.Pointer[Sync]
+	pool         *localPool
+	feeBudget    feeBudget
+	accuser      *accuser
+	faultyPeers  chan faultyPeer
 
 	failed  chan error
 	failure atomic.Pointer[error]
@@ -54,7 +54,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	cfg = cfg.withDefaults()
 	n := &Node{
-		cfg: cfg, key: cfg.Key.Public().(ed25519.PublicKey), log: cfg.Logger, liars: make(chan liar, 64),
+		cfg: cfg, key: cfg.Key.Public().(ed25519.PublicKey), log: cfg.Logger, faultyPeers: make(chan faultyPeer, 64),
 		failed: make(chan error, 1), opened: make(chan struct{}),
 	}
 	n.ctx, n.cancel = context.WithCancelCause(context.Background())
@@ -62,7 +62,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := n.start(); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
-	if err := n.settle(ctx); err != nil {
+	if err := n.awaitEngine(ctx); err != nil {
 		return nil, errors.Join(err, n.Close())
 	}
 	return n, nil
@@ -80,8 +80,8 @@ func (n *Node) start() (err error) {
 	if err := durable.Sweep(n.cfg.Dir); err != nil { // the chain keeps other processes out
 		return err
 	}
-	n.heard.Store(n.chain.Height())
-	n.waiting = newWaiting(n.cfg.Waiting, string(n.key))
+	n.highestKnown.Store(n.chain.Height())
+	n.pool = newLocalPool(n.cfg.Waiting, string(n.key))
 	if n.accuser, err = newAccuser(n, filepath.Join(n.cfg.Dir, "accusations")); err != nil {
 		return err
 	}
@@ -90,23 +90,23 @@ func (n *Node) start() (err error) {
 	}
 	n.server = blocksync.Serve(n.mesh.Host(), n.chain, blocksync.ServerConfig{Log: n.log})
 	n.client = blocksync.NewClient(n.mesh.Host(), n.chain, blocksync.Config{
-		Dir: filepath.Join(n.cfg.Dir, "download"), SnapshotBehind: n.cfg.SnapshotBehind, OnLiar: n.lied, Log: n.log,
+		Dir: filepath.Join(n.cfg.Dir, "download"), SnapshotBehind: n.cfg.SnapshotBehind, OnLiar: n.reportFaultyPeer, Log: n.log,
 	})
 	h := n.chain.Height()
 	from := n.chain.Follow(h - min(h, searchedBlocks) + 1) // the last ones may not have been looked at when the process ended
-	for _, f := range []func(context.Context){n.keep, n.spread, n.punish, n.accuser.run, func(ctx context.Context) { n.follow(ctx, from) }} {
+	for _, f := range []func(context.Context){n.superviseEngine, n.resubmitLoop, n.banFaultyPeers, n.accuser.run, func(ctx context.Context) { n.follow(ctx, from) }} {
 		n.work.Go(func() { f(n.ctx) })
 	}
 	return nil
 }
 
 // settle waits until the engine runs, or for as long as Open may take.
-func (n *Node) settle(ctx context.Context) error {
-	patience, cancel := context.WithTimeout(ctx, 2*n.cfg.Meet)
+func (n *Node) awaitEngine(ctx context.Context) error {
+	timeout, cancel := context.WithTimeout(ctx, 2*n.cfg.Meet)
 	defer cancel()
 	select {
 	case <-n.opened:
-	case <-patience.Done():
+	case <-timeout.Done():
 	}
 	if err := n.failure.Load(); err != nil {
 		return *err

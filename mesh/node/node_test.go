@@ -8,7 +8,7 @@ import (
 
 const ok = ledgerv1.ReceiptCode_RECEIPT_CODE_OK
 
-func TestAlone(t *testing.T) {
+func TestSingleValidator(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
 	for i := range 5 {

@@ -49,7 +49,7 @@ func (n *Node) Status() Status {
 	c, set := n.chain.Status(), n.chain.Validators()
 	s := Status{
 		Role: consensus.Starting, Height: c.Height, Hash: c.Hash, Low: c.Low, Snapshot: c.Snapshot, Genesis: c.Genesis,
-		Heard: max(n.heard.Load(), c.Height), Sync: *n.sync.Load(), Waiting: n.waiting.size(), Accusing: n.accuser.size(),
+		Heard: max(n.highestKnown.Load(), c.Height), Sync: *n.sync.Load(), Waiting: n.pool.size(), Accusing: n.accuser.size(),
 		Validators: len(set.GetValidators()), Version: set.GetVersion(),
 	}
 	if e := n.engine.Load(); e != nil {

@@ -36,7 +36,7 @@ func (r *Refusal) Error() string {
 }
 
 // errPoor refuses what its sender can pay for, but not beside what waits already.
-var errPoor = &Refusal{
+var errFeesExceedBalance = &Refusal{
 	Code: ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE, Detail: "the fees of what waits take all that the sender has",
 }
 
@@ -58,16 +58,16 @@ func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 	if code := s.Screen(c); code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 		return c.ID(), &Refusal{Code: code}
 	}
-	fresh, err := n.waiting.add(c, fees(s, c.Body().Sender))
-	if errors.Is(err, errPoor) { // or what waits was paid for just now
-		n.waiting.sweep(s, c.Body().Sender)
-		fresh, err = n.waiting.add(c, fees(s, c.Body().Sender))
+	fresh, err := n.pool.add(c, affordableFees(s, c.Body().Sender))
+	if errors.Is(err, errFeesExceedBalance) { // or what waits was paid for just now
+		n.pool.sweep(s, c.Body().Sender)
+		fresh, err = n.pool.add(c, affordableFees(s, c.Body().Sender))
 	}
 	if err != nil || !fresh {
 		return c.ID(), err
 	}
 	if err := n.offer(ctx, c); err != nil {
-		n.waiting.drop(c.ID())
+		n.pool.drop(c.ID())
 		return c.ID(), err
 	}
 	n.gossip(c)
@@ -75,18 +75,18 @@ func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 }
 
 // votes reports whether this orchestrator is a validator of the next block.
-func (n *Node) votes() bool { return light.Member(n.chain.Validators(), n.key) }
+func (n *Node) isValidator() bool { return light.Member(n.chain.Validators(), n.key) }
 
 // offer hands a transaction to the engine, if it orders. One that is just being started anew gets it later (spread).
 func (n *Node) offer(ctx context.Context, c ledger.Checked) error {
 	e := n.engine.Load()
-	if e == nil || !n.votes() {
+	if e == nil || !n.isValidator() {
 		return nil
 	}
 	err := e.Submit(ctx, c.Encoded())
 	switch {
 	case err == nil:
-		n.waiting.given(c.ID(), e)
+		n.pool.markOffered(c.ID(), e)
 		return nil
 	case errors.Is(err, consensus.ErrFull):
 		return fmt.Errorf("%w: %w", ErrFull, err)
@@ -103,7 +103,7 @@ func (n *Node) gossip(c ledger.Checked) {
 	}
 	switch err := n.mesh.Submit(c.Encoded()); {
 	case err == nil:
-		n.waiting.said(c.ID(), time.Now())
+		n.pool.markGossiped(c.ID(), time.Now())
 	case errors.Is(err, mesh.ErrBusy) || errors.Is(err, mesh.ErrClosed) || errors.Is(err, mesh.ErrNotNow):
 	default:
 		n.log.Warn("transaction not passed on", "error", err)
@@ -111,36 +111,36 @@ func (n *Node) gossip(c ledger.Checked) {
 }
 
 // repeatAfter is when an observer says a transaction again. Gossip remembers for two minutes what was said.
-const repeatAfter = 130 * time.Second
+const regossipAfter = 130 * time.Second
 
 // spread offers what waits until it is in a block: to each new engine, and to the others as long as this is an observer.
-func (n *Node) spread(ctx context.Context) {
+func (n *Node) resubmitLoop(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.Heartbeat)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-		case <-n.waiting.wake:
+		case <-n.pool.wake:
 		case <-ctx.Done():
 			return
 		}
-		n.waiting.sweep(n.chain.State(), nil)
-		if n.votes() {
+		n.pool.sweep(n.chain.State(), nil)
+		if n.isValidator() {
 			n.offerAll(ctx)
 			continue
 		}
 		if len(n.mesh.Host().Network().Peers()) == 0 {
 			continue
 		}
-		var again [][]byte
-		for _, c := range n.waiting.unsaid(time.Now().Add(-repeatAfter), 8*mesh.MaxBatch) {
-			again = append(again, c.Encoded())
+		var txs [][]byte
+		for _, c := range n.pool.takeForGossip(time.Now().Add(-regossipAfter), 8*mesh.MaxBatch) {
+			txs = append(txs, c.Encoded())
 		}
-		if len(again) == 0 {
+		if len(txs) == 0 {
 			continue
 		}
-		if err := n.mesh.PublishTransactions(ctx, again); err != nil && ctx.Err() == nil {
-			n.log.Debug("transactions not passed on", "count", len(again), "error", err)
+		if err := n.mesh.PublishTransactions(ctx, txs); err != nil && ctx.Err() == nil {
+			n.log.Debug("transactions not passed on", "count", len(txs), "error", err)
 		}
 	}
 }
@@ -153,7 +153,7 @@ func (n *Node) offerAll(ctx context.Context) {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.Heartbeat)
 	defer cancel()
-	for _, c := range n.waiting.without(e) {
+	for _, c := range n.pool.notOfferedTo(e) {
 		if err := n.offer(ctx, c); err != nil {
 			return // at the next tick
 		}

@@ -13,7 +13,7 @@ import (
 )
 
 // wrong are transactions that Submit refuses, each with what it says.
-func wrong(t *testing.T, n *Node) map[string]struct {
+func invalidTransactions(t *testing.T, n *Node) map[string]struct {
 	tx   []byte
 	err  error
 	code ledgerv1.ReceiptCode
@@ -50,7 +50,7 @@ func TestSubmitRefuses(t *testing.T) {
 	n := w.open(0)
 	tx := transfer(n, 2000, 1)
 	w.submit(n, tx, ok)
-	for name, bad := range wrong(t, n) {
+	for name, bad := range invalidTransactions(t, n) {
 		_, err := n.Submit(w.ctx(), bad.tx)
 		if r, _ := errors.AsType[*Refusal](err); bad.err != nil && !errors.Is(err, bad.err) || bad.err == nil && (r == nil || r.Code != bad.code) {
 			t.Errorf("%s: %v", name, err)
@@ -75,7 +75,7 @@ func TestGossipIsHarmless(t *testing.T) {
 	done := transfer(n, 2000, 1)
 	w.submit(n, done, ok)
 	height := n.Chain().Height()
-	for name, bad := range wrong(t, n) {
+	for name, bad := range invalidTransactions(t, n) {
 		if len(bad.tx) == 0 || len(bad.tx) > ledger.MaxTransactionBytes || name == "garbage" {
 			continue // the mesh itself refuses to send it
 		}
@@ -143,10 +143,10 @@ func TestObserver(t *testing.T) {
 	w.agree(n, o)
 }
 
-func TestWaiting(t *testing.T) {
+func TestLocalPool(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
-	list := newWaiting(20, string(n.Key()))
+	list := newLocalPool(20, string(n.Key()))
 	take := func(sender int) error {
 		c, err := n.Chain().Check(transaction(n, chaintest.Key(sender), anchor(note(t, sender, 1, 1))))
 		if err != nil {
@@ -171,8 +171,8 @@ func TestWaiting(t *testing.T) {
 	if err := take(0); !errors.Is(err, ErrFull) {
 		t.Fatalf("more than fit: %v", err)
 	}
-	all := list.unsaid(time.Now(), 100)
-	if len(all) != 20 || len(list.unsaid(time.Now().Add(-time.Minute), 100)) != 0 {
+	all := list.takeForGossip(time.Now(), 100)
+	if len(all) != 20 || len(list.takeForGossip(time.Now().Add(-time.Minute), 100)) != 0 {
 		t.Fatal("said twice")
 	}
 	for i, c := range all {
@@ -187,7 +187,7 @@ func TestWaiting(t *testing.T) {
 }
 
 // TestPauper has an account with money for three fees say a hundred transactions: others hear of three.
-func TestPauper(t *testing.T) {
+func TestFeesLimitPendingTransactions(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
 	pauper := chaintest.Key(4000)
@@ -195,16 +195,16 @@ func TestPauper(t *testing.T) {
 		To: chaintest.Public(pauper), Amount: 3*n.Chain().State().Params().Fee + 1,
 	}}}), ok)
 	state := n.Chain().State()
-	taken, kept := 0, newWaiting(1000, string(n.Key()))
+	taken, kept := 0, newLocalPool(1000, string(n.Key()))
 	for i := range 100 {
 		c, err := n.Chain().Check(transaction(n, pauper, anchor(note(t, 4000, int64(i+1), 1))))
 		if err != nil {
 			t.Fatal(err)
 		}
-		if n.purses.take(state, c) {
+		if n.feeBudget.reserve(state, c) {
 			taken++
 		}
-		if _, err := kept.add(c, fees(state, c.Body().Sender)); (err == nil) != (i < 3) {
+		if _, err := kept.add(c, affordableFees(state, c.Body().Sender)); (err == nil) != (i < 3) {
 			t.Fatalf("%d: %v", i, err)
 		}
 	}

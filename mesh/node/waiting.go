@@ -15,150 +15,150 @@ import (
 const maxWaitingBytes = 128 << 20
 
 // waiting are the transactions that were submitted here and are in no block yet.
-type waiting struct {
+type localPool struct {
 	limit int
 	self  string        // key that has no limit of its own
 	wake  chan struct{} // there may be somebody new to offer to; holds one
 
 	mu      sync.Mutex
-	byID    map[ledger.Hash]*held
+	byID    map[ledger.Hash]*poolEntry
 	senders map[string]int
 	bytes   int
 	serial  uint64
 }
 
-type held struct {
-	tx     ledger.Checked
-	serial uint64            // order of submission
-	engine *consensus.Engine // that has it
-	said   time.Time         // to the others, last
+type poolEntry struct {
+	tx       ledger.Checked
+	serial   uint64            // order of submission
+	engine   *consensus.Engine // that has it
+	gossiped time.Time         // to the others, last
 }
 
-func newWaiting(limit int, self string) *waiting {
-	return &waiting{
-		limit: limit, self: self, wake: make(chan struct{}, 1), byID: map[ledger.Hash]*held{}, senders: map[string]int{},
+func newLocalPool(limit int, self string) *localPool {
+	return &localPool{
+		limit: limit, self: self, wake: make(chan struct{}, 1), byID: map[ledger.Hash]*poolEntry{}, senders: map[string]int{},
 	}
 }
 
 // add reports whether the transaction is new. Its sender can pay for so many.
-func (w *waiting) add(c ledger.Checked, fees uint64) (bool, error) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if w.byID[c.ID()] != nil {
+func (p *localPool) add(c ledger.Checked, fees uint64) (bool, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.byID[c.ID()] != nil {
 		return false, nil
 	}
 	sender := string(c.Body().Sender)
 	size := len(c.Encoded())
-	if len(w.byID) >= w.limit || w.bytes+size > maxWaitingBytes || sender != w.self && w.senders[sender] >= w.limit/10 {
+	if len(p.byID) >= p.limit || p.bytes+size > maxWaitingBytes || sender != p.self && p.senders[sender] >= p.limit/10 {
 		return false, ErrFull
 	}
-	if uint64(w.senders[sender]) >= fees {
-		return false, errPoor
+	if uint64(p.senders[sender]) >= fees {
+		return false, errFeesExceedBalance
 	}
-	w.serial++
-	w.byID[c.ID()] = &held{tx: c, serial: w.serial}
-	w.senders[sender]++
-	w.bytes += size
+	p.serial++
+	p.byID[c.ID()] = &poolEntry{tx: c, serial: p.serial}
+	p.senders[sender]++
+	p.bytes += size
 	return true, nil
 }
 
-func (w *waiting) drop(ids ...ledger.Hash) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
+func (p *localPool) drop(ids ...ledger.Hash) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
 	for _, id := range ids {
-		w.remove(id)
+		p.remove(id)
 	}
 }
 
 // remove must be called with the lock held.
-func (w *waiting) remove(id ledger.Hash) {
-	h := w.byID[id]
+func (p *localPool) remove(id ledger.Hash) {
+	h := p.byID[id]
 	if h == nil {
 		return
 	}
-	delete(w.byID, id)
-	w.bytes -= len(h.tx.Encoded())
+	delete(p.byID, id)
+	p.bytes -= len(h.tx.Encoded())
 	sender := string(h.tx.Body().Sender)
-	if w.senders[sender]--; w.senders[sender] <= 0 {
-		delete(w.senders, sender)
+	if p.senders[sender]--; p.senders[sender] <= 0 {
+		delete(p.senders, sender)
 	}
 }
 
 // sweep drops what is in a block or can be in none any more, of one sender or, if none is named, of all.
-func (w *waiting) sweep(s ledger.State, sender []byte) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	for id, h := range w.byID {
+func (p *localPool) sweep(s ledger.State, sender []byte) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for id, h := range p.byID {
 		if sender != nil && !bytes.Equal(sender, h.tx.Body().Sender) {
 			continue
 		}
 		switch s.Screen(h.tx) {
 		case ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED, ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED:
-			w.remove(id)
+			p.remove(id)
 		}
 	}
 }
 
 // given notes which engine has a transaction.
-func (w *waiting) given(id ledger.Hash, e *consensus.Engine) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if h := w.byID[id]; h != nil {
+func (p *localPool) markOffered(id ledger.Hash, e *consensus.Engine) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if h := p.byID[id]; h != nil {
 		h.engine = e
 	}
 }
 
-func (w *waiting) said(id ledger.Hash, at time.Time) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	if h := w.byID[id]; h != nil {
-		h.said = at
+func (p *localPool) markGossiped(id ledger.Hash, at time.Time) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if h := p.byID[id]; h != nil {
+		h.gossiped = at
 	}
 }
 
 // without returns what an engine has not got, in the order in which it was submitted.
-func (w *waiting) without(e *consensus.Engine) []ledger.Checked {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return w.pick(func(h *held) bool { return h.engine != e }, w.limit)
+func (p *localPool) notOfferedTo(e *consensus.Engine) []ledger.Checked {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.pick(func(h *poolEntry) bool { return h.engine != e }, p.limit)
 }
 
 // unsaid returns some of what was said to nobody since a moment, and notes it as said.
-func (w *waiting) unsaid(since time.Time, most int) []ledger.Checked {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	out := w.pick(func(h *held) bool { return h.said.Before(since) }, most)
+func (p *localPool) takeForGossip(since time.Time, limit int) []ledger.Checked {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	out := p.pick(func(h *poolEntry) bool { return h.gossiped.Before(since) }, limit)
 	for _, c := range out {
-		w.byID[c.ID()].said = time.Now()
+		p.byID[c.ID()].gossiped = time.Now()
 	}
 	return out
 }
 
 // pick must be called with the lock held.
-func (w *waiting) pick(want func(*held) bool, most int) []ledger.Checked {
-	var some []*held
-	for _, h := range w.byID {
+func (p *localPool) pick(want func(*poolEntry) bool, limit int) []ledger.Checked {
+	var picked []*poolEntry
+	for _, h := range p.byID {
 		if want(h) {
-			some = append(some, h)
+			picked = append(picked, h)
 		}
 	}
-	slices.SortFunc(some, func(a, b *held) int { return int(int64(a.serial) - int64(b.serial)) })
-	out := make([]ledger.Checked, 0, min(len(some), most))
-	for _, h := range some[:min(len(some), most)] {
+	slices.SortFunc(picked, func(a, b *poolEntry) int { return int(int64(a.serial) - int64(b.serial)) })
+	out := make([]ledger.Checked, 0, min(len(picked), limit))
+	for _, h := range picked[:min(len(picked), limit)] {
 		out = append(out, h.tx)
 	}
 	return out
 }
 
-func (w *waiting) size() int {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	return len(w.byID)
+func (p *localPool) size() int {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return len(p.byID)
 }
 
-func (w *waiting) nudge() {
+func (p *localPool) notify() {
 	select {
-	case w.wake <- struct{}{}:
+	case p.wake <- struct{}{}:
 	default:
 	}
 }

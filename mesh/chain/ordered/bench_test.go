@@ -41,7 +41,7 @@ func BenchmarkFourChains(b *testing.B) {
 		}
 		e, err := consensus.Open(consensus.Config{
 			Chain: chaintest.ChainID, Key: key, Dir: b.TempDir(), Application: ordered.Application{Chain: c},
-			Transport: x.Join(me), Puller: nobody{}, FreshLog: true,
+			Transport: x.Join(me), Puller: noPeers{}, FreshLog: true,
 		})
 		if err != nil {
 			b.Fatal(err)

@@ -16,16 +16,16 @@ import (
 var _ consensus.Puller = (*blocksync.Client)(nil)
 
 // nobody is the puller of a validator that is alone.
-type nobody struct{}
+type noPeers struct{}
 
-func (nobody) Target(context.Context) (uint64, error) { return 0, nil }
+func (noPeers) Target(context.Context) (uint64, error) { return 0, nil }
 
-func (nobody) Pull(context.Context, uint64, uint64, func(*ledgerv1.CertifiedBlock) error) error {
+func (noPeers) Pull(context.Context, uint64, uint64, func(*ledgerv1.CertifiedBlock) error) error {
 	return blocksync.ErrNobody
 }
 
 // TestAlone has an engine of one validator order transactions for a chain on disk, across a restart of both.
-func TestAlone(t *testing.T) {
+func TestSingleValidator(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	key := m.Validators[0]
 	me, ok := consensus.KeyOf(chaintest.Public(key))
@@ -42,7 +42,7 @@ func TestAlone(t *testing.T) {
 		}
 		e, err := consensus.Open(consensus.Config{
 			Chain: chaintest.ChainID, Key: key, Dir: votes, Application: ordered.Application{Chain: c},
-			Transport: consensus.NewExchange().Join(me), Puller: nobody{}, FreshLog: true,
+			Transport: consensus.NewExchange().Join(me), Puller: noPeers{}, FreshLog: true,
 		})
 		if err != nil {
 			t.Fatal(err)
