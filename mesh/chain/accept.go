@@ -14,12 +14,15 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Accept makes blocks of others a part of the chain, in order: they must follow each other, and the last block of the
-// chain; those that it has already are passed over. Each is held against its link, its certificate, the root of its
-// transactions, their signatures, and what comes out when they are executed; all are on disk before one is published.
+// Accept verifies and commits blocks received from peers. They must be consecutive and extend the
+// chain; blocks that are already committed are skipped. For each block it checks, in order, the
+// parent hash, the certificate, the transaction root, the transactions' signatures and the result
+// of execution. Blocks are written in batches, and a batch is durable before any of its blocks is
+// published.
 //
-// It returns how many blocks are in the chain now, those it had before included. An error that wraps ErrRefused, ErrGap
-// or ErrFork is the fault of the block after them; any other is not the blocks' fault.
+// Accept returns the number of leading blocks that are now in the chain, including the skipped
+// ones. An error that wraps ErrRefused, ErrGap or ErrFork is caused by the next block; any other
+// error is local.
 func (c *Chain) Accept(ctx context.Context, blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	c.commit.Lock()
 	defer c.commit.Unlock()
@@ -39,7 +42,8 @@ func (c *Chain) Accept(ctx context.Context, blocks []*ledgerv1.CertifiedBlock) (
 	return done, err
 }
 
-// batchOf is how many blocks are written at once: what is verified and not yet written is bounded.
+// batchSize returns the number of blocks to write together. It limits the memory held by blocks
+// that are verified but not yet written.
 func batchSize(blocks []*ledgerv1.CertifiedBlock) int {
 	size := 0
 	for i, b := range blocks {
@@ -53,7 +57,7 @@ func batchSize(blocks []*ledgerv1.CertifiedBlock) int {
 	return len(blocks)
 }
 
-// passOver counts the blocks in front that the chain has already.
+// skipKnown returns the number of leading blocks that are already committed.
 func (c *Chain) skipKnown(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	height := c.Height()
 	for i, b := range blocks {
@@ -71,11 +75,11 @@ func (c *Chain) skipKnown(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	return len(blocks), nil
 }
 
-// same refuses a block at a committed height that is not the one committed there.
+// checkSameBlock returns ErrFork if b differs from the block committed at height.
 func (c *Chain) checkSameBlock(height uint64, b *ledgerv1.CertifiedBlock) error {
 	stored, err := c.Block(height)
 	if err != nil {
-		return nil // pruned: nothing is known, and nothing depends on it
+		return nil // The block was pruned, so it cannot be compared, and nothing depends on b.
 	}
 	if !bytes.Equal(stored.Block.Header, b.GetBlock().GetHeader()) {
 		return fmt.Errorf("%w: height %d", ErrFork, height)
@@ -83,7 +87,7 @@ func (c *Chain) checkSameBlock(height uint64, b *ledgerv1.CertifiedBlock) error 
 	return nil
 }
 
-// accept verifies blocks and appends those before the first bad one.
+// accept verifies blocks and commits those before the first invalid one.
 func (c *Chain) accept(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	v := *c.view.Load()
 	n, refused := c.checkLinks(v.state, blocks)
@@ -106,7 +110,8 @@ func (c *Chain) accept(blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	return len(views), refused
 }
 
-// earlier keeps what was found at the lower of two indexes.
+// earlier returns a function that merges the result of a further check with (n, err), keeping the
+// one that stopped at the lower index.
 func earlier(n int, err error) func(int, error) (int, error) {
 	return func(m int, other error) (int, error) {
 		if other != nil || m < n {
@@ -116,7 +121,7 @@ func earlier(n int, err error) func(int, error) (int, error) {
 	}
 }
 
-// linked counts the blocks that follow a state and each other, by their headers.
+// checkLinks returns the number of leading blocks whose headers form a chain that extends s.
 func (c *Chain) checkLinks(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	height, parent := s.Height(), s.Head()
 	for i, b := range blocks {
@@ -126,7 +131,7 @@ func (c *Chain) checkLinks(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (i
 			return i, fmt.Errorf("%w: %w", ErrRefused, err)
 		}
 		if h.Height != height+1 || !bytes.Equal(h.Parent, parent[:]) {
-			return i, fmt.Errorf("%w: height %d with parent %x, after %d %x", ErrGap, h.Height, h.Parent, height, parent)
+			return i, fmt.Errorf("%w: height %d with parent %x does not extend block %d with hash %x", ErrGap, h.Height, h.Parent, height, parent)
 		}
 		height, parent = h.Height, seal.HeaderHash(header)
 		if _, err := c.cfg.Trusted.matches(height, parent); err != nil {
@@ -136,8 +141,9 @@ func (c *Chain) checkLinks(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (i
 	return len(blocks), nil
 }
 
-// certified counts the blocks in front that a quorum of these validators has signed. It ends without an error where a
-// block is of later validators: they are known when the blocks before it are executed.
+// checkCertificates returns the number of leading blocks that a quorum of set has signed. It stops
+// without an error at a later block that names a different validator set, because that set is known
+// only after the preceding blocks are executed.
 func (c *Chain) checkCertificates(set *ledgerv1.ValidatorSet, blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	count := len(blocks)
 	for i, b := range blocks {
@@ -155,9 +161,10 @@ func (c *Chain) checkCertificates(set *ledgerv1.ValidatorSet, blocks []*ledgerv1
 	return n, nil
 }
 
-// checkAll checks the transactions of blocks, in parallel, and returns those of all blocks before the first bad one.
+// checkAll checks the blocks' transactions in parallel and returns those of the blocks before the
+// first invalid one.
 func (c *Chain) checkAll(blocks []*ledgerv1.CertifiedBlock) ([][]ledger.Checked, error) {
-	if len(blocks) == 1 { // as an engine commits them: what it has proposed or verified
+	if len(blocks) == 1 { // Fast path: the engine commits a block that it has already proposed or verified.
 		if d, ok := c.drafts.get(blocks[0].GetBlock().GetHeader()); ok && d.hasTransactions(blocks[0].Block.Transactions) {
 			return [][]ledger.Checked{d.checked}, nil
 		}
@@ -186,7 +193,8 @@ func (c *Chain) checkAll(blocks []*ledgerv1.CertifiedBlock) ([][]ledger.Checked,
 	return checked[:good], refused
 }
 
-// holds refuses a block that does not hold the transactions of its header, or more than any block can.
+// checkTransactionRoot returns an error if the block has too many transactions or they do not match
+// the root in its header.
 func (c *Chain) checkTransactionRoot(b *ledgerv1.Block) error {
 	h, err := light.ParseHeader(c.id, b.GetHeader())
 	if err != nil {
@@ -196,12 +204,13 @@ func (c *Chain) checkTransactionRoot(b *ledgerv1.Block) error {
 		return fmt.Errorf("block %d has %d transactions, limit %d", h.Height, len(b.Transactions), ledger.MaxBlockTransactions)
 	}
 	if root := seal.Root(b.Transactions); !bytes.Equal(root[:], h.Transactions) {
-		return fmt.Errorf("block %d does not hold the transactions of its header", h.Height)
+		return fmt.Errorf("the transactions of block %d do not match its header", h.Height)
 	}
 	return nil
 }
 
-// execute makes the state after a block, or remembers it: most blocks were proposed or verified here before.
+// execute returns the result of executing a block. It reuses the cached draft if the block was
+// proposed or verified locally, as most are.
 func (c *Chain) execute(s ledger.State, header []byte, checked []ledger.Checked) (ledger.Next, error) {
 	if d, ok := c.drafts.get(header); ok {
 		return d.Next, nil
@@ -209,13 +218,14 @@ func (c *Chain) execute(s ledger.State, header []byte, checked []ledger.Checked)
 	return s.Verify(header, checked)
 }
 
-// firstBad calls f for 0..n-1, in parallel, and returns the first index that is refused, or n.
+// firstFailure calls f for 0..n-1 in parallel. It returns the lowest index for which f fails and
+// its error, or n and nil.
 func (c *Chain) firstFailure(n int, f func(i int) error) (int, error) {
 	errs := make([]error, n)
 	const stride = 8
 	var g errgroup.Group
 	g.SetLimit(c.workers)
-	var bad atomic.Int64 // what lies behind it need not be looked at
+	var bad atomic.Int64 // lowest failed index so far; higher ones are skipped
 	bad.Store(int64(n))
 	for from := 0; from < n; from += stride {
 		g.Go(func() error {
@@ -229,14 +239,14 @@ func (c *Chain) firstFailure(n int, f func(i int) error) (int, error) {
 			return nil
 		})
 	}
-	_ = g.Wait() // none returns an error
+	_ = g.Wait() // The goroutines always return nil.
 	if b := int(bad.Load()); b < n {
 		return b, errs[b]
 	}
 	return n, nil
 }
 
-// append puts blocks on disk, all with one sync, and then publishes them.
+// append writes blocks to disk with a single sync and then publishes them.
 func (c *Chain) append(views []view) error {
 	if len(views) == 0 {
 		return nil
@@ -264,7 +274,7 @@ func (c *Chain) append(views []view) error {
 	return nil
 }
 
-// publish makes a view the last one.
+// publish makes v the current view and wakes waiters.
 func (c *Chain) publish(v view) {
 	v.changed = make(chan struct{})
 	c.recent.add(v.state, v.receipts)

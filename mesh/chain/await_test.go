@@ -7,8 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 )
 
-// TestAwaitWhilePublished waits for a transaction in the moment when it is known where it is, and its block is not shown
-// yet.
+// TestAwaitWhilePublished calls Await after a transaction has been indexed but before its block is
+// published.
 func TestAwaitWhilePublished(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	c, err := Open(Config{Dir: t.TempDir(), Genesis: m.Genesis})
@@ -31,7 +31,7 @@ func TestAwaitWhilePublished(t *testing.T) {
 	}()
 	<-began
 	if _, err := c.Find(id); err == nil {
-		t.Error("found before it is there")
+		t.Error("Find returned a transaction before its block was published")
 	}
 	if err := c.Commit(b.Block, b.Certificate); err != nil {
 		t.Fatal(err)

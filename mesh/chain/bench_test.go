@@ -27,7 +27,7 @@ func BenchmarkCatchUp(b *testing.B) {
 	b.ReportMetric(100*float64(b.N)/b.Elapsed().Seconds(), "blocks/s")
 }
 
-// BenchmarkSnapshot writes 100,000 accounts to disk and makes a chain of them.
+// BenchmarkSnapshot writes a snapshot of 100,000 accounts and installs it in a new chain.
 func BenchmarkSnapshot(b *testing.B) {
 	m := chaintest.New(b, 1, 100_000)
 	block := m.Grow(1, 1)

@@ -22,38 +22,40 @@ import (
 
 type ledgerHash = ledger.Hash
 
-// The refusals of a chain.
+// Errors returned by a Chain.
 var (
-	ErrConfig   = errors.New("chain: bad configuration")
+	ErrConfig   = errors.New("chain: invalid configuration")
 	ErrClosed   = errors.New("chain: closed")
 	ErrLocked   = durable.ErrLocked
-	ErrGenesis  = errors.New("chain: another genesis")
+	ErrGenesis  = errors.New("chain: genesis mismatch")
 	ErrDamaged  = errors.New("chain: damaged on disk")
-	ErrFailed   = errors.New("chain: the disk failed, open it anew")
-	ErrNotFound = errors.New("chain: not there")
-	ErrPruned   = errors.New("chain: no longer there")
+	ErrFailed   = errors.New("chain: a disk write failed; reopen the chain")
+	ErrNotFound = errors.New("chain: not found")
+	ErrPruned   = errors.New("chain: pruned")
 	ErrRefused  = errors.New("chain: block refused")
-	ErrGap      = errors.New("chain: block does not follow")
+	ErrGap      = errors.New("chain: block does not extend the chain")
 	ErrFork     = errors.New("chain: another block is committed at this height")
-	ErrTrust    = errors.New("chain: snapshot of validators that are not known here, a trusted height and hash is needed")
+	ErrTrust    = errors.New("chain: the snapshot is signed by an unknown validator set; a trusted height and hash are required")
 )
 
-// Config says where a chain is kept. Zero numbers mean their defaults.
+// Config configures a Chain. A zero number or duration selects the default.
 type Config struct {
 	Dir     string
-	Genesis []byte // encoded; may be empty when the folder has one, and must be the same then
+	Genesis []byte // Genesis is the encoded genesis. If Dir already has one, Genesis must be empty or match it.
 
-	SnapshotBlocks uint64        // a snapshot at every multiple of this height, 1,000
-	Trusted        Trusted       // from where a snapshot may lead on
-	KeepSnapshots  int           // 2
-	KeepBlocks     uint64        // how many blocks are kept, in whole segments; 0: all. What follows the oldest snapshot stays
-	SegmentBytes   int64         // from when a segment is full, 64 MiB
-	CacheBytes     int           // of verified transactions, 64 MiB
-	ClockAhead     time.Duration // how far the time of a proposal may be ahead of the own clock, 5 s
+	SnapshotBlocks uint64  // interval between snapshots, in blocks; default 1,000
+	Trusted        Trusted // a block whose snapshot may be installed without further proof
+	KeepSnapshots  int     // number of snapshots to retain; default 2
+	// KeepBlocks is the number of recent blocks to retain, rounded up to whole segments. 0 retains
+	// all. Blocks after the oldest snapshot are always retained.
+	KeepBlocks   uint64
+	SegmentBytes int64         // size at which a new segment is started; default 64 MiB
+	CacheBytes   int           // size of the cache of verified transactions; default 64 MiB
+	ClockAhead   time.Duration // how far a proposal's time may be ahead of Now; default 5 s
 
-	Attested proof.Attested   // verifies attestations; nil: proof.Statement.Verify
-	Now      func() time.Time // clock for proposals; nil: the system's
-	Log      *slog.Logger     // gets what an operator should know; nil: nothing
+	Attested proof.Attested   // verifies attestations; default proof.Statement.Verify
+	Now      func() time.Time // clock for checking proposals; default time.Now
+	Log      *slog.Logger     // receives messages for the operator; nil discards them
 }
 
 func (c Config) withDefaults() Config {
@@ -84,34 +86,34 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports what of a configuration is out of bounds.
+// Validate returns an error that wraps ErrConfig if c is invalid.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
 	case c.Dir == "":
-		return fmt.Errorf("%w: no folder", ErrConfig)
+		return fmt.Errorf("%w: no directory is set", ErrConfig)
 	case c.KeepSnapshots < 1 || c.KeepSnapshots > 1000:
 		return fmt.Errorf("%w: %d snapshots, want 1 to 1000", ErrConfig, c.KeepSnapshots)
 	case c.SegmentBytes < 1 || c.SegmentBytes > maxSegment/2:
 		return fmt.Errorf("%w: segments of %d bytes, want %d at most", ErrConfig, c.SegmentBytes, maxSegment/2)
 	case c.CacheBytes < 1 || c.ClockAhead < 0:
-		return fmt.Errorf("%w: cache and clock cannot be negative", ErrConfig)
+		return fmt.Errorf("%w: CacheBytes and ClockAhead must not be negative", ErrConfig)
 	}
 	return nil
 }
 
-// view is the chain after a block. Nothing changes it.
+// view is an immutable view of the chain after one block.
 type view struct {
 	state    ledger.State
 	block    *ledgerv1.CertifiedBlock
-	receipts []*ledgerv1.Receipt // nil when the block came with a snapshot
-	changed  chan struct{}       // closed when there is a later one
+	receipts []*ledgerv1.Receipt // nil if the block was installed with a snapshot
+	changed  chan struct{}       // closed when the next view is published
 }
 
-// Chain is an open chain. Its methods may be called from several goroutines, until Close.
+// Chain is an open chain. Its methods are safe for concurrent use until Close.
 type Chain struct {
 	cfg          Config
-	id           string // of the chain
+	id           string // chain ID
 	genesis      ledgerHash
 	genesisBlock *ledgerv1.CertifiedBlock // block 0
 	workers      int
@@ -125,16 +127,16 @@ type Chain struct {
 	drafts    drafts
 
 	view   atomic.Pointer[view]
-	commit sync.Mutex // held while a block is made a part of the chain
-	failed error      // guarded by commit: why nothing may be written any more
+	commit sync.Mutex // serialises commits and snapshot installation
+	failed error      // guarded by commit; if set, no further writes are allowed
 
-	snapshotRequests chan view     // to the goroutine that writes snapshots; holds one
+	snapshotRequests chan view     // capacity 1; read by writeSnapshots
 	stop             chan struct{} // closed by Close
 	closing          sync.Once
-	writer           sync.WaitGroup // the goroutine that writes snapshots
+	writer           sync.WaitGroup // waits for writeSnapshots
 }
 
-// Open opens a chain and makes its state.
+// Open opens or creates the chain in cfg.Dir and rebuilds its state.
 func Open(cfg Config) (_ *Chain, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -165,18 +167,19 @@ func Open(cfg Config) (_ *Chain, err error) {
 	}
 	c.writer.Add(1)
 	go c.writeSnapshots()
-	c.requestSnapshot() // one that a crash has prevented
+	c.requestSnapshot() // A crash may have prevented the snapshot for this height.
 	return c, nil
 }
 
-// readGenesis returns the genesis that the folder is of, and leaves it there when it is new.
+// readGenesis returns the directory's genesis. In a new directory it first stores the configured
+// one.
 func (c *Chain) readGenesis() ([]byte, error) {
 	path := filepath.Join(c.cfg.Dir, "genesis")
 	stored, err := os.ReadFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		if len(c.cfg.Genesis) == 0 {
-			return nil, fmt.Errorf("%w: none is given, and the folder has none", ErrGenesis)
+			return nil, fmt.Errorf("%w: no genesis was given and the directory has none", ErrGenesis)
 		}
 		if _, _, err := ledger.Genesis(c.cfg.Genesis); err != nil {
 			return nil, err
@@ -185,12 +188,12 @@ func (c *Chain) readGenesis() ([]byte, error) {
 	case err != nil:
 		return nil, err
 	case len(c.cfg.Genesis) > 0 && !bytes.Equal(stored, c.cfg.Genesis):
-		return nil, fmt.Errorf("%w: the folder is of %x, given is %x", ErrGenesis, sha256.Sum256(stored), sha256.Sum256(c.cfg.Genesis))
+		return nil, fmt.Errorf("%w: the directory has genesis %x, but %x was given", ErrGenesis, sha256.Sum256(stored), sha256.Sum256(c.cfg.Genesis))
 	}
 	return stored, nil
 }
 
-// Close ends the goroutine of the chain and closes its files. Whoever waits for something is told ErrClosed.
+// Close stops the snapshot writer and closes the chain's files. Blocked calls return ErrClosed.
 func (c *Chain) Close() error {
 	var err error
 	c.closing.Do(func() {

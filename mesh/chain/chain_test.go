@@ -53,8 +53,8 @@ func TestReopen(t *testing.T) {
 	}
 }
 
-// TestReopenAtASnapshot ends a chain right behind the block that its snapshot is of. Who follows it from there still
-// learns what became of the transactions in that block.
+// TestReopenAtASnapshot reopens a chain whose last block has a snapshot. A follower must still get
+// that block's receipts.
 func TestReopenAtASnapshot(t *testing.T) {
 	m := chaintest.New(t, 1, 20)
 	cfg := Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: 10}
@@ -96,7 +96,8 @@ func TestCommitIsIdempotent(t *testing.T) {
 	}
 }
 
-// TestRefusals spoils one thing of a block at a time. Blocks before the bad one are kept.
+// TestInvalidBlocksAreRejected corrupts one part of a block at a time. The blocks before it must
+// still be accepted.
 func TestInvalidBlocksAreRejected(t *testing.T) {
 	for name, corrupt := range map[string]func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock){
 		"no block":       func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) { b.Block = nil },
@@ -104,13 +105,13 @@ func TestInvalidBlocksAreRejected(t *testing.T) {
 		"too few signatures": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
 			b.Certificate.Signatures = b.Certificate.Signatures[1:]
 		},
-		"one twice": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
+		"duplicate signature": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
 			b.Certificate.Signatures[1] = b.Certificate.Signatures[0]
 		},
 		"transaction missing": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
 			b.Block.Transactions = b.Block.Transactions[1:]
 		},
-		"transaction of a liar": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
+		"altered transaction": func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock) {
 			tx := bytes.Clone(b.Block.Transactions[0])
 			tx[len(tx)-1] ^= 1
 			b.Block.Transactions[0] = tx
@@ -158,7 +159,7 @@ func TestInvalidBlocksAreRejected(t *testing.T) {
 	}
 }
 
-// again makes a header anew, with a certificate as liars beyond the fault model would make it.
+// rewriteHeader changes a header and certifies it again, as a quorum of faulty validators could.
 func rewriteHeader(m *chaintest.Maker, b *ledgerv1.CertifiedBlock, change func(h *ledgerv1.Header)) {
 	h, err := light.ParseHeader("", b.Block.Header)
 	if err != nil {
@@ -187,7 +188,7 @@ func TestProposeVerifyCommit(t *testing.T) {
 		t.Fatal(err)
 	}
 	if follower.Height() != 0 {
-		t.Fatal("verifying committed")
+		t.Fatal("Verify committed the block")
 	}
 	for name, c := range map[string]struct {
 		at     Place
@@ -256,7 +257,7 @@ func TestAwaitAndFollow(t *testing.T) {
 	}()
 	m.Grow(1, 1)
 	m.Next(tx)
-	m.Next(tx) // again: it does not hide the first one
+	m.Next(tx) // The replay must not hide the first outcome.
 	if _, err := c.Accept(t.Context(), m.Blocks); err != nil {
 		t.Fatal(err)
 	}
@@ -312,7 +313,7 @@ func TestAccountProof(t *testing.T) {
 	}
 }
 
-// wait waits until a snapshot is on disk.
+// awaitSnapshot waits until there is a snapshot at or above height.
 func awaitSnapshot(t testing.TB, c *Chain, height uint64) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); c.Status().Snapshot < height; time.Sleep(time.Millisecond) {
@@ -353,7 +354,7 @@ func TestSnapshotsAndPruning(t *testing.T) {
 			t.Fatalf("block %d: %v", h, err)
 		}
 	}
-	for h := s.Low; h <= s.Height; h++ { // before the snapshot, too
+	for h := s.Low; h <= s.Height; h++ { // This includes blocks before the snapshot.
 		for _, r := range m.Receipts[h-1] {
 			if o, err := c.Find(ledgerHash(r.Transaction)); err != nil || o.Height != h || !proto.Equal(o.Receipt, r) {
 				t.Fatalf("transaction of block %d: %v %v", h, o, err)
@@ -361,11 +362,12 @@ func TestSnapshotsAndPruning(t *testing.T) {
 		}
 	}
 	if f := c.Follow(1); f.Skip() != s.Low {
-		t.Fatal("a follower that is late does not go on with what is kept")
+		t.Fatal("Skip did not advance to the oldest retained block")
 	}
 	mustClose(t, c)
 
-	// A snapshot that rots is passed over; without any, nothing leads to the blocks that are left.
+	// Open skips a corrupt snapshot. If all are corrupt, it cannot replay the remaining blocks and
+	// fails.
 	for _, h := range []string{"50", "40"} {
 		path := filepath.Join(dir, "snapshots", "000000000000000000"+h, "chunk-00000")
 		b, err := os.ReadFile(path)
@@ -452,7 +454,8 @@ func TestInstall(t *testing.T) {
 	checkState(t, c, m)
 }
 
-// TestTrust installs a snapshot of validators that only the trusted hash vouches for.
+// TestTrust installs a snapshot signed by unknown validators, which must succeed only with the
+// right trusted block.
 func TestTrust(t *testing.T) {
 	m := chaintest.New(t, 4, 10)
 	source := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: 10})

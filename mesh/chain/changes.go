@@ -20,36 +20,38 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Limits of Changes.
+// Limits on the result of [Chain.Changes].
 const (
 	MaxChanges      = 64
-	MaxChangesBytes = 1 << 20 // of an answer; the first change always fits
+	MaxChangesBytes = 1 << 20 // total size; the first change is returned regardless
 )
 
 const (
-	changesMagic      = "shardy validators 1\n" // then the hash of the genesis
+	changesMagic      = "shardy validators 1\n" // followed by the genesis hash
 	changesHeaderSize = len(changesMagic) + 32
 )
 
-// changes are the proofs of how the validators changed: a file that only grows. One goroutine writes, before the block of
-// the change is written; any may read. A change that its block does not follow is forgotten at the next opening.
+// changes is the append-only file of proofs of validator set changes. It has one writer and any
+// number of readers. A change is written before its block; if the block is missing after a crash,
+// Open truncates the change.
 type changes struct {
 	file *os.File
 
-	mu   sync.RWMutex // guards all below
-	all  []change     // ascending
+	mu   sync.RWMutex // guards the fields below
+	all  []change     // in ascending order of height
 	size int64
 }
 
-// change is where the proof of one lies.
+// change is the index entry for one proof in the file.
 type change struct {
-	height   uint64 // of the block
-	from, to uint64 // versions of the sets; some blocks hold several changes
+	height   uint64 // height of the block that changed the set
+	from, to uint64 // set versions before and after; a block may hold several changes
 	at       int64
 	size     int
 }
 
-// openChanges opens the file and reads it to where it ends or is torn. What follows is cut off: the blocks bring it back.
+// openChanges opens or creates the file and indexes it up to the first torn record. It truncates
+// the remainder and returns its size as lost; replaying the blocks restores those changes.
 func openChanges(path string, genesis ledgerHash) (_ *changes, lost int64, err error) {
 	if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
 		if err := durable.Replace(path, []byte(changesMagic), genesis[:]); err != nil {
@@ -76,9 +78,9 @@ func (s *changes) load(genesis ledgerHash) (lost int64, err error) {
 	head := make([]byte, changesHeaderSize)
 	switch _, err := io.ReadFull(r, head); {
 	case err != nil || string(head[:len(changesMagic)]) != changesMagic:
-		return 0, fmt.Errorf("%w: the file of validators does not begin as one", ErrDamaged)
+		return 0, fmt.Errorf("%w: the validators file has an invalid header", ErrDamaged)
 	case ledgerHash(head[len(changesMagic):]) != genesis:
-		return 0, fmt.Errorf("%w: the validators are of another chain", ErrGenesis)
+		return 0, fmt.Errorf("%w: the validators file belongs to another chain", ErrGenesis)
 	}
 	if s.all, s.size, err = scanChanges(r, int64(changesHeaderSize), info.Size()); err != nil {
 		return 0, err
@@ -89,7 +91,8 @@ func (s *changes) load(genesis ledgerHash) (lost int64, err error) {
 	return info.Size() - s.size, cutTail(s.file, int(s.size))
 }
 
-// scanChanges reads whole records that ascend, and returns where they end.
+// scanChanges reads records as long as they are intact and ascending, and returns them with the
+// offset at which they end.
 func scanChanges(r io.Reader, at, size int64) (all []change, end int64, err error) {
 	var last change
 	for size-at >= recordHeaderSize {
@@ -115,7 +118,8 @@ func scanChanges(r io.Reader, at, size int64) (all []change, end int64, err erro
 	return all, at, nil
 }
 
-// cutChange reads the record of a change: its versions, and then the encoded proof.
+// cutChange decodes the change record at the front of b. Its body holds the two versions followed
+// by the encoded proof.
 func cutChange(b []byte) (c change, proof []byte, err error) {
 	r, err := cutRecord(b)
 	if err != nil {
@@ -129,13 +133,14 @@ func cutChange(b []byte) (c change, proof []byte, err error) {
 	return change{height: r.height, from: from, to: to, size: r.size}, r.body[n+m:], nil
 }
 
-// made is a change that is to be kept.
+// provenChange is a validator set change together with its proof.
 type provenChange struct {
 	change
 	proof *ledgerv1.ValidatorsProof
 }
 
-// madeBy returns the change that a block made to these validators; false: it made none.
+// validatorChangeOf returns the change that v's block made to the set before, or false if it made
+// none.
 func validatorChangeOf(before *ledgerv1.ValidatorSet, v view) (provenChange, bool, error) {
 	after := v.state.Validators()
 	if after.GetVersion() <= before.GetVersion() {
@@ -151,7 +156,8 @@ func validatorChangeOf(before *ledgerv1.ValidatorSet, v view) (provenChange, boo
 	}, true, nil
 }
 
-// append writes changes and syncs them. After an error nothing may be appended until the folder is opened anew.
+// append writes and syncs changes. After an error, nothing may be appended until the chain is
+// reopened.
 func (s *changes) append(added []provenChange) error {
 	if len(added) == 0 {
 		return nil
@@ -185,7 +191,7 @@ func (s *changes) append(added []provenChange) error {
 	return nil
 }
 
-// forget takes away the changes of blocks from a height on.
+// truncateFrom removes the changes made at or after height.
 func (s *changes) truncateFrom(height uint64) error {
 	n := slices.IndexFunc(s.all, func(c change) bool { return c.height >= height })
 	if n < 0 {
@@ -197,7 +203,7 @@ func (s *changes) truncateFrom(height uint64) error {
 	return cutTail(s.file, int(s.size))
 }
 
-// again keeps a change that is found once more when blocks are executed at the opening.
+// restore ensures that the file has a change that Open found while replaying blocks.
 func (s *changes) restore(m provenChange) error {
 	for _, c := range s.all {
 		if c.height == m.height && c.from == m.from && c.to == m.to {
@@ -212,7 +218,8 @@ func (s *changes) restore(m provenChange) error {
 	return s.append([]provenChange{m})
 }
 
-// lead reports whether the changes lead from the validators of genesis to those of a version, without a gap.
+// reachVersion reports whether the changes up to height lead without a gap from the genesis
+// validators to version to.
 func (s *changes) reachVersion(to uint64, height uint64) bool {
 	version := uint64(1)
 	for _, c := range s.all {
@@ -224,7 +231,8 @@ func (s *changes) reachVersion(to uint64, height uint64) bool {
 	return version == to
 }
 
-// after returns the changes from a version on that follow each other and fit an answer, of blocks up to a height.
+// after returns the consecutive changes that start at version and were made at or before height, up
+// to limit changes and MaxChangesBytes.
 func (s *changes) after(version, height uint64, limit int) (found []change, more bool) {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -253,30 +261,33 @@ func (s *changes) read(c change) (*ledgerv1.ValidatorsProof, error) {
 		if errors.Is(err, os.ErrClosed) {
 			return nil, ErrClosed
 		}
-		return nil, fmt.Errorf("%w: validators of version %d: %w", ErrDamaged, c.to, err)
+		return nil, fmt.Errorf("%w: proof of validator set version %d: %w", ErrDamaged, c.to, err)
 	}
 	_, encoded, err := cutChange(b)
 	p := new(ledgerv1.ValidatorsProof)
 	if err != nil || proto.Unmarshal(encoded, p) != nil {
-		return nil, fmt.Errorf("%w: validators of version %d", ErrDamaged, c.to)
+		return nil, fmt.Errorf("%w: proof of validator set version %d", ErrDamaged, c.to)
 	}
 	return p, nil
 }
 
-// Changes proves how the validators of a version (genesis has 1) became those of today: one proof for each block that
-// changed them, in order and without a gap, each by the certificate of those before it (light.Client.Follow). At most limit
-// of them (1 to MaxChanges; else MaxChanges) and MaxChangesBytes are returned; more says that others follow. They are kept
-// for ever. ErrPruned: it is not known here what became of this version, because the chain went on from a trusted snapshot,
-// or no block ever ended with it.
+// Changes returns the proofs that lead from validator set version after (genesis has version 1) to
+// the current set. There is one proof for each block that changed the set, in order and without a
+// gap, each certified by the preceding set; see light.Client.Follow. Proofs are never pruned.
+//
+// It returns at most limit proofs and MaxChangesBytes, and more reports whether others follow. A
+// limit outside 1 to MaxChanges means MaxChanges. It returns ErrPruned if no stored change starts
+// at that version, because the chain skipped it by installing a trusted snapshot or because the
+// version existed only within a block.
 func (c *Chain) Changes(after uint64, limit int) (_ []*ledgerv1.ValidatorsProof, more bool, err error) {
 	if limit < 1 || limit > MaxChanges {
 		limit = MaxChanges
 	}
-	state := c.State() // before the changes are looked at: its own are there
+	state := c.State() // Read the state first, so that all changes up to its height are already stored.
 	after = max(after, 1)
 	found, more := c.changes.after(after, state.Height(), limit)
 	if len(found) == 0 && after < state.Validators().GetVersion() {
-		return nil, false, fmt.Errorf("%w: validators after version %d", ErrPruned, after)
+		return nil, false, fmt.Errorf("%w: validator set changes after version %d", ErrPruned, after)
 	}
 	proofs := make([]*ledgerv1.ValidatorsProof, len(found))
 	for i, at := range found {
@@ -287,7 +298,7 @@ func (c *Chain) Changes(after uint64, limit int) (_ []*ledgerv1.ValidatorsProof,
 	return proofs, more, nil
 }
 
-// keepChanges puts on disk how blocks that follow a state change the validators.
+// storeChanges writes the validator set changes made by views, which follow the state before.
 func (c *Chain) storeChanges(before ledger.State, views []view) error {
 	var all []provenChange
 	for _, v := range views {

@@ -13,7 +13,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// changing makes 23 blocks: 20 replace a validator, one expels two at once, and two change nothing.
+// makeChangingChain builds 23 blocks: 20 replace a validator, one expels two at once, and two leave
+// the set unchanged.
 func makeChangingChain(t testing.TB) *chaintest.Maker {
 	m := chaintest.New(t, 7, 2)
 	m.Grow(1, 1)
@@ -25,7 +26,8 @@ func makeChangingChain(t testing.TB) *chaintest.Maker {
 	return m
 }
 
-// followed is a light client that knew only genesis, after all that a chain proves to it.
+// followChanges returns a light client that started at genesis and followed all of c's validator
+// set changes.
 func followChanges(t testing.TB, m *chaintest.Maker, c *Chain, limit int) *light.Client {
 	t.Helper()
 	first, _, err := ledger.Genesis(m.Genesis)
@@ -58,8 +60,8 @@ func checkUpToDate(t testing.TB, m *chaintest.Maker, c *Chain) {
 	}
 }
 
-// TestChanges follows the validators from genesis on: through two changes in one block, behind pruned blocks, after a
-// restart, and when a folder has lost, or never had, what it knew of them.
+// TestChanges follows the validator set from genesis across two changes in one block, pruned
+// blocks, a restart, and the loss of the validators file.
 func TestChanges(t *testing.T) {
 	m := makeChangingChain(t)
 	dir := t.TempDir()
@@ -81,7 +83,7 @@ func TestChanges(t *testing.T) {
 		}
 	}
 	if _, _, err := c.Changes(22, 0); !errors.Is(err, ErrPruned) {
-		t.Errorf("a set that no block ended with: %v", err)
+		t.Errorf("a version that existed only within a block: %v", err)
 	}
 	mustClose(t, c)
 	c = open(t, cfg)
@@ -93,9 +95,9 @@ func TestChanges(t *testing.T) {
 	if err := os.Remove(filepath.Join(dir, "validators")); err != nil {
 		t.Fatal(err)
 	}
-	c = open(t, cfg) // from the snapshot of 20 on they are known again
+	c = open(t, cfg) // Replay restores the changes after the snapshot at height 20.
 	if _, _, err := c.Changes(1, 0); !errors.Is(err, ErrPruned) {
-		t.Fatalf("what nobody can know: %v", err)
+		t.Fatalf("changes before the snapshot: %v, want ErrPruned", err)
 	}
 	if changes, more, err := c.Changes(20, 0); err != nil || more || len(changes) != 2 {
 		t.Fatal(changes, more, err)
@@ -111,10 +113,11 @@ func TestChanges(t *testing.T) {
 	if err := os.Remove(filepath.Join(cfg.Dir, "validators")); err != nil {
 		t.Fatal(err)
 	}
-	checkUpToDate(t, m, open(t, cfg)) // all blocks are there
+	checkUpToDate(t, m, open(t, cfg)) // All blocks are retained, so all changes are restored.
 }
 
-// TestTornChanges cuts and spoils the last write of changes at every byte, with their block on disk and without it.
+// TestTornChanges truncates and corrupts the last write to the validators file at many offsets,
+// with and without the corresponding blocks on disk.
 func TestTornChanges(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Grow(1, 1)
@@ -136,7 +139,7 @@ func TestTornChanges(t *testing.T) {
 	m.Grow(1, 1)
 	m.Swap(chaintest.Key(4))
 	m.Swap(chaintest.Key(5))
-	if _, err := c.Accept(t.Context(), m.Blocks); err != nil { // one write of two changes
+	if _, err := c.Accept(t.Context(), m.Blocks); err != nil { // This writes two changes at once.
 		t.Fatal(err)
 	}
 	whole, blocksWhole := read(path), read(blocks)
@@ -183,12 +186,12 @@ func TestTornChanges(t *testing.T) {
 		}
 		if c, err := Open(Config{Dir: dir}); err == nil {
 			mustClose(t, c)
-			t.Fatalf("byte %d changed, and opened", at)
+			t.Fatalf("Open succeeded with header byte %d changed", at)
 		}
 	}
 }
 
-// FuzzScanChanges reads files of changes that anybody may have written to.
+// FuzzScanChanges scans arbitrary contents of a validators file.
 func FuzzScanChanges(f *testing.F) {
 	m := makeChangingChain(f)
 	dir := f.TempDir()

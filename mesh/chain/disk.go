@@ -5,7 +5,8 @@ import (
 	"os"
 )
 
-// writeFile writes a file in a folder that is being made, and syncs it. Its entry in the folder is not durable yet.
+// writeFile writes and syncs a file in a directory under construction. The caller must sync the
+// directory to make the entry durable.
 func writeFile(path string, data ...[]byte) (err error) {
 	f, err := os.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC, 0o600)
 	if err != nil {

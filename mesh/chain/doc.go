@@ -1,28 +1,31 @@
-// Package chain keeps a ledger on disk: its genesis, every block with its certificate and receipts, and now and then a
-// snapshot of the state; the state itself is in memory and is made anew from the last snapshot when the chain is opened.
+// Package chain stores a ledger on disk: the genesis, every block with its certificate and
+// receipts, and periodic snapshots of the state. The state itself is held in memory, and Open
+// rebuilds it from the newest snapshot and the blocks after it.
 //
-// It promises that a block is on disk before anybody hears of it, that no block is kept which does not follow from the one
-// before it (link, certificate, roots, signatures, execution: see accept.go for the order), and that after a crash at any
-// byte the same blocks lead to the same state. Limits: it orders nothing (package consensus does) and fetches nothing
-// (package blocksync does); the whole state has to fit in memory; a disk that loses what it reported as written makes it
-// refuse to open, or, when that is the last block of all, forget that block.
+// A block is durable before any reader can observe it. It is stored only if it extends the previous
+// block and its certificate, Merkle roots, signatures and execution result are valid; see
+// [Chain.Accept]. After a crash at any byte, the same blocks produce the same state.
 //
-// A folder holds
+// The package neither orders blocks (see package consensus) nor fetches them (see package
+// blocksync). The whole state must fit in memory. If the disk loses data that it reported as
+// synced, Open fails, unless only the last block is affected, in which case that block is dropped.
+//
+// The directory contains:
 //
 //	lock                            held by the process that has the chain open
 //	genesis                         the encoded genesis
-//	blocks/<first height>.blocks    a segment: records of blocks, one after the other (record.go)
-//	blocks/<first height>.index     where the records of a full segment begin; made again when it is missing
-//	validators                      how the validators changed: proofs that are never removed (changes.go)
+//	blocks/<first height>.blocks    a segment: consecutive block records (record.go)
+//	blocks/<first height>.index     record offsets of a full segment; rebuilt if missing
+//	validators                      proofs of validator set changes; never pruned (changes.go)
 //	snapshots/<height>/             a manifest and chunks (snapshots.go)
 //
-// and it can be lost in these moments, none of which matters:
+// Open recovers from a crash at each of these points:
 //
-//	while a record is written       its tail is torn: it was not acknowledged, and is cut off at the next opening
-//	while a change is written       the same; after that, before its block is: it is cut off too
-//	after a record is written       it is found at the next opening, as if it had been acknowledged
-//	while a segment is begun        a file with another name is left, and removed
-//	while a snapshot is written     a folder with another name is left, and removed
-//	while segments are pruned       the oldest are gone first: what is left is without a gap
-//	while a snapshot is installed   it is there, or not; the blocks before it, which do not reach it, are removed
+//	while writing a block record       the torn tail was never acknowledged and is truncated
+//	while writing a validator change   likewise; a complete change without its block is also truncated
+//	after writing a block record       the block is kept, as if it had been acknowledged
+//	while creating a segment           the temporary file is removed
+//	while writing a snapshot           the temporary directory is removed
+//	while pruning segments             the oldest are removed first, so the rest has no gap
+//	while installing a snapshot        it is either complete or absent; if complete, the older blocks are removed
 package chain

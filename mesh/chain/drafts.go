@@ -13,24 +13,24 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// drafts are blocks that may follow the last one, checked and executed already.
+// drafts caches candidates for the next block that have already been checked and executed.
 type drafts struct {
 	mu   sync.Mutex
-	next map[ledgerHash]draft // by hash of the header
+	next map[ledgerHash]draft // keyed by header hash
 }
 
-// draft is what came out of a header and the transactions that it is the header of.
+// draft is the result of executing a candidate block, with its checked transactions.
 type draft struct {
 	ledger.Next
 	checked []ledger.Checked
 }
 
-// of reports whether a block of the same header holds the draft's transactions, byte by byte.
+// hasTransactions reports whether txs are byte for byte the draft's transactions.
 func (d draft) hasTransactions(txs [][]byte) bool {
 	return slices.EqualFunc(txs, d.checked, func(tx []byte, c ledger.Checked) bool { return bytes.Equal(tx, c.Encoded()) })
 }
 
-const maxDrafts = 8 // a leader proposes one, and another after a change of view
+const maxDrafts = 8 // the leader proposes one block, and each view change adds another
 
 func (d *drafts) put(n ledger.Next, checked []ledger.Checked) {
 	d.mu.Lock()
@@ -54,17 +54,18 @@ func (d *drafts) clear() {
 	d.next = nil
 }
 
-// Place is where a proposed block belongs: what its proposer and those who judge it know beside its bytes.
+// Place is the consensus context of a proposed block, which the proposer and the verifiers know
+// independently of the block's bytes.
 type Place struct {
 	Height            uint64
-	Proposer          []byte // key of the validator who leads
+	Proposer          []byte // public key of the leader
 	ValidatorsVersion uint64
 }
 
-// Check refuses what can be in no block. Its answer depends on the bytes alone.
+// Check is ledger.Check for this chain, with a cache. Its result depends only on the bytes.
 func (c *Chain) Check(encoded []byte) (ledger.Checked, error) { return c.verified.check(c.id, encoded) }
 
-// Propose makes the header of a block of these transactions after the last one.
+// Propose executes txs on the current state and returns the header of the resulting block.
 func (c *Chain) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
 	v := c.view.Load()
 	if err := v.checkNext(at); err != nil {
@@ -86,19 +87,20 @@ func (c *Chain) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
 	return next.Header, nil
 }
 
-// follows refuses a place that is not the one after the view.
+// checkNext returns an error unless at has the height and validator set version of the block after
+// v.
 func (v *view) checkNext(at Place) error {
 	if at.Height != v.state.Height()+1 {
 		return fmt.Errorf("%w: height %d after %d", ErrGap, at.Height, v.state.Height())
 	}
 	if version := v.state.Validators().GetVersion(); at.ValidatorsVersion != version {
-		return fmt.Errorf("%w: validators of version %d, want %d", ErrRefused, at.ValidatorsVersion, version)
+		return fmt.Errorf("%w: validator set version is %d, want %d", ErrRefused, at.ValidatorsVersion, version)
 	}
 	return nil
 }
 
-// Verify refuses a proposed block that no honest proposer at this place could have made after the last block. It changes
-// nothing.
+// Verify returns an error unless an honest leader could have proposed b as the next block in
+// context at. It does not change the chain.
 func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 	v := c.view.Load()
 	if err := v.checkNext(at); err != nil {
@@ -109,13 +111,13 @@ func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if !bytes.Equal(h.Proposer, at.Proposer) || h.Height != at.Height || h.ValidatorsVersion != at.ValidatorsVersion {
-		return fmt.Errorf("%w: header of %d by %x, version %d", ErrRefused, h.Height, h.Proposer, h.ValidatorsVersion)
+		return fmt.Errorf("%w: the header's height %d, proposer %x or validator set version %d is not the expected one", ErrRefused, h.Height, h.Proposer, h.ValidatorsVersion)
 	}
 	if again, err := deterministic.Marshal(h); err != nil || !bytes.Equal(again, b.Header) {
-		return fmt.Errorf("%w: header is not encoded as proposers do", ErrRefused)
+		return fmt.Errorf("%w: the header is not canonically encoded", ErrRefused)
 	}
 	if latest := c.cfg.Now().Add(c.cfg.ClockAhead).UnixMicro(); h.TimeUs > max(latest, v.state.TimeUs()) {
-		return fmt.Errorf("%w: its time is %s ahead", ErrRefused, time.Duration(h.TimeUs-c.cfg.Now().UnixMicro())*time.Microsecond)
+		return fmt.Errorf("%w: its timestamp is %s ahead of the local clock", ErrRefused, time.Duration(h.TimeUs-c.cfg.Now().UnixMicro())*time.Microsecond)
 	}
 	if d, ok := c.drafts.get(b.Header); ok && d.hasTransactions(b.Transactions) {
 		return nil
@@ -132,8 +134,8 @@ func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 	return nil
 }
 
-// Commit makes a block the next one of the chain; it is on disk when Commit returns. A block that is committed already is
-// left as it is.
+// Commit verifies and appends the next block, which is durable when Commit returns. Committing a
+// block again has no effect.
 func (c *Chain) Commit(b *ledgerv1.Block, certificate *ledgerv1.Certificate) error {
 	c.commit.Lock()
 	defer c.commit.Unlock()

@@ -6,7 +6,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// orderSnapshot has the present state written when it is its turn. While one is being written, only the newest waits.
+// requestSnapshot requests a snapshot of the current state if one is due at its height. While a
+// snapshot is being written, a newer request replaces a waiting one.
 func (c *Chain) requestSnapshot() {
 	v := c.view.Load()
 	h := v.state.Height()
@@ -26,7 +27,8 @@ func (c *Chain) requestSnapshot() {
 	}
 }
 
-// writeSnapshots is the goroutine that writes what was ordered, then removes what is no longer needed.
+// writeSnapshots runs in its own goroutine. It writes each requested snapshot and then prunes old
+// snapshots and blocks.
 func (c *Chain) writeSnapshots() {
 	defer c.writer.Done()
 	for {
@@ -51,12 +53,13 @@ func (c *Chain) writeSnapshot(v view) {
 	if err == nil {
 		err = c.pruneBlocks()
 	}
-	if err != nil { // the blocks are there, so the next opening only takes longer
-		c.cfg.Log.Error("snapshot cannot be written", "height", height, "error", err)
+	if err != nil { // The blocks are still on disk, so this only slows down the next Open.
+		c.cfg.Log.Error("cannot write a snapshot or prune old data", "height", height, "error", err)
 	}
 }
 
-// pruneBlocks removes blocks that nobody is promised. Those after the oldest snapshot lead on from it.
+// pruneBlocks removes blocks older than Config.KeepBlocks. It keeps those after the oldest
+// snapshot, which are needed to replay from it.
 func (c *Chain) pruneBlocks() error {
 	heights := c.snapshots.list()
 	height := c.Height()
@@ -66,10 +69,11 @@ func (c *Chain) pruneBlocks() error {
 	return c.segments.prune(min(height-c.cfg.KeepBlocks, heights[0]) + 1)
 }
 
-// Manifest describes the newest snapshot, or one of a height; ErrNotFound: there is none.
+// Manifest returns the manifest of the snapshot at height, or ErrNotFound.
 func (c *Chain) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	return c.snapshots.manifest(height)
 }
 
-// Chunk returns an encoded chunk of a snapshot, as its manifest's hashes name it.
+// Chunk returns encoded chunk n of the snapshot at height, after checking it against the hash in
+// the manifest.
 func (c *Chain) Chunk(height uint64, n uint32) ([]byte, error) { return c.snapshots.chunk(height, n) }

@@ -10,18 +10,19 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// maxRecent is how many transactions are remembered with the block that they are in.
+// maxRecent is the number of recent transactions that are indexed by ID.
 const maxRecent = 1 << 17
 
-// recent knows where the last transactions are.
+// recent maps the IDs of recent transactions to their locations.
 type recent struct {
 	mu    sync.Mutex
 	at    map[ledgerHash]txLocation
-	order []ledgerHash // as they came; a ring when it is full
-	next  int          // of the ring
+	order []ledgerHash // IDs in insertion order; a ring buffer once full
+	next  int          // index in order of the next ID to evict
 }
 
-// spot is where a transaction is. One that its block did not execute (it was too early, or expired) has no final spot.
+// txLocation is the position of a transaction in a block. final is false if the block did not
+// execute the transaction because it was too early or had expired.
 type txLocation struct {
 	height uint64
 	index  uint32
@@ -30,19 +31,20 @@ type txLocation struct {
 
 func newRecent() *recent { return &recent{at: map[ledgerHash]txLocation{}} }
 
-// add notes what was in the block that led to a state.
+// add indexes the transactions of the block that produced s.
 func (r *recent) add(s ledger.State, receipts []*ledgerv1.Receipt) {
 	r.record(s.Height(), receipts, func(receipt *ledgerv1.Receipt) bool { return s.Executed(ledgerHash(receipt.Transaction)) })
 }
 
-// addOld notes what was in a block whose state is no longer there.
+// addOld indexes the transactions of a block whose state is no longer available.
 func (r *recent) addOld(height uint64, receipts []*ledgerv1.Receipt) {
 	r.record(height, receipts, func(receipt *ledgerv1.Receipt) bool {
 		return receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EXPIRED && receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 	})
 }
 
-// note keeps the block that executed a transaction: a repetition, or a block that held it too early, does not hide it.
+// record indexes a block's transactions. If a transaction is in several blocks, the one that
+// executed it takes precedence over replays and premature inclusions.
 func (r *recent) record(height uint64, receipts []*ledgerv1.Receipt, executed func(*ledgerv1.Receipt) bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +65,7 @@ func (r *recent) record(height uint64, receipts []*ledgerv1.Receipt, executed fu
 	}
 }
 
-// remember forgets the oldest when there is no room.
+// track adds id to the ring buffer, evicting the oldest entry if it is full.
 func (r *recent) track(id ledgerHash) {
 	if len(r.order) < maxRecent {
 		r.order = append(r.order, id)
@@ -81,19 +83,21 @@ func (r *recent) get(id ledgerHash) (txLocation, bool) {
 	return s, ok
 }
 
-// Outcome is what became of a transaction.
+// Outcome is a committed transaction with its location and receipt.
 type Outcome struct {
-	Height      uint64 // of the block that holds it
-	Index       int    // in the block
+	Height      uint64 // height of its block
+	Index       int    // position in the block
 	Transaction []byte // encoded SignedTransaction
 	Receipt     *ledgerv1.Receipt
 }
 
-// Await waits until a transaction is in a block. Of one that is in a block already it knows as much as Find.
+// Await waits until a transaction is committed and returns its outcome. Like Find, it sees only
+// recent transactions among those already committed.
 func (c *Chain) Await(ctx context.Context, id ledger.Hash) (Outcome, error) {
 	for {
 		v := c.view.Load()
-		if s, ok := c.recent.get(id); ok && s.height <= v.state.Height() { // a later block is just about to be shown
+		// A higher block is indexed but not yet published.
+		if s, ok := c.recent.get(id); ok && s.height <= v.state.Height() {
 			return c.outcome(s, id)
 		}
 		select {
@@ -117,7 +121,7 @@ func (c *Chain) outcome(s txLocation, id ledgerHash) (Outcome, error) {
 	return Outcome{s.height, int(s.index), b.Block.Block.Transactions[s.index], b.Receipts[s.index]}, nil
 }
 
-// Find returns what became of one of the last transactions, or ErrNotFound.
+// Find returns the outcome of a recently committed transaction, or ErrNotFound.
 func (c *Chain) Find(id ledger.Hash) (Outcome, error) {
 	s, ok := c.recent.get(id)
 	if !ok {
@@ -126,16 +130,16 @@ func (c *Chain) Find(id ledger.Hash) (Outcome, error) {
 	return c.outcome(s, id)
 }
 
-// Committed is a block of the chain.
+// Committed is a committed block with its receipts.
 type Committed struct {
 	Height   uint64
 	Hash     ledger.Hash
 	Block    *ledgerv1.CertifiedBlock
-	Receipts []*ledgerv1.Receipt // one for each transaction; nil when the block came with a snapshot
+	Receipts []*ledgerv1.Receipt // one per transaction; nil if the block was installed with a snapshot
 }
 
-// At returns a block, or ErrNotFound above the last one and ErrPruned below the first one that is kept. Nothing in it may
-// be changed.
+// At returns the block at height. It returns ErrNotFound above the last block and ErrPruned below
+// the oldest retained one. The caller must not modify the result.
 func (c *Chain) At(height uint64) (Committed, error) {
 	v := c.view.Load()
 	switch {
@@ -157,24 +161,26 @@ func (c *Chain) At(height uint64) (Committed, error) {
 	return Committed{height, seal.HeaderHash(b.Block.Header), b, receipts}, nil
 }
 
-// Block returns a block with its certificate; genesis has none. See At.
+// Block is like At but returns only the block and its certificate. The genesis block has no
+// certificate.
 func (c *Chain) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 	b, err := c.At(height)
 	return b.Block, err
 }
 
-// Follower hands out the blocks of a chain in order, each once. It is used by one goroutine at a time, and needs no end.
+// Follower iterates over the blocks of a chain in order. It is not safe for concurrent use and does
+// not need to be closed.
 type Follower struct {
 	chain *Chain
 	next  uint64
 }
 
-// Follow begins with the block at a height. Blocks that are on disk already are read from there, so that a slow follower
-// costs nothing and loses nothing.
+// Follow returns a Follower that starts at height from. Older blocks are read from disk, so a slow
+// follower neither delays the chain nor misses retained blocks.
 func (c *Chain) Follow(from uint64) *Follower { return &Follower{c, from} }
 
-// Next waits for the next block. ErrPruned: it is no longer there, because it is old or because the chain went on from a
-// snapshot behind it; Skip says where to go on.
+// Next waits for the next block. It returns ErrPruned if that block was pruned or was skipped by
+// installing a snapshot; call Skip to continue.
 func (f *Follower) Next(ctx context.Context) (Committed, error) {
 	for {
 		v := f.chain.view.Load()
@@ -195,11 +201,12 @@ func (f *Follower) Next(ctx context.Context) (Committed, error) {
 	}
 }
 
-// Skip goes to the first block that is there and was not handed out, and returns its height.
+// Skip advances to the oldest available block that has not been returned yet, and returns its
+// height.
 func (f *Follower) Skip() uint64 {
 	low := f.chain.Status().Low
 	if h := f.chain.Height(); low > h {
-		low = h // what came with a snapshot
+		low = h // Only the block of an installed snapshot is available.
 	}
 	f.next = max(f.next, low)
 	return f.next

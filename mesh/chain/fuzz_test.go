@@ -15,7 +15,7 @@ import (
 
 func hashOf(b []byte) ledgerHash { return sha256.Sum256(b) }
 
-// FuzzScan reads segments that anybody may have written to.
+// FuzzScan scans arbitrary contents of a segment.
 func FuzzScan(f *testing.F) {
 	m := chaintest.New(f, 1, 2)
 	m.Grow(3, 2)
@@ -63,12 +63,13 @@ func FuzzRecordBody(f *testing.F) {
 	f.Fuzz(func(t *testing.T, body []byte) {
 		block, receipts, err := record{height: 1, body: body}.decode()
 		if err == nil && len(receipts) != len(block.Block.Transactions) {
-			t.Fatal("a block without its receipts")
+			t.Fatal("decoded a block with the wrong number of receipts")
 		}
 	})
 }
 
-// FuzzAccept offers blocks that strangers made. None of them becomes a part of the chain but the one that does.
+// FuzzAccept passes arbitrary blocks to Accept. Only the genuinely certified block may be
+// committed.
 func FuzzAccept(f *testing.F) {
 	m := chaintest.New(f, 4, 2)
 	good := m.Grow(1, 2)
@@ -87,7 +88,7 @@ func FuzzAccept(f *testing.F) {
 		}
 		n, err := c.Accept(t.Context(), []*ledgerv1.CertifiedBlock{b})
 		if n == 1 && c.State().Root() != m.State.Root() {
-			t.Fatal("a block that validators have not signed")
+			t.Fatal("accepted a block that the validators did not sign")
 		}
 		if n == 0 && err == nil {
 			t.Fatal("neither accepted nor refused")
@@ -96,7 +97,8 @@ func FuzzAccept(f *testing.F) {
 	})
 }
 
-// TestSegmentsModel holds the file of blocks against a list, through openings and crashes.
+// TestSegmentsModel compares segments with a model under random appends, pruning, restarts and
+// reopening.
 func TestSegmentsModel(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		dir := tempDir(t)
@@ -154,7 +156,7 @@ func TestSegmentsModel(t *testing.T) {
 					t.Fatal(err)
 				}
 				if len(s.first) == 0 {
-					s.next = next // the snapshot says
+					s.next = next // In a real chain, the snapshot supplies this height.
 				}
 			},
 			"": func(t *rapid.T) {
@@ -165,7 +167,7 @@ func TestSegmentsModel(t *testing.T) {
 				r, err := s.read(h)
 				if h == next {
 					if err == nil {
-						t.Fatal("a block above the last one")
+						t.Fatal("read returned a block above the last one")
 					}
 					return
 				}

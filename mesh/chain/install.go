@@ -12,10 +12,12 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Install goes on from a snapshot that lies behind the last block. The chunks are read once, in order, and all is
-// verified before anything is changed; the blocks before it are given up. It is on disk when Install returns, and so is
-// the road to its validators; nil: they are those of the chain, or the snapshot is the trusted one. An error that wraps
-// ledger.ErrSnapshot is the fault of who made the manifest: its chunks do not lead to its block.
+// Install replaces the state with a snapshot that is ahead of the last block, and discards the
+// older blocks. It reads the chunks once, in order, and verifies everything before it changes
+// anything. path proves the snapshot's validator set; it may be nil if that is the chain's current
+// set or the snapshot is of the trusted block. The snapshot and path are durable when Install
+// returns. An error that wraps ledger.ErrSnapshot is the fault of the manifest's author: the chunks
+// do not match the block.
 func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n uint32) ([]byte, error)) error {
 	encoded, err := deterministic.Marshal(m)
 	if err != nil || len(encoded) > MaxManifestBytes {
@@ -37,7 +39,7 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n u
 		return fmt.Errorf("%w: %w", ErrRefused, err)
 	}
 	if header.Height <= c.Height() {
-		return fmt.Errorf("%w: snapshot of %d, the chain is at %d", ErrGap, header.Height, c.Height())
+		return fmt.Errorf("%w: the snapshot is at height %d, but the chain is already at %d", ErrGap, header.Height, c.Height())
 	}
 	temp := c.snapshots.path(header.Height) + ".installed" + durable.Ending
 	if err := errors.Join(os.RemoveAll(temp), os.Mkdir(temp, 0o700)); err != nil {
@@ -56,7 +58,8 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n u
 		}
 		return errors.Join(err, os.RemoveAll(temp))
 	}
-	if err := c.storePath(path, header, m.Block, state); err != nil { // before the snapshot, as with blocks
+	// As with blocks, the validator changes are written first.
+	if err := c.storePath(path, header, m.Block, state); err != nil {
 		return errors.Join(err, os.RemoveAll(temp))
 	}
 	if err := c.snapshots.finish(temp, header.Height, encoded); err != nil {

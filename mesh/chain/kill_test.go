@@ -25,17 +25,17 @@ func tempDir(t *rapid.T) string {
 
 const victimDir = "SHARDY_CHAIN_VICTIM"
 
-// TestVictim is the process that TestKill kills: it commits blocks and says so after each.
+// TestVictim is the subprocess that TestKill kills. It commits blocks and prints each height.
 func TestVictim(t *testing.T) {
 	dir := os.Getenv(victimDir)
 	if dir == "" {
-		t.Skip("only as the process of TestKill")
+		t.Skip("runs only as a subprocess of TestKill")
 	}
 	m := chaintest.New(t, 1, 20)
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 5, KeepBlocks: 7, SegmentBytes: 3000})
 	m.Grow(int(c.Height()), 2)
 	if c.State().Root() != m.State.Root() {
-		t.Fatal("another state")
+		t.Fatal("the recovered state has the wrong root")
 	}
 	fmt.Printf("committed %d\n", c.Height())
 	for {
@@ -47,7 +47,8 @@ func TestVictim(t *testing.T) {
 	}
 }
 
-// TestKill kills a process with SIGKILL while it commits, again and again: what it has said to be committed is there.
+// TestKill repeatedly kills a process with SIGKILL while it commits. Every block that it reported
+// as committed must survive.
 func TestKill(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -72,21 +73,21 @@ func TestKill(t *testing.T) {
 			}
 			n, err := strconv.ParseUint(h, 10, 64)
 			if err != nil || n < reported {
-				t.Errorf("it had committed %d, and begins with %q", reported, h)
+				t.Errorf("the subprocess had committed %d but then reported %q", reported, h)
 			}
 			if reported = n; reported > began+uint64(11+3*round) {
 				_ = p.Process.Kill()
 			}
 		}
-		_ = p.Wait() // it was killed
+		_ = p.Wait() // The error only reports the kill.
 		if reported <= began {
-			t.Fatal("it committed nothing")
+			t.Fatal("the subprocess committed nothing")
 		}
 	}
 	m := chaintest.New(t, 1, 20)
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
 	if c.Height() < reported {
-		t.Fatalf("height %d, it had committed %d", c.Height(), reported)
+		t.Fatalf("height is %d, but the subprocess had committed %d", c.Height(), reported)
 	}
 	m.Grow(int(c.Height()), 2)
 	checkState(t, c, m)

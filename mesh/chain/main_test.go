@@ -9,7 +9,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// open opens a chain that the test closes.
+// open opens a chain and closes it when the test ends.
 func open(t testing.TB, cfg Config) *Chain {
 	t.Helper()
 	c, err := Open(cfg)
@@ -27,7 +27,7 @@ func mustClose(t testing.TB, c *Chain) {
 	}
 }
 
-// agree holds a chain against the blocks that were made.
+// checkState checks that the chain has the maker's height, state root and head.
 func checkState(t testing.TB, c *Chain, m *chaintest.Maker) {
 	t.Helper()
 	if c.Height() != m.State.Height() || c.State().Root() != m.State.Root() || c.State().Head() != m.State.Head() {

@@ -8,35 +8,35 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// ID is the chain's id.
+// ID returns the chain ID.
 func (c *Chain) ID() string { return c.id }
 
-// Height is that of the last block; genesis has 0.
+// Height returns the height of the last block. The genesis block has height 0.
 func (c *Chain) Height() uint64 { return c.State().Height() }
 
-// State is the ledger after the last block. It never changes: the next block makes another one.
+// State returns the immutable ledger state after the last block.
 func (c *Chain) State() ledger.State { return c.view.Load().state }
 
-// Validators are those who agree on the next block.
+// Validators returns the validator set that must certify the next block.
 func (c *Chain) Validators() *ledgerv1.ValidatorSet { return c.State().Validators() }
 
-// Status is how far a chain is.
+// Status describes the extent of a chain.
 type Status struct {
-	Height   uint64      // of the last block
-	Hash     ledger.Hash // of its header
-	Low      uint64      // of the first block that is kept, beside genesis
-	Snapshot uint64      // height of the newest snapshot; 0: none
+	Height   uint64      // height of the last block
+	Hash     ledger.Hash // hash of the last block's header
+	Low      uint64      // height of the oldest retained block other than genesis
+	Snapshot uint64      // height of the newest snapshot, or 0
 	Genesis  ledger.Hash
 }
 
-// Status says how far the chain is.
+// Status returns the chain's current status.
 func (c *Chain) Status() Status {
 	s := c.State()
 	return Status{Height: s.Height(), Hash: s.Head(), Low: max(c.segments.low(), 1), Snapshot: c.snapshots.newest(), Genesis: c.genesis}
 }
 
-// AccountProof proves what an account holds after the last block, for a client that knows the validators
-// (light.Client.Account).
+// AccountProof returns a proof of an account's state after the last block, for
+// light.Client.Account.
 func (c *Chain) AccountProof(key []byte) (*ledgerv1.AccountProof, error) {
 	header, certificate, proof, err := c.Prove(seal.AccountKey(key))
 	if err != nil {
@@ -45,8 +45,9 @@ func (c *Chain) AccountProof(key []byte) (*ledgerv1.AccountProof, error) {
 	return &ledgerv1.AccountProof{Header: header, Certificate: certificate, Account: key, Proof: proof}, nil
 }
 
-// Prove proves what lies at a place of the state after the last block (package seal names the places), or that nothing
-// does: with the header whose root it leads to, and the certificate, which is empty for genesis.
+// Prove returns a proof of the value at a trie key (see package seal), or of its absence, in the
+// state after the last block. It also returns that block's header and certificate. The certificate
+// is empty for the genesis block.
 func (c *Chain) Prove(key ledger.Hash) (header, certificate []byte, proof *ledgerv1.TrieProof, err error) {
 	v := c.view.Load()
 	if v.block.Certificate != nil {

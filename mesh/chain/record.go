@@ -13,29 +13,32 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// MaxBlockBytes bounds an encoded CertifiedBlock: its transactions with what frames them, header and certificate.
+// MaxBlockBytes is the maximum size of an encoded CertifiedBlock, including the transactions, their
+// framing, the header and the certificate.
 const MaxBlockBytes = ledger.MaxBlockBytes + 8*ledger.MaxBlockTransactions + light.MaxHeaderBytes + light.MaxCertificateBytes + 64
 
-// A record is a head of 24 bytes (big endian) and a body:
+// A record consists of a 24-byte big-endian header and a body. The header's fields, by offset, are:
 //
 //	0  length of the body
-//	4  CRC-32C of all that follows, the body included
+//	4  CRC-32C of the rest of the record, including the body
 //	8  height of the block
-//	16 height up to which all blocks were synced when this was written
+//	16 height up to which all blocks were synced when this record was written
 //
-// The body is the encoded CertifiedBlock behind its length (uvarint), then each receipt behind its own.
+// The body is the encoded CertifiedBlock followed by the receipts, each prefixed with its length as
+// a uvarint.
 const (
 	recordHeaderSize = 24
-	// maxBody bounds a body. A receipt has a code and a detail of a line.
+	// maxBody is the maximum size of a body. It allows 1 KiB per receipt, which holds a code and a
+	// one-line detail.
 	maxBody = MaxBlockBytes + 1<<10*ledger.MaxBlockTransactions
 )
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// errTorn is a record that is not whole.
-var errTorn = errors.New("record is not whole")
+// errTorn is returned for a record that is incomplete or fails its checksum.
+var errTorn = errors.New("record is incomplete or corrupt")
 
-// appendRecord encodes a block with what became of its transactions.
+// appendRecord appends the record for a block and its encoded receipts to b.
 func appendRecord(b []byte, height, synced uint64, block *ledgerv1.CertifiedBlock, receipts [][]byte) ([]byte, error) {
 	encoded, err := proto.Marshal(block)
 	if err != nil {
@@ -54,7 +57,7 @@ func appendRecord(b []byte, height, synced uint64, block *ledgerv1.CertifiedBloc
 	return b, nil
 }
 
-// closeRecord writes the head of a record whose body is there.
+// writeRecordHeader fills in the header of r, whose body is already in place.
 func writeRecordHeader(r []byte, height, synced uint64) {
 	binary.BigEndian.PutUint32(r, uint32(len(r)-recordHeaderSize))
 	binary.BigEndian.PutUint64(r[8:], height)
@@ -66,14 +69,14 @@ func appendLengthPrefixed(b, p []byte) []byte {
 	return append(binary.AppendUvarint(b, uint64(len(p))), p...)
 }
 
-// record is a whole record. Its body is a part of what it was cut from.
+// record is an intact record. Its body aliases the buffer that it was read from.
 type record struct {
 	height, synced uint64
-	size           int // with its head
+	size           int // in bytes, including the header
 	body           []byte
 }
 
-// cutRecord reads the record at the front. errTorn: there is no whole one.
+// cutRecord returns the record at the front of b, or errTorn if there is no intact one.
 func cutRecord(b []byte) (record, error) {
 	if len(b) < recordHeaderSize {
 		return record{}, errTorn
@@ -91,7 +94,7 @@ func cutRecord(b []byte) (record, error) {
 	}, nil
 }
 
-// decode reads the block and its receipts.
+// decode decodes the block and its receipts.
 func (r record) decode() (*ledgerv1.CertifiedBlock, []*ledgerv1.Receipt, error) {
 	encoded, rest, ok := cutLengthPrefixed(r.body)
 	block := new(ledgerv1.CertifiedBlock)

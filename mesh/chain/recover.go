@@ -10,7 +10,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// open makes the state: of genesis or of the newest good snapshot, and of all blocks after it.
+// open rebuilds the state from the newest usable snapshot, or from genesis, and the blocks after
+// it.
 func (c *Chain) open() error {
 	genesis, err := c.readGenesis()
 	if err != nil {
@@ -36,10 +37,10 @@ func (c *Chain) open() error {
 		return err
 	}
 	if !c.changes.reachVersion(v.state.Validators().GetVersion(), v.state.Height()) {
-		if c.segments.low() == 1 { // the blocks tell
+		if c.segments.low() == 1 { // All blocks are retained, so replaying them restores the changes.
 			v = view{state: state, block: c.genesisBlock}
 		} else {
-			c.cfg.Log.Warn("changes of validators are not known from the beginning", "height", v.state.Height())
+			c.cfg.Log.Warn("the history of validator set changes is incomplete", "height", v.state.Height())
 		}
 	}
 	if err := c.replay(v); err != nil {
@@ -51,7 +52,8 @@ func (c *Chain) open() error {
 	return c.changes.truncateFrom(c.Height() + 1)
 }
 
-// trusting refuses a folder that holds another block than the trusted one at its height.
+// checkTrustedBlock returns ErrFork if the stored block at the trusted height is not the trusted
+// one.
 func (c *Chain) checkTrustedBlock() error {
 	t := c.cfg.Trusted
 	if t.Height == 0 || t.Height > c.Height() {
@@ -59,7 +61,7 @@ func (c *Chain) checkTrustedBlock() error {
 	}
 	stored, err := c.At(t.Height)
 	if err != nil {
-		return nil // pruned: nothing can be said
+		return nil // The block was pruned and cannot be compared.
 	}
 	if _, err := t.matches(t.Height, stored.Hash); err != nil {
 		return fmt.Errorf("%w: %w", ErrFork, err)
@@ -71,19 +73,20 @@ func (c *Chain) openChanges() (err error) {
 	var lost int64
 	c.changes, lost, err = openChanges(filepath.Join(c.cfg.Dir, "validators"), c.genesis)
 	if lost > 0 {
-		c.cfg.Log.Warn("changes of validators cannot be read to the end", "bytes", lost)
+		c.cfg.Log.Warn("truncated an unreadable tail of the validators file", "bytes", lost)
 	}
 	return err
 }
 
-// base returns the last view that is on disk as a whole, from which the blocks on disk lead on.
+// loadBase returns the view from which to replay the stored blocks: the newest usable snapshot, or
+// genesis. It removes the damaged snapshots that it encounters.
 func (c *Chain) loadBase(genesis view) (view, error) {
 	heights := c.snapshots.list()
 	var bad error
 	for i := len(heights) - 1; i >= 0; i-- {
 		h := heights[i]
 		if h+1 < c.segments.low() {
-			break // there would be a gap
+			break // The blocks that follow this snapshot have been pruned.
 		}
 		state, block, err := c.snapshots.load(c.id, h)
 		if err != nil && !unusable(err) {
@@ -91,33 +94,34 @@ func (c *Chain) loadBase(genesis view) (view, error) {
 		}
 		if err != nil {
 			bad = errors.Join(bad, err)
-			c.cfg.Log.Warn("snapshot cannot be read", "height", h, "error", err)
+			c.cfg.Log.Warn("removing an unreadable snapshot", "height", h, "error", err)
 			if err := c.snapshots.remove(h); err != nil {
 				return view{}, err
 			}
 			continue
 		}
-		if h+1 > c.segments.next { // the blocks before it do not reach it
+		if h+1 > c.segments.next { // The stored blocks end before the snapshot.
 			return view{state: state, block: block}, c.segments.restart(h + 1)
 		}
 		return view{state: state, block: block}, nil
 	}
 	switch low := c.segments.low(); {
-	case low == 0: // no block was ever written
+	case low == 0: // No block has been written.
 		return genesis, c.segments.restart(1)
 	case low > 1:
-		return view{}, errors.Join(fmt.Errorf("%w: blocks begin at %d, and no snapshot leads to them", ErrDamaged, low), bad)
+		return view{}, errors.Join(fmt.Errorf("%w: the stored blocks start at %d, and there is no usable snapshot to replay them from", ErrDamaged, low), bad)
 	}
 	return genesis, nil
 }
 
-// unusable reports whether an error is the snapshot's own, rather than the disk's.
+// unusable reports whether err means that the snapshot is damaged, as opposed to an I/O error.
 func unusable(err error) bool {
 	return errors.Is(err, ErrDamaged) || errors.Is(err, ErrNotFound) || errors.Is(err, ledger.ErrSnapshot)
 }
 
-// remember notes where the transactions of the last blocks up to a height are, as far as those blocks can be read: the
-// state does not depend on them. It returns the receipts of the last one, unless that came with a snapshot.
+// indexOldBlocks indexes the transactions of up to 1,000 blocks that end at height last. It skips
+// unreadable blocks, because the state does not depend on them. It returns the receipts of block
+// last, or nil if that block was installed with a snapshot.
 func (c *Chain) indexOldBlocks(last uint64) (receipts []*ledgerv1.Receipt) {
 	const blocks = 1000
 	first := max(c.segments.low(), 1)
@@ -131,7 +135,7 @@ func (c *Chain) indexOldBlocks(last uint64) (receipts []*ledgerv1.Receipt) {
 			_, old, err = r.decode()
 		}
 		if err != nil {
-			c.cfg.Log.Warn("block before the snapshot cannot be read", "height", h, "error", err)
+			c.cfg.Log.Warn("cannot read a block from before the snapshot", "height", h, "error", err)
 			continue
 		}
 		c.recent.addOld(h, old)
@@ -142,7 +146,7 @@ func (c *Chain) indexOldBlocks(last uint64) (receipts []*ledgerv1.Receipt) {
 	return receipts
 }
 
-// replay executes the blocks on disk that follow a view.
+// replay executes the stored blocks after v and makes the result the current view.
 func (c *Chain) replay(v view) error {
 	v.receipts = c.indexOldBlocks(v.state.Height())
 	const batch = 64

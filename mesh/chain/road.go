@@ -13,24 +13,26 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Trusted names a block by the word of somebody whom the operator trusts: another one of its height is never taken. Until
-// the chain has it, snapshots are taken only of it, or of validators that the chain knows; without it, also of those whom a
-// Road leads to.
+// Trusted identifies a block that the operator has obtained from a trusted source. A different
+// block at that height is never accepted. Until the chain reaches that height, a snapshot is
+// accepted only if it is of this block or is signed by the chain's current validators. Otherwise a
+// snapshot may also be signed by a later set that a Road proves.
 type Trusted struct {
 	Height uint64
-	Hash   []byte // of the header
+	Hash   []byte // hash of the block's header
 }
 
-// Limits of a Road. Who is further behind needs a trusted block.
+// Limits on a Road. A node that is further behind needs a trusted block.
 const (
 	maxPathChanges = 1 << 16
 	maxPathBytes   = 32 << 20
 )
 
-// Road leads from the validators of a chain to later ones, by the proof of every change between them (Changes of another
-// chain). Each is certified by a quorum of those before it, so a Road is as good as their word: whoever got hold of the
-// keys of a quorum that has long left can lead elsewhere, and only a trusted block stands against that. It is used by one
-// goroutine at a time, and worth nothing once the chain has gone on.
+// Road is a verified path of validator set changes from the chain's current set to a later one. It
+// is built from the proofs that a peer's [Chain.Changes] returns. Each change is certified by a
+// quorum of the preceding set, so an attacker who obtains the keys of a former quorum can forge a
+// path (a long-range attack); only a Trusted block protects against that. A Road is not safe for
+// concurrent use, and becomes stale when the chain advances past its first change.
 type Road struct {
 	chain   *Chain
 	client  light.Client
@@ -38,20 +40,20 @@ type Road struct {
 	size    int
 }
 
-// Road begins where the chain is.
+// Road returns an empty path that starts at the chain's current validator set.
 func (c *Chain) Road() *Road {
 	s := c.State()
 	return &Road{chain: c, client: light.Client{Chain: c.id, Validators: s.Validators(), Height: s.Height()}}
 }
 
-// Version is that of the validators to whom it leads.
+// Version returns the version of the validator set at the end of the path.
 func (r *Road) Version() uint64 { return r.client.Validators.GetVersion() }
 
-// Add goes on by a change. An error that wraps ErrRefused is the fault of the change: it is not the next one, or was not
-// agreed on. ErrTrust: the way is too long.
+// Add extends the path by one change. The error wraps ErrRefused if the change is not the next one
+// or is not certified, and ErrTrust if the path would be too long.
 func (r *Road) Add(p *ledgerv1.ValidatorsProof) error {
 	if r.size += proto.Size(p); r.size > maxPathBytes || len(r.changes) == maxPathChanges {
-		return fmt.Errorf("%w: more changes of validators than are followed", ErrTrust)
+		return fmt.Errorf("%w: too many validator set changes to follow", ErrTrust)
 	}
 	next := r.client
 	if err := next.Follow(p); err != nil {
@@ -69,10 +71,11 @@ func (r *Road) Add(p *ledgerv1.ValidatorsProof) error {
 	return nil
 }
 
-// Trusts is Chain.Trusts with the validators to whom the road leads.
+// Trusts is like [Chain.Trusts] but uses the validator set at the end of the path.
 func (r *Road) Trusts(b *ledgerv1.CertifiedBlock) error { return r.chain.trusts(b, r) }
 
-// stale reports whether the chain has gone on since the first change was added.
+// stale reports whether the chain has advanced so that the path's first change no longer follows
+// it.
 func (r *Road) stale() bool {
 	if len(r.changes) == 0 {
 		return false
@@ -81,10 +84,11 @@ func (r *Road) stale() bool {
 	return first.from != s.Validators().GetVersion() || first.height <= s.Height()
 }
 
-// ends reports whether a certified block is of the validators at the end of the road.
+// checkCertified returns an error unless b comes after the last change and is certified by the set
+// at the end of the path.
 func (r *Road) checkCertified(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock) error {
 	if n := len(r.changes); n > 0 && h.Height <= r.changes[n-1].height {
-		return fmt.Errorf("%w: block %d is of validators of %d", ErrRefused, h.Height, r.changes[n-1].height)
+		return fmt.Errorf("%w: block %d is not after the last validator set change, at height %d", ErrRefused, h.Height, r.changes[n-1].height)
 	}
 	if err := light.VerifyCertificate(b.Block.Header, r.client.Validators, b.Certificate); err != nil {
 		return fmt.Errorf("%w: %w", ErrRefused, err)
@@ -92,13 +96,14 @@ func (r *Road) checkCertified(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock) er
 	return nil
 }
 
-// Trusts refuses a certified block behind the chain from which it must not go on: one that no validators which are known
-// here have signed, and that is not the trusted one. An error that wraps ErrTrust says nothing about who sent it.
+// Trusts returns nil if the chain may skip ahead to block b, because b is the trusted block or is
+// certified by the current validators. An error that wraps ErrTrust does not imply that the sender
+// is faulty.
 func (c *Chain) Trusts(b *ledgerv1.CertifiedBlock) error { return c.trusts(b, c.Road()) }
 
 func (c *Chain) trusts(b *ledgerv1.CertifiedBlock, path *Road) error {
 	if len(path.changes) == 0 {
-		path = c.Road() // the chain may have gone on
+		path = c.Road() // The chain may have advanced since the path was created.
 	}
 	header := b.GetBlock().GetHeader()
 	h, err := light.ParseHeader(c.id, header)
@@ -114,28 +119,30 @@ func (c *Chain) trusts(b *ledgerv1.CertifiedBlock, path *Road) error {
 	}
 	switch {
 	case path.stale():
-		return fmt.Errorf("%w: the chain has gone on since the way to it was asked for", ErrTrust)
+		return fmt.Errorf("%w: the chain has advanced since the validator set changes were fetched", ErrTrust)
 	case h.ValidatorsVersion != path.Version():
-		return fmt.Errorf("%w: block %d is of validators of version %d", ErrTrust, h.Height, h.ValidatorsVersion)
+		return fmt.Errorf("%w: block %d is signed by validator set version %d", ErrTrust, h.Height, h.ValidatorsVersion)
 	case len(path.changes) > 0 && c.cfg.Trusted.Height > c.Height():
-		return fmt.Errorf("%w: block %d is not the trusted one, of %d", ErrTrust, h.Height, c.cfg.Trusted.Height)
+		return fmt.Errorf("%w: block %d is not the trusted block at height %d", ErrTrust, h.Height, c.cfg.Trusted.Height)
 	}
 	return path.checkCertified(h, b)
 }
 
-// vouches reports whether a block is the trusted one, and refuses another one of its height.
+// matches reports whether a block is the trusted one. It returns an error for a different block at
+// the trusted height.
 func (t Trusted) matches(height uint64, hash ledger.Hash) (bool, error) {
 	if t.Height == 0 || t.Height != height {
 		return false, nil
 	}
 	if !bytes.Equal(t.Hash, hash[:]) {
-		return false, fmt.Errorf("%w: block %d is %x, and %x is trusted", ErrRefused, height, hash, t.Hash)
+		return false, fmt.Errorf("%w: block %d has hash %x, but the trusted hash is %x", ErrRefused, height, hash, t.Hash)
 	}
 	return true, nil
 }
 
-// leads reports whether the road leads to the validators of a snapshot, as far as can be told: they have signed its block,
-// and are those in its state when its block did not change them.
+// matchesSnapshot reports whether the path ends at the snapshot's validator set. That set must have
+// signed the snapshot's block and, unless the block changed it, must equal the set in the
+// snapshot's state.
 func (r *Road) matchesSnapshot(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) bool {
 	if r.stale() || r.Version() != h.ValidatorsVersion || r.checkCertified(h, b) != nil {
 		return false
@@ -144,17 +151,17 @@ func (r *Road) matchesSnapshot(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, s
 	return stored.GetVersion() != r.Version() || proto.Equal(stored, r.client.Validators)
 }
 
-// keepRoad puts on disk how the validators became those of a snapshot. When that is not known there is a gap, and Changes
-// says so; but only the trusted snapshot may be of validators to whom no road leads.
+// storePath writes the validator set changes that lead to a snapshot. Only the trusted snapshot may
+// lack a matching path; that leaves a gap, which Changes reports as ErrPruned.
 func (c *Chain) storePath(path *Road, h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) error {
 	if len(path.changes) == 0 {
 		path = c.Road()
 	}
 	if !path.matchesSnapshot(h, b, state) {
 		if c.cfg.Trusted.Height != h.Height {
-			return fmt.Errorf("%w: snapshot of %d is of other validators than those who have signed it", ErrRefused, h.Height)
+			return fmt.Errorf("%w: the validator set in the snapshot at height %d differs from the one that signed it", ErrRefused, h.Height)
 		}
-		c.cfg.Log.Warn("changes of validators before the snapshot are not known", "height", h.Height)
+		c.cfg.Log.Warn("validator set changes before the snapshot are unknown", "height", h.Height)
 		return nil
 	}
 	all := slices.Clone(path.changes)

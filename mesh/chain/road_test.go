@@ -11,7 +11,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// accepted is a chain that has all blocks, with a snapshot of the last one.
+// chainWithSnapshot returns a chain with all of m's blocks, and the manifest and chunks of its
+// snapshot at the last one.
 func chainWithSnapshot(t testing.TB, m *chaintest.Maker) (*Chain, *ledgerv1.SnapshotManifest, func(uint32) ([]byte, error)) {
 	t.Helper()
 	height := m.State.Height()
@@ -27,7 +28,7 @@ func chainWithSnapshot(t testing.TB, m *chaintest.Maker) (*Chain, *ledgerv1.Snap
 	return c, manifest, func(n uint32) ([]byte, error) { return c.Chunk(height, n) }
 }
 
-// road leads as far as a chain proves, or to a version.
+// buildPath extends from's validator path with by's changes, stopping at version.
 func buildPath(t testing.TB, from, by *Chain, version uint64) *Road {
 	t.Helper()
 	r := from.Road()
@@ -46,8 +47,9 @@ func buildPath(t testing.TB, from, by *Chain, version uint64) *Road {
 	return r
 }
 
-// TestRoad installs a snapshot of validators whom nobody of genesis is among, and hands on what led there, also after a
-// restart and to a third chain. The snapshot's own block changes the validators, or does not.
+// TestInstallAcrossValidatorChanges installs a snapshot after many validator set changes, and
+// checks that the chain can prove those changes after a restart and to a third chain. In one
+// variant the snapshot's own block changes the set.
 func TestInstallAcrossValidatorChanges(t *testing.T) {
 	for name, last := range map[string]func(m *chaintest.Maker){
 		"change in the last block": func(m *chaintest.Maker) { m.Expel(m.Validators[1]) },
@@ -68,14 +70,14 @@ func TestInstallAcrossValidatorChanges(t *testing.T) {
 				t.Fatal(err)
 			}
 			if err := c.Install(manifest, nil, chunk); !errors.Is(err, ErrTrust) {
-				t.Fatalf("without a road: %v", err)
+				t.Fatalf("without a path: %v", err)
 			}
 			r := buildPath(t, c, by, 8)
 			if _, err := c.Accept(t.Context(), m.Blocks[3:4]); err != nil {
 				t.Fatal(err)
 			}
 			if err := c.Install(manifest, r, chunk); !errors.Is(err, ErrTrust) {
-				t.Fatalf("a road that is no longer good: %v", err)
+				t.Fatalf("with a stale path: %v", err)
 			}
 			if err := c.Install(manifest, buildPath(t, c, by, 8), chunk); err != nil {
 				t.Fatal(err)
@@ -98,7 +100,8 @@ func TestInstallAcrossValidatorChanges(t *testing.T) {
 	}
 }
 
-// TestRoadRefuses spoils proofs. The road stays where it was, and a good change still leads on.
+// TestRoadRejectsInvalidProofs checks that an invalid proof leaves the path unchanged and that
+// valid ones still extend it.
 func TestRoadRejectsInvalidProofs(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
@@ -139,7 +142,7 @@ func TestRoadRejectsInvalidProofs(t *testing.T) {
 	}
 }
 
-// TestRoadIsBounded follows changes that never end.
+// TestRoadIsBounded checks the limits on the length and size of a path.
 func TestRoadIsBounded(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
@@ -163,8 +166,9 @@ func TestRoadIsBounded(t *testing.T) {
 	}
 }
 
-// TestOldKeys has those who left sign another history from genesis on. Without a trusted block it cannot be told from the
-// right one; with one, neither its snapshots nor its blocks are taken, and the right ones are.
+// TestLongRangeAttack has former validators sign an alternative history from genesis. Without a
+// trusted block it is indistinguishable from the real one. With one, its snapshots and blocks are
+// rejected and the real ones are accepted.
 func TestLongRangeAttack(t *testing.T) {
 	right := chaintest.New(t, 4, 2)
 	right.Grow(1, 1)
@@ -179,17 +183,17 @@ func TestLongRangeAttack(t *testing.T) {
 	dir := t.TempDir()
 	misled := open(t, Config{Dir: dir, Genesis: right.Genesis})
 	if err := misled.Install(bad, buildPath(t, misled, byWrong, 2), badChunk); err != nil {
-		t.Fatalf("what cannot be told apart: %v", err)
+		t.Fatalf("the forged history without a trusted block: %v", err)
 	}
 	if err := misled.Install(good, buildPath(t, misled, byRight, 2), goodChunk); err == nil {
-		t.Fatal("a chain goes from one history to another")
+		t.Fatal("the chain switched from one history to another")
 	}
 	head := right.State.Head()
 	trusted := Trusted{Height: right.State.Height(), Hash: head[:]}
 	mustClose(t, misled)
 	if c, err := Open(Config{Dir: dir, Trusted: Trusted{Height: bad.Block.Certificate.Height, Hash: head[:]}}); !errors.Is(err, ErrFork) {
 		mustClose(t, c)
-		t.Fatalf("a folder that has another block than the trusted one: %v", err)
+		t.Fatalf("a directory that conflicts with the trusted block: %v", err)
 	}
 	c := open(t, Config{Dir: t.TempDir(), Genesis: right.Genesis, Trusted: trusted})
 	if err := c.Install(bad, buildPath(t, c, byWrong, 2), badChunk); !errors.Is(err, ErrTrust) {
@@ -199,13 +203,13 @@ func TestLongRangeAttack(t *testing.T) {
 		t.Fatalf("the wrong history, by blocks: %d %v", n, err)
 	}
 	c = open(t, Config{Dir: t.TempDir(), Genesis: right.Genesis, Trusted: trusted})
-	// A road of the wrong history does not come with the right snapshot.
+	// A path from the forged history is not stored with the real snapshot.
 	if err := c.Install(good, buildPath(t, c, byWrong, 2), goodChunk); err != nil {
 		t.Fatal(err)
 	}
 	checkState(t, c, right)
 	if _, _, err := c.Changes(1, 0); !errors.Is(err, ErrPruned) {
-		t.Fatalf("a history that is not this chain's: %v", err)
+		t.Fatalf("changes from the forged history: %v, want ErrPruned", err)
 	}
 	right.Swap(chaintest.Key(7))
 	if _, err := c.Accept(t.Context(), right.Blocks); err != nil {
@@ -219,6 +223,6 @@ func TestLongRangeAttack(t *testing.T) {
 		t.Fatal(err)
 	}
 	if changes, _, err := c.Changes(1, 0); err != nil || len(changes) != 1 {
-		t.Fatalf("the road with the trusted snapshot: %v %v", changes, err)
+		t.Fatalf("the path stored with the trusted snapshot: %v %v", changes, err)
 	}
 }

@@ -17,41 +17,42 @@ import (
 )
 
 const (
-	segmentMagic      = "shardy blocks 1\n" // then the hash of the genesis
+	segmentMagic      = "shardy blocks 1\n" // followed by the genesis hash
 	segmentHeaderSize = len(segmentMagic) + 32
 	segmentSuffix     = ".blocks"
 	indexSuffix       = ".index"
 	maxSegment        = 1 << 30
-	maxOpenSegments   = 8 // full segments that are kept open to be read
+	maxOpenSegments   = 8 // full segments kept open for reading
 )
 
-// segments are the blocks on disk: a row of files without a gap, of which only the last one grows. One goroutine writes;
-// any may read.
+// segments stores blocks in a sequence of files without gaps, of which only the last one grows. It
+// has one writer and any number of readers.
 type segments struct {
 	dir     string
 	genesis ledgerHash
-	limit   int64 // size from which a segment is full
+	limit   int64 // size in bytes at which a segment is full
 
-	mu    sync.Mutex // guards all below; held while the disk is read, but not while it is written to
-	first []uint64   // first height of each segment, ascending; empty: no block yet
+	mu    sync.Mutex // guards the fields below; held during disk reads but not writes
+	first []uint64   // first height of each segment, ascending; empty if there is no block
 	next  uint64     // height of the next block
-	last  *segment   // the one that grows; nil when first is empty
-	size  int64      // of last
-	open  []*segment // full ones, the last used first
+	last  *segment   // the segment being appended to; nil if first is empty
+	size  int64      // size of last, in bytes
+	open  []*segment // open full segments, most recently used first
 }
 
-// segment is an open file of records.
+// segment is an open segment file.
 type segment struct {
 	first   uint64
 	file    *os.File
-	offsets []uint32 // where the records begin
+	offsets []uint32 // file offset of each record
 }
 
 func (s *segments) path(first uint64, suffix string) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%020d%s", first, suffix))
 }
 
-// openSegmentsIn opens a folder of blocks. Damage at the end is cut off when it cannot have been acknowledged.
+// openSegmentsIn opens a directory of segments. It truncates a damaged tail, unless later records
+// prove that it was acknowledged.
 func openSegmentsIn(dir string, genesis ledgerHash, limit int64) (*segments, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -68,7 +69,8 @@ func openSegmentsIn(dir string, genesis ledgerHash, limit int64) (*segments, err
 	return s, s.openLast()
 }
 
-// listHeights returns the heights that name what a folder holds, ascending.
+// listHeights returns, in ascending order, the heights in the names of the directory's entries that
+// have the given suffix.
 func listHeights(dir, suffix string) ([]uint64, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -85,7 +87,7 @@ func listHeights(dir, suffix string) ([]uint64, error) {
 	return heights, nil
 }
 
-// openLast reads the last segment from its beginning to where it ends or is torn.
+// openLast indexes the last segment and truncates its torn tail, if any.
 func (s *segments) openLast() error {
 	first := s.first[len(s.first)-1]
 	data, f, err := s.load(first)
@@ -104,7 +106,7 @@ func (s *segments) openLast() error {
 	return nil
 }
 
-// load reads a whole segment and leaves it open to be written.
+// load reads a whole segment and also returns its file, open for writing.
 func (s *segments) load(first uint64) ([]byte, *os.File, error) {
 	f, err := os.OpenFile(s.path(first, segmentSuffix), os.O_RDWR, 0)
 	if err != nil {
@@ -131,15 +133,16 @@ func (s *segments) readAll(f *os.File, first uint64) ([]byte, error) {
 	}
 	switch {
 	case len(data) < segmentHeaderSize || string(data[:len(segmentMagic)]) != segmentMagic:
-		return nil, fmt.Errorf("%w: segment %d does not begin as one", ErrDamaged, first)
+		return nil, fmt.Errorf("%w: segment %d has an invalid header", ErrDamaged, first)
 	case ledgerHash(data[len(segmentMagic):segmentHeaderSize]) != s.genesis:
-		return nil, fmt.Errorf("%w: segment %d is of another chain", ErrGenesis, first)
+		return nil, fmt.Errorf("%w: segment %d belongs to another chain", ErrGenesis, first)
 	}
 	return data, nil
 }
 
-// scan visits the whole records of a segment and returns where they end and which height is missing next. What follows is
-// a torn tail, unless it holds a record that was written after that height had been synced.
+// scan visits the intact records of a segment and returns the offset at which they end and the next
+// height. Any remaining data is a torn tail, unless it contains a record written after that height
+// was synced, in which case scan returns ErrDamaged.
 func scan(data []byte, first uint64, visit func(at int, r record)) (end int, next uint64, err error) {
 	end, next = segmentHeaderSize, first
 	for end < len(data) {
@@ -148,7 +151,7 @@ func scan(data []byte, first uint64, visit func(at int, r record)) (end int, nex
 			break
 		}
 		if r.height != next {
-			return 0, 0, fmt.Errorf("%w: block %d where %d belongs", ErrDamaged, r.height, next)
+			return 0, 0, fmt.Errorf("%w: found block %d, want %d", ErrDamaged, r.height, next)
 		}
 		visit(end, r)
 		end += r.size
@@ -173,7 +176,7 @@ func cutTail(f *os.File, end int) error {
 	return f.Sync()
 }
 
-// low is the first height that is kept; next when there is none.
+// low returns the oldest retained height, or s.next if there is no block.
 func (s *segments) low() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -183,8 +186,8 @@ func (s *segments) low() uint64 {
 	return s.first[0]
 }
 
-// append writes records of consecutive blocks, of which the first has the next height, and syncs them. After an error
-// nothing may be appended until the folder is opened anew: what is on disk is not known.
+// append writes and syncs the records of consecutive blocks, starting at s.next. After an error the
+// contents of the disk are unknown, so nothing may be appended until the chain is reopened.
 func (s *segments) append(records [][]byte) error {
 	if s.last == nil || s.size >= s.limit {
 		if err := s.startSegment(); err != nil {
@@ -213,7 +216,7 @@ func (s *segments) append(records [][]byte) error {
 	return nil
 }
 
-// begin makes a new segment for the next block. Full ones get an index.
+// startSegment writes the index of the full segment and creates a new segment for the next block.
 func (s *segments) startSegment() error {
 	if s.last != nil {
 		if err := durable.Replace(s.path(s.last.first, indexSuffix), encodeIndex(s.last.offsets)); err != nil {
@@ -238,16 +241,17 @@ func (s *segments) startSegment() error {
 	return nil
 }
 
-// keepOpen puts a segment in front of those that are open, and closes the last one when there are too many.
+// keepOpen adds a segment to the front of s.open and closes the least recently used one if there
+// are too many. s.mu must be held.
 func (s *segments) keepOpen(seg *segment) {
 	s.open = slices.Insert(s.open, 0, seg)
 	if n := len(s.open); n > maxOpenSegments {
-		_ = s.open[n-1].file.Close() // nothing was written to it through this file since it was synced
+		_ = s.open[n-1].file.Close() // The file has no unsynced writes.
 		s.open = s.open[:n-1]
 	}
 }
 
-// read returns the record of a block.
+// read returns the record of the block at height.
 func (s *segments) read(height uint64) (record, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -283,12 +287,12 @@ func (seg *segment) read(at int64, height uint64) (record, error) {
 	}
 	r, err := cutRecord(b)
 	if err != nil || r.height != height {
-		return record{}, fmt.Errorf("%w: block %d is not where it belongs", ErrDamaged, height)
+		return record{}, fmt.Errorf("%w: the record of block %d is corrupt or misplaced", ErrDamaged, height)
 	}
 	return r, nil
 }
 
-// find returns the open segment that holds a height.
+// find returns the segment that contains height, opening it if necessary. s.mu must be held.
 func (s *segments) find(height uint64) (*segment, error) {
 	if height >= s.last.first {
 		return s.last, nil
@@ -311,7 +315,8 @@ func (s *segments) find(height uint64) (*segment, error) {
 	return seg, nil
 }
 
-// openFull opens a segment of count blocks, by its index or, without a good one, by reading it all.
+// openFull opens a full segment of count blocks. If its index is missing or invalid, it scans the
+// segment and rewrites the index.
 func (s *segments) openFull(first, count uint64) (*segment, error) {
 	index, err := os.ReadFile(s.path(first, indexSuffix))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -333,7 +338,7 @@ func (s *segments) openFull(first, count uint64) (*segment, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	// Without an index it is only slower, so an error does not matter.
+	// A missing index only slows down the next open, so ignore the error.
 	_ = durable.Replace(s.path(first, indexSuffix), encodeIndex(seg.offsets))
 	return seg, nil
 }
@@ -357,7 +362,7 @@ func decodeIndex(b []byte) (offsets []uint32, ok bool) {
 	return offsets, true
 }
 
-// prune removes full segments whose blocks all lie below a height, the oldest first.
+// prune removes, oldest first, the full segments that contain only blocks below the given height.
 func (s *segments) prune(below uint64) error {
 	for {
 		s.mu.Lock()
@@ -375,11 +380,11 @@ func (s *segments) prune(below uint64) error {
 	}
 }
 
-// forget closes a segment that is no longer to be read.
+// closeSegment closes a full segment if it is open. s.mu must be held.
 func (s *segments) closeSegment(first uint64) {
 	s.open = slices.DeleteFunc(s.open, func(seg *segment) bool {
 		if seg.first == first {
-			_ = seg.file.Close() // it was only read
+			_ = seg.file.Close() // The file has no unsynced writes.
 		}
 		return seg.first == first
 	})
@@ -395,7 +400,8 @@ func (s *segments) remove(first uint64) error {
 	return durable.SyncDir(s.dir)
 }
 
-// restart removes all blocks: the next one follows a snapshot that they do not reach.
+// restart removes all blocks and continues at height next, which follows a snapshot that is ahead
+// of them.
 func (s *segments) restart(next uint64) error {
 	s.mu.Lock()
 	first, last := s.first, s.last

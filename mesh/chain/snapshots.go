@@ -17,26 +17,27 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Limits of snapshots.
+// Size limits for snapshots.
 const (
 	MaxChunks = 65_536
-	// MaxManifestBytes bounds an encoded SnapshotManifest: its block, and the hashes of its chunks.
+	// MaxManifestBytes is the maximum size of an encoded SnapshotManifest, which holds a block and
+	// the chunks' hashes.
 	MaxManifestBytes = MaxBlockBytes + MaxChunks*(sha256.Size+2) + 64
 )
 
-const manifestName = "manifest" // encoded, then its SHA-256
+const manifestName = "manifest" // file with the encoded manifest followed by its SHA-256
 
-// stable encodes what is hashed. The messages hold neither maps nor floats.
+// deterministic encodes messages that are hashed. They contain neither maps nor floats.
 var deterministic = proto.MarshalOptions{Deterministic: true}
 
-// snapshots are the states on disk: one folder each, which is there whole or not at all.
+// snapshots stores state snapshots, each in a directory that is created and removed atomically.
 type snapshots struct {
 	dir string
 
 	mu           sync.RWMutex
 	heights      []uint64                   // ascending
-	cached       *ledgerv1.SnapshotManifest // of the chunk that was last read
-	cachedHeight uint64                     // its height
+	cached       *ledgerv1.SnapshotManifest // manifest of the snapshot from which a chunk was last read
+	cachedHeight uint64                     // height of that snapshot
 }
 
 func openSnapshots(dir string) (*snapshots, error) {
@@ -56,7 +57,7 @@ func (s *snapshots) path(height uint64) string {
 
 func chunkName(n uint32) string { return fmt.Sprintf("chunk-%05d", n) }
 
-// list returns the heights of the states on disk, ascending.
+// list returns the heights of the stored snapshots in ascending order.
 func (s *snapshots) list() []uint64 {
 	s.mu.RLock()
 	defer s.mu.RUnlock()
@@ -72,7 +73,7 @@ func (s *snapshots) newest() uint64 {
 	return s.heights[len(s.heights)-1]
 }
 
-// write makes a snapshot of the state after a block. It stops when stop is closed.
+// write stores a snapshot of the state after block. It returns ErrClosed if stop is closed first.
 func (s *snapshots) write(state ledger.State, block *ledgerv1.CertifiedBlock, stop <-chan struct{}) error {
 	temp := s.path(state.Height()) + durable.Ending
 	if err := errors.Join(os.RemoveAll(temp), os.Mkdir(temp, 0o700)); err != nil {
@@ -104,7 +105,8 @@ func (s *snapshots) write(state ledger.State, block *ledgerv1.CertifiedBlock, st
 	return s.finish(temp, state.Height(), encoded)
 }
 
-// finish gives a folder that holds all chunks of a snapshot its manifest and its name.
+// finish adds the manifest to a temporary directory that holds all chunks, and renames the
+// directory into place.
 func (s *snapshots) finish(temp string, height uint64, manifest []byte) error {
 	sum := sha256.Sum256(manifest)
 	if err := writeFile(filepath.Join(temp, manifestName), manifest, sum[:]); err != nil {
@@ -130,7 +132,7 @@ func (s *snapshots) finish(temp string, height uint64, manifest []byte) error {
 	return nil
 }
 
-// manifest reads what a snapshot consists of.
+// manifest reads and verifies a snapshot's manifest.
 func (s *snapshots) manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	b, err := s.file(height, manifestName, MaxManifestBytes+sha256.Size)
 	if err != nil {
@@ -147,8 +149,8 @@ func (s *snapshots) manifest(height uint64) (*ledgerv1.SnapshotManifest, error) 
 	return m, nil
 }
 
-// chunk reads an encoded chunk and holds it against the manifest: what has rotted here must not be given to others, who
-// would take it for a lie.
+// chunk reads an encoded chunk and checks it against the manifest. A chunk that was corrupted on
+// disk must not be served, because peers would consider this node faulty.
 func (s *snapshots) chunk(height uint64, n uint32) ([]byte, error) {
 	m, err := s.cachedManifest(height)
 	if err != nil {
@@ -167,7 +169,7 @@ func (s *snapshots) chunk(height uint64, n uint32) ([]byte, error) {
 	return b, nil
 }
 
-// manifestAsked is manifest, remembered for the next chunk.
+// cachedManifest is like manifest but caches the result for the next chunk.
 func (s *snapshots) cachedManifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	s.mu.RLock()
 	m, at := s.cached, s.cachedHeight
@@ -200,7 +202,7 @@ func (s *snapshots) file(height uint64, name string, limit int64) ([]byte, error
 	return os.ReadFile(path)
 }
 
-// load makes the state that a snapshot holds.
+// load rebuilds the state from the snapshot at height.
 func (s *snapshots) load(chain string, height uint64) (ledger.State, *ledgerv1.CertifiedBlock, error) {
 	m, err := s.manifest(height)
 	if err != nil {
@@ -208,12 +210,13 @@ func (s *snapshots) load(chain string, height uint64) (ledger.State, *ledgerv1.C
 	}
 	state, err := assemble(chain, m, func(n uint32) ([]byte, error) { return s.chunk(height, n) })
 	if err == nil && state.Height() != height {
-		err = fmt.Errorf("%w: snapshot %d is of height %d", ErrDamaged, height, state.Height())
+		err = fmt.Errorf("%w: snapshot %d contains the state at height %d", ErrDamaged, height, state.Height())
 	}
 	return state, m.Block, err
 }
 
-// assemble makes a state of chunks and holds each against the manifest's hash, and all against the header's root.
+// assemble builds a state from chunks. It checks each chunk against its hash in the manifest, and
+// the result against the header's state root.
 func assemble(chain string, m *ledgerv1.SnapshotManifest, chunk func(n uint32) ([]byte, error)) (ledger.State, error) {
 	if len(m.Chunks) > MaxChunks {
 		return ledger.State{}, fmt.Errorf("%w: %d chunks", ledger.ErrSnapshot, len(m.Chunks))
@@ -237,15 +240,15 @@ func assemble(chain string, m *ledgerv1.SnapshotManifest, chunk func(n uint32) (
 	}
 	state, err := imported.Finish()
 	if err == nil && uint64(state.Len()) != m.Entries {
-		err = fmt.Errorf("%w: %d entries, the manifest says %d", ledger.ErrSnapshot, state.Len(), m.Entries)
+		err = fmt.Errorf("%w: the state has %d entries, but the manifest lists %d", ledger.ErrSnapshot, state.Len(), m.Entries)
 	}
 	return state, err
 }
 
-// ParseChunk reads an encoded chunk that must have this hash.
+// ParseChunk checks that an encoded chunk has the given SHA-256 and decodes it.
 func ParseChunk(b, hash []byte) (*ledgerv1.SnapshotChunk, error) {
 	if sum := sha256.Sum256(b); !bytes.Equal(sum[:], hash) {
-		return nil, fmt.Errorf("%w: a chunk has another hash", ledger.ErrSnapshot)
+		return nil, fmt.Errorf("%w: chunk hash mismatch", ledger.ErrSnapshot)
 	}
 	c := new(ledgerv1.SnapshotChunk)
 	if err := proto.Unmarshal(b, c); err != nil {
@@ -254,7 +257,7 @@ func ParseChunk(b, hash []byte) (*ledgerv1.SnapshotChunk, error) {
 	return c, nil
 }
 
-// prune keeps the newest states.
+// prune removes all but the newest keep snapshots.
 func (s *snapshots) prune(keep int) error {
 	s.mu.Lock()
 	n := max(len(s.heights)-keep, 0)
@@ -269,7 +272,8 @@ func (s *snapshots) prune(keep int) error {
 	return nil
 }
 
-// remove takes a snapshot away. Its name goes first, so that no half of it is ever taken for a whole.
+// remove deletes a snapshot. It renames the directory first, so that a partly deleted snapshot is
+// never mistaken for a complete one.
 func (s *snapshots) remove(height uint64) error {
 	s.mu.Lock()
 	if n, found := slices.BinarySearch(s.heights, height); found {

@@ -30,8 +30,9 @@ func onlySegment(t testing.TB, dir string) string {
 	return names[0]
 }
 
-// TestTornAtAnyByte cuts the last write at every byte, with nothing, zeros or rubbish after it: all that was acknowledged
-// before is there, nothing else is, and the chain goes on.
+// TestTornAtAnyByte truncates the last write at each offset (every byte in a soak run), followed by
+// nothing, zeros or garbage. Open must keep exactly the intact blocks, and the chain must continue
+// from there.
 func TestTornAtAnyByte(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	dir := t.TempDir()
@@ -46,7 +47,7 @@ func TestTornAtAnyByte(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.Grow(2, 1)
-	if _, err := c.Accept(t.Context(), m.Blocks); err != nil { // one write of two blocks
+	if _, err := c.Accept(t.Context(), m.Blocks); err != nil { // This writes two blocks at once.
 		t.Fatal(err)
 	}
 	whole, err := os.ReadFile(path)
@@ -92,7 +93,8 @@ func TestTornAtAnyByte(t *testing.T) {
 	}
 }
 
-// TestDamageIsNotATornTail spoils what later blocks show to have been acknowledged.
+// TestDamageIsNotATornTail corrupts records that later ones prove were acknowledged. Open must fail
+// instead of truncating them.
 func TestDamageIsNotATornTail(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	dir := t.TempDir()
@@ -129,12 +131,12 @@ func TestDamageIsNotATornTail(t *testing.T) {
 			t.Fatalf("byte %d changed: %v", at, err)
 		}
 		if now, err := os.ReadFile(path); err != nil || !bytes.Equal(now, corrupted) {
-			t.Fatal("what is damaged was changed further", err)
+			t.Fatal("Open modified the damaged segment", err)
 		}
 	}
 }
 
-// TestLeftovers opens folders as a crash leaves them between two steps.
+// TestOpenAfterCrash opens directories in the states that a crash between two steps can leave.
 func TestOpenAfterCrash(t *testing.T) {
 	m := chaintest.New(t, 1, 50)
 	dir := t.TempDir()
@@ -156,23 +158,23 @@ func TestOpenAfterCrash(t *testing.T) {
 		leave func(dir string) error
 		low   uint64
 	}{
-		"a segment that was begun": {func(d string) error {
+		"a partly created segment": {func(d string) error {
 			return os.WriteFile(filepath.Join(d, first(11))+durable.Ending, []byte("sh"), 0o600)
 		}, 1},
-		"a snapshot that was begun": {func(d string) error {
+		"a partly written snapshot": {func(d string) error {
 			return os.MkdirAll(filepath.Join(d, "snapshots", pad(12)+durable.Ending, "x"), 0o700)
 		}, 1},
 		"no index": {func(d string) error { return removeAll(filepath.Join(d, "blocks", "*"+indexSuffix)) }, 1},
 		"a torn index": {func(d string) error {
 			return os.WriteFile(filepath.Join(d, "blocks", pad(1)+indexSuffix), []byte{1}, 0o600)
 		}, 1},
-		"pruning that was begun":            {func(d string) error { return os.Remove(filepath.Join(d, first(1))) }, segments[1]},
-		"no snapshot":                       {func(d string) error { return os.RemoveAll(filepath.Join(d, "snapshots")) }, 1},
-		"a snapshot without its manifest":   {func(d string) error { return os.Remove(filepath.Join(d, "snapshots", pad(8), manifestName)) }, 1},
-		"a snapshot that lost a chunk":      {func(d string) error { return os.Remove(filepath.Join(d, "snapshots", pad(8), chunkName(0))) }, 1},
-		"a file that belongs to nobody":     {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", "notes.txt"), nil, 0o600) }, 1},
-		"an empty segment at the end":       {func(d string) error { return emptySegment(d, first(11), m) }, 1},
-		"an index of a segment that is not": {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", pad(99)+indexSuffix), nil, 0o600) }, 1},
+		"interrupted pruning":             {func(d string) error { return os.Remove(filepath.Join(d, first(1))) }, segments[1]},
+		"no snapshot":                     {func(d string) error { return os.RemoveAll(filepath.Join(d, "snapshots")) }, 1},
+		"a snapshot without its manifest": {func(d string) error { return os.Remove(filepath.Join(d, "snapshots", pad(8), manifestName)) }, 1},
+		"a snapshot that lost a chunk":    {func(d string) error { return os.Remove(filepath.Join(d, "snapshots", pad(8), chunkName(0))) }, 1},
+		"an unrelated file":               {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", "notes.txt"), nil, 0o600) }, 1},
+		"an empty segment at the end":     {func(d string) error { return emptySegment(d, first(11), m) }, 1},
+		"an index without its segment":    {func(d string) error { return os.WriteFile(filepath.Join(d, "blocks", pad(99)+indexSuffix), nil, 0o600) }, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			at := copyDir(t, dir)

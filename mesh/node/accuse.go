@@ -15,40 +15,44 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// ErrSelf refuses an accusation of this orchestrator by itself: somebody else has its key.
+// ErrSelf is returned for evidence against this orchestrator's own key. Such evidence means that
+// another process is using the key.
 var ErrSelf = errors.New("node: the evidence is against this orchestrator itself")
 
 const (
-	// accusedBlocks is how long a transaction with evidence is valid. One that got lost is followed by a fresh one.
+	// accusationLifetime is the number of blocks for which a transaction with evidence is valid. If
+	// it expires, a new one is sent.
 	accusationLifetime = 60
-	// maxTurns bounds the wait for others to accuse first, in heartbeats.
+	// maxStaggerHeartbeats limits how long this node waits for others to submit the evidence first.
 	maxStaggerHeartbeats = 8
-	// maxRest is how many blocks pass at most between two transactions for one accusation.
+	// maxRetryBlocks is the longest backoff, in blocks, between two transactions for one
+	// accusation.
 	maxRetryBlocks = 256
 )
 
-// accuser makes transactions of evidence, until the accused is punished or cannot be any more. All who know of it do, one
-// after the other (turn), so that the later ones mostly find nothing left to pay a fee for.
+// accuser submits evidence of equivocation until the accused key is slashed or no longer can be.
+// Every node that has the evidence does so, but after a staggered delay (see staggerDelay), so that
+// usually only the first pays a fee.
 type accuser struct {
 	n       *Node
 	path    string
-	reports chan *ledgerv1.Equivocation // from those who must not wait
-	wake    chan struct{}               // there is a block, or a charge; holds one
+	reports chan *ledgerv1.Equivocation // evidence from callers that must not block
+	wake    chan struct{}               // capacity 1; signals a new block or accusation
 
 	mu          sync.Mutex
-	accusations []*accusation // the list; what is in one belongs to the goroutine of run
+	accusations []*accusation // mu guards the slice; only run modifies its elements
 }
 
-// charge is an accusation that is not decided.
+// accusation is evidence that has not yet led to a final receipt.
 type accusation struct {
 	evidence       *ledgerv1.Equivocation
 	accused        []byte
-	due            time.Time   // not before: others come first
-	next           uint64      // not before this height
-	backoff        uint64      // blocks to wait after the next attempt
-	tx             ledger.Hash // that is on its way; zero: none
-	until          uint64      // its last height
-	warnedLowFunds bool        // it was said that there is no money for the fee
+	due            time.Time   // earliest time to submit, so that other nodes go first
+	next           uint64      // earliest height for the next attempt
+	backoff        uint64      // blocks to wait after the next failed attempt
+	tx             ledger.Hash // ID of the transaction in flight, or zero
+	until          uint64      // expiry height of tx
+	warnedLowFunds bool        // the lack of funds for the fee has been logged
 }
 
 func newAccuser(n *Node, path string) (*accuser, error) {
@@ -56,21 +60,22 @@ func newAccuser(n *Node, path string) (*accuser, error) {
 	list, err := readAccusations(path)
 	switch {
 	case errors.Is(err, errAccusationFile):
-		n.log.Error("accusations cannot be read and are set aside", "file", path, "error", err)
+		n.log.Error("cannot read the accusations file; renaming it with the suffix .broken", "file", path, "error", err)
 		return a, os.Rename(path, path+".broken")
 	case err != nil:
 		return nil, fmt.Errorf("node: accusations: %w", err)
 	}
 	for _, e := range list {
 		if err := a.add(e, false); err != nil {
-			n.log.Debug("accusation is over", "error", err)
+			n.log.Debug("dropping a stored accusation", "error", err)
 		}
 	}
 	return a, nil
 }
 
-// Accuse has a key punished on the ledger that has signed two things which cannot both be meant. It returns when the
-// accusation is on disk; a *Refusal says that it would come to nothing. The fee is this orchestrator's.
+// Accuse submits evidence that a key signed two conflicting statements, so that the ledger slashes
+// it. It returns after saving the accusation to disk, or returns a *Refusal if the ledger would
+// reject the evidence. This orchestrator pays the fee.
 func (n *Node) Accuse(e *ledgerv1.Equivocation) error {
 	if n.ctx.Err() != nil {
 		return ErrClosed
@@ -78,7 +83,7 @@ func (n *Node) Accuse(e *ledgerv1.Equivocation) error {
 	return n.accuser.add(e, true)
 }
 
-// witnessed is told by the engine of two votes that contradict each other. It does not wait.
+// reportDoubleVote receives two conflicting votes from the engine. It does not block.
 func (a *accuser) reportDoubleVote(p *ledgerv1.VotePair) {
 	a.report(&ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: p}})
 }
@@ -87,11 +92,11 @@ func (a *accuser) report(e *ledgerv1.Equivocation) {
 	select {
 	case a.reports <- e:
 	default:
-		a.n.log.Warn("too many contradictions at once, one is passed over")
+		a.n.log.Warn("dropping evidence of equivocation because the queue is full")
 	}
 }
 
-// run works on the accusations until ctx ends.
+// run processes accusations until ctx is done.
 func (a *accuser) run(ctx context.Context) {
 	tick := time.NewTicker(a.n.cfg.Heartbeat / 2)
 	defer tick.Stop()
@@ -100,7 +105,7 @@ func (a *accuser) run(ctx context.Context) {
 		case e := <-a.reports:
 			var r *Refusal
 			if err := a.add(e, true); err != nil && !errors.As(err, &r) {
-				a.n.log.Error("contradiction not accused", "error", err)
+				a.n.log.Error("cannot report an equivocation", "error", err)
 			}
 		case <-a.wake:
 		case <-tick.C:
@@ -118,7 +123,7 @@ func (a *accuser) notify() {
 	}
 }
 
-// add takes an accusation, unless there is one against this key already.
+// add validates and records an accusation. It does nothing if one against the same key is pending.
 func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 	accused := accusedBy(e)
 	if bytes.Equal(accused, a.n.key) {
@@ -135,7 +140,7 @@ func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 		return err
 	case a.tombstoned(accused):
 		return &Refusal{Code: ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN, Detail: "the key is tombstoned"}
-	case receipt.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // there may be money later
+	case receipt.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE: // The account may be funded later.
 	case receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK:
 		return &Refusal{Code: receipt.Code, Detail: receipt.Detail}
 	}
@@ -143,7 +148,7 @@ func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 		return fmt.Errorf("%w: %d accusations", ErrFull, len(a.accusations))
 	}
 	a.accusations = append(a.accusations, &accusation{evidence: e, accused: accused, due: time.Now().Add(a.staggerDelay(accused)), backoff: 1})
-	a.n.log.Warn("a key contradicts itself and is accused", "key", fmt.Sprintf("%x", accused))
+	a.n.log.Warn("reporting a key that signed conflicting statements", "key", fmt.Sprintf("%x", accused))
 	if save {
 		a.save()
 	}
@@ -151,13 +156,14 @@ func (a *accuser) add(e *ledgerv1.Equivocation, save bool) error {
 	return nil
 }
 
-// punished reports whether a key has lost what it can lose. All that it signs twice is one fault.
+// tombstoned reports whether a key has already been slashed for equivocation. That happens at most
+// once per key.
 func (a *accuser) tombstoned(key []byte) bool {
 	account, _ := a.n.chain.State().Account(key)
 	return account.Tombstoned
 }
 
-// accusedBy is the key that has signed both statements; nil when there are none.
+// accusedBy returns the key that signed both statements, or nil if e is empty.
 func accusedBy(e *ledgerv1.Equivocation) []byte {
 	switch k := e.GetKind().(type) {
 	case *ledgerv1.Equivocation_Votes:
@@ -170,7 +176,8 @@ func accusedBy(e *ledgerv1.Equivocation) []byte {
 	return nil
 }
 
-// trial makes a transaction of evidence and says what would become of it in the next block.
+// simulate builds a transaction with the evidence and returns the receipt that it would get in the
+// next block.
 func (a *accuser) simulate(e *ledgerv1.Equivocation) (ledger.Checked, *ledgerv1.Receipt, error) {
 	s := a.n.chain.State()
 	tx := ledger.Sign(&ledgerv1.Transaction{
@@ -188,7 +195,8 @@ func (a *accuser) simulate(e *ledgerv1.Equivocation) (ledger.Checked, *ledgerv1.
 	return c, receipts[0], nil
 }
 
-// turn is how long others are left to accuse a key first: the validators in an order that the key decides, then all others.
+// staggerDelay returns how long to wait for other nodes to accuse a key first. Validators go first,
+// one heartbeat apart, in an order derived from the accused key. Other nodes go after them.
 func (a *accuser) staggerDelay(accused []byte) time.Duration {
 	rank := func(key []byte) []byte {
 		h := sha256.Sum256(slices.Concat(accused, key))
@@ -206,8 +214,8 @@ func (a *accuser) staggerDelay(accused []byte) time.Duration {
 	return time.Duration(min(before, maxStaggerHeartbeats)) * a.n.cfg.Heartbeat
 }
 
-// press looks what became of each accusation and makes the transactions that are due. Only this goroutine changes what is
-// in a charge; no lock is held meanwhile.
+// advanceAll advances every accusation and removes the finished ones. Only the goroutine of run
+// modifies an accusation, so no lock is held while they are advanced.
 func (a *accuser) advanceAll(ctx context.Context) {
 	a.mu.Lock()
 	list := slices.Clone(a.accusations)
@@ -224,7 +232,8 @@ func (a *accuser) advanceAll(ctx context.Context) {
 	a.save()
 }
 
-// decided reports whether an accusation is over.
+// advance checks the accusation's transaction and submits a new one if that is due. It reports
+// whether the accusation is finished.
 func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 	s := a.n.chain.State()
 	if c.tx != (ledger.Hash{}) {
@@ -233,7 +242,7 @@ func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 		case err == nil && isFinal(o.Receipt.Code):
 			a.logFinished(c, o.Receipt)
 			return true
-		case err == nil || s.Height() >= c.until: // refused for another reason, or lost
+		case err == nil || s.Height() >= c.until: // It failed for a temporary reason or expired.
 			c.tx, c.next, c.backoff = ledger.Hash{}, s.Height()+1+c.backoff, min(2*c.backoff, maxRetryBlocks)
 		default:
 			return false
@@ -248,7 +257,7 @@ func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 	}
 	if own, _ := s.Account(a.n.key); own.Balance < s.Params().Fee {
 		if !c.warnedLowFunds {
-			a.n.log.Warn("no money for the fee of an accusation", "balance", own.Balance, "fee", s.Params().Fee)
+			a.n.log.Warn("cannot pay the fee for reporting an equivocation", "balance", own.Balance, "fee", s.Params().Fee)
 		}
 		c.warnedLowFunds = true
 		return false
@@ -266,13 +275,14 @@ func (a *accuser) advance(ctx context.Context, c *accusation) bool {
 	}
 	if _, err := a.n.Submit(ctx, tx.Encoded()); err != nil {
 		a.n.log.Debug("accusation not submitted", "error", err)
-		return false // at the next tick
+		return false // Retry at the next tick.
 	}
 	c.tx, c.until = tx.ID(), tx.Body().ValidUntil
 	return false
 }
 
-// final reports whether a receipt ends an accusation: the accused is punished, or nothing will get it punished for this.
+// isFinal reports whether a receipt code ends an accusation, because the key was slashed or this
+// evidence can never slash it.
 func isFinal(code ledgerv1.ReceiptCode) bool {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN,
@@ -284,17 +294,18 @@ func isFinal(code ledgerv1.ReceiptCode) bool {
 }
 
 func (a *accuser) logFinished(c *accusation, r *ledgerv1.Receipt) {
-	a.n.log.Info("accusation is over", "key", fmt.Sprintf("%x", c.accused), "code", r.Code, "detail", r.Detail)
+	a.n.log.Info("accusation finished", "key", fmt.Sprintf("%x", c.accused), "code", r.Code, "detail", r.Detail)
 }
 
-// save leaves the accusations on disk. A disk that fails keeps nobody from accusing. The lock is held.
+// save writes the accusations to disk. A failure is only logged, so that a bad disk does not
+// prevent accusations. a.mu must be held.
 func (a *accuser) save() {
 	list := make([]*ledgerv1.Equivocation, len(a.accusations))
 	for i, c := range a.accusations {
 		list[i] = c.evidence
 	}
 	if err := writeAccusations(a.path, list); err != nil {
-		a.n.log.Error("accusations not saved", "file", a.path, "error", err)
+		a.n.log.Error("cannot save accusations", "file", a.path, "error", err)
 	}
 }
 

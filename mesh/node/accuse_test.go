@@ -15,7 +15,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// twoVotes are what the validator with a key would sign if it meant two blocks of one height.
+// twoVotes returns validator i's signed votes for two different blocks at one height.
 func twoVotes(i int, height, version uint64) *ledgerv1.VotePair {
 	key := chaintest.Key(i)
 	vote := func(block byte) *ledgerv1.Vote {
@@ -28,7 +28,7 @@ func twoVotes(i int, height, version uint64) *ledgerv1.VotePair {
 	return &ledgerv1.VotePair{Validator: chaintest.Public(key), First: vote(1), Second: vote(2)}
 }
 
-// note is a checkpoint of the log of an orchestrator.
+// note returns a log checkpoint signed by orchestrator i.
 func note(t *testing.T, i int, size int64, root byte) []byte {
 	t.Helper()
 	b, err := checkpoint.Sign(checkpoint.Head{
@@ -55,16 +55,17 @@ func tombstoned(n *Node, i int) bool {
 	return known && a.Tombstoned
 }
 
-// TestVotesTwice has a validator caught at signing two blocks: it loses money and its seat, and the others go on.
+// TestDoubleVoteExpelsValidator checks that a validator that signs two blocks is slashed and
+// removed from the set, and that the others continue.
 func TestDoubleVoteExpelsValidator(t *testing.T) {
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
 	w.submit(nodes[0], transfer(nodes[0], 2000, 1), ok, nodes...)
 	stake, _ := nodes[0].Chain().State().Account(nodes[3].Key())
-	for _, n := range nodes[:3] { // as their engines tell when they see both
+	for _, n := range nodes[:3] { // Report the votes as an engine does when it sees both.
 		n.accuser.reportDoubleVote(twoVotes(3, 1, 1))
 	}
-	w.await("a seat less", func() bool {
+	w.await("the validator to be expelled", func() bool {
 		for _, n := range nodes {
 			if !tombstoned(n, 3) || n.Status().Validators != 3 {
 				return false
@@ -75,10 +76,10 @@ func TestDoubleVoteExpelsValidator(t *testing.T) {
 	if after, _ := nodes[0].Chain().State().Account(nodes[3].Key()); after.Stake >= stake.Stake {
 		t.Fatalf("stake is %d after %d", after.Stake, stake.Stake)
 	}
-	w.await("accusations that are over", func() bool {
+	w.await("the accusations to finish", func() bool {
 		return nodes[0].Status().Accusing+nodes[1].Status().Accusing+nodes[2].Status().Accusing == 0
 	})
-	w.await("a validator less", func() bool { return nodes[3].Status().Role == consensus.Observer })
+	w.await("the expelled validator to become an observer", func() bool { return nodes[3].Status().Role == consensus.Observer })
 	w.submit(nodes[1], transfer(nodes[1], 2001, 1), ok, nodes...)
 	w.agree(nodes...)
 	if left, err := readAccusations(nodes[0].accuser.path); err != nil || len(left) != 0 {
@@ -86,7 +87,8 @@ func TestDoubleVoteExpelsValidator(t *testing.T) {
 	}
 }
 
-// TestLogsContradict has an orchestrator anchor two heads of one log.
+// TestConflictingAnchorsAreReported checks that an orchestrator that anchors two different roots
+// for one log size is tombstoned.
 func TestConflictingAnchorsAreReported(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
@@ -95,14 +97,15 @@ func TestConflictingAnchorsAreReported(t *testing.T) {
 	w.submit(n, transaction(n, chaintest.Key(2), anchor(note(t, 2, 10, 2))), contradicts)
 	w.await("a tombstone", func() bool { return tombstoned(n, 2) })
 
-	// Both in one transaction: nothing of it is anchored, and yet both are signed.
+	// With both in one transaction, neither is anchored, but the signatures are still evidence.
 	w.submit(n, transaction(n, chaintest.Key(3), anchor(note(t, 3, 10, 1)), anchor(note(t, 3, 10, 2))), contradicts)
 	w.await("a tombstone", func() bool { return tombstoned(n, 3) })
 
-	// Whoever cannot be caught by the anchor of today is caught by that of yesterday: see below.
+	// A checkpoint that conflicts with an earlier anchor, not the latest one, is found by searching
+	// recent blocks.
 	w.submit(n, transaction(n, chaintest.Key(4), anchor(note(t, 4, 10, 1))), ok)
 	last := w.submit(n, transaction(n, chaintest.Key(4), anchor(note(t, 4, 11, 1))), ok)
-	w.await("blocks that were looked at", func() bool { return n.Status().Accusing == 0 })
+	w.await("pending accusations to finish", func() bool { return n.Status().Accusing == 0 })
 	b, err := n.Chain().At(last.Height)
 	if err != nil {
 		t.Fatal(err)
@@ -114,8 +117,8 @@ func TestConflictingAnchorsAreReported(t *testing.T) {
 	w.await("a tombstone", func() bool { return tombstoned(n, 4) })
 }
 
-// TestAccusationWaits has an orchestrator without money for the fee: it makes no transaction, keeps the accusation across
-// a restart, and makes it when there is money.
+// TestAccusationWaitsForFunds checks that a node that cannot pay the fee keeps the accusation
+// across a restart and submits it once it is funded.
 func TestAccusationWaitsForFunds(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
@@ -132,7 +135,7 @@ func TestAccusationWaitsForFunds(t *testing.T) {
 		t.Fatalf("a second time: %v", err)
 	}
 	height := n.Chain().Height()
-	for range 3 { // looks again at every block
+	for range 3 { // The accuser checks again after every block.
 		w.submit(n, transfer(n, 2000, 1), ok)
 	}
 	if s := n.Status(); s.Accusing != 1 || s.Height != height+3 {
@@ -147,10 +150,10 @@ func TestAccusationWaitsForFunds(t *testing.T) {
 		Transfer: &ledgerv1.Transfer{To: n.Key(), Amount: fee},
 	}}), ok)
 	w.await("a tombstone", func() bool { return tombstoned(n, 2) })
-	w.await("nothing to accuse", func() bool { return n.Status().Accusing == 0 })
+	w.await("the accusation to finish", func() bool { return n.Status().Accusing == 0 })
 	var r *Refusal
 	if err := n.Accuse(conflictingCheckpoints(t, 2)); !errors.As(err, &r) || r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN {
-		t.Fatalf("of one that is punished: %v", err)
+		t.Fatalf("accusing a tombstoned key: %v", err)
 	}
 }
 
@@ -192,7 +195,7 @@ func TestAccuseRefuses(t *testing.T) {
 	}
 }
 
-// TestDocketDamaged opens a node whose file of accusations has rotted.
+// TestDamagedAccusationFileIsSetAside checks that a node starts despite a corrupt accusations file.
 func TestDamagedAccusationFileIsSetAside(t *testing.T) {
 	w := newWorld(t, 1)
 	c := w.config(0)
@@ -202,7 +205,7 @@ func TestDamagedAccusationFileIsSetAside(t *testing.T) {
 	}
 	n := w.open(0)
 	if n.Status().Accusing != 0 {
-		t.Fatal("accusations out of nothing")
+		t.Fatal("loaded accusations from a corrupt file")
 	}
 	if _, err := os.Stat(path + ".broken"); err != nil {
 		t.Fatal(err)

@@ -12,48 +12,55 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/chain"
 )
 
-// ErrConfig says that a Config cannot be run.
-var ErrConfig = errors.New("node: bad configuration")
+// ErrConfig is wrapped by errors for an invalid Config.
+var ErrConfig = errors.New("node: invalid configuration")
 
-// Config is what a Node needs. Zero numbers mean their defaults.
+// Config configures a Node. A zero number or duration selects the default.
 type Config struct {
-	// Key is the orchestrator's: its peer id, its account, and, if the chain says so, its vote. Required.
+	// Key is the orchestrator's key. It determines the peer ID and the account, and signs votes if
+	// the node is a validator. It is required.
 	Key ed25519.PrivateKey
-	// Genesis is encoded. It may be empty when Dir has a chain, and must be the same then.
+	// Genesis is the encoded genesis. If Dir already has a chain, Genesis must be empty or match
+	// it.
 	Genesis []byte
-	// Dir gets the folders chain, votes and download, and the files book and accusations. Required.
+	// Dir holds the directories chain, votes and download, and the files book (the peer store) and
+	// accusations. It is required.
 	Dir string
 
-	// Mesh says how others are met. Key, Chain and Ports are filled in, Ports.Capacity excepted; so are Book and Logger
-	// when they are empty.
+	// Mesh configures the peer-to-peer network. Open overwrites Key, Chain and all Ports except
+	// Capacity, and sets Book and Logger if they are empty.
 	Mesh mesh.Config
 
-	// Heartbeat is how long a silent leader is waited for (consensus.Config), 3 s.
+	// Heartbeat is how long to wait for a silent leader; see consensus.Config. The default is 3 s.
 	Heartbeat time.Duration
-	// FreshLog is the operator's word that this key has never voted although the log of its votes is not here.
+	// FreshLog allows starting without a vote log. It is safe only if this key has never voted.
 	FreshLog bool
 
-	// Trusted is a block that somebody whom the operator trusts has named: a snapshot behind it may be gone on from.
+	// Trusted identifies a block that the operator trusts. The node may start from a snapshot of
+	// that block.
 	Trusted chain.Trusted
-	// SnapshotBlocks: a snapshot at every multiple of this height, 1,000.
+	// SnapshotBlocks is the interval between snapshots, in blocks. The default is 1,000.
 	SnapshotBlocks uint64
-	// KeepBlocks is how many blocks are kept, in whole segments; 0: all.
+	// KeepBlocks is the number of recent blocks to retain, rounded up to whole segments. 0 retains
+	// all.
 	KeepBlocks uint64
-	// SegmentBytes is from when a segment of blocks is full, 64 MiB.
+	// SegmentBytes is the size at which a new block segment is started. The default is 64 MiB.
 	SegmentBytes int64
-	// SnapshotBehind is how many blocks behind the others a snapshot is taken although the blocks can be had, 10,000.
+	// SnapshotBehind is the lag, in blocks, from which the node syncs from a snapshot even though
+	// the blocks are available. The default is 10,000.
 	SnapshotBehind uint64
 
-	// Attested verifies attestations of results. Nil: proof.Statement.Verify.
+	// Attested verifies result attestations. The default is proof.Statement.Verify.
 	Attested proof.Attested
 
-	// Meet is how long Open waits at most for others to say how far the chain is, 3 s; what is left of catching up then
-	// goes on behind it.
+	// Meet is how long to wait at startup for a peer that reports the chain's height. The default
+	// is 3 s. Open waits at most twice as long; catching up then continues in the background.
 	Meet time.Duration
-	// Waiting bounds the transactions submitted here that are in no block yet, 20,000; one sender may have a tenth.
+	// Waiting limits the number of uncommitted transactions submitted to this node. The default is
+	// 20,000. Any sender other than the node itself may use a tenth of it.
 	Waiting int
 
-	// Logger gets what an operator should know. Nil: slog.Default.
+	// Logger receives messages for the operator. The default is slog.Default().
 	Logger *slog.Logger
 }
 
@@ -73,20 +80,21 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports what of a configuration is out of bounds; the rooms that it is composed of look at the rest.
+// Validate returns an error that wraps ErrConfig if c is invalid. Fields that are passed to other
+// packages are validated by them.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
 	case len(c.Key) != ed25519.PrivateKeySize:
-		return fmt.Errorf("%w: key of %d bytes", ErrConfig, len(c.Key))
+		return fmt.Errorf("%w: the private key has %d bytes, want 64", ErrConfig, len(c.Key))
 	case c.Dir == "":
-		return fmt.Errorf("%w: no folder", ErrConfig)
+		return fmt.Errorf("%w: no directory is set", ErrConfig)
 	case c.Heartbeat < 100*time.Millisecond || c.Heartbeat > time.Minute:
 		return fmt.Errorf("%w: heartbeat of %s, want 100 ms to 1 min", ErrConfig, c.Heartbeat)
 	case c.Meet < 0 || c.Meet > time.Hour:
-		return fmt.Errorf("%w: %s to meet others, want 1 h at most", ErrConfig, c.Meet)
+		return fmt.Errorf("%w: the timeout for finding peers is %s, want 0 to 1 h", ErrConfig, c.Meet)
 	case c.Waiting < 10 || c.Waiting > 1<<20:
-		return fmt.Errorf("%w: %d transactions wait, want 10 to %d", ErrConfig, c.Waiting, 1<<20)
+		return fmt.Errorf("%w: the limit on pending transactions is %d, want 10 to %d", ErrConfig, c.Waiting, 1<<20)
 	}
 	return nil
 }

@@ -10,12 +10,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// searchedBlocks is how far back the checkpoint is looked for that another one contradicts, when the sender has anchored a
-// later one since.
+// searchedBlocks is how many blocks back to search for a conflicting checkpoint, if the sender has
+// since anchored a later one.
 const searchedBlocks = 64
 
-// block looks for orchestrators whose logs contradict themselves: the ledger has refused a checkpoint because another one
-// of the same size is anchored. Both are signed, so both together are evidence.
+// scanBlock reports orchestrators that forked their log. The ledger rejects a checkpoint if a
+// different one of the same size is anchored. Both are signed, so together they are evidence of
+// equivocation.
 func (a *accuser) scanBlock(b chain.Committed) {
 	for i, r := range b.Receipts {
 		if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS {
@@ -30,7 +31,8 @@ func (a *accuser) scanBlock(b chain.Committed) {
 	}
 }
 
-// contradiction is the evidence behind a receipt; nil when the other checkpoint cannot be found any more.
+// contradiction returns the evidence for a CONTRADICTS receipt, or nil if the other checkpoint can
+// no longer be found.
 func (a *accuser) contradiction(b chain.Committed, i int, r *ledgerv1.Receipt) *ledgerv1.Equivocation {
 	t := bodyOf(b.Block.GetBlock().GetTransactions()[i])
 	if int(r.Action) >= len(t.GetActions()) {
@@ -62,7 +64,8 @@ func (a *accuser) contradiction(b chain.Committed, i int, r *ledgerv1.Receipt) *
 	return nil
 }
 
-// anchoredIn finds the checkpoint of a sender in a block that another one contradicts.
+// findConflictingAnchor returns a checkpoint that sender anchored in block b and that conflicts
+// with refused, or nil.
 func findConflictingAnchor(b chain.Committed, sender, refused []byte) []byte {
 	for i, r := range b.Receipts {
 		if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
@@ -81,7 +84,8 @@ func findConflictingAnchor(b chain.Committed, sender, refused []byte) []byte {
 	return nil
 }
 
-// contradict reports whether two checkpoints cannot be heads of one log.
+// checkpointsConflict reports whether two checkpoints give different roots for the same log at the
+// same size.
 func checkpointsConflict(a, b []byte) bool {
 	if len(a) == 0 || len(b) == 0 {
 		return false
@@ -91,7 +95,8 @@ func checkpointsConflict(a, b []byte) bool {
 	return err == nil && err2 == nil && x.Origin == y.Origin && x.Size == y.Size && x.Root != y.Root
 }
 
-// bodyOf reads a transaction of a block, which was checked when the block was; nil when it cannot be read.
+// bodyOf decodes a committed transaction without verifying it again. It returns nil if decoding
+// fails.
 func bodyOf(encoded []byte) *ledgerv1.Transaction {
 	s, t := new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
 	if proto.Unmarshal(encoded, s) != nil || proto.Unmarshal(s.Body, t) != nil {

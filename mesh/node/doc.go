@@ -1,18 +1,26 @@
-// Package node is one orchestrator's side of the ledger: its chain on disk, its door to the others, and its vote.
+// Package node runs one orchestrator's ledger node. It combines the chain on disk, the peer-to-peer
+// network and the consensus engine.
 //
-// It promises that a transaction which Submit took is offered until it is in a block or expired, as long as this process
-// lives; that a node which fell behind goes on by itself, by blocks or by a snapshot; that whoever is seen to contradict
-// itself is accused on the ledger until it is punished or cannot be any more, restarts included; and that Close ends every
-// goroutine. Limits: it decides nothing itself (package consensus orders, package chain executes); what was submitted and
-// is in no block is forgotten when the process ends; and when the engine gives up, Failed says so and the process must end.
+// While the process runs, a transaction that Submit accepted is resubmitted until it is committed
+// or expires. A node that falls behind catches up automatically, from blocks or from a snapshot.
+// When the node observes an equivocation, it submits the evidence to the ledger (an accusation)
+// until the offender is slashed or no longer can be, even across restarts. Close stops every
+// goroutine.
 //
-// What belongs together:
+// The package only coordinates: package consensus orders transactions and package chain executes
+// them. Uncommitted transactions are lost when the process exits. If the engine fails, Failed
+// reports the error and the process must exit.
 //
-//	node.go      opening and closing, in order
-//	ports.go     what the mesh asks and tells
-//	keep.go      catching up, the engine, and starting it anew when it is left behind
-//	submit.go    transactions of this orchestrator and its clients; waiting.go keeps them until they are in a block
-//	purse.go     who can pay for what waits
-//	follow.go    what a committed block sets going: announcements, and whom it accuses
-//	accuse.go    accusations: evidence becomes transactions; docket.go keeps them on disk, contradict.go finds some in blocks
+// The files are:
+//
+//	node.go         startup and shutdown
+//	ports.go        callbacks from the mesh and from block sync
+//	supervise.go    catching up, running the engine, and restarting it when it is stuck
+//	submit.go       transactions from this orchestrator and its clients
+//	pool.go         local transactions that are not yet committed
+//	fees.go         limits gossiped transactions to those whose fees the sender can pay
+//	follow.go       actions after each committed block
+//	accuse.go       turns evidence into transactions
+//	accusefile.go   stores pending accusations on disk
+//	contradict.go   finds conflicting log checkpoints in blocks
 package node

@@ -17,13 +17,15 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// maxCharges bounds the accusations that are not decided. One for each key is enough: a key is punished once.
+// maxAccusations limits the pending accusations. There is at most one per key, because a key is
+// slashed for equivocation only once.
 const maxAccusations = 256
 
-var errAccusationFile = errors.New("broken file of accusations")
+var errAccusationFile = errors.New("the accusations file is corrupt")
 
-// readDocket reads the accusations that were not decided when the process ended: Equivocations behind their lengths, and
-// the SHA-256 of all of them at the end. What they hold needs no trust: it is checked before it is used.
+// readAccusations reads the accusations that were pending when the process exited. The file holds
+// length-prefixed Equivocation messages followed by their SHA-256. The evidence need not be
+// trusted, because it is verified before use.
 func readAccusations(path string) ([]*ledgerv1.Equivocation, error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -42,10 +44,10 @@ func readAccusations(path string) ([]*ledgerv1.Equivocation, error) {
 func parseAccusations(b []byte) ([]*ledgerv1.Equivocation, error) {
 	end := len(b) - sha256.Size
 	if end < 0 {
-		return nil, fmt.Errorf("%w: %d bytes", errAccusationFile, len(b))
+		return nil, fmt.Errorf("%w: it has only %d bytes", errAccusationFile, len(b))
 	}
 	if sum := sha256.Sum256(b[:end]); !bytes.Equal(sum[:], b[end:]) {
-		return nil, fmt.Errorf("%w: its sum is wrong", errAccusationFile)
+		return nil, fmt.Errorf("%w: checksum mismatch", errAccusationFile)
 	}
 	r := bufio.NewReader(bytes.NewReader(b[:end]))
 	var list []*ledgerv1.Equivocation
@@ -59,13 +61,13 @@ func parseAccusations(b []byte) ([]*ledgerv1.Equivocation, error) {
 			return nil, fmt.Errorf("%w: %w", errAccusationFile, err)
 		}
 		if len(list) == maxAccusations {
-			return nil, fmt.Errorf("%w: more than %d", errAccusationFile, maxAccusations)
+			return nil, fmt.Errorf("%w: it has more than %d entries", errAccusationFile, maxAccusations)
 		}
 		list = append(list, e)
 	}
 }
 
-// writeDocket replaces the file: it is there whole or as it was.
+// writeAccusations replaces the accusations file atomically.
 func writeAccusations(path string, list []*ledgerv1.Equivocation) error {
 	var b bytes.Buffer
 	for _, e := range list {

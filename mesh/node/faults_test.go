@@ -18,7 +18,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// part keeps two groups from meeting, or lets them meet again.
+// setPartition blocks or unblocks all connections between two groups of nodes.
 func (w *world) setPartition(apart bool, left, right []*Node) {
 	w.t.Helper()
 	for _, a := range left {
@@ -38,7 +38,8 @@ func (w *world) setPartition(apart bool, left, right []*Node) {
 	}
 }
 
-// TestPartition halves the validators: neither half goes on, and both go on together afterwards.
+// TestPartition splits the validators in half. Neither half may commit a block, and they must
+// resume when the partition heals.
 func TestPartition(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4)
@@ -53,10 +54,10 @@ func TestPartition(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	time.Sleep(2 * heartbeat) // in which nothing may happen
+	time.Sleep(2 * heartbeat) // No block may be committed during this time.
 	for _, n := range nodes {
 		if n.Chain().Height() != height {
-			t.Fatal("a half went on")
+			t.Fatal("a block was committed without a quorum")
 		}
 	}
 	w.setPartition(false, nodes[:2], nodes[2:])
@@ -74,7 +75,7 @@ func TestPartition(t *testing.T) {
 	w.agree(nodes...)
 }
 
-// TestRestart closes the leader, goes on without it, and opens it from its folder.
+// TestRestart closes the leader, commits blocks without it, and reopens it from its directory.
 func TestRestart(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 4)
@@ -92,32 +93,33 @@ func TestRestart(t *testing.T) {
 		w.submit(rest[0], transfer(rest[0], 2001+i, 1), ok, rest...)
 	}
 	back := w.open(gone)
-	w.await("a validator again", func() bool { return back.Status().Role == consensus.Validator })
+	w.await("the restarted node to become a validator", func() bool { return back.Status().Role == consensus.Validator })
 	all := append(rest, back)
 	w.submit(back, transfer(back, 2010, 1), ok, all...)
 	w.agree(all...)
 }
 
-// TestAnnounced holds that a block is heard of when it is there, not when the next heartbeat asks for it.
+// TestAnnounced checks that an observer learns of a block from its announcement, without waiting
+// for the next heartbeat.
 func TestAnnounced(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(_ int, c *Config) { c.Heartbeat = time.Minute }
 	n, o := w.open(0), w.open(1)
-	w.await("a peer that listens", func() bool { return n.Mesh().Status().Topics[2].Peers == 1 })
+	w.await("a subscribed peer", func() bool { return n.Mesh().Status().Topics[2].Peers == 1 })
 	began := time.Now()
 	for i := range 3 {
 		w.submit(n, transfer(n, 2000+i, 1), ok, o)
 	}
-	if d := time.Since(began); d >= 2*time.Minute { // from one heartbeat to the next but one, if only they asked
+	if d := time.Since(began); d >= 2*time.Minute { // Polling alone would take at least two heartbeats.
 		t.Fatalf("it took %s", d)
 	}
 }
 
-// met waits for whom a joiner can ask as long as it takes.
+// waitForPeers makes a joining node wait as long as necessary for a peer.
 func waitForPeers(_ int, c *Config) { c.Meet = timeout }
 
-// small makes snapshots soon and forgets blocks early.
+// pruneEarly configures frequent snapshots and aggressive pruning.
 func pruneEarly(_ int, c *Config) {
 	c.SnapshotBlocks, c.KeepBlocks, c.SegmentBytes = 4, 1, 100
 }
@@ -155,7 +157,8 @@ func TestJoinBySnapshot(t *testing.T) {
 	w.agree(n, o)
 }
 
-// TestMetLate has a joiner that meets somebody only after it was opened, by another way than its mesh knows.
+// TestLatePeerTriggersSnapshotSync checks that a node syncs promptly if its first peer connects
+// only after Open has returned.
 func TestLatePeerTriggersSnapshotSync(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -173,21 +176,22 @@ func TestLatePeerTriggersSnapshotSync(t *testing.T) {
 	began := time.Now()
 	o := w.open(1)
 	if o.Chain().Height() != 0 {
-		t.Fatal("it has met somebody")
+		t.Fatal("the node synced before it had a peer")
 	}
 	if err := o.Mesh().Connect(w.ctx(), n.Mesh().Bootstrap().Addresses[0]); err != nil {
 		t.Fatal(err)
 	}
-	w.await("a joiner", func() bool { return o.Chain().Height() == n.Chain().Height() })
-	if d := time.Since(began); d >= time.Minute { // when its engine asks by itself
+	w.await("the joining node to catch up", func() bool { return o.Chain().Height() == n.Chain().Height() })
+	if d := time.Since(began); d >= time.Minute { // After one heartbeat the engine would have asked by itself.
 		t.Fatalf("it took %s", d)
 	}
 	if o.Status().Low == 1 {
-		t.Fatal("it did not go on from a snapshot")
+		t.Fatal("the node did not sync from a snapshot")
 	}
 }
 
-// TestLeftBehind cuts an observer off until nobody has its next block any more: it goes on from a snapshot by itself.
+// TestLeftBehind disconnects an observer until its next block has been pruned. It must then recover
+// from a snapshot by itself.
 func TestLeftBehind(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -201,14 +205,14 @@ func TestLeftBehind(t *testing.T) {
 	for i := range 12 {
 		w.submit(n, transfer(n, 2001+i, 1), ok)
 	}
-	w.await("no blocks that the observer could go on by", func() bool { return n.Status().Low > o.Chain().Height()+1 })
+	w.await("the observer's next block to be pruned", func() bool { return n.Status().Low > o.Chain().Height()+1 })
 	w.setPartition(false, []*Node{n}, []*Node{o})
-	w.await("an observer that goes on", func() bool { return o.Chain().Height() == n.Chain().Height() })
+	w.await("the observer to catch up", func() bool { return o.Chain().Height() == n.Chain().Height() })
 	w.submit(o, transfer(o, 2030, 1), ok, n)
 	w.agree(n, o)
 }
 
-// elect makes a change of validators that these keys approve.
+// elect returns a transaction that adds validators, approved by voters.
 func elect(t *testing.T, n *Node, voters []ed25519.PrivateKey, add ...*ledgerv1.Validator) []byte {
 	t.Helper()
 	b, err := proto.Marshal(&ledgerv1.ValidatorChangeBody{Version: n.Chain().Validators().Version + 1, Add: add})
@@ -224,7 +228,7 @@ func elect(t *testing.T, n *Node, voters []ed25519.PrivateKey, add ...*ledgerv1.
 	return transaction(n, voters[0], &ledgerv1.Action{Kind: &ledgerv1.Action_ValidatorSet{ValidatorSet: change}})
 }
 
-// TestGrowth makes four validators of one; the three that join have followed before.
+// TestGrowth grows the validator set from one to four by promoting three observers.
 func TestGrowth(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -246,15 +250,16 @@ func TestGrowth(t *testing.T) {
 		w.submit(n, transfer(n, 2001+i, 1), ok, nodes...)
 	}
 	w.agree(nodes...)
-	w.close(0) // the first one is not needed any more
+	w.close(0) // The original validator is no longer needed.
 	w.submit(nodes[1], transfer(nodes[1], 2010, 1), ok, nodes[2:]...)
 }
 
-// TestEngineGivesUp takes the disk away: the node says that it has failed, and still ends well.
+// TestEngineFailureIsReported closes the chain under a running node. The node must report the
+// failure and still close cleanly.
 func TestEngineFailureIsReported(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
-	if err := n.Chain().Close(); err != nil { // nothing can be committed any more
+	if err := n.Chain().Close(); err != nil { // Every commit fails from now on.
 		t.Fatal(err)
 	}
 	if _, err := n.Submit(w.ctx(), transfer(n, 2000, 1)); err != nil {
@@ -266,7 +271,7 @@ func TestEngineFailureIsReported(t *testing.T) {
 			t.Fatal(err)
 		}
 	case <-w.ctx().Done():
-		t.Fatal("it does not say that it has failed")
+		t.Fatal("the node did not report the failure")
 	}
 	if s := n.Status(); s.Role != consensus.Failed || s.Failure == nil {
 		t.Fatalf("%+v", s)
@@ -276,10 +281,10 @@ func TestEngineFailureIsReported(t *testing.T) {
 	}
 }
 
-// TestLimits holds that what an engine may propose is what the ledger takes.
+// TestLimits checks that the engine's batch limits are within the ledger's block limits.
 func TestLimits(t *testing.T) {
 	if consensus.MaxBatchCount > ledger.MaxBlockTransactions || consensus.MaxBatchBytes > ledger.MaxBlockBytes || consensus.MaxTxBytes > ledger.MaxTransactionBytes {
-		t.Fatal("an engine can propose blocks that are none")
+		t.Fatal("the engine can propose blocks that exceed the ledger's limits")
 	}
 }
 
@@ -287,14 +292,14 @@ func TestOpenRefuses(t *testing.T) {
 	w := newWorld(t, 1)
 	good := w.config(0)
 	for name, edit := range map[string]func(*Config){
-		"no key":      func(c *Config) { c.Key = nil },
-		"no folder":   func(c *Config) { c.Dir = "" },
-		"heartbeat":   func(c *Config) { c.Heartbeat = time.Hour },
-		"patience":    func(c *Config) { c.Meet = -1 },
-		"no room":     func(c *Config) { c.Waiting = 1 },
-		"no genesis":  func(c *Config) { c.Genesis = nil },
-		"bad genesis": func(c *Config) { c.Genesis = []byte("none") },
-		"bad address": func(c *Config) { c.Mesh.Listen = []string{"nowhere"} },
+		"no key":         func(c *Config) { c.Key = nil },
+		"no directory":   func(c *Config) { c.Dir = "" },
+		"heartbeat":      func(c *Config) { c.Heartbeat = time.Hour },
+		"patience":       func(c *Config) { c.Meet = -1 },
+		"pool too small": func(c *Config) { c.Waiting = 1 },
+		"no genesis":     func(c *Config) { c.Genesis = nil },
+		"bad genesis":    func(c *Config) { c.Genesis = []byte("none") },
+		"bad address":    func(c *Config) { c.Mesh.Listen = []string{"nowhere"} },
 	} {
 		c := good
 		c.Dir = t.TempDir()

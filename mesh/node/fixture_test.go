@@ -20,14 +20,14 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// patience is for a machine that does other things as well.
+// timeout is generous, to allow for a busy machine.
 const timeout = 2 * time.Minute
 
 const heartbeat = time.Second
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// world is a chain and those who keep it. Validators have the keys chaintest.Key(0) and on.
+// world is a test network of nodes for one chain. Validator i has the key chaintest.Key(i).
 type world struct {
 	t     *testing.T
 	maker *chaintest.Maker
@@ -73,7 +73,7 @@ func (w *world) config(i int) Config {
 	return c
 }
 
-// open opens a node that knows those who are open already.
+// open opens node i with the open nodes as its bootstrap peers.
 func (w *world) open(i int) *Node {
 	w.t.Helper()
 	n, err := Open(w.t.Context(), w.config(i))
@@ -102,7 +102,7 @@ func (w *world) close(i int) {
 	}
 }
 
-// begin opens as many and waits until all of them are connected to each other and vote.
+// begin opens count nodes and waits until all are connected to each other and voting.
 func (w *world) begin(count int) []*Node {
 	w.t.Helper()
 	var nodes []*Node
@@ -116,14 +116,14 @@ func (w *world) begin(count int) []*Node {
 func (w *world) ready(nodes ...*Node) {
 	w.t.Helper()
 	for _, n := range nodes {
-		w.await("a validator that votes and has met the others", func() bool {
+		w.await("a validator to vote and connect to the others", func() bool {
 			s := n.Mesh().Status()
 			return n.Status().Role == consensus.Validator && s.Reached == s.Validators-1 && s.Topics[1].Peers >= s.Validators-1
 		})
 	}
 }
 
-// await polls, as it looks at what goes on between hosts.
+// await polls until done returns true. It polls because the conditions depend on network activity.
 func (w *world) await(what string, done func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(timeout); !done(); {
@@ -140,7 +140,7 @@ func (w *world) ctx() context.Context {
 	return ctx
 }
 
-// transaction is of a key, valid for long enough from where a node is.
+// transaction returns a signed transaction that is valid for 100 blocks after n's height.
 func transaction(n *Node, sender ed25519.PrivateKey, actions ...*ledgerv1.Action) []byte {
 	return ledger.Sign(body(n, sender, n.Chain().Height()+100, actions...), sender)
 }
@@ -157,7 +157,8 @@ func body(n *Node, sender ed25519.PrivateKey, until uint64, actions ...*ledgerv1
 	}
 }
 
-// submit hands in a transaction and waits until all of these nodes have it in a block with this receipt.
+// submit submits tx to n and waits until n and all the other given nodes have committed it with the
+// given code.
 func (w *world) submit(n *Node, tx []byte, code ledgerv1.ReceiptCode, all ...*Node) chain.Outcome {
 	w.t.Helper()
 	id, err := n.Submit(w.ctx(), tx)
@@ -176,7 +177,7 @@ func (w *world) submit(n *Node, tx []byte, code ledgerv1.ReceiptCode, all ...*No
 	return o
 }
 
-// agree waits until all are at one height and checks that they have the same state.
+// agree waits until the nodes are at the same height and checks that they have the same block.
 func (w *world) agree(nodes ...*Node) {
 	w.t.Helper()
 	w.await("the same height", func() bool {

@@ -11,10 +11,12 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// announceDepth is how far behind the last block one is still worth announcing: others who need older ones ask for them.
+// announceDepth is how far behind the newest block a block may be and still be announced. Peers
+// that need older blocks request them.
 const announceDepth = 4
 
-// follow does what a committed block sets going, until ctx ends.
+// follow processes each committed block until ctx is done. It removes the block's transactions from
+// the pool, announces the block and scans it for evidence.
 func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 	wasValidator := n.isValidator()
 	for {
@@ -23,7 +25,7 @@ func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 		case err == nil:
 		case ctx.Err() != nil || errors.Is(err, chain.ErrClosed):
 			return
-		case errors.Is(err, chain.ErrPruned): // the chain went on from a snapshot
+		case errors.Is(err, chain.ErrPruned): // The chain skipped ahead to a snapshot.
 			f.Skip()
 			continue
 		default:
@@ -32,7 +34,8 @@ func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 		}
 		ids := make([]ledger.Hash, 0, len(b.Receipts))
 		for _, r := range b.Receipts {
-			if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE { // that one may come again
+			// A transaction that was too early may succeed later.
+			if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE {
 				ids = append(ids, ledger.Hash(r.Transaction))
 			}
 		}
@@ -46,7 +49,8 @@ func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 	}
 }
 
-// announce tells others of a block, unless it is old or one of them was first.
+// announce publishes a block's header to peers, unless the block is old or a peer has already
+// announced that height.
 func (n *Node) announce(ctx context.Context, b chain.Committed) {
 	if n.highestKnown.Load() >= b.Height || n.chain.Height() > b.Height+announceDepth || b.Block.GetCertificate() == nil {
 		return
@@ -59,7 +63,9 @@ func (n *Node) announce(ctx context.Context, b chain.Committed) {
 	if err == nil {
 		err = n.mesh.PublishAnnounce(ctx, b.Block.Block.Header, certificate)
 	}
-	if err != nil && ctx.Err() == nil { // as that of the block which changed the validators: the next one tells
-		n.log.Debug("block not announced", "height", b.Height, "error", err)
+	// This is expected for a block that changed the validator set. Peers learn of it from the next
+	// announcement.
+	if err != nil && ctx.Err() == nil {
+		n.log.Debug("cannot announce block", "height", b.Height, "error", err)
 	}
 }

@@ -15,16 +15,18 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
 
-// stuckLooks is how many looks in a row see others ahead and this node standing still before it begins anew. A look is two
-// heartbeats, and within one the engine has tried by itself.
+// stuckChecks is the number of consecutive checks that must find peers ahead and no local progress
+// before the engine is restarted. Checks are two heartbeats apart, which gives the engine time to
+// catch up by itself.
 const (
 	stuckChecks    = 5
 	maxStuckChecks = 80
-	maxEngineLag   = 64 // blocks; an engine fetches fewer by itself as fast
+	maxEngineLag   = 64 // in blocks; the engine closes a smaller gap just as fast by itself
 )
 
-// keep catches up and keeps an engine running until ctx ends. An engine goes on by blocks alone: when nobody has the next
-// one any more, it is closed, and the chain goes on from a snapshot before another engine is opened.
+// superviseEngine catches up and keeps a consensus engine running until ctx is done. An engine can
+// catch up only from blocks. If no peer has the next block any more, superviseEngine closes the
+// engine, syncs from a snapshot and opens a new engine.
 func (n *Node) superviseEngine(ctx context.Context) {
 	checks := stuckChecks
 	for ctx.Err() == nil {
@@ -46,7 +48,7 @@ func (n *Node) superviseEngine(ctx context.Context) {
 		n.waitUntilStuck(ctx, checks)
 		n.engine.Store(nil)
 		if err := e.Close(); err != nil {
-			n.log.Warn("engine not closed well", "error", err)
+			n.log.Warn("cannot close the consensus engine cleanly", "error", err)
 		}
 		if checks = min(2*checks, maxStuckChecks); n.chain.Height() > began {
 			checks = stuckChecks
@@ -54,7 +56,7 @@ func (n *Node) superviseEngine(ctx context.Context) {
 	}
 }
 
-// open tells Open that the engine runs, or never will.
+// markOpened signals to Open that the engine is running or has failed to start.
 func (n *Node) markOpened() {
 	select {
 	case <-n.opened:
@@ -71,7 +73,8 @@ func (n *Node) openEngine() (*consensus.Engine, error) {
 	})
 }
 
-// catchUp brings the chain to where the others are. Those may have to be met first; a first node meets nobody.
+// catchUp syncs the chain to the height of its peers. It waits up to Config.Meet for a peer to
+// connect, unless no peers are expected.
 func (n *Node) catchUp(ctx context.Context) {
 	peerEvents, err := n.mesh.Host().EventBus().Subscribe(new(event.EvtPeerIdentificationCompleted), eventbus.Name("shardy/node"))
 	if err != nil {
@@ -104,8 +107,8 @@ func (n *Node) catchUp(ctx context.Context) {
 	}
 }
 
-// caughtUp notes how catching up ended. The engine goes on by itself from there, as far as blocks lead; a disk that fails
-// does not.
+// recordSyncResult records the result of catching up. A storage error fails the node. After any
+// other error the engine continues to fetch blocks by itself.
 func (n *Node) recordSyncResult(err error) {
 	switch {
 	case err == nil:
@@ -114,12 +117,13 @@ func (n *Node) recordSyncResult(err error) {
 	case errors.Is(err, chain.ErrFailed) || errors.Is(err, chain.ErrDamaged):
 		n.fail(err)
 	case n.ctx.Err() == nil:
-		n.log.Warn("not caught up with the others", "height", n.chain.Height(), "error", err)
+		n.log.Warn("cannot catch up with peers", "height", n.chain.Height(), "error", err)
 	}
 	n.sync.Store(&Sync{Phase: Behind, Err: err})
 }
 
-// others reports whether there may be somebody to ask. The validators of a chain that begins have nothing to tell each other.
+// expectsPeers reports whether a peer could have newer blocks. That is not the case for a sole
+// validator, or for the validators of a chain that has no blocks yet.
 func (n *Node) expectsPeers() bool {
 	set := n.chain.Validators().GetValidators()
 	if n.isValidator() && (len(set) == 1 || n.chain.Height() == 0) {
@@ -128,9 +132,10 @@ func (n *Node) expectsPeers() bool {
 	return true
 }
 
-// watch returns when ctx ends, or when this node has stood still for so many looks while others were ahead. When nobody
-// could be asked before the engine was opened, the first one to be met is asked at once: a chain that is far behind does
-// not wait for the engine to find out that blocks do not lead there.
+// waitUntilStuck returns when ctx is done, or when the given number of consecutive checks found
+// peers ahead and no local progress. If no peer was reachable before the engine was opened, it also
+// queries the height as soon as a peer connects and returns if the node is far behind. Such a node
+// should not wait for the engine to discover that the blocks are unavailable.
 func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 	var peerEvents <-chan any
 	if errors.Is(n.sync.Load().Err, blocksync.ErrNoTarget) {
@@ -154,7 +159,7 @@ func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 		case <-tick.C:
 		}
 		if n.failure.Load() != nil {
-			continue // the owner decides
+			continue // The node has failed; its owner must close it.
 		}
 		h := n.chain.Height()
 		if h != last {
@@ -167,13 +172,14 @@ func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 			continue
 		}
 		if behind++; behind >= checks {
-			n.log.Warn("left behind, beginning anew", "height", h, "others", n.highestKnown.Load())
+			n.log.Warn("stuck behind peers; restarting sync", "height", h, "others", n.highestKnown.Load())
 			return
 		}
 	}
 }
 
-// ahead is how far the chain is known to be.
+// networkHeight returns the highest height known to exist, asking peers if necessary. It returns 0
+// if that fails.
 func (n *Node) networkHeight(ctx context.Context) uint64 {
 	if n.highestKnown.Load() > n.chain.Height() {
 		return n.highestKnown.Load()

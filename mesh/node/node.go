@@ -17,7 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
 
-// Node is an open node. All methods are safe for concurrent use.
+// Node is a running ledger node. Its methods are safe for concurrent use.
 type Node struct {
 	cfg    Config
 	key    ed25519.PublicKey
@@ -27,8 +27,8 @@ type Node struct {
 	server *blocksync.Server
 	client *blocksync.Client
 
-	engine       atomic.Pointer[consensus.Engine] // nil: not yet, or just being started anew
-	highestKnown atomic.Uint64                    // the highest block known to be there
+	engine       atomic.Pointer[consensus.Engine] // nil before the first start and during a restart
+	highestKnown atomic.Uint64                    // highest block height known to exist
 	sync         atomic.Pointer[Sync]
 	pool         *localPool
 	feeBudget    feeBudget
@@ -37,17 +37,18 @@ type Node struct {
 
 	failed  chan error
 	failure atomic.Pointer[error]
-	opened  chan struct{} // closed when the first engine runs
+	opened  chan struct{} // closed when the first engine has started or failed
 
-	ctx    context.Context // ends with Close
+	ctx    context.Context // cancelled by Close
 	cancel context.CancelCauseFunc
 	work   sync.WaitGroup
 	once   sync.Once
-	err    error // of Close
+	err    error // result of Close
 }
 
-// Open opens the chain, meets others, catches up and begins to vote or to follow. It returns when all of this runs; when
-// catching up takes longer than Config.Meet, that goes on behind it.
+// Open opens the chain, connects to peers, catches up, and starts the engine as a validator or
+// observer. It returns once the engine is running, or after twice Config.Meet, in which case
+// catching up continues in the background.
 func Open(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -68,7 +69,7 @@ func Open(ctx context.Context, cfg Config) (*Node, error) {
 	return n, nil
 }
 
-// start opens one room after the other: each needs those before it.
+// start opens the node's components in dependency order and starts its goroutines.
 func (n *Node) start() (err error) {
 	n.chain, err = chain.Open(chain.Config{
 		Dir: filepath.Join(n.cfg.Dir, "chain"), Genesis: n.cfg.Genesis, Trusted: n.cfg.Trusted,
@@ -77,7 +78,7 @@ func (n *Node) start() (err error) {
 	if err != nil {
 		return err
 	}
-	if err := durable.Sweep(n.cfg.Dir); err != nil { // the chain keeps other processes out
+	if err := durable.Sweep(n.cfg.Dir); err != nil { // The chain's lock excludes other processes.
 		return err
 	}
 	n.highestKnown.Store(n.chain.Height())
@@ -93,14 +94,15 @@ func (n *Node) start() (err error) {
 		Dir: filepath.Join(n.cfg.Dir, "download"), SnapshotBehind: n.cfg.SnapshotBehind, OnLiar: n.reportFaultyPeer, Log: n.log,
 	})
 	h := n.chain.Height()
-	from := n.chain.Follow(h - min(h, searchedBlocks) + 1) // the last ones may not have been looked at when the process ended
+	// The last blocks may not have been scanned for evidence before the process exited.
+	from := n.chain.Follow(h - min(h, searchedBlocks) + 1)
 	for _, f := range []func(context.Context){n.superviseEngine, n.resubmitLoop, n.banFaultyPeers, n.accuser.run, func(ctx context.Context) { n.follow(ctx, from) }} {
 		n.work.Go(func() { f(n.ctx) })
 	}
 	return nil
 }
 
-// settle waits until the engine runs, or for as long as Open may take.
+// awaitEngine waits until the engine is running, or for at most twice Config.Meet.
 func (n *Node) awaitEngine(ctx context.Context) error {
 	timeout, cancel := context.WithTimeout(ctx, 2*n.cfg.Meet)
 	defer cancel()
@@ -114,33 +116,34 @@ func (n *Node) awaitEngine(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// Chain is the node's chain; it is closed with the node.
+// Chain returns the node's chain. Closing the node closes it.
 func (n *Node) Chain() *chain.Chain { return n.chain }
 
-// Mesh is the node's door to the others; it is closed with the node.
+// Mesh returns the node's peer-to-peer network. Closing the node closes it.
 func (n *Node) Mesh() *mesh.Mesh { return n.mesh }
 
-// Key is the orchestrator's public key: its account.
+// Key returns the orchestrator's public key, which identifies its account.
 func (n *Node) Key() ed25519.PublicKey { return n.key }
 
-// Failed gives the error with which the node has given up: it neither votes nor follows any more, and the process should
-// end. It gives one at most.
+// Failed returns a channel that receives at most one error, when the node fails permanently. The
+// node then neither votes nor follows the chain, and the process should exit.
 func (n *Node) Failed() <-chan error { return n.failed }
 
-// fail is called by whatever cannot go on.
+// fail records a fatal error. Only the first call has an effect.
 func (n *Node) fail(err error) {
 	if !n.failure.CompareAndSwap(nil, &err) {
 		return
 	}
-	n.log.Error("the node has given up", "error", err)
-	n.failed <- err // there is room for the only one
+	n.log.Error("the ledger node has failed", "error", err)
+	n.failed <- err // The channel has capacity for this single send.
 }
 
-// Close stops voting, leaves the others and closes the chain, in this order. It may be called twice.
+// Close stops the engine, disconnects from peers and closes the chain, in that order. It may be
+// called more than once.
 func (n *Node) Close() error {
 	n.once.Do(func() {
 		n.cancel(ErrClosed)
-		n.work.Wait() // the engine ends with its keeper
+		n.work.Wait() // superviseEngine closes the engine before it returns.
 		var errs []error
 		if n.server != nil {
 			errs = append(errs, n.server.Close())

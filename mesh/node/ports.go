@@ -13,13 +13,15 @@ import (
 )
 
 const (
-	// banned is how long the door is closed to whoever sent blocks or snapshots that are provably wrong.
+	// banDuration is how long a peer is banned for sending provably invalid blocks or snapshots.
 	banDuration = 10 * time.Minute
-	// poolPatience is how long the transactions of one message wait for room in the engine.
+	// poolTimeout is how long the transactions of one gossip message may wait for capacity in the
+	// engine's pool.
 	poolTimeout = 200 * time.Millisecond
 )
 
-// meshConfig plugs the mesh. Its ports are called from the moment it listens: the chain is there then, the engine not yet.
+// meshConfig returns the mesh configuration with this node's callbacks. The mesh may call them as
+// soon as it listens, when the chain is open but the engine is not.
 func (n *Node) meshConfig() mesh.Config {
 	c := n.cfg.Mesh
 	c.Key, c.Chain = n.cfg.Key, n.chain.ID()
@@ -36,8 +38,9 @@ func (n *Node) meshConfig() mesh.Config {
 	return c
 }
 
-// wanted is the check of transactions that come by gossip. What a block would refuse without executing it is not wanted
-// now; honest orchestrators may be a few blocks apart, so that is nobody's fault.
+// checkGossiped validates a transaction received by gossip. One that the next block would reject
+// before execution yields mesh.ErrNotNow, which does not penalise the peer, because honest nodes
+// may be a few blocks apart.
 func (n *Node) checkGossiped(tx []byte) error {
 	c, err := n.chain.Check(tx)
 	if err != nil {
@@ -53,8 +56,8 @@ func (n *Node) checkGossiped(tx []byte) error {
 	return nil
 }
 
-// take hands over what came by gossip. An observer keeps none of it: the mesh has passed it on, and it will see what
-// becomes of it in the blocks.
+// submitGossiped passes gossiped transactions to the engine. An observer discards them, because the
+// mesh has already relayed them.
 func (n *Node) submitGossiped(txs [][]byte) {
 	e := n.engine.Load()
 	if e == nil || !n.isValidator() {
@@ -64,16 +67,16 @@ func (n *Node) submitGossiped(txs [][]byte) {
 	defer cancel()
 	for i, tx := range txs {
 		if err := e.Submit(ctx, tx); err != nil {
-			n.log.Debug("transactions from others not taken", "count", len(txs)-i, "error", err)
+			n.log.Debug("the engine did not accept gossiped transactions", "count", len(txs)-i, "error", err)
 			return
 		}
 	}
 }
 
-// announced learns of a block. The mesh has verified its certificate.
+// announced handles a block announcement whose certificate the mesh has verified.
 func (n *Node) announced(a mesh.Announcement) { n.noteHeight(a.Header.Height) }
 
-// hear notes that there is a block of this height.
+// noteHeight records that a block exists at height and informs the engine.
 func (n *Node) noteHeight(height uint64) {
 	for {
 		h := n.highestKnown.Load()
@@ -89,31 +92,32 @@ func (n *Node) noteHeight(height uint64) {
 	}
 }
 
-// liar is a peer that sent what is provably wrong.
+// faultyPeer is a peer that sent provably invalid data.
 type faultyPeer struct {
 	id  peer.ID
 	err error
 }
 
-// lied is told by the client of blocks, which must not wait.
+// reportFaultyPeer is called by the block sync client and must not block.
 func (n *Node) reportFaultyPeer(id peer.ID, err error) {
 	select {
 	case n.faultyPeers <- faultyPeer{id, err}:
-	default: // it is not asked again, and others are being shown out already
+	default: // The ban queue is full. The client does not use this peer again in any case.
 	}
 }
 
-// punish closes the door to liars. A validator keeps its connection: its votes are still counted, and they are evidence.
+// banFaultyPeers bans reported peers until ctx is done. A validator stays connected, because its
+// votes still count and may serve as evidence.
 func (n *Node) banFaultyPeers(ctx context.Context) {
 	for {
 		select {
 		case l := <-n.faultyPeers:
 			if n.mesh.IsValidator(l.id) {
-				n.log.Warn("a validator sends blocks that are wrong", "peer", l.id, "error", l.err)
+				n.log.Warn("a validator sent invalid blocks", "peer", l.id, "error", l.err)
 				continue
 			}
 			if err := n.mesh.Block(l.id, banDuration); err != nil {
-				n.log.Debug("connection not closed", "peer", l.id, "error", err)
+				n.log.Debug("cannot close the connection to a banned peer", "peer", l.id, "error", err)
 			}
 		case <-ctx.Done():
 			return

@@ -6,18 +6,21 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 )
 
-// maxPurses bounds the senders that are counted between two blocks. Each of them has had money for a fee.
+// maxBudgetSenders limits the senders tracked between two blocks. Only a sender that can pay a fee
+// is tracked.
 const maxBudgetSenders = 1 << 16
 
-// purses count what senders could pay for. A fee is taken when a transaction is executed, and each by itself is looked at
-// with all the money of its sender: without a count, whoever can pay for one could fill every pool with thousands.
+// feeBudget counts gossiped transactions against the fees that their senders can pay. A fee is
+// charged only on execution, and each transaction is screened against the sender's whole balance.
+// Without this count, a sender that can pay one fee could fill every pool with thousands of
+// transactions.
 type feeBudget struct {
 	mu       sync.Mutex
-	height   uint64            // of the state that is counted against
-	reserved map[string]uint64 // transactions of a sender since then
+	height   uint64            // height of the state that the counts apply to
+	reserved map[string]uint64 // transactions per sender seen at that height
 }
 
-// fees is how many transactions a sender can pay for.
+// affordableFees returns the number of transaction fees that a sender can pay.
 func affordableFees(s ledger.State, sender []byte) uint64 {
 	fee := s.Params().Fee
 	if fee == 0 {
@@ -27,7 +30,8 @@ func affordableFees(s ledger.State, sender []byte) uint64 {
 	return a.Balance / fee
 }
 
-// take counts a transaction, and reports false for one that its sender could not pay for beside those before it.
+// reserve counts a transaction. It returns false if the sender cannot pay its fee in addition to
+// those already counted.
 func (p *feeBudget) reserve(s ledger.State, c ledger.Checked) bool {
 	sender := string(c.Body().Sender)
 	limit := affordableFees(s, c.Body().Sender)

@@ -7,44 +7,44 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
 
-// Phase is how catching up goes.
+// Phase is the state of block synchronisation.
 type Phase string
 
-// The phases.
+// The phases of block synchronisation.
 const (
-	Asking  Phase = "asking"  // others are asked how far the chain is, or their blocks are fetched
-	Current Phase = "current" // nothing was missing when it was last looked
-	Behind  Phase = "behind"  // it could not be had; see Err
+	Asking  Phase = "asking"  // querying peers for their height, or fetching blocks
+	Current Phase = "current" // up to date at the last check
+	Behind  Phase = "behind"  // catching up failed; see Sync.Err
 )
 
-// Sync is how catching up goes.
+// Sync is the status of block synchronisation.
 type Sync struct {
 	Phase Phase
 	Err   error
 }
 
-// Status is a look at a node.
+// Status is a snapshot of a node's state.
 type Status struct {
 	Role       consensus.Role
-	Leader     []byte // key of who leads; nil when this node does not vote
+	Leader     []byte // public key of the leader; nil if this node does not vote
 	Height     uint64
-	Hash       ledger.Hash // of the last block's header
-	Low        uint64      // height of the first block that is kept
-	Snapshot   uint64      // height of the newest snapshot; 0: none
+	Hash       ledger.Hash // hash of the last block's header
+	Low        uint64      // height of the oldest retained block
+	Snapshot   uint64      // height of the newest snapshot, or 0
 	Genesis    ledger.Hash
-	Heard      uint64 // height of the highest block that is known to be there
+	Heard      uint64 // highest block height known to exist
 	Sync       Sync
-	Pending    int    // transactions in the engine that are in no block yet
-	Waiting    int    // of these and of an observer's, those that were submitted here
-	Dropped    uint64 // messages of validators that no queue had room for
-	Restarts   uint64 // of the ordering, since the engine was opened
-	Accusing   int    // accusations that are not decided yet
-	Validators int    // of the present set
-	Version    uint64 // of the present set
-	Failure    error  // why the node has given up
+	Pending    int    // uncommitted transactions in the engine's pool
+	Waiting    int    // uncommitted transactions submitted to this node, whether it is a validator or an observer
+	Dropped    uint64 // consensus messages dropped because a queue was full
+	Restarts   uint64 // restarts of the ordering protocol since the engine was opened
+	Accusing   int    // pending accusations
+	Validators int    // size of the current validator set
+	Version    uint64 // version of the current validator set
+	Failure    error  // the fatal error, if the node has failed
 }
 
-// Status looks at the node.
+// Status returns the node's current status.
 func (n *Node) Status() Status {
 	c, set := n.chain.Status(), n.chain.Validators()
 	s := Status{

@@ -14,14 +14,16 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The refusals of a node. Of transactions that can be in no block, Submit returns those of package ledger.
+// Errors returned by a Node. For an invalid transaction, Submit returns the errors of package
+// ledger.
 var (
 	ErrClosed = errors.New("node: closed")
-	ErrFailed = errors.New("node: has given up")
-	ErrFull   = errors.New("node: too many transactions wait")
+	ErrFailed = errors.New("node: stopped after a fatal error")
+	ErrFull   = errors.New("node: too many pending transactions")
 )
 
-// Refusal is what the next block would say of a transaction, or of evidence.
+// Refusal is an error that carries the receipt code with which the next block would reject a
+// transaction or evidence.
 type Refusal struct {
 	Code   ledgerv1.ReceiptCode
 	Detail string
@@ -35,14 +37,16 @@ func (r *Refusal) Error() string {
 	return fmt.Sprintf("node: the next block would refuse it: %s", r.Code)
 }
 
-// errPoor refuses what its sender can pay for, but not beside what waits already.
+// errFeesExceedBalance is returned if the sender cannot pay a transaction's fee in addition to
+// those of its pending transactions.
 var errFeesExceedBalance = &Refusal{
-	Code: ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE, Detail: "the fees of what waits take all that the sender has",
+	Code: ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE, Detail: "the fees of the sender's pending transactions use up its balance",
 }
 
-// Submit takes a transaction and returns its id. While the process lives, it is offered until it is in a block or expired.
-// One that waits already is taken again without effect; of one that was in a block, the id comes with a *Refusal. It waits
-// for room while ctx allows.
+// Submit accepts a transaction and returns its ID. While the process runs, the node resubmits it
+// until it is committed or expires. Submitting a pending transaction again has no effect;
+// submitting a committed one returns its ID and a *Refusal. If the engine's pool is full, Submit
+// blocks until there is capacity or ctx is done.
 func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 	switch {
 	case n.failure.Load() != nil:
@@ -59,7 +63,8 @@ func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 		return c.ID(), &Refusal{Code: code}
 	}
 	fresh, err := n.pool.add(c, affordableFees(s, c.Body().Sender))
-	if errors.Is(err, errFeesExceedBalance) { // or what waits was paid for just now
+	// The pending transactions may just have been committed, so remove those and retry.
+	if errors.Is(err, errFeesExceedBalance) {
 		n.pool.sweep(s, c.Body().Sender)
 		fresh, err = n.pool.add(c, affordableFees(s, c.Body().Sender))
 	}
@@ -74,10 +79,11 @@ func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 	return c.ID(), nil
 }
 
-// votes reports whether this orchestrator is a validator of the next block.
+// isValidator reports whether this orchestrator is a validator for the next block.
 func (n *Node) isValidator() bool { return light.Member(n.chain.Validators(), n.key) }
 
-// offer hands a transaction to the engine, if it orders. One that is just being started anew gets it later (spread).
+// offer passes a transaction to the engine if this node is a validator. If the engine is
+// restarting, resubmitLoop passes it on later.
 func (n *Node) offer(ctx context.Context, c ledger.Checked) error {
 	e := n.engine.Load()
 	if e == nil || !n.isValidator() {
@@ -96,7 +102,8 @@ func (n *Node) offer(ctx context.Context, c ledger.Checked) error {
 	return fmt.Errorf("node: submit: %w", err)
 }
 
-// gossip tells the others, if there are any: what is said to nobody would be taken for said.
+// gossip broadcasts a transaction if any peer is connected. Without peers, the transaction would be
+// marked as gossiped although it reached no one.
 func (n *Node) gossip(c ledger.Checked) {
 	if len(n.mesh.Host().Network().Peers()) == 0 {
 		return
@@ -106,14 +113,16 @@ func (n *Node) gossip(c ledger.Checked) {
 		n.pool.markGossiped(c.ID(), time.Now())
 	case errors.Is(err, mesh.ErrBusy) || errors.Is(err, mesh.ErrClosed) || errors.Is(err, mesh.ErrNotNow):
 	default:
-		n.log.Warn("transaction not passed on", "error", err)
+		n.log.Warn("cannot gossip a transaction", "error", err)
 	}
 }
 
-// repeatAfter is when an observer says a transaction again. Gossip remembers for two minutes what was said.
+// regossipAfter is the delay before an observer gossips a transaction again. Gossip suppresses
+// duplicates for two minutes.
 const regossipAfter = 130 * time.Second
 
-// spread offers what waits until it is in a block: to each new engine, and to the others as long as this is an observer.
+// resubmitLoop resubmits pending transactions until they are committed: to each new engine while
+// this node is a validator, and by gossip while it is an observer.
 func (n *Node) resubmitLoop(ctx context.Context) {
 	tick := time.NewTicker(n.cfg.Heartbeat)
 	defer tick.Stop()
@@ -140,12 +149,12 @@ func (n *Node) resubmitLoop(ctx context.Context) {
 			continue
 		}
 		if err := n.mesh.PublishTransactions(ctx, txs); err != nil && ctx.Err() == nil {
-			n.log.Debug("transactions not passed on", "count", len(txs), "error", err)
+			n.log.Debug("cannot gossip pending transactions", "count", len(txs), "error", err)
 		}
 	}
 }
 
-// offerAll gives an engine what it has not got.
+// offerAll passes the current engine every pending transaction that it has not yet received.
 func (n *Node) offerAll(ctx context.Context) {
 	e := n.engine.Load()
 	if e == nil {
@@ -155,12 +164,12 @@ func (n *Node) offerAll(ctx context.Context) {
 	defer cancel()
 	for _, c := range n.pool.notOfferedTo(e) {
 		if err := n.offer(ctx, c); err != nil {
-			return // at the next tick
+			return // Retry at the next tick.
 		}
 	}
 }
 
-// salt makes the id of a transaction unique.
+// salt returns random bytes that make a transaction's ID unique.
 func salt() []byte {
 	b := make([]byte, 16)
 	_, _ = rand.Read(b) // never fails

@@ -12,7 +12,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// wrong are transactions that Submit refuses, each with what it says.
+// invalidTransactions returns transactions that Submit rejects, each with the expected error or
+// receipt code.
 func invalidTransactions(t *testing.T, n *Node) map[string]struct {
 	tx   []byte
 	err  error
@@ -61,14 +62,15 @@ func TestSubmitRefuses(t *testing.T) {
 	if r, _ := errors.AsType[*Refusal](err); r == nil || r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED || id != c.ID() {
 		t.Errorf("replayed: %v", err)
 	}
-	w.await("nothing that waits", func() bool { s := n.Status(); return s.Waiting == 0 && s.Pending == 0 })
+	w.await("the pools to drain", func() bool { s := n.Status(); return s.Waiting == 0 && s.Pending == 0 })
 	w.close(0)
 	if _, err := n.Submit(w.ctx(), transfer(n, 2000, 1)); !errors.Is(err, ErrClosed) {
 		t.Errorf("closed: %v", err)
 	}
 }
 
-// TestGossipIsHarmless has a peer that checks nothing say all that is wrong, and then something that is right.
+// TestGossipIsHarmless has a peer that validates nothing gossip invalid transactions. The node must
+// drop them and keep working.
 func TestGossipIsHarmless(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
@@ -77,7 +79,7 @@ func TestGossipIsHarmless(t *testing.T) {
 	height := n.Chain().Height()
 	for name, bad := range invalidTransactions(t, n) {
 		if len(bad.tx) == 0 || len(bad.tx) > ledger.MaxTransactionBytes || name == "garbage" {
-			continue // the mesh itself refuses to send it
+			continue // The mesh refuses to send these.
 		}
 		rogue, err := mesh.New(mesh.Config{
 			Key: chaintest.Key(7), Chain: chaintest.ChainID, NoDHT: true, Bootstrap: n.Mesh().Bootstrap().Addresses, Logger: testLog(),
@@ -86,14 +88,14 @@ func TestGossipIsHarmless(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		w.await("a peer that listens", func() bool { return rogue.Status().Topics[1].Peers == 1 })
+		w.await("a subscribed peer", func() bool { return rogue.Status().Topics[1].Peers == 1 })
 		if err := rogue.PublishTransactions(w.ctx(), [][]byte{bad.tx}); err != nil {
 			t.Fatal(name, err)
 		}
 		if err := rogue.PublishTransactions(w.ctx(), [][]byte{done}); err != nil {
 			t.Fatal(err)
 		}
-		w.await("what was said", func() bool {
+		w.await("the gossip to be rejected or ignored", func() bool {
 			c := n.Mesh().Status().Topics[1].Counts
 			return bad.err != nil && c.Rejected > 0 || bad.err == nil && c.Ignored > 0
 		})
@@ -107,7 +109,8 @@ func TestGossipIsHarmless(t *testing.T) {
 	w.submit(n, transfer(n, 2000, 2), ok)
 }
 
-// TestObserver follows, and what is submitted to it gets into a block, even when it was alone at first.
+// TestObserver checks that an observer follows the chain and that a transaction submitted to it is
+// committed, even if it had no peers at the time.
 func TestObserver(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t, 1)
@@ -125,7 +128,7 @@ func TestObserver(t *testing.T) {
 		t.Fatal(err)
 	}
 	if again, err := o.Submit(w.ctx(), tx); err != nil || again != id {
-		t.Fatal("taken again:", err)
+		t.Fatal("second Submit:", err)
 	}
 	if s := o.Status(); s.Waiting != 1 || s.Pending != 0 {
 		t.Fatalf("%+v", s)
@@ -139,7 +142,7 @@ func TestObserver(t *testing.T) {
 		}
 	}
 	w.submit(o, transfer(o, 2002, 1), ok, n)
-	w.await("nothing that waits", func() bool { return o.Status().Waiting == 0 })
+	w.await("the pool to drain", func() bool { return o.Status().Waiting == 0 })
 	w.agree(n, o)
 }
 
@@ -161,19 +164,19 @@ func TestLocalPool(t *testing.T) {
 		}
 	}
 	if err := take(1001); !errors.Is(err, ErrFull) {
-		t.Fatalf("more than a tenth for one: %v", err)
+		t.Fatalf("over the per-sender limit: %v", err)
 	}
 	for range 18 {
 		if err := take(0); err != nil {
-			t.Fatalf("the own: %v", err)
+			t.Fatalf("the node's own transaction: %v", err)
 		}
 	}
 	if err := take(0); !errors.Is(err, ErrFull) {
-		t.Fatalf("more than fit: %v", err)
+		t.Fatalf("over the pool's limit: %v", err)
 	}
 	all := list.takeForGossip(time.Now(), 100)
 	if len(all) != 20 || len(list.takeForGossip(time.Now().Add(-time.Minute), 100)) != 0 {
-		t.Fatal("said twice")
+		t.Fatal("takeForGossip did not return each transaction exactly once")
 	}
 	for i, c := range all {
 		list.drop(c.ID(), c.ID())
@@ -186,7 +189,8 @@ func TestLocalPool(t *testing.T) {
 	}
 }
 
-// TestPauper has an account with money for three fees say a hundred transactions: others hear of three.
+// TestFeesLimitPendingTransactions checks that only three of 100 transactions are accepted from an
+// account that can pay three fees.
 func TestFeesLimitPendingTransactions(t *testing.T) {
 	w := newWorld(t, 1)
 	n := w.open(0)
@@ -209,7 +213,7 @@ func TestFeesLimitPendingTransactions(t *testing.T) {
 		}
 	}
 	if taken != 3 {
-		t.Fatalf("%d were taken", taken)
+		t.Fatalf("%d transactions were accepted, want 3", taken)
 	}
 	for i := range 3 {
 		w.submit(n, transaction(n, pauper, anchor(note(t, 4000, int64(i+1), 1))), ok)

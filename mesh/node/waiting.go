@@ -11,14 +11,14 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// maxWaitingBytes bounds the encoded transactions that wait.
+// maxWaitingBytes limits the total encoded size of the transactions in a localPool.
 const maxWaitingBytes = 128 << 20
 
-// waiting are the transactions that were submitted here and are in no block yet.
+// localPool holds the transactions that were submitted to this node and are not yet committed.
 type localPool struct {
 	limit int
-	self  string        // key that has no limit of its own
-	wake  chan struct{} // there may be somebody new to offer to; holds one
+	self  string        // this node's key, which is exempt from the per-sender limit
+	wake  chan struct{} // capacity 1; signals a new engine or a change of role
 
 	mu      sync.Mutex
 	byID    map[ledger.Hash]*poolEntry
@@ -30,8 +30,8 @@ type localPool struct {
 type poolEntry struct {
 	tx       ledger.Checked
 	serial   uint64            // order of submission
-	engine   *consensus.Engine // that has it
-	gossiped time.Time         // to the others, last
+	engine   *consensus.Engine // the engine that has received tx
+	gossiped time.Time         // when tx was last gossiped
 }
 
 func newLocalPool(limit int, self string) *localPool {
@@ -40,7 +40,8 @@ func newLocalPool(limit int, self string) *localPool {
 	}
 }
 
-// add reports whether the transaction is new. Its sender can pay for so many.
+// add inserts a transaction and reports whether it is new. fees is the number of transaction fees
+// that its sender can pay.
 func (p *localPool) add(c ledger.Checked, fees uint64) (bool, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -70,7 +71,7 @@ func (p *localPool) drop(ids ...ledger.Hash) {
 	}
 }
 
-// remove must be called with the lock held.
+// remove deletes a transaction. p.mu must be held.
 func (p *localPool) remove(id ledger.Hash) {
 	h := p.byID[id]
 	if h == nil {
@@ -84,7 +85,8 @@ func (p *localPool) remove(id ledger.Hash) {
 	}
 }
 
-// sweep drops what is in a block or can be in none any more, of one sender or, if none is named, of all.
+// sweep removes committed and expired transactions. If sender is not nil, it considers only that
+// sender's.
 func (p *localPool) sweep(s ledger.State, sender []byte) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -99,7 +101,7 @@ func (p *localPool) sweep(s ledger.State, sender []byte) {
 	}
 }
 
-// given notes which engine has a transaction.
+// markOffered records that engine e has received a transaction.
 func (p *localPool) markOffered(id ledger.Hash, e *consensus.Engine) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -116,14 +118,15 @@ func (p *localPool) markGossiped(id ledger.Hash, at time.Time) {
 	}
 }
 
-// without returns what an engine has not got, in the order in which it was submitted.
+// notOfferedTo returns the transactions that e has not received, in submission order.
 func (p *localPool) notOfferedTo(e *consensus.Engine) []ledger.Checked {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.pick(func(h *poolEntry) bool { return h.engine != e }, p.limit)
 }
 
-// unsaid returns some of what was said to nobody since a moment, and notes it as said.
+// takeForGossip returns up to limit transactions that have not been gossiped since the given time,
+// and marks them as gossiped.
 func (p *localPool) takeForGossip(since time.Time, limit int) []ledger.Checked {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -134,7 +137,7 @@ func (p *localPool) takeForGossip(since time.Time, limit int) []ledger.Checked {
 	return out
 }
 
-// pick must be called with the lock held.
+// pick returns up to limit matching transactions in submission order. p.mu must be held.
 func (p *localPool) pick(want func(*poolEntry) bool, limit int) []ledger.Checked {
 	var picked []*poolEntry
 	for _, h := range p.byID {

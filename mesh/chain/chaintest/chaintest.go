@@ -1,7 +1,7 @@
-// Package chaintest makes blocks for tests: a genesis, transactions, and blocks with the certificates of validators whose
-// keys it holds.
+// Package chaintest builds chains for tests: a genesis, transactions, and blocks certified by
+// validators whose keys it holds.
 //
-// It promises that the same calls make the same bytes. It keeps nothing on disk and is for tests only.
+// It is deterministic: the same calls produce the same bytes. It stores nothing on disk.
 package chaintest
 
 import (
@@ -19,33 +19,34 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// ChainID is that of all chains made here.
+// ChainID is the ID of every chain that this package builds.
 const ChainID = "test-1"
 
 const money = 1_000_000_000_000
 
-// Maker makes a chain in memory. It is not safe for concurrent use.
+// Maker builds a chain in memory. It is not safe for concurrent use.
 type Maker struct {
 	T          testing.TB
 	Genesis    []byte
-	Validators []ed25519.PrivateKey // of the present set
-	State      ledger.State         // after the last block
+	Validators []ed25519.PrivateKey // keys of the current validators
+	State      ledger.State         // state after the last block
 	Blocks     []*ledgerv1.CertifiedBlock
-	Receipts   [][]*ledgerv1.Receipt // of Blocks
+	Receipts   [][]*ledgerv1.Receipt // receipts of each of Blocks
 
 	salt uint64
 }
 
-// Key returns the n-th key: of validators from 0 on, of accounts from 1000 on.
+// Key returns test key n. Validators use the keys from 0, and ordinary accounts those from 1000.
 func Key(n int) ed25519.PrivateKey {
 	seed := sha256.Sum256(binary.BigEndian.AppendUint64([]byte("chaintest"), uint64(n)))
 	return ed25519.NewKeyFromSeed(seed[:])
 }
 
-// Public is the public half.
+// Public returns the public key of key.
 func Public(key ed25519.PrivateKey) []byte { return key.Public().(ed25519.PublicKey) }
 
-// New begins a chain of validators and of accounts with money (Key(1000) and on).
+// New starts a chain with the given numbers of validators and funded accounts. The accounts have
+// Key(1000) and up.
 func New(t testing.TB, validators, accounts int) *Maker {
 	t.Helper()
 	params := ledger.DefaultParams()
@@ -72,21 +73,21 @@ func New(t testing.TB, validators, accounts int) *Maker {
 	return m
 }
 
-// Transfer makes a transaction that moves money between two keys.
+// Transfer returns a transaction that moves money between two keys.
 func (m *Maker) Transfer(from, to ed25519.PrivateKey, amount uint64) []byte {
 	return m.Transaction(from, &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{
 		Transfer: &ledgerv1.Transfer{To: Public(to), Amount: amount},
 	}})
 }
 
-// TransferAt is Transfer for a chain that goes on without the maker and is at a height.
+// TransferAt is like Transfer for a chain that has advanced to height independently of m.
 func (m *Maker) TransferAt(height uint64, from, to ed25519.PrivateKey, amount uint64) []byte {
 	return m.transaction(height, from, &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{
 		Transfer: &ledgerv1.Transfer{To: Public(to), Amount: amount},
 	}})
 }
 
-// Transaction makes a signed transaction that is valid for the next hundred blocks.
+// Transaction returns a signed transaction that is valid for the next 100 blocks.
 func (m *Maker) Transaction(sender ed25519.PrivateKey, actions ...*ledgerv1.Action) []byte {
 	return m.transaction(m.State.Height(), sender, actions...)
 }
@@ -100,7 +101,7 @@ func (m *Maker) transaction(height uint64, sender ed25519.PrivateKey, actions ..
 	}, sender)
 }
 
-// Next makes the next block and goes on from it.
+// Next builds, certifies and appends a block with the given transactions.
 func (m *Maker) Next(txs ...[]byte) *ledgerv1.CertifiedBlock {
 	m.T.Helper()
 	checked := make([]ledger.Checked, len(txs))
@@ -122,7 +123,8 @@ func (m *Maker) Next(txs ...[]byte) *ledgerv1.CertifiedBlock {
 	return b
 }
 
-// Grow makes blocks of transfers, a few in each, and returns the last one.
+// Grow appends the given number of blocks, each with the given number of transfers, and returns the
+// last one.
 func (m *Maker) Grow(blocks, transactions int) *ledgerv1.CertifiedBlock {
 	m.T.Helper()
 	var last *ledgerv1.CertifiedBlock
@@ -136,7 +138,8 @@ func (m *Maker) Grow(blocks, transactions int) *ledgerv1.CertifiedBlock {
 	return last
 }
 
-// Certify makes a certificate of all present validators for any header that can be read, right or wrong.
+// Certify returns a certificate signed by a quorum of the current validators. The header must be
+// decodable but need not be valid.
 func (m *Maker) Certify(header []byte) *ledgerv1.Certificate {
 	m.T.Helper()
 	h, err := light.ParseHeader("", header)
@@ -154,8 +157,8 @@ func (m *Maker) Certify(header []byte) *ledgerv1.Certificate {
 	return c
 }
 
-// Swap replaces the last validator by a candidate (New gives stake to four keys after those of the validators), in a
-// block of its own.
+// Swap appends a block that replaces the last validator with candidate. New gives the four keys
+// after the validators enough stake to be candidates.
 func (m *Maker) Swap(candidate ed25519.PrivateKey) *ledgerv1.CertifiedBlock {
 	m.T.Helper()
 	last := m.Validators[len(m.Validators)-1]
@@ -181,7 +184,8 @@ func (m *Maker) Swap(candidate ed25519.PrivateKey) *ledgerv1.CertifiedBlock {
 	return b
 }
 
-// Expel has validators caught who voted for two blocks of one height: they leave the set at once, all in one block.
+// Expel appends one block with evidence of a double vote by each of the given validators, which
+// removes them from the set.
 func (m *Maker) Expel(caught ...ed25519.PrivateKey) *ledgerv1.CertifiedBlock {
 	m.T.Helper()
 	var actions []*ledgerv1.Action

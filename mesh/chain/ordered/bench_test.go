@@ -21,9 +21,9 @@ func cpu() time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkFourChains is what a transfer costs from its submission to every validator (as gossip does) until each of four
-// has executed it and has it on disk. Reported is processor time per transaction and validator, making the transactions
-// left out.
+// BenchmarkFourChains measures a transfer from its submission to each of four validators, as gossip
+// would deliver it, until all have executed and stored it. It reports CPU time per transaction and
+// validator, excluding the creation of the transactions.
 func BenchmarkFourChains(b *testing.B) {
 	const nodes, batch = 4, 2000
 	m := chaintest.New(b, nodes, 200)

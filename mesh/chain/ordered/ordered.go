@@ -1,7 +1,7 @@
-// Package ordered makes a chain what a consensus engine orders blocks for.
+// Package ordered adapts a chain.Chain to the consensus.Application interface.
 //
-// It promises consensus.Application, as package chain keeps it. It is a room of its own so that those who only read a
-// chain do without the engine.
+// It is a separate package so that programs that only read a chain do not depend on the consensus
+// engine.
 package ordered
 
 import (
@@ -12,33 +12,33 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Application is a chain as an engine sees it.
+// Application implements consensus.Application for a chain.
 type Application struct{ Chain *chain.Chain }
 
 var _ consensus.Application = Application{}
 
-// Check refuses what can be in no block.
+// Check returns an error if tx is invalid regardless of the state.
 func (a Application) Check(tx []byte) error {
 	_, err := a.Chain.Check(tx)
 	return err
 }
 
-// Propose makes the header of the next block.
+// Propose returns the header of the next block.
 func (a Application) Propose(at consensus.Place, txs [][]byte, now time.Time) ([]byte, error) {
 	return a.Chain.Propose(place(at), txs, now)
 }
 
-// Verify refuses a proposed block that no honest leader could have made.
+// Verify returns an error unless an honest leader could have proposed the block.
 func (a Application) Verify(at consensus.Place, block *ledgerv1.Block) error {
 	return a.Chain.Verify(place(at), block)
 }
 
-// Commit has a block on disk when it returns.
+// Commit appends a block, which is durable when Commit returns.
 func (a Application) Commit(block *ledgerv1.Block, certificate *ledgerv1.Certificate) error {
 	return a.Chain.Commit(block, certificate)
 }
 
-// Height is that of the last block.
+// Height returns the height of the last block.
 func (a Application) Height() uint64 { return a.Chain.Height() }
 
 // Block returns a committed block.
@@ -46,7 +46,7 @@ func (a Application) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 	return a.Chain.Block(height)
 }
 
-// Validators are those who agree on the next block.
+// Validators returns the validator set that must certify the next block.
 func (a Application) Validators() (*ledgerv1.ValidatorSet, error) { return a.Chain.Validators(), nil }
 
 func place(at consensus.Place) chain.Place {

@@ -15,7 +15,7 @@ import (
 
 var _ consensus.Puller = (*blocksync.Client)(nil)
 
-// nobody is the puller of a validator that is alone.
+// noPeers is the Puller of a validator without peers.
 type noPeers struct{}
 
 func (noPeers) Target(context.Context) (uint64, error) { return 0, nil }
@@ -24,7 +24,7 @@ func (noPeers) Pull(context.Context, uint64, uint64, func(*ledgerv1.CertifiedBlo
 	return blocksync.ErrNobody
 }
 
-// TestAlone has an engine of one validator order transactions for a chain on disk, across a restart of both.
+// TestSingleValidator runs a one-validator engine on a chain on disk, across a restart of both.
 func TestSingleValidator(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	key := m.Validators[0]
