@@ -2,28 +2,33 @@ package chain
 
 import (
 	"crypto/sha256"
+	"math"
 	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/proof"
 )
 
-// verified remembers which bytes are good transactions, as their signatures are most of the work on them. It holds two
-// generations: what is asked for moves to the young one, and when that is full the old one is forgotten.
+// verified is an LRU cache of the transactions that passed ledger.Check. Verifying signatures is
+// most of the cost of processing a transaction.
 type verified struct {
-	limit    int // bytes of one generation
+	limit    int // maximum value of size
 	attested proof.Attested
 
-	mu         sync.Mutex
-	young, old map[ledgerHash]ledger.Checked
-	size       int // of young
+	mu      sync.Mutex                                 // guards the fields below
+	entries *simplelru.LRU[ledgerHash, ledger.Checked] // keyed by the SHA-256 of the encoding
+	size    int                                        // sum of cachedSize over entries
 }
 
 func newVerified(limit int, attested proof.Attested) *verified {
-	return &verified{limit: limit / 2, attested: attested, young: map[ledgerHash]ledger.Checked{}}
+	// The cache is limited by size in put, not by count. NewLRU fails only for a count below 1.
+	entries, _ := simplelru.NewLRU[ledgerHash, ledger.Checked](math.MaxInt, nil)
+	return &verified{limit: limit, attested: attested, entries: entries}
 }
 
-// check is ledger.Check, which it calls once for the same bytes if they are asked for often enough.
+// check is like ledger.Check but returns the cached result for bytes that passed recently.
 func (v *verified) check(chain string, encoded []byte) (ledger.Checked, error) {
 	if len(encoded) > ledger.MaxTransactionBytes {
 		return ledger.CheckWith(chain, encoded, v.attested)
@@ -36,8 +41,6 @@ func (v *verified) check(chain string, encoded []byte) (ledger.Checked, error) {
 	if err != nil {
 		return c, err
 	}
-	v.mu.Lock()
-	defer v.mu.Unlock()
 	v.put(key, c)
 	return c, nil
 }
@@ -45,20 +48,25 @@ func (v *verified) check(chain string, encoded []byte) (ledger.Checked, error) {
 func (v *verified) get(key ledgerHash) (ledger.Checked, bool) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if c, ok := v.young[key]; ok {
-		return c, true
-	}
-	c, ok := v.old[key]
-	if ok {
-		v.put(key, c)
-	}
-	return c, ok
+	return v.entries.Get(key)
 }
 
-// put counts what is decoded as three times its bytes, and something for the map.
+// put adds a transaction and evicts the least recently used ones until the cache is within its
+// limit.
 func (v *verified) put(key ledgerHash, c ledger.Checked) {
-	if v.size += 3*len(c.Encoded()) + 512; v.size > v.limit {
-		v.old, v.young, v.size = v.young, map[ledgerHash]ledger.Checked{}, 3*len(c.Encoded())+512
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	if v.entries.Contains(key) {
+		return // A concurrent check added it.
 	}
-	v.young[key] = c
+	v.entries.Add(key, c)
+	v.size += cachedSize(c)
+	for v.size > v.limit {
+		_, oldest, _ := v.entries.RemoveOldest()
+		v.size -= cachedSize(oldest)
+	}
 }
+
+// cachedSize estimates the memory of a cache entry in bytes: three times the encoded size, which
+// includes the decoded form, plus a constant for the cache's own structures.
+func cachedSize(c ledger.Checked) int { return 3*len(c.Encoded()) + 512 }

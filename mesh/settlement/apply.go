@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/projections"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -172,7 +173,7 @@ func (s *Settlement) updateHorizon(ctx context.Context, batch []events.Record) e
 	state := s.config.Ledger.State()
 	for time.UnixMicro(state.TimeUs()).Before(created.Add(-freshMargin)) {
 		s.setStale(true)
-		if sleep(ctx, freshPollInterval); ctx.Err() != nil {
+		if ctxtime.Sleep(ctx, freshPollInterval) != nil {
 			return context.Cause(ctx)
 		}
 		state = s.config.Ledger.State()

@@ -5,6 +5,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // burst is the CPU time that may be used without a pause. maxDebt caps the CPU time that later
@@ -73,8 +75,10 @@ func (p *pacer) delay() time.Duration {
 
 // throttle sleeps until more work is allowed or ctx is done.
 func (p *pacer) throttle(ctx context.Context) {
-	for d := p.delay(); d > 0 && ctx.Err() == nil; d = p.delay() {
-		sleep(ctx, d)
+	for d := p.delay(); d > 0; d = p.delay() {
+		if ctxtime.Sleep(ctx, d) != nil {
+			return
+		}
 	}
 }
 
@@ -82,13 +86,4 @@ func (p *pacer) total() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.worked
-}
-
-func sleep(ctx context.Context, d time.Duration) {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
-	}
 }

@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 const (
@@ -29,7 +31,9 @@ func (s *Settlement) refereeLoop(ctx context.Context) {
 			}
 		case retryLater:
 			wait = min(max(2*wait, minRefereeBackoff), maxRefereeBackoff)
-			sleep(ctx, wait)
+			if ctxtime.Sleep(ctx, wait) != nil {
+				return
+			}
 		}
 	}
 }
