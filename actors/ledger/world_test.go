@@ -291,9 +291,9 @@ func voidFor(orchestrator, worker int, job string, signers ...int) *ledgerv1.Act
 }
 
 // expect reports an error if the named amount differs from want.
-func expect(t *testing.T, what string, got, want uint64) {
+func expect(t *testing.T, name string, got, want uint64) {
 	t.Helper()
 	if got != want {
-		t.Errorf("%s is %d, want %d", what, got, want)
+		t.Errorf("%s is %d, want %d", name, got, want)
 	}
 }

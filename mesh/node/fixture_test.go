@@ -124,11 +124,11 @@ func (w *world) ready(nodes ...*Node) {
 }
 
 // await polls until done returns true. It polls because the conditions depend on network activity.
-func (w *world) await(what string, done func() bool) {
+func (w *world) await(condition string, done func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(timeout); !done(); {
 		if time.Now().After(end) {
-			w.t.Fatalf("timed out waiting for %s", what)
+			w.t.Fatalf("timed out waiting for %s", condition)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}

@@ -73,7 +73,7 @@ func BenchmarkJob(b *testing.B) {
 					b.Fatalf("%+v", st)
 				}
 			}
-			b.ReportMetric(float64(apply.Nanoseconds())/float64(n), "hear-ns/job")
+			b.ReportMetric(float64(apply.Nanoseconds())/float64(n), "apply-ns/job")
 			b.ReportMetric(float64(send.Nanoseconds())/float64(n), "send-ns/job")
 			b.ReportMetric(float64(cpu.Nanoseconds())/float64(n), "cpu-ns/job")
 			b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(n), "ns/job")

@@ -77,20 +77,20 @@ func Open(ctx context.Context, c Config) (*Settlement, error) {
 	return open(ctx, c, diskStorage{c.File}, time.Now, threadTime)
 }
 
-func open(ctx context.Context, c Config, shelf storage, now func() time.Time, spent func() time.Duration) (*Settlement, error) {
+func open(ctx context.Context, c Config, store storage, now func() time.Time, spent func() time.Duration) (*Settlement, error) {
 	c = c.withDefaults()
 	rules, err := c.settlerConfig()
 	if err != nil {
 		return nil, err
 	}
 	s := &Settlement{
-		config: c, settlerConfig: rules, storage: shelf, now: now,
+		config: c, settlerConfig: rules, storage: store, now: now,
 		pace:       newPacer(c.Share*float64(runtime.GOMAXPROCS(0)), now, spent),
 		wakeSender: make(chan struct{}, 1), wakeReferee: make(chan struct{}, 1), hasCapacity: make(chan struct{}),
 		lastLogged: map[string]time.Time{},
 	}
 	s.anchor.next = now() // Verify the anchor at once, because the log may have been restored from a backup.
-	switch b, err := shelf.read(); {
+	switch b, err := store.read(); {
 	case errors.Is(err, os.ErrNotExist):
 		err = s.createState()
 		if err != nil {

@@ -57,8 +57,8 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 	if err := verifyInclusion(c, h, tx.ID()); err != nil {
 		return Verdict{}, err
 	}
-	if fate := Judge(worker, result, settlement.Decision); fate != LeftOut {
-		return Verdict{}, fmt.Errorf("%w: its result is %s", ErrUnfounded, fate)
+	if outcome := Judge(worker, result, settlement.Decision); outcome != LeftOut {
+		return Verdict{}, fmt.Errorf("%w: its result is %s", ErrUnfounded, outcome)
 	}
 	v := Verdict{
 		Chain: client.Chain, Orchestrator: c.Orchestrator, Worker: worker, Job: result.Job, Slot: result.Slot, Token: result.Token,
