@@ -64,7 +64,7 @@ func PassesAdmission(claim *eventv1.Profile, proven *eventv1.Proven, policy *eve
 		return 0, reject(eventv1.RejectionReason_REJECTION_REASON_NO_PROOF, "the proof has expired")
 	}
 	sure := Sure(claim, proven)
-	if tier := reached(sure, policy); tier > 0 {
+	if tier := highestTier(sure, policy); tier > 0 {
 		return tier, nil
 	}
 	lowest := policy.Tiers[0]
@@ -77,7 +77,7 @@ func PassesAdmission(claim *eventv1.Profile, proven *eventv1.Proven, policy *eve
 }
 
 // reached is the highest tier whose floors the figures reach.
-func reached(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier) {
+func highestTier(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier) {
 	for _, floor := range policy.GetTiers() {
 		if p.GetMflops() >= floor.Mflops && p.GetMemoryBytes() >= floor.MemoryBytes && p.GetGpuMops() >= floor.GpuMops {
 			tier = Tier(floor.Tier)
@@ -93,16 +93,16 @@ func Sure(claim *eventv1.Profile, proven *eventv1.Proven) *eventv1.Proven {
 	if memory >= MaxMemoryChallenge && memory <= MaxAllocationBytes {
 		memory *= MemoryBelief
 	}
-	var card uint64
+	var gpuMops uint64
 	if claim.GetGpu() != nil {
-		card = proven.GetGpuMops()
+		gpuMops = proven.GetGpuMops()
 	}
 	return &eventv1.Proven{
 		Mflops:      min(proven.GetMflops(), claim.GetMflops()),
 		MemoryBytes: min(memory, claim.GetMaxAllocationBytes()),
 		FuelPerMs:   proven.GetFuelPerMs(),
 		ExpiresUs:   proven.GetExpiresUs(),
-		GpuMops:     card,
+		GpuMops:     gpuMops,
 	}
 }
 
@@ -143,13 +143,13 @@ func CheckPolicy(p *eventv1.AdmissionPolicy) error {
 	if n := len(p.GetTiers()); n == 0 || n > MaxTiers {
 		return fmt.Errorf("%w: %d tiers, want 1 to %d", ErrPolicy, n, MaxTiers)
 	}
-	before := &eventv1.TierFloor{}
+	previous := &eventv1.TierFloor{}
 	for _, floor := range p.Tiers {
-		if floor == nil || floor.Tier <= before.Tier || floor.Mflops < before.Mflops || floor.MemoryBytes < before.MemoryBytes ||
-			floor.GpuMops < before.GpuMops || floor == p.Tiers[0] && floor.GpuMops > 0 {
-			return fmt.Errorf("%w: tier %d is not above tier %d", ErrPolicy, floor.GetTier(), before.Tier)
+		if floor == nil || floor.Tier <= previous.Tier || floor.Mflops < previous.Mflops || floor.MemoryBytes < previous.MemoryBytes ||
+			floor.GpuMops < previous.GpuMops || floor == p.Tiers[0] && floor.GpuMops > 0 {
+			return fmt.Errorf("%w: tier %d is not above tier %d", ErrPolicy, floor.GetTier(), previous.Tier)
 		}
-		before = floor
+		previous = floor
 	}
 	return nil
 }

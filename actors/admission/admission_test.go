@@ -33,7 +33,7 @@ func policy() *eventv1.AdmissionPolicy {
 }
 
 // TestTierWithCard: a tier may ask for a graphics card, and nobody is refused for want of one.
-func TestTierWithCard(t *testing.T) {
+func TestTierRequiringGPU(t *testing.T) {
 	p := policy()
 	p.Tiers[2] = &eventv1.TierFloor{Tier: 3, Mflops: 2_000, MemoryBytes: 256 * mib, GpuMops: 500_000}
 	claim := &eventv1.Profile{Mflops: 4_000, MaxAllocationBytes: 512 * mib, Gpu: &eventv1.Gpu{}}
@@ -97,7 +97,7 @@ func reason(err error) eventv1.RejectionReason {
 	return 0
 }
 
-func TestExpiredProofIsNone(t *testing.T) {
+func TestExpiredProofIsRejected(t *testing.T) {
 	p := &eventv1.Proven{Mflops: 250, MemoryBytes: 64 * mib, ExpiresUs: 100}
 	_, err := admission.PassesAdmission(&eventv1.Profile{Mflops: 250, MaxAllocationBytes: 64 * mib}, p, policy(), 100)
 	if reason(err) != noProof {
@@ -105,7 +105,7 @@ func TestExpiredProofIsNone(t *testing.T) {
 	}
 }
 
-func TestAbsurdProfiles(t *testing.T) {
+func TestImplausibleProfilesAreRejected(t *testing.T) {
 	good := func() *eventv1.Profile { return &eventv1.Profile{Mflops: 1, MaxAllocationBytes: 1, Cores: 1} }
 	for name, change := range map[string]func(*eventv1.Profile){
 		"no speed":        func(p *eventv1.Profile) { p.Mflops = 0 },
@@ -212,7 +212,7 @@ func TestChunkBytes(t *testing.T) {
 }
 
 // TestMoreProofIsNeverWorse: a better proof or claim reaches no lower tier, and no tier is above proof or claim.
-func TestMoreProofIsNeverWorse(t *testing.T) {
+func TestTierIsMonotonicInProofAndClaim(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mflops, memory := rapid.Uint64Range(1, 100_000), rapid.Uint64Range(1, 4096*mib)
 		claim := &eventv1.Profile{Mflops: mflops.Draw(t, "claim"), MaxAllocationBytes: memory.Draw(t, "claimed memory")}

@@ -9,19 +9,19 @@ func MayPass(reason eventv1.RejectionReason, claim *eventv1.Profile, policy *eve
 	case eventv1.RejectionReason_REJECTION_REASON_NO_PROOF, eventv1.RejectionReason_REJECTION_REASON_CAPACITY,
 		eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT, eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED,
 		eventv1.RejectionReason_REJECTION_REASON_TOO_SLOW, eventv1.RejectionReason_REJECTION_REASON_TOO_LITTLE_MEMORY:
-		return reached(claimed(claim, 0), policy) > 0
+		return highestTier(proofOfClaim(claim, 0), policy) > 0
 	}
 	return false
 }
 
 // Short reports whether a worker was admitted to a lower tier than the one it claims to be fit for.
 func Short(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) bool {
-	return reached(sure, policy) < reached(claimed(claim, sure.GetGpuMops()), policy)
+	return highestTier(sure, policy) < highestTier(proofOfClaim(claim, sure.GetGpuMops()), policy)
 }
 
 // claimed is the proof of a claim that is true, with a graphics card of that speed: of that a claim says nothing.
-func claimed(claim *eventv1.Profile, card uint64) *eventv1.Proven {
-	return &eventv1.Proven{Mflops: claim.GetMflops(), MemoryBytes: claim.GetMaxAllocationBytes(), GpuMops: card}
+func proofOfClaim(claim *eventv1.Profile, gpuMops uint64) *eventv1.Proven {
+	return &eventv1.Proven{Mflops: claim.GetMflops(), MemoryBytes: claim.GetMaxAllocationBytes(), GpuMops: gpuMops}
 }
 
 // CardUnproven reports whether a worker claims a graphics card and has proven none.

@@ -17,11 +17,11 @@ const (
 // ChunkBytes is the largest input that a worker is offered: about three seconds of work at the proven speed, no more
 // than half of the proven memory and the policy's most, rounded down to a power of two, at least [MinChunkBytes].
 func ChunkBytes(sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64 {
-	most := policy.GetMaxChunkBytes()
-	if most == 0 {
-		most = MostChunkBytes
+	limit := policy.GetMaxChunkBytes()
+	if limit == 0 {
+		limit = MostChunkBytes
 	}
 	perMs := min(sure.GetMflops(), MaxMFlops) * 1000 / flopPerByte // milli-GFLOPS are FLOP per microsecond
-	n := max(min(perMs*chunkTargetMs, sure.GetMemoryBytes()/2, most), MinChunkBytes)
+	n := max(min(perMs*chunkTargetMs, sure.GetMemoryBytes()/2, limit), MinChunkBytes)
 	return uint64(1) << (bits.Len64(n) - 1)
 }

@@ -18,7 +18,7 @@ const (
 // cardText is the kernel of a card challenge. Both matrices are drawn from the nonce; tiles of 4 x 4 elements are computed, and
 // each element goes into the sum of its row as a number that says nothing before the element is known. So a row's sum takes the
 // whole row, and whoever checks it repeats that row alone.
-const cardText = `//! dispatch draw %[3]d 1 1
+const gpuKernelSource = `//! dispatch draw %[3]d 1 1
 //! dispatch multiply %[4]d %[4]d 1
 const SIDE: u32 = %[1]du;
 const WORDS: u32 = %[2]du;
@@ -68,7 +68,7 @@ func GPUKernel(side int) (*kernel.Kernel, error) {
 		}
 		add += fmt.Sprintf("  atomicAdd(&sums[id.y * 4u + %du], %s);\n", i, strings.Join(row[:], " + "))
 	}
-	return kernel.Parse(fmt.Appendf(nil, cardText, side, side/4, side*side/4/256, side/tile/8, side*side/4, declare, step, add))
+	return kernel.Parse(fmt.Appendf(nil, gpuKernelSource, side, side/4, side*side/4/256, side/tile/8, side*side/4, declare, step, add))
 }
 
 // CardWork is how many operations, multiplications and additions of int8, a product takes.
@@ -99,11 +99,11 @@ func RowsHold(side int, nonce [NonceSize]byte, output []byte, rows []int) bool {
 	}
 	left, sums := make([]int8, len(rows)*side), make([]uint32, len(rows))
 	for i, row := range rows {
-		draw(left[i*side:][:side], row, key[:4])
+		generateRow(left[i*side:][:side], row, key[:4])
 	}
 	column := make([]int8, side)
 	for j := range side {
-		draw(column, j, key[4:])
+		generateRow(column, j, key[4:])
 		for i := range rows {
 			var c int32
 			for k, a := range left[i*side:][:side] {
@@ -121,13 +121,13 @@ func RowsHold(side int, nonce [NonceSize]byte, output []byte, rows []int) bool {
 }
 
 // draw fills a line of a matrix.
-func draw(line []int8, number int, key []uint32) {
-	for k := 0; k < len(line); k += 4 {
-		x := mix(uint32((number*len(line)+k)/4) + key[0])
+func generateRow(row []int8, index int, key []uint32) {
+	for k := 0; k < len(row); k += 4 {
+		x := mix(uint32((index*len(row)+k)/4) + key[0])
 		for _, word := range key[1:] {
 			x = mix(x ^ word)
 		}
-		line[k], line[k+1], line[k+2], line[k+3] = int8(x), int8(x>>8), int8(x>>16), int8(x>>24)
+		row[k], row[k+1], row[k+2], row[k+3] = int8(x), int8(x>>8), int8(x>>16), int8(x>>24)
 	}
 }
 

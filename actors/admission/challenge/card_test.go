@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCardModules(t *testing.T) {
+func TestGPUModules(t *testing.T) {
 	for side := MinSide; side <= MaxSide; side *= 2 {
 		module, fuel, err := GPUModule(side)
 		if err != nil {

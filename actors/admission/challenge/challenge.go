@@ -19,7 +19,7 @@ import (
 )
 
 //go:embed challenge.wasm
-var base []byte
+var baseModule []byte
 
 const (
 	// FlopPerRound is the work of one round: a product of two 128 x 128 matrices.
@@ -112,7 +112,7 @@ func (q Question) Fuel() uint64 {
 // ones.
 func (q Question) Module() []byte {
 	if q.Kind != Memory {
-		return bytes.Clone(base)
+		return bytes.Clone(baseModule)
 	}
 	return withPages(uint32(q.Work() / pageBytes))
 }
@@ -120,10 +120,10 @@ func (q Question) Module() []byte {
 // withPages replaces the memory section of the committed module, whose form the tests hold.
 func withPages(pages uint32) []byte {
 	declared := []byte{5, 4, 1, 1, basePages, basePages} // section, size, one memory, bounded, least, most
-	at := bytes.Index(base, declared)
+	at := bytes.Index(baseModule, declared)
 	size := binary.AppendUvarint(nil, uint64(pages))
 	section := append([]byte{5, byte(2 + 2*len(size)), 1, 1}, append(size, size...)...)
-	return append(append(bytes.Clone(base[:at]), section...), base[at+len(declared):]...)
+	return append(append(bytes.Clone(baseModule[:at]), section...), baseModule[at+len(declared):]...)
 }
 
 // MilliGFLOPS is the rate that an answer attests: work in FLOP over the time it took, in units of 1,000,000 FLOP per

@@ -20,7 +20,7 @@ func TestModuleMatchesItsLock(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want, got := string(lock), fmt.Sprintf("%x  challenge\n", sha256.Sum256(base)); got != want {
+	if want, got := string(lock), fmt.Sprintf("%x  challenge\n", sha256.Sum256(baseModule)); got != want {
 		t.Errorf("module is %s, lock says %s", got, want)
 	}
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
@@ -33,7 +33,7 @@ func TestModuleMatchesItsLock(t *testing.T) {
 		t.Fatalf("%v: %s", err, text)
 	}
 	rebuilt, err := os.ReadFile(out)
-	if err != nil || !bytes.Equal(rebuilt, base) {
+	if err != nil || !bytes.Equal(rebuilt, baseModule) {
 		t.Errorf("%v: the source gives another module", err)
 	}
 }
@@ -48,12 +48,12 @@ func TestEveryModuleIsAdmissible(t *testing.T) {
 		if err != nil || info.Class != wasm.FloatVector {
 			t.Errorf("%d bytes: %v, class %s", size, err, info.Class)
 		}
-		if room := uint64(info.MemoryPages) * pageBytes; room != size || q.Work() != size {
-			t.Errorf("%d bytes: a memory of %d, work of %d", size, room, q.Work())
+		if memory := uint64(info.MemoryPages) * pageBytes; memory != size || q.Work() != size {
+			t.Errorf("%d bytes: a memory of %d, work of %d", size, memory, q.Work())
 		}
 	}
 	q, _ := NewCompute(1, [NonceSize]byte{})
-	if !bytes.Equal(q.Module(), base) {
+	if !bytes.Equal(q.Module(), baseModule) {
 		t.Error("a compute challenge runs the committed module")
 	}
 }

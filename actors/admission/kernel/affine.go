@@ -12,9 +12,9 @@ type affine struct {
 }
 
 // itself is the form of a variable that is made of nothing else.
-func itself(v *variable) *affine { return &affine{terms: map[*variable]int64{v: 1}} }
+func affineVariable(v *variable) *affine { return &affine{terms: map[*variable]int64{v: 1}} }
 
-func (a *affine) span() (lo, hi int64) { return (*known)(nil).box(a) }
+func (a *affine) span() (lo, hi int64) { return (*constraints)(nil).box(a) }
 
 func (a *affine) plus(b *affine, factor int64) *affine {
 	sum := &affine{a.base + factor*b.base, maps.Clone(a.terms)}

@@ -7,53 +7,55 @@ import (
 )
 
 // spot is the index of something that is touched, and what is known where that happens.
-type spot struct {
-	index *affine // nil if it is not linear
-	known *known
+type access struct {
+	index       *affine // nil if it is not linear
+	constraints *constraints
 }
 
 // spot returns no index that may lie outside: it is the last element's then.
-func (e *expression) spot() spot {
-	if e.clamped && !e.known.inside(e.form, e.v.length) {
-		return spot{nil, e.known}
+func (e *expression) access() access {
+	if e.clamped && !e.constraints.inBounds(e.form, e.v.length) {
+		return access{nil, e.constraints}
 	}
-	return spot{e.form, e.known}
+	return access{e.form, e.constraints}
 }
 
 // apart proves that no two invocations touch the same element. An index is read as a number in a mixed radix: ids, loop
 // variables and the distance between the indices are its digits. It tells the ids if each digit counts for more than all lower
 // ones together, and no id shares its digit. A distance goes into the digits that follow those of ids, and what remains into the
 // lowest: so a text may write out what a loop would do. An id that is the same wherever something is touched needs no digit.
-func apart(spots []spot, ids []*variable) bool {
-	if read(spots, ids, false).alone() {
+func disjoint(accesses []access, ids []*variable) bool {
+	if newRadixView(accesses, ids, false).singleInvocation() {
 		return true
 	}
-	if slices.ContainsFunc(spots, func(s spot) bool { return s.index == nil }) {
+	if slices.ContainsFunc(accesses, func(s access) bool { return s.index == nil }) {
 		return false
 	}
-	told := func(spots []spot) bool { return read(spots, ids, false).tells() || read(spots, ids, true).tells() }
-	anywhere := slices.Clone(spots) // what is known helps one reading, and spoils another one
-	for i := range anywhere {
-		anywhere[i].known = nil
+	provable := func(accesses []access) bool {
+		return newRadixView(accesses, ids, false).determinesIDs() || newRadixView(accesses, ids, true).determinesIDs()
 	}
-	return told(anywhere) || !slices.Equal(anywhere, spots) && told(spots)
+	unconditional := slices.Clone(accesses) // what is known helps one reading, and spoils another one
+	for i := range unconditional {
+		unconditional[i].constraints = nil
+	}
+	return provable(unconditional) || !slices.Equal(unconditional, accesses) && provable(accesses)
 }
 
 // reading is one way to read indices. Stepwise, a loop variable's digit counts turns, which leaves room between them.
-type reading struct {
-	spots    []spot
-	ids      map[*variable]bounds // in all spots together
-	stepwise bool
-	distance []map[int64]int64 // in each spot's digits, which go by their factors
-	most     map[int64]int64   // how much a digit can differ
+type radixView struct {
+	accesses   []access
+	ids        map[*variable]bounds // in all spots together
+	stepwise   bool
+	distance   []map[int64]int64 // in each spot's digits, which go by their factors
+	digitRange map[int64]int64   // how much a digit can differ
 }
 
-func read(spots []spot, ids []*variable, stepwise bool) *reading {
-	r := &reading{spots: spots, ids: map[*variable]bounds{}, stepwise: stepwise, most: map[int64]int64{}}
+func newRadixView(accesses []access, ids []*variable, stepwise bool) *radixView {
+	r := &radixView{accesses: accesses, ids: map[*variable]bounds{}, stepwise: stepwise, digitRange: map[int64]int64{}}
 	for _, id := range ids {
-		all := spots[0].known.of(id)
-		for _, s := range spots {
-			here := s.known.of(id)
+		all := accesses[0].constraints.boundsOf(id)
+		for _, s := range accesses {
+			here := s.constraints.boundsOf(id)
 			all = bounds{min(all.lo, here.lo), max(all.hi, here.hi)}
 		}
 		r.ids[id] = all
@@ -62,11 +64,11 @@ func read(spots []spot, ids []*variable, stepwise bool) *reading {
 }
 
 // digit returns what a variable can be, from the zero of its digit on, and the digit's factor.
-func (r *reading) digit(s spot, v *variable) (b bounds, factor int64) {
+func (r *radixView) digit(s access, v *variable) (b bounds, factor int64) {
 	factor = s.index.terms[v]
 	b, id := r.ids[v]
 	if !id {
-		b = s.known.of(v)
+		b = s.constraints.boundsOf(v)
 	}
 	if r.stepwise {
 		factor *= max(v.step, 1)
@@ -75,7 +77,7 @@ func (r *reading) digit(s spot, v *variable) (b bounds, factor int64) {
 }
 
 // alone tells whether a single invocation comes to all spots.
-func (r *reading) alone() bool {
+func (r *radixView) singleInvocation() bool {
 	for _, b := range r.ids {
 		if b.lo < b.hi {
 			return false
@@ -85,7 +87,7 @@ func (r *reading) alone() bool {
 }
 
 // tells tells whether the digits tell the ids.
-func (r *reading) tells() bool {
+func (r *radixView) determinesIDs() bool {
 	if !r.split() {
 		return false
 	}
@@ -94,58 +96,58 @@ func (r *reading) tells() bool {
 		if b.lo == b.hi {
 			continue
 		}
-		factor := r.spots[0].index.terms[id]
-		for _, s := range r.spots {
+		factor := r.accesses[0].index.terms[id]
+		for _, s := range r.accesses {
 			if s.index.terms[id] != factor {
 				return false
 			}
 		}
-		if factor == 0 || r.most[factor] > 0 {
+		if factor == 0 || r.digitRange[factor] > 0 {
 			return false
 		}
-		r.most[factor] = b.hi - b.lo
+		r.digitRange[factor] = b.hi - b.lo
 		lowest = min(lowest, factor)
 	}
 	var below int64
-	for _, factor := range slices.Sorted(maps.Keys(r.most)) {
-		if r.most[factor] > 0 && factor >= lowest && factor <= below {
-			if below = r.below(factor); factor <= below {
+	for _, factor := range slices.Sorted(maps.Keys(r.digitRange)) {
+		if r.digitRange[factor] > 0 && factor >= lowest && factor <= below {
+			if below = r.lowerDigitsRange(factor); factor <= below {
 				return false
 			}
 		}
-		below += factor * r.most[factor]
+		below += factor * r.digitRange[factor]
 	}
 	return true
 }
 
 // split finds the digits. There are none for negative factors.
-func (r *reading) split() bool {
-	begins, least := make([]int64, len(r.spots)), int64(math.MaxInt64)
-	for i, s := range r.spots {
-		begins[i] = s.index.base
+func (r *radixView) split() bool {
+	starts, minStart := make([]int64, len(r.accesses)), int64(math.MaxInt64)
+	for i, s := range r.accesses {
+		starts[i] = s.index.base
 		for v, factor := range s.index.terms {
 			b, _ := r.digit(s, v)
-			begins[i] += factor * b.lo
+			starts[i] += factor * b.lo
 		}
-		least = min(least, begins[i])
+		minStart = min(minStart, starts[i])
 	}
 	var free []int64 // factors of digits that follow an id's, the largest first
 	for id, b := range r.ids {
-		if factor := r.spots[0].index.terms[id]; factor > 0 && b.hi > b.lo {
+		if factor := r.accesses[0].index.terms[id]; factor > 0 && b.hi > b.lo {
 			free = append(free, factor*(b.hi-b.lo+1))
 		}
 	}
 	slices.Sort(free)
 	slices.Reverse(free)
-	for i, s := range r.spots {
-		distance, rest := map[int64]int64{}, begins[i]-least
+	for i, s := range r.accesses {
+		distance, rest := map[int64]int64{}, starts[i]-minStart
 		for _, factor := range free {
 			distance[factor] += rest / factor
 			rest %= factor
 		}
 		distance[1] += rest
 		r.distance = append(r.distance, distance)
-		own := maps.Clone(distance)
+		ranges := maps.Clone(distance)
 		for v, one := range s.index.terms {
 			b, factor := r.digit(s, v)
 			switch _, id := r.ids[v]; {
@@ -153,20 +155,20 @@ func (r *reading) split() bool {
 			case factor < 0:
 				return false
 			case !id:
-				own[factor] += (b.hi - b.lo) / (factor / one)
+				ranges[factor] += (b.hi - b.lo) / (factor / one)
 			}
 		}
-		for factor, n := range own {
-			r.most[factor] = max(r.most[factor], n)
+		for factor, n := range ranges {
+			r.digitRange[factor] = max(r.digitRange[factor], n)
 		}
 	}
 	return true
 }
 
 // below is how much the lower digits together can differ.
-func (r *reading) below(factor int64) int64 {
+func (r *radixView) lowerDigitsRange(factor int64) int64 {
 	lo, hi := int64(math.MaxInt64), int64(math.MinInt64)
-	for i, s := range r.spots {
+	for i, s := range r.accesses {
 		sum := &affine{terms: map[*variable]int64{}}
 		for v, one := range s.index.terms {
 			if b, own := r.digit(s, v); b.lo < b.hi && own < factor {
@@ -179,8 +181,8 @@ func (r *reading) below(factor int64) int64 {
 				sum.base += own * n
 			}
 		}
-		least, most := s.known.span(sum)
-		lo, hi = min(lo, least), max(hi, most)
+		low, high := s.constraints.span(sum)
+		lo, hi = min(lo, low), max(hi, high)
 	}
 	return hi - lo
 }

@@ -16,34 +16,34 @@ func (p *parser) barrier() *statement {
 	case p.branches > 0:
 		fail(at, "a barrier under an if: not every invocation would come to it")
 	}
-	p.together(p.f.left)
+	p.refuseEarlyExit(p.f.firstReturn)
 	for _, around := range p.loops {
-		around.waits = true
+		around.hasBarrier = true
 	}
-	p.f.waits = true
+	p.f.hasBarrier = true
 	p.expect("(", ")", ";")
 	return &statement{op: "barrier"}
 }
 
 // together refuses what leaves a loop or an entry point before a barrier.
-func (p *parser) together(left place) {
-	if left != (place{}) {
-		fail(left, "an invocation that leaves here would not come to the barrier that follows")
+func (p *parser) refuseEarlyExit(exit position) {
+	if exit != (position{}) {
+		fail(exit, "an invocation that leaves here would not come to the barrier that follows")
 	}
 }
 
 // touch is one place in the text that reads or changes workgroup memory.
-type touch struct {
+type sharedAccess struct {
 	v  *variable
-	at place
-	spot
+	at position
+	access
 	write bool
 }
 
 // interval is what an entry point does between two barriers, in the order of the text. Invocations do it in any order.
 type interval struct {
-	inner   []*variable // ids within a workgroup
-	touches []touch
+	inner    []*variable // ids within a workgroup
+	accesses []sharedAccess
 }
 
 // checkShared proves that what an invocation changes in workgroup memory, no other one touches before both have come to a barrier.
@@ -58,7 +58,7 @@ func (f *function) checkShared() {
 	if len(f.shared) > 0 {
 		i := &interval{inner: f.inner[:]}
 		i.block(f.body)
-		i.end()
+		i.check()
 	}
 }
 
@@ -67,13 +67,13 @@ func (i *interval) block(body []*statement) {
 	for _, s := range body {
 		switch {
 		case s.op == "barrier":
-			i.end()
-			i.touches = nil
-		case s.waits:
+			i.check()
+			i.accesses = nil
+		case s.hasBarrier:
 			i.block(s.body)
-			if s.trips > 1 && len(i.touches) > 0 { // the end of a turn meets the beginning of the next one
-				next := &interval{i.inner, slices.Clip(i.touches)}
-				next.begin(s.body)
+			if s.trips > 1 && len(i.accesses) > 0 { // the end of a turn meets the beginning of the next one
+				next := &interval{i.inner, slices.Clip(i.accesses)}
+				next.untilBarrier(s.body)
 			}
 		default:
 			i.statement(s)
@@ -82,14 +82,14 @@ func (i *interval) block(body []*statement) {
 }
 
 // begin follows a text to its first barrier.
-func (i *interval) begin(body []*statement) {
+func (i *interval) untilBarrier(body []*statement) {
 	for _, s := range body {
 		switch {
 		case s.op == "barrier":
-			i.end()
+			i.check()
 			return
-		case s.waits:
-			i.begin(s.body)
+		case s.hasBarrier:
+			i.untilBarrier(s.body)
 			return
 		}
 		i.statement(s)
@@ -101,10 +101,10 @@ func (i *interval) statement(s *statement) {
 	if s.target != nil && s.target.op == "index" {
 		i.value(s.target.args[0])
 		if s.target.v.space == workgroup {
-			i.touches = append(i.touches, touch{s.target.v, s.target.at, s.target.spot(), true})
+			i.accesses = append(i.accesses, sharedAccess{s.target.v, s.target.at, s.target.access(), true})
 		}
 	}
-	for _, inner := range slices.Concat(s.body, s.other) {
+	for _, inner := range slices.Concat(s.body, s.elseBody) {
 		i.statement(inner)
 	}
 }
@@ -118,46 +118,46 @@ func (i *interval) value(e *expression) {
 	}
 	switch {
 	case e.op == "index" && e.v.space == workgroup:
-		i.touches = append(i.touches, touch{e.v, e.at, e.spot(), false})
+		i.accesses = append(i.accesses, sharedAccess{e.v, e.at, e.access(), false})
 	case e.f != nil:
 		for v := range e.f.shared {
-			i.touches = append(i.touches, touch{v, e.at, spot{nil, e.known}, false})
+			i.accesses = append(i.accesses, sharedAccess{v, e.at, access{nil, e.constraints}, false})
 		}
 	}
 }
 
 // end proves that an interval is sound, or names the first place that is not.
-func (i *interval) end() {
-	arrays := map[*variable][]touch{}
+func (i *interval) check() {
+	arrays := map[*variable][]sharedAccess{}
 	written := map[*variable]bool{}
-	for _, t := range i.touches {
+	for _, t := range i.accesses {
 		arrays[t.v] = append(arrays[t.v], t)
 		written[t.v] = written[t.v] || t.write
 	}
-	for _, v := range inOrder(written) {
+	for _, v := range inSourceOrder(written) {
 		if written[v] {
-			i.apart(arrays[v])
+			i.checkDisjoint(arrays[v])
 		}
 	}
 }
 
-func (i *interval) apart(touches []touch) {
-	meet := func(n int, reads bool) bool { // in the first n
-		var spots []spot
+func (i *interval) checkDisjoint(all []sharedAccess) {
+	conflicts := func(n int, reads bool) bool { // in the first n
+		var selected []access
 		written := false
-		for _, t := range touches[:n] {
+		for _, t := range all[:n] {
 			if written = written || t.write; t.write || reads {
-				spots = append(spots, t.spot)
+				selected = append(selected, t.access)
 			}
 		}
-		return written && !apart(spots, i.inner)
+		return written && !disjoint(selected, i.inner)
 	}
-	all := len(touches)
-	if !meet(all, true) {
+	count := len(all)
+	if !conflicts(count, true) {
 		return
 	}
-	reads := !meet(all, false)
-	t := touches[sort.Search(all, func(n int) bool { return meet(n, reads) })-1]
+	reads := !conflicts(count, false)
+	t := all[sort.Search(count, func(n int) bool { return conflicts(n, reads) })-1]
 	if reads {
 		fail(t.at, "one invocation might read what another one writes to %s, with no barrier between", t.v.name)
 	}
@@ -165,6 +165,6 @@ func (i *interval) apart(touches []touch) {
 }
 
 // inOrder returns variables as they stand in the text, so that the same text always gives the same bytes and refusals.
-func inOrder(set map[*variable]bool) []*variable {
+func inSourceOrder(set map[*variable]bool) []*variable {
 	return slices.SortedFunc(maps.Keys(set), func(a, b *variable) int { return int(a.number) - int(b.number) })
 }

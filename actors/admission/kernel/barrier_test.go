@@ -91,17 +91,17 @@ func TestBarriersAccepted(t *testing.T) {
 }
 
 // meeting computes a kernel, and tells whether two invocations met.
-func meeting(k *Kernel, seed uint64) (met any) {
+func findRace(k *Kernel, seed uint64) (met any) {
 	defer func() { met = recover() }()
 	interpret(k, make([]byte, k.Input()), rand.New(rand.NewPCG(seed, 1)))
 	return nil
 }
 
 // TestNobodyMeets tries out kernels that touch workgroup memory at random: where the proof says that no two invocations meet, none do.
-func TestNobodyMeets(t *testing.T) {
+func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 	admitted := 0
 	for seed := range uint64(3000) {
-		d := &sampler{dice: rand.New(rand.NewPCG(seed, 0))}
+		d := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		var write func(depth int, turn string)
 		write = func(depth int, turn string) {
 			for range 1 + d.IntN(3) {
@@ -136,7 +136,7 @@ func TestNobodyMeets(t *testing.T) {
 			continue
 		}
 		admitted++
-		if met := meeting(k, seed); met != nil {
+		if met := findRace(k, seed); met != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, met, text)
 		}
 	}
@@ -152,7 +152,7 @@ func TestNobodyMeets(t *testing.T) {
 		k.passes[0].groups = [3]uint32{1, 1, 1}
 		loop := k.passes[0].body[1]
 		loop.body = slices.Delete(slices.Clone(loop.body), left, left+1)
-		if met := fmt.Sprint(meeting(k, 0)); !strings.Contains(met, "meet in") {
+		if met := fmt.Sprint(findRace(k, 0)); !strings.Contains(met, "meet in") {
 			t.Errorf("without the barrier in statement %d: %s", left, met)
 		}
 	}

@@ -68,16 +68,16 @@ var operators = map[string]byte{
 // code is the body of one function of the twin. It counts what the instructions cost at most, by the rule of fuel: one for
 // each, both arms of an if, and one more for every function and every turn of a loop.
 type code struct {
-	bytes   []byte
-	cost    uint64
-	depth   int      // of open blocks
-	loops   [][2]int // depths to leave and to go on with, of the loops around
-	leave   int      // depth of the block that ends an invocation; 0: return
-	locals  uint32   // index of the first variable that the text declares
-	frame   uint32   // index of the one that says where variables of an invocation lie that live across barriers
-	scratch uint32   // index of the first of five words, then one vector, then room for the values of a written-out call
-	moved   map[*variable]uint32
-	entry   *function // that has barriers
+	bytes         []byte
+	cost          uint64
+	depth         int      // of open blocks
+	loops         [][2]int // depths to leave and to go on with, of the loops around
+	exitDepth     int      // depth of the block that ends an invocation; 0: return
+	locals        uint32   // index of the first variable that the text declares
+	frame         uint32   // index of the one that says where variables of an invocation lie that live across barriers
+	scratch       uint32   // index of the first of five words, then one vector, then room for the values of a written-out call
+	inlinedParams map[*variable]uint32
+	entry         *function // that has barriers
 }
 
 func (c *code) op(op byte, immediates ...byte) {
@@ -105,27 +105,27 @@ func (c *code) end() {
 func (c *code) branch(op byte, depth int) { c.number(op, uint32(c.depth-depth)) }
 
 // repeat writes a loop of so many turns at most. A turn ends with the decision to go on.
-func (c *code) repeat(turns uint64, turn func()) {
+func (c *code) repeat(iterations uint64, body func()) {
 	c.open(opLoop)
 	before := c.cost
 	c.cost = 1
-	turn()
+	body()
 	c.end()
-	c.cost = min(before+times(turns, c.cost), 1<<62)
+	c.cost = min(before+times(iterations, c.cost), 1<<62)
 }
 
 // count writes a loop that counts a local variable from 0 to a number.
-func (c *code) count(local, to uint32, turn func()) {
+func (c *code) count(local, to uint32, body func()) {
 	c.word(0)
 	c.set(local)
 	if to == 1 {
-		turn()
+		body()
 		return
 	}
 	c.repeat(uint64(to), func() {
 		again := c.depth
-		turn()
-		c.next(local, 1)
+		body()
+		c.increment(local, 1)
 		c.word(to)
 		c.op(opLess + 1)
 		c.branch(opBranchIf, again)
@@ -133,7 +133,7 @@ func (c *code) count(local, to uint32, turn func()) {
 }
 
 // next adds to a local variable and leaves the sum on the stack.
-func (c *code) next(local, step uint32) {
+func (c *code) increment(local, step uint32) {
 	c.get(local)
 	c.word(step)
 	c.op(opAdd)
@@ -144,4 +144,4 @@ func (c *code) memory(op byte, v *variable) {
 	c.op(op, binary.AppendUvarint([]byte{2}, uint64(v.offset))...)
 }
 
-func unsigned(k kind) byte { return byte(truth(k == u32)) }
+func unsigned(k kind) byte { return byte(boolToInt(k == u32)) }

@@ -3,7 +3,7 @@ package kernel
 import "math"
 
 // literal refuses what does not fit, because compilers for graphics cards do.
-func literal(at place, kind kind, value int64) *expression {
+func literal(at position, kind kind, value int64) *expression {
 	if (kind == i32 || kind == abstract) && value < math.MinInt32 || kind == i32 && value > math.MaxInt32 || kind == u32 && value < 0 || value > math.MaxUint32 {
 		fail(at, "%d does not fit %s", value, kind)
 	}
@@ -34,10 +34,10 @@ func fold(op string, x, y int64) int64 {
 	case "^":
 		return x ^ y
 	}
-	return truth(map[string]bool{"==": x == y, "!=": x != y, "<": x < y, ">": x > y, "<=": x <= y, ">=": x >= y}[op])
+	return boolToInt(map[string]bool{"==": x == y, "!=": x != y, "<": x < y, ">": x > y, "<=": x <= y, ">=": x >= y}[op])
 }
 
-func truth(yes bool) int64 {
+func boolToInt(yes bool) int64 {
 	if yes {
 		return 1
 	}
@@ -45,21 +45,21 @@ func truth(yes bool) int64 {
 }
 
 // converted is i32(e), u32(e) or bool(e).
-func converted(t token, e *expression) *expression {
+func conversion(t token, e *expression) *expression {
 	kind := map[string]kind{"i32": i32, "u32": u32, "bool": boolean}[t.text]
 	switch {
 	case e.kind == void:
 		fail(t.at, "nothing to convert")
 	case e.literal() && kind == boolean:
-		return literal(t.at, kind, truth(e.value != 0))
+		return literal(t.at, kind, boolToInt(e.value != 0))
 	case e.kind == abstract:
-		return to(e, kind)
+		return coerce(e, kind)
 	case e.literal() && kind == i32:
 		return literal(t.at, kind, int64(int32(e.value)))
 	case e.literal():
 		return literal(t.at, kind, int64(uint32(e.value)))
 	}
-	return expression{op: "call", at: t.at, name: t.text, kind: kind}.over(e)
+	return expression{op: "call", at: t.at, name: t.text, kind: kind}.withArgs(e)
 }
 
 // builtins are the functions of WGSL that a kernel may call, with a letter for each value: x any number, s the same type as the
@@ -89,7 +89,7 @@ func builtin(t token, args []*expression) *expression {
 		case 'b':
 			want = boolean
 		}
-		args[i] = to(args[i], want)
+		args[i] = coerce(args[i], want)
 		constant = constant && args[i].literal()
 	}
 	switch t.text {
@@ -115,5 +115,5 @@ func builtin(t token, args []*expression) *expression {
 	if constant {
 		fail(t.at, "%s of constants: write its value", t.text)
 	}
-	return expression{op: "call", at: t.at, name: t.text, kind: kind}.over(args...)
+	return expression{op: "call", at: t.at, name: t.text, kind: kind}.withArgs(args...)
 }

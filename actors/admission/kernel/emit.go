@@ -1,10 +1,10 @@
 package kernel
 
 // mostInlined is how many expressions a function may have to be written out where it is called. Engines do not do that.
-const mostInlined = 32
+const maxInlinedSize = 32
 
-func (c *code) place(v *variable) uint32 {
-	if moved, ok := c.moved[v]; ok {
+func (c *code) localIndex(v *variable) uint32 {
+	if moved, ok := c.inlinedParams[v]; ok {
 		return moved
 	}
 	if v.space == identity {
@@ -22,12 +22,12 @@ func (c *code) address(e *expression) {
 	}
 	c.word(2)
 	c.op(opLeft)
-	c.own(e.v)
+	c.addFrameOffset(e.v)
 }
 
 // own turns the address on the stack into that of the invocation's own array.
-func (c *code) own(v *variable) {
-	if v.kept {
+func (c *code) addFrameOffset(v *variable) {
+	if v.inFrame {
 		c.get(c.frame)
 		c.op(opAdd)
 	}
@@ -39,7 +39,7 @@ func (c *code) value(e *expression) {
 		c.word(uint32(e.value))
 		return
 	case "variable":
-		c.get(c.place(e.v))
+		c.get(c.localIndex(e.v))
 		return
 	case "index", "load":
 		c.address(e)
@@ -76,19 +76,19 @@ func (c *code) value(e *expression) {
 
 // call takes the values on the stack to a function, or the function to them.
 func (c *code) call(f *function) {
-	if len(f.body) > 1 || f.calls > 1 || f.expanded > mostInlined || len(f.parameters) > inlinedValues {
+	if len(f.body) > 1 || f.calls > 1 || f.expanded > maxInlinedSize || len(f.parameters) > inlinedValues {
 		c.number(opCall, f.number)
 		c.cost += f.cost
 		return
 	}
-	c.moved = map[*variable]uint32{}
+	c.inlinedParams = map[*variable]uint32{}
 	for i := len(f.parameters) - 1; i >= 0; i-- {
 		at := c.scratch + scratchWords + 1 + uint32(i)
-		c.moved[f.parameters[i]] = at
+		c.inlinedParams[f.parameters[i]] = at
 		c.set(at)
 	}
 	c.value(f.body[0].value)
-	c.moved = nil
+	c.inlinedParams = nil
 }
 
 func (c *code) block(body []*statement) {
@@ -104,7 +104,7 @@ func (c *code) statement(s *statement) {
 	case "set":
 		if s.target.op == "variable" {
 			c.value(s.value)
-			c.set(c.place(s.target.v))
+			c.set(c.localIndex(s.target.v))
 			return
 		}
 		c.address(s.target)
@@ -114,9 +114,9 @@ func (c *code) statement(s *statement) {
 		c.value(s.value)
 		c.open(opIf)
 		c.block(s.body)
-		if len(s.other) > 0 {
+		if len(s.elseBody) > 0 {
 			c.op(opElse)
-			c.block(s.other)
+			c.block(s.elseBody)
 		}
 		c.end()
 	case "for":
@@ -126,8 +126,8 @@ func (c *code) statement(s *statement) {
 	case "continue":
 		c.branch(opBranch, c.loops[len(c.loops)-1][1])
 	case "return":
-		if c.leave > 0 {
-			c.branch(opBranch, c.leave)
+		if c.exitDepth > 0 {
+			c.branch(opBranch, c.exitDepth)
 			return
 		}
 		if s.value != nil {
@@ -149,13 +149,13 @@ func (c *code) declare(s *statement) {
 	default:
 		c.value(s.value)
 	}
-	c.set(c.place(s.v))
+	c.set(c.localIndex(s.v))
 }
 
 func (c *code) clear(v *variable) {
 	size := v.length * 4
 	c.word(v.offset)
-	c.own(v)
+	c.addFrameOffset(v)
 	c.word(0)
 	c.word(size)
 	c.op(opBulk, 11, 0) // fill
@@ -163,7 +163,7 @@ func (c *code) clear(v *variable) {
 }
 
 func (c *code) loop(s *statement) {
-	v := c.place(s.v)
+	v := c.localIndex(s.v)
 	c.word(uint32(s.v.lo))
 	c.set(v)
 	c.open(opBlock)
@@ -172,14 +172,14 @@ func (c *code) loop(s *statement) {
 		again := c.depth
 		c.open(opBlock)
 		c.loops = append(c.loops, [2]int{leave, c.depth})
-		if s.waits {
+		if s.hasBarrier {
 			c.parts(s.body)
 		} else {
 			c.block(s.body)
 		}
 		c.loops = c.loops[:len(c.loops)-1]
 		c.end()
-		c.next(v, uint32(s.step))
+		c.increment(v, uint32(s.step))
 		c.word(uint32(s.last))
 		c.op(opLessEqual)
 		c.branch(opBranchIf, again)

@@ -29,7 +29,7 @@ func (p *parser) level(n int) *expression {
 		return p.unary()
 	}
 	e := p.level(n + 1)
-	for p.tokens[0].kind == mark && slices.Contains(levels[n], p.tokens[0].text) {
+	for p.tokens[0].kind == punctuation && slices.Contains(levels[n], p.tokens[0].text) {
 		t := p.next()
 		e = combine(t, t.text, e, p.level(n+1))
 		p.f.expanded++
@@ -38,18 +38,18 @@ func (p *parser) level(n int) *expression {
 }
 
 func (p *parser) unary() *expression {
-	p.deeper(1)
+	p.addDepth(1)
 	p.f.expanded++
 	defer func() { p.depth-- }()
 	t := p.next()
 	switch {
-	case t.text == "(" && t.kind == mark:
+	case t.text == "(" && t.kind == punctuation:
 		e := *p.expression()
 		p.expect(")")
-		e.bare = ""
+		e.outerOperator = ""
 		return &e
 	case t.text == "-" || t.text == "!" || t.text == "~":
-		return negated(t, p.unary())
+		return unaryOperation(t, p.unary())
 	case t.kind == digits:
 		return number(t)
 	case t.text == "true":
@@ -63,14 +63,14 @@ func (p *parser) unary() *expression {
 	return nil
 }
 
-func negated(t token, e *expression) *expression {
+func unaryOperation(t token, e *expression) *expression {
 	if t.text == "!" {
-		e = to(e, boolean)
+		e = coerce(e, boolean)
 	} else if !e.kind.number() || t.text == "-" && e.kind == u32 {
 		fail(t.at, "%s does not fit %s", t.text, e.kind)
 	}
 	if !e.literal() {
-		return expression{op: "1" + t.text, at: t.at, kind: e.kind}.over(e)
+		return expression{op: "1" + t.text, at: t.at, kind: e.kind}.withArgs(e)
 	}
 	switch {
 	case t.text == "-":
@@ -102,7 +102,7 @@ func number(t token) *expression {
 }
 
 // to gives a bare number its type; nothing else changes its type by itself.
-func to(e *expression, kind kind) *expression {
+func coerce(e *expression, kind kind) *expression {
 	if e.kind == abstract && (kind == i32 || kind == u32) {
 		return literal(e.at, kind, e.value)
 	}
@@ -118,18 +118,18 @@ func combine(t token, op string, a, b *expression) *expression {
 	if n < 0 {
 		fail(t.at, "%q is no operator", t.text)
 	}
-	checkBrackets(t, op, a, true)
-	checkBrackets(t, op, b, false)
+	checkParentheses(t, op, a, true)
+	checkParentheses(t, op, b, false)
 	switch {
 	case n == shift:
-		b = to(b, u32)
+		b = coerce(b, u32)
 		if a.kind == abstract && !b.literal() {
-			a = to(a, i32)
+			a = coerce(a, i32)
 		}
 	case a.kind == abstract && b.kind != abstract:
-		a = to(a, b.kind)
+		a = coerce(a, b.kind)
 	case b.kind == abstract && a.kind != abstract:
-		b = to(b, a.kind)
+		b = coerce(b, a.kind)
 	}
 	equal := op == "==" || op == "!="
 	switch {
@@ -146,22 +146,22 @@ func combine(t token, op string, a, b *expression) *expression {
 	}
 	if a.literal() && b.literal() {
 		e := literal(t.at, kind, fold(op, a.value, b.value))
-		e.bare = op
+		e.outerOperator = op
 		return e
 	}
-	return expression{op: op, at: t.at, kind: kind, bare: op}.over(a, b)
+	return expression{op: op, at: t.at, kind: kind, outerOperator: op}.withArgs(a, b)
 }
 
 // checkBrackets asks for brackets where WGSL does: a text that passes here means the same everywhere.
-func checkBrackets(t token, op string, side *expression, left bool) {
-	if side.bare == "" || left && side.bare == op && levelOf(op) != relational && levelOf(op) != shift {
+func checkParentheses(t token, op string, side *expression, left bool) {
+	if side.outerOperator == "" || left && side.outerOperator == op && levelOf(op) != relational && levelOf(op) != shift {
 		return
 	}
-	n, inner := levelOf(op), levelOf(side.bare)
+	n, inner := levelOf(op), levelOf(side.outerOperator)
 	if n >= additive || n == relational && inner > relational || n <= and && inner >= relational {
 		return
 	}
-	fail(t.at, "%s beside %s: say with brackets what belongs together", op, side.bare)
+	fail(t.at, "%s beside %s: say with brackets what belongs together", op, side.outerOperator)
 }
 
 // index reads "[e]" and notes whether e can lie outside.
@@ -170,12 +170,12 @@ func (p *parser) index(v *variable) *expression {
 	at := p.expression()
 	p.expect("]")
 	if at.kind == abstract {
-		at = to(at, u32)
+		at = coerce(at, u32)
 	}
 	if !at.kind.number() {
 		fail(at.at, "an index is a number, not %s", at.kind)
 	}
-	e := expression{op: "index", at: at.at, v: v, kind: v.kind, clamped: true, known: p.known}
+	e := expression{op: "index", at: at.at, v: v, kind: v.kind, clamped: true, constraints: p.constraints}
 	if v.space == workgroup {
 		p.f.shared[v] = true
 	}
@@ -186,7 +186,7 @@ func (p *parser) index(v *variable) *expression {
 			fail(at.at, "%s has %d elements, and none with index %d", v.name, v.length, at.value)
 		}
 	}
-	return e.over(at)
+	return e.withArgs(at)
 }
 
 func (p *parser) arguments(count int) (list []*expression) {
@@ -209,7 +209,7 @@ func (p *parser) arguments(count int) (list []*expression) {
 func (p *parser) named(t token) *expression {
 	switch {
 	case t.text == "i32" || t.text == "u32" || t.text == "bool":
-		return converted(t, p.arguments(1)[0])
+		return conversion(t, p.arguments(1)[0])
 	case builtins[t.text] != "":
 		return builtin(t, p.arguments(len(builtins[t.text])))
 	case t.text == "atomicLoad":
@@ -218,7 +218,7 @@ func (p *parser) named(t token) *expression {
 	switch found := p.find(t.text).(type) {
 	case *expression:
 		e := *found
-		e.at, e.bare = t.at, ""
+		e.at, e.outerOperator = t.at, ""
 		return &e
 	case *variable:
 		return p.value(t, found)
@@ -247,7 +247,7 @@ func (p *parser) value(t token, v *variable) *expression {
 	}
 	e := p.index(v)
 	if v.space == storage {
-		p.f.reads[v] = append(p.f.reads[v], e.spot())
+		p.f.reads[v] = append(p.f.reads[v], e.access())
 	}
 	if v.space != table || !e.args[0].literal() {
 		return e
@@ -262,10 +262,10 @@ func (p *parser) value(t token, v *variable) *expression {
 // load reads "atomicLoad(&buffer[index])".
 func (p *parser) load(t token) *expression {
 	p.expect("(", "&")
-	v := p.buffered()
+	v := p.atomicBuffer()
 	e := p.index(v)
 	p.expect(")")
-	p.f.reads[v] = append(p.f.reads[v], spot{})
+	p.f.reads[v] = append(p.f.reads[v], access{})
 	e.op, e.at = "load", t.at
 	return e
 }
@@ -276,14 +276,14 @@ func (p *parser) call(t token, f *function) *expression {
 	}
 	args := p.arguments(len(f.parameters))
 	for i, v := range f.parameters {
-		args[i] = to(args[i], v.kind)
+		args[i] = coerce(args[i], v.kind)
 	}
 	for v := range f.reads {
-		p.f.reads[v] = append(p.f.reads[v], spot{nil, p.known})
+		p.f.reads[v] = append(p.f.reads[v], access{nil, p.constraints})
 	}
 	maps.Copy(p.f.shared, f.shared)
 	p.f.expanded = min(p.f.expanded+f.expanded, MaxExpanded+1)
 	p.f.calls = max(p.f.calls, f.calls+1)
 	p.f.arrays = max(p.f.arrays, f.arrays)
-	return expression{op: "call", at: t.at, name: t.text, f: f, kind: f.result, known: p.known}.over(args...)
+	return expression{op: "call", at: t.at, name: t.text, f: f, kind: f.result, constraints: p.constraints}.withArgs(args...)
 }

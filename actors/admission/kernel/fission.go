@@ -5,26 +5,26 @@ package kernel
 
 // frame lays out what the invocations of an entry point remember, and returns the bytes of one. An array that is used in one part
 // alone needs none, nor does a word: each turn of a loop declares them anew.
-func (f *function) frame(base uint32) (bytes uint32) {
-	home := map[*variable]int{}
+func (f *function) layOutFrame(base uint32) (bytes uint32) {
+	declaredIn := map[*variable]int{}
 	part := 0
-	var follow func(body []*statement)
-	follow = func(body []*statement) {
+	var walk func(body []*statement)
+	walk = func(body []*statement) {
 		for _, s := range body {
 			switch {
 			case s.op == "barrier":
 				part++
-			case s.waits:
+			case s.hasBarrier:
 				part++
-				follow(s.body)
+				walk(s.body)
 				part++
 			default:
 				if s.op == "declare" {
-					home[s.v] = part
+					declaredIn[s.v] = part
 				}
-				s.mention(func(v *variable, _ bool) {
-					if at, ok := home[v]; ok && at != part && !v.kept {
-						v.kept = true
+				s.visitVariables(func(v *variable, _ bool) {
+					if at, ok := declaredIn[v]; ok && at != part && !v.inFrame {
+						v.inFrame = true
 						v.offset = base + bytes
 						bytes += max(v.length, 1) * 4
 					}
@@ -32,47 +32,47 @@ func (f *function) frame(base uint32) (bytes uint32) {
 			}
 		}
 	}
-	follow(f.body)
+	walk(f.body)
 	return bytes
 }
 
 // layFrames gives all entry points the same memory for their frames: only one runs at a time.
-func (t *twin) layFrames(functions []*function) {
-	most := uint32(0)
+func (t *twin) layOutFrames(functions []*function) {
+	largest := uint32(0)
 	for _, f := range functions {
-		if f.waits {
-			f.remembers = f.frame(t.top)
-			most = max(most, f.remembers*f.invocations())
+		if f.hasBarrier {
+			f.frameSize = f.layOutFrame(t.top)
+			largest = max(largest, f.frameSize*f.invocations())
 		}
 	}
-	t.top += most
+	t.top += largest
 }
 
 // mention tells of the variables in a statement, and which of them it changes.
-func (s *statement) mention(tell func(v *variable, changes bool)) {
+func (s *statement) visitVariables(visit func(v *variable, changes bool)) {
 	if s.op == "declare" {
-		tell(s.v, true)
+		visit(s.v, true)
 	}
 	if s.target != nil {
-		s.target.mention(tell)
-		tell(s.target.v, true)
+		s.target.visitVariables(visit)
+		visit(s.target.v, true)
 	}
 	if s.value != nil {
-		s.value.mention(tell)
+		s.value.visitVariables(visit)
 	}
-	for _, body := range [][]*statement{s.body, s.other} {
+	for _, body := range [][]*statement{s.body, s.elseBody} {
 		for _, inner := range body {
-			inner.mention(tell)
+			inner.visitVariables(visit)
 		}
 	}
 }
 
-func (e *expression) mention(tell func(v *variable, changes bool)) {
+func (e *expression) visitVariables(visit func(v *variable, changes bool)) {
 	if e.v != nil {
-		tell(e.v, false)
+		visit(e.v, false)
 	}
 	for _, a := range e.args {
-		a.mention(tell)
+		a.visitVariables(visit)
 	}
 }
 
@@ -80,12 +80,12 @@ func (e *expression) mention(tell func(v *variable, changes bool)) {
 func (c *code) parts(body []*statement) {
 	begin := 0
 	for i, s := range body {
-		if s.op != "barrier" && !s.waits {
+		if s.op != "barrier" && !s.hasBarrier {
 			continue
 		}
 		c.part(body[begin:i])
 		begin = i + 1
-		if s.waits {
+		if s.hasBarrier {
 			c.loop(s)
 		}
 	}
@@ -103,9 +103,9 @@ func (c *code) part(body []*statement) {
 		if s.op == "declare" {
 			fresh[s.v] = true
 		}
-		s.mention(func(v *variable, changes bool) {
-			if _, known := changed[v]; v.kept && v.length == 0 {
-				if !known {
+		s.visitVariables(func(v *variable, changes bool) {
+			if _, constraints := changed[v]; v.inFrame && v.length == 0 {
+				if !constraints {
 					words = append(words, v)
 				}
 				changed[v] = changed[v] || changes
@@ -114,10 +114,10 @@ func (c *code) part(body []*statement) {
 	}
 	c.word(0)
 	c.set(index)
-	c.all(c.entry, func() {
-		if c.entry.remembers > 0 {
+	c.forEachInvocation(c.entry, func() {
+		if c.entry.frameSize > 0 {
 			c.get(index)
-			c.word(c.entry.remembers)
+			c.word(c.entry.frameSize)
 			c.op(opMultiply)
 			c.set(c.frame)
 		}
@@ -125,14 +125,14 @@ func (c *code) part(body []*statement) {
 			if !fresh[v] {
 				c.get(c.frame)
 				c.memory(opLoad, v)
-				c.set(c.place(v))
+				c.set(c.localIndex(v))
 			}
 		}
 		c.block(body)
 		for _, v := range words {
 			if changed[v] { // who returned does not come here, and needs nothing any more
 				c.get(c.frame)
-				c.get(c.place(v))
+				c.get(c.localIndex(v))
 				c.memory(opStore, v)
 			}
 		}

@@ -14,7 +14,7 @@ func (p *parser) function() {
 	p.open()
 	p.expect("(")
 	if f.entry {
-		p.identities()
+		p.entryParameters()
 	} else {
 		p.parameters()
 	}
@@ -30,7 +30,7 @@ func (p *parser) function() {
 	}
 	p.checkSize()
 	if f.entry {
-		f.checkTouches()
+		f.checkBufferAccesses()
 		f.checkShared()
 	}
 	f.number = uint32(len(p.functions))
@@ -67,9 +67,9 @@ func (p *parser) workgroup() {
 }
 
 // identities reads the parameters of an entry point: all say where an invocation stands.
-func (p *parser) identities() {
+func (p *parser) entryParameters() {
 	f := p.f
-	for _, n := range p.notes {
+	for _, n := range p.directives {
 		if n.entry != f.name {
 			continue
 		}
@@ -81,7 +81,7 @@ func (p *parser) identities() {
 	if f.groups[0] == 0 {
 		fail(f.at, "no line '//! dispatch %s X Y Z' says how many workgroups it has", f.name)
 	}
-	all, index := f.identify()
+	all, index := f.builtinIDs()
 	for !p.is(")") {
 		p.expect("@", "builtin", "(")
 		what := p.name()
@@ -109,18 +109,18 @@ func (p *parser) identities() {
 }
 
 // identify makes the values that tell an invocation from the others. All are made of the workgroup's and the inner ids.
-func (f *function) identify() (all map[string]ids, index *variable) {
+func (f *function) builtinIDs() (all map[string]ids, index *variable) {
 	var group, inner, global ids
-	index = &variable{name: "local_invocation_index", kind: u32, space: identity, fixed: true, form: &affine{}}
+	index = &variable{name: "local_invocation_index", kind: u32, space: identity, immutable: true, form: &affine{}}
 	stride := int64(1)
 	for i, axis := range []string{".x", ".y", ".z"} {
 		base := func(name string, count uint32) *variable {
-			v := &variable{name: name + axis, kind: u32, space: identity, fixed: true, hi: int64(count) - 1}
-			v.form = itself(v)
+			v := &variable{name: name + axis, kind: u32, space: identity, immutable: true, hi: int64(count) - 1}
+			v.form = affineVariable(v)
 			return v
 		}
 		group[i], inner[i] = base("group", f.groups[i]), base("inner", f.size[i])
-		global[i] = &variable{name: "id" + axis, kind: u32, space: identity, fixed: true}
+		global[i] = &variable{name: "id" + axis, kind: u32, space: identity, immutable: true}
 		global[i].form = inner[i].form.plus(group[i].form, int64(f.size[i]))
 		index.form = index.form.plus(inner[i].form, stride)
 		stride *= int64(f.size[i])
@@ -135,7 +135,7 @@ func (f *function) identify() (all map[string]ids, index *variable) {
 
 func (p *parser) parameters() {
 	for !p.is(")") {
-		v := &variable{name: p.name(), at: p.last.at, fixed: true}
+		v := &variable{name: p.name(), at: p.last.at, immutable: true}
 		p.expect(":")
 		v.kind = p.scalar()
 		v.number = uint32(len(p.f.parameters))
@@ -166,30 +166,30 @@ func (p *parser) checkSize() {
 }
 
 // checkTouches proves that no invocation of a pass reads or changes what another one changes.
-func (f *function) checkTouches() {
+func (f *function) checkBufferAccesses() {
 	if f.result != void {
 		fail(f.at, "an entry point returns nothing")
 	}
 	identities := append(f.group[:], f.inner[:]...)
-	for _, v := range sorted(f.writes) {
+	for _, v := range sortedBuffers(f.writes) {
 		if v.atomic {
 			if f.reads[v] != nil {
 				fail(f.at, "%s both changes and reads %s: read it in a later pass", f.name, v.name)
 			}
 			continue
 		}
-		if !apart(f.writes[v], identities) {
+		if !disjoint(f.writes[v], identities) {
 			fail(f.at, "in %s two invocations might write the same element of %s", f.name, v.name)
 		}
-		if !apart(slices.Concat(f.writes[v], f.reads[v]), identities) {
+		if !disjoint(slices.Concat(f.writes[v], f.reads[v]), identities) {
 			fail(f.at, "in %s one invocation might read what another one writes to %s: use two passes, or two buffers", f.name, v.name)
 		}
 	}
 }
 
 // sorted returns buffers in their order, so that the same text always gives the same refusal.
-func sorted(touched map[*variable][]spot) (buffers []*variable) {
-	for v := range touched {
+func sortedBuffers(accessed map[*variable][]access) (buffers []*variable) {
+	for v := range accessed {
 		buffers = append(buffers, v)
 	}
 	slices.SortFunc(buffers, func(a, b *variable) int { return int(a.number) - int(b.number) })

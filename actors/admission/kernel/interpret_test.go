@@ -12,9 +12,9 @@ import (
 // machine computes a kernel by its text, as a measure for twins: the invocations of a workgroup take turns at random, each time one
 // touches what they share. It panics where two of them meet.
 type machine struct {
-	dice   *rand.Rand
-	memory map[*variable][]uint32 // buffers, and what a workgroup shares
-	seen   map[element]touched    // since the last barrier, or in buffers since the pass began
+	rng    *rand.Rand
+	memory map[*variable][]uint32   // buffers, and what a workgroup shares
+	seen   map[element]accessRecord // since the last barrier, or in buffers since the pass began
 }
 
 type element struct {
@@ -22,9 +22,9 @@ type element struct {
 	at uint32
 }
 
-type touched struct {
-	by, other int // who did; other is a second one, or -1
-	written   bool
+type accessRecord struct {
+	first, second int // who did; other is a second one, or -1
+	written       bool
 }
 
 // invocation is a run of an entry point, or of a function that it calls.
@@ -33,18 +33,18 @@ type invocation struct {
 	number int
 	words  map[*variable]uint32
 	arrays map[*variable][]uint32
-	rest   func(barrier bool) bool // lets others go on
+	yield  func(barrier bool) bool // lets others go on
 }
 
-func interpret(k *Kernel, input []byte, dice *rand.Rand) (result []byte) {
-	for _, word := range compute(k, input, dice).memory[k.buffers[len(k.buffers)-1]] {
+func interpret(k *Kernel, input []byte, rng *rand.Rand) (result []byte) {
+	for _, word := range compute(k, input, rng).memory[k.buffers[len(k.buffers)-1]] {
 		result = binary.LittleEndian.AppendUint32(result, word)
 	}
 	return result
 }
 
-func compute(k *Kernel, input []byte, dice *rand.Rand) *machine {
-	m := &machine{dice: dice, memory: map[*variable][]uint32{}}
+func compute(k *Kernel, input []byte, rng *rand.Rand) *machine {
+	m := &machine{rng: rng, memory: map[*variable][]uint32{}}
 	for _, v := range k.buffers {
 		m.memory[v] = make([]uint32, v.length)
 		if !v.writable {
@@ -55,7 +55,7 @@ func compute(k *Kernel, input []byte, dice *rand.Rand) *machine {
 		}
 	}
 	for _, f := range k.passes {
-		m.seen = map[element]touched{}
+		m.seen = map[element]accessRecord{}
 		for i := range uint32(f.count()) {
 			for _, v := range k.shared {
 				m.memory[v] = make([]uint32, v.length)
@@ -76,7 +76,7 @@ func (m *machine) group(f *function, at [3]uint32) {
 			run.number += int(at[axis]) << (8 + 16*axis)
 		}
 		next, stop := iter.Pull(iter.Seq[bool](func(yield func(bool) bool) {
-			run.rest = yield
+			run.yield = yield
 			run.block(f.body)
 		}))
 		defer stop()
@@ -86,7 +86,7 @@ func (m *machine) group(f *function, at [3]uint32) {
 		var waiting []func() (barrier, on bool)
 		ended := 0
 		for len(running) > 0 {
-			i := m.dice.IntN(len(running))
+			i := m.rng.IntN(len(running))
 			barrier, on := running[i]()
 			if on && !barrier {
 				continue
@@ -111,20 +111,20 @@ func (m *machine) group(f *function, at [3]uint32) {
 	}
 }
 
-func (m *machine) touch(by int, v *variable, at uint32, write bool) {
+func (m *machine) recordAccess(by int, v *variable, at uint32, write bool) {
 	if !v.writable || v.atomic {
 		return
 	}
 	e := element{v, at}
 	t, ok := m.seen[e]
 	if !ok {
-		t = touched{by, -1, false}
+		t = accessRecord{by, -1, false}
 	}
-	if t.by != by {
-		t.other = by
+	if t.first != by {
+		t.second = by
 	}
-	if t.written = t.written || write; t.written && t.other >= 0 {
-		panic(fmt.Sprintf("invocations %d and %d meet in %s[%d]", t.by, t.other, v.name, at))
+	if t.written = t.written || write; t.written && t.second >= 0 {
+		panic(fmt.Sprintf("invocations %d and %d meet in %s[%d]", t.first, t.second, v.name, at))
 	}
 	m.seen[e] = t
 }
@@ -149,9 +149,9 @@ func (r *invocation) index(e *expression, write bool) *uint32 {
 		at = uint32(len(array) - 1)
 	}
 	if e.v.space == workgroup {
-		r.rest(false)
+		r.yield(false)
 	}
-	r.touch(r.number, e.v, at, write)
+	r.recordAccess(r.number, e.v, at, write)
 	return &array[at]
 }
 
@@ -171,7 +171,7 @@ func (r *invocation) statement(s *statement) (left string, value uint32) {
 	}
 	switch s.op {
 	case "barrier":
-		r.rest(true)
+		r.yield(true)
 	case "declare":
 		r.words[s.v] = value
 		if s.v.length > 0 {
@@ -187,7 +187,7 @@ func (r *invocation) statement(s *statement) (left string, value uint32) {
 		if value != 0 {
 			return r.block(s.body)
 		}
-		return r.block(s.other)
+		return r.block(s.elseBody)
 	case "for":
 		for i := s.v.lo; i <= s.last; i += s.step {
 			r.words[s.v] = uint32(i)
@@ -229,7 +229,7 @@ func (r *invocation) value(e *expression) uint32 {
 		args[i] = r.value(a)
 	}
 	if e.f != nil {
-		call := &invocation{machine: r.machine, number: r.number, words: map[*variable]uint32{}, arrays: map[*variable][]uint32{}, rest: r.rest}
+		call := &invocation{machine: r.machine, number: r.number, words: map[*variable]uint32{}, arrays: map[*variable][]uint32{}, yield: r.yield}
 		for i, v := range e.f.parameters {
 			call.words[v] = args[i]
 		}
@@ -252,7 +252,7 @@ func operate(op string, kind kind, args ...uint32) uint32 {
 	if signed {
 		a, b = int64(int32(x)), int64(int32(y))
 	}
-	yes := func(b bool) uint32 { return uint32(truth(b)) }
+	yes := func(b bool) uint32 { return uint32(boolToInt(b)) }
 	switch op {
 	case "1-":
 		return -x

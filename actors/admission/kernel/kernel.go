@@ -56,7 +56,7 @@ func (e *Error) Error() string {
 // Unwrap returns ErrRefused.
 func (e *Error) Unwrap() error { return ErrRefused }
 
-func fail(at place, format string, args ...any) {
+func fail(at position, format string, args ...any) {
 	panic(&Error{at.line, at.column, fmt.Sprintf(format, args...)})
 }
 
@@ -67,16 +67,16 @@ func Is(b []byte) bool {
 
 // Kernel is a text that passed the lint.
 type Kernel struct {
-	buffers   []*variable
-	tables    []*variable
-	shared    []*variable
-	functions []*function
-	passes    []*function
-	notes     []note // of the passes
-	code      *twin
-	plan      Plan
-	plain     []byte
-	info      wasm.Info
+	buffers    []*variable
+	tables     []*variable
+	shared     []*variable
+	functions  []*function
+	passes     []*function
+	directives []directive // of the passes
+	code       *twin
+	plan       Plan
+	plain      []byte
+	info       wasm.Info
 }
 
 // Parse reads and checks a kernel. Its errors are of type *Error.
@@ -91,23 +91,23 @@ func Parse(text []byte) (k *Kernel, err error) {
 		}
 	}()
 	if len(text) > MaxBytes {
-		fail(place{1, 1}, "a kernel has at most 64 KiB, not %d bytes", len(text))
+		fail(position{1, 1}, "a kernel has at most 64 KiB, not %d bytes", len(text))
 	}
 	p := newParser(string(text))
 	p.module()
-	k = &Kernel{buffers: p.buffers, tables: p.tables, shared: p.shared, functions: p.functions, passes: p.schedule(), notes: p.notes}
+	k = &Kernel{buffers: p.buffers, tables: p.tables, shared: p.shared, functions: p.functions, passes: p.schedule(), directives: p.directives}
 	k.check(p.at())
 	k.code = k.compile()
-	k.plan = k.write(string(text))
+	k.plan = k.buildPlan(string(text))
 	k.plain = k.code.encode(k.code.plainExports(), false)
 	if k.info, err = wasm.Lint(k.plain, wasm.Limits{}); err != nil {
-		fail(place{1, 1}, "the kernel is too large to run on a CPU: %v", err)
+		fail(position{1, 1}, "the kernel is too large to run on a CPU: %v", err)
 	}
 	return k, nil
 }
 
 // check bounds the buffers.
-func (k *Kernel) check(end place) {
+func (k *Kernel) check(end position) {
 	n := len(k.buffers)
 	if n == 0 || n > MaxBuffers {
 		fail(end, "a kernel has 1 to %d buffers, not %d", MaxBuffers, n)

@@ -122,7 +122,7 @@ func TestRefusals(t *testing.T) {
 }
 
 // TestPlaces holds that a refusal names the place of its cause.
-func TestPlaces(t *testing.T) {
+func TestErrorPositions(t *testing.T) {
 	for body, want := range map[string]string{
 		"  let a = 1.5;":                   "line 7, column 11: 1.5: " + noFloats,
 		"\n  out[id.x + 1] = 1;":           "line 8, column 12: out has 256 elements, and this index goes from 1 to 256",
@@ -217,66 +217,66 @@ func (a *affine) at(values map[*variable]int64) int64 {
 }
 
 // TestApart looks for two invocations that meet where the proof says that none do, and for indices outside of what is known.
-func TestApart(t *testing.T) {
-	dice := rand.New(rand.NewPCG(1, 2))
+func TestDisjoint(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
 	proven, byConditions := 0, 0
 	for range 60_000 {
-		ids := []*variable{{hi: dice.Int64N(4)}, {hi: dice.Int64N(4)}}
-		turn := &variable{lo: dice.Int64N(3), step: 1 + dice.Int64N(4)}
-		turn.hi = turn.lo + dice.Int64N(3)*turn.step
-		factors := []int64{dice.Int64N(9), dice.Int64N(9)}
-		var spots []spot
+		ids := []*variable{{hi: rng.Int64N(4)}, {hi: rng.Int64N(4)}}
+		loopVar := &variable{lo: rng.Int64N(3), step: 1 + rng.Int64N(4)}
+		loopVar.hi = loopVar.lo + rng.Int64N(3)*loopVar.step
+		factors := []int64{rng.Int64N(9), rng.Int64N(9)}
+		var accesses []access
 		var limits [][]limit
-		for range 1 + dice.IntN(2) {
-			a := &affine{dice.Int64N(5) * []int64{1, 1, 4, 12}[dice.IntN(4)], map[*variable]int64{turn: dice.Int64N(5)}}
+		for range 1 + rng.IntN(2) {
+			a := &affine{rng.Int64N(5) * []int64{1, 1, 4, 12}[rng.IntN(4)], map[*variable]int64{loopVar: rng.Int64N(5)}}
 			for i, id := range ids {
 				a.terms[id] = factors[i]
 			}
 			var met []limit
-			var k *known
-			for range dice.IntN(4) {
-				l := limit{&affine{dice.Int64N(5) - 2, map[*variable]int64{}}, bounds{lo: dice.Int64N(20) - 4}}
-				l.hi = l.lo + dice.Int64N(9)
-				for i, v := range append(ids, turn) {
-					if l.form.terms[v] = dice.Int64N(7) - 3; dice.IntN(2) == 0 {
+			var k *constraints
+			for range rng.IntN(4) {
+				l := limit{&affine{rng.Int64N(5) - 2, map[*variable]int64{}}, bounds{lo: rng.Int64N(20) - 4}}
+				l.hi = l.lo + rng.Int64N(9)
+				for i, v := range append(ids, loopVar) {
+					if l.form.terms[v] = rng.Int64N(7) - 3; rng.IntN(2) == 0 {
 						l.form.terms[v] = append(factors, 0)[i]
 					}
 				}
-				if dice.IntN(3) == 0 {
-					l.form.terms = map[*variable]int64{turn: 1}
+				if rng.IntN(3) == 0 {
+					l.form.terms = map[*variable]int64{loopVar: 1}
 				}
 				met = append(met, l)
-				k = k.with((&affine{}).plus(l.form, 1), l.bounds)
+				k = k.addIfSatisfiable((&affine{}).plus(l.form, 1), l.bounds)
 			}
 			limits = append(limits, met)
-			spots = append(spots, spot{(&affine{}).plus(a, 1), k})
+			accesses = append(accesses, access{(&affine{}).plus(a, 1), k})
 		}
-		told := apart(spots, ids)
-		if told {
+		provenDisjoint := disjoint(accesses, ids)
+		if provenDisjoint {
 			proven++
-			anywhere := slices.Clone(spots)
-			for i := range anywhere {
-				anywhere[i].known = nil
+			unconstrained := slices.Clone(accesses)
+			for i := range unconstrained {
+				unconstrained[i].constraints = nil
 			}
-			if !apart(anywhere, ids) {
+			if !disjoint(unconstrained, ids) {
 				byConditions++
 			}
 		}
 		owner := map[int64][2]int64{}
 		for x := range ids[0].hi + 1 {
 			for y := range ids[1].hi + 1 {
-				for n, s := range spots {
-					for i := turn.lo; i <= turn.hi; i += turn.step {
-						values := map[*variable]int64{ids[0]: x, ids[1]: y, turn: i}
+				for n, s := range accesses {
+					for i := loopVar.lo; i <= loopVar.hi; i += loopVar.step {
+						values := map[*variable]int64{ids[0]: x, ids[1]: y, loopVar: i}
 						if slices.ContainsFunc(limits[n], func(l limit) bool { at := l.form.at(values); return at < l.lo || at > l.hi }) {
 							continue
 						}
 						at := s.index.at(values)
-						if lo, hi := s.known.span(s.index); at < lo || at > hi {
+						if lo, hi := s.constraints.span(s.index); at < lo || at > hi {
 							t.Fatalf("%d is not from %d to %d: %+v, %+v", at, lo, hi, s, limits[n])
 						}
-						if other, ok := owner[at]; told && ok && other != [2]int64{x, y} {
-							t.Fatalf("%v and %v both touch %d: ids %+v %+v, turn %+v, %+v, %+v", other, [2]int64{x, y}, at, ids[0], ids[1], turn, spots, limits)
+						if other, ok := owner[at]; provenDisjoint && ok && other != [2]int64{x, y} {
+							t.Fatalf("%v and %v both touch %d: ids %+v %+v, turn %+v, %+v, %+v", other, [2]int64{x, y}, at, ids[0], ids[1], loopVar, accesses, limits)
 						}
 						owner[at] = [2]int64{x, y}
 					}
@@ -292,25 +292,25 @@ func TestApart(t *testing.T) {
 // TestMutations exchanges words of whole kernels: unlike random bytes, most of that passes the scanner.
 func TestMutations(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
-	dice := rand.New(rand.NewPCG(seed, 0))
+	rng := rand.New(rand.NewPCG(seed, 0))
 	admitted := 0
 	for range 300 {
-		source := []func(seed, try uint64) string{SampleText, SharedText}[dice.IntN(2)]
-		s := &scanner{text: source(dice.Uint64N(50), 0), line: 1}
+		source := []func(seed, try uint64) string{SampleText, SharedText}[rng.IntN(2)]
+		s := &scanner{text: source(rng.Uint64N(50), 0), line: 1}
 		tokens := s.all()
-		for range dice.IntN(4) { // a quarter stays as it is
-			from, to := dice.IntN(len(tokens)), dice.IntN(len(tokens))
-			switch dice.IntN(3) {
+		for range rng.IntN(4) { // a quarter stays as it is
+			from, to := rng.IntN(len(tokens)), rng.IntN(len(tokens))
+			switch rng.IntN(3) {
 			case 0:
 				tokens[to] = tokens[from]
 			case 1:
-				tokens = slices.Delete(tokens, to, min(to+1+dice.IntN(3), len(tokens)))
+				tokens = slices.Delete(tokens, to, min(to+1+rng.IntN(3), len(tokens)))
 			case 2:
-				tokens = slices.Insert(tokens, to, slices.Clone(tokens[from:min(from+1+dice.IntN(9), len(tokens))])...)
+				tokens = slices.Insert(tokens, to, slices.Clone(tokens[from:min(from+1+rng.IntN(9), len(tokens))])...)
 			}
 		}
 		var text strings.Builder
-		for _, n := range s.notes {
+		for _, n := range s.directives {
 			text.WriteString("//! " + n.text + "\n")
 		}
 		for _, word := range tokens {

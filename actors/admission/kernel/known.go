@@ -8,7 +8,7 @@ import (
 
 // known is what the conditions around a place say of ids and loop variables: no invocation comes there with other values. All
 // conditions compare linear expressions that cannot wrap, so that what holds for numbers holds for u32 and i32. Nil says nothing.
-type known struct {
+type constraints struct {
 	ranges map[*variable]bounds // where they are narrower than the variables' own
 	sums   []sum
 }
@@ -29,12 +29,12 @@ const (
 var opposite = map[string]string{"==": "!=", "!=": "==", "<": ">=", ">=": "<", ">": "<=", "<=": ">"}
 
 // when adds what follows from a condition that is met, or is not.
-func (k *known) when(e *expression, met bool) *known {
+func (k *constraints) assume(e *expression, holds bool) *constraints {
 	switch {
 	case e.op == "1!":
-		return k.when(e.args[0], !met)
-	case e.op == "&&" && met, e.op == "||" && !met:
-		return k.when(e.args[0], met).when(e.args[1], met)
+		return k.assume(e.args[0], !holds)
+	case e.op == "&&" && holds, e.op == "||" && !holds:
+		return k.assume(e.args[0], holds).assume(e.args[1], holds)
 	case opposite[e.op] == "":
 		return k
 	}
@@ -43,7 +43,7 @@ func (k *known) when(e *expression, met bool) *known {
 		return k
 	}
 	op := e.op
-	if !met {
+	if !holds {
 		op = opposite[op]
 	}
 	difference := a.plus(b, -1)
@@ -67,28 +67,28 @@ func (k *known) when(e *expression, met bool) *known {
 	case ">=":
 		lo = max(lo, 0)
 	}
-	return k.with(difference, bounds{lo, hi})
+	return k.addIfSatisfiable(difference, bounds{lo, hi})
 }
 
 // with adds the bounds of a linear expression. What can never be adds nothing.
-func (k *known) with(a *affine, b bounds) *known {
-	if more, ok := k.and(a, b); ok {
+func (k *constraints) addIfSatisfiable(a *affine, b bounds) *constraints {
+	if more, ok := k.add(a, b); ok {
 		return more
 	}
 	return k
 }
 
 // and adds the bounds of a linear expression. It is not ok if nobody meets them.
-func (k *known) and(a *affine, b bounds) (more *known, ok bool) {
+func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	s := sum{affine{terms: map[*variable]int64{}}, bounds{b.lo - a.base, b.hi - a.base}}
 	common, all := int64(0), int64(0)
 	for v, factor := range a.terms {
-		if r := k.of(v); r.lo == r.hi {
+		if r := k.boundsOf(v); r.lo == r.hi {
 			s.lo, s.hi = s.lo-factor*r.lo, s.hi-factor*r.lo
 			continue
 		}
 		s.form.terms[v] = factor
-		common, all = divisor(common, factor), all+factor
+		common, all = gcd(common, factor), all+factor
 	}
 	if len(s.form.terms) == 0 || a.large() {
 		return k, len(s.form.terms) > 0 || s.lo <= 0 && s.hi >= 0
@@ -99,10 +99,10 @@ func (k *known) and(a *affine, b bounds) (more *known, ok bool) {
 	for v := range s.form.terms {
 		s.form.terms[v] /= common
 	}
-	s.lo, s.hi = -floor(-s.lo, common), floor(s.hi, common)
-	more = &known{ranges: map[*variable]bounds{}}
+	s.lo, s.hi = -floorDiv(-s.lo, common), floorDiv(s.hi, common)
+	more = &constraints{ranges: map[*variable]bounds{}}
 	if k != nil {
-		more = &known{maps.Clone(k.ranges), slices.Clone(k.sums)}
+		more = &constraints{maps.Clone(k.ranges), slices.Clone(k.sums)}
 	}
 	same := slices.IndexFunc(more.sums, func(other sum) bool { return maps.Equal(other.form.terms, s.form.terms) })
 	switch {
@@ -127,21 +127,21 @@ func (k *known) and(a *affine, b bounds) (more *known, ok bool) {
 }
 
 // narrow takes from the bounds of a sum those of its variables. It returns false if there are none left.
-func (k *known) narrow(s sum) bool {
+func (k *constraints) narrow(s sum) bool {
 	lo, hi := k.box(&s.form)
 	for v, factor := range s.form.terms {
-		r := k.of(v)
-		least, most := factor*r.lo, factor*r.hi
+		r := k.boundsOf(v)
+		low, high := factor*r.lo, factor*r.hi
 		if factor < 0 {
-			least, most = most, least
+			low, high = high, low
 		}
-		least, most = s.lo-(hi-most), s.hi-(lo-least) // of factor * v, with the others as far away as they can be
+		low, high = s.lo-(hi-high), s.hi-(lo-low) // of factor * v, with the others as far away as they can be
 		if factor < 0 {
-			least, most = most, least
+			low, high = high, low
 		}
-		r.lo, r.hi = max(r.lo, -floor(-least, factor)), min(r.hi, floor(most, factor))
+		r.lo, r.hi = max(r.lo, -floorDiv(-low, factor)), min(r.hi, floorDiv(high, factor))
 		if step := v.step; step > 1 { // what a loop never counts does not count
-			r.lo, r.hi = v.lo-floor(v.lo-r.lo, step)*step, v.lo+floor(r.hi-v.lo, step)*step
+			r.lo, r.hi = v.lo-floorDiv(v.lo-r.lo, step)*step, v.lo+floorDiv(r.hi-v.lo, step)*step
 		}
 		if r.lo > r.hi {
 			return false
@@ -151,7 +151,7 @@ func (k *known) narrow(s sum) bool {
 	return true
 }
 
-func (k *known) of(v *variable) bounds {
+func (k *constraints) boundsOf(v *variable) bounds {
 	if k != nil {
 		if r, ok := k.ranges[v]; ok {
 			return r
@@ -161,10 +161,10 @@ func (k *known) of(v *variable) bounds {
 }
 
 // box is what a can be if its variables have nothing to do with each other.
-func (k *known) box(a *affine) (lo, hi int64) {
+func (k *constraints) box(a *affine) (lo, hi int64) {
 	lo, hi = a.base, a.base
 	for v, factor := range a.terms {
-		r := k.of(v)
+		r := k.boundsOf(v)
 		if factor < 0 {
 			r.lo, r.hi = r.hi, r.lo
 		}
@@ -174,19 +174,19 @@ func (k *known) box(a *affine) (lo, hi int64) {
 }
 
 // span is what a can be.
-func (k *known) span(a *affine) (lo, hi int64) {
+func (k *constraints) span(a *affine) (lo, hi int64) {
 	if k == nil || len(k.sums) == 0 || a.large() {
 		return k.box(a)
 	}
-	return -k.most((&affine{}).plus(a, -1)), k.most(a)
+	return -k.upperBound((&affine{}).plus(a, -1)), k.upperBound(a)
 }
 
 // most reads a as known sums and a rest, as long as that says more.
-func (k *known) most(a *affine) int64 {
-	_, most := k.box(a)
+func (k *constraints) upperBound(a *affine) int64 {
+	_, best := k.box(a)
 	sums := int64(0)
 	for _, s := range k.sums {
-		factor := s.in(a)
+		factor := s.multipleIn(a)
 		if factor == 0 {
 			continue
 		}
@@ -196,15 +196,15 @@ func (k *known) most(a *affine) int64 {
 		}
 		_, hi := k.box(rest)
 		with := sums + max(factor*s.lo, factor*s.hi)
-		if with+hi < most {
-			most, sums, a = with+hi, with, rest
+		if with+hi < best {
+			best, sums, a = with+hi, with, rest
 		}
 	}
-	return most
+	return best
 }
 
 // in is how many times the sum is in a; 0 if its variables do not agree on that.
-func (s *sum) in(a *affine) (factor int64) {
+func (s *sum) multipleIn(a *affine) (factor int64) {
 	for v, one := range s.form.terms {
 		n := a.terms[v]
 		if n == 0 {
@@ -219,7 +219,7 @@ func (s *sum) in(a *affine) (factor int64) {
 }
 
 // inside tells whether an index lies in an array of this length.
-func (k *known) inside(index *affine, length uint32) bool {
+func (k *constraints) inBounds(index *affine, length uint32) bool {
 	if index == nil {
 		return false
 	}
@@ -237,7 +237,7 @@ func (a *affine) large() bool {
 }
 
 // floor is a / b, rounded down.
-func floor(a, b int64) int64 {
+func floorDiv(a, b int64) int64 {
 	n := a / b
 	if a%b != 0 && (a < 0) != (b < 0) {
 		n--
@@ -246,7 +246,7 @@ func floor(a, b int64) int64 {
 }
 
 // divisor is the greatest one that two numbers have in common.
-func divisor(a, b int64) int64 {
+func gcd(a, b int64) int64 {
 	for b != 0 {
 		a, b = b, a%b
 	}

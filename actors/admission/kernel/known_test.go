@@ -126,10 +126,10 @@ func (r *sampler) guarded() string {
 }
 
 // TestNobodyMeetsUnderConditions tries out kernels whose stores need their conditions: who comes to them stays inside, and alone.
-func TestNobodyMeetsUnderConditions(t *testing.T) {
+func TestGuardedStoresHaveNoRaces(t *testing.T) {
 	needed := 0
 	for seed := range uint64(3000) {
-		r := &sampler{dice: rand.New(rand.NewPCG(seed, 0))}
+		r := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		text := limited + r.guarded() + "}\n"
 		k, err := Parse([]byte(text))
 		if err != nil {
@@ -139,7 +139,7 @@ func TestNobodyMeetsUnderConditions(t *testing.T) {
 			continue
 		}
 		needed++
-		if met := meeting(k, seed); met != nil {
+		if met := findRace(k, seed); met != nil {
 			t.Fatalf("seed %d: %v\n%s", seed, met, text)
 		}
 	}

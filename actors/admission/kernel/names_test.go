@@ -11,7 +11,7 @@ import (
 
 // TestNames holds that a text becomes the same bytes in every release: a module's name is their hash, and jobs and logs have it.
 // No change may make a name here another one.
-func TestNames(t *testing.T) {
+func TestModuleHashesAreStable(t *testing.T) {
 	for file, want := range map[string]string{
 		"counted": "1f3e4ba6aa9f7f5602cde2c6f71145608565b7289af64fa561964bbc2b0597fb", // the manual's
 		"primes":  "15e02b21f538b4873fcd249c6ae8e3447af8f8c6006e235620b4445939cdce8e",

@@ -7,33 +7,33 @@ import (
 )
 
 // note is a line "//! dispatch entry x y z": one pass, in order.
-type note struct {
+type directive struct {
 	entry  string
 	groups [3]uint32
-	at     place
+	at     position
 }
 
 // parser reads a kernel from the first to the last token. It panics with an *Error.
 type parser struct {
-	tokens    []token
-	last      token            // that was taken
-	scopes    []map[string]any // *variable, *function, ids, or *expression: a constant
-	buffers   []*variable
-	tables    []*variable
-	shared    []*variable // in workgroup memory
-	functions []*function
-	notes     []note
-	f         *function // that is being read
-	loops     []*turn   // around the statement
-	branches  int       // likewise
-	known     *known    // likewise
-	depth     int
+	tokens      []token
+	last        token            // that was taken
+	scopes      []map[string]any // *variable, *function, ids, or *expression: a constant
+	buffers     []*variable
+	tables      []*variable
+	shared      []*variable // in workgroup memory
+	functions   []*function
+	directives  []directive
+	f           *function    // that is being read
+	loops       []*loopState // around the statement
+	branches    int          // likewise
+	constraints *constraints // likewise
+	depth       int
 }
 
 // turn is what is known of a loop while it is read.
-type turn struct {
-	left  place // of the first break or continue
-	waits bool
+type loopState struct {
+	firstExit  position // of the first break or continue
+	hasBarrier bool
 }
 
 // ids are the three numbers of a built-in value.
@@ -42,17 +42,17 @@ type ids [3]*variable
 func newParser(text string) *parser {
 	s := &scanner{text: strings.TrimPrefix(text, "\ufeff"), line: 1} // some editors begin a file with a mark
 	p := &parser{tokens: s.all(), scopes: []map[string]any{{}}, f: newFunction()}
-	for _, t := range s.notes {
-		p.notes = append(p.notes, readNote(t))
+	for _, t := range s.directives {
+		p.directives = append(p.directives, parseDirective(t))
 	}
-	if len(p.notes) > MaxPasses {
-		fail(p.notes[MaxPasses].at, "a kernel has at most %d passes", MaxPasses)
+	if len(p.directives) > MaxPasses {
+		fail(p.directives[MaxPasses].at, "a kernel has at most %d passes", MaxPasses)
 	}
 	return p
 }
 
-func readNote(t token) note {
-	n := note{at: t.at}
+func parseDirective(t token) directive {
+	n := directive{at: t.at}
 	words := strings.Fields(t.text)
 	ok := len(words) == 5 && words[0] == "dispatch"
 	for i := 0; i < 3 && ok; i++ {
@@ -67,7 +67,7 @@ func readNote(t token) note {
 	return n
 }
 
-func (p *parser) at() place { return p.tokens[0].at }
+func (p *parser) at() position { return p.tokens[0].at }
 
 func (p *parser) next() token {
 	p.last = p.tokens[0]
@@ -103,7 +103,7 @@ func (p *parser) name() string {
 }
 
 // define gives a new name its meaning. Names are not used twice, also where WGSL would allow it.
-func (p *parser) define(at place, name string, value any) {
+func (p *parser) define(at position, name string, value any) {
 	if reserved(name) {
 		fail(at, "%s has a meaning of its own", name)
 	}
@@ -166,7 +166,7 @@ func (p *parser) scalar() kind {
 }
 
 // shape reads a scalar, or an array of them.
-func (p *parser) shape(v *variable) {
+func (p *parser) variableType(v *variable) {
 	if !p.accept("array") {
 		v.kind = p.scalar()
 		return
@@ -212,7 +212,7 @@ func (p *parser) module() {
 		case p.is("@") || p.is("fn"):
 			p.function()
 		case p.is("var") && p.tokens[1].text == "<" && p.tokens[2].text == "workgroup":
-			p.memory()
+			p.workgroupArray()
 		default:
 			if p.is("var") {
 				fail(p.at(), "what functions share is in buffers: @group(0) @binding(%d) var<storage>, or in var<workgroup>", len(p.buffers))
@@ -229,13 +229,13 @@ func (p *parser) constant() {
 	at := p.last.at
 	want := &variable{}
 	if p.accept(":") {
-		p.shape(want)
+		p.variableType(want)
 	}
 	p.expect("=")
 	if !p.is("array") {
 		e := p.expression()
 		if want.kind != void {
-			e = to(e, want.kind)
+			e = coerce(e, want.kind)
 		}
 		constantOf(e)
 		p.expect(";")
@@ -243,12 +243,12 @@ func (p *parser) constant() {
 		return
 	}
 	v := &variable{name: name, at: at, space: table, number: uint32(len(p.tables))}
-	p.shape(v)
+	p.variableType(v)
 	if want.kind != void && (want.kind != v.kind || want.length != v.length) || v.atomic || v.length > maxTable {
 		fail(at, "%s is no array of constants with at most %d elements", name, maxTable)
 	}
 	for _, e := range p.arguments(int(v.length)) {
-		v.words = append(v.words, uint32(constantOf(to(e, v.kind))))
+		v.words = append(v.words, uint32(constantOf(coerce(e, v.kind))))
 	}
 	p.expect(";")
 	p.tables = append(p.tables, v)
@@ -273,7 +273,7 @@ func (p *parser) buffer() {
 	v.name = p.name()
 	v.at = p.last.at
 	p.expect(":")
-	p.shape(v)
+	p.variableType(v)
 	p.expect(";")
 	if v.length == 0 || v.atomic && !v.writable {
 		fail(v.at, "a buffer is an array with a length; one of atomics is read_write")
@@ -283,11 +283,11 @@ func (p *parser) buffer() {
 }
 
 // memory reads an array that the invocations of a workgroup share.
-func (p *parser) memory() {
+func (p *parser) workgroupArray() {
 	p.expect("var", "<", "workgroup", ">")
 	v := &variable{space: workgroup, number: uint32(len(p.shared)), writable: true, name: p.name(), at: p.last.at}
 	p.expect(":")
-	p.shape(v)
+	p.variableType(v)
 	p.expect(";")
 	switch {
 	case v.length == 0 || v.atomic:
@@ -301,7 +301,7 @@ func (p *parser) memory() {
 
 // schedule returns the entry points in the order in which they are dispatched.
 func (p *parser) schedule() (passes []*function) {
-	for _, n := range p.notes {
+	for _, n := range p.directives {
 		at := slices.IndexFunc(p.functions, func(f *function) bool { return f.entry && f.name == n.entry })
 		if at < 0 {
 			fail(n.at, "there is no entry point %s", n.entry)

@@ -23,9 +23,9 @@ func (f *function) writers(v *variable, word int) (groups [][3]uint32, ok bool) 
 	if v.atomic {
 		return nil, len(f.writes[v]) == 0
 	}
-	w := &writers{group: f.group, seen: map[[3]uint32]bool{}}
+	w := &writerSearch{group: f.group, seen: map[[3]uint32]bool{}}
 	for _, s := range f.writes[v] {
-		if here, ok := s.known.and(s.index, bounds{int64(word), int64(word)}); ok {
+		if here, ok := s.constraints.add(s.index, bounds{int64(word), int64(word)}); ok {
 			w.find(here)
 		}
 	}
@@ -33,18 +33,18 @@ func (f *function) writers(v *variable, word int) (groups [][3]uint32, ok bool) 
 }
 
 // writers looks for the workgroups that can come to a place.
-type writers struct {
+type writerSearch struct {
 	group [3]*variable
 	seen  map[[3]uint32]bool
 	found [][3]uint32
 }
 
 // find halves what the ids of a workgroup can be until one is left, or none.
-func (w *writers) find(here *known) {
+func (w *writerSearch) find(here *constraints) {
 	var at [3]uint32
 	var open *variable
 	for axis, v := range w.group {
-		r := here.of(v)
+		r := here.boundsOf(v)
 		if at[axis] = uint32(r.lo); r.lo < r.hi {
 			open = v
 		}
@@ -56,10 +56,10 @@ func (w *writers) find(here *known) {
 		}
 		return
 	}
-	r := here.of(open)
+	r := here.boundsOf(open)
 	middle := (r.lo + r.hi) / 2
 	for _, half := range []bounds{{r.lo, middle}, {middle + 1, r.hi}} {
-		if part, ok := here.and(itself(open), half); ok && len(w.found) <= maxWriters {
+		if part, ok := here.add(affineVariable(open), half); ok && len(w.found) <= maxWriters {
 			w.find(part)
 		}
 	}
@@ -70,7 +70,7 @@ func (w *writers) find(here *known) {
 func (k *Kernel) Part(groups [][3]uint32) (module []byte, cost uint64) {
 	run, f := code{}, k.passes[0]
 	for _, at := range groups {
-		f.one(&run, at)
+		f.callWorkgroup(&run, at)
 	}
 	k.finish(&run)
 	cost = run.cost + 2
@@ -97,7 +97,7 @@ func Fits(part, result []byte, words []int) bool {
 }
 
 // one computes a workgroup.
-func (f *function) one(run *code, at [3]uint32) {
+func (f *function) callWorkgroup(run *code, at [3]uint32) {
 	for _, id := range at {
 		run.word(id)
 	}

@@ -11,16 +11,16 @@ import (
 func TestWriters(t *testing.T) {
 	written, named := 0, 0
 	for seed := range uint64(3000) {
-		r := &sampler{dice: rand.New(rand.NewPCG(seed, 0))}
+		r := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		text := limited + r.guarded() + "}\n"
 		k, err := Parse([]byte(text))
 		if err != nil {
 			continue
 		}
 		wrote := map[uint32][3]uint32{}
-		for e, by := range compute(k, make([]byte, k.Input()), r.dice.(*rand.Rand)).seen {
+		for e, by := range compute(k, make([]byte, k.Input()), r.randomSource.(*rand.Rand)).seen {
 			if e.v == k.buffers[1] && by.written {
-				wrote[e.at] = [3]uint32{uint32(by.by>>8) & 0xffff, uint32(by.by>>24) & 0xffff, uint32(by.by >> 40)}
+				wrote[e.at] = [3]uint32{uint32(by.first>>8) & 0xffff, uint32(by.first>>24) & 0xffff, uint32(by.first >> 40)}
 			}
 		}
 		for word := range k.buffers[1].length {

@@ -19,17 +19,17 @@ func (k *Kernel) State() (bytes int) {
 // After returns a kernel of its own whose result is the state after the first passes. Whoever computes kernels can tell it so, and need
 // not know what for. It is nil where bounds leave no room for it: those of a result, or of the number of buffers.
 func (k *Kernel) After(passes int) *Kernel {
-	if passes < 1 || passes >= len(k.notes) || k.State() > MaxResult {
+	if passes < 1 || passes >= len(k.directives) || k.State() > MaxResult {
 		return nil
 	}
-	text := k.without(k.passes[passes:], k.passes[:passes])
+	text := k.stripPasses(k.passes[passes:], k.passes[:passes])
 	name := "traced"
 	for strings.Contains(text, name) {
 		name += "d"
 	}
 	b := strings.Builder{}
 	b.WriteString(text + "\n")
-	for _, n := range k.notes[:passes] {
+	for _, n := range k.directives[:passes] {
 		fmt.Fprintf(&b, "//! dispatch %s %d %d %d\n", n.entry, n.groups[0], n.groups[1], n.groups[2])
 	}
 	fmt.Fprintf(&b, "@group(0) @binding(%d) var<storage, read_write> %s: array<u32, %d>;\n", len(k.buffers), name, k.State()/4)
@@ -47,7 +47,7 @@ func (k *Kernel) After(passes int) *Kernel {
 fn %[1]s_%[2]d(@builtin(global_invocation_id) %[1]s_at: vec3<u32>) {
   if (%[1]s_at.x < %[5]d) { %[1]s[%[1]s_at.x + %[6]d] = u32(%[7]s); }
 }
-`, name, i, (v.length+copiers-1)/copiers, copiers, v.length, at, element)
+`, name, i, (v.length+copyWorkgroupSize-1)/copyWorkgroupSize, copyWorkgroupSize, v.length, at, element)
 		at += v.length
 	}
 	after, err := Parse([]byte(b.String()))
@@ -58,10 +58,10 @@ fn %[1]s_%[2]d(@builtin(global_invocation_id) %[1]s_at: vec3<u32>) {
 }
 
 // copiers is how many invocations of a workgroup copy a buffer.
-const copiers = 256
+const copyWorkgroupSize = 256
 
 // without is the text without its notes, and without entry points that are not among the others: each one needs a note.
-func (k *Kernel) without(entries, others []*function) string {
+func (k *Kernel) stripPasses(entries, others []*function) string {
 	text := []byte(strings.TrimPrefix(k.plan.Source, "\ufeff"))
 	lines := []int{0} // where they begin
 	for i, c := range text {
@@ -69,8 +69,8 @@ func (k *Kernel) without(entries, others []*function) string {
 			lines = append(lines, i+1)
 		}
 	}
-	offset := func(at place) int { return lines[at.line-1] + at.column - 1 }
-	for _, n := range k.notes {
+	offset := func(at position) int { return lines[at.line-1] + at.column - 1 }
+	for _, n := range k.directives {
 		text[offset(n.at)+len("//")] = ' ' // a comment like others
 	}
 	for _, f := range entries {
@@ -107,19 +107,19 @@ func (k *Kernel) Step(pass int, groups [][3]uint32) (module []byte, cost uint64)
 		f.dispatch(&run)
 	}
 	for _, at := range groups {
-		f.one(&run, at)
+		f.callWorkgroup(&run, at)
 	}
 	run.long(uint64(base+k.Input())<<32 | uint64(k.State()))
 	cost = run.cost + 2
 	whole := *k
-	whole.code = k.code.taking(k.Input() + k.State())
+	whole.code = k.code.withInputSize(k.Input() + k.State())
 	return whole.metered(run, cost), cost
 }
 
 // taking is the twin for an input of another length.
-func (t *twin) taking(input int) *twin {
+func (t *twin) withInputSize(input int) *twin {
 	other := *t
 	alloc := len(t.bodies) - 1
-	other.bodies = append(t.bodies[:alloc:alloc], t.body(allocates(input), 0, false))
+	other.bodies = append(t.bodies[:alloc:alloc], t.body(allocFunction(input), 0, false))
 	return &other
 }

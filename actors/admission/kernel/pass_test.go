@@ -49,7 +49,7 @@ func TestAfter(t *testing.T) {
 }
 
 // TestAfterOddTexts: notes and entry points may stand anywhere, and names may be taken.
-func TestAfterOddTexts(t *testing.T) {
+func TestAfterWithUnusualSource(t *testing.T) {
 	const text = "\ufeff/* traced\n é */ @group(0) @binding(0) var<storage, read> a: array<u32, 4>; //! dispatch one 4 1 1\r\n" +
 		"@compute @workgroup_size(1) fn two(@builtin(workgroup_id) id: vec3<u32>) { c[id.x] = b[3 - id.x]; //! dispatch two 4 1 1\n" +
 		"/* //! dispatch two 4 1 1 */ } @compute @workgroup_size(1) fn one(@builtin(workgroup_id) id: vec3<u32>) { b[id.x] = a[id.x] + 1; }\n"
@@ -74,7 +74,7 @@ func TestAfterOddTexts(t *testing.T) {
 }
 
 // TestNoRoomForTheState: bounds hold for these kernels, too.
-func TestNoRoomForTheState(t *testing.T) {
+func TestAfterRespectsLimits(t *testing.T) {
 	kernel := func(buffers int, length int) *Kernel {
 		var b strings.Builder
 		b.WriteString("//! dispatch f 1 1 1\n//! dispatch g 1 1 1\n@group(0) @binding(0) var<storage, read> a: array<u32, 1>;\n")

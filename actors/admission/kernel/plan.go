@@ -36,7 +36,7 @@ type Plan struct {
 // Plan returns the plan. Callers must not change it.
 func (k *Kernel) Plan() Plan { return k.plan }
 
-func (k *Kernel) write(source string) Plan {
+func (k *Kernel) buildPlan(source string) Plan {
 	plan := Plan{Shader: k.shader(), Source: source, Cost: k.code.run.cost + 2}
 	for _, v := range k.buffers {
 		plan.Buffers = append(plan.Buffers, Buffer{v.length * 4, v.writable})

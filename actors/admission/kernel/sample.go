@@ -53,14 +53,14 @@ func sample(seed uint64, text func(seed, try uint64) string) (*Kernel, []byte) {
 }
 
 // dice are those of a seed.
-type dice interface {
+type randomSource interface {
 	IntN(n int) int
 	Uint32() uint32
 }
 
 // sampler writes a text by throwing dice.
 type sampler struct {
-	dice
+	randomSource
 	strings.Builder
 	names  map[string][]string // that can be read, by type
 	arrays map[string]string   // likewise
@@ -70,7 +70,7 @@ type sampler struct {
 
 // SampleText is a text that is mostly a kernel.
 func SampleText(seed, try uint64) string {
-	r := &sampler{dice: rand.New(rand.NewPCG(seed, try)), arrays: map[string]string{"i32": "own", "u32": "data"}}
+	r := &sampler{randomSource: rand.New(rand.NewPCG(seed, try)), arrays: map[string]string{"i32": "own", "u32": "data"}}
 	r.WriteString(`//! dispatch first 2 1 1
 //! dispatch second 4 1 2
 @group(0) @binding(0) var<storage, read> data: array<u32, 64>;
@@ -114,9 +114,9 @@ func (r *sampler) literal(kind string) string {
 	return fmt.Sprintf("%du", n)
 }
 
-func (r *sampler) truth(depth int) string {
+func (r *sampler) boolExpression(depth int) string {
 	if depth > 0 && r.IntN(4) == 0 {
-		return fmt.Sprintf("(%s %s %s)", r.truth(depth-1), r.pick("&&", "||"), r.truth(depth-1))
+		return fmt.Sprintf("(%s %s %s)", r.boolExpression(depth-1), r.pick("&&", "||"), r.boolExpression(depth-1))
 	}
 	kind := r.pick("i32", "u32")
 	return fmt.Sprintf("(%s %s %s)", r.value(kind, depth-1), r.pick("<", ">", "<=", ">=", "==", "!="), r.value(kind, depth-1))
@@ -151,7 +151,7 @@ func (r *sampler) value(kind string, depth int) string {
 	case 8:
 		return fmt.Sprintf("%s(%s)", r.pick("abs", "countOneBits", "countLeadingZeros", "countTrailingZeros", "firstLeadingBit"), r.value(kind, d))
 	case 9:
-		return fmt.Sprintf("select(%s, %s, %s)", r.value(kind, d), r.value(kind, d), r.truth(d))
+		return fmt.Sprintf("select(%s, %s, %s)", r.value(kind, d), r.value(kind, d), r.boolExpression(d))
 	case 10:
 		if r.IntN(2) == 0 {
 			return fmt.Sprintf("clamp(%s, %s, %s)", r.value(kind, d), r.value(kind, d), r.value(kind, d))
@@ -192,11 +192,11 @@ func (r *sampler) body(depth int, indent string) {
 			fmt.Fprintf(r, "%sfor (var %s: %s = %d; %s < %d; %s += %d) {\n", indent, k, kind, r.IntN(3), k, 3+r.IntN(9), k, 1+r.IntN(3))
 			r.inner(depth-1, indent+"  ")
 			if r.IntN(2) == 0 {
-				fmt.Fprintf(r, "%s  if %s { %s; }\n%s  sum += %s;\n", indent, r.truth(1), r.pick("break", "continue"), indent, r.value("i32", 2))
+				fmt.Fprintf(r, "%s  if %s { %s; }\n%s  sum += %s;\n", indent, r.boolExpression(1), r.pick("break", "continue"), indent, r.value("i32", 2))
 			}
 			fmt.Fprintf(r, "%s}\n", indent)
 		case n == 4 && depth > 0:
-			fmt.Fprintf(r, "%sif %s {\n", indent, r.truth(2))
+			fmt.Fprintf(r, "%sif %s {\n", indent, r.boolExpression(2))
 			r.inner(depth-1, indent+"  ")
 			fmt.Fprintf(r, "%s} else {\n", indent)
 			r.inner(depth-1, indent+"  ")

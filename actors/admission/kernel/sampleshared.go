@@ -8,7 +8,7 @@ import (
 // SharedText is a text that is mostly a kernel with barriers. Its workgroups are larger than what cards compute in step, so that a
 // driver that leaves a barrier out, or does not begin with zeros, gives other results.
 func SharedText(seed, try uint64) string {
-	r := &sampler{dice: rand.New(rand.NewPCG(seed, try))}
+	r := &sampler{randomSource: rand.New(rand.NewPCG(seed, try))}
 	size := [][3]int{{128, 1, 1}, {16, 8, 1}, {4, 32, 1}, {8, 4, 4}}[r.IntN(4)]
 	fmt.Fprintf(r, `//! dispatch main 2 2 1
 @group(0) @binding(0) var<storage, read> data: array<u32, 64>;
@@ -56,7 +56,7 @@ func (r *sampler) exchange(depth int, indent string) {
 			fmt.Fprintf(r, "%swords[index * 2u + %du] = %s;\n", indent, r.IntN(45), r.value("u32", 3))
 		case 3:
 			r.arrays["u32"] = "words"
-			fmt.Fprintf(r, "%sif %s { tile[index] += %s; }\n", indent, r.truth(1), r.value("i32", 3))
+			fmt.Fprintf(r, "%sif %s { tile[index] += %s; }\n", indent, r.boolExpression(1), r.value("i32", 3))
 		}
 		fmt.Fprintf(r, "%sworkgroupBarrier();\n", indent)
 	}

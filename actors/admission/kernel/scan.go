@@ -10,27 +10,27 @@ const (
 	end tokenKind = iota
 	name
 	digits
-	mark
+	punctuation
 )
 
 type token struct {
 	text string
 	kind tokenKind
-	at   place
+	at   position
 }
 
-var marks = strings.Fields("<<= >>= << >> <= >= == != && || += -= *= /= %= &= |= ^= ++ -- ->")
+var multiCharOperators = strings.Fields("<<= >>= << >> <= >= == != && || += -= *= /= %= &= |= ^= ++ -- ->")
 
 // scanner cuts a text into tokens. Lines "//! ..." are notes, other comments are dropped.
 type scanner struct {
-	text  string
-	at    int
-	line  int
-	begin int // of the line
-	notes []token
+	text       string
+	at         int
+	line       int
+	begin      int // of the line
+	directives []token
 }
 
-func (s *scanner) place() place { return place{s.line, s.at - s.begin + 1} }
+func (s *scanner) position() position { return position{s.line, s.at - s.begin + 1} }
 
 func isLetter(c byte) bool { return c == '_' || c|32 >= 'a' && c|32 <= 'z' }
 func isDigit(c byte) bool  { return c >= '0' && c <= '9' }
@@ -49,18 +49,18 @@ func (s *scanner) all() (tokens []token) {
 		case strings.HasPrefix(rest, "/*"):
 			s.block()
 		case c < 32 || c > 126:
-			fail(s.place(), "outside comments only ASCII is allowed")
+			fail(s.position(), "outside comments only ASCII is allowed")
 		default:
 			t := s.token(c, rest)
 			s.at += len(t.text)
 			tokens = append(tokens, t)
 		}
 	}
-	return append(tokens, token{at: s.place()})
+	return append(tokens, token{at: s.position()})
 }
 
 func (s *scanner) token(c byte, rest string) token {
-	t := token{text: rest[:1], kind: mark, at: s.place()}
+	t := token{text: rest[:1], kind: punctuation, at: s.position()}
 	if isLetter(c) || isDigit(c) {
 		n := 1
 		for n < len(rest) && (isLetter(rest[n]) || isDigit(rest[n]) || rest[n] == '.' && isDigit(c)) {
@@ -72,7 +72,7 @@ func (s *scanner) token(c byte, rest string) token {
 		}
 		return t
 	}
-	for _, m := range marks {
+	for _, m := range multiCharOperators {
 		if strings.HasPrefix(rest, m) {
 			t.text = m
 			break
@@ -87,14 +87,14 @@ func (s *scanner) comment(rest string) {
 		text = rest[:n]
 	}
 	if note, ok := strings.CutPrefix(text, "//!"); ok {
-		s.notes = append(s.notes, token{text: strings.TrimSpace(note), at: s.place()})
+		s.directives = append(s.directives, token{text: strings.TrimSpace(note), at: s.position()})
 	}
 	s.at += len(text)
 }
 
 // block skips a comment that may hold others.
 func (s *scanner) block() {
-	at, depth := s.place(), 0
+	at, depth := s.position(), 0
 	for s.at < len(s.text) {
 		rest := s.text[s.at:]
 		switch {

@@ -31,7 +31,7 @@ func (v *variable) label() string {
 	return fmt.Sprintf("v%d", v.number)
 }
 
-func (v *variable) shape() string {
+func (v *variable) typeName() string {
 	element := v.kind.String()
 	if v.atomic {
 		element = "atomic<" + element + ">"
@@ -50,7 +50,7 @@ func (k *Kernel) shader() string {
 		for i, word := range v.words {
 			words[i] = constant(v.kind, word)
 		}
-		b.line("const %s = %s(%s);", v.label(), v.shape(), strings.Join(words, ", "))
+		b.line("const %s = %s(%s);", v.label(), v.typeName(), strings.Join(words, ", "))
 	}
 	b.line("@group(1) @binding(0) var<uniform> start: vec4<u32>;")
 	for _, v := range k.buffers {
@@ -58,10 +58,10 @@ func (k *Kernel) shader() string {
 		if v.writable {
 			access = "read_write"
 		}
-		b.line("@group(0) @binding(%d) var<storage, %s> %s: %s;", v.number, access, v.label(), v.shape())
+		b.line("@group(0) @binding(%d) var<storage, %s> %s: %s;", v.number, access, v.label(), v.typeName())
 	}
 	for _, v := range k.shared {
-		b.line("var<workgroup> %s: %s;", v.label(), v.shape())
+		b.line("var<workgroup> %s: %s;", v.label(), v.typeName())
 	}
 	b.WriteString(remainder)
 	for _, f := range k.functions {
@@ -118,22 +118,22 @@ func (b *writer) block(body []*statement) {
 func (b *writer) statement(s *statement) {
 	switch s.op {
 	case "declare":
-		word, value := "var", s.v.shape()+"()" // without it, some drivers keep what an earlier turn of a loop left
-		if s.v.fixed {
+		word, value := "var", s.v.typeName()+"()" // without it, some drivers keep what an earlier turn of a loop left
+		if s.v.immutable {
 			word = "let"
 		}
 		if s.value != nil {
-			value = written(s.value)
+			value = formatExpression(s.value)
 		}
-		b.line("%s %s: %s = %s;", word, s.v.label(), s.v.shape(), value)
+		b.line("%s %s: %s = %s;", word, s.v.label(), s.v.typeName(), value)
 	case "set":
-		b.line("%s = %s;", written(s.target), written(s.value))
+		b.line("%s = %s;", formatExpression(s.target), formatExpression(s.value))
 	case "if":
-		b.line("if (%s) {", written(s.value))
+		b.line("if (%s) {", formatExpression(s.value))
 		b.block(s.body)
-		if len(s.other) > 0 {
+		if len(s.elseBody) > 0 {
 			b.line("} else {")
-			b.block(s.other)
+			b.block(s.elseBody)
 		}
 		b.line("}")
 	case "for":
@@ -147,13 +147,13 @@ func (b *writer) statement(s *statement) {
 			b.line("return;")
 			return
 		}
-		b.line("return %s;", written(s.value))
+		b.line("return %s;", formatExpression(s.value))
 	case "barrier":
 		b.line("workgroupBarrier();")
 	case "break", "continue":
 		b.line("%s;", s.op)
 	default:
-		b.line("%s(&%s, %s);", s.op, written(s.target), written(s.value))
+		b.line("%s(&%s, %s);", s.op, formatExpression(s.target), formatExpression(s.value))
 	}
 }
 
@@ -170,10 +170,10 @@ func constant(kind kind, word uint32) string {
 }
 
 // written is an expression with all its brackets.
-func written(e *expression) string {
+func formatExpression(e *expression) string {
 	list := make([]string, len(e.args))
 	for i, a := range e.args {
-		list[i] = written(a)
+		list[i] = formatExpression(a)
 	}
 	switch e.op {
 	case "literal":

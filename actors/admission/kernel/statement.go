@@ -7,7 +7,7 @@ import (
 )
 
 // deeper guards the stacks of this parser and of the compilers after it.
-func (p *parser) deeper(levels int) {
+func (p *parser) addDepth(levels int) {
 	if p.depth += levels; p.depth > maxDepth {
 		fail(p.at(), "too many blocks or brackets inside each other")
 	}
@@ -16,7 +16,7 @@ func (p *parser) deeper(levels int) {
 const blockLevels = 2 // compilers for graphics cards count a block and the statement that has it
 
 // shallow bounds blocks and the expressions in them together, as compilers for graphics cards do.
-func (p *parser) shallow(list ...*expression) {
+func (p *parser) checkDepth(list ...*expression) {
 	for _, e := range list {
 		if e != nil && p.depth+e.depth > maxDepth {
 			fail(e.at, "too many blocks and operators inside each other: give a part a name")
@@ -26,34 +26,34 @@ func (p *parser) shallow(list ...*expression) {
 
 func (p *parser) block() (body []*statement) {
 	p.expect("{")
-	p.deeper(blockLevels)
+	p.addDepth(blockLevels)
 	p.open()
-	outer := p.known
+	outer := p.constraints
 	for !p.accept("}") {
 		if p.accept(";") {
 			continue
 		}
-		if leaves(body) {
+		if endsInJump(body) {
 			fail(p.at(), "this is never reached")
 		}
 		s := p.statement()
-		p.shallow(s.target, s.value)
+		p.checkDepth(s.target, s.value)
 		body = append(body, s)
-		if s.op == "if" && leaves(s.body) {
-			p.known = p.known.when(s.value, false)
+		if s.op == "if" && endsInJump(s.body) {
+			p.constraints = p.constraints.assume(s.value, false)
 		}
-		if s.op == "if" && leaves(s.other) {
-			p.known = p.known.when(s.value, true)
+		if s.op == "if" && endsInJump(s.elseBody) {
+			p.constraints = p.constraints.assume(s.value, true)
 		}
 	}
-	p.known = outer
+	p.constraints = outer
 	p.close()
 	p.depth -= blockLevels
 	return body
 }
 
 // leaves tells whether nobody comes to the end of a block.
-func leaves(body []*statement) bool {
+func endsInJump(body []*statement) bool {
 	return len(body) > 0 && slices.Contains([]string{"break", "continue", "return"}, body[len(body)-1].op)
 }
 
@@ -71,19 +71,19 @@ func (p *parser) statement() *statement {
 		if len(p.loops) == 0 {
 			fail(t.at, "%s outside a loop", t.text)
 		}
-		if around := p.loops[len(p.loops)-1]; around.left == (place{}) {
-			around.left = t.at
+		if around := p.loops[len(p.loops)-1]; around.firstExit == (position{}) {
+			around.firstExit = t.at
 		}
 		p.expect(";")
 		return &statement{op: t.text}
 	case "return":
 		p.next()
 		s := &statement{op: "return"}
-		if p.f.left == (place{}) {
-			p.f.left = t.at
+		if p.f.firstReturn == (position{}) {
+			p.f.firstReturn = t.at
 		}
 		if p.f.result != void {
-			s.value = to(p.expression(), p.f.result)
+			s.value = coerce(p.expression(), p.f.result)
 		}
 		p.expect(";")
 		return s
@@ -108,11 +108,11 @@ func (p *parser) declare(v *variable) {
 }
 
 func (p *parser) declaration() *statement {
-	v := &variable{fixed: p.next().text == "let"}
+	v := &variable{immutable: p.next().text == "let"}
 	v.name = p.name()
 	v.at = p.last.at
 	if p.accept(":") {
-		p.shape(v)
+		p.variableType(v)
 	}
 	s := &statement{op: "declare", v: v}
 	switch {
@@ -129,11 +129,11 @@ func (p *parser) declaration() *statement {
 				v.kind = i32
 			}
 		}
-		s.value = to(s.value, v.kind)
-		if v.fixed {
+		s.value = coerce(s.value, v.kind)
+		if v.immutable {
 			v.form = formOf(s.value)
 		}
-	case v.fixed || v.kind == void:
+	case v.immutable || v.kind == void:
 		fail(v.at, "%s needs a value", v.name)
 	}
 	p.expect(";")
@@ -143,20 +143,20 @@ func (p *parser) declaration() *statement {
 
 func (p *parser) condition() *statement {
 	p.expect("if")
-	s := &statement{op: "if", value: to(p.expression(), boolean)}
-	p.shallow(s.value)
+	s := &statement{op: "if", value: coerce(p.expression(), boolean)}
+	p.checkDepth(s.value)
 	p.branches++
-	outer := p.known
-	defer func() { p.branches, p.known = p.branches-1, outer }()
-	p.known = outer.when(s.value, true)
+	outer := p.constraints
+	defer func() { p.branches, p.constraints = p.branches-1, outer }()
+	p.constraints = outer.assume(s.value, true)
 	s.body = p.block()
-	if p.known = outer.when(s.value, false); p.accept("else") {
+	if p.constraints = outer.assume(s.value, false); p.accept("else") {
 		if p.is("if") {
-			p.deeper(blockLevels)
-			s.other = []*statement{p.condition()}
+			p.addDepth(blockLevels)
+			s.elseBody = []*statement{p.condition()}
 			p.depth -= blockLevels
 		} else {
-			s.other = p.block()
+			s.elseBody = p.block()
 		}
 	}
 	return s
@@ -166,7 +166,7 @@ func (p *parser) condition() *statement {
 func (p *parser) loop() *statement {
 	begin := p.at()
 	p.expect("for", "(", "var")
-	v := &variable{name: p.name(), at: p.last.at, fixed: true}
+	v := &variable{name: p.name(), at: p.last.at, immutable: true}
 	if p.accept(":") {
 		v.kind = p.scalar()
 	}
@@ -180,14 +180,14 @@ func (p *parser) loop() *statement {
 	if v.kind == boolean {
 		fail(v.at, "%s counts, so it is an i32 or u32", v.name)
 	}
-	v.lo = constantOf(to(first, v.kind))
+	v.lo = constantOf(coerce(first, v.kind))
 	s := &statement{op: "for", v: v}
 	p.expect(";", v.name)
 	inclusive := p.accept("<=")
 	if !inclusive && !p.accept("<") {
 		fail(p.at(), "a loop counts upwards, with < or <=")
 	}
-	s.last = constantOf(to(p.level(additive), v.kind))
+	s.last = constantOf(coerce(p.level(additive), v.kind))
 	if !inclusive {
 		s.last--
 	}
@@ -197,7 +197,7 @@ func (p *parser) loop() *statement {
 		if !p.accept("+=") {
 			fail(p.at(), "a loop counts upwards, with ++ or +=")
 		}
-		s.step = constantOf(to(p.expression(), v.kind))
+		s.step = constantOf(coerce(p.expression(), v.kind))
 	}
 	p.expect(")")
 	switch {
@@ -208,17 +208,17 @@ func (p *parser) loop() *statement {
 	}
 	s.trips = uint64((s.last-v.lo)/s.step + 1)
 	v.hi = v.lo + int64(s.trips-1)*s.step
-	v.step, v.form = s.step, itself(v)
+	v.step, v.form = s.step, affineVariable(v)
 	p.open()
 	p.declare(v)
-	around := &turn{}
+	around := &loopState{}
 	p.loops = append(p.loops, around)
 	s.body = p.block()
 	p.loops = p.loops[:len(p.loops)-1]
 	p.close()
-	if s.waits = around.waits; s.waits {
-		p.together(around.left)
-		p.together(p.f.left)
+	if s.hasBarrier = around.hasBarrier; s.hasBarrier {
+		p.refuseEarlyExit(around.firstExit)
+		p.refuseEarlyExit(p.f.firstReturn)
 	}
 	return s
 }
@@ -231,7 +231,7 @@ func (p *parser) atomic() *statement {
 		fail(at, "%s is not allowed here: its result would depend on the order of invocations", s.op)
 	}
 	p.expect("(", "&")
-	v := p.buffered()
+	v := p.atomicBuffer()
 	if !p.f.entry {
 		fail(at, "only entry points change buffers")
 	}
@@ -239,17 +239,17 @@ func (p *parser) atomic() *statement {
 		fail(at, "%s and %s on %s in one pass: their order would count", old, s.op, v.name)
 	}
 	p.f.atomics[v] = s.op
-	p.f.writes[v] = append(p.f.writes[v], spot{})
+	p.f.writes[v] = append(p.f.writes[v], access{})
 	s.target = p.index(v)
 	p.expect(",")
-	s.value = to(p.expression(), v.kind)
+	s.value = coerce(p.expression(), v.kind)
 	p.accept(",")
 	p.expect(")", ";")
 	return s
 }
 
 // buffered reads the name of a buffer of atomics.
-func (p *parser) buffered() *variable {
+func (p *parser) atomicBuffer() *variable {
 	p.name()
 	v, ok := p.find(p.last.text).(*variable)
 	if !ok || !v.atomic {
@@ -262,7 +262,7 @@ func (p *parser) assignment() *statement {
 	p.name()
 	t := p.last
 	v, ok := p.find(t.text).(*variable)
-	if !ok || v.fixed || v.space == table || v.atomic {
+	if !ok || v.immutable || v.space == table || v.atomic {
 		fail(t.at, "%s cannot be assigned", t.text)
 	}
 	s := &statement{op: "set", target: &expression{op: "variable", at: t.at, v: v, kind: v.kind}}
@@ -276,14 +276,14 @@ func (p *parser) assignment() *statement {
 		s.value, reads = p.expression(), false
 	case text == "++" || text == "--":
 		s.value = combine(operator, text[:1], s.target, &expression{op: "literal", at: operator.at, kind: abstract, value: 1})
-	case operator.kind == mark && len(text) > 1 && strings.HasSuffix(text, "="):
+	case operator.kind == punctuation && len(text) > 1 && strings.HasSuffix(text, "="):
 		e := p.expression()
-		e.bare = ""
+		e.outerOperator = ""
 		s.value = combine(operator, strings.TrimSuffix(text, "="), s.target, e)
 	default:
 		fail(operator.at, "%q is no assignment", text)
 	}
-	s.value = to(s.value, v.kind)
+	s.value = coerce(s.value, v.kind)
 	if v.space == storage || v.space == workgroup {
 		p.store(s.target, reads)
 	}
@@ -299,15 +299,15 @@ func (p *parser) store(target *expression, reads bool) {
 	if target.form == nil {
 		fail(target.at, "the index of what is written to %s must be linear in ids and loop variables", v.name)
 	}
-	if target.clamped = target.clamped && !p.known.inside(target.form, v.length); target.clamped {
-		lo, hi := p.known.span(target.form)
+	if target.clamped = target.clamped && !p.constraints.inBounds(target.form, v.length); target.clamped {
+		lo, hi := p.constraints.span(target.form)
 		fail(target.at, "%s has %d elements, and this index goes from %d to %d", v.name, v.length, lo, hi)
 	}
 	if v.space == workgroup {
 		return
 	}
-	p.f.writes[v] = append(p.f.writes[v], target.spot())
+	p.f.writes[v] = append(p.f.writes[v], target.access())
 	if reads {
-		p.f.reads[v] = append(p.f.reads[v], target.spot())
+		p.f.reads[v] = append(p.f.reads[v], target.access())
 	}
 }

@@ -29,12 +29,12 @@ func (k *Kernel) compile() *twin {
 	for _, written := range []bool{false, true} { // the input, as it comes
 		for _, v := range k.buffers {
 			if v.writable == written {
-				t.lay(v)
+				t.allocate(v)
 			}
 		}
 	}
 	for _, v := range k.tables {
-		t.lay(v)
+		t.allocate(v)
 		segment := append(wasm.AppendSigned([]byte{0, opConst}, int64(v.offset)), opEnd)
 		var words []byte
 		for _, word := range v.words {
@@ -43,22 +43,22 @@ func (k *Kernel) compile() *twin {
 		t.data = append(t.data, append(segment, sized(words)...))
 	}
 	for _, v := range k.shared {
-		t.lay(v)
+		t.allocate(v)
 	}
-	t.layFrames(k.functions)
+	t.layOutFrames(k.functions)
 	for _, f := range k.functions {
 		for _, v := range f.locals {
-			if v.length > 0 && !v.kept {
-				t.lay(v) // nothing recurs, so that every array has a place of its own
+			if v.length > 0 && !v.inFrame {
+				t.allocate(v) // nothing recurs, so that every array has a place of its own
 			}
 		}
 		t.function(f)
 	}
-	t.serve(k)
+	t.addJobInterface(k)
 	return t
 }
 
-func (t *twin) lay(v *variable) {
+func (t *twin) allocate(v *variable) {
 	v.offset = t.top
 	t.top += v.length * 4
 }
@@ -70,7 +70,7 @@ func (t *twin) function(f *function) {
 	if f.entry {
 		c.locals, parameters, own = identities, 3, own+identities-3
 		c.scratch += identities
-		if f.waits {
+		if f.hasBarrier {
 			c.frame = c.scratch
 			c.scratch++
 			own++
@@ -86,13 +86,13 @@ func (t *twin) function(f *function) {
 	}
 	f.cost = t.add(c, parameters, results, own, true)
 	t.size += len(c.bytes)
-	turn := f.cost // of one invocation, or call
+	perInvocation := f.cost // of one invocation, or call
 	if f.entry {
-		turn /= uint64(f.invocations())
+		perInvocation /= uint64(f.invocations())
 	}
 	switch {
-	case turn > MaxTurn:
-		fail(f.at, "%s may take %d operations, and an invocation has %d: make loops smaller, and dispatch more", f.name, turn, MaxTurn)
+	case perInvocation > MaxTurn:
+		fail(f.at, "%s may take %d operations, and an invocation has %d: make loops smaller, and dispatch more", f.name, perInvocation, MaxTurn)
 	case f.cost > MaxGroup:
 		fail(f.at, "a workgroup of %s may take %d operations, and has %d: make it smaller", f.name, f.cost, MaxGroup)
 	case len(c.bytes) > maxCode || t.size > maxTwin:
@@ -105,20 +105,20 @@ const group, inner, global, index = 0, 3, 6, 9
 
 // group computes a workgroup.
 func (c *code) group(f *function) {
-	for _, v := range inOrder(f.shared) {
+	for _, v := range inSourceOrder(f.shared) {
 		c.clear(v)
 	}
-	if f.waits {
+	if f.hasBarrier {
 		c.entry = f
 		c.parts(f.body)
 		return
 	}
-	c.all(f, func() { c.block(f.body) })
+	c.forEachInvocation(f, func() { c.block(f.body) })
 }
 
 // all has all invocations of a workgroup do something, one after the other.
-func (c *code) all(f *function, do func()) {
-	place := func(axis uint32) {
+func (c *code) forEachInvocation(f *function, do func()) {
+	setGlobalID := func(axis uint32) {
 		c.get(group + axis)
 		c.word(f.size[axis])
 		c.op(opMultiply)
@@ -127,16 +127,16 @@ func (c *code) all(f *function, do func()) {
 		c.set(global + axis)
 	}
 	c.count(inner+2, f.size[2], func() {
-		place(2)
+		setGlobalID(2)
 		c.count(inner+1, f.size[1], func() {
-			place(1)
+			setGlobalID(1)
 			c.count(inner, f.size[0], func() {
-				place(0)
+				setGlobalID(0)
 				c.open(opBlock)
-				c.leave = c.depth
+				c.exitDepth = c.depth
 				do()
 				c.end()
-				c.next(index, 1)
+				c.increment(index, 1)
 				c.op(opDrop)
 			})
 		})
@@ -150,8 +150,8 @@ func (k *Kernel) finish(run *code) {
 }
 
 // serve adds the functions of the job interface, version 1.
-func (t *twin) serve(k *Kernel) {
-	t.add(allocates(k.Input()), 1, []byte{typeWord}, 0, false)
+func (t *twin) addJobInterface(k *Kernel) {
+	t.add(allocFunction(k.Input()), 1, []byte{typeWord}, 0, false)
 	for _, f := range k.passes {
 		f.dispatch(&t.run)
 	}
@@ -160,7 +160,7 @@ func (t *twin) serve(k *Kernel) {
 }
 
 // allocates tells where an input of this length goes. One of another length is none of the kernel.
-func allocates(input int) *code {
+func allocFunction(input int) *code {
 	alloc := &code{}
 	alloc.get(0)
 	alloc.word(uint32(input))

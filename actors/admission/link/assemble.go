@@ -2,7 +2,7 @@ package link
 
 // assemble writes the sections of the job.
 func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []byte {
-	size := l.written + len(l.raw[11]) + len(l.raw[9])*2 + 1<<16
+	size := l.codeBytes + len(l.raw[11]) + len(l.raw[9])*2 + 1<<16
 	out := append(make([]byte, 0, size), header...)
 	section := func(id byte, data []byte) {
 		if data != nil {
@@ -32,7 +32,7 @@ func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []by
 	for range 3 {
 		globals = append(globals, 0x7f, 1, i32Const, 0, end)
 	}
-	globals = append(signed(append(globals, 0x7f, 0, i32Const), int64(int32(l.base()))), end)
+	globals = append(signed(append(globals, 0x7f, 0, i32Const), int64(int32(l.stateAddress()))), end)
 	section(6, globals)
 
 	exports := append(text([]byte{4}, "memory"), 2, 0)
@@ -46,7 +46,7 @@ func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []by
 	if _, counted := l.raw[12]; counted {
 		section(12, u32(nil, segments))
 	}
-	code := u32(make([]byte, 0, l.written+5*len(bodies)+5), uint32(len(bodies)))
+	code := u32(make([]byte, 0, l.codeBytes+5*len(bodies)+5), uint32(len(bodies)))
 	for _, b := range bodies {
 		code = append(u32(code, uint32(len(b))), b...)
 	}

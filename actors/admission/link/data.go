@@ -9,7 +9,7 @@ import (
 
 const (
 	// gap is the number of zero bytes between two segments that is cheaper than a separate segment.
-	gap = 12
+	maxCheapGap = 12
 	// maxSegments is the number of data segments that browsers accept. Go's linker and wasm-opt produce up to exactly so many.
 	maxSegments = 100_000
 )
@@ -33,10 +33,10 @@ func (l *linker) data() (out []byte, count uint32) {
 		count = section.u32()
 	}
 	out = section.b[section.at:]
-	if segments, ok := readSegments(section, count); ok && !l.namesSegments() {
+	if segments, ok := readSegments(section, count); ok && !l.usesSegmentIndices() {
 		out, count = join(segments, maxSegments-1)
 	}
-	return appendSegment(append(u32(nil, count+1), out...), segment{int64(l.floor()), l.args}), count + 1
+	return appendSegment(append(u32(nil, count+1), out...), segment{int64(l.argsAddress()), l.args}), count + 1
 }
 
 func appendSegment(b []byte, s segment) []byte {
@@ -45,7 +45,7 @@ func appendSegment(b []byte, s segment) []byte {
 }
 
 // namesSegments reports whether an instruction refers to a data segment by its index.
-func (l *linker) namesSegments() (found bool) {
+func (l *linker) usesSegmentIndices() (found bool) {
 	if _, counted := l.raw[12]; !counted { // such instructions are invalid without a data count section
 		return false
 	}
@@ -69,7 +69,7 @@ func readSegments(r reader, count uint32) (segments []segment, ok bool) {
 			return nil, false
 		}
 		at := int64(uint32((&reader{b: r.b, at: i.at + 1}).signed()))
-		if data := r.take(r.u32()); len(data) > 0 {
+		if data := r.readBytes(r.u32()); len(data) > 0 {
 			segments = append(segments, segment{at, data})
 		}
 	}
@@ -88,7 +88,7 @@ func join(segments []segment, limit int) (out []byte, count uint32) {
 	before := func(i int) int64 { return segments[i].at - segments[i-1].end() }
 	var starts []int // indices of the segments that begin a joined segment
 	for i := 1; i < len(segments); i++ {
-		if before(i) > gap {
+		if before(i) > maxCheapGap {
 			starts = append(starts, i)
 		}
 	}

@@ -37,16 +37,16 @@ func initialMemory(section []byte, size int64) (memory []byte, count uint32) {
 	r := &reader{b: section}
 	count = r.u32()
 	for range count {
-		r.take(2)
+		r.readBytes(2)
 		at := r.signed()
 		r.byte()
-		copy(memory[min(at, size):], r.take(r.u32()))
+		copy(memory[min(at, size):], r.readBytes(r.u32()))
 	}
 	return memory, count
 }
 
 // A program may use all the segments that browsers accept, in any order and too far apart to be joined cheaply.
-func TestProgramWithMostSegments(t *testing.T) {
+func TestProgramWithMaxSegments(t *testing.T) {
 	segments := make([]segment, maxSegments)
 	for i := range segments {
 		segments[i] = segment{int64((i + 500) % maxSegments * 30), []byte{byte(i) | 1}}
@@ -103,7 +103,7 @@ func TestJoinedDataIsBounded(t *testing.T) {
 }
 
 // Orchestrators judge a refused module again only under a newer version, so the linker's output must not change without one.
-func TestProgramNameBelongsToRewriterVersion(t *testing.T) {
+func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	form, err := Prepare(program(t, "echo"), false)
 	if err != nil {
 		t.Fatal(err)

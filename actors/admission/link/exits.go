@@ -3,7 +3,7 @@ package link
 // findExits marks the functions out of which proc_exit may have to return: all that may reach it by calls.
 func (l *linker) findExits() {
 	n := len(l.imports)
-	l.exits = make([]bool, l.all())
+	l.exits = make([]bool, l.functionCount())
 	var work []uint32
 	for i, im := range l.imports {
 		if im.name == "proc_exit" {
@@ -11,11 +11,11 @@ func (l *linker) findExits() {
 			work = append(work, uint32(i))
 		}
 	}
-	l.behind = map[signature]bool{}
+	l.indirectExits = map[signature]bool{}
 	if l.compiler == "go" {
 		return // its functions say themselves when to return
 	}
-	callers := make([][]uint32, l.all())
+	callers := make([][]uint32, l.functionCount())
 	indirect := map[signature][]uint32{} // functions that call by a type
 	for f := range l.functions {
 		l.instructions(l.functions[f], func(i instruction, _ *reader) {
@@ -40,8 +40,8 @@ func (l *linker) findExits() {
 		work = work[:len(work)-1]
 		reach(callers[f])
 		s := l.signatureOf(f)
-		if _, ok := l.taken[f]; ok && !l.behind[s] {
-			l.behind[s] = true
+		if _, ok := l.tableIndex[f]; ok && !l.indirectExits[s] {
+			l.indirectExits[s] = true
 			reach(indirect[s])
 		}
 	}
@@ -52,12 +52,12 @@ func (l *linker) mayExit(i instruction) bool {
 	if i.op == call {
 		return l.exits[i.arg]
 	}
-	return l.behind[l.types[i.arg]]
+	return l.indirectExits[l.types[i.arg]]
 }
 
 // exitsHere tells whether the function must look, after a call, whether the program has ended. In Go, callers look at
 // what a function returns, and only the loop at the bottom throws that away.
-func (l *linker) exitsHere(i instruction, r *reader) bool {
+func (l *linker) needsExitCheck(i instruction, r *reader) bool {
 	if l.compiler == "go" && (i.op != call || !l.exits[i.arg]) {
 		return i.op == callIndirect && !r.done() && r.b[r.at] == drop
 	}

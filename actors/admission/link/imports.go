@@ -8,26 +8,26 @@ import (
 )
 
 // writes are the functions of preview 1 that change files.
-var writes = map[string]bool{
+var fileWrites = map[string]bool{
 	"fd_allocate": true, "fd_filestat_set_size": true, "fd_filestat_set_times": true, "fd_pwrite": true,
 	"path_create_directory": true, "path_filestat_set_times": true, "path_link": true, "path_remove_directory": true,
 	"path_rename": true, "path_symlink": true, "path_unlink_file": true,
 }
 
-const leniently = " (--lenient lets such calls fail when they are made)"
+const lenientHint = " (--lenient lets such calls fail when they are made)"
 
 // refuseImports names the first import that no job can have, and who calls it.
 func (l *linker) refuseImports() {
 	for i, im := range l.imports {
 		switch {
 		case im.module == "wasi" && im.name == "thread-spawn":
-			fail(wasm.ErrThreads, "%s: build the program without them", l.blame(uint32(i)))
+			fail(wasm.ErrThreads, "%s: build the program without them", l.describeImport(uint32(i)))
 		case im.module == "gojs" || im.module == "go":
 			fail(ErrImport, "it is built for a browser (%s %s): build it with GOOS=wasip1", im.module, im.name)
 		case im.module == "wasi_unstable":
 			fail(ErrImport, "it is built for an early WASI: build it for preview 1 (wasip1)")
 		case im.module != "wasi_snapshot_preview1":
-			fail(ErrImport, "%s: only WASI preview 1 is there", l.blame(uint32(i)))
+			fail(ErrImport, "%s: only WASI preview 1 is there", l.describeImport(uint32(i)))
 		}
 	}
 	if l.settings.Lenient {
@@ -35,23 +35,23 @@ func (l *linker) refuseImports() {
 	}
 	for i, im := range l.imports {
 		if strings.HasPrefix(im.name, "sock_") {
-			fail(ErrImport, "%s: a job has no network%s", l.blame(uint32(i)), leniently)
+			fail(ErrImport, "%s: a job has no network%s", l.describeImport(uint32(i)), lenientHint)
 		}
 	}
 	for i, im := range l.imports {
-		if writes[im.name] {
-			fail(ErrImport, "%s: a job writes to standard output only%s", l.blame(uint32(i)), leniently)
+		if fileWrites[im.name] {
+			fail(ErrImport, "%s: a job writes to standard output only%s", l.describeImport(uint32(i)), lenientHint)
 		}
 	}
 }
 
 // blame tells which function wants an import: the nearest caller that is the program's own, not its library's.
-func (l *linker) blame(wanted uint32) string {
-	what := l.imports[wanted].name
-	if l.imports[wanted].module != "wasi_snapshot_preview1" {
-		what = l.imports[wanted].module + " " + what
+func (l *linker) describeImport(imported uint32) string {
+	importName := l.imports[imported].name
+	if l.imports[imported].module != "wasi_snapshot_preview1" {
+		importName = l.imports[imported].module + " " + importName
 	}
-	callers := make([][]uint32, l.all())
+	callers := make([][]uint32, l.functionCount())
 	for f := range l.functions {
 		l.instructions(l.functions[f], func(i instruction, _ *reader) {
 			if i.op == call {
@@ -67,10 +67,10 @@ func (l *linker) blame(wanted uint32) string {
 		return fmt.Sprintf("function %d", f)
 	}
 	// A library's wrappers stand between: those that begin with a line, and in Go all that is not the program's own.
-	seen := map[uint32]bool{wanted: true}
+	seen := map[uint32]bool{imported: true}
 	first, library := "", ""
-	for open := []uint32{wanted}; len(open) > 0; open = open[1:] {
-		for _, c := range callers[open[0]] {
+	for pending := []uint32{imported}; len(pending) > 0; pending = pending[1:] {
+		for _, c := range callers[pending[0]] {
 			if seen[c] {
 				continue
 			}
@@ -81,26 +81,26 @@ func (l *linker) blame(wanted uint32) string {
 			if library == "" && l.compiler == "go" && !strings.HasPrefix(names[c], "syscall.") && !strings.HasPrefix(names[c], "internal/") {
 				library = names[c]
 			}
-			switch own := ownName(names[c]); {
+			switch own := isProgramFunction(names[c]); {
 			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "": // accept, called by serve
-				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), what)
+				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), importName)
 			case own:
-				return fmt.Sprintf("%s calls %s", name(c), what)
+				return fmt.Sprintf("%s calls %s", name(c), importName)
 			}
-			open = append(open, c)
+			pending = append(pending, c)
 		}
 	}
 	if library != "" {
 		first = library
 	}
 	if first == "" {
-		return fmt.Sprintf("it imports %s", what)
+		return fmt.Sprintf("it imports %s", importName)
 	}
-	return fmt.Sprintf("%s calls %s", first, what)
+	return fmt.Sprintf("%s calls %s", first, importName)
 }
 
 // ownName tells a program's function from those below it that every program has.
-func ownName(n string) bool {
+func isProgramFunction(n string) bool {
 	if strings.HasPrefix(n, "main.") {
 		return true
 	}
@@ -111,10 +111,10 @@ func ownName(n string) bool {
 // functionNames reads the section of names as far as it can be read: it is there for people.
 func (l *linker) functionNames() map[uint32]string {
 	names := map[uint32]string{}
-	_, _ = guarded(func() bool {
+	_, _ = catchRefusal(func() bool {
 		for r := (&reader{b: l.names}); !r.done(); {
 			id, s := r.byte(), reader{}
-			if s.b = r.take(r.u32()); id != 1 {
+			if s.b = r.readBytes(r.u32()); id != 1 {
 				continue
 			}
 			for range s.u32() {

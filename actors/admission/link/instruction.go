@@ -59,7 +59,7 @@ func (r *reader) instruction() instruction {
 		i.arg = r.u32()
 		r.u32()
 	case op == 0x1c:
-		r.take(r.u32())
+		r.readBytes(r.u32())
 	case op == br, op == 0x0d, op >= localGet && op <= 0x26:
 		i.arg = r.u32()
 	case op >= 0x28 && op <= 0x3e:
@@ -68,9 +68,9 @@ func (r *reader) instruction() instruction {
 	case op == memorySize, op == memoryGrow, op == 0xd0:
 		r.byte()
 	case op == 0x43:
-		r.take(4)
+		r.readBytes(4)
 	case op == 0x44:
-		r.take(8)
+		r.readBytes(8)
 	case op == misc:
 		i.arg = r.misc()
 	case op == 0xfd:
@@ -105,7 +105,7 @@ func (r *reader) vector() {
 		r.u32()
 		r.u32()
 	case sub <= 13:
-		r.take(16)
+		r.readBytes(16)
 	case sub >= 21 && sub <= 34:
 		r.byte()
 	case sub >= 84 && sub <= 91:

@@ -21,9 +21,9 @@ var host []byte
 var ErrImport = errors.New("program wants what a job does not have")
 
 const (
-	pages     = 1024 // of the memory, unless program and files begin with more than half of it
-	room      = 512  // pages beside what they begin with
-	maxLinked = 64 << 20
+	defaultPages  = 1024 // of the memory, unless program and files begin with more than half of it
+	headroomPages = 512  // pages beside what they begin with
+	maxLinked     = 64 << 20
 	// maxDepth is the budget for nested calls. A function costs one, and one more for every 43 locals, so that an
 	// interpreter's 2,000 frames and a browser's stack of 1 MiB both suffice; functions that call nothing are free.
 	maxDepth = 1200
@@ -31,7 +31,7 @@ const (
 
 // IsProgram tells whether a module is a program to link: a command, or what imports something. A job does neither.
 func IsProgram(b []byte) bool {
-	yes, err := guarded(func() bool {
+	yes, err := catchRefusal(func() bool {
 		if len(b) >= 8 && string(b[:8]) == component {
 			return true // Link says what it is
 		}
@@ -42,7 +42,7 @@ func IsProgram(b []byte) bool {
 		program := false
 		for !r.done() {
 			id := r.byte()
-			s := &reader{b: r.take(r.u32())}
+			s := &reader{b: r.readBytes(r.u32())}
 			switch id {
 			case 2:
 				program = program || s.u32() > 0
@@ -64,7 +64,7 @@ func IsProgram(b []byte) bool {
 }
 
 // guarded runs a reader of foreign bytes and returns what it refused them with.
-func guarded[T any](do func() T) (v T, err error) {
+func catchRefusal[T any](do func() T) (v T, err error) {
 	defer func() {
 		switch p := recover().(type) {
 		case nil:
@@ -84,31 +84,31 @@ const DefaultTurn = 600
 // Link turns a program into a job. Its errors are of type *wasm.Error, of the kinds of that package and ErrImport. Turn is
 // DefaultTurn; tests take less, to see that it makes no difference.
 func Link(program []byte, turn uint32) ([]byte, error) {
-	return guarded(func() []byte {
+	return catchRefusal(func() []byte {
 		if len(program) > MaxProgram {
 			fail(wasm.ErrTooLarge, "program of %d bytes, limit %d", len(program), MaxProgram)
 		}
-		l := &linker{module: parse(program), host: parse(host), turn: turn}
+		l := &linker{module: parse(program), host: parse(host), unwindDepth: turn}
 		return l.link()
 	})
 }
 
 type linker struct {
 	*module
-	host     *module
-	settings Settings
-	turn     uint32
-	size     uint32 // of the memory, in pages
-	args     []byte // what the program is started with, files too, below the host's state
+	host        *module
+	settings    Settings
+	unwindDepth uint32
+	size        uint32 // of the memory, in pages
+	args        []byte // what the program is started with, files too, below the host's state
 
-	stubs  []importing        // functions that the host does not know
-	target []uint32           // new index of each imported function
-	exits  []bool             // functions that may call proc_exit, in the program's numbering
-	behind map[signature]bool // types by which such a function may be called
+	stubs         []importedFunction // functions that the host does not know
+	target        []uint32           // new index of each imported function
+	exits         []bool             // functions that may call proc_exit, in the program's numbering
+	indirectExits map[signature]bool // types by which such a function may be called
 
 	depth, exited, pinned uint32 // globals
-	deep                  uint32 // function
-	written               int    // bytes of code so far
+	unwindIndex           uint32 // function
+	codeBytes             int    // bytes of code so far
 }
 
 func (l *linker) defined(i int) uint32 { return uint32(len(l.functions) + i) }
@@ -124,12 +124,12 @@ func (l *linker) link() []byte {
 		fail(wasm.ErrMemory, "the program has no memory of its own")
 	}
 	l.args = l.settings.encode()
-	l.measure()
+	l.sizeMemory()
 	l.depth, l.exited, l.pinned = l.globals, l.globals+1, l.globals+2
 	for _, i := range l.imports {
-		l.target = append(l.target, l.provide(i))
+		l.target = append(l.target, l.resolveImport(i))
 	}
-	l.deep = l.defined(len(l.host.functions) + len(l.stubs))
+	l.unwindIndex = l.defined(len(l.host.functions) + len(l.stubs))
 	elements := []byte(nil)
 	if raw := l.raw[9]; raw != nil {
 		elements = l.elements(&reader{b: raw}, l.index)
@@ -139,7 +139,7 @@ func (l *linker) link() []byte {
 	var bodies [][]byte
 	var types []uint32
 	add := func(t uint32, code []byte) {
-		if l.written += len(code); l.written > maxLinked {
+		if l.codeBytes += len(code); l.codeBytes > maxLinked {
 			fail(wasm.ErrTooLarge, "linked program of more than %d bytes", maxLinked)
 		}
 		types, bodies = append(types, t), append(bodies, code)
@@ -151,32 +151,32 @@ func (l *linker) link() []byte {
 		add(l.typeIndex(l.host.types[f.signature], false), l.hostFunction(f))
 	}
 	for _, i := range l.stubs {
-		add(i.signature, stub(l.types[i.signature], writes[i.name]))
+		add(i.signature, stub(l.types[i.signature], fileWrites[i.name]))
 	}
-	add(l.typeIndex(signature{"\x7e\x7f", "\x7f"}, false), l.deepFunction())
+	add(l.typeIndex(signature{"\x7e\x7f", "\x7f"}, false), l.unwindFunction())
 	return l.assemble(types, bodies, elements)
 }
 
 // Memory tells how much a program will have when it is linked, in bytes. Its errors are those of Link.
 func Memory(program []byte) (uint64, error) {
-	return guarded(func() uint64 {
+	return catchRefusal(func() uint64 {
 		l := &linker{module: parse(program)}
 		l.settings = readSettings(l.module.settings)
 		l.args = l.settings.encode()
-		l.measure()
+		l.sizeMemory()
 		return uint64(l.size) << 16
 	})
 }
 
 // measure decides how large the memory is.
-func (l *linker) measure() {
+func (l *linker) sizeMemory() {
 	size := uint64(len(l.args))
 	for _, f := range l.settings.Files {
 		size += uint64(f.Shared)
 	}
 	given := uint32(min(size, 2*MaxMemory) >> 16)
 	begin := l.pages + given
-	l.size = max(pages, begin+room)
+	l.size = max(defaultPages, begin+headroomPages)
 	if l.settings.Memory > 0 {
 		l.size = uint32(l.settings.Memory >> 16)
 	}
@@ -189,7 +189,7 @@ func (l *linker) measure() {
 }
 
 // provide finds the host's function for an import, or makes one that answers "not supported".
-func (l *linker) provide(i importing) uint32 {
+func (l *linker) resolveImport(i importedFunction) uint32 {
 	e, ok := l.host.exports[i.name]
 	if ok && l.host.signatureOf(e.index) == l.types[i.signature] {
 		return l.defined(int(e.index) - len(l.host.imports))
@@ -214,18 +214,18 @@ func (l *linker) hostExport(name string) uint32 {
 
 // stub answers that something is not supported, or that files can only be read.
 func stub(s signature, write bool) []byte {
-	code, answer := []byte{0}, int64(52) // ENOSYS
+	code, errno := []byte{0}, int64(52) // ENOSYS
 	if write {
-		answer = 69 // EROFS
+		errno = 69 // EROFS
 	}
 	for _, t := range []byte(s.results) {
-		code = zero(code, t, answer)
+		code = appendPlaceholder(code, t, errno)
 	}
 	return append(code, end)
 }
 
 // zero pushes a value that nobody looks at, or in an i32 the one given.
-func zero(b []byte, t byte, value int64) []byte {
+func appendPlaceholder(b []byte, t byte, value int64) []byte {
 	switch t {
 	case 0x7f:
 		return signed(append(b, i32Const), value)
@@ -258,13 +258,13 @@ func (l *linker) hostFunction(f function) []byte {
 		}
 		switch name := l.host.imports[i.arg].name; name {
 		case "base":
-			out = signed(append(out, i32Const), int64(int32(l.base())))
+			out = signed(append(out, i32Const), int64(int32(l.stateAddress())))
 		case "args":
-			out = signed(append(out, i32Const), int64(int32(l.floor())))
+			out = signed(append(out, i32Const), int64(int32(l.argsAddress())))
 		case "pages":
 			out = signed(append(out, i32Const), int64(l.pages))
 		case "most":
-			out = signed(append(out, i32Const), int64(int32(l.most)))
+			out = signed(append(out, i32Const), int64(int32(l.maxPages)))
 		case "exited":
 			out = u32(append(out, i32Const, 1, globalSet), l.exited)
 		case "start":
@@ -280,7 +280,7 @@ func (l *linker) hostFunction(f function) []byte {
 }
 
 // base is the address of the host's state.
-func (l *linker) base() uint32 { return l.size<<16 - StateBytes }
+func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
 // floor is the address of the arguments; the chunk lies below.
-func (l *linker) floor() uint32 { return l.base() - (uint32(len(l.args))+15)&^15 }
+func (l *linker) argsAddress() uint32 { return l.stateAddress() - (uint32(len(l.args))+15)&^15 }

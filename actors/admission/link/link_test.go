@@ -83,7 +83,7 @@ func TestPrepareIsDeterministic(t *testing.T) {
 	}
 }
 
-func TestSettingsHaveBounds(t *testing.T) {
+func TestSettingsAreBounded(t *testing.T) {
 	for what, s := range map[string]Settings{
 		"too many":  {Args: make([]string, MaxArguments+1)},
 		"too long":  {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
@@ -169,7 +169,7 @@ func TestMemory(t *testing.T) {
 }
 
 // The host keeps all that it knows in the state: a job has no room for globals, data or tables of its.
-func TestHostStandsAlone(t *testing.T) {
+func TestHostHasNoGlobalsDataOrTable(t *testing.T) {
 	h := parse(host)
 	if h.raw[9] != nil || h.raw[11] != nil {
 		t.Error("the host has a table or data")

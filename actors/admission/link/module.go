@@ -4,7 +4,7 @@ import "github.com/shardy-network/orchestrator/actors/admission/wasm"
 
 type signature struct{ params, results string }
 
-type importing struct {
+type importedFunction struct {
 	module, name string
 	signature    uint32
 }
@@ -21,21 +21,21 @@ type function struct {
 
 // module is what linking must know; sections that need no change stay as they are.
 type module struct {
-	types     []signature
-	byType    map[signature]uint32 // index of the first of each
-	imports   []importing          // functions
-	functions []function
-	exports   map[string]export
-	raw       map[byte][]byte   // sections that are copied or changed in place
-	taken     map[uint32]uint32 // function that an active segment puts into a table, and where
-	pages     uint32            // of 64 KiB that the memory begins with
-	most      uint32            // 0: as many as there are
-	globals   uint32
-	compiler  string // "go" or ""
-	names     []byte // the section of names
-	settings  []byte // the section that Bind adds
-	hasStart  bool
-	start     uint32
+	types      []signature
+	byType     map[signature]uint32 // index of the first of each
+	imports    []importedFunction   // functions
+	functions  []function
+	exports    map[string]export
+	raw        map[byte][]byte   // sections that are copied or changed in place
+	tableIndex map[uint32]uint32 // function that an active segment puts into a table, and where
+	pages      uint32            // of 64 KiB that the memory begins with
+	maxPages   uint32            // 0: as many as there are
+	globals    uint32
+	compiler   string // "go" or ""
+	names      []byte // the section of names
+	settings   []byte // the section that Bind adds
+	hasStart   bool
+	start      uint32
 }
 
 const (
@@ -44,7 +44,7 @@ const (
 )
 
 func parse(b []byte) *module {
-	m := &module{exports: map[string]export{}, raw: map[byte][]byte{}, taken: map[uint32]uint32{}, byType: map[signature]uint32{}}
+	m := &module{exports: map[string]export{}, raw: map[byte][]byte{}, tableIndex: map[uint32]uint32{}, byType: map[signature]uint32{}}
 	if len(b) >= 8 && string(b[:8]) == component {
 		fail(wasm.ErrUnsupported, "this is a component: build the program for WASI preview 1 (wasip1)")
 	}
@@ -54,7 +54,7 @@ func parse(b []byte) *module {
 	r := &reader{b: b, at: 8}
 	for !r.done() {
 		id := r.byte()
-		data := r.take(r.u32())
+		data := r.readBytes(r.u32())
 		if id == 0 {
 			m.custom(&reader{b: data})
 			continue
@@ -89,7 +89,7 @@ func parse(b []byte) *module {
 }
 
 // all is how many functions there are, imported ones first.
-func (m *module) all() int { return len(m.imports) + len(m.functions) }
+func (m *module) functionCount() int { return len(m.imports) + len(m.functions) }
 
 func (m *module) custom(s *reader) {
 	switch s.text() {
@@ -126,7 +126,7 @@ func (m *module) typeIndex(s signature, always bool) uint32 {
 
 func (m *module) readImports(s *reader) {
 	for range s.u32() {
-		i := importing{module: s.text(), name: s.text()}
+		i := importedFunction{module: s.text(), name: s.text()}
 		switch kind := s.byte(); {
 		case kind == 0:
 			i.signature = s.index(len(m.types), "type")
@@ -164,7 +164,7 @@ func (m *module) readMemory(s *reader) {
 		fail(wasm.ErrThreads, "it shares its memory: build the program without threads")
 	}
 	if m.pages = s.u32(); flags&1 != 0 {
-		m.most = s.u32()
+		m.maxPages = s.u32()
 	}
 }
 
@@ -172,21 +172,23 @@ func (m *module) readExports(s *reader) {
 	for range s.u32() {
 		name := s.text()
 		e := export{kind: s.byte()}
-		if e.index = s.u32(); e.kind == 0 && uint64(e.index) >= uint64(m.all()) {
-			fail(wasm.ErrMalformed, "function %d of %d", e.index, m.all())
+		if e.index = s.u32(); e.kind == 0 && uint64(e.index) >= uint64(m.functionCount()) {
+			fail(wasm.ErrMalformed, "function %d of %d", e.index, m.functionCount())
 		}
 		m.exports[name] = e
 	}
 }
 
-func (m *module) readStart(s *reader) { m.hasStart, m.start = true, s.index(m.all(), "function") }
+func (m *module) readStart(s *reader) {
+	m.hasStart, m.start = true, s.index(m.functionCount(), "function")
+}
 
 func (m *module) readCode(s *reader) {
 	if n := s.u32(); int64(n) != int64(len(m.functions)) {
 		fail(wasm.ErrMalformed, "%d functions, %d bodies", len(m.functions), n)
 	}
 	for i := range m.functions {
-		m.functions[i].code = s.take(s.u32())
+		m.functions[i].code = s.readBytes(s.u32())
 	}
 }
 
@@ -217,11 +219,11 @@ func (m *module) elements(s *reader, index func(uint32) uint32) []byte {
 		count := s.u32()
 		out = u32(out, count)
 		for i := range count {
-			f := s.index(m.all(), "function")
+			f := s.index(m.functionCount(), "function")
 			if table == 0 && offset >= 0 {
-				m.taken[f] = uint32(offset) + i
-			} else if _, ok := m.taken[f]; !ok {
-				m.taken[f] = 0
+				m.tableIndex[f] = uint32(offset) + i
+			} else if _, ok := m.tableIndex[f]; !ok {
+				m.tableIndex[f] = 0
 			}
 			out = u32(out, index(f))
 		}
@@ -248,8 +250,8 @@ func (m *module) instructions(f function, do func(i instruction, r *reader)) (lo
 	for !r.done() {
 		i := r.instruction()
 		switch {
-		case (i.op == call || i.op == refFunc) && uint64(i.arg) >= uint64(m.all()):
-			fail(wasm.ErrMalformed, "function %d of %d", i.arg, m.all())
+		case (i.op == call || i.op == refFunc) && uint64(i.arg) >= uint64(m.functionCount()):
+			fail(wasm.ErrMalformed, "function %d of %d", i.arg, m.functionCount())
 		case i.op == callIndirect && uint64(i.arg) >= uint64(len(m.types)):
 			fail(wasm.ErrMalformed, "type %d of %d", i.arg, len(m.types))
 		}

@@ -26,7 +26,7 @@ func (r *reader) byte() byte {
 	return r.b[r.at-1]
 }
 
-func (r *reader) take(n uint32) []byte {
+func (r *reader) readBytes(n uint32) []byte {
 	if uint64(n) > uint64(len(r.b)-r.at) {
 		fail(wasm.ErrMalformed, "unexpected end")
 	}
@@ -34,7 +34,7 @@ func (r *reader) take(n uint32) []byte {
 	return r.b[r.at-int(n) : r.at]
 }
 
-func (r *reader) text() string { return string(r.take(r.u32())) }
+func (r *reader) text() string { return string(r.readBytes(r.u32())) }
 
 func (r *reader) u32() uint32 {
 	var v uint64

@@ -71,7 +71,7 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 		}
 		data = u32(text(text(data, f.Name), string(f.Data)), f.Shared)
 	}
-	if _, err := guarded(func() Settings { return readSettings(data[len(settingsSection)+1:]) }); err != nil {
+	if _, err := catchRefusal(func() Settings { return readSettings(data[len(settingsSection)+1:]) }); err != nil {
 		return nil, err
 	}
 	out := append(make([]byte, 0, len(program)+len(data)+8), program...)
@@ -117,7 +117,7 @@ func readFiles(r *reader) (files []File) {
 	}
 	names := map[string]bool{}
 	for range n {
-		f := File{Name: r.text(), Data: r.take(r.u32()), Shared: r.u32()}
+		f := File{Name: r.text(), Data: r.readBytes(r.u32()), Shared: r.u32()}
 		switch {
 		case f.Shared > MaxMemory || f.Shared > 0 && len(f.Data) > 0:
 			fail(wasm.ErrTooLarge, "file %q has its content twice, or more than %d MiB", f.Name, MaxMemory>>20)
@@ -160,11 +160,11 @@ func encodeFiles(files []File) []byte {
 	binary.LittleEndian.PutUint32(out, uint32(len(files)))
 	for i, f := range files {
 		entry := out[16*(i+1):]
-		place, length := len(out)+len(f.Name), len(f.Data)
+		offset, length := len(out)+len(f.Name), len(f.Data)
 		if f.Shared > 0 {
-			place, length = 0, int(f.Shared)
+			offset, length = 0, int(f.Shared)
 		}
-		for j, v := range []int{len(out), len(f.Name), place, length} {
+		for j, v := range []int{len(out), len(f.Name), offset, length} {
 			binary.LittleEndian.PutUint32(entry[4*j:], uint32(v))
 		}
 		out = append(append(out, f.Name...), f.Data...)

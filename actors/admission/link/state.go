@@ -13,8 +13,8 @@ const (
 	// StateBytes is how much lies there.
 	StateBytes = 8192
 
-	kept      = 2048 // bytes of standard error, at its beginning and at its end
-	stateHead = 64
+	stderrKeep = 2048 // bytes of standard error, at its beginning and at its end
+	stateHead  = 64
 )
 
 // End is how a program ended that did not succeed.
@@ -23,7 +23,7 @@ type End struct {
 	Errors string // standard error: the beginning and the end
 }
 
-var refusals = map[uint32]string{
+var hostFailures = map[uint32]string{
 	1: "more standard output than a job may have: the size of its chunk and 4 MiB, at most 16 MiB",
 	2: "chunk and program do not fit into the memory: cut smaller chunks, or give it more with --memory",
 	4: "the job came without the files of --data, or with other ones",
@@ -32,23 +32,23 @@ var refusals = map[uint32]string{
 
 // ReadEnd reads a job's state after it has trapped. Any bytes will do: a program may have written over them.
 func ReadEnd(state []byte) End {
-	if len(state) < stateHead+2*kept {
+	if len(state) < stateHead+2*stderrKeep {
 		return End{}
 	}
 	word := func(i int) uint32 { return binary.LittleEndian.Uint32(state[4*i:]) }
 	var e End
 	if exited, code, refused := word(0), word(1), word(11); refused != 0 {
-		e.Why = refusals[refused]
+		e.Why = hostFailures[refused]
 	} else if exited == 1 && code != 0 {
 		e.Why = fmt.Sprintf("exit status %d", int32(code))
 	}
-	head, tail, n := state[stateHead:stateHead+kept], state[stateHead+kept:stateHead+2*kept], word(2)
+	head, tail, n := state[stateHead:stateHead+stderrKeep], state[stateHead+stderrKeep:stateHead+2*stderrKeep], word(2)
 	text := string(head) + string(tail)
 	switch {
-	case n <= 2*kept:
+	case n <= 2*stderrKeep:
 		text = text[:n]
 	default:
-		at := n % kept
+		at := n % stderrKeep
 		text = string(head) + "\n[...]\n" + string(tail[at:]) + string(tail[:at])
 	}
 	e.Errors = strings.ToValidUTF8(text, "?")

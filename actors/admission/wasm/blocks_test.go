@@ -6,7 +6,7 @@ import (
 )
 
 // In a large function only the blocks that are reached are paid for; a small one is charged as a whole, as without blocks.
-func TestBlocksHaveChargesOfTheirOwn(t *testing.T) {
+func TestBlocksAreChargedSeparately(t *testing.T) {
 	arm, short := strings.Repeat("\x01", 150), strings.Repeat("\x01", 90)
 	for _, c := range []struct {
 		what, body string
@@ -23,7 +23,7 @@ func TestBlocksHaveChargesOfTheirOwn(t *testing.T) {
 		}
 		var got []int64
 		for _, e := range edits {
-			if e.kind == editCharge || e.kind == editTick {
+			if e.kind == editCharge || e.kind == editChargeUnchecked {
 				got = append(got, e.cost)
 			}
 		}

@@ -24,7 +24,7 @@ func job() sections {
 }
 
 // with returns a job with some sections replaced; an empty text removes one.
-func with(changes sections) sections {
+func jobWith(changes sections) sections {
 	s := job()
 	for id, data := range changes {
 		if data == "" {
@@ -37,8 +37,8 @@ func with(changes sections) sections {
 }
 
 // running returns a job whose shardy_run has the given locals and instructions before its result.
-func running(locals, instructions string) sections {
-	return with(sections{sectionCode: vec(named("\x00\x41\x80\x08\x0b"), named(locals+instructions+"\x42\x00\x0b"))})
+func withRunBody(locals, instructions string) sections {
+	return jobWith(sections{sectionCode: vec(named("\x00\x41\x80\x08\x0b"), named(locals+instructions+"\x42\x00\x0b"))})
 }
 
 func (s sections) bytes() []byte {

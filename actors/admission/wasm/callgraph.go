@@ -33,7 +33,7 @@ func (g *callGraph) callIndirect(from int, s signature) {
 func (g *callGraph) successors() [][]int {
 	all := append([][]int(nil), g.calls...)
 	targets := make([][]int, len(g.indirect))
-	for f, taken := range g.m.taken {
+	for f, taken := range g.m.addressTaken {
 		if !taken {
 			continue
 		}
@@ -48,20 +48,20 @@ func (g *callGraph) successors() [][]int {
 // does with the formatting of its panics, which is recursive.
 func (g *callGraph) reachable(next [][]int) []bool {
 	seen := make([]bool, len(next))
-	var open []int
+	var pending []int
 	for _, e := range g.m.exports {
 		if e.kind == 0 && !seen[e.index] {
 			seen[e.index] = true
-			open = append(open, int(e.index))
+			pending = append(pending, int(e.index))
 		}
 	}
-	for len(open) > 0 {
-		node := open[len(open)-1]
-		open = open[:len(open)-1]
+	for len(pending) > 0 {
+		node := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
 		for _, to := range next[node] {
 			if !seen[to] {
 				seen[to] = true
-				open = append(open, to)
+				pending = append(pending, to)
 			}
 		}
 	}
@@ -70,29 +70,29 @@ func (g *callGraph) reachable(next [][]int) []bool {
 
 // deepest returns the number of functions and of locals on the longest chains of calls, or ErrRecursion when a
 // chain never ends. It takes nodes away that nobody calls any more until none is left.
-func (g *callGraph) deepest() (depth, slots int, err error) {
+func (g *callGraph) longestChain() (depth, slots int, err error) {
 	next := g.successors()
 	reachable := g.reachable(next)
-	callers, left := make([]int, len(next)), 0
+	callers, remaining := make([]int, len(next)), 0
 	for node, edges := range next {
 		if !reachable[node] {
 			continue
 		}
-		left++
+		remaining++
 		for _, to := range edges {
 			callers[to]++
 		}
 	}
-	var free []int
+	var ready []int
 	for node, n := range callers {
 		if n == 0 && reachable[node] {
-			free = append(free, node)
+			ready = append(ready, node)
 		}
 	}
 	depths, sums := make([]int, len(next)), make([]int, len(next)) // of the callers' chains
-	for ; len(free) > 0; left-- {
-		node := free[len(free)-1]
-		free = free[:len(free)-1]
+	for ; len(ready) > 0; remaining-- {
+		node := ready[len(ready)-1]
+		ready = ready[:len(ready)-1]
 		if node < len(g.slots) {
 			depths[node]++
 			sums[node] += g.slots[node]
@@ -101,11 +101,11 @@ func (g *callGraph) deepest() (depth, slots int, err error) {
 		for _, to := range next[node] {
 			depths[to], sums[to] = max(depths[to], depths[node]), max(sums[to], sums[node])
 			if callers[to]--; callers[to] == 0 {
-				free = append(free, to)
+				ready = append(ready, to)
 			}
 		}
 	}
-	if left > 0 {
+	if remaining > 0 {
 		for node, n := range callers {
 			if n > 0 && node < len(g.slots) {
 				return 0, 0, refuse(ErrRecursion, g.m.bodies[node].at, "function %d is on or behind a cycle of calls", node)

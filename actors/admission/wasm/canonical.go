@@ -29,23 +29,23 @@ func (m *module) planVectors(f, begin, locals int, first bool) []edit {
 			return edits
 		}
 	}
-	return m.planAtOnce(&cursor{b: m.bodies[f].code, at: begin}, locals)
+	return m.planEager(&cursor{b: m.bodies[f].code, at: begin}, locals)
 }
 
 // planAtOnce makes every result of arithmetic canonical at once, unless the very next instruction takes it as a number of the same
 // type. It is how version 1 did it.
-func (m *module) planAtOnce(c *cursor, locals int) (edits []edit) {
+func (m *module) planEager(c *cursor, locals int) (edits []edit) {
 	for !c.done() {
-		i := m.next(c, locals)
+		i := m.decode(c, locals)
 		if i.op != opVector {
 			continue
 		}
-		made := nanResult(i.sub)
-		if made == 0 || made == wantedNext(c) {
+		resultType := nanResult(i.sub)
+		if resultType == 0 || resultType == nextOperandType(c) {
 			continue
 		}
 		kind := editVectorF32
-		if made == typeF64 {
+		if resultType == typeF64 {
 			kind = editVectorF64
 		}
 		edits = append(edits, edit{at: i.end, kind: kind, local: onStack})
@@ -55,7 +55,7 @@ func (m *module) planAtOnce(c *cursor, locals int) (edits []edit) {
 
 // wantedNext returns the type as which the next instruction takes the top of the stack without showing the bits
 // of a NaN, or 0.
-func wantedNext(c *cursor) byte {
+func nextOperandType(c *cursor) byte {
 	ahead := cursor{b: c.b, at: c.at}
 	if ahead.byte() != opVector {
 		return 0
@@ -64,7 +64,7 @@ func wantedNext(c *cursor) byte {
 	if !ahead.ok() {
 		return 0
 	}
-	return nanBlind(sub)
+	return nanInsensitiveType(sub)
 }
 
 // scalarNaN replaces the value x on the stack: x == x ? x : NaN.

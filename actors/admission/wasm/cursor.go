@@ -29,7 +29,7 @@ func (c *cursor) byte() byte {
 	return c.b[c.at-1]
 }
 
-func (c *cursor) take(n uint32) []byte {
+func (c *cursor) readBytes(n uint32) []byte {
 	if uint64(n) > uint64(len(c.b)-c.at) {
 		c.fail(ErrMalformed, "unexpected end")
 		return nil

@@ -13,7 +13,7 @@ type instruction struct {
 
 // next decodes one instruction and checks what can be checked without types: that it exists in core 2.0, that
 // indices are in range, that lanes exist.
-func (m *module) next(c *cursor, locals int) instruction {
+func (m *module) decode(c *cursor, locals int) instruction {
 	i := instruction{at: c.at}
 	i.op = c.byte()
 	switch op := i.op; {
@@ -33,7 +33,7 @@ func (m *module) next(c *cursor, locals int) instruction {
 		i.arg = c.index(len(m.types), "type")
 		c.index(len(m.tables), "table")
 	case op == opSelectTyped:
-		for _, t := range c.take(uint32(c.count(1, ErrMalformed, "types"))) {
+		for _, t := range c.readBytes(uint32(c.count(1, ErrMalformed, "types"))) {
 			if !isValueType(t) {
 				c.fail(ErrUnsupported, "value type %#x", t)
 			}
@@ -53,9 +53,9 @@ func (m *module) next(c *cursor, locals int) instruction {
 	case op == opI64Const:
 		c.signed(64)
 	case op == opF32Const:
-		c.take(4)
+		c.readBytes(4)
 	case op == opF64Const:
-		c.take(8)
+		c.readBytes(8)
 	case op >= 0x45 && op <= 0xc4:
 	case op == opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
@@ -131,7 +131,7 @@ func (m *module) misc(c *cursor, sub uint32) {
 	case sub == miscTableCopy:
 		c.index(len(m.tables), "table")
 		c.index(len(m.tables), "table")
-	case sub == miscTableGrow && !m.fixed:
+	case sub == miscTableGrow && !m.fixedTables:
 		c.fail(ErrTable, "table.grow with a table that can grow")
 	case sub >= miscTableGrow && sub <= miscTableFill:
 		c.index(len(m.tables), "table")
@@ -154,9 +154,9 @@ func vector(c *cursor, sub uint32) {
 	case sub <= vecStore, sub == 0x5c, sub == 0x5d:
 		memoryArgument(c)
 	case sub == vecConst:
-		c.take(16)
+		c.readBytes(16)
 	case sub == vecShuffle:
-		for _, lane := range c.take(16) {
+		for _, lane := range c.readBytes(16) {
 			if lane >= 32 {
 				c.fail(ErrMalformed, "lane %d of 32", lane)
 			}

@@ -27,7 +27,7 @@ func (m *module) lint(limits Limits) (Info, error) {
 	if limits.Counted {
 		return info, nil
 	}
-	depth, slots, err := graph.deepest()
+	depth, slots, err := graph.longestChain()
 	if err != nil {
 		return Info{}, err
 	}
@@ -71,7 +71,7 @@ func (m *module) lintBody(f int, limits Limits, info *Info, graph *callGraph) er
 	graph.slots[f] = locals
 	loops := 0
 	for depth := 1; depth > 0; {
-		i := m.next(c, locals)
+		i := m.decode(c, locals)
 		if !c.ok() {
 			return c.err
 		}
@@ -89,7 +89,7 @@ func (m *module) lintBody(f int, limits Limits, info *Info, graph *callGraph) er
 		case opCallIndirect:
 			graph.callIndirect(f, m.types[i.arg])
 		case opRefFunc:
-			m.taken[i.arg] = true
+			m.addressTaken[i.arg] = true
 		}
 		info.classify(i)
 		if depth > limits.Nesting {

@@ -17,23 +17,23 @@ func TestShippedModulesPass(t *testing.T) {
 	}
 }
 
-func TestWhatIsAccepted(t *testing.T) {
+func TestLintAccepts(t *testing.T) {
 	for name, m := range map[string]sections{
 		"plain":             job(),
-		"multi-value":       with(sections{sectionType: vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x02\x7f\x7f")}),
-		"block with a type": running("\x00", "\x02\x7f\x41\x00\x0b\x1a"),
-		"sign extension":    running("\x00", "\x41\x00\xc0\x1a"),
-		"bulk memory":       running("\x00", "\x41\x00\x41\x00\x41\x00\xfc\x0b\x00"),
-		"saturating":        running("\x00", "\x43\x00\x00\x00\x00\xfc\x00\x1a"),
-		"vectors":           running("\x00", "\x41\x00\xfd\x0f\xfd\x15\x0f\x1a"),
-		"null reference":    running("\x00", "\xd0\x70\xd1\x1a"),
-		"passive data":      with(sections{sectionData: vec("\x01" + named("abc"))}),
-		"data":              with(sections{sectionData: vec("\x00\x41\x80\x08\x0b" + named("abc"))}),
-		"recursion that nobody calls": with(sections{
+		"multi-value":       jobWith(sections{sectionType: vec("\x60\x01\x7f\x01\x7f", "\x60\x02\x7f\x7f\x01\x7e", "\x60\x00\x02\x7f\x7f")}),
+		"block with a type": withRunBody("\x00", "\x02\x7f\x41\x00\x0b\x1a"),
+		"sign extension":    withRunBody("\x00", "\x41\x00\xc0\x1a"),
+		"bulk memory":       withRunBody("\x00", "\x41\x00\x41\x00\x41\x00\xfc\x0b\x00"),
+		"saturating":        withRunBody("\x00", "\x43\x00\x00\x00\x00\xfc\x00\x1a"),
+		"vectors":           withRunBody("\x00", "\x41\x00\xfd\x0f\xfd\x15\x0f\x1a"),
+		"null reference":    withRunBody("\x00", "\xd0\x70\xd1\x1a"),
+		"passive data":      jobWith(sections{sectionData: vec("\x01" + named("abc"))}),
+		"data":              jobWith(sections{sectionData: vec("\x00\x41\x80\x08\x0b" + named("abc"))}),
+		"recursion that nobody calls": jobWith(sections{
 			sectionFunction: "\x03\x00\x01\x00",
 			sectionCode:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b"), named("\x00\x41\x00\x10\x02\x0b")),
 		}),
-		"typed data":          with(sections{sectionData: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
+		"typed data":          jobWith(sections{sectionData: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
 		"elements 0":          withTable("\x00\x41\x00\x0b\x01\x00"),
 		"elements 1":          withTable("\x01\x00\x01\x00"),
 		"elements 2":          withTable("\x02\x00\x41\x00\x0b\x00\x01\x00"),
@@ -42,7 +42,7 @@ func TestWhatIsAccepted(t *testing.T) {
 		"elements 5":          withTable("\x05\x70\x01\xd0\x70\x0b"),
 		"elements 6":          withTable("\x06\x00\x41\x00\x0b\x70\x01\xd2\x00\x0b"),
 		"elements 7":          withTable("\x07\x70\x01\xd2\x00\x0b"),
-		"globals of all kind": with(sections{sectionGlobal: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
+		"globals of all kind": jobWith(sections{sectionGlobal: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
 	} {
 		if _, err := Lint(m.bytes(), Limits{}); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -54,13 +54,13 @@ func TestWhatIsAccepted(t *testing.T) {
 }
 
 func withTable(segment string) sections {
-	return with(sections{sectionTable: "\x01\x70\x01\x02\x02", sectionElement: vec(segment)})
+	return jobWith(sections{sectionTable: "\x01\x70\x01\x02\x02", sectionElement: vec(segment)})
 }
 
-func TestWhatIsRefused(t *testing.T) {
+func TestLintRefuses(t *testing.T) {
 	many := func(text string, n int) string { return strings.Repeat(text, n) }
 	recursive := vec(named("\x00\x41\x00\x10\x00\x0b"), named("\x00\x42\x00\x0b"))
-	indirect := running("\x00", "\x41\x00\x41\x00\x11\x00\x00\x1a")
+	indirect := withRunBody("\x00", "\x41\x00\x41\x00\x11\x00\x00\x1a")
 	indirect[sectionTable] = "\x01\x70\x01\x02\x02"
 	indirect[sectionElement] = vec("\x00\x41\x00\x0b\x01\x01")
 	indirect[sectionCode] = vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x41\x00\x41\x00\x41\x00\x11\x01\x00\x0b"))
@@ -69,49 +69,49 @@ func TestWhatIsRefused(t *testing.T) {
 		m    sections
 		kind error
 	}{
-		{"import", with(sections{sectionImport: vec(named("env") + named("clock") + "\x00\x02")}), ErrImports},
-		{"start", with(sections{sectionStart: "\x00"}), ErrStart},
-		{"no memory", with(sections{sectionMemory: ""}), ErrMemory},
-		{"two memories", with(sections{sectionMemory: "\x02\x01\x01\x01\x01\x01\x01"}), ErrMemory},
-		{"unbounded memory", with(sections{sectionMemory: "\x01\x00\x01"}), ErrMemory},
-		{"growing memory", with(sections{sectionMemory: "\x01\x01\x01\x02"}), ErrMemory},
-		{"shared memory", with(sections{sectionMemory: "\x01\x03\x01\x01"}), ErrThreads},
-		{"64-bit memory", with(sections{sectionMemory: "\x01\x05\x01\x01"}), ErrUnsupported},
-		{"giant memory", with(sections{sectionMemory: "\x01\x01\x80\x80\x04\x80\x80\x04"}), ErrTooLarge},
-		{"no exports", with(sections{sectionExport: vec()}), ErrExports},
-		{"wrong signature", with(sections{sectionFunction: "\x02\x00\x00"}), ErrExports},
-		{"no exported memory", with(sections{sectionExport: vec(named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01")}), ErrExports},
-		{"reserved name", with(sections{sectionExport: vec(named(FuelGlobal) + "\x00\x00")}), ErrReserved},
-		{"name twice", with(sections{sectionExport: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
-		{"recursion", with(sections{sectionCode: recursive}), ErrRecursion},
+		{"import", jobWith(sections{sectionImport: vec(named("env") + named("clock") + "\x00\x02")}), ErrImports},
+		{"start", jobWith(sections{sectionStart: "\x00"}), ErrStart},
+		{"no memory", jobWith(sections{sectionMemory: ""}), ErrMemory},
+		{"two memories", jobWith(sections{sectionMemory: "\x02\x01\x01\x01\x01\x01\x01"}), ErrMemory},
+		{"unbounded memory", jobWith(sections{sectionMemory: "\x01\x00\x01"}), ErrMemory},
+		{"growing memory", jobWith(sections{sectionMemory: "\x01\x01\x01\x02"}), ErrMemory},
+		{"shared memory", jobWith(sections{sectionMemory: "\x01\x03\x01\x01"}), ErrThreads},
+		{"64-bit memory", jobWith(sections{sectionMemory: "\x01\x05\x01\x01"}), ErrUnsupported},
+		{"giant memory", jobWith(sections{sectionMemory: "\x01\x01\x80\x80\x04\x80\x80\x04"}), ErrTooLarge},
+		{"no exports", jobWith(sections{sectionExport: vec()}), ErrExports},
+		{"wrong signature", jobWith(sections{sectionFunction: "\x02\x00\x00"}), ErrExports},
+		{"no exported memory", jobWith(sections{sectionExport: vec(named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01")}), ErrExports},
+		{"reserved name", jobWith(sections{sectionExport: vec(named(FuelGlobal) + "\x00\x00")}), ErrReserved},
+		{"name twice", jobWith(sections{sectionExport: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
+		{"recursion", jobWith(sections{sectionCode: recursive}), ErrRecursion},
 		{"indirect recursion", indirect, ErrRecursion},
-		{"atomics", running("\x00", "\xfe\x03\x00"), ErrThreads},
-		{"relaxed SIMD", running("\x00", "\xfd\x80\x02"), ErrRelaxedSIMD},
-		{"vector hole", running("\x00", "\xfd\x9a\x01"), ErrUnsupported},
-		{"tail call", running("\x00", "\x12\x00"), ErrUnsupported},
-		{"exceptions", running("\x00", "\x06\x40"), ErrUnsupported},
-		{"tag section", with(sections{13: "\x00"}), ErrUnsupported},
-		{"second memory", running("\x00", "\x41\x00\x28\x42\x01\x00\x1a"), ErrUnsupported},
-		{"foreign local", running("\x00", "\x20\x02\x1a"), ErrMalformed},
-		{"foreign global", running("\x00", "\x23\x00\x1a"), ErrMalformed},
-		{"foreign function", running("\x00", "\x10\x07"), ErrMalformed},
-		{"foreign data", running("\x00", "\xfc\x09\x00"), ErrMalformed},
-		{"lane", running("\x00", "\xfd\x15\x10"), ErrMalformed},
-		{"many locals", running("\x01\xe9\x07\x7f", ""), ErrComplex},
-		{"4 billion locals", running("\x01\xff\xff\xff\xff\x0f\x7f", ""), ErrComplex},
-		{"many loops", running("\x00", many("\x03\x40\x0b", 1001)), ErrComplex},
-		{"deep blocks", running("\x00", many("\x02\x40", 501)+many("\x0b", 501)), ErrComplex},
-		{"giant body", running("\x00", many("\x01", 256<<10)), ErrComplex},
-		{"giant module", running("\x00", many("\x01", 1<<20)), ErrTooLarge},
-		{"data outside", with(sections{sectionData: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
+		{"atomics", withRunBody("\x00", "\xfe\x03\x00"), ErrThreads},
+		{"relaxed SIMD", withRunBody("\x00", "\xfd\x80\x02"), ErrRelaxedSIMD},
+		{"vector hole", withRunBody("\x00", "\xfd\x9a\x01"), ErrUnsupported},
+		{"tail call", withRunBody("\x00", "\x12\x00"), ErrUnsupported},
+		{"exceptions", withRunBody("\x00", "\x06\x40"), ErrUnsupported},
+		{"tag section", jobWith(sections{13: "\x00"}), ErrUnsupported},
+		{"second memory", withRunBody("\x00", "\x41\x00\x28\x42\x01\x00\x1a"), ErrUnsupported},
+		{"foreign local", withRunBody("\x00", "\x20\x02\x1a"), ErrMalformed},
+		{"foreign global", withRunBody("\x00", "\x23\x00\x1a"), ErrMalformed},
+		{"foreign function", withRunBody("\x00", "\x10\x07"), ErrMalformed},
+		{"foreign data", withRunBody("\x00", "\xfc\x09\x00"), ErrMalformed},
+		{"lane", withRunBody("\x00", "\xfd\x15\x10"), ErrMalformed},
+		{"many locals", withRunBody("\x01\xe9\x07\x7f", ""), ErrComplex},
+		{"4 billion locals", withRunBody("\x01\xff\xff\xff\xff\x0f\x7f", ""), ErrComplex},
+		{"many loops", withRunBody("\x00", many("\x03\x40\x0b", 1001)), ErrComplex},
+		{"deep blocks", withRunBody("\x00", many("\x02\x40", 501)+many("\x0b", 501)), ErrComplex},
+		{"giant body", withRunBody("\x00", many("\x01", 256<<10)), ErrComplex},
+		{"giant module", withRunBody("\x00", many("\x01", 1<<20)), ErrTooLarge},
+		{"data outside", jobWith(sections{sectionData: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
 		{"elements outside", withTable("\x00\x41\x02\x0b\x01\x00"), ErrSegment},
-		{"global in a constant", with(sections{sectionGlobal: vec("\x7f\x00\x23\x00\x0b")}), ErrUnsupported},
+		{"global in a constant", jobWith(sections{sectionGlobal: vec("\x7f\x00\x23\x00\x0b")}), ErrUnsupported},
 		{"growing table", tableGrow(), ErrTable},
-		{"data count", with(sections{sectionDataCount: "\x02", sectionData: vec("\x01" + named("abc"))}), ErrMalformed},
-		{"bytes left over", with(sections{sectionFunction: "\x02\x00\x01\x00"}), ErrMalformed},
-		{"missing body", with(sections{sectionCode: vec(named("\x00\x41\x00\x0b"))}), ErrMalformed},
-		{"unended body", with(sections{sectionCode: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
-		{"code behind the end", running("\x00", "\x42\x00\x0b"), ErrMalformed},
+		{"data count", jobWith(sections{sectionDataCount: "\x02", sectionData: vec("\x01" + named("abc"))}), ErrMalformed},
+		{"bytes left over", jobWith(sections{sectionFunction: "\x02\x00\x01\x00"}), ErrMalformed},
+		{"missing body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00\x0b"))}), ErrMalformed},
+		{"unended body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
+		{"code behind the end", withRunBody("\x00", "\x42\x00\x0b"), ErrMalformed},
 	} {
 		_, err := Lint(c.m.bytes(), Limits{})
 		t.Run(c.name, func(t *testing.T) { wantKind(t, err, c.kind) })
@@ -123,12 +123,12 @@ func TestWhatIsRefused(t *testing.T) {
 }
 
 func tableGrow() sections {
-	m := running("\x00", "\xd0\x70\x41\x01\xfc\x0f\x00\x1a")
+	m := withRunBody("\x00", "\xd0\x70\x41\x01\xfc\x0f\x00\x1a")
 	m[sectionTable] = "\x01\x70\x01\x02\x03"
 	return m
 }
 
-func TestChainsOfCallsAreBounded(t *testing.T) {
+func TestCallChainsAreBounded(t *testing.T) {
 	chain := func(n int) []byte {
 		m := job()
 		functions, bodies := []string{"\x00", "\x01"}, []string{named("\x00\x41\x80\x08\x0b"), named("\x00\x10\x02\x42\x00\x0b")}
@@ -164,7 +164,7 @@ func TestClasses(t *testing.T) {
 		"\x43\x00\x00\x00\x00\xfd\x13\x1a":     FloatVector,
 		"\x41\x00\xfd\x0f\xfd\x1f\x00\xa8\x1a": FloatVector,
 	} {
-		info, err := Lint(running("\x00", body).bytes(), Limits{})
+		info, err := Lint(withRunBody("\x00", body).bytes(), Limits{})
 		if err != nil || info.Class != want {
 			t.Errorf("%x: %v, class %s, want %s", body, err, info.Class, want)
 		}

@@ -20,26 +20,26 @@ const (
 	editF64
 	editVectorF32 // make an f32x4 canonical
 	editVectorF64
-	editTick  // take cost from the counter; whether it was there is seen at the next charge
-	editNone  // nothing: what this would have charged for is charged elsewhere
-	editCheck // trap when the counter is negative
+	editChargeUnchecked // take cost from the counter; whether it was there is seen at the next charge
+	editNone            // nothing: what this would have charged for is charged elsewhere
+	editCheck           // trap when the counter is negative
 )
 
 // leastTick is the cost below which a block is charged with the region around it: counting would take longer than the block.
-const leastTick = 3
+const minBlockCost = 3
 
 // mostRegion is the cost up to which a function or a turn of a loop is charged as a whole, though blocks are asked for: charges
 // take time, and only in large functions much is paid for that does not run.
-const mostRegion = 200
+const maxRegionCost = 200
 
 // editor rewrites one body. It adds locals of its own behind those of the function.
 type editor struct {
-	counter uint32 // global
-	left    uint32 // local i64: new value of the counter
-	bulk    uint32 // local i32
-	f32     uint32
-	f64     uint32
-	vector  uint32
+	counter   uint32 // global
+	remaining uint32 // local i64: new value of the counter
+	bulk      uint32 // local i32
+	f32       uint32
+	f64       uint32
+	vector    uint32
 }
 
 func (m *module) rewriteBody(f int, options Options, limits Limits) ([]byte, error) {
@@ -86,7 +86,7 @@ func (m *module) planBody(c *cursor, locals int, options Options, exported bool)
 	begin := c.at
 	p := planner{canonical: options.CanonicalNaN, exported: options.Blocks && exported}
 	edits, vectors, err = m.plan(c, locals, p)
-	if err != nil || !options.Blocks || exported || dearest(edits) <= mostRegion {
+	if err != nil || !options.Blocks || exported || maxCharge(edits) <= maxRegionCost {
 		return edits, vectors, err
 	}
 	c.at, p.blocks = begin, true
@@ -94,7 +94,7 @@ func (m *module) planBody(c *cursor, locals int, options Options, exported bool)
 }
 
 // dearest returns the highest charge.
-func dearest(edits []edit) (cost int64) {
+func maxCharge(edits []edit) (cost int64) {
 	for _, e := range edits {
 		cost = max(cost, e.cost)
 	}
@@ -114,22 +114,22 @@ type planner struct {
 func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors bool, err error) {
 	edits = append(edits, edit{at: c.at, kind: editCharge, cost: 1})
 	regions := []int{0} // index of the charge, for every open block
-	tick := 0           // index of the charge that counts now
-	turn := func(region int) {
-		if t := &edits[tick]; t.kind == editTick && t.cost < leastTick {
+	current := 0        // index of the charge that counts now
+	closeBlock := func(region int) {
+		if t := &edits[current]; t.kind == editChargeUnchecked && t.cost < minBlockCost {
 			edits[region].cost += t.cost - 1
 			t.kind = editNone
 		}
-		tick = region
+		current = region
 	}
 	for len(regions) > 0 {
 		region := regions[len(regions)-1]
-		i := m.next(c, locals)
+		i := m.decode(c, locals)
 		if !c.ok() {
 			return nil, false, c.err
 		}
 		if !p.blocks || i.op != opBlock && i.op != opEnd { // they are marks: a jump table has one for each of its targets
-			edits[tick].cost++
+			edits[current].cost++
 		}
 		vectors = vectors || i.op == opVector
 		if p.canonical {
@@ -137,29 +137,29 @@ func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors b
 		}
 		switch {
 		case i.op == opLoop:
-			turn(region)
-			tick = len(edits)
-			regions = append(regions, tick)
+			closeBlock(region)
+			current = len(edits)
+			regions = append(regions, current)
 			edits = append(edits, edit{at: i.end, kind: editCharge, cost: 1})
 			continue
 		case i.op == opBlock, i.op == opIf:
 			regions = append(regions, region)
 		case i.op == opEnd:
 			if regions = regions[:len(regions)-1]; len(regions) == 0 {
-				turn(0)
+				closeBlock(0)
 				continue
 			}
-			turn(region)
-			tick = regions[len(regions)-1]
+			closeBlock(region)
+			current = regions[len(regions)-1]
 		case i.op == opMisc && isBulk(i.sub):
 			edits = append(edits, edit{at: i.at, kind: editChargeBulk})
 		case p.exported && (i.op == opCall || i.op == opCallIndirect):
 			edits = append(edits, edit{at: i.end, kind: editCheck})
 		}
 		if p.blocks && endsBlock(i.op) {
-			turn(regions[len(regions)-1])
-			tick = len(edits)
-			edits = append(edits, edit{at: i.end, kind: editTick, cost: 1})
+			closeBlock(regions[len(regions)-1])
+			current = len(edits)
+			edits = append(edits, edit{at: i.end, kind: editChargeUnchecked, cost: 1})
 		}
 	}
 	return edits, vectors, nil
@@ -197,8 +197,8 @@ func (e editor) apply(b []byte, t edit) []byte {
 	case editCharge:
 		b = appendU32(append(b, opGlobalGet), e.counter)
 		b = AppendSigned(append(b, opI64Const), t.cost)
-		return e.settle(append(b, opI64Sub))
-	case editTick:
+		return e.storeCounter(append(b, opI64Sub))
+	case editChargeUnchecked:
 		b = appendU32(append(b, opGlobalGet), e.counter)
 		b = AppendSigned(append(b, opI64Const), t.cost)
 		return appendU32(append(b, opI64Sub, opGlobalSet), e.counter)
@@ -211,7 +211,7 @@ func (e editor) apply(b []byte, t edit) []byte {
 		b = appendU32(append(b, opLocalTee), e.bulk)
 		b = appendU32(append(b, opGlobalGet), e.counter)
 		b = appendU32(append(b, opLocalGet), e.bulk)
-		return e.settle(append(b, opI64ExtendU, opI64Const, 6, opI64ShrU, opI64Sub))
+		return e.storeCounter(append(b, opI64ExtendU, opI64Const, 6, opI64ShrU, opI64Sub))
 	case editF32:
 		return scalarNaN(b, e.f32, []byte{opF32Const, 0, 0, 0xc0, 0x7f}, opF32Equal)
 	case editF64:
@@ -232,9 +232,9 @@ func (e editor) apply(b []byte, t edit) []byte {
 }
 
 // settle stores the new value of the counter, which is on the stack, and traps when it is negative.
-func (e editor) settle(b []byte) []byte {
-	b = appendU32(append(b, opLocalTee), e.left)
+func (e editor) storeCounter(b []byte) []byte {
+	b = appendU32(append(b, opLocalTee), e.remaining)
 	b = appendU32(append(b, opGlobalSet), e.counter)
-	b = appendU32(append(b, opLocalGet), e.left)
+	b = appendU32(append(b, opLocalGet), e.remaining)
 	return append(b, opI64Const, 0, opI64LessS, opIf, 0x40, opUnreachable, opEnd)
 }

@@ -48,7 +48,7 @@ type section struct {
 
 type signature struct{ params, results string } // value types, one byte each
 
-type table struct{ least uint32 }
+type table struct{ minSize uint32 }
 
 type body struct {
 	at   int // offset in the module
@@ -57,20 +57,20 @@ type body struct {
 
 // module is what the sections say, bodies not yet decoded. Custom sections are left out.
 type module struct {
-	sections  []section
-	types     []signature
-	functions []uint32 // type of each
-	tables    []table
-	fixed     bool // every table has a most that equals its least
-	pages     uint32
-	memory    bool
-	globals   int
-	exports   map[string]export
-	taken     []bool // functions whose address is in a table, a global or a ref.func
-	bodies    []body
-	elements  int // segments
-	data      int // segments
-	dataCount int // -1 when there is no such section
+	sections     []section
+	types        []signature
+	functions    []uint32 // type of each
+	tables       []table
+	fixedTables  bool // every table has a most that equals its least
+	pages        uint32
+	memory       bool
+	globals      int
+	exports      map[string]export
+	addressTaken []bool // functions whose address is in a table, a global or a ref.func
+	bodies       []body
+	elements     int // segments
+	data         int // segments
+	dataCount    int // -1 when there is no such section
 }
 
 type export struct {
@@ -83,7 +83,7 @@ func parse(b []byte, limits Limits) (*module, error) {
 	if len(b) > limits.ModuleBytes {
 		return nil, refuse(ErrTooLarge, -1, "module of %d bytes, limit %d", len(b), limits.ModuleBytes)
 	}
-	m := &module{exports: map[string]export{}, dataCount: -1, fixed: true}
+	m := &module{exports: map[string]export{}, dataCount: -1, fixedTables: true}
 	if err := m.split(b); err != nil {
 		return nil, err
 	}
@@ -116,14 +116,14 @@ func (m *module) split(b []byte) error {
 	for !c.done() {
 		id := c.byte()
 		size := c.u32()
-		data := c.take(size)
+		data := c.readBytes(size)
 		if !c.ok() {
 			return c.err
 		}
 		at := c.at - len(data)
 		if id == sectionCustom {
 			name := &cursor{b: data, base: at}
-			if name.take(name.u32()); !name.ok() {
+			if name.readBytes(name.u32()); !name.ok() {
 				return name.err
 			}
 			continue
@@ -153,7 +153,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 		for range c.count(limits.Functions, ErrComplex, "functions") {
 			m.functions = append(m.functions, c.index(len(m.types), "type"))
 		}
-		m.taken = make([]bool, len(m.functions))
+		m.addressTaken = make([]bool, len(m.functions))
 	case sectionTable:
 		m.readTables(c, limits)
 	case sectionMemory:
@@ -174,7 +174,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 			if uint64(size) > uint64(limits.BodyBytes) {
 				c.fail(ErrComplex, "function of %d bytes, limit %d", size, limits.BodyBytes)
 			}
-			code := c.take(size)
+			code := c.readBytes(size)
 			m.bodies = append(m.bodies, body{at: c.base + c.at - len(code), code: code})
 		}
 	case sectionData:
@@ -197,7 +197,7 @@ func (m *module) readTypes(c *cursor, limits Limits) {
 }
 
 func valueTypes(c *cursor, limits Limits) string {
-	types := c.take(uint32(c.count(limits.Locals, ErrComplex, "values")))
+	types := c.readBytes(uint32(c.count(limits.Locals, ErrComplex, "values")))
 	for _, t := range types {
 		if !isValueType(t) {
 			c.fail(ErrUnsupported, "value type %#x", t)
@@ -215,14 +215,14 @@ func (m *module) readTables(c *cursor, limits Limits) {
 		if c.ok() && flags > 1 {
 			c.fail(ErrUnsupported, "table flags %#x", flags)
 		}
-		least := c.u32()
-		if flags == 0 || c.u32() != least {
-			m.fixed = false
+		minSize := c.u32()
+		if flags == 0 || c.u32() != minSize {
+			m.fixedTables = false
 		}
-		if least > limits.TableElements {
-			c.fail(ErrTable, "%d elements, limit %d", least, limits.TableElements)
+		if minSize > limits.TableElements {
+			c.fail(ErrTable, "%d elements, limit %d", minSize, limits.TableElements)
 		}
-		m.tables = append(m.tables, table{least: least})
+		m.tables = append(m.tables, table{minSize: minSize})
 	}
 }
 
@@ -245,14 +245,14 @@ func (m *module) readMemory(c *cursor, limits Limits) {
 		c.fail(ErrMemory, "no upper bound")
 		return
 	}
-	least, most := c.u32(), c.u32()
-	if c.ok() && least != most {
-		c.fail(ErrMemory, "at least %d pages, at most %d", least, most)
+	minPages, maxPages := c.u32(), c.u32()
+	if c.ok() && minPages != maxPages {
+		c.fail(ErrMemory, "at least %d pages, at most %d", minPages, maxPages)
 	}
-	if most > limits.MemoryPages {
-		c.fail(ErrTooLarge, "memory of %d pages, limit %d", most, limits.MemoryPages)
+	if maxPages > limits.MemoryPages {
+		c.fail(ErrTooLarge, "memory of %d pages, limit %d", maxPages, limits.MemoryPages)
 	}
-	m.pages, m.memory = most, true
+	m.pages, m.memory = maxPages, true
 }
 
 func (m *module) readGlobals(c *cursor, limits Limits) {
@@ -273,18 +273,18 @@ func (m *module) readGlobals(c *cursor, limits Limits) {
 
 func (m *module) readExports(c *cursor, limits Limits) {
 	for range c.count(limits.Exports, ErrComplex, "exports") {
-		name := string(c.take(c.u32()))
+		name := string(c.readBytes(c.u32()))
 		var e export
 		e.kind = c.byte()
 		e.index = c.u32()
 		counts := []int{len(m.functions), len(m.tables), 1, m.globals}
-		_, twice := m.exports[name]
+		_, duplicate := m.exports[name]
 		switch {
 		case !c.ok():
 			return
 		case !utf8.ValidString(name) || len(name) > 256:
 			c.fail(ErrMalformed, "export name")
-		case twice:
+		case duplicate:
 			c.fail(ErrMalformed, "export %q twice", name)
 		case name == FuelGlobal:
 			c.fail(ErrReserved, "%s", name)

@@ -131,7 +131,7 @@ func nanResult(sub uint32) byte {
 
 // nanBlind tells of which type the operands of a vector operation are when the bits of a NaN among them cannot
 // show in its result, beyond making it a NaN again: arithmetic, comparison, conversion to integers.
-func nanBlind(sub uint32) byte {
+func nanInsensitiveType(sub uint32) byte {
 	switch {
 	case sub == vecF64Promote, sub >= vecF32Equal && sub <= 0x46, sub == 0xf8, sub == 0xf9:
 		return typeF32

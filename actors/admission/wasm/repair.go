@@ -11,33 +11,33 @@ func (m *module) planRepairs(f int, begin int, locals int) ([]edit, bool) {
 	code := m.bodies[f].code
 	t := newTracer(m, m.types[m.functions[f]].params, code)
 	t.frames[0].results = len(m.types[m.functions[f]].results)
-	for c := (&cursor{b: code, at: begin}); len(t.frames) > 0 && !t.broken; {
-		i := m.next(c, locals)
+	for c := (&cursor{b: code, at: begin}); len(t.frames) > 0 && !t.failed; {
+		i := m.decode(c, locals)
 		if !c.ok() {
 			return nil, false
 		}
 		t.step(i, code)
 	}
-	if t.broken || !t.compare() {
+	if t.failed || !t.propagate() {
 		return nil, false
 	}
-	t.demand()
-	return t.place(), true
+	t.collectRepairs()
+	return t.placeRepairs(), true
 }
 
 // compare finds out the ways of values where ways meet: those that all have which come together there.
-func (t *tracer) compare() bool {
+func (t *tracer) propagate() bool {
 	for range 20 { // as loops are nested, and a little more
-		settled := true
+		stable := true
 		for n := range t.values {
 			v := &t.values[n]
-			had := v.ways
-			for _, u := range v.from {
-				v.ways &= t.values[t.find(u.value)].ways
+			before := v.state
+			for _, u := range v.inputs {
+				v.state &= t.values[t.find(u.value)].state
 			}
-			settled = settled && v.ways == had
+			stable = stable && v.state == before
 		}
-		if settled {
+		if stable {
 			return true
 		}
 	}
@@ -46,42 +46,42 @@ func (t *tracer) compare() bool {
 
 // demand collects the uses that want a value repaired. Where ways meet and what comes there cannot be repaired in one way, all of it is
 // repaired before.
-func (t *tracer) demand() {
-	for open := t.uses; len(open) > 0; {
-		u := open[len(open)-1]
-		open = open[:len(open)-1]
+func (t *tracer) collectRepairs() {
+	for pending := t.uses; len(pending) > 0; {
+		u := pending[len(pending)-1]
+		pending = pending[:len(pending)-1]
 		v := &t.values[t.find(u.value)]
 		switch {
-		case v.ways&u.need != 0:
-		case v.ways&(asF32|asF64) != 0:
+		case v.state&u.need != 0:
+		case v.state&(fixableF32|fixableF64) != 0:
 			v.uses = append(v.uses, u)
 		default:
-			open = append(open, v.expose()...)
+			pending = append(pending, v.requireExactInputs()...)
 		}
 	}
 }
 
 // expose makes a value its due and returns the uses that this takes.
-func (v *value) expose() []use {
-	v.ways |= isDue | likeF32 | likeF64
-	for i := range v.from {
-		v.from[i].need = isDue
+func (v *value) requireExactInputs() []use {
+	v.state |= isExact | likeF32 | likeF64
+	for i := range v.inputs {
+		v.inputs[i].need = isExact
 	}
-	return v.from
+	return v.inputs
 }
 
 // place decides for each value whether it is repaired once where it comes from, or at its uses.
-func (t *tracer) place() (edits []edit) {
+func (t *tracer) placeRepairs() (edits []edit) {
 	for n := len(t.values) - 1; n > 0; n-- {
 		v := &t.values[n]
-		if len(v.uses) == 0 || v.ways&isDue != 0 {
+		if len(v.uses) == 0 || v.state&isExact != 0 {
 			continue
 		}
 		repair := editVectorF32
-		if v.ways&asF32 == 0 {
+		if v.state&fixableF32 == 0 {
 			repair = editVectorF64
 		}
-		if v.from == nil && cost(v.uses) >= cost([]use{{loops: v.loops}}) {
+		if v.inputs == nil && estimateExecutions(v.uses) >= estimateExecutions([]use{{loops: v.loops}}) {
 			v.uses = []use{{at: v.at, local: onStack}}
 		}
 		for _, u := range v.uses {
@@ -95,7 +95,7 @@ func (t *tracer) place() (edits []edit) {
 }
 
 // cost estimates how often code runs.
-func cost(uses []use) (sum uint64) {
+func estimateExecutions(uses []use) (sum uint64) {
 	for _, u := range uses {
 		sum += 1 << (3 * min(u.loops, 15))
 	}

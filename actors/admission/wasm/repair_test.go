@@ -8,7 +8,7 @@ import (
 )
 
 // Vectors are made canonical where their bits are seen, outside of loops if that can be.
-func TestWhereNaNsAreRepaired(t *testing.T) {
+func TestNaNRepairPlacement(t *testing.T) {
 	const (
 		x, toX, p = "\x20\x02", "\x21\x02", "\x20\x00" // a vector, and a condition
 		sum       = x + x + "\xfd\xe4\x01" + toX
@@ -35,7 +35,7 @@ func TestWhereNaNsAreRepaired(t *testing.T) {
 		{"never reached", "\x00" + sum + store, []int{0}, nil},
 		{"taken by a branch", "\x02\x7b" + x + x + "\xfd\xe4\x01\x0c\x00\x0b" + toX, []int{0}, []int{0}},
 	} {
-		m, err := parse(running("\x01\x01\x7b", c.body).bytes(), Limits{}.withDefaults())
+		m, err := parse(withRunBody("\x01\x01\x7b", c.body).bytes(), Limits{}.withDefaults())
 		if err != nil {
 			t.Fatalf("%s: %v", c.name, err)
 		}
@@ -44,7 +44,7 @@ func TestWhereNaNsAreRepaired(t *testing.T) {
 			if first {
 				want = c.first
 			}
-			if got := repaired(m, first); !slices.Equal(got, want) {
+			if got := repairLoopDepths(m, first); !slices.Equal(got, want) {
 				t.Errorf("%s, first %v: in %v loops, want %v", c.name, first, got, want)
 			}
 		}
@@ -52,12 +52,12 @@ func TestWhereNaNsAreRepaired(t *testing.T) {
 }
 
 // repaired tells how many loops are around each place where shardy_run makes a vector canonical.
-func repaired(m *module, first bool) (loops []int) {
+func repairLoopDepths(m *module, first bool) (loops []int) {
 	c, locals, _ := m.openBody(1, Limits{}.withDefaults())
 	edits := m.planVectors(1, c.at, locals, first)
 	var open []bool
 	for !c.done() {
-		i := m.next(c, locals)
+		i := m.decode(c, locals)
 		switch i.op {
 		case opBlock, opIf, opLoop:
 			open = append(open, i.op == opLoop)
@@ -78,7 +78,7 @@ func repaired(m *module, first bool) (loops []int) {
 }
 
 // The shape of every instruction is right: the stack of real code comes out even.
-func TestVectorsOfShippedModulesAreFollowed(t *testing.T) {
+func TestShippedModulesCanBeTraced(t *testing.T) {
 	all := shipped(t)
 	b, err := os.ReadFile("../challenge/challenge.wasm")
 	if err != nil {
@@ -100,9 +100,9 @@ func TestVectorsOfShippedModulesAreFollowed(t *testing.T) {
 }
 
 // A function that would take long to follow is rewritten as by the first version.
-func TestFollowingVectorsIsBounded(t *testing.T) {
+func TestTracingIsBounded(t *testing.T) {
 	body := strings.Repeat("\x02\x40\x20\x00\x0d\x00\x0b", 3000) + "\x20\x02\x20\x02\xfd\xe4\x01\x21\x02"
-	m := running("\x01\x84\x07\x7b", body).bytes() // 900 vectors
+	m := withRunBody("\x01\x84\x07\x7b", body).bytes() // 900 vectors
 	p, err := parse(m, Limits{}.withDefaults())
 	if err != nil {
 		t.Fatal(err)
@@ -111,7 +111,7 @@ func TestFollowingVectorsIsBounded(t *testing.T) {
 	if _, ok := p.planRepairs(1, c.at, locals); ok {
 		t.Error("it was followed")
 	}
-	if got := repaired(p, false); len(got) != 1 {
+	if got := repairLoopDepths(p, false); len(got) != 1 {
 		t.Errorf("repaired %d times", len(got))
 	}
 }

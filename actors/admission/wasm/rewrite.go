@@ -41,10 +41,10 @@ func Rewrite(b []byte, options Options) ([]byte, error) {
 		data := s.data
 		switch s.id {
 		case sectionGlobal:
-			data = appendCounter(oneMore(data))
+			data = appendCounter(incrementLength(data))
 			counted = true
 		case sectionExport:
-			data = appendExport(oneMore(data), uint32(m.globals))
+			data = appendExport(incrementLength(data), uint32(m.globals))
 		case sectionCode:
 			if data, err = m.rewriteCode(options, limits); err != nil {
 				return nil, err
@@ -63,7 +63,7 @@ func appendSection(b []byte, id byte, data []byte) []byte {
 }
 
 // oneMore returns a vector with its length raised by one.
-func oneMore(data []byte) []byte {
+func incrementLength(data []byte) []byte {
 	c := &cursor{b: data}
 	n := c.u32()
 	return append(appendU32(nil, n+1), data[c.at:]...)

@@ -9,7 +9,7 @@ import (
 
 // The exact bytes of a metered function: a change here is a new RewriterVersion.
 func TestMeteredBytes(t *testing.T) {
-	in := running("\x00", "\x03\x40\x01\x0b") // a loop around one nop
+	in := withRunBody("\x00", "\x03\x40\x01\x0b") // a loop around one nop
 	got, err := Rewrite(in.bytes(), Options{})
 	if err != nil {
 		t.Fatal(err)
@@ -17,7 +17,7 @@ func TestMeteredBytes(t *testing.T) {
 	charge := func(local, cost string) string {
 		return "\x23\x00\x42" + cost + "\x7d\x22" + local + "\x24\x00\x20" + local + "\x42\x00\x53\x04\x40\x00\x0b"
 	}
-	want := with(sections{
+	want := jobWith(sections{
 		sectionGlobal: vec("\x7e\x01\x42\x00\x0b"),
 		sectionExport: vec(named("memory")+"\x02\x00", named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01",
 			named(FuelGlobal)+"\x03\x00"),
@@ -31,7 +31,7 @@ func TestMeteredBytes(t *testing.T) {
 	}
 }
 
-func TestRewriteIsDeterministicAndOnce(t *testing.T) {
+func TestRewriteIsDeterministicAndNotRepeatable(t *testing.T) {
 	for name, b := range shipped(t) {
 		for _, canonical := range []bool{false, true} {
 			first, err := Rewrite(b, Options{CanonicalNaN: canonical})
@@ -59,7 +59,7 @@ func must(b []byte, err error) []byte {
 }
 
 func TestRewrittenSizeIsBounded(t *testing.T) {
-	m := running("\x00", strings.Repeat("\xfd\xe4\x01\x01", 60_000))
+	m := withRunBody("\x00", strings.Repeat("\xfd\xe4\x01\x01", 60_000))
 	_, err := Rewrite(m.bytes(), Options{CanonicalNaN: true, Limits: Limits{RewrittenBytes: 1 << 20}})
 	wantKind(t, err, ErrTooLarge)
 }
@@ -70,7 +70,7 @@ func addSeeds(f *testing.F) {
 	}
 	f.Add(job().bytes())
 	f.Add(withTable("\x06\x00\x41\x00\x0b\x70\x01\xd2\x00\x0b").bytes())
-	f.Add(running("\x01\x02\x7f", "\x41\x00\x41\x00\x41\x00\xfc\x0b\x00").bytes())
+	f.Add(withRunBody("\x01\x02\x7f", "\x41\x00\x41\x00\x41\x00\xfc\x0b\x00").bytes())
 	f.Add(tableGrow().bytes())
 }
 

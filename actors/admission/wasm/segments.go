@@ -11,20 +11,20 @@ func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 	case opI64Const:
 		c.signed(64)
 	case opF32Const:
-		c.take(4)
+		c.readBytes(4)
 	case opF64Const:
-		c.take(8)
+		c.readBytes(8)
 	case opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
 			c.fail(ErrUnsupported, "null of type %#x", t)
 		}
 	case opRefFunc:
-		m.take(c)
+		m.readFuncRef(c)
 	case opVector:
 		if sub := c.u32(); c.ok() && sub != vecConst {
 			c.fail(ErrUnsupported, "constant expression with vector opcode %#x", sub)
 		}
-		c.take(16)
+		c.readBytes(16)
 	default:
 		c.fail(ErrUnsupported, "constant expression with opcode %#x", op)
 	}
@@ -35,9 +35,9 @@ func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 }
 
 // take reads a function index and remembers that the function may be called indirectly.
-func (m *module) take(c *cursor) {
+func (m *module) readFuncRef(c *cursor) {
 	if i := c.index(len(m.functions), "function"); c.ok() {
-		m.taken[i] = true
+		m.addressTaken[i] = true
 	}
 }
 
@@ -74,7 +74,7 @@ func (m *module) readElements(c *cursor, limits Limits) {
 			if flags&elementExpressions != 0 {
 				m.constant(c)
 			} else {
-				m.take(c)
+				m.readFuncRef(c)
 			}
 			if !c.ok() {
 				return
@@ -85,7 +85,7 @@ func (m *module) readElements(c *cursor, limits Limits) {
 		}
 		if uint64(tableIndex) >= uint64(len(m.tables)) {
 			c.fail(ErrMalformed, "element segment for table %d of %d", tableIndex, len(m.tables))
-		} else if uint64(offset)+uint64(n) > uint64(m.tables[tableIndex].least) {
+		} else if uint64(offset)+uint64(n) > uint64(m.tables[tableIndex].minSize) {
 			c.fail(ErrSegment, "elements %d to %d", offset, uint64(offset)+uint64(n))
 		}
 	}
@@ -117,7 +117,7 @@ func (m *module) readData(c *cursor, limits Limits) {
 		if flags != 1 {
 			offset = m.offset(c)
 		}
-		bytes := c.take(c.u32())
+		bytes := c.readBytes(c.u32())
 		if !c.ok() {
 			return
 		}

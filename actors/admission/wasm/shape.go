@@ -2,12 +2,12 @@ package wasm
 
 // shape tells how many values an instruction takes from the stack and how many it leaves there. Blocks and branches are not
 // asked about.
-func (m *module) shape(i instruction) (pops, pushes int) {
+func (m *module) stackEffect(i instruction) (pops, pushes int) {
 	switch op := i.op; {
 	case op == opVector:
-		return vectorShape(i.sub)
+		return vectorStackEffect(i.sub)
 	case op == opMisc:
-		return miscShape(i.sub)
+		return miscStackEffect(i.sub)
 	case op == opCall:
 		s := m.types[m.functions[i.arg]]
 		return len(s.params), len(s.results)
@@ -32,7 +32,7 @@ func (m *module) shape(i instruction) (pops, pushes int) {
 	return 2, 1 // comparisons and arithmetic
 }
 
-func miscShape(sub uint32) (pops, pushes int) {
+func miscStackEffect(sub uint32) (pops, pushes int) {
 	switch sub {
 	case miscDataDrop, miscElemDrop:
 		return 0, 0
@@ -53,7 +53,7 @@ var unaryVector = set(0x4d, 0x53, 0x5c, 0x5d, 0x5e, 0x5f, 0x60, 0x61, 0x62, 0x63
 	0xc0, 0xc1, 0xc3, 0xc4, 0xc7, 0xc8, 0xc9, 0xca, 0xe0, 0xe1, 0xe3, 0xec, 0xed, 0xef,
 	0xf8, 0xf9, 0xfa, 0xfb, 0xfc, 0xfd, 0xfe, 0xff)
 
-func vectorShape(sub uint32) (pops, pushes int) {
+func vectorStackEffect(sub uint32) (pops, pushes int) {
 	switch {
 	case sub == vecConst:
 		return 0, 1

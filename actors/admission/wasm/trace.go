@@ -3,52 +3,52 @@ package wasm
 import "slices"
 
 // ways says how far a vector may be from the one that it would be if every NaN were made canonical at once: its due.
-type ways byte
+type nanState byte
 
 const (
-	isDue   ways = 1 << iota // it has the bits of its due
-	asF32                    // its due is what making it canonical as f32x4 gives
-	asF64                    // or as f64x2
-	likeF32                  // as f32x4 it differs from its due in the bits of NaNs, if at all
+	isExact    nanState = 1 << iota // it has the bits of its due
+	fixableF32                      // its due is what making it canonical as f32x4 gives
+	fixableF64                      // or as f64x2
+	likeF32                         // as f32x4 it differs from its due in the bits of NaNs, if at all
 	likeF64
-	anyWay = isDue | asF32 | asF64 | likeF32 | likeF64
+	anyState = isExact | fixableF32 | fixableF64 | likeF32 | likeF64
 )
 
 // value is a vector of a function: what an operation made, or what a local holds where ways through the code meet.
 type value struct {
-	ways  ways
-	at    int   // byte behind the operation
-	loops int   // around it
-	from  []use // where ways meet: what comes on each; nil for an operation
-	same  int32 // index of the value that this one turned out to be, mostly its own
-	uses  []use // that want it repaired
+	state  nanState
+	at     int   // byte behind the operation
+	loops  int   // around it
+	inputs []use // where ways meet: what comes on each; nil for an operation
+	alias  int32 // index of the value that this one turned out to be, mostly its own
+	uses   []use // that want it repaired
 }
 
 // use is a place that a value gets to, and where it could be repaired.
 type use struct {
 	value int32
-	at    int  // byte before which a repair would stand
-	local int  // that holds the value; onStack: it is on top of the stack
-	loops int  // around that byte
-	need  ways // one of these will do
+	at    int      // byte before which a repair would stand
+	local int      // that holds the value; onStack: it is on top of the stack
+	loops int      // around that byte
+	need  nanState // one of these will do
 }
 
 const onStack = -1
 
 // tracer follows the vectors through a function. Value 0 stands for everything that already is its due.
 type tracer struct {
-	m      *module
-	locals []int   // that hold vectors
-	slots  []int   // of every local: its index there, or -1
-	now    []int32 // what these locals hold
-	stack  []use
-	frames []frame
-	values []value
-	uses   []use
-	loops  int
-	dead   bool // what follows is never reached
-	budget int  // of steps
-	broken bool // it ran out of them, or the code is not valid
+	m       *module
+	locals  []int   // that hold vectors
+	slots   []int   // of every local: its index there, or -1
+	current []int32 // what these locals hold
+	stack   []use
+	frames  []frame
+	values  []value
+	uses    []use
+	loops   int
+	dead    bool // what follows is never reached
+	budget  int  // of steps
+	failed  bool // it ran out of them, or the code is not valid
 }
 
 type frame struct {
@@ -56,21 +56,21 @@ type frame struct {
 	dead            bool // it stands in code that is never reached
 	height          int  // of the stack below it
 	params, results int
-	entry           arrival   // of an if
-	arrivals        []arrival // at its end
-	first           int32     // of a loop: value of the first local at its head; the others follow
+	entry           edge   // of an if
+	incoming        []edge // at its end
+	first           int32  // of a loop: value of the first local at its head; the others follow
 }
 
 // arrival is a way to the end of a block.
-type arrival struct {
-	now   []int32
-	at    int
-	loops int
+type edge struct {
+	locals []int32
+	at     int
+	loops  int
 }
 
 func newTracer(m *module, params string, code []byte) *tracer {
 	t := &tracer{m: m, values: make([]value, 1), budget: min(16*len(code)+1<<10, 1<<22), frames: []frame{{op: opBlock}}}
-	t.values[0].ways = isDue | likeF32 | likeF64
+	t.values[0].state = isExact | likeF32 | likeF64
 	add := func(kind byte) {
 		slot := -1
 		if kind == typeV128 {
@@ -89,30 +89,30 @@ func newTracer(m *module, params string, code []byte) *tracer {
 			add(kind)
 		}
 	}
-	t.now = make([]int32, len(t.locals))
+	t.current = make([]int32, len(t.locals))
 	return t
 }
 
 func (t *tracer) spend(steps int) {
 	if t.budget -= steps; t.budget < 0 {
-		t.broken = true
+		t.failed = true
 	}
 }
 
 // stepsOfValue is what a value costs: it takes as much more room than an entry of a list.
-const stepsOfValue = 32
+const stepsPerValue = 32
 
 func (t *tracer) add(v value) int32 {
-	v.same = int32(len(t.values))
+	v.alias = int32(len(t.values))
 	t.values = append(t.values, v)
-	t.spend(stepsOfValue)
-	return v.same
+	t.spend(stepsPerValue)
+	return v.alias
 }
 
 func (t *tracer) find(v int32) int32 {
-	for t.values[v].same != v {
-		next := t.values[v].same
-		t.values[v].same = t.values[next].same // the next search has half the way
+	for t.values[v].alias != v {
+		next := t.values[v].alias
+		t.values[v].alias = t.values[next].alias // the next search has half the way
 		v = next
 	}
 	return v
@@ -124,7 +124,7 @@ func (t *tracer) push(v int32, at int) {
 
 func (t *tracer) pop() use {
 	if len(t.stack) <= t.frames[len(t.frames)-1].height {
-		t.broken = true
+		t.failed = true
 		return use{}
 	}
 	u := t.stack[len(t.stack)-1]
@@ -132,7 +132,7 @@ func (t *tracer) pop() use {
 	return u
 }
 
-func (t *tracer) want(u use, need ways) {
+func (t *tracer) require(u use, need nanState) {
 	if u.value != 0 {
 		u.need = need
 		t.uses = append(t.uses, u)
@@ -140,14 +140,14 @@ func (t *tracer) want(u use, need ways) {
 }
 
 // release wants the top of the stack to be its due: it goes where it is not followed.
-func (t *tracer) release(n int) {
+func (t *tracer) escape(n int) {
 	t.spend(n)
 	if len(t.stack)-n < t.frames[len(t.frames)-1].height {
-		t.broken = true
+		t.failed = true
 		return
 	}
 	for i := len(t.stack) - n; i < len(t.stack); i++ {
-		t.want(t.stack[i], isDue)
+		t.require(t.stack[i], isExact)
 		t.stack[i].value = 0
 	}
 }
@@ -156,13 +156,13 @@ func (t *tracer) release(n int) {
 func (t *tracer) step(i instruction, code []byte) {
 	switch i.op {
 	case opBlock, opLoop, opIf:
-		t.enter(i)
+		t.beginBlock(i)
 		return
 	case opElse:
-		t.otherwise(i)
+		t.beginElse(i)
 		return
 	case opEnd:
-		t.leave(i)
+		t.endBlock(i)
 		return
 	}
 	if t.dead {
@@ -183,40 +183,40 @@ func (t *tracer) step(i instruction, code []byte) {
 		}
 		t.dead = true
 	case opReturn:
-		t.release(t.frames[0].results)
+		t.escape(t.frames[0].results)
 		t.dead = true
 	case opUnreachable:
 		t.dead = true
 	case opLocalGet:
-		t.push(t.held(i.arg), i.end)
+		t.push(t.getLocal(i.arg), i.end)
 	case opLocalSet:
-		t.hold(i.arg, t.pop().value)
+		t.setLocal(i.arg, t.pop().value)
 	case opLocalTee:
 		u := t.pop()
-		t.hold(i.arg, u.value)
+		t.setLocal(i.arg, u.value)
 		t.push(u.value, i.end)
 	default:
 		t.compute(i)
 	}
 }
 
-func (t *tracer) held(local uint32) int32 {
+func (t *tracer) getLocal(local uint32) int32 {
 	if slot := t.slots[local]; slot >= 0 {
-		return t.find(t.now[slot])
+		return t.find(t.current[slot])
 	}
 	return 0
 }
 
-func (t *tracer) hold(local uint32, v int32) {
+func (t *tracer) setLocal(local uint32, v int32) {
 	if slot := t.slots[local]; slot >= 0 {
-		t.now[slot] = v
+		t.current[slot] = v
 	}
 }
 
 func (t *tracer) compute(i instruction) {
-	need, made := isDue, ways(0)
+	need, result := isExact, nanState(0)
 	if i.op == opVector {
-		switch nanBlind(i.sub) {
+		switch nanInsensitiveType(i.sub) {
 		case typeF32:
 			need = likeF32
 		case typeF64:
@@ -224,31 +224,31 @@ func (t *tracer) compute(i instruction) {
 		}
 		switch nanResult(i.sub) {
 		case typeF32:
-			made = asF32 | likeF32
+			result = fixableF32 | likeF32
 		case typeF64:
-			made = asF64 | likeF64
+			result = fixableF64 | likeF64
 		}
 	}
-	pops, pushes := t.m.shape(i)
+	pops, pushes := t.m.stackEffect(i)
 	t.spend(pops + pushes)
 	for range pops {
-		t.want(t.pop(), need)
+		t.require(t.pop(), need)
 	}
 	v := int32(0)
-	if made != 0 {
-		v = t.add(value{ways: made, at: i.end, loops: t.loops})
+	if result != 0 {
+		v = t.add(value{state: result, at: i.end, loops: t.loops})
 	}
 	for range pushes {
 		t.push(v, i.end)
 	}
 }
 
-func (t *tracer) arrive(at int) arrival {
-	t.spend(len(t.now))
-	return arrival{slices.Clone(t.now), at, t.loops}
+func (t *tracer) newEdge(at int) edge {
+	t.spend(len(t.current))
+	return edge{slices.Clone(t.current), at, t.loops}
 }
 
-func (t *tracer) enter(i instruction) {
+func (t *tracer) beginBlock(i instruction) {
 	if t.dead {
 		t.frames = append(t.frames, frame{dead: true})
 		return
@@ -258,15 +258,15 @@ func (t *tracer) enter(i instruction) {
 	}
 	f := frame{op: i.op}
 	f.params, f.results = t.m.arity(i.block)
-	t.release(f.params)
+	t.escape(f.params)
 	f.height = max(len(t.stack)-f.params, 0)
 	switch i.op {
 	case opIf:
-		f.entry = t.arrive(i.at)
+		f.entry = t.newEdge(i.at)
 	case opLoop:
 		f.first = int32(len(t.values))
-		for slot, v := range t.now {
-			t.now[slot] = t.add(value{ways: anyWay, from: []use{{value: v, at: i.at, local: t.locals[slot], loops: t.loops}}})
+		for slot, v := range t.current {
+			t.current[slot] = t.add(value{state: anyState, inputs: []use{{value: v, at: i.at, local: t.locals[slot], loops: t.loops}}})
 		}
 		t.loops++
 	}
@@ -275,38 +275,38 @@ func (t *tracer) enter(i instruction) {
 
 // branch goes to the end of a block or the head of a loop.
 func (t *tracer) branch(label uint32, at int) {
-	if t.broken || uint64(label) >= uint64(len(t.frames)) {
-		t.broken = true
+	if t.failed || uint64(label) >= uint64(len(t.frames)) {
+		t.failed = true
 		return
 	}
 	index := len(t.frames) - 1 - int(label)
 	f := &t.frames[index]
 	if f.op != opLoop {
-		t.release(f.results)
+		t.escape(f.results)
 		if index > 0 {
-			f.arrivals = append(f.arrivals, t.arrive(at))
+			f.incoming = append(f.incoming, t.newEdge(at))
 		}
 		return
 	}
-	t.release(f.params)
-	t.spend(len(t.now))
-	for slot, v := range t.now {
+	t.escape(f.params)
+	t.spend(len(t.current))
+	for slot, v := range t.current {
 		if head := f.first + int32(slot); v != head {
-			t.values[head].from = append(t.values[head].from, use{value: v, at: at, local: t.locals[slot], loops: t.loops})
+			t.values[head].inputs = append(t.values[head].inputs, use{value: v, at: at, local: t.locals[slot], loops: t.loops})
 		}
 	}
 }
 
-func (t *tracer) otherwise(i instruction) {
+func (t *tracer) beginElse(i instruction) {
 	f := &t.frames[len(t.frames)-1]
 	if f.dead || f.op != opIf {
-		t.broken = t.broken || !f.dead
+		t.failed = t.failed || !f.dead
 		return
 	}
 	if !t.dead {
 		t.branch(0, i.at)
 	}
-	f.op, t.now, t.dead = opElse, f.entry.now, false
+	f.op, t.current, t.dead = opElse, f.entry.locals, false
 	t.restore(f.height, f.params)
 }
 
@@ -319,15 +319,15 @@ func (t *tracer) restore(height, values int) {
 	}
 }
 
-func (t *tracer) leave(i instruction) {
+func (t *tracer) endBlock(i instruction) {
 	f := t.frames[len(t.frames)-1]
 	if f.dead {
 		t.frames = t.frames[:len(t.frames)-1]
 		return
 	}
 	if !t.dead {
-		t.broken = t.broken || len(t.stack) != f.height+f.results
-		t.release(f.results)
+		t.failed = t.failed || len(t.stack) != f.height+f.results
+		t.escape(f.results)
 	}
 	if f.op == opLoop {
 		t.closeLoop(f)
@@ -335,14 +335,14 @@ func (t *tracer) leave(i instruction) {
 		return
 	}
 	if !t.dead {
-		f.arrivals = append(f.arrivals, t.arrive(i.at))
+		f.incoming = append(f.incoming, t.newEdge(i.at))
 	}
 	if f.op == opIf { // there is no else
-		f.arrivals = append(f.arrivals, f.entry)
+		f.incoming = append(f.incoming, f.entry)
 	}
 	t.frames = t.frames[:len(t.frames)-1]
-	if t.dead = len(f.arrivals) == 0; !t.dead {
-		t.meet(f.arrivals)
+	if t.dead = len(f.incoming) == 0; !t.dead {
+		t.merge(f.incoming)
 		t.restore(f.height, f.results)
 	}
 }
@@ -350,10 +350,10 @@ func (t *tracer) leave(i instruction) {
 // closeLoop finds out which locals the loop has left alone.
 func (t *tracer) closeLoop(f frame) {
 	t.loops--
-	for slot := range t.now {
+	for slot := range t.current {
 		head := f.first + int32(slot)
 		other := head
-		for _, u := range t.values[head].from {
+		for _, u := range t.values[head].inputs {
 			if v := t.find(u.value); v != head && other == head {
 				other = v
 			} else if v != head && v != other {
@@ -361,23 +361,23 @@ func (t *tracer) closeLoop(f frame) {
 				break
 			}
 		}
-		t.values[head].same = other
+		t.values[head].alias = other
 	}
 }
 
-func (t *tracer) meet(all []arrival) {
-	t.now = all[0].now
-	t.spend(len(all) * len(t.now))
-	for slot := range t.now {
-		first := t.find(t.now[slot])
-		if !slices.ContainsFunc(all[1:], func(a arrival) bool { return t.find(a.now[slot]) != first }) {
-			t.now[slot] = first
+func (t *tracer) merge(all []edge) {
+	t.current = all[0].locals
+	t.spend(len(all) * len(t.current))
+	for slot := range t.current {
+		first := t.find(t.current[slot])
+		if !slices.ContainsFunc(all[1:], func(a edge) bool { return t.find(a.locals[slot]) != first }) {
+			t.current[slot] = first
 			continue
 		}
-		v := value{ways: anyWay}
+		v := value{state: anyState}
 		for _, a := range all {
-			v.from = append(v.from, use{value: a.now[slot], at: a.at, local: t.locals[slot], loops: a.loops})
+			v.inputs = append(v.inputs, use{value: a.locals[slot], at: a.at, local: t.locals[slot], loops: a.loops})
 		}
-		t.now[slot] = t.add(v)
+		t.current[slot] = t.add(v)
 	}
 }
