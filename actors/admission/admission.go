@@ -1,9 +1,14 @@
-// Package admission decides what a worker may be trusted with: which challenges its claim must pass, and which tier the
-// measured proofs reach. It promises that a claim alone reaches nothing and that every refusal has a typed reason.
+// Package admission decides how much work a worker can be given, based on benchmarks. A worker
+// claims a performance profile. This package plans the challenges that test the claim and computes
+// the tier that the measured results (the proof) reach. A claim alone never reaches a tier, and
+// every rejection has a typed reason.
 //
-// It measures nothing: the door times the challenges and the worker's room keeps the proofs. A proof cannot tell a fast
-// machine from a slow one that forwards its challenges to a fast machine; work that comes back slow later does (see
+// The package measures nothing itself: the worker gateway times the challenges and the worker
+// entity stores the proof. A proof cannot distinguish a fast machine from a slow one that forwards
+// its challenges to a fast machine. That is detected later, when its tasks run slowly (see
 // actors/worker).
+//
+// Module validation is in the subpackages wasm, link and kernel.
 package admission
 
 import (
@@ -14,42 +19,46 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Tier is a class of proven performance, from 1. 0 is none.
+// Tier is a class of proven performance. Tiers start at 1; 0 means that the worker is not admitted.
 type Tier uint32
 
-// Bounds of a profile. Beyond them a claim is absurd, whatever the machine.
+// Limits on a claimed profile. No real machine exceeds them.
 const (
-	MaxMFlops          = 1_000_000_000 // milli-GFLOPS: one PFLOPS
+	MaxMFlops          = 1_000_000_000 // in milli-GFLOPS, which makes one PFLOPS
 	MaxAllocationBytes = uint64(1) << 50
 	MaxCores           = 65_536
-	MaxText            = 64 // bytes of each text
+	MaxText            = 64 // length of each text field, in bytes
 )
 
-// MaxTiers bounds a policy.
+// MaxTiers is the maximum number of tiers in a policy.
 const MaxTiers = 8
 
-// MemoryBelief is how many times the proven memory a claim is believed, once the largest ordinary challenge is passed:
-// filling more costs the orchestrator as much as the worker.
+// MemoryBelief is the factor by which a worker's memory claim may exceed its proven memory once it
+// has passed a challenge of [MaxMemoryChallenge] bytes. Larger claims are not tested in full
+// because a memory challenge costs the orchestrator as much as it costs the worker.
 const MemoryBelief = 2
 
-// ErrPolicy refuses an admission policy whose tiers are not ascending, or that has none.
+// ErrPolicy is returned for an admission policy that has no tiers, has too many, or whose tiers are
+// not ascending.
 var ErrPolicy = errors.New("admission policy is out of bounds")
 
-// Rejection is a refusal of admission.
+// Rejection explains why a worker is not admitted. The worker entity writes Detail into
+// AdmissionRejected events and compares it with earlier ones, so the wording of the details in this
+// package must not change.
 type Rejection struct {
 	Reason eventv1.RejectionReason
 	Detail string
 }
 
-// Error says why in words.
+// Error returns the detail of the rejection.
 func (r *Rejection) Error() string { return "not admitted: " + r.Detail }
 
 func reject(reason eventv1.RejectionReason, format string, args ...any) error {
 	return &Rejection{reason, fmt.Sprintf(format, args...)}
 }
 
-// PassesAdmission is the tier that claim and proof reach at a time in microseconds. The error is a *[Rejection], or
-// [ErrPolicy].
+// PassesAdmission returns the tier that a claim and its proof reach at time atUs, in microseconds.
+// The error is a *[Rejection] or wraps [ErrPolicy].
 func PassesAdmission(claim *eventv1.Profile, proven *eventv1.Proven, policy *eventv1.AdmissionPolicy, atUs int64) (Tier, error) {
 	if err := CheckPolicy(policy); err != nil {
 		return 0, err
@@ -76,7 +85,7 @@ func PassesAdmission(claim *eventv1.Profile, proven *eventv1.Proven, policy *eve
 		"%d bytes proven, tier %d needs %d", sure.MemoryBytes, lowest.Tier, lowest.MemoryBytes)
 }
 
-// reached is the highest tier whose floors the figures reach.
+// highestTier returns the highest tier whose minimums p meets, or 0.
 func highestTier(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier) {
 	for _, floor := range policy.GetTiers() {
 		if p.GetMflops() >= floor.Mflops && p.GetMemoryBytes() >= floor.MemoryBytes && p.GetGpuMops() >= floor.GpuMops {
@@ -86,8 +95,9 @@ func highestTier(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier)
 	return tier
 }
 
-// Sure is what may be relied on: never more than the claim, and of memory beyond the largest ordinary challenge no more
-// than [MemoryBelief] times what was proven.
+// Sure returns the performance that can be relied on. It never exceeds the claim. Memory is the
+// proven amount, or [MemoryBelief] times that amount if at least [MaxMemoryChallenge] bytes were
+// proven. GPU speed counts only while the claim includes a GPU.
 func Sure(claim *eventv1.Profile, proven *eventv1.Proven) *eventv1.Proven {
 	memory := proven.GetMemoryBytes()
 	if memory >= MaxMemoryChallenge && memory <= MaxAllocationBytes {
@@ -106,7 +116,7 @@ func Sure(claim *eventv1.Profile, proven *eventv1.Proven) *eventv1.Proven {
 	}
 }
 
-// CheckProfile refuses figures that no machine has. The error is a *[Rejection].
+// CheckProfile rejects a profile with values that no real machine has. The error is a *[Rejection].
 func CheckProfile(p *eventv1.Profile) error {
 	const invalid = eventv1.RejectionReason_REJECTION_REASON_PROFILE_INVALID
 	switch {
@@ -137,8 +147,9 @@ func CheckProfile(p *eventv1.Profile) error {
 	return nil
 }
 
-// CheckPolicy refuses tiers that are not ascending, each from 1 and with floors no lower than the one before, and a first one
-// that asks for a graphics card: nobody is refused for want of that.
+// CheckPolicy checks that a policy has 1 to [MaxTiers] tiers, that their numbers ascend from at
+// least 1, and that no tier has a lower minimum than the previous one. The first tier must not
+// require a GPU, so that no worker is rejected for lacking one.
 func CheckPolicy(p *eventv1.AdmissionPolicy) error {
 	if n := len(p.GetTiers()); n == 0 || n > MaxTiers {
 		return fmt.Errorf("%w: %d tiers, want 1 to %d", ErrPolicy, n, MaxTiers)

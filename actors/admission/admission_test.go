@@ -32,7 +32,7 @@ func policy() *eventv1.AdmissionPolicy {
 	}
 }
 
-// TestTierWithCard: a tier may ask for a graphics card, and nobody is refused for want of one.
+// A tier may require a GPU, but no worker is rejected for lacking one.
 func TestTierRequiringGPU(t *testing.T) {
 	p := policy()
 	p.Tiers[2] = &eventv1.TierFloor{Tier: 3, Mflops: 2_000, MemoryBytes: 256 * mib, GpuMops: 500_000}
@@ -44,16 +44,16 @@ func TestTierRequiringGPU(t *testing.T) {
 			t.Errorf("%d Mops: tier %d, %v, want %d", mops, tier, err, want)
 		}
 		if admission.Short(claim, admission.Sure(claim, proven), p) || admission.GPUUnproven(claim, proven) != (mops == 0) {
-			t.Errorf("%d Mops: what to test again", mops)
+			t.Errorf("%d Mops: Short or GPUUnproven gave the wrong answer", mops)
 		}
 	}
 	claim.Gpu = nil
 	if tier, _ := admission.PassesAdmission(claim, proven, p, 0); tier != 2 || admission.GPUUnproven(claim, &eventv1.Proven{}) {
-		t.Errorf("a card that is claimed no longer gives tier %d", tier)
+		t.Errorf("without a GPU in the claim: got tier %d, want 2", tier)
 	}
 	p.Tiers[0].GpuMops = 1
 	if err := admission.CheckPolicy(p); !errors.Is(err, admission.ErrPolicy) {
-		t.Errorf("the first tier asks for a card: %v", err)
+		t.Errorf("first tier requires a GPU: got %v, want ErrPolicy", err)
 	}
 }
 
@@ -69,11 +69,11 @@ func TestTiers(t *testing.T) {
 		{"a little too slow", 1000, 64 * mib, 249, 64 * mib, 0, tooSlow},
 		{"a little too small", 1000, 64 * mib, 250, 64*mib - 1, 0, noMemory},
 		{"tier 2", 2_000, 256 * mib, 2_000, 256 * mib, 2, 0},
-		{"quick but small", 90_000, 8192 * mib, 90_000, 64 * mib, 1, 0},
+		{"fast with little memory", 90_000, 8192 * mib, 90_000, 64 * mib, 1, 0},
 		{"claims a hundred times more than it has", 500_000, 8192 * mib, 5_000, 256 * mib, 2, 0},
 		{"claims less than it has", 250, 64 * mib, 90_000, 1024 * mib, 1, 0},
-		{"tier 3 on belief in memory", 90_000, 8192 * mib, 90_000, 1024 * mib, 3, 0},
-		{"belief ends at twice", 90_000, 8192 * mib, 90_000, 1023 * mib, 2, 0},
+		{"tier 3 with extrapolated memory", 90_000, 8192 * mib, 90_000, 1024 * mib, 3, 0},
+		{"memory is extrapolated at most twofold", 90_000, 8192 * mib, 90_000, 1023 * mib, 2, 0},
 		{"nothing proven", 90_000, 8192 * mib, 0, 0, 0, noProof},
 		{"memory not proven", 90_000, 8192 * mib, 90_000, 0, 0, noProof},
 	} {
@@ -83,7 +83,7 @@ func TestTiers(t *testing.T) {
 				&eventv1.Proven{Mflops: c.mflops, MemoryBytes: c.measured, ExpiresUs: 100}, policy(), 99,
 			)
 			if tier != c.tier || reason(err) != c.reason {
-				t.Errorf("tier %d, %v", tier, err)
+				t.Errorf("got tier %d, error %v", tier, err)
 			}
 		})
 	}
@@ -135,13 +135,13 @@ func TestImplausibleProfilesAreRejected(t *testing.T) {
 
 func TestPolicyMustAscend(t *testing.T) {
 	for name, change := range map[string]func(*eventv1.AdmissionPolicy){
-		"no tiers":        func(p *eventv1.AdmissionPolicy) { p.Tiers = nil },
-		"too many":        func(p *eventv1.AdmissionPolicy) { p.Tiers = slices.Repeat(p.Tiers, 4) },
-		"tier 0":          func(p *eventv1.AdmissionPolicy) { p.Tiers[0].Tier = 0 },
-		"same tier twice": func(p *eventv1.AdmissionPolicy) { p.Tiers[1].Tier = 1 },
-		"slower above":    func(p *eventv1.AdmissionPolicy) { p.Tiers[2].Mflops = 1 },
-		"smaller above":   func(p *eventv1.AdmissionPolicy) { p.Tiers[2].MemoryBytes = 1 },
-		"hole":            func(p *eventv1.AdmissionPolicy) { p.Tiers[1] = nil },
+		"no tiers":                    func(p *eventv1.AdmissionPolicy) { p.Tiers = nil },
+		"too many":                    func(p *eventv1.AdmissionPolicy) { p.Tiers = slices.Repeat(p.Tiers, 4) },
+		"tier 0":                      func(p *eventv1.AdmissionPolicy) { p.Tiers[0].Tier = 0 },
+		"same tier twice":             func(p *eventv1.AdmissionPolicy) { p.Tiers[1].Tier = 1 },
+		"higher tier is slower":       func(p *eventv1.AdmissionPolicy) { p.Tiers[2].Mflops = 1 },
+		"higher tier has less memory": func(p *eventv1.AdmissionPolicy) { p.Tiers[2].MemoryBytes = 1 },
+		"hole":                        func(p *eventv1.AdmissionPolicy) { p.Tiers[1] = nil },
 	} {
 		p := policy()
 		change(p)
@@ -164,8 +164,8 @@ func TestPlan(t *testing.T) {
 		{"tiny", 300, 40 * mib, 1 << 27, []uint64{32 * mib}, 5_000, 5_000},
 		{"laptop", 5_000, 8192 * mib, 1 << 28, []uint64{64 * mib, 256 * mib}, 5_219, 5_072},
 		{"big machine", 90_000, 8192 * mib, 1 << 32, []uint64{64 * mib, 256 * mib, 1024 * mib}, 30_000, 14_288},
-		{"quick but small", 90_000, 1024 * mib, 1 << 32, []uint64{64 * mib, 256 * mib}, 30_000, 5_072},
-		{"next to nothing", 300, 1000, 1 << 27, nil, 5_000, 0},
+		{"fast with little memory", 90_000, 1024 * mib, 1 << 32, []uint64{64 * mib, 256 * mib}, 30_000, 5_072},
+		{"almost no memory", 300, 1000, 1 << 27, nil, 5_000, 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			plan := admission.Plan(&eventv1.Profile{Mflops: c.mflops, MaxAllocationBytes: c.mem}, policy())
@@ -180,15 +180,15 @@ func TestPlan(t *testing.T) {
 				memory = append(memory, ch.Size)
 			}
 			if !slices.Equal(memory, c.memory) {
-				t.Errorf("memory %v", memory)
+				t.Errorf("got memory challenges of sizes %v", memory)
 			}
 			if len(memory) > 0 && plan[len(plan)-1].DeadlineMs != c.lastMemoryMs {
-				t.Errorf("deadline %d ms", plan[len(plan)-1].DeadlineMs)
+				t.Errorf("the last memory challenge has a deadline of %d ms", plan[len(plan)-1].DeadlineMs)
 			}
 		})
 	}
 	if admission.Plan(nil, policy()) != nil || admission.Plan(&eventv1.Profile{Mflops: 1, MaxAllocationBytes: 1}, nil) != nil {
-		t.Error("a plan without a claim or a policy")
+		t.Error("got a plan without a claim or a policy, want nil")
 	}
 }
 
@@ -211,7 +211,8 @@ func TestChunkBytes(t *testing.T) {
 	}
 }
 
-// TestMoreProofIsNeverWorse: a better proof or claim reaches no lower tier, and no tier is above proof or claim.
+// A better proof or claim never reaches a lower tier, and a tier never exceeds the proof or the
+// claim.
 func TestTierIsMonotonicInProofAndClaim(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		mflops, memory := rapid.Uint64Range(1, 100_000), rapid.Uint64Range(1, 4096*mib)
@@ -221,14 +222,14 @@ func TestTierIsMonotonicInProofAndClaim(t *testing.T) {
 		if tier > 0 {
 			floor := policy().Tiers[tier-1]
 			if min(claim.Mflops, proof.Mflops) < floor.Mflops || min(claim.MaxAllocationBytes, admission.MemoryBelief*proof.MemoryBytes) < floor.MemoryBytes {
-				t.Fatalf("tier %d for %v of %v", tier, proof, claim)
+				t.Fatalf("got tier %d, which proof %v and claim %v do not reach", tier, proof, claim)
 			}
 		}
 		proof.Mflops += mflops.Draw(t, "quicker")
 		proof.MemoryBytes += memory.Draw(t, "larger")
 		claim.Mflops += mflops.Draw(t, "claims more")
 		if better, _ := admission.PassesAdmission(claim, proof, policy(), 0); better < tier {
-			t.Fatalf("tier %d, then %d", tier, better)
+			t.Fatalf("tier dropped from %d to %d after proof and claim improved", tier, better)
 		}
 	})
 }

@@ -6,16 +6,17 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// What a chunk size is derived from.
+// Parameters for computing a worker's chunk size.
 const (
-	chunkTargetMs  = 3_000 // run time of a chunk
-	flopPerByte    = 1_000 // of a middling job: the bytes of an input stand for so much work
+	chunkTargetMs  = 3_000 // target run time of a chunk
+	flopPerByte    = 1_000 // work per input byte of a typical job
 	MinChunkBytes  = 64 << 10
-	MostChunkBytes = 16 << 20 // where the policy says nothing
+	MostChunkBytes = 16 << 20 // upper limit if the policy sets none
 )
 
-// ChunkBytes is the largest input that a worker is offered: about three seconds of work at the proven speed, no more
-// than half of the proven memory and the policy's most, rounded down to a power of two, at least [MinChunkBytes].
+// ChunkBytes returns the size of the largest input that a worker is offered. It is about three
+// seconds of work at the proven speed, capped at half of the proven memory and at the policy's
+// maximum, and rounded down to a power of two. It is at least [MinChunkBytes].
 func ChunkBytes(sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64 {
 	limit := policy.GetMaxChunkBytes()
 	if limit == 0 {

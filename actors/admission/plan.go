@@ -6,45 +6,49 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Sizes of challenges. Whoever checks an answer has done the same work once, so sizes are few and bounded; answers are
-// prepared ahead.
+// Challenge sizes. The orchestrator must do the same work once to check an answer, so there are
+// only a few, bounded sizes, and the answers are computed in advance.
 const (
-	ComputeRounds = 3 // the best one counts
+	ComputeRounds = 3 // only the best round counts
 
 	MinMemoryChallenge   = uint64(1) << 20
 	FirstMemoryChallenge = uint64(64) << 20
-	MaxMemoryChallenge   = uint64(256) << 20 // below the highest tier
+	MaxMemoryChallenge   = uint64(256) << 20 // largest size for claims below the highest tier
 	TopMemoryChallenge   = uint64(1) << 30   // for claims of the highest tier
 )
 
-// Work of a compute challenge in FLOP, by claim: about a tenth of a second for a machine at the lower bound.
+// computeSizes maps a minimum claimed speed to the work of a compute challenge, in FLOP. A machine
+// at that minimum takes about a tenth of a second.
 var computeSizes = [...]struct{ mflops, flop uint64 }{
 	{40_000, 1 << 32},
 	{2_000, 1 << 28},
 	{0, 1 << 27},
 }
 
-// Bounds of a challenge's deadline, and the part of it that does not depend on its size.
+// A challenge's deadline is a fixed part plus a multiple of the predicted run time, clamped to a
+// range.
 const (
 	minDeadlineMs   = 5_000
 	maxDeadlineMs   = 30_000
 	fixedDeadlineMs = 2_000
-	deadlineSlack   = 3 // times the predicted run: a claim that is too high by more fails
+	deadlineSlack   = 3 // multiple of the predicted run time; a claim that is too high by more than this fails
 )
 
-// Challenge is one test that a claim must pass.
+// Challenge is one benchmark that tests a claim.
 type Challenge struct {
 	Kind       eventv1.ChallengeKind
-	Size       uint64 // compute: FLOP; memory: bytes filled
-	DeadlineMs uint32 // from sending to receiving, the round trip deducted
+	Size       uint64 // FLOP for a compute challenge, bytes for a memory challenge
+	DeadlineMs uint32 // time from sending to receiving the answer, minus the round trip
 }
 
-// Plan is what a claim must pass, in order: compute challenges, of which the best one counts, then memory challenges of
-// ascending sizes, which end at the first failure. A claim or policy that is out of bounds has no plan.
+// Plan returns the challenges for a claim, in order: compute challenges, of which the best counts,
+// and then memory challenges of increasing size, which stop at the first failure. It returns nil if
+// the claim or the policy is invalid.
 //
-// A slow answer to a compute challenge is not a failure, it lowers the proof; so its deadline allows for the slowest
-// machine that could be admitted. Filling memory is timed against what the claimed speed predicts: who holds half of
-// the blocks only and computes the others again takes at least twice as long, with a third 12 times (Argon2d).
+// A slow answer to a compute challenge lowers the proof instead of failing, so its deadline allows
+// for the slowest machine that could be admitted. The deadline of a memory challenge follows from
+// the claimed speed. As in Argon2d, a worker that stores only half of the blocks and recomputes the
+// others takes at least twice as long, and one that stores a third takes 12 times as long.
 func Plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []Challenge {
 	if CheckProfile(claim) != nil || CheckPolicy(policy) != nil {
 		return nil
@@ -75,7 +79,8 @@ func computeSize(mflops uint64) uint64 {
 	return computeSizes[len(computeSizes)-1].flop
 }
 
-// memorySizes are the sizes that the claim covers; a claim below the first one is tested with the power of two below it.
+// memorySizes returns the sizes of the memory challenges for a claim. A claim below
+// FirstMemoryChallenge is tested with the largest power of two that it covers.
 func memorySizes(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []uint64 {
 	bytes := claim.MaxAllocationBytes
 	if bytes < FirstMemoryChallenge {
@@ -97,8 +102,9 @@ func memorySizes(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []uint
 	return sizes
 }
 
-// msPerMiB is how long a machine of the claimed speed takes to fill memory: 1.5 to 3 ms per MiB were measured on one of
-// 5 GFLOPS in a sandbox; slower machines are granted four times as much.
+// msPerMiB returns the time that a machine of the claimed speed is expected to need to fill one
+// MiB. A sandboxed 5 GFLOPS machine was measured at 1.5 to 3 ms per MiB. Machines below 2 GFLOPS
+// are allowed four times as long.
 func msPerMiB(mflops uint64) uint64 {
 	if mflops >= 2_000 {
 		return 4

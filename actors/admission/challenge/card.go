@@ -8,16 +8,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// The sides of the matrices that graphics cards multiply. The smallest product takes a card in software a fraction of a second,
-// the largest takes a fast one as long.
+// MinSide and MaxSide bound the side length of the matrices in a GPU challenge. The smallest
+// product takes a software-emulated GPU a fraction of a second, and the largest takes a fast GPU
+// about as long.
 const (
 	MinSide = 256
 	MaxSide = 4096
 )
 
-// cardText is the kernel of a card challenge. Both matrices are drawn from the nonce; tiles of 4 x 4 elements are computed, and
-// each element goes into the sum of its row as a number that says nothing before the element is known. So a row's sum takes the
-// whole row, and whoever checks it repeats that row alone.
+// gpuKernelSource is the format string for the kernel of a GPU challenge. The kernel generates both
+// matrices from the nonce and multiplies them in tiles of 4 x 4 elements. It hashes each element of
+// the product and adds the hash to the sum of the element's row. A row's sum therefore cannot be
+// found without computing the whole row, and a verifier can recompute a single row.
+//
+// The text is part of the module's hash and must not change.
 const gpuKernelSource = `//! dispatch draw %[3]d 1 1
 //! dispatch multiply %[4]d %[4]d 1
 const SIDE: u32 = %[1]du;
@@ -46,14 +50,15 @@ fn multiply(@builtin(global_invocation_id) id: vec3<u32>) {
 %[8]s}
 `
 
-// tile is how many rows and columns one invocation computes.
+// tile is the number of rows and columns that one invocation computes.
 const tile = 4
 
-// CardKernel returns the kernel for matrices of a side, a power of two from [MinSide] to [MaxSide]. Its input is a
-// nonce, its output the sum of each row.
+// GPUKernel returns the kernel for matrices with the given side length, which must be a power of
+// two from [MinSide] to [MaxSide]. The kernel's input is a nonce and its output is the sum of each
+// row.
 func GPUKernel(side int) (*kernel.Kernel, error) {
 	if side < MinSide || side > MaxSide || side&(side-1) != 0 {
-		return nil, fmt.Errorf("%w: matrices of side %d, want a power of two from %d to %d", ErrSize, side, MinSide, MaxSide)
+		return nil, fmt.Errorf("%w: matrix side is %d, want a power of two from %d to %d", ErrSize, side, MinSide, MaxSide)
 	}
 	var declare, step, add string
 	for i := range tile {
@@ -71,12 +76,13 @@ func GPUKernel(side int) (*kernel.Kernel, error) {
 	return kernel.Parse(fmt.Appendf(nil, gpuKernelSource, side, side/4, side*side/4/256, side/tile/8, side*side/4, declare, step, add))
 }
 
-// CardWork is how many operations, multiplications and additions of int8, a product takes.
+// GPUWork returns the number of int8 multiplications and additions in a matrix product of the given
+// side length.
 func GPUWork(side int) uint64 { return 2 * uint64(side) * uint64(side) * uint64(side) }
 
-// NextSide is the side of the next matrices for a card that took so many microseconds for a product: the largest that it is likely
-// to finish within a second; 0 when it has computed that already. A card that was given nothing yet (side 0) begins with the
-// smallest.
+// NextSide returns the side length for the next GPU challenge, given the side and duration of the
+// last one. It is the largest size that the GPU is likely to finish within a second, or 0 if that
+// is no larger than the last one. For the first challenge, pass a side of 0 to get [MinSide].
 func NextSide(side int, elapsedUs uint64) int {
 	if side == 0 {
 		return MinSide
@@ -88,7 +94,8 @@ func NextSide(side int, elapsedUs uint64) int {
 	return next
 }
 
-// RowsHold computes rows of a product again, and tells whether the output has their sums.
+// RowsHold recomputes the given rows of the product and reports whether output has the correct sums
+// for them.
 func RowsHold(side int, nonce [NonceSize]byte, output []byte, rows []int) bool {
 	if len(output) != 4*side {
 		return false
@@ -120,7 +127,8 @@ func RowsHold(side int, nonce [NonceSize]byte, output []byte, rows []int) bool {
 	return true
 }
 
-// draw fills a line of a matrix.
+// generateRow fills row with the pseudo-random matrix row at index, as the kernel's first pass
+// does.
 func generateRow(row []int8, index int, key []uint32) {
 	for k := 0; k < len(row); k += 4 {
 		x := mix(uint32((index*len(row)+k)/4) + key[0])
@@ -137,7 +145,8 @@ func mix(x uint32) uint32 {
 	return x ^ x>>16
 }
 
-// CardModule compiles the kernel as admission does. Fuel is what it costs.
+// GPUModule compiles the kernel as module validation would, and returns the module and its fuel
+// cost.
 func GPUModule(side int) (module []byte, fuel uint64, err error) {
 	k, err := GPUKernel(side)
 	if err != nil {

@@ -1,11 +1,13 @@
-// Package challenge holds the measurements behind a worker's admission: a compute challenge, whose time gives a
-// floating-point rate that no claim can exceed, and a memory challenge, which takes many times as long without the
-// memory. Both are jobs for one module, seeded by a nonce, so nothing can be computed before the question is known.
-// Who claims a graphics card multiplies matrices on it, as a kernel.
+// Package challenge implements the benchmarks for admitting a worker. The time of a compute
+// challenge gives a floating-point rate, which caps the worker's claim. A memory challenge takes
+// many times longer on a worker that lacks the memory. Both are jobs for the same module and are
+// seeded by a nonce, so nothing can be precomputed. A worker that claims a GPU also runs a kernel
+// that multiplies matrices.
 //
-// Limits: a worker that forwards its challenges to a faster machine passes with that machine's rate. Whoever checks an
-// answer must have computed it once, with as much memory; of a card's answer a few rows are enough. Rates are those of this module in the worker's engine, one
-// thread, about a third of what the hardware could do.
+// A worker that forwards its challenges to a faster machine passes with that machine's rate. To
+// check an answer, the verifier must compute it once, using the same amount of memory; for a GPU
+// challenge a few rows are enough. Rates are measured for this module on one thread of the worker's
+// engine, and are about a third of the hardware's peak.
 package challenge
 
 import (
@@ -22,16 +24,17 @@ import (
 var baseModule []byte
 
 const (
-	// FlopPerRound is the work of one round: a product of two 128 x 128 matrices.
+	// FlopPerRound is the work in one round, which multiplies two 128 x 128 matrices.
 	FlopPerRound = 2 * 128 * 128 * 128
-	// MaxRounds bounds a compute challenge to about 5 minutes of the slowest admissible machine.
+	// MaxRounds limits a compute challenge to about 5 minutes on the slowest machine that can be
+	// admitted.
 	MaxRounds = 1 << 14
-	// BlockBytes is the unit of a memory challenge.
+	// BlockBytes is the size of the blocks that a memory challenge fills.
 	BlockBytes = 1024
-	// MinMemory and MaxMemory bound a memory challenge in bytes.
+	// MinMemory and MaxMemory bound the size of a memory challenge, in bytes.
 	MinMemory = 1 << 20
 	MaxMemory = 1 << 30
-	// Unfilled is the part of a memory challenge that holds the module's own data.
+	// Unfilled is the number of bytes that a memory challenge leaves for the module's own data.
 	Unfilled = 512 << 10
 	// NonceSize is the size of a nonce in bytes.
 	NonceSize = 32
@@ -40,13 +43,13 @@ const (
 	modeMemory  = 2
 
 	pageBytes = 64 << 10
-	basePages = 16 // of the committed module
+	basePages = 16 // memory size of the checked-in module
 )
 
-// ErrSize refuses a challenge that is empty or too large.
+// ErrSize is returned for a challenge whose size is out of range.
 var ErrSize = errors.New("challenge: size out of range")
 
-// Kind is what a challenge measures.
+// Kind identifies the resource that a challenge measures.
 type Kind uint8
 
 const (
@@ -54,14 +57,14 @@ const (
 	Memory  Kind = modeMemory
 )
 
-// Question is one challenge.
+// Question is a compute or memory challenge with its nonce.
 type Question struct {
 	Kind  Kind
 	Nonce [NonceSize]byte
-	Size  uint32 // rounds, or blocks of 1 KiB
+	Size  uint32 // number of rounds, or of 1 KiB blocks
 }
 
-// NewCompute asks for at least the given work in FLOP.
+// NewCompute returns a compute challenge of at least the given number of FLOP.
 func NewCompute(flop uint64, nonce [NonceSize]byte) (Question, error) {
 	rounds := flop / FlopPerRound
 	if flop%FlopPerRound != 0 {
@@ -73,8 +76,9 @@ func NewCompute(flop uint64, nonce [NonceSize]byte) (Question, error) {
 	return Question{Kind: Compute, Nonce: nonce, Size: uint32(rounds)}, nil
 }
 
-// NewMemory asks for an instance of the given bytes, rounded up to whole pages of 64 KiB, all of it filled but
-// [Unfilled]. A worker that can hold just these bytes can run it.
+// NewMemory returns a memory challenge whose instance has size bytes of memory, rounded up to whole
+// 64 KiB pages. The challenge fills all of it except [Unfilled] bytes, so a worker that can
+// allocate exactly this much can run it.
 func NewMemory(size uint64, nonce [NonceSize]byte) (Question, error) {
 	if size < MinMemory || size > MaxMemory {
 		return Question{}, fmt.Errorf("%w: %d bytes, want %d to %d", ErrSize, size, MinMemory, MaxMemory)
@@ -83,14 +87,15 @@ func NewMemory(size uint64, nonce [NonceSize]byte) (Question, error) {
 	return Question{Kind: Memory, Nonce: nonce, Size: uint32((pages*pageBytes - Unfilled) / BlockBytes)}, nil
 }
 
-// Input is the chunk for the module.
+// Input returns the input chunk for the module.
 func (q Question) Input() []byte {
 	b := binary.LittleEndian.AppendUint32(nil, uint32(q.Kind))
 	b = binary.LittleEndian.AppendUint32(b, q.Size)
 	return append(b, q.Nonce[:]...)
 }
 
-// Work is FLOP for a compute challenge, bytes of the instance for a memory challenge.
+// Work returns the FLOP of a compute challenge, or the instance's memory in bytes for a memory
+// challenge.
 func (q Question) Work() uint64 {
 	if q.Kind == Memory {
 		return uint64(q.Size)*BlockBytes + Unfilled
@@ -98,7 +103,7 @@ func (q Question) Work() uint64 {
 	return uint64(q.Size) * FlopPerRound
 }
 
-// Fuel is a limit that the metered module stays below.
+// Fuel returns a fuel limit that is sufficient for the metered module.
 func (q Question) Fuel() uint64 {
 	const fixed = 10_000_000
 	if q.Kind == Memory {
@@ -107,9 +112,9 @@ func (q Question) Fuel() uint64 {
 	return fixed + uint64(q.Size)*20_000_000
 }
 
-// Module returns the unmodified module, with exactly the memory that the question needs: memory challenges of the same
-// size share a module. It computes with floating point in vectors (class V), never makes a NaN, and needs no canonical
-// ones.
+// Module returns the unmetered module with exactly the memory that the question needs, so memory
+// challenges of the same size share a module. The module uses floating-point vectors (class V), but
+// it never produces a NaN and needs no NaN canonicalisation.
 func (q Question) Module() []byte {
 	if q.Kind != Memory {
 		return bytes.Clone(baseModule)
@@ -117,17 +122,20 @@ func (q Question) Module() []byte {
 	return withPages(uint32(q.Work() / pageBytes))
 }
 
-// withPages replaces the memory section of the committed module, whose form the tests hold.
+// withPages returns the checked-in module with its memory resized to the given number of pages.
+// Tests verify that the module's memory section has the expected encoding.
 func withPages(pages uint32) []byte {
-	declared := []byte{5, 4, 1, 1, basePages, basePages} // section, size, one memory, bounded, least, most
+	// section id, size, one memory, has a maximum, minimum, maximum
+	declared := []byte{5, 4, 1, 1, basePages, basePages}
 	at := bytes.Index(baseModule, declared)
 	size := binary.AppendUvarint(nil, uint64(pages))
 	section := append([]byte{5, byte(2 + 2*len(size)), 1, 1}, append(size, size...)...)
 	return append(append(bytes.Clone(baseModule[:at]), section...), baseModule[at+len(declared):]...)
 }
 
-// MilliGFLOPS is the rate that an answer attests: work in FLOP over the time it took, in units of 1,000,000 FLOP per
-// second, rounded down. A time of less than a microsecond counts as one.
+// MilliGFLOPS returns the rate that an answer proves: work in FLOP divided by the elapsed time, in
+// units of 1,000,000 FLOP per second, rounded down. An elapsed time below one microsecond counts as
+// one microsecond.
 func MilliGFLOPS(work uint64, elapsed time.Duration) uint64 {
 	high, low := bits.Mul64(work, uint64(time.Second)/1_000_000)
 	nanoseconds := uint64(max(elapsed, time.Microsecond))

@@ -21,11 +21,11 @@ func TestModuleMatchesItsLock(t *testing.T) {
 		t.Fatal(err)
 	}
 	if want, got := string(lock), fmt.Sprintf("%x  challenge\n", sha256.Sum256(baseModule)); got != want {
-		t.Errorf("module is %s, lock says %s", got, want)
+		t.Errorf("module hash is %s, but challenge.lock has %s", got, want)
 	}
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("not rebuilt: %s is missing", tool)
+			t.Skipf("cannot rebuild the module: %s is not installed", tool)
 		}
 	}
 	out := filepath.Join(t.TempDir(), "out.wasm")
@@ -34,7 +34,7 @@ func TestModuleMatchesItsLock(t *testing.T) {
 	}
 	rebuilt, err := os.ReadFile(out)
 	if err != nil || !bytes.Equal(rebuilt, baseModule) {
-		t.Errorf("%v: the source gives another module", err)
+		t.Errorf("the source builds a different module than the checked-in one (read error: %v)", err)
 	}
 }
 
@@ -49,12 +49,12 @@ func TestEveryModuleIsAdmissible(t *testing.T) {
 			t.Errorf("%d bytes: %v, class %s", size, err, info.Class)
 		}
 		if memory := uint64(info.MemoryPages) * pageBytes; memory != size || q.Work() != size {
-			t.Errorf("%d bytes: a memory of %d, work of %d", size, memory, q.Work())
+			t.Errorf("asked for %d bytes: module has %d bytes of memory and Work returns %d", size, memory, q.Work())
 		}
 	}
 	q, _ := NewCompute(1, [NonceSize]byte{})
 	if !bytes.Equal(q.Module(), baseModule) {
-		t.Error("a compute challenge runs the committed module")
+		t.Error("a compute challenge does not use the checked-in module unchanged")
 	}
 }
 

@@ -5,13 +5,15 @@ import (
 	"math"
 )
 
-// affine is base + the sum of factor * variable, and never wraps. It proves that indices lie inside and never meet.
+// affine is a linear expression: base plus the sum of factor * variable over its terms. Its value
+// never wraps around. Affine forms are used to prove that indices are in bounds and that different
+// invocations access different elements.
 type affine struct {
 	base  int64
 	terms map[*variable]int64
 }
 
-// itself is the form of a variable that is made of nothing else.
+// affineVariable returns the affine form that consists of v alone.
 func affineVariable(v *variable) *affine { return &affine{terms: map[*variable]int64{v: 1}} }
 
 func (a *affine) span() (lo, hi int64) { return (*constraints)(nil).box(a) }
@@ -29,7 +31,7 @@ func (a *affine) plus(b *affine, factor int64) *affine {
 	return sum
 }
 
-// times returns nil where the product is beyond all types.
+// times returns a multiplied by factor, or nil if the result could not fit any 32-bit type.
 func (a *affine) times(factor int64) *affine {
 	lo, hi := a.span()
 	if math.Abs(float64(factor))*float64(max(-lo, hi)) > 1<<33 {
@@ -38,7 +40,7 @@ func (a *affine) times(factor int64) *affine {
 	return (&affine{}).plus(a, factor)
 }
 
-// formOf returns nil for what is not linear, or could wrap.
+// formOf returns the affine form of e, or nil if e is not linear or could wrap around.
 func formOf(e *expression) *affine {
 	a := linear(e)
 	if a == nil || len(a.terms) > 16 {

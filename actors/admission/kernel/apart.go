@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// spot is the index of something that is touched, and what is known where that happens.
+// access is an array access: its index and the constraints that hold at that point.
 type access struct {
-	index       *affine // nil if it is not linear
+	index       *affine // nil if the index is not linear
 	constraints *constraints
 }
 
-// spot returns no index that may lie outside: it is the last element's then.
+// access returns the access that an index expression makes. Its index is nil if it may be out of
+// bounds, because it is then clamped to the last element.
 func (e *expression) access() access {
 	if e.clamped && !e.constraints.inBounds(e.form, e.v.length) {
 		return access{nil, e.constraints}
@@ -20,10 +21,14 @@ func (e *expression) access() access {
 	return access{e.form, e.constraints}
 }
 
-// apart proves that no two invocations touch the same element. An index is read as a number in a mixed radix: ids, loop
-// variables and the distance between the indices are its digits. It tells the ids if each digit counts for more than all lower
-// ones together, and no id shares its digit. A distance goes into the digits that follow those of ids, and what remains into the
-// lowest: so a text may write out what a loop would do. An id that is the same wherever something is touched needs no digit.
+// disjoint reports whether it can prove that no two invocations access the same element.
+//
+// It treats an index as a number in a mixed radix, whose digits are the invocation ids, the loop
+// variables and the constant offsets between the accesses. The index determines the ids if the
+// weight of each digit exceeds the range of all lower digits together, and no id shares its digit
+// with anything else. A constant offset is distributed over the digits directly above those of the
+// ids, and the remainder goes to the lowest digit; this lets a kernel unroll a loop by hand. An id
+// that has the same value at every access needs no digit.
 func disjoint(accesses []access, ids []*variable) bool {
 	if newRadixView(accesses, ids, false).singleInvocation() {
 		return true
@@ -34,20 +39,22 @@ func disjoint(accesses []access, ids []*variable) bool {
 	provable := func(accesses []access) bool {
 		return newRadixView(accesses, ids, false).determinesIDs() || newRadixView(accesses, ids, true).determinesIDs()
 	}
-	unconditional := slices.Clone(accesses) // what is known helps one reading, and spoils another one
+	unconditional := slices.Clone(accesses) // constraints help some proofs and defeat others, so try both ways
 	for i := range unconditional {
 		unconditional[i].constraints = nil
 	}
 	return provable(unconditional) || !slices.Equal(unconditional, accesses) && provable(accesses)
 }
 
-// reading is one way to read indices. Stepwise, a loop variable's digit counts turns, which leaves room between them.
+// radixView is one way to split indices into digits. If stepwise is set, the digit of a loop
+// variable counts iterations instead of values, which leaves space for other digits between its
+// steps.
 type radixView struct {
 	accesses   []access
-	ids        map[*variable]bounds // in all spots together
+	ids        map[*variable]bounds // range of each id over all accesses
 	stepwise   bool
-	distance   []map[int64]int64 // in each spot's digits, which go by their factors
-	digitRange map[int64]int64   // how much a digit can differ
+	distance   []map[int64]int64 // for each access, its constant offset as digits, keyed by weight
+	digitRange map[int64]int64   // range of each digit, keyed by weight
 }
 
 func newRadixView(accesses []access, ids []*variable, stepwise bool) *radixView {
@@ -63,7 +70,8 @@ func newRadixView(accesses []access, ids []*variable, stepwise bool) *radixView 
 	return r
 }
 
-// digit returns what a variable can be, from the zero of its digit on, and the digit's factor.
+// digit returns the bounds of v at an access, where the lower bound is the digit's zero, and the
+// weight of its digit.
 func (r *radixView) digit(s access, v *variable) (b bounds, factor int64) {
 	factor = s.index.terms[v]
 	b, id := r.ids[v]
@@ -76,7 +84,7 @@ func (r *radixView) digit(s access, v *variable) (b bounds, factor int64) {
 	return b, factor
 }
 
-// alone tells whether a single invocation comes to all spots.
+// singleInvocation reports whether one and the same invocation makes all the accesses.
 func (r *radixView) singleInvocation() bool {
 	for _, b := range r.ids {
 		if b.lo < b.hi {
@@ -86,12 +94,12 @@ func (r *radixView) singleInvocation() bool {
 	return true
 }
 
-// tells tells whether the digits tell the ids.
+// determinesIDs reports whether the value of an index uniquely determines the invocation ids.
 func (r *radixView) determinesIDs() bool {
 	if !r.split() {
 		return false
 	}
-	lowest := int64(math.MaxInt64) // digit of an id: those below need not be told
+	lowest := int64(math.MaxInt64) // lowest weight of an id; digits below it may overlap
 	for id, b := range r.ids {
 		if b.lo == b.hi {
 			continue
@@ -120,7 +128,7 @@ func (r *radixView) determinesIDs() bool {
 	return true
 }
 
-// split finds the digits. There are none for negative factors.
+// split computes the digits of every access. It returns false if a factor is negative.
 func (r *radixView) split() bool {
 	starts, minStart := make([]int64, len(r.accesses)), int64(math.MaxInt64)
 	for i, s := range r.accesses {
@@ -131,7 +139,7 @@ func (r *radixView) split() bool {
 		}
 		minStart = min(minStart, starts[i])
 	}
-	var free []int64 // factors of digits that follow an id's, the largest first
+	var free []int64 // weights of the digits directly above those of the ids, largest first
 	for id, b := range r.ids {
 		if factor := r.accesses[0].index.terms[id]; factor > 0 && b.hi > b.lo {
 			free = append(free, factor*(b.hi-b.lo+1))
@@ -165,7 +173,7 @@ func (r *radixView) split() bool {
 	return true
 }
 
-// below is how much the lower digits together can differ.
+// lowerDigitsRange returns the combined range of all digits whose weight is less than factor.
 func (r *radixView) lowerDigitsRange(factor int64) int64 {
 	lo, hi := int64(math.MaxInt64), int64(math.MinInt64)
 	for i, s := range r.accesses {

@@ -6,15 +6,16 @@ import (
 	"sort"
 )
 
-// barrier reads "workgroupBarrier();". Either all invocations of a workgroup come to it or none, and this is to be seen.
+// barrier parses "workgroupBarrier();". It must be statically evident that either all invocations
+// of a workgroup reach the barrier or none does.
 func (p *parser) barrier() *statement {
 	p.next()
 	at := p.last.at
 	switch {
 	case !p.f.entry:
-		fail(at, "a barrier in a function: it belongs into an entry point")
+		fail(at, "a barrier is allowed only in an entry point, not in a function that it calls")
 	case p.branches > 0:
-		fail(at, "a barrier under an if: not every invocation would come to it")
+		fail(at, "a barrier is not allowed inside an if, because every invocation must reach it")
 	}
 	p.refuseEarlyExit(p.f.firstReturn)
 	for _, around := range p.loops {
@@ -25,14 +26,15 @@ func (p *parser) barrier() *statement {
 	return &statement{op: "barrier"}
 }
 
-// together refuses what leaves a loop or an entry point before a barrier.
+// refuseEarlyExit fails if exit is the position of a return, break or continue, which would skip a
+// barrier.
 func (p *parser) refuseEarlyExit(exit position) {
 	if exit != (position{}) {
-		fail(exit, "an invocation that leaves here would not come to the barrier that follows")
+		fail(exit, "an invocation that exits here would skip a later barrier")
 	}
 }
 
-// touch is one place in the text that reads or changes workgroup memory.
+// sharedAccess is a read or write of workgroup memory in the source.
 type sharedAccess struct {
 	v  *variable
 	at position
@@ -40,20 +42,22 @@ type sharedAccess struct {
 	write bool
 }
 
-// interval is what an entry point does between two barriers, in the order of the text. Invocations do it in any order.
+// interval collects the workgroup memory accesses between two barriers, in source order.
+// Invocations may interleave them in any order.
 type interval struct {
-	inner    []*variable // ids within a workgroup
+	inner    []*variable // local invocation ids
 	accesses []sharedAccess
 }
 
-// checkShared proves that what an invocation changes in workgroup memory, no other one touches before both have come to a barrier.
+// checkShared checks the size of the entry point's workgroup memory, and proves that an element
+// written by one invocation is not accessed by another until both have passed a barrier.
 func (f *function) checkShared() {
 	bytes := uint32(0)
 	for v := range f.shared {
-		bytes += (v.length*4 + 15) &^ 15 // as WebGPU counts
+		bytes += (v.length*4 + 15) &^ 15 // WebGPU rounds each variable up to 16 bytes
 	}
 	if bytes > MaxShared {
-		fail(f.at, "%s has %d bytes of workgroup memory, and may have %d", f.name, bytes, MaxShared)
+		fail(f.at, "%s uses %d bytes of workgroup memory; the limit is %d", f.name, bytes, MaxShared)
 	}
 	if len(f.shared) > 0 {
 		i := &interval{inner: f.inner[:]}
@@ -62,7 +66,8 @@ func (f *function) checkShared() {
 	}
 }
 
-// block follows a text from barrier to barrier. Every loop runs, so that one with a barrier parts what is before from what is behind.
+// block walks statements and checks the interval at each barrier. Every loop runs at least once, so
+// a loop with a barrier separates the code before it from the code after it.
 func (i *interval) block(body []*statement) {
 	for _, s := range body {
 		switch {
@@ -71,7 +76,8 @@ func (i *interval) block(body []*statement) {
 			i.accesses = nil
 		case s.hasBarrier:
 			i.block(s.body)
-			if s.trips > 1 && len(i.accesses) > 0 { // the end of a turn meets the beginning of the next one
+			// the end of one iteration shares an interval with the start of the next
+			if s.trips > 1 && len(i.accesses) > 0 {
 				next := &interval{i.inner, slices.Clip(i.accesses)}
 				next.untilBarrier(s.body)
 			}
@@ -81,7 +87,7 @@ func (i *interval) block(body []*statement) {
 	}
 }
 
-// begin follows a text to its first barrier.
+// untilBarrier walks statements up to the first barrier and checks the interval there.
 func (i *interval) untilBarrier(body []*statement) {
 	for _, s := range body {
 		switch {
@@ -126,7 +132,7 @@ func (i *interval) value(e *expression) {
 	}
 }
 
-// end proves that an interval is sound, or names the first place that is not.
+// check proves that the interval has no data race, or fails at the first access that may cause one.
 func (i *interval) check() {
 	arrays := map[*variable][]sharedAccess{}
 	written := map[*variable]bool{}
@@ -142,7 +148,7 @@ func (i *interval) check() {
 }
 
 func (i *interval) checkDisjoint(all []sharedAccess) {
-	conflicts := func(n int, reads bool) bool { // in the first n
+	conflicts := func(n int, reads bool) bool { // considers only the first n accesses
 		var selected []access
 		written := false
 		for _, t := range all[:n] {
@@ -159,12 +165,13 @@ func (i *interval) checkDisjoint(all []sharedAccess) {
 	reads := !conflicts(count, false)
 	t := all[sort.Search(count, func(n int) bool { return conflicts(n, reads) })-1]
 	if reads {
-		fail(t.at, "one invocation might read what another one writes to %s, with no barrier between", t.v.name)
+		fail(t.at, "one invocation might read what another one writes to %s: put a barrier between the accesses", t.v.name)
 	}
-	fail(t.at, "two invocations might write the same element of %s, with no barrier between", t.v.name)
+	fail(t.at, "two invocations might write the same element of %s with no barrier between the writes", t.v.name)
 }
 
-// inOrder returns variables as they stand in the text, so that the same text always gives the same bytes and refusals.
+// inSourceOrder returns the variables in the order of their declarations, so that the same source
+// always gives the same output and the same errors.
 func inSourceOrder(set map[*variable]bool) []*variable {
 	return slices.SortedFunc(maps.Keys(set), func(a, b *variable) int { return int(a.number) - int(b.number) })
 }

@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-var rewrite = flag.Bool("rewrite", false, "write the golden files anew")
+var rewrite = flag.Bool("rewrite", false, "regenerate the golden files")
 
-// shared is the begin of a kernel whose first statement stands in line 9.
+// shared is the start of a kernel with workgroup memory. The first statement after it is on line 9.
 const shared = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> data: array<u32, 64>;
 @group(0) @binding(1) var<storage, read_write> out: array<u32, 128>;
@@ -25,18 +25,18 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>, @builtin(local_invocation_
 `
 
 func TestBarrierRefusals(t *testing.T) {
-	const left = "would not come to the barrier that follows"
+	const left = "would skip a later barrier"
 	for body, want := range map[string]string{
-		"if (i < 4) { workgroupBarrier(); }":                                                         "9:14 a barrier under an if",
-		"if (i < 4) { } else if (i < 5) { } else {\nworkgroupBarrier(); }":                           "10:1 a barrier under an if",
-		"if (i < 4) { for (var k = 0; k < 4; k++) { workgroupBarrier(); } }":                         "9:44 a barrier under an if",
+		"if (i < 4) { workgroupBarrier(); }":                                                         "9:14 a barrier is not allowed inside an if",
+		"if (i < 4) { } else if (i < 5) { } else {\nworkgroupBarrier(); }":                           "10:1 a barrier is not allowed inside an if",
+		"if (i < 4) { for (var k = 0; k < 4; k++) { workgroupBarrier(); } }":                         "9:44 a barrier is not allowed inside an if",
 		"if (i < 4) { return; } workgroupBarrier();":                                                 "9:14 " + left,
 		"for (var k = 0; k < 4; k++) { workgroupBarrier(); if (i < 4) { return; } }":                 "9:64 " + left,
 		"for (var k = 0; k < 4; k++) { if (i < 4) { break; } workgroupBarrier(); }":                  "9:44 " + left,
 		"for (var k = 0; k < 4; k++) { workgroupBarrier(); if (i < 4) { continue; } }":               "9:64 " + left,
 		"for (var k = 0; k < 4; k++) { for (var l = 0; l < 4; l++) { workgroupBarrier(); } break; }": "9:83 " + left,
 		"let x = workgroupBarrier();":                                                                "9:9 " + noBarrier,
-		"workgroupBarrier(1);":                                                                       `9:18 ")" expected`,
+		"workgroupBarrier(1);":                                                                       `9:18 expected ")"`,
 		"tile[0] = 1;":                                                                               "9:6 two invocations might write the same element of tile",
 		"tile[at.x] = 1;":                                                                            "9:6 two invocations might write",
 		"tile[i] = 1;\ntile[63 - i] = 1;":                                                            "10:9 two invocations might write",
@@ -45,9 +45,10 @@ func TestBarrierRefusals(t *testing.T) {
 		"tile[i] = 1; let x = tile[0];":                                                              "9:27 one invocation might read",
 		"tile[i] = 1;\n  let x = peek(i);":                                                           "10:11 one invocation might read",
 		"tile[i] = 1; workgroupBarrier(); let x = tile[0]; tile[i] = 1;":                             "9:56 one invocation might read",
-		"tile[data[i]] = 1;":                                                                         "9:11 the index of what is written to tile must be linear",
-		"tile[i + 1] = 1;":                                                                           "9:8 tile has 64 elements, and this index goes from 1 to 64",
-		// The end of a turn and the beginning of the next one are one interval, and so are a loop's and what follows.
+		"tile[data[i]] = 1;":                                                                         "9:11 the index of a write to tile must be linear",
+		"tile[i + 1] = 1;":                                                                           "9:8 tile has 64 elements, but this index ranges from 1 to 64",
+		// The end of one iteration shares an interval with the start of the next, and with the code
+		// after the loop.
 		"for (var k = 0; k < 4; k++) { tile[i] = 1; workgroupBarrier(); let x = tile[0]; }":                                 "9:36 one invocation might read",
 		"for (var k = 0; k < 4; k++) { for (var l = 0; l < 4; l++) { tile[i] = 1; workgroupBarrier(); } let x = tile[0]; }": "9:66 one invocation might read",
 		"for (var k = 0; k < 4; k++) { workgroupBarrier(); tile[i] = 1; }\nlet x = tile[0];":                                "10:14 one invocation might read",
@@ -61,12 +62,12 @@ func TestBarrierRefusals(t *testing.T) {
 		}
 	}
 	for source, want := range map[string]string{
-		"fn f(x: u32) -> u32 { workgroupBarrier(); return x; }":                         "a barrier in a function",
+		"fn f(x: u32) -> u32 { workgroupBarrier(); return x; }":                         "a barrier is allowed only in an entry point",
 		"var<workgroup> s: array<u32, 64>; fn f(x: u32) -> u32 { s[x] = 1; return x; }": "only entry points",
-		"var<workgroup> s: array<u32, 4097>;":                                           "s has 16388 bytes, and a workgroup has 16384",
+		"var<workgroup> s: array<u32, 4097>;":                                           "s has 16388 bytes; the limit on workgroup memory is 16384",
 		"var<workgroup> s: array<atomic<u32>, 4>;":                                      "an array of i32 or u32",
 		"var<workgroup> s: u32;":                                                        "an array of i32 or u32",
-		"var<workgroup> s: array<u32, 4093>; var<workgroup> r: array<u32, 4>; fn f(x: u32) -> u32 { return s[x]; } @compute @workgroup_size(1) fn main() { r[0] = f(1); }": "main has 16400 bytes",
+		"var<workgroup> s: array<u32, 4093>; var<workgroup> r: array<u32, 4>; fn f(x: u32) -> u32 { return s[x]; } @compute @workgroup_size(1) fn main() { r[0] = f(1); }": "main uses 16400 bytes",
 	} {
 		refused(t, buffers+source, want)
 	}
@@ -77,7 +78,7 @@ func TestBarriersAccepted(t *testing.T) {
 		"tile[i] = 1; workgroupBarrier(); out[id.y * 16 + id.x] = 0; let x = peek(tile[data[i]]);",
 		"tile[i] = 1; tile[i] += 2; out[id.y * 16 + id.x] = tile[at.y * 8 + at.x];",
 		"for (var k = 0; k < 4; k++) { tile[i] = 1; workgroupBarrier(); let x = tile[0]; workgroupBarrier(); }",
-		"for (var k = 0; k < 1; k++) { tile[i] = 1; workgroupBarrier(); let x = tile[0]; }", // no second turn
+		"for (var k = 0; k < 1; k++) { tile[i] = 1; workgroupBarrier(); let x = tile[0]; }", // no second iteration
 		"for (var k = 0; k < 4; k++) { tile[i] = 1; workgroupBarrier(); } let x = tile[0];",
 		"for (var k = 0u; k < 2; k++) { other[k * 64 + i] = 1; } workgroupBarrier(); if (i < 4) { return; } out[id.y * 16 + id.x] = 1;",
 		"for (var k = 0; k < 2; k++) { workgroupBarrier(); for (var l = 0; l < 2; l++) { if (l == 1) { break; } continue; } }",
@@ -90,14 +91,16 @@ func TestBarriersAccepted(t *testing.T) {
 	}
 }
 
-// meeting computes a kernel, and tells whether two invocations met.
+// findRace interprets a kernel and returns the interpreter's panic value if it finds a data race,
+// or nil.
 func findRace(k *Kernel, seed uint64) (met any) {
 	defer func() { met = recover() }()
 	interpret(k, make([]byte, k.Input()), rand.New(rand.NewPCG(seed, 1)))
 	return nil
 }
 
-// TestNobodyMeets tries out kernels that touch workgroup memory at random: where the proof says that no two invocations meet, none do.
+// TestAcceptedKernelsHaveNoRaces generates kernels with random accesses to workgroup memory, and
+// checks that the interpreter finds no race in those that Parse accepts.
 func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 	admitted := 0
 	for seed := range uint64(3000) {
@@ -141,24 +144,25 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 		}
 	}
 	if admitted < 300 {
-		t.Errorf("only %d were admitted", admitted)
+		t.Errorf("only %d kernels were accepted", admitted)
 	}
 	text, err := os.ReadFile("testdata/tiles.wgsl")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, left := range []int{2, 4} { // the barriers in the loop
+	for _, left := range []int{2, 4} { // indices of the barriers in the loop
 		k := parsed(t, string(text))
 		k.passes[0].groups = [3]uint32{1, 1, 1}
 		loop := k.passes[0].body[1]
 		loop.body = slices.Delete(slices.Clone(loop.body), left, left+1)
-		if met := fmt.Sprint(findRace(k, 0)); !strings.Contains(met, "meet in") {
-			t.Errorf("without the barrier in statement %d: %s", left, met)
+		if met := fmt.Sprint(findRace(k, 0)); !strings.Contains(met, "race on") {
+			t.Errorf("without the barrier at statement %d: got %s, want a race", left, met)
 		}
 	}
 }
 
-// TestSharedSamples computes random kernels by their text. The sandbox holds their twins to the same results.
+// TestSharedSamples interprets random kernels and compares the results with a golden file. The
+// sandbox tests check their twins against the same file.
 func TestSharedSamples(t *testing.T) {
 	var got strings.Builder
 	for seed := range uint64(40) {
@@ -172,6 +176,6 @@ func TestSharedSamples(t *testing.T) {
 		}
 	}
 	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
-		t.Errorf("%v; results of random kernels have these hashes now:\n%s", err, got.String())
+		t.Errorf("the results of the random kernels differ from the golden file (read error: %v); their hashes are now:\n%s", err, got.String())
 	}
 }

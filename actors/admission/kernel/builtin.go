@@ -1,11 +1,12 @@
 package kernel
 
 const (
-	scratchWords  = 5 // before a vector
-	inlinedValues = 4 // behind it
+	scratchWords  = 5 // i32 scratch locals, which precede the vector local
+	inlinedValues = 4 // locals for the arguments of an inlined call, which follow the vector local
 )
 
-// builtin computes a function of the language of the values on the stack, with the results that WGSL defines.
+// builtin emits code that applies a built-in function or a division to the count values on the
+// stack, with the results that WGSL specifies.
 func (c *code) builtin(name string, kind kind, count int) {
 	switch name {
 	case "i32", "u32":
@@ -50,7 +51,7 @@ func (c *code) builtin(name string, kind kind, count int) {
 	case "extractBits":
 		c.extractBits(x, y, z, u)
 	case "dot4I8Packed":
-		c.dot(x, y, 0x87) // extend signed bytes
+		c.dot(x, y, 0x87) // sign-extend the bytes
 	case "dot4U8Packed":
 		c.dot(x, y, 0x89)
 	case "/":
@@ -58,11 +59,11 @@ func (c *code) builtin(name string, kind kind, count int) {
 	case "%":
 		c.remainder(x, y, u)
 	default:
-		panic("kernel: no code for " + name) // the parser knows the same names
+		panic("kernel: no code for " + name) // the parser accepts only the names above
 	}
 }
 
-// pick leaves a if "a op b", else b.
+// pick emits code that pushes a if "a op b" holds, and b otherwise.
 func (c *code) pick(a, b uint32, op byte) {
 	c.get(a)
 	c.get(b)
@@ -90,7 +91,7 @@ func (c *code) abs(x uint32, unsigned byte) {
 func (c *code) firstLeadingBit(x uint32, unsigned byte) {
 	c.word(31)
 	c.get(x)
-	if unsigned == 0 { // of a negative number: the first zero
+	if unsigned == 0 { // for a negative number, find the first zero bit
 		c.get(x)
 		c.word(31)
 		c.op(opRight)
@@ -100,7 +101,8 @@ func (c *code) firstLeadingBit(x uint32, unsigned byte) {
 	c.op(opSubtract)
 }
 
-// extractBits takes count bits from offset on, both cut to what is there.
+// extractBits emits code that extracts count bits starting at offset. Both are clamped to the 32
+// bits of the word.
 func (c *code) extractBits(x, offset, count uint32, unsigned byte) {
 	rest := c.scratch + 3
 	c.word(32)
@@ -128,7 +130,7 @@ func (c *code) extractBits(x, offset, count uint32, unsigned byte) {
 	c.op(opSelect)
 }
 
-// dot sums the products of four bytes.
+// dot emits code for the dot product of two words of four bytes each.
 func (c *code) dot(x, y uint32, extend byte) {
 	vector := c.scratch + scratchWords
 	for _, v := range []uint32{x, y} {
@@ -144,7 +146,8 @@ func (c *code) dot(x, y uint32, extend byte) {
 	c.op(opAdd)
 }
 
-// quotient is x where the division has no result: by zero, and of the least number by -1.
+// quotient emits code for x / y. As in WGSL, the result is x for a division by zero and for the
+// most negative i32 divided by -1.
 func (c *code) quotient(x, y uint32, unsigned byte) {
 	one := c.scratch + 2
 	c.word(1)
@@ -168,7 +171,8 @@ func (c *code) quotient(x, y uint32, unsigned byte) {
 	c.op(opDivide + unsigned)
 }
 
-// remainder is 0 where the division has no result. WebAssembly gives that for -1 by itself.
+// remainder emits code for x % y. As in WGSL, the result is 0 where the quotient is undefined.
+// WebAssembly already returns 0 for a divisor of -1.
 func (c *code) remainder(x, y uint32, unsigned byte) {
 	c.get(x)
 	c.word(1)

@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// WebAssembly's instructions, as far as a twin has them.
+// The WebAssembly opcodes that a twin uses.
 const (
 	opUnreachable = 0x00
 	opBlock       = 0x02
@@ -32,7 +32,7 @@ const (
 	opIsZero      = 0x45
 	opEqual       = 0x46
 	opNotEqual    = 0x47
-	opLess        = 0x48 // signed; the unsigned one is the next, also of those below
+	opLess        = 0x48 // signed; for comparisons, division and right shift, the next opcode is the unsigned variant
 	opGreater     = 0x4a
 	opLessEqual   = 0x4c
 	opLess64      = 0x53
@@ -53,31 +53,33 @@ const (
 	opBulk        = 0xfc
 	opVector      = 0xfd
 
-	empty      = 0x40 // type of a block without a value
+	empty      = 0x40 // type of a block without a result
 	typeWord   = 0x7f
 	typeLong   = 0x7e
 	typeVector = 0x7b
 )
 
-// operators of WGSL that WebAssembly has, for i32; where u32 has another one, it is the next.
+// operators maps WGSL operators to WebAssembly opcodes for i32. If u32 needs a different opcode, it
+// is the next one.
 var operators = map[string]byte{
 	"+": opAdd, "-": opSubtract, "*": opMultiply, "&": opAnd, "|": opOr, "^": opXor, "<<": opLeft, ">>": opRight,
 	"==": opEqual, "!=": opNotEqual, "<": opLess, ">": opGreater, "<=": opLessEqual, ">=": 0x4e, "&&": opAnd, "||": opOr,
 }
 
-// code is the body of one function of the twin. It counts what the instructions cost at most, by the rule of fuel: one for
-// each, both arms of an if, and one more for every function and every turn of a loop.
+// code builds the body of one function of the twin and computes an upper bound on its cost. The
+// cost follows the rules for fuel: one unit for each instruction, counting both arms of an if, plus
+// one for every call and every loop iteration.
 type code struct {
 	bytes         []byte
 	cost          uint64
-	depth         int      // of open blocks
-	loops         [][2]int // depths to leave and to go on with, of the loops around
-	exitDepth     int      // depth of the block that ends an invocation; 0: return
-	locals        uint32   // index of the first variable that the text declares
-	frame         uint32   // index of the one that says where variables of an invocation lie that live across barriers
-	scratch       uint32   // index of the first of five words, then one vector, then room for the values of a written-out call
+	depth         int      // number of open blocks
+	loops         [][2]int // for each enclosing loop, the block depths for break and continue
+	exitDepth     int      // depth of the block whose end finishes an invocation, or 0 to use return
+	locals        uint32   // index of the first local that the source declares
+	frame         uint32   // index of the local that holds the offset of the invocation's frame
+	scratch       uint32   // index of the scratch locals: five words, one vector, then the arguments of an inlined call
 	inlinedParams map[*variable]uint32
-	entry         *function // that has barriers
+	entry         *function // the entry point being compiled, if it has barriers
 }
 
 func (c *code) op(op byte, immediates ...byte) {
@@ -101,10 +103,11 @@ func (c *code) end() {
 	c.depth--
 }
 
-// branch leaves a block, or begins a loop again, by its depth.
+// branch emits a branch to the block or loop at the given depth.
 func (c *code) branch(op byte, depth int) { c.number(op, uint32(c.depth-depth)) }
 
-// repeat writes a loop of so many turns at most. A turn ends with the decision to go on.
+// repeat emits a loop that runs at most the given number of iterations. The body must end with the
+// branch that continues the loop.
 func (c *code) repeat(iterations uint64, body func()) {
 	c.open(opLoop)
 	before := c.cost
@@ -114,7 +117,7 @@ func (c *code) repeat(iterations uint64, body func()) {
 	c.cost = min(before+times(iterations, c.cost), 1<<62)
 }
 
-// count writes a loop that counts a local variable from 0 to a number.
+// count emits a loop in which a local counts from 0 up to, but not including, to.
 func (c *code) count(local, to uint32, body func()) {
 	c.word(0)
 	c.set(local)
@@ -132,7 +135,7 @@ func (c *code) count(local, to uint32, body func()) {
 	})
 }
 
-// next adds to a local variable and leaves the sum on the stack.
+// increment emits code that adds step to a local and leaves the sum on the stack.
 func (c *code) increment(local, step uint32) {
 	c.get(local)
 	c.word(step)

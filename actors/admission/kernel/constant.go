@@ -2,15 +2,16 @@ package kernel
 
 import "math"
 
-// literal refuses what does not fit, because compilers for graphics cards do.
+// literal returns a constant expression. Like GPU shader compilers, it rejects a value that does
+// not fit its type.
 func literal(at position, kind kind, value int64) *expression {
 	if (kind == i32 || kind == abstract) && value < math.MinInt32 || kind == i32 && value > math.MaxInt32 || kind == u32 && value < 0 || value > math.MaxUint32 {
-		fail(at, "%d does not fit %s", value, kind)
+		fail(at, "%d does not fit in type %s", value, kind)
 	}
 	return &expression{op: "literal", at: at, kind: kind, value: value}
 }
 
-// fold computes an operator of two constants of 32 bits, without loss.
+// fold applies a binary operator to two 32-bit constants in 64-bit arithmetic.
 func fold(op string, x, y int64) int64 {
 	switch op {
 	case "+":
@@ -44,12 +45,12 @@ func boolToInt(yes bool) int64 {
 	return 0
 }
 
-// converted is i32(e), u32(e) or bool(e).
+// conversion returns the expression for i32(e), u32(e) or bool(e).
 func conversion(t token, e *expression) *expression {
 	kind := map[string]kind{"i32": i32, "u32": u32, "bool": boolean}[t.text]
 	switch {
 	case e.kind == void:
-		fail(t.at, "nothing to convert")
+		fail(t.at, "the argument has no value to convert")
 	case e.literal() && kind == boolean:
 		return literal(t.at, kind, boolToInt(e.value != 0))
 	case e.kind == abstract:
@@ -62,8 +63,8 @@ func conversion(t token, e *expression) *expression {
 	return expression{op: "call", at: t.at, name: t.text, kind: kind}.withArgs(e)
 }
 
-// builtins are the functions of WGSL that a kernel may call, with a letter for each value: x any number, s the same type as the
-// others, u u32, b bool.
+// builtins maps the WGSL functions that a kernel may call to their signatures. Each letter is a
+// parameter: x is any integer type, s is the same type as x, u is u32 and b is bool.
 var builtins = map[string]string{
 	"min": "xs", "max": "xs", "clamp": "xss", "abs": "x", "select": "xsb", "countOneBits": "x", "countLeadingZeros": "x",
 	"countTrailingZeros": "x", "firstLeadingBit": "x", "extractBits": "xuu", "dot4I8Packed": "uu", "dot4U8Packed": "uu",
@@ -79,7 +80,7 @@ func builtin(t token, args []*expression) *expression {
 		}
 	}
 	if kind != i32 && kind != u32 {
-		fail(t.at, "%s takes numbers", t.text)
+		fail(t.at, "%s takes i32 or u32 arguments", t.text)
 	}
 	for i, letter := range signature {
 		want := kind
@@ -95,7 +96,7 @@ func builtin(t token, args []*expression) *expression {
 	switch t.text {
 	case "clamp":
 		if args[1].literal() && args[2].literal() && args[1].value > args[2].value {
-			fail(t.at, "clamp between %d and %d", args[1].value, args[2].value)
+			fail(t.at, "clamp has a lower bound of %d, which is above its upper bound of %d", args[1].value, args[2].value)
 		}
 	case "extractBits":
 		bits := int64(0)
@@ -105,7 +106,7 @@ func builtin(t token, args []*expression) *expression {
 			}
 		}
 		if bits > 32 {
-			fail(t.at, "extractBits beyond 32 bits")
+			fail(t.at, "the offset and count of extractBits exceed 32 bits")
 		}
 	case "dot4I8Packed":
 		kind = i32
@@ -113,7 +114,7 @@ func builtin(t token, args []*expression) *expression {
 		kind = u32
 	}
 	if constant {
-		fail(t.at, "%s of constants: write its value", t.text)
+		fail(t.at, "all arguments of %s are constants: write the result instead", t.text)
 	}
 	return expression{op: "call", at: t.at, name: t.text, kind: kind}.withArgs(args...)
 }

@@ -1,6 +1,7 @@
 package kernel
 
-// mostInlined is how many expressions a function may have to be written out where it is called. Engines do not do that.
+// maxInlinedSize is the largest number of expressions in a function that is inlined at its call
+// sites. WebAssembly engines do not inline calls themselves.
 const maxInlinedSize = 32
 
 func (c *code) localIndex(v *variable) uint32 {
@@ -13,7 +14,7 @@ func (c *code) localIndex(v *variable) uint32 {
 	return c.locals + v.number
 }
 
-// address leaves the index of an element on the stack, in bytes.
+// address emits code that pushes the byte offset of an array element.
 func (c *code) address(e *expression) {
 	c.value(e.args[0])
 	if e.clamped {
@@ -25,7 +26,8 @@ func (c *code) address(e *expression) {
 	c.addFrameOffset(e.v)
 }
 
-// own turns the address on the stack into that of the invocation's own array.
+// addFrameOffset emits code that adds the invocation's frame offset to the address on the stack, if
+// v is stored in the frame.
 func (c *code) addFrameOffset(v *variable) {
 	if v.inFrame {
 		c.get(c.frame)
@@ -74,7 +76,7 @@ func (c *code) value(e *expression) {
 	}
 }
 
-// call takes the values on the stack to a function, or the function to them.
+// call emits a call to f with its arguments on the stack, or inlines f if it is small.
 func (c *code) call(f *function) {
 	if len(f.body) > 1 || f.calls > 1 || f.expanded > maxInlinedSize || len(f.parameters) > inlinedValues {
 		c.number(opCall, f.number)
@@ -158,7 +160,7 @@ func (c *code) clear(v *variable) {
 	c.addFrameOffset(v)
 	c.word(0)
 	c.word(size)
-	c.op(opBulk, 11, 0) // fill
+	c.op(opBulk, 11, 0) // memory.fill
 	c.cost += uint64(size >> 6)
 }
 
@@ -187,7 +189,8 @@ func (c *code) loop(s *statement) {
 	c.end()
 }
 
-// atomic needs no care here: a twin computes one invocation after the other.
+// atomic emits an atomic operation as a plain load and store, because a twin runs invocations one
+// at a time.
 func (c *code) atomic(s *statement) {
 	c.address(s.target)
 	c.address(s.target)

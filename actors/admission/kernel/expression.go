@@ -7,7 +7,7 @@ import (
 	"strings"
 )
 
-// levels are the operators from the weakest to the strongest.
+// levels lists the binary operators from the lowest precedence to the highest.
 var levels = [][]string{{"||"}, {"&&"}, {"|"}, {"^"}, {"&"}, {"==", "!=", "<", ">", "<=", ">="}, {"<<", ">>"}, {"+", "-"}, {"*", "/", "%"}}
 
 const (
@@ -23,7 +23,7 @@ func levelOf(op string) int {
 
 func (p *parser) expression() *expression { return p.level(0) }
 
-// level reads operators of a level and of stronger ones.
+// level parses an expression whose operators have precedence level n or higher.
 func (p *parser) level(n int) *expression {
 	if n == len(levels) {
 		return p.unary()
@@ -59,7 +59,7 @@ func (p *parser) unary() *expression {
 	case t.kind == name:
 		return p.named(t)
 	}
-	fail(t.at, "an expression expected, not %q", t.text)
+	fail(t.at, "expected an expression, found %q", t.text)
 	return nil
 }
 
@@ -67,7 +67,7 @@ func unaryOperation(t token, e *expression) *expression {
 	if t.text == "!" {
 		e = coerce(e, boolean)
 	} else if !e.kind.number() || t.text == "-" && e.kind == u32 {
-		fail(t.at, "%s does not fit %s", t.text, e.kind)
+		fail(t.at, "operator %s cannot be applied to %s", t.text, e.kind)
 	}
 	if !e.literal() {
 		return expression{op: "1" + t.text, at: t.at, kind: e.kind}.withArgs(e)
@@ -96,27 +96,28 @@ func number(t token) *expression {
 	}
 	value, err := strconv.ParseUint(text, 0, 32)
 	if err != nil || !hex && len(text) > 1 && text[0] == '0' || strings.Contains(text, "_") {
-		fail(t.at, "%s is no number of 32 bits", t.text)
+		fail(t.at, "%s is not a valid 32-bit integer", t.text)
 	}
 	return literal(t.at, kind, int64(value))
 }
 
-// to gives a bare number its type; nothing else changes its type by itself.
+// coerce gives an untyped constant the required type, and fails if any other expression has a
+// different type. There are no other implicit conversions.
 func coerce(e *expression, kind kind) *expression {
 	if e.kind == abstract && (kind == i32 || kind == u32) {
 		return literal(e.at, kind, e.value)
 	}
 	if e.kind != kind {
-		fail(e.at, "%s expected, not %s", kind, e.kind)
+		fail(e.at, "expected %s, found %s", kind, e.kind)
 	}
 	return e
 }
 
-// combine puts two expressions together. t is where the operator stands.
+// combine returns the expression "a op b". The token t gives the operator's position.
 func combine(t token, op string, a, b *expression) *expression {
 	n := levelOf(op)
 	if n < 0 {
-		fail(t.at, "%q is no operator", t.text)
+		fail(t.at, "%q is not an operator", t.text)
 	}
 	checkParentheses(t, op, a, true)
 	checkParentheses(t, op, b, false)
@@ -134,11 +135,11 @@ func combine(t token, op string, a, b *expression) *expression {
 	equal := op == "==" || op == "!="
 	switch {
 	case n != shift && a.kind != b.kind, a.kind == void:
-		fail(t.at, "%s between %s and %s", op, a.kind, b.kind)
+		fail(t.at, "operator %s cannot be applied to %s and %s", op, a.kind, b.kind)
 	case n <= and && a.kind != boolean, n > and && a.kind == boolean && !equal && op != "&" && op != "|":
-		fail(t.at, "%s does not fit %s", op, a.kind)
+		fail(t.at, "operator %s cannot be applied to %s", op, a.kind)
 	case b.literal() && (n == shift && b.value > 31 || (op == "/" || op == "%") && b.value == 0):
-		fail(t.at, "%s %d has no meaning", op, b.value)
+		fail(t.at, "invalid right operand in %s %d", op, b.value)
 	}
 	kind := a.kind
 	if n == relational {
@@ -152,7 +153,8 @@ func combine(t token, op string, a, b *expression) *expression {
 	return expression{op: op, at: t.at, kind: kind, outerOperator: op}.withArgs(a, b)
 }
 
-// checkBrackets asks for brackets where WGSL does: a text that passes here means the same everywhere.
+// checkParentheses requires parentheses wherever WGSL does, so that an accepted source has the same
+// meaning in every implementation.
 func checkParentheses(t token, op string, side *expression, left bool) {
 	if side.outerOperator == "" || left && side.outerOperator == op && levelOf(op) != relational && levelOf(op) != shift {
 		return
@@ -161,10 +163,10 @@ func checkParentheses(t token, op string, side *expression, left bool) {
 	if n >= additive || n == relational && inner > relational || n <= and && inner >= relational {
 		return
 	}
-	fail(t.at, "%s beside %s: say with brackets what belongs together", op, side.outerOperator)
+	fail(t.at, "mixing %s and %s requires parentheses", op, side.outerOperator)
 }
 
-// index reads "[e]" and notes whether e can lie outside.
+// index parses "[e]" and records whether e may be out of bounds.
 func (p *parser) index(v *variable) *expression {
 	p.expect("[")
 	at := p.expression()
@@ -173,7 +175,7 @@ func (p *parser) index(v *variable) *expression {
 		at = coerce(at, u32)
 	}
 	if !at.kind.number() {
-		fail(at.at, "an index is a number, not %s", at.kind)
+		fail(at.at, "an index must be an integer, found %s", at.kind)
 	}
 	e := expression{op: "index", at: at.at, v: v, kind: v.kind, clamped: true, constraints: p.constraints}
 	if v.space == workgroup {
@@ -183,7 +185,7 @@ func (p *parser) index(v *variable) *expression {
 		lo, hi := e.form.span()
 		e.clamped = lo < 0 || hi >= int64(v.length)
 		if e.clamped && at.literal() {
-			fail(at.at, "%s has %d elements, and none with index %d", v.name, v.length, at.value)
+			fail(at.at, "%s has %d elements, so index %d is out of bounds", v.name, v.length, at.value)
 		}
 	}
 	return e.withArgs(at)
@@ -200,12 +202,12 @@ func (p *parser) arguments(count int) (list []*expression) {
 	}
 	p.expect(")")
 	if len(list) != count {
-		fail(begin, "%d values expected, not %d", count, len(list))
+		fail(begin, "expected %d arguments, found %d", count, len(list))
 	}
 	return list
 }
 
-// named reads what begins with a name.
+// named parses an expression that starts with an identifier.
 func (p *parser) named(t token) *expression {
 	switch {
 	case t.text == "i32" || t.text == "u32" || t.text == "bool":
@@ -227,14 +229,14 @@ func (p *parser) named(t token) *expression {
 		p.name()
 		axis := strings.Index("xyz", p.last.text)
 		if axis < 0 || len(p.last.text) != 1 {
-			fail(p.last.at, "x, y or z expected")
+			fail(p.last.at, "expected x, y or z")
 		}
 		return &expression{op: "variable", at: t.at, v: found[axis], kind: u32}
 	case *function:
 		return p.call(t, found)
 	}
 	refuseWord(t)
-	fail(t.at, "%s is not known, or not allowed in a kernel", t.text)
+	fail(t.at, "%s is undefined or not allowed in a kernel", t.text)
 	return nil
 }
 
@@ -259,7 +261,7 @@ func (p *parser) value(t token, v *variable) *expression {
 	return literal(t.at, u32, int64(word))
 }
 
-// load reads "atomicLoad(&buffer[index])".
+// load parses "atomicLoad(&buffer[index])".
 func (p *parser) load(t token) *expression {
 	p.expect("(", "&")
 	v := p.atomicBuffer()
@@ -272,7 +274,7 @@ func (p *parser) load(t token) *expression {
 
 func (p *parser) call(t token, f *function) *expression {
 	if f.entry || f.result == void {
-		fail(t.at, "%s returns nothing", t.text)
+		fail(t.at, "%s does not return a value", t.text)
 	}
 	args := p.arguments(len(f.parameters))
 	for i, v := range f.parameters {

@@ -1,10 +1,13 @@
 package kernel
 
-// With barriers a twin does not compute one invocation after the other, but each part between two barriers for all of them, and a
-// loop with barriers goes round once for the whole workgroup. What an invocation has to remember lies in a frame of its own.
+// This file implements barriers by loop fission. Instead of running each invocation to completion,
+// the twin runs the code between two barriers for all invocations before it continues, and runs a
+// loop that contains a barrier once for the whole workgroup. Each invocation has a frame in memory
+// for the variables that are live across a barrier.
 
-// frame lays out what the invocations of an entry point remember, and returns the bytes of one. An array that is used in one part
-// alone needs none, nor does a word: each turn of a loop declares them anew.
+// layOutFrame assigns frame offsets to the variables of an entry point that are live across a
+// barrier, and returns the size of one frame in bytes. A variable that is used only between one
+// pair of barriers needs no frame slot, because every loop iteration declares it again.
 func (f *function) layOutFrame(base uint32) (bytes uint32) {
 	declaredIn := map[*variable]int{}
 	part := 0
@@ -36,7 +39,8 @@ func (f *function) layOutFrame(base uint32) (bytes uint32) {
 	return bytes
 }
 
-// layFrames gives all entry points the same memory for their frames: only one runs at a time.
+// layOutFrames reserves memory for the frames. All entry points share it, because only one runs at
+// a time.
 func (t *twin) layOutFrames(functions []*function) {
 	largest := uint32(0)
 	for _, f := range functions {
@@ -48,7 +52,8 @@ func (t *twin) layOutFrames(functions []*function) {
 	t.top += largest
 }
 
-// mention tells of the variables in a statement, and which of them it changes.
+// visitVariables calls visit for every variable in the statement, and reports whether the statement
+// assigns to it.
 func (s *statement) visitVariables(visit func(v *variable, changes bool)) {
 	if s.op == "declare" {
 		visit(s.v, true)
@@ -76,7 +81,7 @@ func (e *expression) visitVariables(visit func(v *variable, changes bool)) {
 	}
 }
 
-// parts cuts a text at its barriers.
+// parts splits statements at their barriers and emits each part.
 func (c *code) parts(body []*statement) {
 	begin := 0
 	for i, s := range body {
@@ -92,12 +97,13 @@ func (c *code) parts(body []*statement) {
 	c.part(body[begin:])
 }
 
-// part computes what is between two barriers for all invocations. Their words come from their frames, and go back there.
+// part emits code that runs the statements between two barriers for all invocations. Scalar
+// variables are loaded from the invocation's frame before and stored back afterwards.
 func (c *code) part(body []*statement) {
 	if len(body) == 0 {
 		return
 	}
-	var words []*variable // in the order of the text
+	var words []*variable // in source order
 	changed, fresh := map[*variable]bool{}, map[*variable]bool{}
 	for _, s := range body {
 		if s.op == "declare" {
@@ -130,7 +136,7 @@ func (c *code) part(body []*statement) {
 		}
 		c.block(body)
 		for _, v := range words {
-			if changed[v] { // who returned does not come here, and needs nothing any more
+			if changed[v] { // an invocation that has returned skips this, but no longer needs its variables
 				c.get(c.frame)
 				c.get(c.localIndex(v))
 				c.memory(opStore, v)

@@ -26,7 +26,7 @@ func (p *parser) function() {
 	f.end = p.last.at
 	p.close()
 	if f.result != void && (len(f.body) == 0 || f.body[len(f.body)-1].op != "return") {
-		fail(f.at, "%s must end with a return", f.name)
+		fail(f.at, "%s must end with a return statement", f.name)
 	}
 	p.checkSize()
 	if f.entry {
@@ -35,10 +35,12 @@ func (p *parser) function() {
 	}
 	f.number = uint32(len(p.functions))
 	p.functions = append(p.functions, f)
-	p.define(f.at, f.name, f) // only now: a function calls earlier ones, so nothing recurs
+	// defined after its body, so that a function can call only earlier ones and cannot recurse
+	p.define(f.at, f.name, f)
 }
 
-// workgroup reads "compute @workgroup_size(x, y, z)", in any order.
+// workgroup parses the attributes "@compute" and "@workgroup_size(x, y, z)" in either order. The
+// first "@" has already been consumed.
 func (p *parser) workgroup() {
 	first := p.accept("compute")
 	if first {
@@ -50,7 +52,7 @@ func (p *parser) workgroup() {
 	for i := range p.f.size {
 		n := constantOf(p.expression())
 		if n < 1 || n > 256 {
-			fail(at, "a workgroup has 1 to 256 invocations")
+			fail(at, "a workgroup must have 1 to 256 invocations")
 		}
 		p.f.size[i] = uint32(n)
 		if !p.accept(",") || p.is(")") {
@@ -62,11 +64,12 @@ func (p *parser) workgroup() {
 		p.expect("@", "compute")
 	}
 	if x, y, z := p.f.size[0], p.f.size[1], p.f.size[2]; z > 64 || x*y*z > 256 {
-		fail(at, "a workgroup has 1 to 256 invocations, not %d", x*y*z)
+		fail(at, "a workgroup must have 1 to 256 invocations and a z size of at most 64, but this one has %d invocations", x*y*z)
 	}
 }
 
-// identities reads the parameters of an entry point: all say where an invocation stands.
+// entryParameters parses the parameters of an entry point, which must all be built-in invocation
+// ids.
 func (p *parser) entryParameters() {
 	f := p.f
 	for _, n := range p.directives {
@@ -74,12 +77,12 @@ func (p *parser) entryParameters() {
 			continue
 		}
 		if f.groups[0] > 0 && f.groups != n.groups {
-			fail(n.at, "%s is dispatched in two sizes: make it two entry points", f.name)
+			fail(n.at, "%s is dispatched with two different sizes: use two entry points", f.name)
 		}
 		f.groups = n.groups
 	}
 	if f.groups[0] == 0 {
-		fail(f.at, "no line '//! dispatch %s X Y Z' says how many workgroups it has", f.name)
+		fail(f.at, "add a line '//! dispatch %s X Y Z' to set how many workgroups this entry point has", f.name)
 	}
 	all, index := f.builtinIDs()
 	for !p.is(")") {
@@ -100,7 +103,7 @@ func (p *parser) entryParameters() {
 			p.expect("u32")
 			p.define(named, name, index)
 		default:
-			fail(at, "%s is not known: there are global_invocation_id, local_invocation_id, workgroup_id and local_invocation_index", what)
+			fail(at, "unsupported built-in value %s: use global_invocation_id, local_invocation_id, workgroup_id or local_invocation_index", what)
 		}
 		if !p.accept(",") {
 			break
@@ -108,7 +111,8 @@ func (p *parser) entryParameters() {
 	}
 }
 
-// identify makes the values that tell an invocation from the others. All are made of the workgroup's and the inner ids.
+// builtinIDs creates the built-in values that identify an invocation. Each is an affine form of the
+// workgroup id and the local invocation id.
 func (f *function) builtinIDs() (all map[string]ids, index *variable) {
 	var group, inner, global ids
 	index = &variable{name: "local_invocation_index", kind: u32, space: identity, immutable: true, form: &affine{}}
@@ -128,7 +132,7 @@ func (f *function) builtinIDs() (all map[string]ids, index *variable) {
 	index.name = "index"
 	f.group, f.inner = group, inner
 	for i, v := range append(slices.Concat(group[:], inner[:], global[:]), index) {
-		v.number = uint32(i) // the local variable of the twin
+		v.number = uint32(i) // index of the local in the twin
 	}
 	return map[string]ids{"global_invocation_id": global, "local_invocation_id": inner, "workgroup_id": group}, index
 }
@@ -147,47 +151,50 @@ func (p *parser) parameters() {
 	}
 }
 
-// checkSize bounds what drivers and engines have to compile.
+// checkSize limits the size of the current function, so that GPU drivers and WebAssembly engines
+// can compile it.
 func (p *parser) checkSize() {
 	f := p.f
 	for _, v := range f.locals {
-		f.arrays += min(v.length*4, maxArrays+1) // what overflowed would pass
+		f.arrays += min(v.length*4, maxArrays+1) // capped so that the sum cannot overflow and pass the check
 	}
 	switch {
 	case f.arrays > maxArrays:
-		fail(f.at, "%s has more than %d bytes of arrays, with those of the functions that it calls", f.name, maxArrays)
+		fail(f.at, "%s and the functions that it calls declare more than %d bytes of arrays", f.name, maxArrays)
 	case len(f.locals)+len(f.parameters) > maxLocals:
-		fail(f.at, "%s has %d variables, and may have %d", f.name, len(f.locals)+len(f.parameters), maxLocals)
+		fail(f.at, "%s has %d variables; the limit is %d", f.name, len(f.locals)+len(f.parameters), maxLocals)
 	case f.expanded > MaxExpanded:
-		fail(f.at, "%s has more than %d expressions when its calls are written out", f.name, MaxExpanded)
+		fail(f.at, "%s has more than %d expressions after its calls are inlined", f.name, MaxExpanded)
 	case f.calls > maxCalls:
-		fail(f.at, "%s calls more than %d functions inside each other", f.name, maxCalls)
+		fail(f.at, "%s has calls nested more than %d deep", f.name, maxCalls)
 	}
 }
 
-// checkTouches proves that no invocation of a pass reads or changes what another one changes.
+// checkBufferAccesses proves that no invocation of a pass reads or writes a buffer element that
+// another one writes.
 func (f *function) checkBufferAccesses() {
 	if f.result != void {
-		fail(f.at, "an entry point returns nothing")
+		fail(f.at, "an entry point must not return a value")
 	}
 	identities := append(f.group[:], f.inner[:]...)
 	for _, v := range sortedBuffers(f.writes) {
 		if v.atomic {
 			if f.reads[v] != nil {
-				fail(f.at, "%s both changes and reads %s: read it in a later pass", f.name, v.name)
+				fail(f.at, "%s both updates and reads the atomic buffer %s: read it in a later pass", f.name, v.name)
 			}
 			continue
 		}
 		if !disjoint(f.writes[v], identities) {
-			fail(f.at, "in %s two invocations might write the same element of %s", f.name, v.name)
+			fail(f.at, "in %s, two invocations might write the same element of %s", f.name, v.name)
 		}
 		if !disjoint(slices.Concat(f.writes[v], f.reads[v]), identities) {
-			fail(f.at, "in %s one invocation might read what another one writes to %s: use two passes, or two buffers", f.name, v.name)
+			fail(f.at, "in %s, one invocation might read what another one writes to %s: use two passes or two buffers", f.name, v.name)
 		}
 	}
 }
 
-// sorted returns buffers in their order, so that the same text always gives the same refusal.
+// sortedBuffers returns the buffers in binding order, so that the same source always gives the same
+// error.
 func sortedBuffers(accessed map[*variable][]access) (buffers []*variable) {
 	for v := range accessed {
 		buffers = append(buffers, v)

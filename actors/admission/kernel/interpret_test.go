@@ -9,12 +9,13 @@ import (
 	"math/rand/v2"
 )
 
-// machine computes a kernel by its text, as a measure for twins: the invocations of a workgroup take turns at random, each time one
-// touches what they share. It panics where two of them meet.
+// machine interprets a kernel's syntax tree, as a reference for twins. It switches between the
+// invocations of a workgroup at random, at every access to workgroup memory. It panics if it finds
+// a data race.
 type machine struct {
 	rng    *rand.Rand
-	memory map[*variable][]uint32   // buffers, and what a workgroup shares
-	seen   map[element]accessRecord // since the last barrier, or in buffers since the pass began
+	memory map[*variable][]uint32   // buffers and workgroup arrays
+	seen   map[element]accessRecord // accesses since the last barrier or, for buffers, since the start of the pass
 }
 
 type element struct {
@@ -23,17 +24,17 @@ type element struct {
 }
 
 type accessRecord struct {
-	first, second int // who did; other is a second one, or -1
+	first, second int // invocations that accessed the element; second is -1 if there was only one
 	written       bool
 }
 
-// invocation is a run of an entry point, or of a function that it calls.
+// invocation is one execution of an entry point, or of a function that it calls.
 type invocation struct {
 	*machine
 	number int
 	words  map[*variable]uint32
 	arrays map[*variable][]uint32
-	yield  func(barrier bool) bool // lets others go on
+	yield  func(barrier bool) bool // lets other invocations run
 }
 
 func interpret(k *Kernel, input []byte, rng *rand.Rand) (result []byte) {
@@ -100,7 +101,7 @@ func (m *machine) group(f *function, at [3]uint32) {
 			running = running[:len(running)-1]
 		}
 		if ended > 0 && len(waiting) > 0 {
-			panic("some wait at a barrier, and others have ended")
+			panic("some invocations wait at a barrier while others have finished")
 		}
 		running = waiting
 		for e := range m.seen {
@@ -124,7 +125,7 @@ func (m *machine) recordAccess(by int, v *variable, at uint32, write bool) {
 		t.second = by
 	}
 	if t.written = t.written || write; t.written && t.second >= 0 {
-		panic(fmt.Sprintf("invocations %d and %d meet in %s[%d]", t.first, t.second, v.name, at))
+		panic(fmt.Sprintf("invocations %d and %d race on %s[%d]", t.first, t.second, v.name, at))
 	}
 	m.seen[e] = t
 }
@@ -139,12 +140,12 @@ func (r *invocation) array(v *variable) []uint32 {
 	return r.arrays[v]
 }
 
-// index finds an element, and lets others go first if they might touch it.
+// index returns a pointer to an element. For workgroup memory it first lets other invocations run.
 func (r *invocation) index(e *expression, write bool) *uint32 {
 	at, array := r.value(e.args[0]), r.array(e.v)
 	if int(at) >= len(array) {
 		if !e.clamped {
-			panic(fmt.Sprintf("%s[%d] was proven to lie inside", e.v.name, at))
+			panic(fmt.Sprintf("%s[%d] is out of bounds but was proven to be in bounds", e.v.name, at))
 		}
 		at = uint32(len(array) - 1)
 	}
@@ -155,7 +156,8 @@ func (r *invocation) index(e *expression, write bool) *uint32 {
 	return &array[at]
 }
 
-// block returns how it was left, if not at its end, and with which value.
+// block runs statements and returns the jump that ended them ("break", "continue", "return" or "")
+// and the returned value.
 func (r *invocation) block(body []*statement) (left string, value uint32) {
 	for _, s := range body {
 		if left, value = r.statement(s); left != "" {
@@ -243,7 +245,7 @@ func (r *invocation) value(e *expression) uint32 {
 	return operate(op, e.args[0].kind, args...)
 }
 
-// operate has the results that WGSL defines.
+// operate applies an operator or built-in function as WGSL specifies.
 func operate(op string, kind kind, args ...uint32) uint32 {
 	args = append(args, 0, 0)
 	x, y, z := args[0], args[1], args[2]
@@ -346,5 +348,5 @@ func operate(op string, kind kind, args ...uint32) uint32 {
 		}
 		return sum
 	}
-	panic("no meaning for " + op)
+	panic("unknown operation " + op)
 }

@@ -1,11 +1,17 @@
-// Package kernel admits compute shaders: it checks a text in a part of WGSL, bounds what it costs, writes it anew in a form that
-// leaves nothing to drivers, and compiles the same text to a job module, its twin. A graphics card that follows the WebGPU
-// standard and a CPU that runs the twin compute the same bits; so everything that verifies modules verifies kernels.
+// Package kernel validates and compiles GPU compute shaders, called kernels. It checks source
+// written in a subset of WGSL, bounds its cost, and rewrites it in a canonical form that does not
+// depend on driver-specific behaviour. It also compiles the source to a WebAssembly job module,
+// called the kernel's twin. A GPU that follows the WebGPU standard and a CPU that runs the twin
+// compute the same bits, so every mechanism that verifies modules also verifies kernels.
 //
-// Limits: integers only; every loop has constant bounds, and every store an index that is linear in ids and loop variables, so
-// that it can be proven to lie in its buffer and to meet no other invocation's; what a workgroup shares meets none between two
-// barriers. Conditions count in these proofs if they compare what is linear, too. It is no compiler for WGSL: what it does not know
-// it refuses, with the place.
+// The subset has only integers, and every loop has constant bounds. The index of every store must
+// be linear in the invocation ids and loop variables, so that the package can prove that it is in
+// bounds and that no other invocation accesses the same element. For workgroup memory, the proof
+// applies between each pair of barriers. The proofs use enclosing conditions if those compare
+// linear expressions too.
+//
+// This is not a general WGSL compiler. It rejects everything outside the subset and reports the
+// position.
 package kernel
 
 import (
@@ -17,35 +23,40 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// Bounds of a kernel. Those of buffers, arrays and workgroups are what every WebGPU device allows.
+// Limits on a kernel. The limits on buffers, arrays and workgroups are those that every WebGPU
+// device supports.
 const (
-	MaxBytes    = 64 << 10
-	MaxMemory   = 256 << 20 // of all buffers
-	MaxBuffer   = 128 << 20
-	MaxResult   = 16 << 20 // what a job returns unless it asks for more
-	MaxBuffers  = 8
-	MaxPasses   = 256
-	MaxCost     = 1_000_000_000_000 // of all passes
-	MaxGroup    = 1 << 28           // of a workgroup: a card cannot be interrupted within one, and systems reset cards that are busy for 2 s
-	MaxTurn     = 1 << 22           // of an invocation: a card computes many at once, and each slowly
-	MaxShared   = 16 << 10          // bytes of workgroup memory of a pass
-	MaxExpanded = 50_000            // expressions of an entry point with its calls written out, as drivers do
+	MaxBytes   = 64 << 10
+	MaxMemory  = 256 << 20 // bytes in all buffers together
+	MaxBuffer  = 128 << 20
+	MaxResult  = 16 << 20 // bytes; the default limit on a job's output
+	MaxBuffers = 8
+	MaxPasses  = 256
+	MaxCost    = 1_000_000_000_000 // operations in all passes together
+	// MaxGroup limits the operations of one workgroup. A GPU cannot be interrupted within a
+	// workgroup, and operating systems reset a GPU that is busy for 2 s.
+	MaxGroup = 1 << 28
+	// MaxTurn limits the operations of one invocation. A GPU runs many invocations at once, but
+	// each of them slowly.
+	MaxTurn     = 1 << 22
+	MaxShared   = 16 << 10 // bytes of workgroup memory in one pass
+	MaxExpanded = 50_000   // expressions in a function after inlining all calls, as drivers do
 
-	maxArrays = 8 << 10   // bytes in a function and those that it calls
-	maxCode   = 256 << 10 // bytes of a function in the twin
-	maxTwin   = 1 << 20   // bytes
-	maxTable  = 2047      // elements of a constant array
-	maxDepth  = 100       // levels of blocks, brackets and operators inside each other
+	maxArrays = 8 << 10   // bytes of arrays in a function and its callees
+	maxCode   = 256 << 10 // bytes of code in one function of the twin
+	maxTwin   = 1 << 20   // bytes of code in the twin
+	maxTable  = 2047      // elements in a constant array
+	maxDepth  = 100       // nesting depth of blocks, parentheses and operators
 	maxLocals = 400       // variables in a function
-	maxCalls  = 32        // functions inside each other
+	maxCalls  = 32        // depth of nested calls
 )
 
-// ErrRefused is what every refusal of a kernel is.
+// ErrRefused is wrapped by every error that rejects a kernel.
 var ErrRefused = errors.New("kernel refused")
 
-// Error is a refusal with its place.
+// Error describes why a kernel was rejected and gives the position in its source.
 type Error struct {
-	Line, Column int // from 1
+	Line, Column int // starting at 1
 	Text         string
 }
 
@@ -60,26 +71,26 @@ func fail(at position, format string, args ...any) {
 	panic(&Error{at.line, at.column, fmt.Sprintf(format, args...)})
 }
 
-// Is tells whether bytes that are to be admitted are meant as a kernel.
+// Is reports whether b looks like kernel source and not like a WebAssembly module.
 func Is(b []byte) bool {
 	return !bytes.HasPrefix(b, []byte("\x00asm")) && bytes.Contains(b, []byte("@compute"))
 }
 
-// Kernel is a text that passed the lint.
+// Kernel is a validated and compiled kernel.
 type Kernel struct {
 	buffers    []*variable
 	tables     []*variable
 	shared     []*variable
 	functions  []*function
 	passes     []*function
-	directives []directive // of the passes
+	directives []directive // one for each pass
 	code       *twin
 	plan       Plan
 	plain      []byte
 	info       wasm.Info
 }
 
-// Parse reads and checks a kernel. Its errors are of type *Error.
+// Parse validates and compiles kernel source. Errors are of type *Error.
 func Parse(text []byte) (k *Kernel, err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -91,7 +102,7 @@ func Parse(text []byte) (k *Kernel, err error) {
 		}
 	}()
 	if len(text) > MaxBytes {
-		fail(position{1, 1}, "a kernel has at most 64 KiB, not %d bytes", len(text))
+		fail(position{1, 1}, "the source has %d bytes; the limit is 64 KiB", len(text))
 	}
 	p := newParser(string(text))
 	p.module()
@@ -106,11 +117,11 @@ func Parse(text []byte) (k *Kernel, err error) {
 	return k, nil
 }
 
-// check bounds the buffers.
+// check validates the number, sizes and access modes of the buffers.
 func (k *Kernel) check(end position) {
 	n := len(k.buffers)
 	if n == 0 || n > MaxBuffers {
-		fail(end, "a kernel has 1 to %d buffers, not %d", MaxBuffers, n)
+		fail(end, "a kernel must have 1 to %d buffers, found %d", MaxBuffers, n)
 	}
 	var memory uint64
 	for _, v := range k.buffers {
@@ -119,23 +130,23 @@ func (k *Kernel) check(end position) {
 	result := k.buffers[n-1]
 	switch {
 	case k.Input() == 0:
-		fail(end, "no buffer is only read: the input has no place")
+		fail(end, "the kernel has no read-only buffer to receive its input")
 	case memory > MaxMemory:
-		fail(end, "the buffers have %d bytes together, and may have %d", memory, MaxMemory)
+		fail(end, "the buffers have %d bytes in total; the limit is %d", memory, MaxMemory)
 	case !result.writable:
-		fail(result.at, "%s is the last buffer, and so the result: it must be read_write", result.name)
+		fail(result.at, "%s must be read_write, because the last buffer holds the result", result.name)
 	case result.length*4 > MaxResult:
-		fail(result.at, "the result has %d bytes, and may have %d", result.length*4, MaxResult)
+		fail(result.at, "the result has %d bytes; the limit is %d", result.length*4, MaxResult)
 	}
 }
 
-// Named is a buffer that is only read, as the text calls it.
+// Named describes a read-only buffer by its name in the source and its size.
 type Named struct {
 	Name  string
 	Bytes int
 }
 
-// Inputs returns the buffers that are only read.
+// Inputs returns the read-only buffers.
 func (k *Kernel) Inputs() (list []Named) {
 	for _, v := range k.buffers {
 		if !v.writable {
@@ -145,7 +156,8 @@ func (k *Kernel) Inputs() (list []Named) {
 	return list
 }
 
-// Input is the length of an input, which fills the buffers that are only read in their order.
+// Input returns the size of the kernel's input in bytes. The input fills the read-only buffers in
+// binding order.
 func (k *Kernel) Input() (bytes int) {
 	for _, b := range k.Inputs() {
 		bytes += b.Bytes
@@ -153,17 +165,17 @@ func (k *Kernel) Input() (bytes int) {
 	return bytes
 }
 
-// Output is the length of a result.
+// Output returns the size of the kernel's result in bytes.
 func (k *Kernel) Output() int { return int(k.buffers[len(k.buffers)-1].length) * 4 }
 
-// Memory is what the twin has, in bytes.
+// Memory returns the size of the twin's memory in bytes.
 func (k *Kernel) Memory() uint64 { return uint64(k.info.MemoryPages) << 16 }
 
-// Cost is the most instructions that the twin can take, counted like the fuel of every module. It is the kernel's fuel on every
-// machine, since cards count none.
+// Cost returns an upper bound on the instructions that the twin executes, counted like the fuel of
+// any module. It is charged as the kernel's fuel on every machine, because a GPU cannot count fuel.
 func (k *Kernel) Cost() uint64 { return k.plan.Cost }
 
-// times multiplies costs. What is too large for a number is too large for a kernel.
+// times multiplies two costs. It saturates at math.MaxInt64, which exceeds every limit on a kernel.
 func times(a, b uint64) uint64 {
 	if b > 0 && a > math.MaxInt64/b {
 		return math.MaxInt64

@@ -23,7 +23,7 @@ const head = buffers + `@compute @workgroup_size(64)
 fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 `
 
-// refused says what is wrong, and where: "LINE:COLUMN text".
+// refused checks that Parse rejects text with an *Error whose Text contains want.
 func refused(t *testing.T, text, want string) {
 	t.Helper()
 	_, err := Parse([]byte(text))
@@ -35,50 +35,51 @@ func refused(t *testing.T, text, want string) {
 
 func TestRefusals(t *testing.T) {
 	for body, want := range map[string]string{
-		"let x: f32 = 1.5;":                                           noFloats,
-		"let x = 1.5;":                                                noFloats,
-		"while (true) {}":                                             noLoops,
-		"loop {}":                                                     noLoops,
-		"for (var i: u32 = 0; i < id.x; i++) {}":                      "a constant expected",
-		"for (var i: u32 = 0; i < 4; i--) {}":                         "counts upwards",
-		"for (var i: u32 = 4; i < 4; i++) {}":                         "never runs",
-		"for (var i: u32 = 0; i < 9; i++) { i = 0; }":                 "cannot be assigned",
-		"out[0] = 1;":                                                 "two invocations might write",
-		"out[id.x / 2] = 1;":                                          "must be linear",
-		"out[id.x + 1] = 1;":                                          "out has 256 elements, and this index goes from 1 to 256",
-		"out[data[id.x]] = 1;":                                        "must be linear",
-		"out[id.x] = 1; out[255 - id.x] = 1;":                         "two invocations might write",
-		"out[id.x] = out[id.x ^ 1];":                                  "might read what another one writes",
-		"out[id.x] = out[255 - id.x];":                                "might read what another one writes",
-		"out[id.x] = out[id.x + 256];":                                "might read what another one writes", // it is out[255]
+		"let x: f32 = 1.5;":                           noFloats,
+		"let x = 1.5;":                                noFloats,
+		"while (true) {}":                             noLoops,
+		"loop {}":                                     noLoops,
+		"for (var i: u32 = 0; i < id.x; i++) {}":      "expected a constant",
+		"for (var i: u32 = 0; i < 4; i--) {}":         "must count upwards",
+		"for (var i: u32 = 4; i < 4; i++) {}":         "never runs",
+		"for (var i: u32 = 0; i < 9; i++) { i = 0; }": "cannot be assigned",
+		"out[0] = 1;":                                 "two invocations might write",
+		"out[id.x / 2] = 1;":                          "must be linear",
+		"out[id.x + 1] = 1;":                          "out has 256 elements, but this index ranges from 1 to 256",
+		"out[data[id.x]] = 1;":                        "must be linear",
+		"out[id.x] = 1; out[255 - id.x] = 1;":         "two invocations might write",
+		"out[id.x] = out[id.x ^ 1];":                  "might read what another one writes",
+		"out[id.x] = out[255 - id.x];":                "might read what another one writes",
+		// the index is clamped to 255
+		"out[id.x] = out[id.x + 256];":                                "might read what another one writes",
 		"data[id.x] = 1;":                                             "only read_write",
 		"let x = count[0];":                                           "atomicLoad(&count[...])",
 		"atomicExchange(&count[0], 1);":                               "order of invocations",
-		"let x = atomicAdd(&count[0], 1);":                            "not known",
-		"atomicAdd(&count[0], 1); atomicMax(&count[1], 1);":           "their order would count",
-		"atomicAdd(&count[0], 1); out[id.x] = atomicLoad(&count[0]);": "both changes and reads",
-		"let x = subgroupAdd(id.x);":                                  "not known",
-		"let x = id.x << 32;":                                         "no meaning",
-		"let x = id.x / 0;":                                           "no meaning",
+		"let x = atomicAdd(&count[0], 1);":                            "is undefined",
+		"atomicAdd(&count[0], 1); atomicMax(&count[1], 1);":           "would depend on their order",
+		"atomicAdd(&count[0], 1); out[id.x] = atomicLoad(&count[0]);": "both updates and reads",
+		"let x = subgroupAdd(id.x);":                                  "is undefined",
+		"let x = id.x << 32;":                                         "invalid right operand",
+		"let x = id.x / 0;":                                           "invalid right operand",
 		"let x = 2147483647i + 1i;":                                   "does not fit",
 		"let x = 4294967295 * 4294967295;":                            "does not fit",
-		"let x = data[256];":                                          "none with index 256",
-		"let x: i32 = id.x;":                                          "i32 expected, not u32",
-		"let x = id.x & 3 == 1;":                                      "say with brackets",
-		"let x = id.x + 1 << 1;":                                      "say with brackets",
-		"let x = id.x > 1 && id.y > 1 || id.z > 1;":                   "say with brackets",
-		"let x = main(id);":                                           "not known",
-		"let x = extractBits(id.x, 30, 4);":                           "beyond 32 bits",
-		"let x = clamp(id.x, 4, 3);":                                  "clamp between",
+		"let x = data[256];":                                          "index 256 is out of bounds",
+		"let x: i32 = id.x;":                                          "expected i32, found u32",
+		"let x = id.x & 3 == 1;":                                      "requires parentheses",
+		"let x = id.x + 1 << 1;":                                      "requires parentheses",
+		"let x = id.x > 1 && id.y > 1 || id.z > 1;":                   "requires parentheses",
+		"let x = main(id);":                                           "is undefined",
+		"let x = extractBits(id.x, 30, 4);":                           "exceed 32 bits",
+		"let x = clamp(id.x, 4, 3);":                                  "clamp has a lower bound of 4",
 		"storageBarrier();":                                           noStorage,
 		"let x = workgroupBarrier();":                                 noBarrier,
-		"let x = arrayLength(&out);":                                  "lengths are constants",
-		"return; let x = 1;":                                          "never reached",
-		"let min = 1;":                                                "a meaning of its own",
+		"let x = arrayLength(&out);":                                  "array lengths are fixed",
+		"return; let x = 1;":                                          "unreachable code",
+		"let min = 1;":                                                "is a reserved name",
 		"let é = 1;":                                                  "ASCII",
-		"for (var i: u32 = 0; i < 60000; i++) { for (var j: u32 = 0; j < 60000; j++) {} }": "make loops smaller",
-		"out[id.x] = id.x" + strings.Repeat(" + 1", 101) + ";":                             "too many operators inside each other",
-		"let x: u32 = 1 << id.x;": "u32 expected, not i32",
+		"for (var i: u32 = 0; i < 60000; i++) { for (var j: u32 = 0; j < 60000; j++) {} }": "use shorter loops",
+		"out[id.x] = id.x" + strings.Repeat(" + 1", 101) + ";":                             "operators are nested too deeply",
+		"let x: u32 = 1 << id.x;": "expected u32, found i32",
 	} {
 		refused(t, head+body+"\n}\n", want)
 	}
@@ -87,46 +88,47 @@ func TestRefusals(t *testing.T) {
 	for i := range 20 {
 		fmt.Fprintf(&doubled, "fn f%d(x: u32) -> u32 { return f%d(x) + f%d(x); }\n", i+1, i, i)
 	}
-	var long strings.Builder // each call of f is written out
+	var long strings.Builder // every call of f is inlined
 	long.WriteString("fn f(x: u32) -> u32 { return " + strings.Repeat("extractBits(", 7) + "x" + strings.Repeat(", x, x)", 7) + "; }\n")
 	long.WriteString("fn g(x: u32) -> u32 { var y = x; " + strings.Repeat("y = f(y); ", 1500) + "return y; }\n")
 	for source, want := range map[string]string{
 		"fn f(x: u32) -> u32 { atomicAdd(&count[0], 1); return x; }":                                                                     "only entry points",
 		"fn f(x: u32) -> u32 { out[x] = 1; return x; }":                                                                                  "only entry points",
 		"fn f(x: u32) -> u32 { var a: array<u32, 2049>; return a[x]; }":                                                                  "more than 8192 bytes of arrays",
-		"fn f(x: u32) -> u32 { var a: array<u32, 1025>; return a[x]; } fn g(x: u32) -> u32 { var a: array<u32, 1024>; return a[f(x)]; }": "g has more than",
+		"fn f(x: u32) -> u32 { var a: array<u32, 1025>; return a[x]; } fn g(x: u32) -> u32 { var a: array<u32, 1024>; return a[f(x)]; }": "g and the functions that it calls declare more than",
 		"fn f(x: u32) -> u32 { for (var i = 0; i < 2000000000; i++) { for (var j = 0; j < 2000000000; j++) {} } return x; }\n" +
-			"fn g(x: u32) -> u32 { return f(x) + f(x) + f(x) + f(x); }\n" + idle: "f may take", // together they are beyond 64 bits
-		"const x = data[0];": "a constant expected",
-		"fn f(x: u32) -> u32 { return abs(x); } const y = f(1);": "a constant expected",
-		long.String() + idle:                                              "is too large for a CPU",
-		"fn f(x: u32) -> u32 { return f(x); }":                            "not known",
+			// the total cost overflows 64 bits
+			"fn g(x: u32) -> u32 { return f(x) + f(x) + f(x) + f(x); }\n" + idle: "f may take",
+		"const x = data[0];": "expected a constant",
+		"fn f(x: u32) -> u32 { return abs(x); } const y = f(1);": "expected a constant",
+		long.String() + idle:                                              "too much code to run on a CPU",
+		"fn f(x: u32) -> u32 { return f(x); }":                            "is undefined",
 		"fn f(x: u32) -> u32 { if (x > 1) { return 1; } }":                "end with a return",
-		"fn f(x: u32) -> u32 { return " + strings.Repeat("(", 200) + "x;": "inside each other",
-		doubled.String():                                                  "when its calls are written out",
-		"override n: u32 = 4;":                                            "nobody may change",
+		"fn f(x: u32) -> u32 { return " + strings.Repeat("(", 200) + "x;": "nested too deeply",
+		doubled.String():                                                  "after its calls are inlined",
+		"override n: u32 = 4;":                                            "cannot be changed after validation",
 		"var<private> s: array<u32, 64>;":                                 "@binding(3)",
 		"enable f16;":                                                     noExtensions,
-		"struct S { x: u32 }":                                             "buffers are arrays",
-		"/* /* */":                                                        "does not end",
+		"struct S { x: u32 }":                                             "buffers must be arrays",
+		"/* /* */":                                                        "unterminated block comment",
 		"":                                                                "there is no entry point main",
 	} {
 		refused(t, buffers+source, want)
 	}
 	refused(t, strings.Replace(head, "(64)", "(256)", 1)+"for (var i = 0; i < 150000; i++) {}\n}", "a workgroup of main may take")
 	for _, size := range []string{"4 1", "4 1 1 1", "4 0 1", "4 1 65536", "4 1 -1"} {
-		refused(t, strings.Replace(head, "4 1 1", size, 1)+"}", "a note reads")
+		refused(t, strings.Replace(head, "4 1 1", size, 1)+"}", "expected '//! dispatch")
 	}
 	refused(t, strings.Replace(head, "//!", "//", 1)+"}", "how many workgroups")
 	refused(t, strings.Repeat(" ", MaxBytes)+"x", "64 KiB")
 }
 
-// TestPlaces holds that a refusal names the place of its cause.
+// TestErrorPositions checks that an error gives the position of its cause.
 func TestErrorPositions(t *testing.T) {
 	for body, want := range map[string]string{
 		"  let a = 1.5;":                   "line 7, column 11: 1.5: " + noFloats,
-		"\n  out[id.x + 1] = 1;":           "line 8, column 12: out has 256 elements, and this index goes from 1 to 256",
-		"/* \n */ let x = id.x + (2 > 1);": "line 8, column 18: + between u32 and bool",
+		"\n  out[id.x + 1] = 1;":           "line 8, column 12: out has 256 elements, but this index ranges from 1 to 256",
+		"/* \n */ let x = id.x + (2 > 1);": "line 8, column 18: operator + cannot be applied to u32 and bool",
 	} {
 		if _, err := Parse([]byte(head + body + "\n}\n")); err == nil || err.Error() != want {
 			t.Errorf("%s\n  got  %v\n  want %s", body, err, want)
@@ -163,7 +165,7 @@ func TestAccepted(t *testing.T) {
 	}
 }
 
-// TestCanonical names what a graphics card must not be left alone with.
+// TestCanonical checks that the canonical shader spells out behaviour on which GPU drivers differ.
 func TestCanonical(t *testing.T) {
 	for body, want := range map[string]string{
 		"let x = data[data[id.x]];":        "b0[min(b0[id.x], 255u)]",
@@ -180,7 +182,8 @@ func TestCanonical(t *testing.T) {
 	}
 }
 
-// FuzzParse holds that no text breaks the parser, and that whatever it admits becomes a module that admission takes.
+// FuzzParse checks that no source crashes the parser, and that every accepted kernel compiles to a
+// twin with a plan.
 func FuzzParse(f *testing.F) {
 	f.Add(head + "out[id.x] = data[id.x];\n}\n")
 	f.Add(head + "for (var i = 0; i < 4; i++) { atomicMin(&count[i], id.x); }\n}\n")
@@ -202,7 +205,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-// limit is a condition that a linear expression lies between two numbers.
+// limit is a condition that bounds a linear expression.
 type limit struct {
 	form *affine
 	bounds
@@ -216,7 +219,8 @@ func (a *affine) at(values map[*variable]int64) int64 {
 	return sum
 }
 
-// TestApart looks for two invocations that meet where the proof says that none do, and for indices outside of what is known.
+// TestDisjoint checks by brute force that accesses that are proven disjoint do not collide, and
+// that indices stay within their computed ranges.
 func TestDisjoint(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	proven, byConditions := 0, 0
@@ -273,10 +277,10 @@ func TestDisjoint(t *testing.T) {
 						}
 						at := s.index.at(values)
 						if lo, hi := s.constraints.span(s.index); at < lo || at > hi {
-							t.Fatalf("%d is not from %d to %d: %+v, %+v", at, lo, hi, s, limits[n])
+							t.Fatalf("index %d is outside the computed range %d to %d: %+v, %+v", at, lo, hi, s, limits[n])
 						}
 						if other, ok := owner[at]; provenDisjoint && ok && other != [2]int64{x, y} {
-							t.Fatalf("%v and %v both touch %d: ids %+v %+v, turn %+v, %+v, %+v", other, [2]int64{x, y}, at, ids[0], ids[1], loopVar, accesses, limits)
+							t.Fatalf("invocations %v and %v both access element %d: ids %+v %+v, loop variable %+v, %+v, %+v", other, [2]int64{x, y}, at, ids[0], ids[1], loopVar, accesses, limits)
 						}
 						owner[at] = [2]int64{x, y}
 					}
@@ -285,11 +289,12 @@ func TestDisjoint(t *testing.T) {
 		}
 	}
 	if proven < 1000 || byConditions < 1000 {
-		t.Errorf("only %d were proven, and %d because of conditions", proven, byConditions)
+		t.Errorf("only %d cases were proven disjoint, %d of them by using conditions", proven, byConditions)
 	}
 }
 
-// TestMutations exchanges words of whole kernels: unlike random bytes, most of that passes the scanner.
+// TestMutations mutates the tokens of valid kernels. Unlike random bytes, the results get past the
+// scanner.
 func TestMutations(t *testing.T) {
 	seed := uint64(time.Now().UnixNano())
 	rng := rand.New(rand.NewPCG(seed, 0))
@@ -298,7 +303,7 @@ func TestMutations(t *testing.T) {
 		source := []func(seed, try uint64) string{SampleText, SharedText}[rng.IntN(2)]
 		s := &scanner{text: source(rng.Uint64N(50), 0), line: 1}
 		tokens := s.all()
-		for range rng.IntN(4) { // a quarter stays as it is
+		for range rng.IntN(4) { // a quarter of the kernels are not mutated
 			from, to := rng.IntN(len(tokens)), rng.IntN(len(tokens))
 			switch rng.IntN(3) {
 			case 0:
@@ -325,6 +330,6 @@ func TestMutations(t *testing.T) {
 		}
 	}
 	if admitted < 20 {
-		t.Errorf("seed %d: only %d were admitted", seed, admitted)
+		t.Errorf("seed %d: only %d kernels were accepted", seed, admitted)
 	}
 }

@@ -6,29 +6,32 @@ import (
 	"slices"
 )
 
-// known is what the conditions around a place say of ids and loop variables: no invocation comes there with other values. All
-// conditions compare linear expressions that cannot wrap, so that what holds for numbers holds for u32 and i32. Nil says nothing.
+// constraints holds the bounds on ids and loop variables that follow from the conditions around a
+// statement. No invocation reaches the statement with other values. Only comparisons of linear
+// expressions that cannot wrap around are used, so conclusions about integers also hold for u32 and
+// i32. A nil *constraints imposes no bounds.
 type constraints struct {
-	ranges map[*variable]bounds // where they are narrower than the variables' own
+	ranges map[*variable]bounds // bounds that are narrower than the variable's own
 	sums   []sum
 }
 
 type bounds struct{ lo, hi int64 }
 
-// sum is a linear expression of several variables, and what it can be.
+// sum is a linear expression in several variables, with its bounds.
 type sum struct {
-	form affine // base 0, and factors that have no common divisor
+	form affine // normalised: base 0 and factors without a common divisor
 	bounds
 }
 
 const (
-	maxSums   = 8       // that are kept, the last ones: a proof looks at all
-	maxFactor = 1 << 25 // of a sum in an index; a buffer has as many elements
+	maxSums   = 8       // only the latest sums are kept, because a proof examines all of them
+	maxFactor = 1 << 25 // largest multiple of a sum in an index; a buffer has at most this many elements
 )
 
 var opposite = map[string]string{"==": "!=", "!=": "==", "<": ">=", ">=": "<", ">": "<=", "<=": ">"}
 
-// when adds what follows from a condition that is met, or is not.
+// assume returns k extended with the consequences of condition e being true or, if holds is false,
+// being false.
 func (k *constraints) assume(e *expression, holds bool) *constraints {
 	switch {
 	case e.op == "1!":
@@ -70,7 +73,8 @@ func (k *constraints) assume(e *expression, holds bool) *constraints {
 	return k.addIfSatisfiable(difference, bounds{lo, hi})
 }
 
-// with adds the bounds of a linear expression. What can never be adds nothing.
+// addIfSatisfiable returns k extended with bounds on a linear expression, or k itself if the result
+// would be unsatisfiable.
 func (k *constraints) addIfSatisfiable(a *affine, b bounds) *constraints {
 	if more, ok := k.add(a, b); ok {
 		return more
@@ -78,7 +82,8 @@ func (k *constraints) addIfSatisfiable(a *affine, b bounds) *constraints {
 	return k
 }
 
-// and adds the bounds of a linear expression. It is not ok if nobody meets them.
+// add returns k extended with bounds on a linear expression. It returns false if the result is
+// unsatisfiable.
 func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	s := sum{affine{terms: map[*variable]int64{}}, bounds{b.lo - a.base, b.hi - a.base}}
 	common, all := int64(0), int64(0)
@@ -93,7 +98,7 @@ func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	if len(s.form.terms) == 0 || a.large() {
 		return k, len(s.form.terms) > 0 || s.lo <= 0 && s.hi >= 0
 	}
-	if all < 0 { // so that x - y and y - x are the same
+	if all < 0 { // normalise the sign, so that x - y and y - x are the same sum
 		common, s.lo, s.hi = -common, s.hi, s.lo
 	}
 	for v := range s.form.terms {
@@ -116,7 +121,7 @@ func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	if s.lo > s.hi || !more.narrow(s) {
 		return nil, false
 	}
-	for range 2 { // what one sum says of a variable narrows the others
+	for range 2 { // the bounds that one sum puts on a variable can narrow other variables
 		for _, s := range more.sums {
 			if !more.narrow(s) {
 				return nil, false
@@ -126,7 +131,8 @@ func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	return more, true
 }
 
-// narrow takes from the bounds of a sum those of its variables. It returns false if there are none left.
+// narrow tightens the bounds of the variables in s using the bounds of s. It returns false if a
+// variable has no possible value left.
 func (k *constraints) narrow(s sum) bool {
 	lo, hi := k.box(&s.form)
 	for v, factor := range s.form.terms {
@@ -135,12 +141,13 @@ func (k *constraints) narrow(s sum) bool {
 		if factor < 0 {
 			low, high = high, low
 		}
-		low, high = s.lo-(hi-high), s.hi-(lo-low) // of factor * v, with the others as far away as they can be
+		// bounds of factor * v when the other variables take their extreme values
+		low, high = s.lo-(hi-high), s.hi-(lo-low)
 		if factor < 0 {
 			low, high = high, low
 		}
 		r.lo, r.hi = max(r.lo, -floorDiv(-low, factor)), min(r.hi, floorDiv(high, factor))
-		if step := v.step; step > 1 { // what a loop never counts does not count
+		if step := v.step; step > 1 { // round inwards to values that the loop variable takes
 			r.lo, r.hi = v.lo-floorDiv(v.lo-r.lo, step)*step, v.lo+floorDiv(r.hi-v.lo, step)*step
 		}
 		if r.lo > r.hi {
@@ -160,7 +167,7 @@ func (k *constraints) boundsOf(v *variable) bounds {
 	return bounds{v.lo, v.hi}
 }
 
-// box is what a can be if its variables have nothing to do with each other.
+// box returns the range of a, assuming that its variables are independent.
 func (k *constraints) box(a *affine) (lo, hi int64) {
 	lo, hi = a.base, a.base
 	for v, factor := range a.terms {
@@ -173,7 +180,7 @@ func (k *constraints) box(a *affine) (lo, hi int64) {
 	return lo, hi
 }
 
-// span is what a can be.
+// span returns the range of a under the constraints.
 func (k *constraints) span(a *affine) (lo, hi int64) {
 	if k == nil || len(k.sums) == 0 || a.large() {
 		return k.box(a)
@@ -181,7 +188,8 @@ func (k *constraints) span(a *affine) (lo, hi int64) {
 	return -k.upperBound((&affine{}).plus(a, -1)), k.upperBound(a)
 }
 
-// most reads a as known sums and a rest, as long as that says more.
+// upperBound returns an upper bound on a. It splits a into multiples of the known sums and a
+// remainder wherever that tightens the bound.
 func (k *constraints) upperBound(a *affine) int64 {
 	_, best := k.box(a)
 	sums := int64(0)
@@ -203,7 +211,8 @@ func (k *constraints) upperBound(a *affine) int64 {
 	return best
 }
 
-// in is how many times the sum is in a; 0 if its variables do not agree on that.
+// multipleIn returns the multiple of s that a contains, or 0 if the variables of s do not agree on
+// one.
 func (s *sum) multipleIn(a *affine) (factor int64) {
 	for v, one := range s.form.terms {
 		n := a.terms[v]
@@ -218,7 +227,7 @@ func (s *sum) multipleIn(a *affine) (factor int64) {
 	return factor
 }
 
-// inside tells whether an index lies in an array of this length.
+// inBounds reports whether an index is provably within an array of the given length.
 func (k *constraints) inBounds(index *affine, length uint32) bool {
 	if index == nil {
 		return false
@@ -227,7 +236,8 @@ func (k *constraints) inBounds(index *affine, length uint32) bool {
 	return lo >= 0 && hi < int64(length)
 }
 
-// large is a form whose parts are far beyond what it can be as a whole. With others, products of bounds fit 64 bits.
+// large reports whether the terms of a are far larger than its value can be. If they are not,
+// products of its bounds fit in 64 bits.
 func (a *affine) large() bool {
 	sum := math.Abs(float64(a.base))
 	for v, factor := range a.terms {
@@ -236,7 +246,7 @@ func (a *affine) large() bool {
 	return sum > 1<<36
 }
 
-// floor is a / b, rounded down.
+// floorDiv returns a / b rounded down.
 func floorDiv(a, b int64) int64 {
 	n := a / b
 	if a%b != 0 && (a < 0) != (b < 0) {
@@ -245,7 +255,7 @@ func floorDiv(a, b int64) int64 {
 	return n
 }
 
-// divisor is the greatest one that two numbers have in common.
+// gcd returns the greatest common divisor of a and b.
 func gcd(a, b int64) int64 {
 	for b != 0 {
 		a, b = b, a%b

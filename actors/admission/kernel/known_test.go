@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// limited is the begin of a kernel with more invocations than its result has elements.
+// limited is the start of a kernel that has more invocations than its result has elements.
 const limited = `//! dispatch main 3 2 1
 @group(0) @binding(0) var<storage, read> data: array<u32, 64>;
 @group(0) @binding(1) var<storage, read_write> out: array<u32, 70>;
@@ -20,7 +20,7 @@ func TestConditionsAccepted(t *testing.T) {
 	for _, body := range []string{
 		"if (i == 0) { out[group.y * 3 + group.x] = 1; }",
 		"if (i == 0 && group.x == 2 && group.y == 1) { out[5] = out[6]; out[6] = 1; }",
-		"if (id.x == 9 && id.y == 4) { out[5] = out[data[0]]; }", // one invocation meets nobody
+		"if (id.x == 9 && id.y == 4) { out[5] = out[data[0]]; }", // a single invocation cannot race
 		"if (id.x < 10 && id.y < 7) { out[id.y * 10 + id.x] = 1; }",
 		"if (id.x >= 10 || id.y >= 7) { return; } out[id.y * 10 + id.x] = 1;",
 		"if (id.x >= 10) { return; } else if (7 <= id.y) { return; } else { out[id.y * 10 + id.x] = 1; }",
@@ -39,21 +39,23 @@ func TestConditionsAccepted(t *testing.T) {
 
 func TestConditionsRefused(t *testing.T) {
 	for body, want := range map[string]string{
-		"if (id.x < 10) { } out[id.y * 24 + id.x] = 1;":                                                            "this index goes from 0 to 191",
-		"if (id.x < 10) { out[id.y * 10 + id.x] = 1; } ":                                                           "this index goes from 0 to 79",
-		"if (id.x < 10 || id.y < 7) { out[id.y * 10 + id.x] = 1; }":                                                "out has 70 elements",
-		"if (id.x < 11 && id.y < 5) { out[id.y * 10 + id.x] = 1; }":                                                "two invocations might write",
-		"if (id.x < 10 && id.y < 7) { return; } out[id.y * 10 + id.x] = 1;":                                        "out has 70 elements",
-		"if (i == 0) { out[group.x] = 1; }":                                                                        "two invocations might write", // and group.y?
-		"if (i == 0) { out[0] = 1; }":                                                                              "two invocations might write",
-		"if (i < 2) { out[group.y * 3 + group.x] = 1; }":                                                           "two invocations might write",
-		"if (i != 0) { out[group.y * 3 + group.x] = 1; }":                                                          "two invocations might write",
-		"if (id.x == 0 && id.y == 0) { out[0] = 1; } if (id.x == 1 && id.y == 0) { out[0] = 2; }":                  "two invocations might write",
-		"var zero = i; if (zero == 0) { out[group.y * 3 + group.x] = 1; }":                                         "two invocations might write",   // it may be changed
-		"if (id.x - 1 < 10 && id.y == 0) { out[id.x + 60] = 1; }":                                                  "this index goes from 60 to 83", // 0 - 1 is 2^32 - 1
-		"if (id.x * 1073741824 < 1 && id.y == 0) { out[id.x + 60] = 1; }":                                          "this index goes from 60 to 83", // 4 * 2^30 is 0
+		"if (id.x < 10) { } out[id.y * 24 + id.x] = 1;":                     "this index ranges from 0 to 191",
+		"if (id.x < 10) { out[id.y * 10 + id.x] = 1; } ":                    "this index ranges from 0 to 79",
+		"if (id.x < 10 || id.y < 7) { out[id.y * 10 + id.x] = 1; }":         "out has 70 elements",
+		"if (id.x < 11 && id.y < 5) { out[id.y * 10 + id.x] = 1; }":         "two invocations might write",
+		"if (id.x < 10 && id.y < 7) { return; } out[id.y * 10 + id.x] = 1;": "out has 70 elements",
+		// group.y is unconstrained
+		"if (i == 0) { out[group.x] = 1; }":                                                       "two invocations might write",
+		"if (i == 0) { out[0] = 1; }":                                                             "two invocations might write",
+		"if (i < 2) { out[group.y * 3 + group.x] = 1; }":                                          "two invocations might write",
+		"if (i != 0) { out[group.y * 3 + group.x] = 1; }":                                         "two invocations might write",
+		"if (id.x == 0 && id.y == 0) { out[0] = 1; } if (id.x == 1 && id.y == 0) { out[0] = 2; }": "two invocations might write",
+		// a var could be reassigned
+		"var zero = i; if (zero == 0) { out[group.y * 3 + group.x] = 1; }":                                         "two invocations might write",
+		"if (id.x - 1 < 10 && id.y == 0) { out[id.x + 60] = 1; }":                                                  "this index ranges from 60 to 83", // 0 - 1 is 2^32 - 1
+		"if (id.x * 1073741824 < 1 && id.y == 0) { out[id.x + 60] = 1; }":                                          "this index ranges from 60 to 83", // 4 * 2^30 is 0
 		"if (id.x - id.y == 0) { out[id.x] = 1; } out[id.x] = 2;":                                                  "two invocations might write",
-		"for (var k = 0u; k < 9; k++) { if (k == 8) { break; } } if (i == 0) { out[group.x * 40 + group.y] = 1; }": "this index goes from 0 to 81",
+		"for (var k = 0u; k < 9; k++) { if (k == 8) { break; } } if (i == 0) { out[group.x * 40 + group.y] = 1; }": "this index ranges from 0 to 81",
 		"if (i < 16) { tile[i] += tile[i + 15]; }":                                                                 "one invocation might read",
 		"if (i < 16) { tile[i] = 1; } tile[i + 16] = 1;":                                                           "tile has 32 elements",
 	} {
@@ -61,7 +63,7 @@ func TestConditionsRefused(t *testing.T) {
 	}
 }
 
-// guards are indices with a condition that lets them be written.
+// guards pairs an index with a condition under which a store to it is valid.
 var guards = [][2]string{
 	{"group.y * 3 + group.x", "i == 0"},
 	{"id.y * 10 + id.x", "id.x < 10 && id.y < 7"},
@@ -72,7 +74,8 @@ var guards = [][2]string{
 	{"7", "id.x == 9 && id.y < 1"},
 }
 
-// condition is one of those, perhaps with other numbers, or one that has to do with the index by chance. Some wrap around.
+// condition returns the guard's condition, a variant of it with other constants, or a random
+// condition. Some conditions wrap around.
 func (r *sampler) condition(depth int, guard [2]string) string {
 	if depth > 0 && r.IntN(2) == 0 {
 		return fmt.Sprintf("(%s %s %s)", r.condition(depth-1, guard), r.pick("&&", "&&", "||"), r.condition(depth-1, guard))
@@ -96,7 +99,7 @@ func (r *sampler) condition(depth int, guard [2]string) string {
 	}
 }
 
-// guarded writes a store, or two, with conditions around it or before it.
+// guarded generates one or two stores that are enclosed or preceded by conditions.
 func (r *sampler) guarded() string {
 	guard := guards[r.IntN(len(guards))]
 	index, leave := guard[0], "return"
@@ -125,7 +128,8 @@ func (r *sampler) guarded() string {
 	return r.String()
 }
 
-// TestNobodyMeetsUnderConditions tries out kernels whose stores need their conditions: who comes to them stays inside, and alone.
+// TestGuardedStoresHaveNoRaces generates kernels that are accepted only because of their
+// conditions, and checks that their stores stay in bounds and do not race.
 func TestGuardedStoresHaveNoRaces(t *testing.T) {
 	needed := 0
 	for seed := range uint64(3000) {
@@ -144,11 +148,11 @@ func TestGuardedStoresHaveNoRaces(t *testing.T) {
 		}
 	}
 	if needed < 300 {
-		t.Errorf("only %d were admitted because of their conditions", needed)
+		t.Errorf("only %d kernels were accepted because of their conditions", needed)
 	}
 }
 
-// unconditional has conditions of which nothing follows.
+// unconditional replaces every condition in text with one that implies no constraints.
 func unconditional(text string) string {
 	var b strings.Builder
 	for line := range strings.Lines(text) {

@@ -8,7 +8,7 @@ import (
 // module collects the parts of a WebAssembly module.
 type module struct {
 	types     [][]byte
-	functions [][]byte // the type of each
+	functions [][]byte // type index of each function
 	bodies    [][]byte
 	data      [][]byte
 }
@@ -19,11 +19,13 @@ type export struct {
 	index uint32
 }
 
-// add adds a function of words and returns what a call of it costs. Vector says whether it has room for builtins.
+// add adds a function with i32 parameters and own i32 locals, and returns the cost of calling it.
+// If scratch is set, the function also gets the scratch locals that built-ins and inlined calls
+// need.
 func (m *module) add(c *code, parameters int, results []byte, own int, scratch bool) uint64 {
 	m.functions = append(m.functions, m.typeOf(parameters, results))
 	m.bodies = append(m.bodies, m.body(c, own, scratch))
-	return c.cost + 2 // the charge and the end
+	return c.cost + 2 // one unit for the call and one for the final end
 }
 
 func (m *module) typeOf(parameters int, results []byte) []byte {
@@ -37,7 +39,7 @@ func (m *module) typeOf(parameters int, results []byte) []byte {
 	return binary.AppendUvarint(nil, uint64(at))
 }
 
-// body puts the declaration of locals before a function's code.
+// body returns an encoded function body: the local declarations followed by the code.
 func (m *module) body(c *code, own int, scratch bool) []byte {
 	locals := []byte{1}
 	if scratch {
@@ -51,7 +53,7 @@ func (m *module) body(c *code, own int, scratch bool) []byte {
 	return sized(slices.Concat(locals, c.bytes, []byte{opEnd}))
 }
 
-// encode writes the twin. Counted says whether it has the global that counts fuel.
+// encode returns the twin as a WebAssembly binary. If counted is set, it includes the fuel global.
 func (t *twin) encode(exports []export, counted bool) []byte {
 	size := binary.AppendUvarint(nil, (uint64(t.top)+0xffff)>>16)
 	out := []byte("\x00asm\x01\x00\x00\x00")

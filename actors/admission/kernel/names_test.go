@@ -9,11 +9,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// TestNames holds that a text becomes the same bytes in every release: a module's name is their hash, and jobs and logs have it.
-// No change may make a name here another one.
+// TestModuleHashesAreStable checks that a source compiles to the same bytes in every release. A
+// module's name is the hash of those bytes, and jobs and event logs refer to it, so the hashes here
+// must never change.
 func TestModuleHashesAreStable(t *testing.T) {
 	for file, want := range map[string]string{
-		"counted": "1f3e4ba6aa9f7f5602cde2c6f71145608565b7289af64fa561964bbc2b0597fb", // the manual's
+		"counted": "1f3e4ba6aa9f7f5602cde2c6f71145608565b7289af64fa561964bbc2b0597fb", // the example in the manual
 		"primes":  "15e02b21f538b4873fcd249c6ae8e3447af8f8c6006e235620b4445939cdce8e",
 		"hash":    "bc8453ae58d47ff1351d74df773279a6dbaee36c1786c259e0d6c40ca20ee468",
 		"matmul":  "06e24fbb475b775241e4e645f4aadab92fac189f9debea919c1a3a226029568b",
@@ -25,7 +26,7 @@ func TestModuleHashesAreStable(t *testing.T) {
 		}
 		_, twin, _ := parsed(t, string(text)).Twin()
 		if name := wasm.Name(twin); hex.EncodeToString(name[:]) != want {
-			t.Errorf("%s is called %x, and was %s", file, name, want)
+			t.Errorf("%s has hash %x, want %s", file, name, want)
 		}
 	}
 	all := sha256.New()
@@ -35,6 +36,6 @@ func TestModuleHashesAreStable(t *testing.T) {
 		all.Write(twin)
 	}
 	if sum, want := hex.EncodeToString(all.Sum(nil)), "cdeb7b6478ae9f38c5789a253cf4d7b6e95aac5ca361a3b99408ee0f77e63fd9"; sum != want {
-		t.Errorf("the twins of random kernels have the hash %s, and had %s", sum, want)
+		t.Errorf("the twins of the random kernels have hash %s, want %s", sum, want)
 	}
 }

@@ -6,47 +6,48 @@ import (
 	"strings"
 )
 
-// note is a line "//! dispatch entry x y z": one pass, in order.
+// directive is a line "//! dispatch entry x y z". Each directive adds one pass, in source order.
 type directive struct {
 	entry  string
 	groups [3]uint32
 	at     position
 }
 
-// parser reads a kernel from the first to the last token. It panics with an *Error.
+// parser parses and checks a kernel in a single pass. It reports an error by panicking with an
+// *Error.
 type parser struct {
 	tokens      []token
-	last        token            // that was taken
-	scopes      []map[string]any // *variable, *function, ids, or *expression: a constant
+	last        token            // most recently consumed token
+	scopes      []map[string]any // values are *variable, *function, ids, or *expression for a constant
 	buffers     []*variable
 	tables      []*variable
-	shared      []*variable // in workgroup memory
+	shared      []*variable // arrays in workgroup memory
 	functions   []*function
 	directives  []directive
-	f           *function    // that is being read
-	loops       []*loopState // around the statement
-	branches    int          // likewise
-	constraints *constraints // likewise
+	f           *function    // function being parsed
+	loops       []*loopState // loops that enclose the current statement
+	branches    int          // number of enclosing ifs
+	constraints *constraints // constraints that hold at the current statement
 	depth       int
 }
 
-// turn is what is known of a loop while it is read.
+// loopState describes a loop while it is being parsed.
 type loopState struct {
-	firstExit  position // of the first break or continue
+	firstExit  position // position of the first break or continue
 	hasBarrier bool
 }
 
-// ids are the three numbers of a built-in value.
+// ids holds the x, y and z components of a built-in value.
 type ids [3]*variable
 
 func newParser(text string) *parser {
-	s := &scanner{text: strings.TrimPrefix(text, "\ufeff"), line: 1} // some editors begin a file with a mark
+	s := &scanner{text: strings.TrimPrefix(text, "\ufeff"), line: 1} // some editors add a byte order mark
 	p := &parser{tokens: s.all(), scopes: []map[string]any{{}}, f: newFunction()}
 	for _, t := range s.directives {
 		p.directives = append(p.directives, parseDirective(t))
 	}
 	if len(p.directives) > MaxPasses {
-		fail(p.directives[MaxPasses].at, "a kernel has at most %d passes", MaxPasses)
+		fail(p.directives[MaxPasses].at, "a kernel can have at most %d passes", MaxPasses)
 	}
 	return p
 }
@@ -61,7 +62,7 @@ func parseDirective(t token) directive {
 		ok = err == nil && count > 0
 	}
 	if !ok {
-		fail(t.at, "a note reads '//! dispatch ENTRY X Y Z', with 1 to 65535 workgroups in each direction")
+		fail(t.at, "expected '//! dispatch ENTRY X Y Z', with 1 to 65535 workgroups in each dimension")
 	}
 	n.entry = words[1]
 	return n
@@ -90,25 +91,25 @@ func (p *parser) accept(text string) bool {
 func (p *parser) expect(texts ...string) {
 	for _, text := range texts {
 		if !p.accept(text) {
-			fail(p.at(), "%q expected, not %q", text, p.tokens[0].text)
+			fail(p.at(), "expected %q, found %q", text, p.tokens[0].text)
 		}
 	}
 }
 
 func (p *parser) name() string {
 	if p.tokens[0].kind != name {
-		fail(p.at(), "a name expected, not %q", p.tokens[0].text)
+		fail(p.at(), "expected a name, found %q", p.tokens[0].text)
 	}
 	return p.next().text
 }
 
-// define gives a new name its meaning. Names are not used twice, also where WGSL would allow it.
+// define binds a name in the current scope. Unlike WGSL, it does not allow shadowing.
 func (p *parser) define(at position, name string, value any) {
 	if reserved(name) {
-		fail(at, "%s has a meaning of its own", name)
+		fail(at, "%s is a reserved name", name)
 	}
 	if p.find(name) != nil {
-		fail(at, "%s is defined twice", name)
+		fail(at, "%s is already defined", name)
 	}
 	p.scopes[len(p.scopes)-1][name] = value
 }
@@ -132,21 +133,22 @@ func (p *parser) close() { p.scopes = p.scopes[:len(p.scopes)-1] }
 var types = []string{"i32", "u32", "bool", "array", "vec3"}
 
 const (
-	noFloats     = "floats differ between graphics cards"
-	noLoops      = "only for loops with constant bounds are sure to end"
+	noFloats     = "floating point is not allowed, because results differ between GPUs"
+	noLoops      = "use a for loop with constant bounds, so that the loop is certain to end"
 	noExtensions = "extensions are not allowed"
-	noStorage    = "what an invocation writes to a buffer, another one reads in a later pass"
-	noBarrier    = "a barrier is a statement of its own"
-	noTextures   = "a kernel has buffers, and no textures"
+	noStorage    = "not allowed; read what another invocation writes to a buffer in a later pass"
+	noBarrier    = "a barrier must be a statement of its own"
+	noTextures   = "textures are not allowed; use buffers"
 )
 
-// forbidden are the words of WGSL that people will try, and why they are not allowed.
+// forbidden maps WGSL words that users are likely to try to an explanation of why they are not
+// allowed.
 var forbidden = map[string]string{
-	"f32": noFloats, "f16": noFloats, "while": noLoops, "loop": noLoops, "ptr": "pointers are not allowed", "switch": "write it as if and else",
-	"enable": noExtensions, "requires": noExtensions, "diagnostic": noExtensions, "override": "nobody may change a kernel once it is admitted",
-	"texture_2d": noTextures, "sampler": noTextures, "struct": "buffers are arrays of i32 or u32", "alias": "write the type itself",
-	"workgroupBarrier": noBarrier, "storageBarrier": noStorage, "arrayLength": "lengths are constants",
-	"vec2": "only ids are vectors", "vec4": "only ids are vectors", "discard": "a kernel draws nothing",
+	"f32": noFloats, "f16": noFloats, "while": noLoops, "loop": noLoops, "ptr": "pointers are not allowed", "switch": "use if and else instead",
+	"enable": noExtensions, "requires": noExtensions, "diagnostic": noExtensions, "override": "use const instead, because a kernel cannot be changed after validation",
+	"texture_2d": noTextures, "sampler": noTextures, "struct": "not allowed; buffers must be arrays of i32 or u32", "alias": "use the type directly",
+	"workgroupBarrier": noBarrier, "storageBarrier": noStorage, "arrayLength": "use a constant instead, because array lengths are fixed",
+	"vec2": "vectors are allowed only for invocation ids", "vec4": "vectors are allowed only for invocation ids", "discard": "not allowed in a compute shader",
 }
 
 func refuseWord(t token) {
@@ -161,11 +163,11 @@ func (p *parser) scalar() kind {
 		return i32 + kind(i)
 	}
 	refuseWord(p.last)
-	fail(p.last.at, "type %s is not allowed: there are i32, u32 and bool", p.last.text)
+	fail(p.last.at, "type %s is not allowed: use i32, u32 or bool", p.last.text)
 	return void
 }
 
-// shape reads a scalar, or an array of them.
+// variableType parses a scalar or array type into v.
 func (p *parser) variableType(v *variable) {
 	if !p.accept("array") {
 		v.kind = p.scalar()
@@ -176,7 +178,7 @@ func (p *parser) variableType(v *variable) {
 		p.expect("<")
 	}
 	if v.kind = p.scalar(); v.kind == boolean {
-		fail(p.last.at, "arrays are of i32 or u32")
+		fail(p.last.at, "array elements must be i32 or u32")
 	}
 	if v.atomic {
 		p.expect(">")
@@ -189,14 +191,14 @@ func (p *parser) variableType(v *variable) {
 	p.accept(",")
 	p.expect(">")
 	if length < 1 || length > MaxBuffer/4 {
-		fail(e.at, "a length is from 1 to %d, not %d", MaxBuffer/4, length)
+		fail(e.at, "an array length must be from 1 to %d, found %d", MaxBuffer/4, length)
 	}
 	v.length = uint32(length)
 }
 
 func constantOf(e *expression) int64 {
 	if !e.literal() {
-		fail(e.at, "a constant expected")
+		fail(e.at, "expected a constant")
 	}
 	return e.value
 }
@@ -215,7 +217,7 @@ func (p *parser) module() {
 			p.workgroupArray()
 		default:
 			if p.is("var") {
-				fail(p.at(), "what functions share is in buffers: @group(0) @binding(%d) var<storage>, or in var<workgroup>", len(p.buffers))
+				fail(p.at(), "a module-level variable must be a buffer, @group(0) @binding(%d) var<storage>, or var<workgroup>", len(p.buffers))
 			}
 			refuseWord(p.tokens[0])
 			fail(p.at(), "%q is not allowed here", p.tokens[0].text)
@@ -223,7 +225,7 @@ func (p *parser) module() {
 	}
 }
 
-// constant reads "name = value;", of a number or of an array of them.
+// constant parses "name = value;", where the value is a scalar or an array.
 func (p *parser) constant() {
 	name := p.name()
 	at := p.last.at
@@ -245,7 +247,7 @@ func (p *parser) constant() {
 	v := &variable{name: name, at: at, space: table, number: uint32(len(p.tables))}
 	p.variableType(v)
 	if want.kind != void && (want.kind != v.kind || want.length != v.length) || v.atomic || v.length > maxTable {
-		fail(at, "%s is no array of constants with at most %d elements", name, maxTable)
+		fail(at, "%s must be an array of at most %d non-atomic constants that matches its declared type", name, maxTable)
 	}
 	for _, e := range p.arguments(int(v.length)) {
 		v.words = append(v.words, uint32(constantOf(coerce(e, v.kind))))
@@ -276,13 +278,13 @@ func (p *parser) buffer() {
 	p.variableType(v)
 	p.expect(";")
 	if v.length == 0 || v.atomic && !v.writable {
-		fail(v.at, "a buffer is an array with a length; one of atomics is read_write")
+		fail(v.at, "a buffer must be an array with a length, and a buffer of atomics must be read_write")
 	}
 	p.buffers = append(p.buffers, v)
 	p.define(v.at, v.name, v)
 }
 
-// memory reads an array that the invocations of a workgroup share.
+// workgroupArray parses the declaration of an array in workgroup memory.
 func (p *parser) workgroupArray() {
 	p.expect("var", "<", "workgroup", ">")
 	v := &variable{space: workgroup, number: uint32(len(p.shared)), writable: true, name: p.name(), at: p.last.at}
@@ -291,9 +293,9 @@ func (p *parser) workgroupArray() {
 	p.expect(";")
 	switch {
 	case v.length == 0 || v.atomic:
-		fail(v.at, "workgroup memory is an array of i32 or u32, with a length")
+		fail(v.at, "workgroup memory must be an array of i32 or u32 with a length")
 	case v.length*4 > MaxShared:
-		fail(v.at, "%s has %d bytes, and a workgroup has %d", v.name, v.length*4, MaxShared)
+		fail(v.at, "%s has %d bytes; the limit on workgroup memory is %d", v.name, v.length*4, MaxShared)
 	}
 	p.shared = append(p.shared, v)
 	p.define(v.at, v.name, v)
@@ -309,7 +311,7 @@ func (p *parser) schedule() (passes []*function) {
 		passes = append(passes, p.functions[at])
 	}
 	if len(passes) == 0 {
-		fail(p.at(), "no pass: a line '//! dispatch ENTRY X Y Z' names an entry point and its workgroups")
+		fail(p.at(), "the kernel has no pass: add a line '//! dispatch ENTRY X Y Z' with an entry point and its number of workgroups")
 	}
 	return passes
 }

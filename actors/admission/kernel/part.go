@@ -5,11 +5,14 @@ import (
 	"encoding/binary"
 )
 
-// maxWriters is how many workgroups can be told as those that may write a word. A kernel that passed the lint has one, or few.
+// maxWriters is the largest number of workgroups that are reported as possible writers of a word.
+// In a valid kernel there is one, or only a few.
 const maxWriters = 64
 
-// Writers returns the workgroups that may write a word of the result: most often one, and none if nobody does. Ok is false where
-// they alone do not make the word, because there are other passes, or atomic operations on the result.
+// Writers returns the workgroups that may write a word of the result. There is usually one, and
+// none if the word is never written. It returns false if those workgroups alone do not determine
+// the word, because the kernel has several passes or the result is atomic, or if there are too many
+// of them.
 func (k *Kernel) Writers(word int) (groups [][3]uint32, ok bool) {
 	result := k.buffers[len(k.buffers)-1]
 	if len(k.passes) > 1 || result.atomic {
@@ -18,7 +21,7 @@ func (k *Kernel) Writers(word int) (groups [][3]uint32, ok bool) {
 	return k.passes[0].writers(result, word)
 }
 
-// writers are the workgroups of a pass that may write an element of a buffer.
+// writers returns the workgroups of a pass that may write an element of buffer v.
 func (f *function) writers(v *variable, word int) (groups [][3]uint32, ok bool) {
 	if v.atomic {
 		return nil, len(f.writes[v]) == 0
@@ -32,14 +35,14 @@ func (f *function) writers(v *variable, word int) (groups [][3]uint32, ok bool) 
 	return w.found, len(w.found) <= maxWriters
 }
 
-// writers looks for the workgroups that can come to a place.
+// writerSearch finds the workgroups that satisfy a set of constraints.
 type writerSearch struct {
 	group [3]*variable
 	seen  map[[3]uint32]bool
 	found [][3]uint32
 }
 
-// find halves what the ids of a workgroup can be until one is left, or none.
+// find bisects the ranges of the workgroup ids until one workgroup or none remains.
 func (w *writerSearch) find(here *constraints) {
 	var at [3]uint32
 	var open *variable
@@ -65,8 +68,9 @@ func (w *writerSearch) find(here *constraints) {
 	}
 }
 
-// Part returns a module that computes some workgroups of the first pass, and its fuel. It takes the input of the kernel; what other
-// workgroups write is zero in its result.
+// Part returns a module that runs only the given workgroups of the first pass, and its fuel cost.
+// The module takes the kernel's input. Words that other workgroups would write are zero in its
+// result.
 func (k *Kernel) Part(groups [][3]uint32) (module []byte, cost uint64) {
 	run, f := code{}, k.passes[0]
 	for _, at := range groups {
@@ -77,8 +81,9 @@ func (k *Kernel) Part(groups [][3]uint32) (module []byte, cost uint64) {
 	return k.metered(run, cost), cost
 }
 
-// Fits tells whether a result is what a Part has computed: in these words, which its workgroups write, and wherever the part is not
-// zero. What a workgroup leaves zero may be another one's.
+// Fits reports whether a full result is consistent with the output of a [Kernel.Part] module. They
+// must agree in the given words, which the part's workgroups write, and wherever the part is not
+// zero. Any other zero word of the part may belong to another workgroup.
 func Fits(part, result []byte, words []int) bool {
 	if len(part) != len(result) {
 		return false
@@ -96,7 +101,7 @@ func Fits(part, result []byte, words []int) bool {
 	return true
 }
 
-// one computes a workgroup.
+// callWorkgroup emits a call that runs the workgroup with the given id.
 func (f *function) callWorkgroup(run *code, at [3]uint32) {
 	for _, id := range at {
 		run.word(id)

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// TestWriters computes random kernels by their text, and has them name the workgroup that wrote each word.
+// TestWriters interprets random kernels and checks that Writers includes the workgroup that
+// actually wrote each word.
 func TestWriters(t *testing.T) {
 	written, named := 0, 0
 	for seed := range uint64(3000) {
@@ -26,23 +27,24 @@ func TestWriters(t *testing.T) {
 		for word := range k.buffers[1].length {
 			groups, ok := k.Writers(int(word))
 			if !ok {
-				t.Fatalf("seed %d: too many may write word %d\n%s", seed, word, text)
+				t.Fatalf("seed %d: too many workgroups may write word %d\n%s", seed, word, text)
 			}
 			named += len(groups)
 			if group, ok := wrote[word]; ok {
 				written++
 				if !slices.Contains(groups, group) {
-					t.Fatalf("seed %d: workgroup %v wrote word %d, and not one of %v\n%s", seed, group, word, groups, text)
+					t.Fatalf("seed %d: workgroup %v wrote word %d, but Writers returned %v\n%s", seed, group, word, groups, text)
 				}
 			}
 		}
 	}
 	if written < 1000 || named > written*5/4 {
-		t.Errorf("%d words were written, and %d workgroups named", written, named)
+		t.Errorf("%d words were written and Writers returned %d workgroups; want at least 1000 words and few extra workgroups", written, named)
 	}
 }
 
-// TestNoWriters holds that nobody is named where others have a part in the result.
+// TestNoWriters checks that Writers returns false if other passes or atomic operations contribute
+// to the result.
 func TestNoWriters(t *testing.T) {
 	for _, file := range []string{"primes", "reduce"} {
 		text, err := os.ReadFile("testdata/" + file + ".wgsl")
@@ -50,7 +52,7 @@ func TestNoWriters(t *testing.T) {
 			t.Fatal(err)
 		}
 		if groups, ok := parsed(t, string(text)).Writers(0); ok {
-			t.Errorf("%s: %v alone make the first word", file, groups)
+			t.Errorf("%s: Writers(0) = %v, true; want false", file, groups)
 		}
 	}
 }

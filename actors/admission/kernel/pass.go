@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// State is the length of all buffers that are written, one after the other: what one pass leaves to the next. The result is its end.
+// State returns the size in bytes of the kernel's state, which one pass leaves to the next. The
+// state is the concatenation of all writable buffers, so it ends with the result.
 func (k *Kernel) State() (bytes int) {
 	for _, v := range k.buffers {
 		if v.writable {
@@ -16,8 +17,10 @@ func (k *Kernel) State() (bytes int) {
 	return bytes
 }
 
-// After returns a kernel of its own whose result is the state after the first passes. Whoever computes kernels can tell it so, and need
-// not know what for. It is nil where bounds leave no room for it: those of a result, or of the number of buffers.
+// After returns a new kernel whose result is the state after the given number of passes. Any worker
+// that runs kernels can therefore compute an intermediate state as an ordinary job. After returns
+// nil if passes is out of range, or if the new kernel would exceed a limit such as the result size
+// or the number of buffers.
 func (k *Kernel) After(passes int) *Kernel {
 	if passes < 1 || passes >= len(k.directives) || k.State() > MaxResult {
 		return nil
@@ -57,13 +60,14 @@ fn %[1]s_%[2]d(@builtin(global_invocation_id) %[1]s_at: vec3<u32>) {
 	return after
 }
 
-// copiers is how many invocations of a workgroup copy a buffer.
+// copyWorkgroupSize is the workgroup size of the passes that After adds to copy buffers.
 const copyWorkgroupSize = 256
 
-// without is the text without its notes, and without entry points that are not among the others: each one needs a note.
+// stripPasses returns the source without its dispatch directives and without those of entries that
+// are not in others. An entry point without a directive would be rejected.
 func (k *Kernel) stripPasses(entries, others []*function) string {
 	text := []byte(strings.TrimPrefix(k.plan.Source, "\ufeff"))
-	lines := []int{0} // where they begin
+	lines := []int{0} // offset of the start of each line
 	for i, c := range text {
 		if c == '\n' {
 			lines = append(lines, i+1)
@@ -71,7 +75,7 @@ func (k *Kernel) stripPasses(entries, others []*function) string {
 	}
 	offset := func(at position) int { return lines[at.line-1] + at.column - 1 }
 	for _, n := range k.directives {
-		text[offset(n.at)+len("//")] = ' ' // a comment like others
+		text[offset(n.at)+len("//")] = ' ' // turn the directive into an ordinary comment
 	}
 	for _, f := range entries {
 		if slices.Contains(others, f) {
@@ -84,8 +88,9 @@ func (k *Kernel) stripPasses(entries, others []*function) string {
 	return string(text)
 }
 
-// Changes returns the workgroups of a pass, from 0, that may write a word of the state. Ok is false where the pass has to be computed as
-// a whole, because it changes the word by atomic operations, or too many may write it.
+// Changes returns the workgroups of a pass, counted from 0, that may write a word of the state. It
+// returns false if the whole pass must be run, because the pass updates the word atomically or too
+// many workgroups may write it.
 func (k *Kernel) Changes(pass, word int) (groups [][3]uint32, ok bool) {
 	for _, v := range k.buffers {
 		switch {
@@ -99,8 +104,9 @@ func (k *Kernel) Changes(pass, word int) (groups [][3]uint32, ok bool) {
 	return nil, false
 }
 
-// Step returns a module that computes workgroups of one pass, from 0, and its fuel. It takes the input of the kernel and behind it the
-// state before the pass, and returns the state with what these workgroups have written. Nil stands for all workgroups.
+// Step returns a module that runs the given workgroups of one pass, counted from 0, and its fuel
+// cost. If groups is nil, it runs all of them. The module's input is the kernel's input followed by
+// the state before the pass. Its output is that state with the writes of these workgroups applied.
 func (k *Kernel) Step(pass int, groups [][3]uint32) (module []byte, cost uint64) {
 	run, f := code{}, k.passes[pass]
 	if groups == nil {
@@ -116,7 +122,7 @@ func (k *Kernel) Step(pass int, groups [][3]uint32) (module []byte, cost uint64)
 	return whole.metered(run, cost), cost
 }
 
-// taking is the twin for an input of another length.
+// withInputSize returns a copy of the twin that accepts an input of the given size.
 func (t *twin) withInputSize(input int) *twin {
 	other := *t
 	alloc := len(t.bodies) - 1

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// stateOf computes the first passes of a kernel by its text.
+// stateOf interprets the first passes of a kernel and returns the resulting state.
 func stateOf(k *Kernel, passes int, input []byte) (state []byte) {
 	part := *k
 	part.passes = k.passes[:passes]
@@ -24,7 +24,7 @@ func stateOf(k *Kernel, passes int, input []byte) (state []byte) {
 	return state
 }
 
-// TestAfter: a kernel for the state after some passes gives what these passes leave.
+// TestAfter checks that the kernel returned by After computes the state that those passes leave.
 func TestAfter(t *testing.T) {
 	for seed := range uint64(60) {
 		draw := Sample
@@ -35,20 +35,21 @@ func TestAfter(t *testing.T) {
 		for passes := 1; passes < len(k.passes); passes++ {
 			after := k.After(passes)
 			if after == nil {
-				t.Fatalf("seed %d: there is none for the state after pass %d of\n%s", seed, passes, k.plan.Source)
+				t.Fatalf("seed %d: After(%d) returned nil for\n%s", seed, passes, k.plan.Source)
 			}
 			want := stateOf(k, passes, input)
 			if got := interpret(after, input, rand.New(rand.NewPCG(2, 2))); !slices.Equal(got, want) || len(got) != k.State() {
-				t.Errorf("seed %d: another state after pass %d of\n%s", seed, passes, k.plan.Source)
+				t.Errorf("seed %d: wrong state after pass %d of\n%s", seed, passes, k.plan.Source)
 			}
 			if _, module, _ := after.Twin(); Of(module) == nil {
-				t.Errorf("seed %d: its module is no kernel's", seed)
+				t.Errorf("seed %d: Of does not recognise the twin of the new kernel", seed)
 			}
 		}
 	}
 }
 
-// TestAfterOddTexts: notes and entry points may stand anywhere, and names may be taken.
+// After must handle directives and entry points at any position, and a source that already uses the
+// name that it generates.
 func TestAfterWithUnusualSource(t *testing.T) {
 	const text = "\ufeff/* traced\n é */ @group(0) @binding(0) var<storage, read> a: array<u32, 4>; //! dispatch one 4 1 1\r\n" +
 		"@compute @workgroup_size(1) fn two(@builtin(workgroup_id) id: vec3<u32>) { c[id.x] = b[3 - id.x]; //! dispatch two 4 1 1\n" +
@@ -60,7 +61,7 @@ func TestAfterWithUnusualSource(t *testing.T) {
 	}
 	after := k.After(1)
 	if after == nil {
-		t.Fatal("there is none")
+		t.Fatal("After(1) returned nil")
 	}
 	input := make([]byte, 16)
 	if got, want := interpret(after, input, rand.New(rand.NewPCG(2, 2))), stateOf(k, 1, input); !slices.Equal(got, want) || got[0] != 1 {
@@ -68,12 +69,12 @@ func TestAfterWithUnusualSource(t *testing.T) {
 	}
 	for _, passes := range []int{0, 2, 3, -1} {
 		if k.After(passes) != nil {
-			t.Errorf("there is a state after %d of 2 passes", passes)
+			t.Errorf("After(%d) returned a kernel, want nil for a kernel with 2 passes", passes)
 		}
 	}
 }
 
-// TestNoRoomForTheState: bounds hold for these kernels, too.
+// The limits on kernels also apply to those that After returns.
 func TestAfterRespectsLimits(t *testing.T) {
 	kernel := func(buffers int, length int) *Kernel {
 		var b strings.Builder
@@ -85,14 +86,14 @@ func TestAfterRespectsLimits(t *testing.T) {
 		return parsed(t, b.String())
 	}
 	if kernel(MaxBuffers-1, 9).After(1) == nil || kernel(3, MaxResult/8).After(1) == nil {
-		t.Error("there is room, and it is not seen")
+		t.Error("After returned nil for a state within the limits")
 	}
 	if kernel(MaxBuffers, 9).After(1) != nil || kernel(3, MaxResult/8+1).After(1) != nil {
-		t.Error("there is no room")
+		t.Error("After returned a kernel for a state that exceeds the limits")
 	}
 }
 
-// TestChanges names the workgroups that change a word between two passes.
+// TestChanges checks which workgroups are reported to write a word of the state in each pass.
 func TestChanges(t *testing.T) {
 	k := parsed(t, `//! dispatch f 4 1 1
 //! dispatch g 2 1 1
@@ -111,7 +112,7 @@ func TestChanges(t *testing.T) {
 		{0, 5, [][3]uint32{{2, 0, 0}}, true},
 		{1, 5, nil, true},
 		{0, 8, nil, false},
-		{1, 8, nil, true}, // it is read there, and stays
+		{1, 8, nil, true}, // the pass only reads the word
 		{0, 9, nil, true},
 		{1, 11, [][3]uint32{{1, 0, 0}}, true},
 		{1, 13, nil, false},

@@ -6,7 +6,8 @@ import (
 	"encoding/json"
 )
 
-// PlanIn returns the plan that admission wrote into a module, as JSON; nil: the module is no twin.
+// PlanIn returns the JSON plan that is embedded in a module, or nil if the module has none and so
+// is not a twin.
 func PlanIn(module []byte) []byte {
 	rest := module[min(8, len(module)):]
 	for len(rest) > 1 {
@@ -23,7 +24,7 @@ func PlanIn(module []byte) []byte {
 	return nil
 }
 
-// Of returns the kernel that a module is the twin of; nil: there is none.
+// Of returns the kernel whose twin is exactly module, or nil if there is none.
 func Of(module []byte) *Kernel {
 	var plan Plan
 	if json.Unmarshal(PlanIn(module), &plan) != nil {

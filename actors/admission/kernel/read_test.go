@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestOf finds the kernels that modules were made of, and none in modules that were changed.
+// TestOf checks that Of recovers a kernel from its twin and rejects a modified twin.
 func TestOf(t *testing.T) {
 	d := rand.New(rand.NewPCG(1, 2))
 	for seed := range uint64(20) {
@@ -16,18 +16,20 @@ func TestOf(t *testing.T) {
 			if found := Of(module); found == nil || found.Cost() != k.Cost() || found.Plan().Shader != k.Plan().Shader {
 				t.Errorf("seed %d: found %v", seed, found)
 			}
-			code := bytes.Index(module, []byte(Section)) // another comment behind it is another kernel
+			// mutate only the code: changing a comment in the embedded source gives another valid
+			// twin
+			code := bytes.Index(module, []byte(Section))
 			for range 20 {
 				changed := bytes.Clone(module)
 				changed[d.IntN(code)] ^= byte(1 + d.IntN(255))
 				if Of(changed) != nil {
-					t.Errorf("seed %d: a changed module is a twin", seed)
+					t.Errorf("seed %d: Of accepted a modified module", seed)
 				}
 			}
 		}
 	}
 	k, _ := Sample(1)
 	if plain, _, _ := k.Twin(); Of(plain) != nil || Of(nil) != nil || PlanIn([]byte("\x00asm\x01\x00\x00\x00\x00")) != nil {
-		t.Error("that is no twin")
+		t.Error("Of or PlanIn accepted a module that is not a twin")
 	}
 }

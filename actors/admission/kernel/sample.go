@@ -9,13 +9,15 @@ import (
 	"strings"
 )
 
-// How many kernels a graphics card has to compute like their twins: those without workgroup memory, and with it.
+// The number of sample kernels, without and with workgroup memory, for which a GPU must match the
+// twin.
 const (
 	plainSamples  = 8
 	sharedSamples = 4
 )
 
-// Samples returns what a graphics card is tested with: kernels, and an input for each. All processes have the same.
+// Samples returns the kernels that test a GPU, each with an input. They are the same in every
+// process.
 func Samples() iter.Seq2[*Kernel, []byte] {
 	return func(yield func(*Kernel, []byte) bool) {
 		for seed := range uint64(plainSamples + sharedSamples) {
@@ -30,18 +32,20 @@ func Samples() iter.Seq2[*Kernel, []byte] {
 	}
 }
 
-// Sample returns a kernel of nested arithmetic, loops and look-ups, and an input for it: always the same for a seed. A graphics
-// card whose driver computes samples as their twins do can be given kernels.
+// Sample returns a random kernel of nested arithmetic, loops and look-ups, and an input for it. The
+// same seed always gives the same result. A GPU is given kernels only if it computes the samples as
+// their twins do.
 func Sample(seed uint64) (*Kernel, []byte) { return sample(seed, SampleText) }
 
-// SampleShared is a Sample whose invocations exchange numbers in workgroup memory, between barriers.
+// SampleShared is like Sample, but the kernel's invocations exchange values through workgroup
+// memory and barriers.
 func SampleShared(seed uint64) (*Kernel, []byte) { return sample(seed, SharedText) }
 
 func sample(seed uint64, text func(seed, try uint64) string) (*Kernel, []byte) {
 	for try := uint64(0); ; try++ {
 		k, err := Parse([]byte(text(seed, try)))
 		if err != nil {
-			continue // a constant that has no meaning, such as a division by zero
+			continue // for example, a constant division by zero
 		}
 		input := make([]byte, k.Input())
 		d := rand.New(rand.NewPCG(seed, try))
@@ -52,23 +56,23 @@ func sample(seed uint64, text func(seed, try uint64) string) (*Kernel, []byte) {
 	}
 }
 
-// dice are those of a seed.
+// randomSource is the part of a seeded random number generator that sampler uses.
 type randomSource interface {
 	IntN(n int) int
 	Uint32() uint32
 }
 
-// sampler writes a text by throwing dice.
+// sampler generates random kernel source.
 type sampler struct {
 	randomSource
 	strings.Builder
-	names  map[string][]string // that can be read, by type
-	arrays map[string]string   // likewise
-	next   int                 // of a new name
-	calls  bool                // there are functions to call
+	names  map[string][]string // readable variables, by type
+	arrays map[string]string   // readable array for each type
+	next   int                 // counter for unique names
+	calls  bool                // whether helper functions may be called
 }
 
-// SampleText is a text that is mostly a kernel.
+// SampleText returns random source that is usually a valid kernel.
 func SampleText(seed, try uint64) string {
 	r := &sampler{randomSource: rand.New(rand.NewPCG(seed, try)), arrays: map[string]string{"i32": "own", "u32": "data"}}
 	r.WriteString(`//! dispatch first 2 1 1
@@ -122,7 +126,7 @@ func (r *sampler) boolExpression(depth int) string {
 	return fmt.Sprintf("(%s %s %s)", r.value(kind, depth-1), r.pick("<", ">", "<=", ">=", "==", "!="), r.value(kind, depth-1))
 }
 
-// value is an expression of a type.
+// value returns a random expression of the given type.
 func (r *sampler) value(kind string, depth int) string {
 	if depth <= 0 {
 		return r.pick(r.names[kind]...)
@@ -136,9 +140,9 @@ func (r *sampler) value(kind string, depth int) string {
 		return fmt.Sprintf("(%s %s %du)", r.value(kind, d), r.pick("<<", ">>"), r.IntN(32))
 	case 16:
 		return fmt.Sprintf("(%s %s %d)", r.value(kind, d), r.pick("/", "%"), 1+r.IntN(99))
-	case 17: // a bare number, which takes its type from what is beside it
+	case 17: // an untyped constant, which takes its type from its context
 		return fmt.Sprintf("%s(%d %s %s)", kind, 1+r.IntN(99), r.pick("<<", ">>"), r.value("u32", d))
-	case 18: // no brackets: what is stronger goes first
+	case 18: // no inner parentheses, to exercise operator precedence
 		return fmt.Sprintf("(%s %s %s %s %d)", r.value(kind, d), r.pick("+", "-"), r.value(kind, d), r.pick("*", "/", "%"), 1+r.IntN(99))
 	case 0, 1, 2, 3:
 		return fmt.Sprintf("(%s %s %s)", r.value(kind, d), r.pick("+", "-", "*", "&", "|", "^"), r.value(kind, d))
@@ -168,7 +172,7 @@ func (r *sampler) value(kind string, depth int) string {
 	return fmt.Sprintf("%s(%s)", kind, r.value(other, d))
 }
 
-// inner writes a block whose names end with it.
+// inner writes a nested block and then discards the names that it declared.
 func (r *sampler) inner(depth int, indent string) {
 	outer := maps.Clone(r.names)
 	for kind, names := range outer {

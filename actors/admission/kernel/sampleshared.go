@@ -5,8 +5,9 @@ import (
 	"math/rand/v2"
 )
 
-// SharedText is a text that is mostly a kernel with barriers. Its workgroups are larger than what cards compute in step, so that a
-// driver that leaves a barrier out, or does not begin with zeros, gives other results.
+// SharedText returns random source that is usually a valid kernel with barriers. Its workgroups are
+// larger than the number of invocations that a GPU runs in lockstep, so a driver that omits a
+// barrier or does not zero workgroup memory produces different results.
 func SharedText(seed, try uint64) string {
 	r := &sampler{randomSource: rand.New(rand.NewPCG(seed, try))}
 	size := [][3]int{{128, 1, 1}, {16, 8, 1}, {4, 32, 1}, {8, 4, 4}}[r.IntN(4)]
@@ -28,7 +29,8 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>, @builtin(local_invocation_
 	return r.String()
 }
 
-// exchange writes intervals: in one all read, in the next each changes what is its own.
+// exchange writes pairs of barrier intervals. In the first of a pair all invocations read workgroup
+// memory, and in the second each writes only its own elements.
 func (r *sampler) exchange(depth int, indent string) {
 	for range 1 + r.IntN(2) {
 		if depth > 0 && r.IntN(2) == 0 {

@@ -21,12 +21,13 @@ type token struct {
 
 var multiCharOperators = strings.Fields("<<= >>= << >> <= >= == != && || += -= *= /= %= &= |= ^= ++ -- ->")
 
-// scanner cuts a text into tokens. Lines "//! ..." are notes, other comments are dropped.
+// scanner splits source into tokens. It collects "//! ..." lines as directives and drops other
+// comments.
 type scanner struct {
 	text       string
 	at         int
 	line       int
-	begin      int // of the line
+	begin      int // offset of the start of the current line
 	directives []token
 }
 
@@ -49,7 +50,7 @@ func (s *scanner) all() (tokens []token) {
 		case strings.HasPrefix(rest, "/*"):
 			s.block()
 		case c < 32 || c > 126:
-			fail(s.position(), "outside comments only ASCII is allowed")
+			fail(s.position(), "only ASCII is allowed outside comments")
 		default:
 			t := s.token(c, rest)
 			s.at += len(t.text)
@@ -83,7 +84,7 @@ func (s *scanner) token(c byte, rest string) token {
 
 func (s *scanner) comment(rest string) {
 	text := rest
-	if n := strings.IndexAny(rest, "\n\v\f\r\u0085\u2028\u2029"); n >= 0 { // where a line ends in WGSL
+	if n := strings.IndexAny(rest, "\n\v\f\r\u0085\u2028\u2029"); n >= 0 { // the line terminators of WGSL
 		text = rest[:n]
 	}
 	if note, ok := strings.CutPrefix(text, "//!"); ok {
@@ -92,7 +93,7 @@ func (s *scanner) comment(rest string) {
 	s.at += len(text)
 }
 
-// block skips a comment that may hold others.
+// block skips a block comment, which may be nested.
 func (s *scanner) block() {
 	at, depth := s.position(), 0
 	for s.at < len(s.text) {
@@ -113,5 +114,5 @@ func (s *scanner) block() {
 			}
 		}
 	}
-	fail(at, "this comment does not end")
+	fail(at, "unterminated block comment")
 }

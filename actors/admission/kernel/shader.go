@@ -5,7 +5,8 @@ import (
 	"strings"
 )
 
-// Vulkan leaves the remainder of negative numbers open, and drivers have got it wrong.
+// remainder is the WGSL helper that replaces % for i32. Vulkan leaves the remainder of negative
+// numbers undefined, and drivers have got it wrong.
 const remainder = `fn remainder(x: i32, y: i32) -> i32 {
   if (y == 0i) {
     return 0i;
@@ -14,7 +15,8 @@ const remainder = `fn remainder(x: i32, y: i32) -> i32 {
 }
 `
 
-// label is a name that is no word of WGSL. Two kernels that differ in names alone are one.
+// label returns the function's name in the canonical shader. Generated names cannot collide with
+// WGSL keywords, and two kernels that differ only in their names have the same canonical shader.
 func (f *function) label() string { return fmt.Sprintf("f%d", f.number) }
 
 func (v *variable) label() string {
@@ -42,7 +44,8 @@ func (v *variable) typeName() string {
 	return fmt.Sprintf("array<%s, %d>", element, v.length)
 }
 
-// shader writes the canonical text: what the standard defines and drivers do not share is written out.
+// shader returns the canonical WGSL. It spells out behaviour that the standard defines but that
+// drivers implement inconsistently.
 func (k *Kernel) shader() string {
 	b := &writer{}
 	for _, v := range k.tables {
@@ -106,7 +109,7 @@ func (b *writer) head(f *function) {
 
 func (b *writer) block(body []*statement) {
 	outer := b.indent
-	if len(outer) < 32 { // what is deeper would be mostly spaces
+	if len(outer) < 32 { // cap the indentation, or deep code would be mostly spaces
 		b.indent += "  "
 	}
 	for _, s := range body {
@@ -118,7 +121,8 @@ func (b *writer) block(body []*statement) {
 func (b *writer) statement(s *statement) {
 	switch s.op {
 	case "declare":
-		word, value := "var", s.v.typeName()+"()" // without it, some drivers keep what an earlier turn of a loop left
+		// without an initialiser, some drivers keep the value from the previous loop iteration
+		word, value := "var", s.v.typeName()+"()"
 		if s.v.immutable {
 			word = "let"
 		}
@@ -169,7 +173,7 @@ func constant(kind kind, word uint32) string {
 	return fmt.Sprintf("%di", int32(word))
 }
 
-// written is an expression with all its brackets.
+// formatExpression returns e as fully parenthesised WGSL.
 func formatExpression(e *expression) string {
 	list := make([]string, len(e.args))
 	for i, a := range e.args {
@@ -197,7 +201,7 @@ func formatExpression(e *expression) string {
 		if e.f != nil {
 			name = e.f.label()
 		}
-		if name == "clamp" { // in SPIR-V undefined with low above high
+		if name == "clamp" { // SPIR-V leaves clamp undefined if low is above high
 			return "min(max(" + list[0] + ", " + list[1] + "), " + list[2] + ")"
 		}
 		return name + "(" + strings.Join(list, ", ") + ")"
@@ -208,7 +212,8 @@ func formatExpression(e *expression) string {
 			return "remainder(" + list[0] + ", " + list[1] + ")"
 		}
 	case "<<", ">>":
-		if !e.args[1].literal() { // the modulo is WGSL's, and some leave it to the driver
+		// WGSL takes the shift count modulo 32, but some implementations leave that to the driver
+		if !e.args[1].literal() {
 			list[1] = "(" + list[1] + " & 31u)"
 		}
 	}

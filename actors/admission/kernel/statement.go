@@ -6,20 +6,22 @@ import (
 	"strings"
 )
 
-// deeper guards the stacks of this parser and of the compilers after it.
+// addDepth increases the nesting depth and enforces its limit, which protects the stacks of this
+// parser and of later compilers.
 func (p *parser) addDepth(levels int) {
 	if p.depth += levels; p.depth > maxDepth {
-		fail(p.at(), "too many blocks or brackets inside each other")
+		fail(p.at(), "blocks or parentheses are nested too deeply")
 	}
 }
 
-const blockLevels = 2 // compilers for graphics cards count a block and the statement that has it
+const blockLevels = 2 // GPU shader compilers count both a block and the statement that contains it
 
-// shallow bounds blocks and the expressions in them together, as compilers for graphics cards do.
+// checkDepth limits the combined depth of the enclosing blocks and each expression, as GPU shader
+// compilers do.
 func (p *parser) checkDepth(list ...*expression) {
 	for _, e := range list {
 		if e != nil && p.depth+e.depth > maxDepth {
-			fail(e.at, "too many blocks and operators inside each other: give a part a name")
+			fail(e.at, "blocks and operators are nested too deeply: move a subexpression into a let")
 		}
 	}
 }
@@ -34,7 +36,7 @@ func (p *parser) block() (body []*statement) {
 			continue
 		}
 		if endsInJump(body) {
-			fail(p.at(), "this is never reached")
+			fail(p.at(), "unreachable code")
 		}
 		s := p.statement()
 		p.checkDepth(s.target, s.value)
@@ -52,7 +54,7 @@ func (p *parser) block() (body []*statement) {
 	return body
 }
 
-// leaves tells whether nobody comes to the end of a block.
+// endsInJump reports whether a block ends with break, continue or return.
 func endsInJump(body []*statement) bool {
 	return len(body) > 0 && slices.Contains([]string{"break", "continue", "return"}, body[len(body)-1].op)
 }
@@ -69,7 +71,7 @@ func (p *parser) statement() *statement {
 	case "break", "continue":
 		p.next()
 		if len(p.loops) == 0 {
-			fail(t.at, "%s outside a loop", t.text)
+			fail(t.at, "%s is outside a loop", t.text)
 		}
 		if around := p.loops[len(p.loops)-1]; around.firstExit == (position{}) {
 			around.firstExit = t.at
@@ -100,7 +102,7 @@ func (p *parser) statement() *statement {
 	return s
 }
 
-// declare gives a variable its place.
+// declare numbers a local variable and adds it to the current scope.
 func (p *parser) declare(v *variable) {
 	v.number = uint32(len(p.f.parameters) + len(p.f.locals))
 	p.f.locals = append(p.f.locals, v)
@@ -117,10 +119,10 @@ func (p *parser) declaration() *statement {
 	s := &statement{op: "declare", v: v}
 	switch {
 	case v.atomic:
-		fail(v.at, "atomics live in buffers")
+		fail(v.at, "atomics are allowed only in buffers")
 	case p.accept("="):
 		if v.length > 0 {
-			fail(v.at, "arrays begin as zeros")
+			fail(v.at, "a local array cannot have an initialiser; it starts as zeros")
 		}
 		s.value = p.expression()
 		if v.kind == void {
@@ -134,7 +136,7 @@ func (p *parser) declaration() *statement {
 			v.form = formOf(s.value)
 		}
 	case v.immutable || v.kind == void:
-		fail(v.at, "%s needs a value", v.name)
+		fail(v.at, "%s needs an initial value", v.name)
 	}
 	p.expect(";")
 	p.declare(v)
@@ -162,7 +164,7 @@ func (p *parser) condition() *statement {
 	return s
 }
 
-// loop reads "for (var i = FROM; i < TO; i += STEP) { }", all three constants.
+// loop parses "for (var i = FROM; i < TO; i += STEP) { }", where FROM, TO and STEP are constants.
 func (p *parser) loop() *statement {
 	begin := p.at()
 	p.expect("for", "(", "var")
@@ -178,14 +180,14 @@ func (p *parser) loop() *statement {
 		}
 	}
 	if v.kind == boolean {
-		fail(v.at, "%s counts, so it is an i32 or u32", v.name)
+		fail(v.at, "loop variable %s must be an i32 or u32", v.name)
 	}
 	v.lo = constantOf(coerce(first, v.kind))
 	s := &statement{op: "for", v: v}
 	p.expect(";", v.name)
 	inclusive := p.accept("<=")
 	if !inclusive && !p.accept("<") {
-		fail(p.at(), "a loop counts upwards, with < or <=")
+		fail(p.at(), "a loop must count upwards, with < or <=")
 	}
 	s.last = constantOf(coerce(p.level(additive), v.kind))
 	if !inclusive {
@@ -195,14 +197,14 @@ func (p *parser) loop() *statement {
 	s.step = 1
 	if !p.accept("++") {
 		if !p.accept("+=") {
-			fail(p.at(), "a loop counts upwards, with ++ or +=")
+			fail(p.at(), "a loop must count upwards, with ++ or +=")
 		}
 		s.step = constantOf(coerce(p.expression(), v.kind))
 	}
 	p.expect(")")
 	switch {
 	case s.step < 1 || s.last+s.step > math.MaxInt32:
-		fail(begin, "a loop counts upwards, to less than 2^31")
+		fail(begin, "a loop must count upwards and stay below 2^31")
 	case s.last < v.lo:
 		fail(begin, "this loop never runs")
 	}
@@ -223,7 +225,8 @@ func (p *parser) loop() *statement {
 	return s
 }
 
-// atomic reads "atomicAdd(&buffer[index], value);". What the operation returns depends on the order, and is not used.
+// atomic parses "atomicAdd(&buffer[index], value);" and similar statements. The operation's return
+// value cannot be used, because it depends on the order of invocations.
 func (p *parser) atomic() *statement {
 	s := &statement{op: p.name()}
 	at := p.last.at
@@ -233,10 +236,10 @@ func (p *parser) atomic() *statement {
 	p.expect("(", "&")
 	v := p.atomicBuffer()
 	if !p.f.entry {
-		fail(at, "only entry points change buffers")
+		fail(at, "only entry points can write to buffers")
 	}
 	if old := p.f.atomics[v]; old != "" && old != s.op {
-		fail(at, "%s and %s on %s in one pass: their order would count", old, s.op, v.name)
+		fail(at, "%s and %s cannot both update %s in one pass: the result would depend on their order", old, s.op, v.name)
 	}
 	p.f.atomics[v] = s.op
 	p.f.writes[v] = append(p.f.writes[v], access{})
@@ -248,12 +251,12 @@ func (p *parser) atomic() *statement {
 	return s
 }
 
-// buffered reads the name of a buffer of atomics.
+// atomicBuffer parses the name of a buffer of atomics.
 func (p *parser) atomicBuffer() *variable {
 	p.name()
 	v, ok := p.find(p.last.text).(*variable)
 	if !ok || !v.atomic {
-		fail(p.last.at, "%s is no buffer of atomics", p.last.text)
+		fail(p.last.at, "%s is not a buffer of atomics", p.last.text)
 	}
 	return v
 }
@@ -281,7 +284,7 @@ func (p *parser) assignment() *statement {
 		e.outerOperator = ""
 		s.value = combine(operator, strings.TrimSuffix(text, "="), s.target, e)
 	default:
-		fail(operator.at, "%q is no assignment", text)
+		fail(operator.at, "%q is not an assignment operator", text)
 	}
 	s.value = coerce(s.value, v.kind)
 	if v.space == storage || v.space == workgroup {
@@ -290,18 +293,20 @@ func (p *parser) assignment() *statement {
 	return s
 }
 
-// store notes what a pass does to a buffer, for the proof. That of workgroup memory reads the statements again.
+// store checks a store to a buffer or to workgroup memory. It records a buffer store for
+// checkBufferAccesses; checkShared finds stores to workgroup memory by walking the statements
+// again.
 func (p *parser) store(target *expression, reads bool) {
 	v := target.v
 	if !v.writable || !p.f.entry {
-		fail(target.at, "only entry points change buffers and workgroup memory, and only read_write buffers")
+		fail(target.at, "only entry points can write, and only read_write buffers and workgroup memory are writable")
 	}
 	if target.form == nil {
-		fail(target.at, "the index of what is written to %s must be linear in ids and loop variables", v.name)
+		fail(target.at, "the index of a write to %s must be linear in the invocation ids and loop variables", v.name)
 	}
 	if target.clamped = target.clamped && !p.constraints.inBounds(target.form, v.length); target.clamped {
 		lo, hi := p.constraints.span(target.form)
-		fail(target.at, "%s has %d elements, and this index goes from %d to %d", v.name, v.length, lo, hi)
+		fail(target.at, "%s has %d elements, but this index ranges from %d to %d", v.name, v.length, lo, hi)
 	}
 	if v.space == workgroup {
 		return

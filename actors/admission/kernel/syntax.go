@@ -1,13 +1,13 @@
 package kernel
 
-// place is where something stands in the text, from 1.
+// position is a location in the source. Lines and columns start at 1.
 type position struct{ line, column int }
 
 type kind uint8
 
 const (
 	void     kind = iota
-	abstract      // a number without a type yet
+	abstract      // an integer constant that has no type yet
 	i32
 	u32
 	boolean
@@ -17,84 +17,85 @@ func (k kind) String() string { return [...]string{"nothing", "number", "i32", "
 
 func (k kind) number() bool { return k == abstract || k == i32 || k == u32 }
 
-// space says where a variable lives.
+// space is the address space of a variable.
 type space uint8
 
 const (
-	local     space = iota // a function's variable
+	local     space = iota // a variable of a function
 	table                  // an array of constants
-	storage                // a buffer
-	workgroup              // what the invocations of a workgroup share
-	identity               // where an invocation stands
+	storage                // a storage buffer
+	workgroup              // an array shared by the invocations of a workgroup
+	identity               // a built-in invocation id
 )
 
 type variable struct {
 	name      string
 	at        position
 	kind      kind
-	length    uint32 // of an array, or 0
+	length    uint32 // number of elements of an array, or 0 for a scalar
 	space     space
-	immutable bool // cannot be assigned: let, loop variables, parameters
+	immutable bool // true for let, loop variables, parameters and ids
 	atomic    bool
 	writable  bool
-	lo, hi    int64   // of loop variables and of what identifies an invocation
-	step      int64   // of loop variables
-	form      *affine // what a fixed variable is made of, if that is linear
+	lo, hi    int64   // bounds of a loop variable or an id
+	step      int64   // step of a loop variable
+	form      *affine // value of an immutable variable, if it is linear
 	words     []uint32
-	number    uint32 // among its kind; of variables in functions also their place in the twin
-	offset    uint32 // in the twin's memory
-	inFrame   bool   // lives across a barrier: the twin's memory has one for each invocation
+	number    uint32 // index within its address space; for locals, it also determines the local index in the twin
+	offset    uint32 // address in the twin's memory
+	inFrame   bool   // live across a barrier, so the twin stores one copy per invocation
 }
 
 type function struct {
 	name        string
 	at          position
-	begin, end  position // its first and its last character
+	begin, end  position // positions of its first and last character
 	parameters  []*variable
 	result      kind
 	body        []*statement
 	locals      []*variable
 	reads       map[*variable][]access
 	writes      map[*variable][]access
-	atomics     map[*variable]string // the one operation on a buffer
-	shared      map[*variable]bool   // workgroup memory that it reads or changes
-	firstReturn position             // of the first return
-	hasBarrier  bool                 // has barriers
-	frameSize   uint32               // bytes of an invocation in the twin, from one barrier to the next
-	expanded    int                  // expressions, calls written out
-	arrays      uint32               // bytes, with those of the functions that it calls
-	calls       int                  // functions inside each other
+	atomics     map[*variable]string // the single atomic operation that it applies to each buffer
+	shared      map[*variable]bool   // workgroup arrays that it reads or writes
+	firstReturn position             // position of the first return statement
+	hasBarrier  bool
+	frameSize   uint32 // bytes that the twin stores per invocation across barriers
+	expanded    int    // number of expressions after inlining all calls
+	arrays      uint32 // bytes of local arrays, including those of its callees
+	calls       int    // depth of nested calls, counting itself
 	entry       bool
-	size        [3]uint32 // of a workgroup
+	size        [3]uint32 // workgroup size
 	groups      [3]uint32
-	group       [3]*variable // ids
+	group       [3]*variable // workgroup id; inner is the local invocation id
 	inner       [3]*variable
 	number      uint32
-	cost        uint64 // of a call, or of a workgroup
+	cost        uint64 // cost of one call or, for an entry point, of one workgroup
 }
 
-// expression is a literal, a variable, an index, a call, a load (of an atomic), or an operator; unary ones have a "1" in front.
+// expression is a literal, a variable, an index, a call, an atomic load or an operator. The op of a
+// unary operator is prefixed with "1", as in "1-".
 type expression struct {
 	op            string
 	at            position
 	kind          kind
-	value         int64 // of a literal
+	value         int64 // value of a literal
 	name          string
 	v             *variable
-	f             *function // that is called; nil: one of the language
+	f             *function // the called function, or nil for a built-in
 	args          []*expression
-	depth         int          // brackets inside each other, as the canonical shader has them
-	clamped       bool         // an index that may lie outside
-	outerOperator string       // the operator, while no brackets are around it
-	form          *affine      // of an index, if that is linear
-	constraints   *constraints // where an index or a call stands
+	depth         int          // nesting depth of parentheses in the canonical shader
+	clamped       bool         // the index may be out of bounds and is clamped at run time
+	outerOperator string       // the top-level operator, or "" if the expression is parenthesised
+	form          *affine      // affine form of an index, if it is linear
+	constraints   *constraints // constraints that hold at an index or a call
 }
 
 func newFunction() *function {
 	return &function{reads: map[*variable][]access{}, writes: map[*variable][]access{}, atomics: map[*variable]string{}, shared: map[*variable]bool{}, calls: 1}
 }
 
-// over makes an expression of others.
+// withArgs returns a copy of e with the given operands, and enforces the limit on nesting depth.
 func (e expression) withArgs(args ...*expression) *expression {
 	e.args, e.depth = args, 1
 	if e.clamped {
@@ -105,23 +106,24 @@ func (e expression) withArgs(args ...*expression) *expression {
 		inner = max(inner, a.depth)
 	}
 	if e.depth += inner; e.depth > maxDepth {
-		fail(e.at, "too many operators inside each other: give a part a name")
+		fail(e.at, "operators are nested too deeply: move a subexpression into a let")
 	}
 	return &e
 }
 
 func (e *expression) literal() bool { return e.op == "literal" }
 
-// statement is declare, set, if, for, break, continue, return, barrier, or an atomic operation.
+// statement is a parsed statement. Its op is "declare", "set", "if", "for", "break", "continue",
+// "return", "barrier" or the name of an atomic operation.
 type statement struct {
 	op         string
 	v          *variable
 	target     *expression
 	value      *expression
 	step       int64
-	last       int64 // value of a loop's variable
+	last       int64 // inclusive upper bound of the loop variable
 	trips      uint64
 	body       []*statement
 	elseBody   []*statement
-	hasBarrier bool // a loop with a barrier
+	hasBarrier bool // the statement is a loop that contains a barrier
 }

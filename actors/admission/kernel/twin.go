@@ -6,27 +6,28 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// base is where the first buffer lies in the twin's memory.
+// base is the address of the first buffer in the twin's memory.
 const base = 64
 
-// identities is how many locals of an entry point say where an invocation stands: group, inner and global ids, and the index.
+// identities is the number of locals of an entry point that identify an invocation: three each for
+// the workgroup, local and global ids, and one for the local index.
 const identities = 10
 
-// runLocals is how many locals shardy_run has: the ids of a workgroup.
+// runLocals is the number of locals of shardy_run, which hold the workgroup id.
 const runLocals = 3
 
-// twin is the module that computes what the kernel does: its buffers lie in memory one after the other, and one invocation runs
-// after the other.
+// twin is the WebAssembly module that computes the same result as the kernel. Its buffers are
+// contiguous in memory, and it runs one invocation at a time.
 type twin struct {
 	module
-	top  uint32 // end of what lies in memory
-	size int    // of the code, in bytes
-	run  code   // of shardy_run
+	top  uint32 // end of the allocated memory
+	size int    // bytes of code
+	run  code   // body of shardy_run
 }
 
 func (k *Kernel) compile() *twin {
 	t := &twin{top: base}
-	for _, written := range []bool{false, true} { // the input, as it comes
+	for _, written := range []bool{false, true} { // read-only buffers first, so that the input fills them directly
 		for _, v := range k.buffers {
 			if v.writable == written {
 				t.allocate(v)
@@ -49,7 +50,7 @@ func (k *Kernel) compile() *twin {
 	for _, f := range k.functions {
 		for _, v := range f.locals {
 			if v.length > 0 && !v.inFrame {
-				t.allocate(v) // nothing recurs, so that every array has a place of its own
+				t.allocate(v) // there is no recursion, so every array can have a static address
 			}
 		}
 		t.function(f)
@@ -63,7 +64,8 @@ func (t *twin) allocate(v *variable) {
 	t.top += v.length * 4
 }
 
-// function compiles one of the text. An entry point becomes a function that computes a workgroup.
+// function compiles a function of the kernel. An entry point becomes a function that runs one
+// workgroup.
 func (t *twin) function(f *function) {
 	c := &code{scratch: uint32(len(f.parameters) + len(f.locals))}
 	parameters, own := len(f.parameters), len(f.locals)
@@ -82,28 +84,28 @@ func (t *twin) function(f *function) {
 	var results []byte
 	if f.result != void {
 		results = []byte{typeWord}
-		c.op(opUnreachable) // the last statement returns
+		c.op(opUnreachable) // never reached, because the last statement returns
 	}
 	f.cost = t.add(c, parameters, results, own, true)
 	t.size += len(c.bytes)
-	perInvocation := f.cost // of one invocation, or call
+	perInvocation := f.cost // or per call, for a function that is not an entry point
 	if f.entry {
 		perInvocation /= uint64(f.invocations())
 	}
 	switch {
 	case perInvocation > MaxTurn:
-		fail(f.at, "%s may take %d operations, and an invocation has %d: make loops smaller, and dispatch more", f.name, perInvocation, MaxTurn)
+		fail(f.at, "%s may take %d operations, but an invocation is limited to %d: use shorter loops and dispatch more workgroups", f.name, perInvocation, MaxTurn)
 	case f.cost > MaxGroup:
-		fail(f.at, "a workgroup of %s may take %d operations, and has %d: make it smaller", f.name, f.cost, MaxGroup)
+		fail(f.at, "a workgroup of %s may take %d operations, but is limited to %d: use a smaller workgroup", f.name, f.cost, MaxGroup)
 	case len(c.bytes) > maxCode || t.size > maxTwin:
-		fail(f.at, "%s is too large for a CPU", f.name)
+		fail(f.at, "%s compiles to too much code to run on a CPU", f.name)
 	}
 }
 
-// The local variables of an entry point that say where an invocation stands.
+// Indices of the locals of an entry point that identify an invocation.
 const group, inner, global, index = 0, 3, 6, 9
 
-// group computes a workgroup.
+// group emits the code that runs one workgroup.
 func (c *code) group(f *function) {
 	for _, v := range inSourceOrder(f.shared) {
 		c.clear(v)
@@ -116,7 +118,8 @@ func (c *code) group(f *function) {
 	c.forEachInvocation(f, func() { c.block(f.body) })
 }
 
-// all has all invocations of a workgroup do something, one after the other.
+// forEachInvocation emits loops that run the code emitted by do for each invocation of a workgroup
+// in turn.
 func (c *code) forEachInvocation(f *function, do func()) {
 	setGlobalID := func(axis uint32) {
 		c.get(group + axis)
@@ -143,13 +146,13 @@ func (c *code) forEachInvocation(f *function, do func()) {
 	})
 }
 
-// finish leaves on the stack where the result lies.
+// finish emits code that pushes the address and length of the result.
 func (k *Kernel) finish(run *code) {
 	result := k.buffers[len(k.buffers)-1]
 	run.long(uint64(result.offset)<<32 | uint64(result.length*4))
 }
 
-// serve adds the functions of the job interface, version 1.
+// addJobInterface adds the functions of version 1 of the job interface.
 func (t *twin) addJobInterface(k *Kernel) {
 	t.add(allocFunction(k.Input()), 1, []byte{typeWord}, 0, false)
 	for _, f := range k.passes {
@@ -159,7 +162,8 @@ func (t *twin) addJobInterface(k *Kernel) {
 	t.functions = append(t.functions, t.typeOf(2, []byte{typeLong}))
 }
 
-// allocates tells where an input of this length goes. One of another length is none of the kernel.
+// allocFunction returns the body of shardy_alloc. It returns the address of the input, and traps
+// unless the requested size is exactly input.
 func allocFunction(input int) *code {
 	alloc := &code{}
 	alloc.get(0)
@@ -172,7 +176,7 @@ func allocFunction(input int) *code {
 	return alloc
 }
 
-// dispatch computes all workgroups of a pass.
+// dispatch emits loops that run all workgroups of a pass.
 func (f *function) dispatch(run *code) {
 	run.count(4, f.groups[2], func() {
 		run.count(3, f.groups[1], func() {
@@ -187,15 +191,16 @@ func (f *function) dispatch(run *code) {
 	})
 }
 
-// Twin returns the module in two forms. Plain counts nothing, and passed the lint for modules, which says what it is. Metered is
-// what workers get: it takes the whole cost at once, so that its fuel is the same for every input, also where a graphics card
-// computes, and has the plan in Section.
+// Twin returns the kernel's WebAssembly module in two forms. The plain form counts no fuel; it has
+// passed wasm.Lint, which produced info. Workers get the metered form, which has the Plan in the
+// custom section [Section]. It charges the whole cost up front, so that the fuel is the same for
+// every input and also on a GPU.
 func (k *Kernel) Twin() (plain, metered []byte, info wasm.Info) {
 	metered = k.metered(k.code.run, k.plan.Cost)
 	return k.plain, append(metered, section(0, append(sized([]byte(Section)), k.plan.encode()...))...), k.info
 }
 
-// metered is a module that takes its cost before it does anything else.
+// metered returns a module whose shardy_run charges cost and then executes run.
 func (k *Kernel) metered(run code, cost uint64) []byte {
 	charge := &code{}
 	charge.number(opGlobalGet, 0)

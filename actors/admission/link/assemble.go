@@ -1,6 +1,6 @@
 package link
 
-// assemble writes the sections of the job.
+// assemble encodes the sections of the linked module.
 func (l *linker) assemble(types []uint32, bodies [][]byte, elements []byte) []byte {
 	size := l.codeBytes + len(l.raw[11]) + len(l.raw[9])*2 + 1<<16
 	out := append(make([]byte, 0, size), header...)

@@ -8,7 +8,8 @@ import (
 )
 
 const (
-	// gap is the number of zero bytes between two segments that is cheaper than a separate segment.
+	// maxCheapGap is the largest gap between two segments, in bytes, that is cheaper to fill with
+	// zeros than to encode as a separate segment.
 	maxCheapGap = 12
 	// maxSegments is the number of data segments that browsers accept. Go's linker and wasm-opt produce up to exactly so many.
 	maxSegments = 100_000
@@ -44,7 +45,7 @@ func appendSegment(b []byte, s segment) []byte {
 	return append(u32(b, uint32(len(s.data))), s.data...)
 }
 
-// namesSegments reports whether an instruction refers to a data segment by its index.
+// usesSegmentIndices reports whether an instruction refers to a data segment by its index.
 func (l *linker) usesSegmentIndices() (found bool) {
 	if _, counted := l.raw[12]; !counted { // such instructions are invalid without a data count section
 		return false
@@ -82,8 +83,8 @@ func readSegments(r reader, count uint32) (segments []segment, ok bool) {
 	return segments, true
 }
 
-// join encodes sorted, disjoint segments as at most limit segments. It fills every gap of up to [gap] bytes with zeros, and
-// as many of the smallest other gaps as the limit requires.
+// join encodes sorted, disjoint segments as at most limit segments. It fills every gap of up to
+// [maxCheapGap] bytes with zeros, and as many of the smallest other gaps as the limit requires.
 func join(segments []segment, limit int) (out []byte, count uint32) {
 	before := func(i int) int64 { return segments[i].at - segments[i-1].end() }
 	var starts []int // indices of the segments that begin a joined segment
@@ -112,7 +113,7 @@ func appendJoined(out []byte, group []segment) []byte {
 	at := group[0].at
 	size := group[len(group)-1].end() - at
 	if int64(len(out))+size > maxLinked {
-		fail(wasm.ErrTooLarge, "data of more than %d bytes when it is joined into %d segments", maxLinked, maxSegments)
+		fail(wasm.ErrTooLarge, "the data exceeds %d bytes after it is merged into %d segments", maxLinked, maxSegments)
 	}
 	data := make([]byte, size)
 	for _, s := range group {

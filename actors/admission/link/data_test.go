@@ -102,7 +102,8 @@ func TestJoinedDataIsBounded(t *testing.T) {
 	}
 }
 
-// Orchestrators judge a refused module again only under a newer version, so the linker's output must not change without one.
+// Orchestrators revalidate a rejected module only under a newer RewriterVersion, so the linker's
+// output must not change without one.
 func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	form, err := Prepare(program(t, "echo"), false)
 	if err != nil {

@@ -1,6 +1,7 @@
 package link
 
-// findExits marks the functions out of which proc_exit may have to return: all that may reach it by calls.
+// findExits marks every function that can reach proc_exit through calls. These functions must
+// return early once the program has exited.
 func (l *linker) findExits() {
 	n := len(l.imports)
 	l.exits = make([]bool, l.functionCount())
@@ -13,10 +14,10 @@ func (l *linker) findExits() {
 	}
 	l.indirectExits = map[signature]bool{}
 	if l.compiler == "go" {
-		return // its functions say themselves when to return
+		return // Go functions already unwind when a callee returns 1
 	}
 	callers := make([][]uint32, l.functionCount())
-	indirect := map[signature][]uint32{} // functions that call by a type
+	indirect := map[signature][]uint32{} // functions that make an indirect call with each signature
 	for f := range l.functions {
 		l.instructions(l.functions[f], func(i instruction, _ *reader) {
 			switch i.op {
@@ -47,7 +48,7 @@ func (l *linker) findExits() {
 	}
 }
 
-// mayExit tells whether the program may have ended when a call returns.
+// mayExit reports whether the program may have exited by the time a call returns.
 func (l *linker) mayExit(i instruction) bool {
 	if i.op == call {
 		return l.exits[i.arg]
@@ -55,8 +56,9 @@ func (l *linker) mayExit(i instruction) bool {
 	return l.indirectExits[l.types[i.arg]]
 }
 
-// exitsHere tells whether the function must look, after a call, whether the program has ended. In Go, callers look at
-// what a function returns, and only the loop at the bottom throws that away.
+// needsExitCheck reports whether a call must be followed by a check for program exit. In Go,
+// callers already test the callee's unwind result, so a check is needed only after proc_exit itself
+// and in the runtime's outer loop, which drops that result.
 func (l *linker) needsExitCheck(i instruction, r *reader) bool {
 	if l.compiler == "go" && (i.op != call || !l.exits[i.arg]) {
 		return i.op == callIndirect && !r.done() && r.b[r.at] == drop

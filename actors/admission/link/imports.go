@@ -7,27 +7,28 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// writes are the functions of preview 1 that change files.
+// fileWrites is the set of WASI preview 1 functions that modify files.
 var fileWrites = map[string]bool{
 	"fd_allocate": true, "fd_filestat_set_size": true, "fd_filestat_set_times": true, "fd_pwrite": true,
 	"path_create_directory": true, "path_filestat_set_times": true, "path_link": true, "path_remove_directory": true,
 	"path_rename": true, "path_symlink": true, "path_unlink_file": true,
 }
 
-const lenientHint = " (--lenient lets such calls fail when they are made)"
+const lenientHint = " (with --lenient, the program is accepted and such calls fail at run time)"
 
-// refuseImports names the first import that no job can have, and who calls it.
+// refuseImports fails on the first import that is unavailable to jobs, and names the function that
+// calls it.
 func (l *linker) refuseImports() {
 	for i, im := range l.imports {
 		switch {
 		case im.module == "wasi" && im.name == "thread-spawn":
-			fail(wasm.ErrThreads, "%s: build the program without them", l.describeImport(uint32(i)))
+			fail(wasm.ErrThreads, "%s: build the program without threads", l.describeImport(uint32(i)))
 		case im.module == "gojs" || im.module == "go":
-			fail(ErrImport, "it is built for a browser (%s %s): build it with GOOS=wasip1", im.module, im.name)
+			fail(ErrImport, "the program is built for a browser (it imports %s %s): build it with GOOS=wasip1", im.module, im.name)
 		case im.module == "wasi_unstable":
-			fail(ErrImport, "it is built for an early WASI: build it for preview 1 (wasip1)")
+			fail(ErrImport, "the program is built for an early version of WASI: build it for preview 1 (wasip1)")
 		case im.module != "wasi_snapshot_preview1":
-			fail(ErrImport, "%s: only WASI preview 1 is there", l.describeImport(uint32(i)))
+			fail(ErrImport, "%s: only WASI preview 1 imports are available", l.describeImport(uint32(i)))
 		}
 	}
 	if l.settings.Lenient {
@@ -35,17 +36,18 @@ func (l *linker) refuseImports() {
 	}
 	for i, im := range l.imports {
 		if strings.HasPrefix(im.name, "sock_") {
-			fail(ErrImport, "%s: a job has no network%s", l.describeImport(uint32(i)), lenientHint)
+			fail(ErrImport, "%s: a job has no network access%s", l.describeImport(uint32(i)), lenientHint)
 		}
 	}
 	for i, im := range l.imports {
 		if fileWrites[im.name] {
-			fail(ErrImport, "%s: a job writes to standard output only%s", l.describeImport(uint32(i)), lenientHint)
+			fail(ErrImport, "%s: a job cannot modify files and must write its result to standard output%s", l.describeImport(uint32(i)), lenientHint)
 		}
 	}
 }
 
-// blame tells which function wants an import: the nearest caller that is the program's own, not its library's.
+// describeImport describes the use of an import for an error message. It names the nearest caller
+// that belongs to the program itself and not to a library.
 func (l *linker) describeImport(imported uint32) string {
 	importName := l.imports[imported].name
 	if l.imports[imported].module != "wasi_snapshot_preview1" {
@@ -66,7 +68,8 @@ func (l *linker) describeImport(imported uint32) string {
 		}
 		return fmt.Sprintf("function %d", f)
 	}
-	// A library's wrappers stand between: those that begin with a line, and in Go all that is not the program's own.
+	// Search the callers breadth-first, skipping library wrappers: names that start with an
+	// underscore and, in Go, the standard library.
 	seen := map[uint32]bool{imported: true}
 	first, library := "", ""
 	for pending := []uint32{imported}; len(pending) > 0; pending = pending[1:] {
@@ -82,7 +85,8 @@ func (l *linker) describeImport(imported uint32) string {
 				library = names[c]
 			}
 			switch own := isProgramFunction(names[c]); {
-			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "": // accept, called by serve
+			// for example, serve calls accept
+			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "":
 				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), importName)
 			case own:
 				return fmt.Sprintf("%s calls %s", name(c), importName)
@@ -94,12 +98,13 @@ func (l *linker) describeImport(imported uint32) string {
 		first = library
 	}
 	if first == "" {
-		return fmt.Sprintf("it imports %s", importName)
+		return fmt.Sprintf("the program imports %s", importName)
 	}
 	return fmt.Sprintf("%s calls %s", first, importName)
 }
 
-// ownName tells a program's function from those below it that every program has.
+// isProgramFunction guesses from a function's name whether it belongs to the program and not to the
+// runtime or the standard library.
 func isProgramFunction(n string) bool {
 	if strings.HasPrefix(n, "main.") {
 		return true
@@ -108,7 +113,8 @@ func isProgramFunction(n string) bool {
 	return n != "" && n[0] != '_' && (!strings.Contains(n, ".") || slash && strings.Contains(path, ".")) // example.org/module.Function
 }
 
-// functionNames reads the section of names as far as it can be read: it is there for people.
+// functionNames parses the name section. The names are used only in messages, so a malformed
+// section yields the names that were read before the error.
 func (l *linker) functionNames() map[uint32]string {
 	names := map[uint32]string{}
 	_, _ = catchRefusal(func() bool {

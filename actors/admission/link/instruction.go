@@ -29,19 +29,20 @@ const (
 	i64Or        = 0x84
 	i64ExtendU   = 0xad
 	refFunc      = 0xd2
-	misc         = 0xfc // prefix of the next two, among others
+	misc         = 0xfc // prefix of memoryInit, dataDrop and others
 	memoryInit   = 8
 	dataDrop     = 9
-	empty        = 0x40 // block without a value
+	empty        = 0x40 // type of a block without a result
 )
 
 type instruction struct {
 	op       byte
-	arg      uint32 // of call, ref.func: function; of call_indirect: type; of 0xfc: the second opcode
+	arg      uint32 // function index for call and ref.func, type index for call_indirect, second opcode after 0xfc
 	at, next int
 }
 
-// instruction decodes one of core 2.0. What is only passed on is not checked: admission does that with the result.
+// instruction decodes one WebAssembly 2.0 instruction. It does not validate operands that are
+// merely copied, because the linked module is linted afterwards.
 func (r *reader) instruction() instruction {
 	i := instruction{at: r.at}
 	i.op = r.byte()
@@ -76,9 +77,9 @@ func (r *reader) instruction() instruction {
 	case op == 0xfd:
 		r.vector()
 	case op == 0xfe:
-		fail(wasm.ErrThreads, "atomic instruction: build the program without threads")
+		fail(wasm.ErrThreads, "the program uses an atomic instruction: build it without threads")
 	default:
-		fail(wasm.ErrUnsupported, "opcode %#x", op)
+		fail(wasm.ErrUnsupported, "unknown opcode %#x", op)
 	}
 	i.next = r.at
 	return i
@@ -94,7 +95,7 @@ func (r *reader) misc() uint32 {
 		r.u32()
 		r.u32()
 	default:
-		fail(wasm.ErrUnsupported, "opcode 0xfc %#x", sub)
+		fail(wasm.ErrUnsupported, "unknown opcode 0xfc %#x", sub)
 	}
 	return sub
 }

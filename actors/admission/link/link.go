@@ -1,10 +1,12 @@
-// Package link makes a job out of an ordinary program, a WASI preview 1 command: it puts a deterministic host (host/host.c)
-// into the module, gives it a memory of fixed size inside which the program's own memory grows, bounds the depth of calls,
-// and makes proc_exit(0) return from every function to shardy_run. What comes out has no imports and the exports of the job
-// interface; admission then lints, meters and tries it like any other module.
+// Package link converts an ordinary program, a WASI preview 1 command, into a job module. It links
+// a deterministic WASI host (host/host.c) into the module, gives it a fixed-size memory within
+// which the program's own memory can grow, limits the call depth, and makes proc_exit(0) unwind to
+// shardy_run. The result has no imports and exports the job interface. It is then linted, metered
+// and test-run like any other module.
 //
-// Limits: it does not type-check, and passes on what it need not understand. Time and memory are linear in the size of the
-// program. Programs compiled by Go are linked by that compiler's calling convention.
+// The package does not type-check, and it copies the parts that it does not need to change. Time
+// and memory are linear in the size of the program. Programs compiled by Go get special handling
+// that relies on that compiler's calling convention.
 package link
 
 import (
@@ -17,23 +19,25 @@ import (
 //go:embed host/host.wasm
 var host []byte
 
-// ErrImport refuses a program that wants what a job does not have.
-var ErrImport = errors.New("program wants what a job does not have")
+// ErrImport is returned for a program that imports something that is unavailable to jobs.
+var ErrImport = errors.New("program has an unsupported import")
 
 const (
-	defaultPages  = 1024 // of the memory, unless program and files begin with more than half of it
-	headroomPages = 512  // pages beside what they begin with
+	defaultPages  = 1024 // memory size in pages, unless the program and its files start with more than half of it
+	headroomPages = 512  // pages added to the initial size of such a program
 	maxLinked     = 64 << 20
-	// maxDepth is the budget for nested calls. A function costs one, and one more for every 43 locals, so that an
-	// interpreter's 2,000 frames and a browser's stack of 1 MiB both suffice; functions that call nothing are free.
+	// maxDepth is the budget for nested calls. A function costs one unit plus one for every 43
+	// locals, so that the calls fit both in an interpreter's 2,000 frames and in a browser's 1 MiB
+	// stack. Functions that make no calls cost nothing.
 	maxDepth = 1200
 )
 
-// IsProgram tells whether a module is a program to link: a command, or what imports something. A job does neither.
+// IsProgram reports whether a module is a program that must be linked: it exports _start or has
+// imports, and does not export shardy_run.
 func IsProgram(b []byte) bool {
 	yes, err := catchRefusal(func() bool {
 		if len(b) >= 8 && string(b[:8]) == component {
-			return true // Link says what it is
+			return true // Link explains that components are not supported
 		}
 		r := &reader{b: b, at: len(header)}
 		if len(b) < len(header) || string(b[:len(header)]) != header {
@@ -63,7 +67,8 @@ func IsProgram(b []byte) bool {
 	return yes && err == nil
 }
 
-// guarded runs a reader of foreign bytes and returns what it refused them with.
+// catchRefusal calls do, which parses untrusted input, and converts a panic with a *wasm.Error into
+// a returned error.
 func catchRefusal[T any](do func() T) (v T, err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -77,16 +82,18 @@ func catchRefusal[T any](do func() T) (v T, err error) {
 	return do(), nil
 }
 
-// DefaultTurn is the depth of calls at which a Go program leaves all of its WebAssembly frames and goes on from its own stack,
-// so that its recursion is as deep as its memory allows.
+// DefaultTurn is the call depth at which a Go program unwinds all its WebAssembly frames and
+// resumes from its own stack in linear memory. Recursion in Go programs is therefore limited only
+// by memory.
 const DefaultTurn = 600
 
-// Link turns a program into a job. Its errors are of type *wasm.Error, of the kinds of that package and ErrImport. Turn is
-// DefaultTurn; tests take less, to see that it makes no difference.
+// Link converts a program into a job module. Errors are of type *wasm.Error, with a kind from
+// package wasm or ErrImport. The turn argument should be DefaultTurn; tests pass smaller values to
+// check that it does not affect results.
 func Link(program []byte, turn uint32) ([]byte, error) {
 	return catchRefusal(func() []byte {
 		if len(program) > MaxProgram {
-			fail(wasm.ErrTooLarge, "program of %d bytes, limit %d", len(program), MaxProgram)
+			fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxProgram)
 		}
 		l := &linker{module: parse(program), host: parse(host), unwindDepth: turn}
 		return l.link()
@@ -98,17 +105,17 @@ type linker struct {
 	host        *module
 	settings    Settings
 	unwindDepth uint32
-	size        uint32 // of the memory, in pages
-	args        []byte // what the program is started with, files too, below the host's state
+	size        uint32 // memory size in pages
+	args        []byte // encoded arguments, environment and files, stored below the host's state
 
-	stubs         []importedFunction // functions that the host does not know
+	stubs         []importedFunction // imports that the host does not implement
 	target        []uint32           // new index of each imported function
-	exits         []bool             // functions that may call proc_exit, in the program's numbering
-	indirectExits map[signature]bool // types by which such a function may be called
+	exits         []bool             // whether each function may reach proc_exit, by its index in the program
+	indirectExits map[signature]bool // signatures through which such a function may be called indirectly
 
-	depth, exited, pinned uint32 // globals
-	unwindIndex           uint32 // function
-	codeBytes             int    // bytes of code so far
+	depth, exited, pinned uint32 // indices of the added globals
+	unwindIndex           uint32 // index of the function built by unwindFunction
+	codeBytes             int    // bytes of code generated so far
 }
 
 func (l *linker) defined(i int) uint32 { return uint32(len(l.functions) + i) }
@@ -118,10 +125,10 @@ func (l *linker) link() []byte {
 	l.refuseImports()
 	start, ok := l.exports["_start"]
 	if !ok || start.kind != 0 || l.signatureOf(start.index) != (signature{}) {
-		fail(wasm.ErrExports, "no _start: build a command, not a library")
+		fail(wasm.ErrExports, "the program does not export _start: build a command, not a library")
 	}
 	if _, imported := l.raw[5]; !imported || l.pages == 0 {
-		fail(wasm.ErrMemory, "the program has no memory of its own")
+		fail(wasm.ErrMemory, "the program does not define a memory")
 	}
 	l.args = l.settings.encode()
 	l.sizeMemory()
@@ -140,7 +147,7 @@ func (l *linker) link() []byte {
 	var types []uint32
 	add := func(t uint32, code []byte) {
 		if l.codeBytes += len(code); l.codeBytes > maxLinked {
-			fail(wasm.ErrTooLarge, "linked program of more than %d bytes", maxLinked)
+			fail(wasm.ErrTooLarge, "the linked program exceeds %d bytes", maxLinked)
 		}
 		types, bodies = append(types, t), append(bodies, code)
 	}
@@ -157,7 +164,8 @@ func (l *linker) link() []byte {
 	return l.assemble(types, bodies, elements)
 }
 
-// Memory tells how much a program will have when it is linked, in bytes. Its errors are those of Link.
+// Memory returns the size in bytes of the memory that a program has after linking. Its errors are
+// like those of Link.
 func Memory(program []byte) (uint64, error) {
 	return catchRefusal(func() uint64 {
 		l := &linker{module: parse(program)}
@@ -168,7 +176,7 @@ func Memory(program []byte) (uint64, error) {
 	})
 }
 
-// measure decides how large the memory is.
+// sizeMemory sets l.size, the size of the linked module's memory.
 func (l *linker) sizeMemory() {
 	size := uint64(len(l.args))
 	for _, f := range l.settings.Files {
@@ -181,21 +189,22 @@ func (l *linker) sizeMemory() {
 		l.size = uint32(l.settings.Memory >> 16)
 	}
 	if l.pages > MaxMemory>>16 || l.size > MaxMemory>>16 {
-		fail(wasm.ErrTooLarge, "the program begins with %d MiB of memory, its files included, and a job has at most %d", begin>>4, MaxMemory>>20)
+		fail(wasm.ErrTooLarge, "the program and its files need %d MiB of memory at start, but a job can have at most %d MiB", begin>>4, MaxMemory>>20)
 	}
 	if begin+1 >= l.size {
-		fail(wasm.ErrTooLarge, "the program begins with %d KiB of memory, the job has %d", begin<<6, l.size<<6)
+		fail(wasm.ErrTooLarge, "the program needs %d KiB of memory at start, which leaves too little of the job's %d KiB: raise --memory", begin<<6, l.size<<6)
 	}
 }
 
-// provide finds the host's function for an import, or makes one that answers "not supported".
+// resolveImport returns the index of the host function that implements an import. If the host has
+// none, it adds a stub that returns an error.
 func (l *linker) resolveImport(i importedFunction) uint32 {
 	e, ok := l.host.exports[i.name]
 	if ok && l.host.signatureOf(e.index) == l.types[i.signature] {
 		return l.defined(int(e.index) - len(l.host.imports))
 	}
 	if ok {
-		fail(ErrImport, "%s has another type than in preview 1", i.name)
+		fail(ErrImport, "import %s does not have the signature that WASI preview 1 defines", i.name)
 	}
 	l.stubs = append(l.stubs, i)
 	return l.defined(len(l.host.functions) + len(l.stubs) - 1)
@@ -212,7 +221,7 @@ func (l *linker) hostExport(name string) uint32 {
 	return l.defined(int(l.host.exports[name].index) - len(l.host.imports))
 }
 
-// stub answers that something is not supported, or that files can only be read.
+// stub returns the body of a function that fails with ENOSYS, or with EROFS if write is set.
 func stub(s signature, write bool) []byte {
 	code, errno := []byte{0}, int64(52) // ENOSYS
 	if write {
@@ -224,7 +233,8 @@ func stub(s signature, write bool) []byte {
 	return append(code, end)
 }
 
-// zero pushes a value that nobody looks at, or in an i32 the one given.
+// appendPlaceholder appends an instruction that pushes a constant of type t. The constant is value
+// for an i32, and zero or null for other types.
 func appendPlaceholder(b []byte, t byte, value int64) []byte {
 	switch t {
 	case 0x7f:
@@ -241,7 +251,8 @@ func appendPlaceholder(b []byte, t byte, value int64) []byte {
 	return append(b, 0xd0, t)
 }
 
-// hostFunction fills in what the host does not know until it is linked.
+// hostFunction returns the body of a host function, with its calls renumbered and its imports
+// replaced by values that are known at link time.
 func (l *linker) hostFunction(f function) []byte {
 	var out []byte
 	at := 0
@@ -273,14 +284,14 @@ func (l *linker) hostFunction(f function) []byte {
 			}
 			out = u32(append(out, call), l.index(l.exports["_start"].index))
 		default:
-			panic("link: the host wants " + name) // host.c and this switch belong together
+			panic("link: unknown host import " + name) // this switch must cover every import in host.c
 		}
 	})
 	return out
 }
 
-// base is the address of the host's state.
+// stateAddress returns the address of the host's state.
 func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
-// floor is the address of the arguments; the chunk lies below.
+// argsAddress returns the address of the encoded arguments. The input chunk is placed below it.
 func (l *linker) argsAddress() uint32 { return l.stateAddress() - (uint32(len(l.args))+15)&^15 }

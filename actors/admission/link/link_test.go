@@ -19,7 +19,7 @@ func program(t testing.TB, name string) []byte {
 	return b
 }
 
-// What a job does not have is refused by its name and by the function that wants it.
+// An unsupported import is rejected with its name and the name of the function that calls it.
 func TestRefusals(t *testing.T) {
 	echo := program(t, "echo")
 	for _, c := range []struct {
@@ -28,8 +28,8 @@ func TestRefusals(t *testing.T) {
 		kind    error
 		text    string
 	}{
-		{"network", program(t, "listen"), ErrImport, "serve calls accept (sock_accept): a job has no network"},
-		{"files", program(t, "remove"), ErrImport, "path_unlink_file): a job writes to standard output only"},
+		{"network", program(t, "listen"), ErrImport, "serve calls accept (sock_accept): a job has no network access"},
+		{"files", program(t, "remove"), ErrImport, "path_unlink_file): a job cannot modify files"},
 		{"foreign import", bytes.Replace(echo, []byte("_snapshot_preview1"), []byte("_snapshot_preview3"), 1), ErrImport, "only WASI preview 1"},
 		{"library", bytes.Replace(echo, []byte("_start"), []byte("_Start"), 1), wasm.ErrExports, "build a command"},
 		{"component", []byte(component), wasm.ErrUnsupported, "build the program for WASI preview 1"},
@@ -60,7 +60,7 @@ func TestIsProgram(t *testing.T) {
 	}
 }
 
-// A program is the same job every time, and another one with other settings.
+// A program always links to the same module, and to a different one with different settings.
 func TestPrepareIsDeterministic(t *testing.T) {
 	echo := program(t, "echo")
 	bound, err := Bind(echo, Settings{Args: []string{"-x"}})
@@ -76,31 +76,32 @@ func TestPrepareIsDeterministic(t *testing.T) {
 		names[wasm.Name(f.Metered)] = true
 	}
 	if len(names) != 2 {
-		t.Errorf("%d names for two jobs", len(names))
+		t.Errorf("got %d distinct module names, want 2", len(names))
 	}
 	if same, err := Bind(echo, Settings{}); err != nil || !bytes.Equal(same, echo) {
-		t.Errorf("no settings changed the program: %v", err)
+		t.Errorf("Bind with empty settings changed the program (error: %v)", err)
 	}
 }
 
 func TestSettingsAreBounded(t *testing.T) {
 	for what, s := range map[string]Settings{
-		"too many":  {Args: make([]string, MaxArguments+1)},
-		"too long":  {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
-		"zero byte": {Args: []string{"a\x00b"}},
-		"memory":    {Memory: MaxMemory + 1},
-		"a folder":  {Files: []File{{Name: "a/b"}}},
-		"no name":   {Files: []File{{}}},
-		"twice":     {Files: []File{{Name: "a"}, {Name: "a"}}},
-		"files":     {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
+		"too many":              {Args: make([]string, MaxArguments+1)},
+		"too long":              {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
+		"zero byte":             {Args: []string{"a\x00b"}},
+		"memory":                {Memory: MaxMemory + 1},
+		"directory in the name": {Files: []File{{Name: "a/b"}}},
+		"no name":               {Files: []File{{}}},
+		"twice":                 {Files: []File{{Name: "a"}, {Name: "a"}}},
+		"files":                 {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
 	} {
 		if _, err := Bind(program(t, "echo"), s); err == nil {
-			t.Errorf("%s: bound", what)
+			t.Errorf("%s: Bind succeeded, want an error", what)
 		}
 	}
 }
 
-// A function with many results that leaves after each of many calls would grow a thousandfold.
+// An exit check pushes a placeholder for each result, so a function with many results and many
+// calls would grow a thousandfold.
 func TestLinkedSizeIsBounded(t *testing.T) {
 	results := strings.Repeat("\x7b", 1000)
 	module := []byte(header)
@@ -119,7 +120,8 @@ func TestLinkedSizeIsBounded(t *testing.T) {
 	}
 }
 
-// Whatever the bytes, Prepare returns: an error, or what admission would compile.
+// FuzzPrepare checks that Prepare returns either a *wasm.Error or a deterministic result for any
+// input.
 func FuzzPrepare(f *testing.F) {
 	for _, name := range []string{"echo", "listen", "remove"} {
 		f.Add(program(f, name))
@@ -139,23 +141,23 @@ func FuzzPrepare(f *testing.F) {
 			return
 		}
 		if again, err := Prepare(b, false); err != nil || !bytes.Equal(again.Metered, form.Metered) {
-			t.Fatalf("another form the second time: %v", err)
+			t.Fatalf("the second Prepare gave a different result (error: %v)", err)
 		}
 	})
 }
 
-// The state of a failed run can be anything.
+// FuzzReadEnd checks that ReadEnd handles arbitrary state and returns text of bounded size.
 func FuzzReadEnd(f *testing.F) {
 	f.Add(make([]byte, StateBytes))
 	f.Add(bytes.Repeat([]byte{0xff}, StateBytes))
 	f.Fuzz(func(t *testing.T, b []byte) {
 		if e := ReadEnd(b); len(e.Errors) > 3*StateBytes {
-			t.Fatalf("%d bytes", len(e.Errors))
+			t.Fatalf("got %d bytes of standard error", len(e.Errors))
 		}
 	})
 }
 
-// Files count where they are more than the memory that every program has.
+// Files increase a program's memory only if they take more than half of the default size.
 func TestMemory(t *testing.T) {
 	for size, want := range map[uint32]uint64{0: 64 << 20, 20 << 20: 64 << 20, 100 << 20: 132<<20 + 1<<16, MaxMemory: 0} {
 		bound, err := Bind(program(t, "echo"), Settings{Args: []string{"x"}, Files: []File{{Name: "a"}, {Name: "b", Shared: size}}})
@@ -168,7 +170,8 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// The host keeps all that it knows in the state: a job has no room for globals, data or tables of its.
+// The host must keep everything in its state struct, because the linker does not copy its globals,
+// data or table.
 func TestHostHasNoGlobalsDataOrTable(t *testing.T) {
 	h := parse(host)
 	if h.raw[9] != nil || h.raw[11] != nil {

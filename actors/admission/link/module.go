@@ -16,24 +16,25 @@ type export struct {
 
 type function struct {
 	signature uint32
-	code      []byte // declaration of locals and instructions
+	code      []byte // local declarations followed by instructions
 }
 
-// module is what linking must know; sections that need no change stay as they are.
+// module holds the parts of a module that the linker needs. Sections that need no change are kept
+// undecoded.
 type module struct {
 	types      []signature
-	byType     map[signature]uint32 // index of the first of each
-	imports    []importedFunction   // functions
+	byType     map[signature]uint32 // first type index of each signature
+	imports    []importedFunction   // imported functions
 	functions  []function
 	exports    map[string]export
-	raw        map[byte][]byte   // sections that are copied or changed in place
-	tableIndex map[uint32]uint32 // function that an active segment puts into a table, and where
-	pages      uint32            // of 64 KiB that the memory begins with
-	maxPages   uint32            // 0: as many as there are
+	raw        map[byte][]byte   // undecoded sections by identifier
+	tableIndex map[uint32]uint32 // table index of each function in an element segment; 0 if it is not known
+	pages      uint32            // initial memory size in 64 KiB pages
+	maxPages   uint32            // maximum memory size, or 0 if there is none
 	globals    uint32
 	compiler   string // "go" or ""
-	names      []byte // the section of names
-	settings   []byte // the section that Bind adds
+	names      []byte // contents of the name section
+	settings   []byte // contents of the section that Bind adds
 	hasStart   bool
 	start      uint32
 }
@@ -46,10 +47,10 @@ const (
 func parse(b []byte) *module {
 	m := &module{exports: map[string]export{}, raw: map[byte][]byte{}, tableIndex: map[uint32]uint32{}, byType: map[signature]uint32{}}
 	if len(b) >= 8 && string(b[:8]) == component {
-		fail(wasm.ErrUnsupported, "this is a component: build the program for WASI preview 1 (wasip1)")
+		fail(wasm.ErrUnsupported, "the file is a WebAssembly component: build the program for WASI preview 1 (wasip1)")
 	}
 	if len(b) < 8 || string(b[:8]) != header {
-		fail(wasm.ErrMalformed, "no WebAssembly 1 header")
+		fail(wasm.ErrMalformed, "no WebAssembly version 1 header")
 	}
 	r := &reader{b: b, at: 8}
 	for !r.done() {
@@ -60,7 +61,7 @@ func parse(b []byte) *module {
 			continue
 		}
 		if _, twice := m.raw[id]; twice {
-			fail(wasm.ErrMalformed, "section %d comes twice", id)
+			fail(wasm.ErrMalformed, "duplicate section %d", id)
 		}
 		m.raw[id] = data
 	}
@@ -83,12 +84,12 @@ func parse(b []byte) *module {
 		}
 	}
 	if len(m.functions) > 0 && m.functions[len(m.functions)-1].code == nil {
-		fail(wasm.ErrMalformed, "functions without a body")
+		fail(wasm.ErrMalformed, "functions are declared, but there is no code section")
 	}
 	return m
 }
 
-// all is how many functions there are, imported ones first.
+// functionCount returns the number of functions, including imported ones.
 func (m *module) functionCount() int { return len(m.imports) + len(m.functions) }
 
 func (m *module) custom(s *reader) {
@@ -105,13 +106,15 @@ func (m *module) custom(s *reader) {
 func (m *module) readTypes(s *reader) {
 	for range s.u32() {
 		if form := s.byte(); form != 0x60 {
-			fail(wasm.ErrUnsupported, "type form %#x", form)
+			fail(wasm.ErrUnsupported, "unknown type form %#x", form)
 		}
 		m.typeIndex(signature{s.text(), s.text()}, true)
 	}
 }
 
-// typeIndex finds a signature, or adds it. The program's own are always added: their place is their name.
+// typeIndex returns the index of a signature, adding it if it is new. If always is set, it is added
+// even if it is a duplicate. The program's own types need this because its code refers to them by
+// index.
 func (m *module) typeIndex(s signature, always bool) uint32 {
 	i, ok := m.byType[s]
 	if ok && !always {
@@ -137,11 +140,11 @@ func (m *module) readImports(s *reader) {
 				s.u32()
 			}
 			if flags&2 != 0 {
-				fail(wasm.ErrThreads, "it shares its memory: build the program without threads")
+				fail(wasm.ErrThreads, "the program uses shared memory: build it without threads")
 			}
 			m.raw[5] = nil
 		default:
-			fail(ErrImport, "%s %s: build the program for WASI preview 1 (wasip1), linked statically", i.module, i.name)
+			fail(ErrImport, "%s %s is not a function or a memory: build the program for WASI preview 1 (wasip1) and link it statically", i.module, i.name)
 		}
 	}
 }
@@ -153,15 +156,15 @@ func (m *module) readFunctions(s *reader) {
 }
 
 func (m *module) readMemory(s *reader) {
-	if s.b == nil { // it is imported, as the host's own is
+	if s.b == nil { // the memory is imported, as it is in the host module
 		return
 	}
 	if n := s.u32(); n != 1 {
-		fail(wasm.ErrUnsupported, "%d memories", n)
+		fail(wasm.ErrUnsupported, "the program declares %d memories, want 1", n)
 	}
 	flags := s.byte()
 	if flags&2 != 0 {
-		fail(wasm.ErrThreads, "it shares its memory: build the program without threads")
+		fail(wasm.ErrThreads, "the program uses shared memory: build it without threads")
 	}
 	if m.pages = s.u32(); flags&1 != 0 {
 		m.maxPages = s.u32()
@@ -173,7 +176,7 @@ func (m *module) readExports(s *reader) {
 		name := s.text()
 		e := export{kind: s.byte()}
 		if e.index = s.u32(); e.kind == 0 && uint64(e.index) >= uint64(m.functionCount()) {
-			fail(wasm.ErrMalformed, "function %d of %d", e.index, m.functionCount())
+			fail(wasm.ErrMalformed, "function index %d is out of range (count is %d)", e.index, m.functionCount())
 		}
 		m.exports[name] = e
 	}
@@ -185,14 +188,15 @@ func (m *module) readStart(s *reader) {
 
 func (m *module) readCode(s *reader) {
 	if n := s.u32(); int64(n) != int64(len(m.functions)) {
-		fail(wasm.ErrMalformed, "%d functions, %d bodies", len(m.functions), n)
+		fail(wasm.ErrMalformed, "%d functions are declared, but there are %d bodies", len(m.functions), n)
 	}
 	for i := range m.functions {
 		m.functions[i].code = s.readBytes(s.u32())
 	}
 }
 
-// elements copies the element section with other function indices, and notes who is in a table.
+// elements returns a copy of the element section with its function indices mapped by index. It also
+// records the functions in m.tableIndex.
 func (m *module) elements(s *reader, index func(uint32) uint32) []byte {
 	n := s.u32()
 	out := u32(nil, n)
@@ -200,7 +204,7 @@ func (m *module) elements(s *reader, index func(uint32) uint32) []byte {
 		from := s.at
 		flags := s.u32()
 		if flags&^3 != 0 {
-			fail(wasm.ErrUnsupported, "element segment of kind %d", flags)
+			fail(wasm.ErrUnsupported, "unsupported element segment kind %d", flags)
 		}
 		table, offset := uint32(0), int64(-1)
 		if flags&1 == 0 {
@@ -231,7 +235,7 @@ func (m *module) elements(s *reader, index func(uint32) uint32) []byte {
 	return out
 }
 
-// signatureOf tells the type of a function, imported or not.
+// signatureOf returns the signature of function f, which may be imported.
 func (m *module) signatureOf(f uint32) signature {
 	if f < uint32(len(m.imports)) {
 		return m.types[m.imports[f].signature]
@@ -239,7 +243,8 @@ func (m *module) signatureOf(f uint32) signature {
 	return m.types[m.functions[f-uint32(len(m.imports))].signature]
 }
 
-// instructions calls do for each instruction behind the locals, whose number it returns.
+// instructions calls do for each instruction of f. It returns the number of declared locals and the
+// offset of the first instruction.
 func (m *module) instructions(f function, do func(i instruction, r *reader)) (locals uint64, begin int) {
 	r := &reader{b: f.code}
 	for range r.u32() {
@@ -251,9 +256,9 @@ func (m *module) instructions(f function, do func(i instruction, r *reader)) (lo
 		i := r.instruction()
 		switch {
 		case (i.op == call || i.op == refFunc) && uint64(i.arg) >= uint64(m.functionCount()):
-			fail(wasm.ErrMalformed, "function %d of %d", i.arg, m.functionCount())
+			fail(wasm.ErrMalformed, "function index %d is out of range (count is %d)", i.arg, m.functionCount())
 		case i.op == callIndirect && uint64(i.arg) >= uint64(len(m.types)):
-			fail(wasm.ErrMalformed, "type %d of %d", i.arg, len(m.types))
+			fail(wasm.ErrMalformed, "type index %d is out of range (count is %d)", i.arg, len(m.types))
 		}
 		do(i, r)
 	}

@@ -5,24 +5,29 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// Form is what admission makes of a module, a program or a kernel.
+// Form is the result of validating a job module, a WASI program or a GPU kernel.
 type Form struct {
-	Plain     []byte // what must compile too: of a module its own bytes, of a program the metered ones, of a kernel those without fuel
-	Metered   []byte // what workers get; its SHA-256 is the name
+	// Plain is a binary that an engine must also be able to compile: the original bytes of a job
+	// module, the metered bytes of a program, or the unmetered module of a kernel.
+	Plain     []byte
+	Metered   []byte // the binary that workers run; its SHA-256 is the module's name
 	Info      wasm.Info
-	Canonical bool // NaNs
+	Canonical bool // NaNs are canonicalised
 	Program   bool
 }
 
-// Metering of a linked program. Compiling it decides whether it is too complex: the sandbox bounds time and memory.
+// Metering holds the rewrite options for a linked program. Its limits are generous because
+// compilation in the sandbox, with bounded time and memory, decides whether a program is too
+// complex.
 var Metering = wasm.Options{CanonicalNaN: true, Blocks: true, Limits: wasm.Limits{
 	ModuleBytes: maxLinked, RewrittenBytes: maxLinked, Types: 50_000, Functions: 200_000, Globals: 10_000, TableElements: 1 << 20,
 	Segments: maxSegments, BodyBytes: 4 << 20, Locals: 20_000, LoopsPerFunction: 2000, Loops: 500_000, Nesting: 20_000, Counted: true,
 	MemoryPages: MaxMemory >> 16,
 }}
 
-// Prepare links a program, then lints and meters it, as it does with a module. Reviewed modules keep their NaNs. The same bytes
-// always give the same form. Its errors are of type *wasm.Error, of a kernel *kernel.Error.
+// Prepare validates and meters a job module, a WASI program or a GPU kernel. A program is linked
+// first, and a kernel is compiled. If reviewed is set, NaNs are not canonicalised. The same input
+// always gives the same Form. Errors are of type *wasm.Error, or *kernel.Error for a kernel.
 func Prepare(module []byte, reviewed bool) (f Form, err error) {
 	if kernel.Is(module) {
 		k, err := kernel.Parse(module)

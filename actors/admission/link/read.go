@@ -6,7 +6,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// reader walks bytes of a module. It panics with a *wasm.Error, which Link returns.
+// reader decodes the bytes of a module. On malformed input it panics with a *wasm.Error, which
+// catchRefusal recovers.
 type reader struct {
 	b  []byte
 	at int
@@ -20,7 +21,7 @@ func (r *reader) done() bool { return r.at >= len(r.b) }
 
 func (r *reader) byte() byte {
 	if r.done() {
-		fail(wasm.ErrMalformed, "unexpected end")
+		fail(wasm.ErrMalformed, "unexpected end of data")
 	}
 	r.at++
 	return r.b[r.at-1]
@@ -28,7 +29,7 @@ func (r *reader) byte() byte {
 
 func (r *reader) readBytes(n uint32) []byte {
 	if uint64(n) > uint64(len(r.b)-r.at) {
-		fail(wasm.ErrMalformed, "unexpected end")
+		fail(wasm.ErrMalformed, "unexpected end of data")
 	}
 	r.at += int(n)
 	return r.b[r.at-int(n) : r.at]
@@ -47,7 +48,7 @@ func (r *reader) u32() uint32 {
 			return uint32(v)
 		}
 	}
-	fail(wasm.ErrMalformed, "number is longer than 32 bits")
+	fail(wasm.ErrMalformed, "LEB128 integer does not fit in 32 bits")
 	return 0
 }
 
@@ -62,15 +63,15 @@ func (r *reader) signed() int64 {
 			return v
 		}
 	}
-	fail(wasm.ErrMalformed, "number is longer than 64 bits")
+	fail(wasm.ErrMalformed, "LEB128 integer does not fit in 64 bits")
 	return 0
 }
 
-// index reads a number that must be below limit.
+// index reads an index and checks that it is less than limit.
 func (r *reader) index(limit int, what string) uint32 {
 	n := r.u32()
 	if uint64(n) >= uint64(limit) {
-		fail(wasm.ErrMalformed, "%s %d of %d", what, n, limit)
+		fail(wasm.ErrMalformed, "%s index %d is out of range (count is %d)", what, n, limit)
 	}
 	return n
 }

@@ -7,45 +7,53 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// settingsSection is a custom section with what a program is started with. It is part of the module's bytes, so that
-// another argument makes another module, and all workers agree.
+// settingsSection is the name of the custom section that holds a program's Settings. They are part
+// of the module's bytes, so different arguments give a different module and all workers use the
+// same ones.
 const settingsSection = "shardy:program"
 
-// Settings are what a program is started with.
+// Settings holds the arguments, environment, memory size and files that a program starts with.
 type Settings struct {
-	Args   []string // behind the program's name
-	Env    []string // NAME=VALUE
-	Memory uint64   // bytes, rounded up to 64 KiB: program, chunk and output together; 0: 64 MiB, or what it begins with and 32 MiB
-	// Lenient links a program that could use the network or change files: such calls fail when they are made.
+	Args []string // arguments after the program's name
+	Env  []string // NAME=VALUE
+	// Memory is the total size in bytes for the program, its input and its output. It is rounded up
+	// to 64 KiB. Zero selects 64 MiB, or the program's initial memory and files plus 32 MiB if that
+	// is more.
+	Memory uint64
+	// Lenient accepts a program that imports functions for networking or for modifying files. Calls
+	// to them fail at run time.
 	Lenient bool
-	// Files are what the program can read in /data, and part of its bytes like everything else here: [Bind] adds them.
+	// Files are the files that the program can read in /data. Like the other settings, [Bind] makes
+	// them part of the program's bytes.
 	Files []File
 }
 
-// File is one file of the folder /data.
+// File is a file in the directory /data.
 type File struct {
 	Name string // 1 to 255 bytes, without a slash
 	Data []byte
-	// Shared, if set, is the size of a file whose content is not part of the program: every job is given it as shared data
-	// (JobSpec.shared), which may be cut into several blobs. The order of such files is that of their data.
+	// Shared, if not zero, is the size of a file whose content is not embedded in the program.
+	// Every job receives the content as shared data (JobSpec.shared), possibly split over several
+	// blobs. The contents of shared files follow each other in the order of Settings.Files.
 	Shared uint32
 }
 
-// Empty tells whether a program is started without any.
+// Empty reports whether s has no settings.
 func (s Settings) Empty() bool {
 	return len(s.Args) == 0 && len(s.Env) == 0 && s.Memory == 0 && !s.Lenient && len(s.Files) == 0
 }
 
-// Bounds of settings.
+// Limits on settings.
 const (
 	MaxArguments     = 1000
-	MaxArgumentBytes = 64 << 10 // arguments and variables, each with a byte more
+	MaxArgumentBytes = 64 << 10 // arguments and environment variables together, each with a terminating zero byte
 	MaxMemory        = 2 << 30  // orchestrators and workers may allow less
 	MaxFiles         = 1000
-	MaxProgram       = 32 << 20 // with its files
+	MaxProgram       = 32 << 20 // including its files
 )
 
-// Bind writes settings into a program. A program without any keeps its bytes.
+// Bind returns the program with the settings appended as a custom section. If s is empty, it
+// returns the program unchanged.
 func Bind(program []byte, s Settings) ([]byte, error) {
 	if s.Empty() {
 		return program, nil
@@ -67,7 +75,7 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 	size := len(program)
 	for _, f := range s.Files {
 		if size += len(f.Name) + len(f.Data); size > MaxProgram {
-			return nil, &wasm.Error{Kind: wasm.ErrTooLarge, Offset: -1, Detail: "program and files together have more than 32 MiB"}
+			return nil, &wasm.Error{Kind: wasm.ErrTooLarge, Offset: -1, Detail: "the program and its files together exceed 32 MiB"}
 		}
 		data = u32(text(text(data, f.Name), string(f.Data)), f.Shared)
 	}
@@ -87,23 +95,23 @@ func readSettings(data []byte) (s Settings) {
 	for _, list := range []*[]string{&s.Args, &s.Env} {
 		n := r.u32()
 		if n > MaxArguments {
-			fail(wasm.ErrTooLarge, "%d arguments or variables, limit %d", n, MaxArguments)
+			fail(wasm.ErrTooLarge, "%d arguments or environment variables exceed the limit of %d", n, MaxArguments)
 		}
 		for range n {
 			v := r.text()
 			for i := range len(v) {
 				if v[i] == 0 {
-					fail(wasm.ErrMalformed, "an argument has a zero byte")
+					fail(wasm.ErrMalformed, "an argument or environment variable contains a zero byte")
 				}
 			}
 			if size += len(v) + 1; size > MaxArgumentBytes {
-				fail(wasm.ErrTooLarge, "arguments and variables of more than %d bytes", MaxArgumentBytes)
+				fail(wasm.ErrTooLarge, "arguments and environment variables together exceed %d bytes", MaxArgumentBytes)
 			}
 			*list = append(*list, v)
 		}
 	}
 	if s.Memory = uint64(r.u32()) << 16; s.Memory > MaxMemory {
-		fail(wasm.ErrTooLarge, "memory of more than %d MiB", MaxMemory>>20)
+		fail(wasm.ErrTooLarge, "the requested memory exceeds the limit of %d MiB", MaxMemory>>20)
 	}
 	s.Lenient = r.byte() != 0
 	s.Files = readFiles(r)
@@ -113,18 +121,18 @@ func readSettings(data []byte) (s Settings) {
 func readFiles(r *reader) (files []File) {
 	n := r.u32()
 	if n > MaxFiles {
-		fail(wasm.ErrTooLarge, "%d files, limit %d", n, MaxFiles)
+		fail(wasm.ErrTooLarge, "%d files exceed the limit of %d", n, MaxFiles)
 	}
 	names := map[string]bool{}
 	for range n {
 		f := File{Name: r.text(), Data: r.readBytes(r.u32()), Shared: r.u32()}
 		switch {
 		case f.Shared > MaxMemory || f.Shared > 0 && len(f.Data) > 0:
-			fail(wasm.ErrTooLarge, "file %q has its content twice, or more than %d MiB", f.Name, MaxMemory>>20)
+			fail(wasm.ErrTooLarge, "file %q is both embedded and shared, or is larger than %d MiB", f.Name, MaxMemory>>20)
 		case f.Name == "" || f.Name == "." || f.Name == ".." || len(f.Name) > 255 || strings.ContainsAny(f.Name, "/\x00"):
-			fail(wasm.ErrMalformed, "no name for a file: %.300q", f.Name)
+			fail(wasm.ErrMalformed, "invalid file name %.300q", f.Name)
 		case names[f.Name]:
-			fail(wasm.ErrMalformed, "two files are called %q", f.Name)
+			fail(wasm.ErrMalformed, "duplicate file name %q", f.Name)
 		}
 		names[f.Name] = true
 		files = append(files, f)
@@ -132,8 +140,9 @@ func readFiles(r *reader) (files []File) {
 	return files
 }
 
-// encode lays arguments, variables and files out as the host wants them: number and bytes of either of the first two, then the
-// bytes, each ended by a zero; from the next multiple of 16 the files.
+// encode returns the settings in the layout that the host reads. It starts with the count and total
+// size of the arguments and of the environment variables. The zero-terminated strings follow. The
+// files start at the next multiple of 16 bytes.
 func (s Settings) encode() []byte {
 	counts, all := []byte(nil), []byte(nil)
 	for _, list := range [][]string{append([]string{"program"}, s.Args...), s.Env} {
@@ -149,8 +158,9 @@ func (s Settings) encode() []byte {
 	return append(append(out, make([]byte, -len(out)&15)...), encodeFiles(s.Files)...)
 }
 
-// encodeFiles writes a table and what it points to. All places are counted from its beginning; that of shared data is 0, until the
-// host knows it.
+// encodeFiles returns a table of the files followed by their names and contents. Offsets are
+// relative to the start of the table. The content offset of a shared file is 0 until the host fills
+// it in.
 func encodeFiles(files []File) []byte {
 	size := 16 * (len(files) + 1)
 	for _, f := range files {

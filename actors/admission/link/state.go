@@ -7,30 +7,32 @@ import (
 )
 
 const (
-	// StateGlobal is an exported constant, the address of struct state in host/host.c: after a failed run, whoever ran it
-	// finds there how it ended.
+	// StateGlobal is the name of an exported constant global that holds the address of struct state
+	// in host/host.c. After a failed run, the caller passes the memory at that address to
+	// [ReadEnd].
 	StateGlobal = "__shardy_host"
-	// StateBytes is how much lies there.
+	// StateBytes is the size of the memory reserved for that state.
 	StateBytes = 8192
 
-	stderrKeep = 2048 // bytes of standard error, at its beginning and at its end
+	stderrKeep = 2048 // bytes kept from the start of standard error, and again from its end
 	stateHead  = 64
 )
 
-// End is how a program ended that did not succeed.
+// End describes how a program failed.
 type End struct {
-	Why    string // empty: a trap of the program's own
-	Errors string // standard error: the beginning and the end
+	Why    string // the reason, or empty if the program itself trapped
+	Errors string // the start and the end of standard error
 }
 
 var hostFailures = map[uint32]string{
-	1: "more standard output than a job may have: the size of its chunk and 4 MiB, at most 16 MiB",
-	2: "chunk and program do not fit into the memory: cut smaller chunks, or give it more with --memory",
-	4: "the job came without the files of --data, or with other ones",
-	3: "calls deeper than 1,200: recursion has that limit in programs not compiled by Go",
+	1: "standard output exceeds the limit for a job: the chunk size plus 4 MiB, and at most 16 MiB",
+	2: "the chunk and the program do not fit in memory: use smaller chunks or raise --memory",
+	4: "the job's shared data is missing or does not match the files given with --data",
+	3: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go",
 }
 
-// ReadEnd reads a job's state after it has trapped. Any bytes will do: a program may have written over them.
+// ReadEnd decodes the host's state after a job has trapped. It accepts any bytes, because the
+// program may have overwritten the state.
 func ReadEnd(state []byte) End {
 	if len(state) < stateHead+2*stderrKeep {
 		return End{}

@@ -5,16 +5,17 @@ import (
 	"testing"
 )
 
-// In a large function only the blocks that are reached are paid for; a small one is charged as a whole, as without blocks.
+// A large function pays only for the blocks that it reaches. A small one is charged as a whole, as
+// it is without Options.Blocks.
 func TestBlocksAreChargedSeparately(t *testing.T) {
 	arm, short := strings.Repeat("\x01", 150), strings.Repeat("\x01", 90)
 	for _, c := range []struct {
 		what, body string
-		charges    []int64 // in order, without those that are charged elsewhere
+		charges    []int64 // in order, omitting charges that were moved elsewhere
 	}{
 		{"two arms", "\x41\x00\x04\x40" + arm + "\x05" + arm + "\x0b\x01\x0b", []int64{4, 152, 151}},
-		{"a loop between", arm + "\x03\x40" + arm + "\x0b" + arm + "\x0b", []int64{152, 151, 151}},
-		{"a block too small to count", "\x41\x00\x04\x40\x01\x0b" + arm + arm + "\x0b", []int64{4, 301}},
+		{"loop in the middle", arm + "\x03\x40" + arm + "\x0b" + arm + "\x0b", []int64{152, 151, 151}},
+		{"block too small to charge", "\x41\x00\x04\x40\x01\x0b" + arm + arm + "\x0b", []int64{4, 301}},
 		{"a small function", "\x41\x00\x04\x40" + short + "\x05" + short + "\x0b\x01\x0b", []int64{187}},
 	} {
 		edits, _, err := (&module{}).planBody(&cursor{b: []byte(c.body)}, 0, Options{Blocks: true}, false)

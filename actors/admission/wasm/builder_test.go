@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// sections of a module under test, by identifier; a job unless changed.
+// sections holds the sections of a test module by identifier.
 type sections map[byte]string
 
 func job() sections {
@@ -23,7 +23,8 @@ func job() sections {
 	}
 }
 
-// with returns a job with some sections replaced; an empty text removes one.
+// jobWith returns a valid job module with some sections replaced. An empty string removes a
+// section.
 func jobWith(changes sections) sections {
 	s := job()
 	for id, data := range changes {
@@ -36,7 +37,8 @@ func jobWith(changes sections) sections {
 	return s
 }
 
-// running returns a job whose shardy_run has the given locals and instructions before its result.
+// withRunBody returns a job module whose shardy_run has the given locals and runs the given
+// instructions before it returns.
 func withRunBody(locals, instructions string) sections {
 	return jobWith(sections{sectionCode: vec(named("\x00\x41\x80\x08\x0b"), named(locals+instructions+"\x42\x00\x0b"))})
 }
@@ -50,7 +52,8 @@ func (s sections) bytes() []byte {
 	return b
 }
 
-// vec is a vector of encoded items; named is a text behind its length.
+// vec encodes items as a WebAssembly vector.
+// string.
 func vec(items ...string) string {
 	var b strings.Builder
 	b.WriteString(string(appendU32(nil, uint32(len(items)))))
@@ -60,14 +63,15 @@ func vec(items ...string) string {
 	return b.String()
 }
 
+// named encodes a length-prefixed string.
 func named(s string) string { return string(appendU32(nil, uint32(len(s)))) + s }
 
-// shipped returns the modules that ship with the program.
+// shipped returns the example modules that are embedded in the shardy binary.
 func shipped(t testing.TB) map[string][]byte {
 	t.Helper()
 	files, err := filepath.Glob("../../../cmd/shardy/examples/wasm/*.wasm")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no shipped modules: %v", err)
+		t.Fatalf("found no example modules: %v", err)
 	}
 	all := map[string][]byte{}
 	for _, f := range files {

@@ -1,12 +1,13 @@
 package wasm
 
-// callGraph has a node for every function and one for every signature that call_indirect names: an indirect
-// call may reach every function of that signature whose address is taken anywhere in the module.
+// callGraph has one node for every function and one for every signature that call_indirect uses. An
+// indirect call is assumed to reach every function of that signature whose address is taken
+// anywhere in the module.
 type callGraph struct {
 	m        *module
-	calls    [][]int           // successors of each function's node
-	indirect map[signature]int // node of a signature
-	slots    []int             // locals of each function
+	calls    [][]int           // callees of each function, as node indices
+	indirect map[signature]int // node index of each signature
+	slots    []int             // number of locals of each function
 }
 
 func newCallGraph(m *module) *callGraph {
@@ -29,7 +30,8 @@ func (g *callGraph) callIndirect(from int, s signature) {
 	g.calls[from] = append(g.calls[from], node)
 }
 
-// successors returns the edges of all nodes, signatures last.
+// successors returns the outgoing edges of every node. Function nodes come first, then signature
+// nodes.
 func (g *callGraph) successors() [][]int {
 	all := append([][]int(nil), g.calls...)
 	targets := make([][]int, len(g.indirect))
@@ -44,8 +46,9 @@ func (g *callGraph) successors() [][]int {
 	return append(all, targets...)
 }
 
-// reachable returns which nodes a call from outside can lead to. Compilers leave code behind that nobody can call: Rust
-// does with the formatting of its panics, which is recursive.
+// reachable reports for each node whether it can be reached from an exported function. Unreachable
+// code must be ignored because compilers leave some behind: Rust keeps its panic formatting, which
+// is recursive.
 func (g *callGraph) reachable(next [][]int) []bool {
 	seen := make([]bool, len(next))
 	var pending []int
@@ -68,8 +71,9 @@ func (g *callGraph) reachable(next [][]int) []bool {
 	return seen
 }
 
-// deepest returns the number of functions and of locals on the longest chains of calls, or ErrRecursion when a
-// chain never ends. It takes nodes away that nobody calls any more until none is left.
+// longestChain returns the largest number of functions and the largest number of locals on any call
+// chain. It returns ErrRecursion if the reachable graph has a cycle. It is a topological sort: it
+// repeatedly removes nodes that have no remaining callers.
 func (g *callGraph) longestChain() (depth, slots int, err error) {
 	next := g.successors()
 	reachable := g.reachable(next)
@@ -89,7 +93,7 @@ func (g *callGraph) longestChain() (depth, slots int, err error) {
 			ready = append(ready, node)
 		}
 	}
-	depths, sums := make([]int, len(next)), make([]int, len(next)) // of the callers' chains
+	depths, sums := make([]int, len(next)), make([]int, len(next)) // maxima over the chains that lead to each node
 	for ; len(ready) > 0; remaining-- {
 		node := ready[len(ready)-1]
 		ready = ready[:len(ready)-1]
@@ -108,7 +112,7 @@ func (g *callGraph) longestChain() (depth, slots int, err error) {
 	if remaining > 0 {
 		for node, n := range callers {
 			if n > 0 && node < len(g.slots) {
-				return 0, 0, refuse(ErrRecursion, g.m.bodies[node].at, "function %d is on or behind a cycle of calls", node)
+				return 0, 0, refuse(ErrRecursion, g.m.bodies[node].at, "function %d is recursive or is called by a recursive function", node)
 			}
 		}
 		return 0, 0, refuse(ErrRecursion, -1, "")

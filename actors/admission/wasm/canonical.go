@@ -1,9 +1,10 @@
 package wasm
 
-// Which bits a NaN has depends on the machine and even on how hot the code is; that a value is a NaN does not.
-// Scalars are made canonical where their bits could be seen: before a store, a reinterpretation, the sign
-// operand of a copysign, and on the way into a vector. Vectors have no type of lane: what made one decides, and
-// planRepairs follows it to where its bits are seen.
+// The bit pattern of a NaN depends on the machine and even on the engine's compilation tier.
+// Whether a value is a NaN does not. Scalars are therefore canonicalised only where their bits
+// become observable: before a store, a reinterpretation or the sign operand of a copysign, and when
+// they are moved into a vector. A vector has no static lane type, so the instruction that produced
+// it determines the type, and planRepairs traces it to the points where its bits become observable.
 
 func planNaN(edits []edit, i instruction) []edit {
 	switch i.op {
@@ -22,7 +23,8 @@ func planNaN(edits []edit, i instruction) []edit {
 	return edits
 }
 
-// planVectors lists where the vectors of a function are made canonical.
+// planVectors returns the edits that canonicalise NaNs in the vectors of function f. It falls back
+// to planEager if first is set or if tracing fails.
 func (m *module) planVectors(f, begin, locals int, first bool) []edit {
 	if !first {
 		if edits, ok := m.planRepairs(f, begin, locals); ok {
@@ -32,8 +34,9 @@ func (m *module) planVectors(f, begin, locals int, first bool) []edit {
 	return m.planEager(&cursor{b: m.bodies[f].code, at: begin}, locals)
 }
 
-// planAtOnce makes every result of arithmetic canonical at once, unless the very next instruction takes it as a number of the same
-// type. It is how version 1 did it.
+// planEager canonicalises the result of every vector arithmetic instruction immediately, unless the
+// next instruction consumes it as a float of the same type. This is the behaviour of rewriter
+// version 1.
 func (m *module) planEager(c *cursor, locals int) (edits []edit) {
 	for !c.done() {
 		i := m.decode(c, locals)
@@ -53,8 +56,8 @@ func (m *module) planEager(c *cursor, locals int) (edits []edit) {
 	return edits
 }
 
-// wantedNext returns the type as which the next instruction takes the top of the stack without showing the bits
-// of a NaN, or 0.
+// nextOperandType returns the float type as which the next instruction consumes the top of the
+// stack, provided that it does not expose the bits of a NaN. Otherwise it returns 0.
 func nextOperandType(c *cursor) byte {
 	ahead := cursor{b: c.b, at: c.at}
 	if ahead.byte() != opVector {
@@ -67,7 +70,7 @@ func nextOperandType(c *cursor) byte {
 	return nanInsensitiveType(sub)
 }
 
-// scalarNaN replaces the value x on the stack: x == x ? x : NaN.
+// scalarNaN appends code that replaces the value x on top of the stack with x == x ? x : NaN.
 func scalarNaN(b []byte, local uint32, nan []byte, equal byte) []byte {
 	b = appendU32(append(b, opLocalTee), local)
 	b = append(b, nan...)
@@ -76,7 +79,8 @@ func scalarNaN(b []byte, local uint32, nan []byte, equal byte) []byte {
 	return append(b, equal, opSelect)
 }
 
-// vectorNaN does the same for every lane; nan is one half of the vector constant.
+// vectorNaN is like scalarNaN for every lane of a vector. The nan argument is one half of the
+// vector constant.
 func vectorNaN(b []byte, local uint32, nan []byte, equal byte) []byte {
 	b = appendU32(append(b, opLocalTee), local)
 	b = append(append(append(b, opVector, vecConst), nan...), nan...)

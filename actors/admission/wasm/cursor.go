@@ -1,7 +1,7 @@
 package wasm
 
-// cursor reads a part of a module. After the first failure it returns zeroes and keeps the error; loops check
-// it once per element.
+// cursor reads a part of a module. After the first failure it keeps that error and returns zero
+// values, so loops need to check for an error only once per element.
 type cursor struct {
 	b    []byte
 	at   int
@@ -22,7 +22,7 @@ func (c *cursor) done() bool { return c.at >= len(c.b) }
 
 func (c *cursor) byte() byte {
 	if c.at >= len(c.b) {
-		c.fail(ErrMalformed, "unexpected end")
+		c.fail(ErrMalformed, "unexpected end of data")
 		return 0
 	}
 	c.at++
@@ -31,7 +31,7 @@ func (c *cursor) byte() byte {
 
 func (c *cursor) readBytes(n uint32) []byte {
 	if uint64(n) > uint64(len(c.b)-c.at) {
-		c.fail(ErrMalformed, "unexpected end")
+		c.fail(ErrMalformed, "unexpected end of data")
 		return nil
 	}
 	c.at += int(n)
@@ -51,11 +51,11 @@ func (c *cursor) u32() uint32 {
 			return v
 		}
 	}
-	c.fail(ErrMalformed, "number is longer than 32 bits")
+	c.fail(ErrMalformed, "LEB128 integer does not fit in 32 bits")
 	return 0
 }
 
-// signed reads a signed LEB128 number of at most the given bits: 32, 33 or 64.
+// signed reads a signed LEB128 integer of at most the given width, which is 32, 33 or 64 bits.
 func (c *cursor) signed(bits int) int64 {
 	var v int64
 	for shift := 0; shift < bits; shift += 7 {
@@ -72,29 +72,30 @@ func (c *cursor) signed(bits int) int64 {
 		}
 		return v
 	}
-	c.fail(ErrMalformed, "number is longer than %d bits", bits)
+	c.fail(ErrMalformed, "LEB128 integer does not fit in %d bits", bits)
 	return 0
 }
 
-// count reads the length of a vector, each element of which takes at least one byte.
+// count reads the length of a vector. It fails with kind if the length exceeds limit, and with
+// ErrMalformed if fewer bytes remain than there are elements.
 func (c *cursor) count(limit int, kind error, what string) int {
 	n := c.u32()
 	if uint64(n) > uint64(limit) {
-		c.fail(kind, "%d %s, limit %d", n, what, limit)
+		c.fail(kind, "%d %s exceed the limit of %d", n, what, limit)
 		return 0
 	}
 	if uint64(n) > uint64(len(c.b)-c.at) {
-		c.fail(ErrMalformed, "%d %s in %d bytes", n, what, len(c.b)-c.at)
+		c.fail(ErrMalformed, "%d %s are declared, but only %d bytes remain", n, what, len(c.b)-c.at)
 		return 0
 	}
 	return int(n)
 }
 
-// index reads a number that must be below limit.
+// index reads an index and checks that it is less than limit.
 func (c *cursor) index(limit int, what string) uint32 {
 	n := c.u32()
 	if int64(n) >= int64(limit) {
-		c.fail(ErrMalformed, "%s %d of %d", what, n, max(limit, 0))
+		c.fail(ErrMalformed, "%s index %d is out of range (count is %d)", what, n, max(limit, 0))
 		return 0
 	}
 	return n
@@ -114,7 +115,7 @@ func appendU32(b []byte, v uint32) []byte {
 	return append(b, byte(v))
 }
 
-// AppendSigned appends a signed number as LEB128.
+// AppendSigned appends v to b in signed LEB128 encoding.
 func AppendSigned(b []byte, v int64) []byte {
 	for {
 		low := byte(v & 0x7f)

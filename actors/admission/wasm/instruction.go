@@ -1,18 +1,19 @@
 package wasm
 
-// instruction is one decoded instruction of a body.
+// instruction is a decoded instruction of a function body.
 type instruction struct {
 	op  byte
-	sub uint32 // of the prefixed opcodes 0xfc and 0xfd
-	at  int    // first byte in the body
-	end int    // first byte after it
-	arg uint32 // index it names: local, global, function, type, table, segment, label
-	// block is the type of a block, loop or if: an index, or negative, see arity.
+	sub uint32 // second opcode, after the prefix 0xfc or 0xfd
+	at  int    // offset of the first byte in the body
+	end int    // offset just past the last byte
+	arg uint32 // index operand: a local, global, function, type, table, segment or label
+	// block is the type of a block, loop or if. It is a type index, or negative for an empty or
+	// single-value type; see arity.
 	block int64
 }
 
-// next decodes one instruction and checks what can be checked without types: that it exists in core 2.0, that
-// indices are in range, that lanes exist.
+// decode reads one instruction and makes the checks that need no type information: the instruction
+// is part of WebAssembly 2.0, and its indices and lanes are in range.
 func (m *module) decode(c *cursor, locals int) instruction {
 	i := instruction{at: c.at}
 	i.op = c.byte()
@@ -22,7 +23,7 @@ func (m *module) decode(c *cursor, locals int) instruction {
 	case op == opBlock, op == opLoop, op == opIf:
 		i.block = m.blockType(c)
 	case op == opBr, op == opBrIf:
-		i.arg = c.u32() // the engine checks depths when it compiles the original
+		i.arg = c.u32() // the engine validates branch depths when it compiles the original module
 	case op == opBrTable:
 		for range c.count(len(c.b), ErrMalformed, "branches") + 1 {
 			c.u32()
@@ -35,7 +36,7 @@ func (m *module) decode(c *cursor, locals int) instruction {
 	case op == opSelectTyped:
 		for _, t := range c.readBytes(uint32(c.count(1, ErrMalformed, "types"))) {
 			if !isValueType(t) {
-				c.fail(ErrUnsupported, "value type %#x", t)
+				c.fail(ErrUnsupported, "unknown value type %#x", t)
 			}
 		}
 	case op >= opLocalGet && op <= opLocalTee:
@@ -59,7 +60,7 @@ func (m *module) decode(c *cursor, locals int) instruction {
 	case op >= 0x45 && op <= 0xc4:
 	case op == opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "null of type %#x", t)
+			c.fail(ErrUnsupported, "ref.null has unknown type %#x", t)
 		}
 	case op == opMisc:
 		i.sub = c.u32()
@@ -68,15 +69,16 @@ func (m *module) decode(c *cursor, locals int) instruction {
 		i.sub = c.u32()
 		vector(c, i.sub)
 	case op == opAtomic:
-		c.fail(ErrThreads, "atomic instruction")
+		c.fail(ErrThreads, "the module uses an atomic instruction")
 	default:
-		c.fail(ErrUnsupported, "opcode %#x", op)
+		c.fail(ErrUnsupported, "unknown opcode %#x", op)
 	}
 	i.end = c.at
 	return i
 }
 
-// blockType is empty, one value or a type index, told apart by the sign of one number of 33 bits.
+// blockType reads a block type, a signed 33-bit integer. A negative value means no result or a
+// single result; any other value is a type index.
 func (m *module) blockType(c *cursor) int64 {
 	v := c.signed(33)
 	switch {
@@ -84,14 +86,14 @@ func (m *module) blockType(c *cursor) int64 {
 	case v >= 0 && v < int64(len(m.types)):
 	case v < 0 && v > -64 && isValueType(byte(v&0x7f)):
 	default:
-		c.fail(ErrMalformed, "block type %d", v)
+		c.fail(ErrMalformed, "invalid block type %d", v)
 	}
 	return v
 }
 
-const emptyBlock = -64 // 0x40
+const emptyBlock = -64 // 0x40 as signed LEB128
 
-// arity returns how many values a block takes and leaves.
+// arity returns the number of parameters and results of a block type.
 func (m *module) arity(block int64) (params, results int) {
 	switch {
 	case block == emptyBlock:
@@ -102,10 +104,11 @@ func (m *module) arity(block int64) (params, results int) {
 	return len(m.types[block].params), len(m.types[block].results)
 }
 
-// memoryArgument reads alignment and offset. The sixth bit of the alignment would name a second memory.
+// memoryArgument reads the alignment and offset of a memory access. It rejects alignments above 4,
+// which also excludes the flag 0x40 that selects a second memory.
 func memoryArgument(c *cursor) {
 	if align := c.u32(); c.ok() && align > 4 {
-		c.fail(ErrUnsupported, "alignment or memory %#x", align)
+		c.fail(ErrUnsupported, "memory access has invalid alignment or selects another memory (flags %#x)", align)
 	}
 	c.u32()
 }
@@ -132,7 +135,7 @@ func (m *module) misc(c *cursor, sub uint32) {
 		c.index(len(m.tables), "table")
 		c.index(len(m.tables), "table")
 	case sub == miscTableGrow && !m.fixedTables:
-		c.fail(ErrTable, "table.grow with a table that can grow")
+		c.fail(ErrTable, "table.grow requires every table to have equal minimum and maximum sizes")
 	case sub >= miscTableGrow && sub <= miscTableFill:
 		c.index(len(m.tables), "table")
 	default:
@@ -158,7 +161,7 @@ func vector(c *cursor, sub uint32) {
 	case sub == vecShuffle:
 		for _, lane := range c.readBytes(16) {
 			if lane >= 32 {
-				c.fail(ErrMalformed, "lane %d of 32", lane)
+				c.fail(ErrMalformed, "shuffle lane %d is out of range (count is 32)", lane)
 			}
 		}
 	case sub >= 0x15 && sub <= vecF64Replace:
@@ -171,6 +174,6 @@ func vector(c *cursor, sub uint32) {
 
 func lane(c *cursor, of byte) {
 	if l := c.byte(); c.ok() && l >= of {
-		c.fail(ErrMalformed, "lane %d of %d", l, of)
+		c.fail(ErrMalformed, "lane %d is out of range (count is %d)", l, of)
 	}
 }

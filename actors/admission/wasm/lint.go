@@ -1,7 +1,7 @@
 package wasm
 
-// Lint checks a module against the rules of a job and reports what it is. Its errors are of type *Error. It
-// never panics, whatever the bytes.
+// Lint checks that a module follows the rules for jobs and returns a description of it. Errors are
+// of type *Error. Lint does not panic on any input.
 func Lint(b []byte, limits Limits) (Info, error) {
 	m, err := parse(b, limits.withDefaults())
 	if err != nil {
@@ -12,7 +12,7 @@ func Lint(b []byte, limits Limits) (Info, error) {
 
 func (m *module) lint(limits Limits) (Info, error) {
 	if !m.memory {
-		return Info{}, refuse(ErrMemory, -1, "no memory")
+		return Info{}, refuse(ErrMemory, -1, "the module declares no memory")
 	}
 	if err := m.checkInterface(); err != nil {
 		return Info{}, err
@@ -32,20 +32,20 @@ func (m *module) lint(limits Limits) (Info, error) {
 		return Info{}, err
 	}
 	if depth > limits.CallDepth {
-		return Info{}, refuse(ErrComplex, -1, "calls %d deep, limit %d", depth, limits.CallDepth)
+		return Info{}, refuse(ErrComplex, -1, "call depth of %d exceeds the limit of %d", depth, limits.CallDepth)
 	}
 	if slots > limits.StackSlots {
-		return Info{}, refuse(ErrComplex, -1, "%d locals on one chain of calls, limit %d", slots, limits.StackSlots)
+		return Info{}, refuse(ErrComplex, -1, "%d locals on one call chain exceed the limit of %d", slots, limits.StackSlots)
 	}
 	info.CallDepth = depth
 	return info, nil
 }
 
-// checkInterface looks for the three exports of the job interface, version 1.
+// checkInterface checks that the module has the three exports of version 1 of the job interface.
 func (m *module) checkInterface() error {
 	memory, ok := m.exports["memory"]
 	if !ok || memory.kind != 2 {
-		return refuse(ErrExports, -1, "no memory called \"memory\"")
+		return refuse(ErrExports, -1, "the module must export its memory as \"memory\"")
 	}
 	for _, f := range []struct {
 		name, text string
@@ -56,13 +56,14 @@ func (m *module) checkInterface() error {
 	} {
 		e, ok := m.exports[f.name]
 		if !ok || e.kind != 0 || m.types[m.functions[e.index]] != f.want {
-			return refuse(ErrExports, -1, "no function %s%s", f.name, f.text)
+			return refuse(ErrExports, -1, "the module must export the function %s%s", f.name, f.text)
 		}
 	}
 	return nil
 }
 
-// lintBody walks one function.
+// lintBody checks the body of function f, and records its statistics in info and its calls in
+// graph.
 func (m *module) lintBody(f int, limits Limits, info *Info, graph *callGraph) error {
 	c, locals, err := m.openBody(f, limits)
 	if err != nil {
@@ -93,31 +94,32 @@ func (m *module) lintBody(f int, limits Limits, info *Info, graph *callGraph) er
 		}
 		info.classify(i)
 		if depth > limits.Nesting {
-			return refuse(ErrComplex, m.bodies[f].at+i.at, "blocks %d deep, limit %d", depth, limits.Nesting)
+			return refuse(ErrComplex, m.bodies[f].at+i.at, "block nesting depth of %d exceeds the limit of %d", depth, limits.Nesting)
 		}
 	}
 	if !c.done() {
-		return refuse(ErrMalformed, m.bodies[f].at+c.at, "function %d has bytes left over", f)
+		return refuse(ErrMalformed, m.bodies[f].at+c.at, "function %d has trailing bytes", f)
 	}
 	info.Loops += loops
 	if loops > limits.LoopsPerFunction || info.Loops > limits.Loops {
-		return refuse(ErrComplex, m.bodies[f].at, "%d loops in function %d, limit %d; %d in the module, limit %d",
+		return refuse(ErrComplex, m.bodies[f].at, "too many loops: %d in function %d (limit %d), %d in the module (limit %d)",
 			loops, f, limits.LoopsPerFunction, info.Loops, limits.Loops)
 	}
 	return nil
 }
 
-// openBody reads the declaration of locals and returns a cursor at the first instruction.
+// openBody reads the local declarations of function f. It returns a cursor at the first instruction
+// and the number of locals, including parameters.
 func (m *module) openBody(f int, limits Limits) (c *cursor, locals int, err error) {
 	c = &cursor{b: m.bodies[f].code, base: m.bodies[f].at}
 	total := uint64(len(m.types[m.functions[f]].params))
-	for range c.count(limits.Locals, ErrComplex, "groups of locals") {
+	for range c.count(limits.Locals, ErrComplex, "local declarations") {
 		total += uint64(c.u32())
 		if t := c.byte(); c.ok() && !isValueType(t) {
-			c.fail(ErrUnsupported, "local of %#x", t)
+			c.fail(ErrUnsupported, "local has unknown type %#x", t)
 		}
 		if total > uint64(limits.Locals) {
-			c.fail(ErrComplex, "%d locals, limit %d", total, limits.Locals)
+			c.fail(ErrComplex, "%d locals exceed the limit of %d", total, limits.Locals)
 		}
 	}
 	return c, int(min(total, uint64(limits.Locals))), c.err

@@ -29,20 +29,20 @@ func TestLintAccepts(t *testing.T) {
 		"null reference":    withRunBody("\x00", "\xd0\x70\xd1\x1a"),
 		"passive data":      jobWith(sections{sectionData: vec("\x01" + named("abc"))}),
 		"data":              jobWith(sections{sectionData: vec("\x00\x41\x80\x08\x0b" + named("abc"))}),
-		"recursion that nobody calls": jobWith(sections{
+		"unreachable recursion": jobWith(sections{
 			sectionFunction: "\x03\x00\x01\x00",
 			sectionCode:     vec(named("\x00\x41\x80\x08\x0b"), named("\x00\x42\x00\x0b"), named("\x00\x41\x00\x10\x02\x0b")),
 		}),
-		"typed data":          jobWith(sections{sectionData: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
-		"elements 0":          withTable("\x00\x41\x00\x0b\x01\x00"),
-		"elements 1":          withTable("\x01\x00\x01\x00"),
-		"elements 2":          withTable("\x02\x00\x41\x00\x0b\x00\x01\x00"),
-		"elements 3":          withTable("\x03\x00\x01\x00"),
-		"elements 4":          withTable("\x04\x41\x00\x0b\x01\xd2\x00\x0b"),
-		"elements 5":          withTable("\x05\x70\x01\xd0\x70\x0b"),
-		"elements 6":          withTable("\x06\x00\x41\x00\x0b\x70\x01\xd2\x00\x0b"),
-		"elements 7":          withTable("\x07\x70\x01\xd2\x00\x0b"),
-		"globals of all kind": jobWith(sections{sectionGlobal: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
+		"typed data":            jobWith(sections{sectionData: vec("\x02\x00\x41\x00\x0b" + named("abc"))}),
+		"elements 0":            withTable("\x00\x41\x00\x0b\x01\x00"),
+		"elements 1":            withTable("\x01\x00\x01\x00"),
+		"elements 2":            withTable("\x02\x00\x41\x00\x0b\x00\x01\x00"),
+		"elements 3":            withTable("\x03\x00\x01\x00"),
+		"elements 4":            withTable("\x04\x41\x00\x0b\x01\xd2\x00\x0b"),
+		"elements 5":            withTable("\x05\x70\x01\xd0\x70\x0b"),
+		"elements 6":            withTable("\x06\x00\x41\x00\x0b\x70\x01\xd2\x00\x0b"),
+		"elements 7":            withTable("\x07\x70\x01\xd2\x00\x0b"),
+		"globals of every type": jobWith(sections{sectionGlobal: vec("\x7f\x01\x41\x00\x0b", "\x7e\x00\x42\x00\x0b", "\x7d\x00\x43\x00\x00\x00\x00\x0b", "\x7c\x00\x44\x00\x00\x00\x00\x00\x00\x00\x00\x0b", "\x7b\x00\xfd\x0c"+strings.Repeat("\x00", 16)+"\x0b", "\x70\x00\xd2\x00\x0b", "\x6f\x00\xd0\x6f\x0b")}),
 	} {
 		if _, err := Lint(m.bytes(), Limits{}); err != nil {
 			t.Errorf("%s: %v", name, err)
@@ -82,20 +82,20 @@ func TestLintRefuses(t *testing.T) {
 		{"wrong signature", jobWith(sections{sectionFunction: "\x02\x00\x00"}), ErrExports},
 		{"no exported memory", jobWith(sections{sectionExport: vec(named("shardy_alloc")+"\x00\x00", named("shardy_run")+"\x00\x01")}), ErrExports},
 		{"reserved name", jobWith(sections{sectionExport: vec(named(FuelGlobal) + "\x00\x00")}), ErrReserved},
-		{"name twice", jobWith(sections{sectionExport: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
+		{"duplicate export", jobWith(sections{sectionExport: vec(named("memory")+"\x02\x00", named("memory")+"\x02\x00")}), ErrMalformed},
 		{"recursion", jobWith(sections{sectionCode: recursive}), ErrRecursion},
 		{"indirect recursion", indirect, ErrRecursion},
 		{"atomics", withRunBody("\x00", "\xfe\x03\x00"), ErrThreads},
 		{"relaxed SIMD", withRunBody("\x00", "\xfd\x80\x02"), ErrRelaxedSIMD},
-		{"vector hole", withRunBody("\x00", "\xfd\x9a\x01"), ErrUnsupported},
+		{"unassigned vector opcode", withRunBody("\x00", "\xfd\x9a\x01"), ErrUnsupported},
 		{"tail call", withRunBody("\x00", "\x12\x00"), ErrUnsupported},
 		{"exceptions", withRunBody("\x00", "\x06\x40"), ErrUnsupported},
 		{"tag section", jobWith(sections{13: "\x00"}), ErrUnsupported},
 		{"second memory", withRunBody("\x00", "\x41\x00\x28\x42\x01\x00\x1a"), ErrUnsupported},
-		{"foreign local", withRunBody("\x00", "\x20\x02\x1a"), ErrMalformed},
-		{"foreign global", withRunBody("\x00", "\x23\x00\x1a"), ErrMalformed},
-		{"foreign function", withRunBody("\x00", "\x10\x07"), ErrMalformed},
-		{"foreign data", withRunBody("\x00", "\xfc\x09\x00"), ErrMalformed},
+		{"local out of range", withRunBody("\x00", "\x20\x02\x1a"), ErrMalformed},
+		{"global out of range", withRunBody("\x00", "\x23\x00\x1a"), ErrMalformed},
+		{"function out of range", withRunBody("\x00", "\x10\x07"), ErrMalformed},
+		{"data segment out of range", withRunBody("\x00", "\xfc\x09\x00"), ErrMalformed},
 		{"lane", withRunBody("\x00", "\xfd\x15\x10"), ErrMalformed},
 		{"many locals", withRunBody("\x01\xe9\x07\x7f", ""), ErrComplex},
 		{"4 billion locals", withRunBody("\x01\xff\xff\xff\xff\x0f\x7f", ""), ErrComplex},
@@ -103,15 +103,15 @@ func TestLintRefuses(t *testing.T) {
 		{"deep blocks", withRunBody("\x00", many("\x02\x40", 501)+many("\x0b", 501)), ErrComplex},
 		{"giant body", withRunBody("\x00", many("\x01", 256<<10)), ErrComplex},
 		{"giant module", withRunBody("\x00", many("\x01", 1<<20)), ErrTooLarge},
-		{"data outside", jobWith(sections{sectionData: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
-		{"elements outside", withTable("\x00\x41\x02\x0b\x01\x00"), ErrSegment},
+		{"data out of bounds", jobWith(sections{sectionData: vec("\x00\x41\xfe\xff\x07\x0b" + named("abc"))}), ErrSegment},
+		{"elements out of bounds", withTable("\x00\x41\x02\x0b\x01\x00"), ErrSegment},
 		{"global in a constant", jobWith(sections{sectionGlobal: vec("\x7f\x00\x23\x00\x0b")}), ErrUnsupported},
 		{"growing table", tableGrow(), ErrTable},
 		{"data count", jobWith(sections{sectionDataCount: "\x02", sectionData: vec("\x01" + named("abc"))}), ErrMalformed},
-		{"bytes left over", jobWith(sections{sectionFunction: "\x02\x00\x01\x00"}), ErrMalformed},
+		{"trailing bytes", jobWith(sections{sectionFunction: "\x02\x00\x01\x00"}), ErrMalformed},
 		{"missing body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00\x0b"))}), ErrMalformed},
-		{"unended body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
-		{"code behind the end", withRunBody("\x00", "\x42\x00\x0b"), ErrMalformed},
+		{"unterminated body", jobWith(sections{sectionCode: vec(named("\x00\x41\x00"), named("\x00\x42\x00\x0b"))}), ErrMalformed},
+		{"code after the end", withRunBody("\x00", "\x42\x00\x0b"), ErrMalformed},
 	} {
 		_, err := Lint(c.m.bytes(), Limits{})
 		t.Run(c.name, func(t *testing.T) { wantKind(t, err, c.kind) })
@@ -145,7 +145,7 @@ func TestCallChainsAreBounded(t *testing.T) {
 	}
 	info, err := Lint(chain(127), Limits{})
 	if err != nil || info.CallDepth != 128 {
-		t.Errorf("%v, depth %d", err, info.CallDepth)
+		t.Errorf("got error %v and call depth %d, want depth 128", err, info.CallDepth)
 	}
 	_, err = Lint(chain(128), Limits{})
 	wantKind(t, err, ErrComplex)

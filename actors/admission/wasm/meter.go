@@ -2,41 +2,44 @@ package wasm
 
 import "slices"
 
-// An edit is something to insert into a body.
+// An edit describes code to insert into a function body.
 type edit struct {
-	at   int // before the byte at this offset
+	at   int // the code is inserted before the byte at this offset
 	kind editKind
-	cost int64 // of editCharge, known once the body has been read
-	// local that a vector edit concerns, or onStack.
+	cost int64 // fuel to charge; final only once the whole body has been read
+	// local is the local variable that a vector edit applies to, or onStack.
 	local int
 }
 
 type editKind byte
 
 const (
-	editCharge     editKind = iota // take cost from the counter
-	editChargeBulk                 // take the length on the stack / 64 from the counter
-	editF32                        // make the f32 on the stack canonical
+	editCharge     editKind = iota // subtract cost from the fuel counter and trap if it is negative
+	editChargeBulk                 // like editCharge, with the length on top of the stack / 64 as the cost
+	editF32                        // canonicalise the f32 on top of the stack
 	editF64
-	editVectorF32 // make an f32x4 canonical
+	editVectorF32 // canonicalise an f32x4
 	editVectorF64
-	editChargeUnchecked // take cost from the counter; whether it was there is seen at the next charge
-	editNone            // nothing: what this would have charged for is charged elsewhere
-	editCheck           // trap when the counter is negative
+	editChargeUnchecked // subtract cost without a check; the next editCharge detects exhaustion
+	editNone            // insert nothing; the cost was moved to another edit
+	editCheck           // trap if the fuel counter is negative
 )
 
-// leastTick is the cost below which a block is charged with the region around it: counting would take longer than the block.
+// minBlockCost is the cost below which a block is charged as part of its enclosing region, because
+// updating the counter would take longer than running the block.
 const minBlockCost = 3
 
-// mostRegion is the cost up to which a function or a turn of a loop is charged as a whole, though blocks are asked for: charges
-// take time, and only in large functions much is paid for that does not run.
+// maxRegionCost is the highest cost at which a function or loop iteration is still charged as a
+// whole when Options.Blocks is set. Charges take time, and only large functions pay for much code
+// that does not run.
 const maxRegionCost = 200
 
-// editor rewrites one body. It adds locals of its own behind those of the function.
+// editor generates the code for the edits of one function body. Its scratch locals are numbered
+// after the function's own.
 type editor struct {
-	counter   uint32 // global
-	remaining uint32 // local i64: new value of the counter
-	bulk      uint32 // local i32
+	counter   uint32 // index of the fuel global
+	remaining uint32 // i64 local for the new value of the counter
+	bulk      uint32 // i32 local for the length of a bulk operation
 	f32       uint32
 	f64       uint32
 	vector    uint32
@@ -81,7 +84,9 @@ func (m *module) rewriteBody(f int, options Options, limits Limits) ([]byte, err
 	return append(out, code[at:]...), nil
 }
 
-// planBody gives blocks charges of their own where that is asked for and worth it.
+// planBody returns the edits for a function body and reports whether it uses vectors. It charges
+// blocks separately if Options.Blocks is set, the function is not exported, and some region costs
+// more than maxRegionCost.
 func (m *module) planBody(c *cursor, locals int, options Options, exported bool) (edits []edit, vectors bool, err error) {
 	begin := c.at
 	p := planner{canonical: options.CanonicalNaN, exported: options.Blocks && exported}
@@ -93,7 +98,7 @@ func (m *module) planBody(c *cursor, locals int, options Options, exported bool)
 	return m.plan(c, locals, p)
 }
 
-// dearest returns the highest charge.
+// maxCharge returns the highest cost among the edits.
 func maxCharge(edits []edit) (cost int64) {
 	for _, e := range edits {
 		cost = max(cost, e.cost)
@@ -101,20 +106,23 @@ func maxCharge(edits []edit) (cost int64) {
 	return cost
 }
 
-// planner says how a body is to be metered.
+// planner holds the options for metering one function body.
 type planner struct {
-	canonical bool // NaNs
-	blocks    bool // every block that is worth it has a charge of its own
-	exported  bool // the counter must not be negative when it returns, though functions that it calls have blocks
+	canonical bool // canonicalise scalar NaNs
+	blocks    bool // charge each sufficiently large block separately
+	// exported adds a check after every call. An exported function must not return with a negative
+	// counter, and its callees may use unchecked block charges.
+	exported bool
 }
 
-// plan walks the instructions and lists the edits in order. Every instruction is charged to the region it stands
-// in: a region begins at the entry of the function or at the head of a loop, and goes on behind inner loops. With blocks,
-// what stands behind a branch or where branches meet is charged when it is reached.
+// plan walks the instructions and returns the edits in order. Every instruction is charged to its
+// enclosing region. A region starts at the function entry or at a loop header, and continues after
+// any inner loops. If p.blocks is set, code that follows a branch or a join point is charged only
+// when it is reached.
 func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors bool, err error) {
 	edits = append(edits, edit{at: c.at, kind: editCharge, cost: 1})
-	regions := []int{0} // index of the charge, for every open block
-	current := 0        // index of the charge that counts now
+	regions := []int{0} // for every open block, the index of its region's charge
+	current := 0        // index of the charge that instructions are being added to
 	closeBlock := func(region int) {
 		if t := &edits[current]; t.kind == editChargeUnchecked && t.cost < minBlockCost {
 			edits[region].cost += t.cost - 1
@@ -128,7 +136,8 @@ func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors b
 		if !c.ok() {
 			return nil, false, c.err
 		}
-		if !p.blocks || i.op != opBlock && i.op != opEnd { // they are marks: a jump table has one for each of its targets
+		// block and end are only labels, and a jump table has one per target
+		if !p.blocks || i.op != opBlock && i.op != opEnd {
 			edits[current].cost++
 		}
 		vectors = vectors || i.op == opVector
@@ -165,7 +174,8 @@ func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors b
 	return edits, vectors, nil
 }
 
-// endsBlock reports whether what follows an instruction may run more or less often than what stands before it.
+// endsBlock reports whether op ends a basic block, that is, whether the code after it may run a
+// different number of times than the code before it.
 func endsBlock(op byte) bool {
 	switch op {
 	case opIf, opElse, opEnd, opBrIf, opBr, opBrTable, opReturn, opUnreachable:
@@ -183,7 +193,8 @@ func (m *module) isExported(f int) bool {
 	return false
 }
 
-// isBulk reports whether an operation takes a length from the top of the stack.
+// isBulk reports whether sub is a bulk memory or table operation, which takes a length from the top
+// of the stack.
 func isBulk(sub uint32) bool {
 	switch sub {
 	case miscMemoryInit, miscMemoryCopy, miscMemoryFill, miscTableInit, miscTableCopy, miscTableGrow, miscTableFill:
@@ -231,7 +242,8 @@ func (e editor) apply(b []byte, t edit) []byte {
 	return b
 }
 
-// settle stores the new value of the counter, which is on the stack, and traps when it is negative.
+// storeCounter appends code that stores the value on top of the stack in the fuel counter and traps
+// if it is negative.
 func (e editor) storeCounter(b []byte) []byte {
 	b = appendU32(append(b, opLocalTee), e.remaining)
 	b = appendU32(append(b, opGlobalSet), e.counter)

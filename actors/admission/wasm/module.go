@@ -34,7 +34,8 @@ const (
 	sectionDataCount = 12
 )
 
-// rank is the position of a section in a module: the data count stands before the code.
+// rank gives the required order of sections in a module. It differs from the order of their
+// identifiers because the data count section precedes the code section.
 var rank = map[byte]int{
 	sectionType: 1, sectionImport: 2, sectionFunction: 3, sectionTable: 4, sectionMemory: 5, sectionGlobal: 6,
 	sectionExport: 7, sectionStart: 8, sectionElement: 9, sectionDataCount: 10, sectionCode: 11, sectionData: 12,
@@ -55,22 +56,23 @@ type body struct {
 	code []byte
 }
 
-// module is what the sections say, bodies not yet decoded. Custom sections are left out.
+// module holds the parsed sections of a module, without custom sections. Function bodies are not
+// decoded.
 type module struct {
 	sections     []section
 	types        []signature
-	functions    []uint32 // type of each
+	functions    []uint32 // type index of each function
 	tables       []table
-	fixedTables  bool // every table has a most that equals its least
+	fixedTables  bool // every table has equal minimum and maximum sizes
 	pages        uint32
 	memory       bool
 	globals      int
 	exports      map[string]export
-	addressTaken []bool // functions whose address is in a table, a global or a ref.func
+	addressTaken []bool // for each function, whether a table, a global or a ref.func refers to it
 	bodies       []body
-	elements     int // segments
-	data         int // segments
-	dataCount    int // -1 when there is no such section
+	elements     int // number of element segments
+	data         int // number of data segments
+	dataCount    int // value of the data count section, or -1 if there is none
 }
 
 type export struct {
@@ -78,10 +80,10 @@ type export struct {
 	index uint32
 }
 
-// parse reads all sections but the instructions.
+// parse reads all sections of a module but does not decode instructions.
 func parse(b []byte, limits Limits) (*module, error) {
 	if len(b) > limits.ModuleBytes {
-		return nil, refuse(ErrTooLarge, -1, "module of %d bytes, limit %d", len(b), limits.ModuleBytes)
+		return nil, refuse(ErrTooLarge, -1, "module size of %d bytes exceeds the limit of %d", len(b), limits.ModuleBytes)
 	}
 	m := &module{exports: map[string]export{}, dataCount: -1, fixedTables: true}
 	if err := m.split(b); err != nil {
@@ -91,25 +93,25 @@ func parse(b []byte, limits Limits) (*module, error) {
 		c := &cursor{b: s.data, base: s.at}
 		m.section(c, s.id, limits)
 		if c.ok() && !c.done() {
-			c.fail(ErrMalformed, "section %d has bytes left over", s.id)
+			c.fail(ErrMalformed, "section %d has trailing bytes", s.id)
 		}
 		if !c.ok() {
 			return nil, c.err
 		}
 	}
 	if len(m.bodies) != len(m.functions) {
-		return nil, refuse(ErrMalformed, -1, "%d functions, %d bodies", len(m.functions), len(m.bodies))
+		return nil, refuse(ErrMalformed, -1, "%d functions are declared, but there are %d bodies", len(m.functions), len(m.bodies))
 	}
 	if m.dataCount >= 0 && m.dataCount != m.data {
-		return nil, refuse(ErrMalformed, -1, "data count %d, %d segments", m.dataCount, m.data)
+		return nil, refuse(ErrMalformed, -1, "the data count section declares %d segments, but there are %d", m.dataCount, m.data)
 	}
 	return m, nil
 }
 
-// split cuts the module into sections and checks their order.
+// split divides the module into sections and checks their order.
 func (m *module) split(b []byte) error {
 	if len(b) < 8 || string(b[:8]) != "\x00asm\x01\x00\x00\x00" {
-		return refuse(ErrMalformed, 0, "no WebAssembly 1 header")
+		return refuse(ErrMalformed, 0, "no WebAssembly version 1 header")
 	}
 	c := &cursor{b: b, at: 8}
 	last := 0
@@ -130,10 +132,10 @@ func (m *module) split(b []byte) error {
 		}
 		order, known := rank[id]
 		if !known {
-			return refuse(ErrUnsupported, at, "section %d", id)
+			return refuse(ErrUnsupported, at, "unknown section %d", id)
 		}
 		if order <= last {
-			return refuse(ErrMalformed, at, "section %d out of order", id)
+			return refuse(ErrMalformed, at, "section %d is out of order", id)
 		}
 		last = order
 		m.sections = append(m.sections, section{id: id, at: at, data: data})
@@ -147,7 +149,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 		m.readTypes(c, limits)
 	case sectionImport:
 		if n := c.u32(); n != 0 {
-			c.fail(ErrImports, "%d imports", n)
+			c.fail(ErrImports, "the module has %d imports", n)
 		}
 	case sectionFunction:
 		for range c.count(limits.Functions, ErrComplex, "functions") {
@@ -172,7 +174,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 		for range c.count(limits.Functions, ErrComplex, "bodies") {
 			size := c.u32()
 			if uint64(size) > uint64(limits.BodyBytes) {
-				c.fail(ErrComplex, "function of %d bytes, limit %d", size, limits.BodyBytes)
+				c.fail(ErrComplex, "function size of %d bytes exceeds the limit of %d", size, limits.BodyBytes)
 			}
 			code := c.readBytes(size)
 			m.bodies = append(m.bodies, body{at: c.base + c.at - len(code), code: code})
@@ -185,7 +187,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 func (m *module) readTypes(c *cursor, limits Limits) {
 	for range c.count(limits.Types, ErrComplex, "types") {
 		if form := c.byte(); c.ok() && form != 0x60 {
-			c.fail(ErrUnsupported, "type form %#x", form)
+			c.fail(ErrUnsupported, "unknown type form %#x", form)
 		}
 		params := valueTypes(c, limits)
 		results := valueTypes(c, limits)
@@ -200,7 +202,7 @@ func valueTypes(c *cursor, limits Limits) string {
 	types := c.readBytes(uint32(c.count(limits.Locals, ErrComplex, "values")))
 	for _, t := range types {
 		if !isValueType(t) {
-			c.fail(ErrUnsupported, "value type %#x", t)
+			c.fail(ErrUnsupported, "unknown value type %#x", t)
 		}
 	}
 	return string(types)
@@ -209,18 +211,18 @@ func valueTypes(c *cursor, limits Limits) string {
 func (m *module) readTables(c *cursor, limits Limits) {
 	for range c.count(limits.Tables, ErrTable, "tables") {
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "table of %#x", t)
+			c.fail(ErrUnsupported, "table has unknown element type %#x", t)
 		}
 		flags := c.byte()
 		if c.ok() && flags > 1 {
-			c.fail(ErrUnsupported, "table flags %#x", flags)
+			c.fail(ErrUnsupported, "unknown table flags %#x", flags)
 		}
 		minSize := c.u32()
 		if flags == 0 || c.u32() != minSize {
 			m.fixedTables = false
 		}
 		if minSize > limits.TableElements {
-			c.fail(ErrTable, "%d elements, limit %d", minSize, limits.TableElements)
+			c.fail(ErrTable, "%d table elements exceed the limit of %d", minSize, limits.TableElements)
 		}
 		m.tables = append(m.tables, table{minSize: minSize})
 	}
@@ -228,7 +230,7 @@ func (m *module) readTables(c *cursor, limits Limits) {
 
 func (m *module) readMemory(c *cursor, limits Limits) {
 	if n := c.u32(); c.ok() && n != 1 {
-		c.fail(ErrMemory, "%d memories", n)
+		c.fail(ErrMemory, "the module declares %d memories", n)
 		return
 	}
 	flags := c.byte()
@@ -236,21 +238,21 @@ func (m *module) readMemory(c *cursor, limits Limits) {
 	case !c.ok():
 		return
 	case flags&^3 != 0:
-		c.fail(ErrUnsupported, "memory flags %#x", flags)
+		c.fail(ErrUnsupported, "unknown memory flags %#x", flags)
 		return
 	case flags&2 != 0:
-		c.fail(ErrThreads, "shared memory")
+		c.fail(ErrThreads, "the module declares shared memory")
 		return
 	case flags == 0:
-		c.fail(ErrMemory, "no upper bound")
+		c.fail(ErrMemory, "the memory has no maximum size")
 		return
 	}
 	minPages, maxPages := c.u32(), c.u32()
 	if c.ok() && minPages != maxPages {
-		c.fail(ErrMemory, "at least %d pages, at most %d", minPages, maxPages)
+		c.fail(ErrMemory, "the memory has a minimum of %d pages but a maximum of %d", minPages, maxPages)
 	}
 	if maxPages > limits.MemoryPages {
-		c.fail(ErrTooLarge, "memory of %d pages, limit %d", maxPages, limits.MemoryPages)
+		c.fail(ErrTooLarge, "memory size of %d pages exceeds the limit of %d", maxPages, limits.MemoryPages)
 	}
 	m.pages, m.memory = maxPages, true
 }
@@ -259,10 +261,10 @@ func (m *module) readGlobals(c *cursor, limits Limits) {
 	m.globals = c.count(limits.Globals, ErrComplex, "globals")
 	for range m.globals {
 		if t := c.byte(); c.ok() && !isValueType(t) {
-			c.fail(ErrUnsupported, "global of %#x", t)
+			c.fail(ErrUnsupported, "global has unknown type %#x", t)
 		}
 		if mutable := c.byte(); c.ok() && mutable > 1 {
-			c.fail(ErrMalformed, "mutability %#x", mutable)
+			c.fail(ErrMalformed, "global has invalid mutability %#x", mutable)
 		}
 		m.constant(c)
 		if !c.ok() {
@@ -283,15 +285,15 @@ func (m *module) readExports(c *cursor, limits Limits) {
 		case !c.ok():
 			return
 		case !utf8.ValidString(name) || len(name) > 256:
-			c.fail(ErrMalformed, "export name")
+			c.fail(ErrMalformed, "export name is not valid UTF-8 or is longer than 256 bytes")
 		case duplicate:
-			c.fail(ErrMalformed, "export %q twice", name)
+			c.fail(ErrMalformed, "duplicate export %q", name)
 		case name == FuelGlobal:
 			c.fail(ErrReserved, "%s", name)
 		case int(e.kind) >= len(counts):
-			c.fail(ErrUnsupported, "export of kind %d", e.kind)
+			c.fail(ErrUnsupported, "unknown export kind %d", e.kind)
 		case uint64(e.index) >= uint64(counts[e.kind]):
-			c.fail(ErrMalformed, "export of index %d", e.index)
+			c.fail(ErrMalformed, "export index %d is out of range", e.index)
 		}
 		m.exports[name] = e
 	}

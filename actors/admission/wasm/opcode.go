@@ -1,6 +1,6 @@
 package wasm
 
-// Opcodes that this package names.
+// Opcodes that this package refers to by name.
 const (
 	opUnreachable  = 0x00
 	opNop          = 0x01
@@ -79,7 +79,7 @@ const (
 	vecLast       = 0xff
 )
 
-// unusedVector are the holes in the table of vector opcodes.
+// unusedVector is the set of unassigned vector opcodes.
 var unusedVector = set(0x9a, 0xa2, 0xa5, 0xa6, 0xaf, 0xb0, 0xb2, 0xb3, 0xb4, 0xbb, 0xc2, 0xc5, 0xc6, 0xcf, 0xd0,
 	0xd2, 0xd3, 0xd4, 0xe2, 0xee)
 
@@ -90,10 +90,11 @@ func set(members ...uint32) (s [256]bool) {
 	return s
 }
 
-// lanes is the number of lanes of the vector opcodes 0x15 to 0x22, which extract or replace one.
+// lanes holds the lane count for each of the vector opcodes 0x15 to 0x22, which extract or replace
+// a lane.
 var lanes = [...]byte{16, 16, 16, 8, 8, 8, 4, 4, 2, 2, 4, 4, 2, 2}
 
-// isScalarFloat reports whether a one-byte opcode touches an f32 or f64.
+// isScalarFloat reports whether a one-byte opcode has an f32 or f64 operand or result.
 func isScalarFloat(op byte) bool {
 	switch {
 	case op == opF32Load, op == opF64Load, op == opF32Store, op == opF64Store, op == opF32Const, op == opF64Const:
@@ -106,7 +107,7 @@ func isScalarFloat(op byte) bool {
 	return false
 }
 
-// isVectorFloat reports whether a vector opcode has lanes of f32 or f64.
+// isVectorFloat reports whether a vector opcode operates on f32 or f64 lanes.
 func isVectorFloat(sub uint32) bool {
 	switch {
 	case sub == vecF32Splat, sub == vecF64Splat, sub >= 0x1f && sub <= vecF64Replace:
@@ -117,8 +118,9 @@ func isVectorFloat(sub uint32) bool {
 	return nanResult(sub) != 0 || sub >= 0xe0
 }
 
-// nanResult tells whether a vector operation may make a NaN whose bits depend on the machine, and of which type:
-// typeF32, typeF64 or 0. Sign operations and pmin, pmax copy bits and are not among them.
+// nanResult returns typeF32 or typeF64 if a vector operation can produce a NaN of that type whose
+// bits depend on the machine, and 0 otherwise. Sign operations, pmin and pmax only copy bits, so it
+// returns 0 for them.
 func nanResult(sub uint32) byte {
 	switch {
 	case sub == vecF32Demote, sub >= 0x67 && sub <= 0x6a, sub >= 0xe3 && sub <= 0xe9:
@@ -129,8 +131,9 @@ func nanResult(sub uint32) byte {
 	return 0
 }
 
-// nanBlind tells of which type the operands of a vector operation are when the bits of a NaN among them cannot
-// show in its result, beyond making it a NaN again: arithmetic, comparison, conversion to integers.
+// nanInsensitiveType returns the operand type of a vector operation whose result does not expose
+// the bits of a NaN operand, apart from being a NaN itself. These are arithmetic, comparisons and
+// conversions to integers. It returns 0 for all other operations.
 func nanInsensitiveType(sub uint32) byte {
 	switch {
 	case sub == vecF64Promote, sub >= vecF32Equal && sub <= 0x46, sub == 0xf8, sub == 0xf9:

@@ -5,8 +5,9 @@ import (
 	"slices"
 )
 
-// planRepairs finds out where a function must make the NaNs in its vectors canonical: as late as it can, and not in a loop where
-// it can be done outside. It reports false where that takes too long.
+// planRepairs returns the edits that canonicalise ("repair") the NaNs in the vectors of function f.
+// It places them as late as possible and outside loops where it can. It returns false if the
+// analysis exceeds its budget or the code is invalid.
 func (m *module) planRepairs(f int, begin int, locals int) ([]edit, bool) {
 	code := m.bodies[f].code
 	t := newTracer(m, m.types[m.functions[f]].params, code)
@@ -25,9 +26,10 @@ func (m *module) planRepairs(f int, begin int, locals int) ([]edit, bool) {
 	return t.placeRepairs(), true
 }
 
-// compare finds out the ways of values where ways meet: those that all have which come together there.
+// propagate computes the state of every merged value as the intersection of the states of its
+// inputs. It reports whether it reached a fixed point.
 func (t *tracer) propagate() bool {
-	for range 20 { // as loops are nested, and a little more
+	for range 20 { // about one round is needed per level of loop nesting
 		stable := true
 		for n := range t.values {
 			v := &t.values[n]
@@ -44,8 +46,9 @@ func (t *tracer) propagate() bool {
 	return false
 }
 
-// demand collects the uses that want a value repaired. Where ways meet and what comes there cannot be repaired in one way, all of it is
-// repaired before.
+// collectRepairs attaches to each value the uses that require it to be repaired. If the inputs of a
+// merged value cannot all be repaired with the same lane type, each input is repaired before the
+// merge.
 func (t *tracer) collectRepairs() {
 	for pending := t.uses; len(pending) > 0; {
 		u := pending[len(pending)-1]
@@ -61,7 +64,8 @@ func (t *tracer) collectRepairs() {
 	}
 }
 
-// expose makes a value its due and returns the uses that this takes.
+// requireExactInputs marks a merged value as exact and returns the uses of its inputs, which must
+// now be exact too.
 func (v *value) requireExactInputs() []use {
 	v.state |= isExact | likeF32 | likeF64
 	for i := range v.inputs {
@@ -70,7 +74,8 @@ func (v *value) requireExactInputs() []use {
 	return v.inputs
 }
 
-// place decides for each value whether it is repaired once where it comes from, or at its uses.
+// placeRepairs decides for each value whether to repair it once where it is produced or at each of
+// its uses, and returns the edits in order.
 func (t *tracer) placeRepairs() (edits []edit) {
 	for n := len(t.values) - 1; n > 0; n-- {
 		v := &t.values[n]
@@ -94,7 +99,8 @@ func (t *tracer) placeRepairs() (edits []edit) {
 	return slices.Compact(edits)
 }
 
-// cost estimates how often code runs.
+// estimateExecutions estimates how often repairs at these uses would run, assuming eight iterations
+// per enclosing loop.
 func estimateExecutions(uses []use) (sum uint64) {
 	for _, u := range uses {
 		sum += 1 << (3 * min(u.loops, 15))

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// Vectors are made canonical where their bits are seen, outside of loops if that can be.
+// Vectors are canonicalised where their bits become observable, and outside loops where possible.
 func TestNaNRepairPlacement(t *testing.T) {
 	const (
-		x, toX, p = "\x20\x02", "\x21\x02", "\x20\x00" // a vector, and a condition
+		x, toX, p = "\x20\x02", "\x21\x02", "\x20\x00" // get and set a vector local; get a condition
 		sum       = x + x + "\xfd\xe4\x01" + toX
 		sumF64    = x + x + "\xfd\xf0\x01" + toX
 		load      = p + "\xfd\x00\x00\x00" + toX
@@ -20,20 +20,20 @@ func TestNaNRepairPlacement(t *testing.T) {
 	)
 	for _, c := range []struct {
 		name, body string
-		first, now []int // loops around each place
+		first, now []int // loop depth of each repair, with Options.First and without
 	}{
-		{"summed up in a loop, stored behind it", loop + sum + end + store, []int{1}, []int{0}},
+		{"summed in a loop, stored after it", loop + sum + end + store, []int{1}, []int{0}},
 		{"stored in the loop", loop + sum + store + end, []int{1}, []int{1}},
-		{"made before the loop that stores it", sum + loop + store + end, []int{0}, []int{0}},
+		{"produced before the loop that stores it", sum + loop + store + end, []int{0}, []int{0}},
 		{"stored twice", sum + store + store, []int{0}, []int{0}},
-		{"loaded, or summed up in a loop", load + "\x02\x40" + p + "\x0d\x00" + loop + sum + end + fi + store, []int{1}, []int{0}},
-		{"loaded, perhaps changed in a loop", load + loop + ifs + sum + fi + end + store, []int{1}, []int{1}},
+		{"loaded or summed in a loop", load + "\x02\x40" + p + "\x0d\x00" + loop + sum + end + fi + store, []int{1}, []int{0}},
+		{"loaded and conditionally changed in a loop", load + loop + ifs + sum + fi + end + store, []int{1}, []int{1}},
 		{"either type", ifs + sum + "\x05" + sumF64 + fi + store, []int{0, 0}, []int{0, 0}},
-		{"seen as the other type", sum + sumF64, []int{0, 0}, []int{0}},
+		{"read as the other type", sum + sumF64, []int{0, 0}, []int{0}},
 		{"only compared", sum + x + x + "\xfd\x41\xfd\x53\x1a", []int{0}, nil},
 		{"left in a local", loop + sum + end, []int{1}, nil},
 		{"never reached", "\x00" + sum + store, []int{0}, nil},
-		{"taken by a branch", "\x02\x7b" + x + x + "\xfd\xe4\x01\x0c\x00\x0b" + toX, []int{0}, []int{0}},
+		{"passed by a branch", "\x02\x7b" + x + x + "\xfd\xe4\x01\x0c\x00\x0b" + toX, []int{0}, []int{0}},
 	} {
 		m, err := parse(withRunBody("\x01\x01\x7b", c.body).bytes(), Limits{}.withDefaults())
 		if err != nil {
@@ -45,13 +45,13 @@ func TestNaNRepairPlacement(t *testing.T) {
 				want = c.first
 			}
 			if got := repairLoopDepths(m, first); !slices.Equal(got, want) {
-				t.Errorf("%s, first %v: in %v loops, want %v", c.name, first, got, want)
+				t.Errorf("%s, first=%v: repairs at loop depths %v, want %v", c.name, first, got, want)
 			}
 		}
 	}
 }
 
-// repaired tells how many loops are around each place where shardy_run makes a vector canonical.
+// repairLoopDepths returns the loop depth of each point at which shardy_run canonicalises a vector.
 func repairLoopDepths(m *module, first bool) (loops []int) {
 	c, locals, _ := m.openBody(1, Limits{}.withDefaults())
 	edits := m.planVectors(1, c.at, locals, first)
@@ -77,7 +77,8 @@ func repairLoopDepths(m *module, first bool) (loops []int) {
 	return loops
 }
 
-// The shape of every instruction is right: the stack of real code comes out even.
+// Tracing real code succeeds only if the stack balances, which checks the stack effect of every
+// instruction that the code uses.
 func TestShippedModulesCanBeTraced(t *testing.T) {
 	all := shipped(t)
 	b, err := os.ReadFile("../challenge/challenge.wasm")
@@ -93,25 +94,25 @@ func TestShippedModulesCanBeTraced(t *testing.T) {
 		for f := range m.bodies {
 			c, locals, _ := m.openBody(f, Limits{}.withDefaults())
 			if _, ok := m.planRepairs(f, c.at, locals); !ok {
-				t.Errorf("%s: function %d is not followed", name, f)
+				t.Errorf("%s: tracing function %d failed", name, f)
 			}
 		}
 	}
 }
 
-// A function that would take long to follow is rewritten as by the first version.
+// A function that is too expensive to trace falls back to the eager canonicalisation of version 1.
 func TestTracingIsBounded(t *testing.T) {
 	body := strings.Repeat("\x02\x40\x20\x00\x0d\x00\x0b", 3000) + "\x20\x02\x20\x02\xfd\xe4\x01\x21\x02"
-	m := withRunBody("\x01\x84\x07\x7b", body).bytes() // 900 vectors
+	m := withRunBody("\x01\x84\x07\x7b", body).bytes() // 900 vector locals
 	p, err := parse(m, Limits{}.withDefaults())
 	if err != nil {
 		t.Fatal(err)
 	}
 	c, locals, _ := p.openBody(1, Limits{}.withDefaults())
 	if _, ok := p.planRepairs(1, c.at, locals); ok {
-		t.Error("it was followed")
+		t.Error("tracing succeeded, want it to exceed its budget")
 	}
 	if got := repairLoopDepths(p, false); len(got) != 1 {
-		t.Errorf("repaired %d times", len(got))
+		t.Errorf("got %d repairs, want 1", len(got))
 	}
 }

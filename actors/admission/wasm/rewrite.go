@@ -1,27 +1,30 @@
 package wasm
 
-// Options for Rewrite.
+// Options configures Rewrite.
 type Options struct {
-	// CanonicalNaN makes every NaN that could leave the floating-point world, by a store, a reinterpretation, a
-	// sign copy or a vector, the same one. Needed for every module with floating point whose author is not
-	// trusted; without effect on class I.
+	// CanonicalNaN replaces a NaN with the canonical NaN wherever its bits could become observable:
+	// in a store, a reinterpretation, a copysign or a vector. It is required for every
+	// floating-point module whose author is not trusted. It has no effect on modules of class
+	// Integer.
 	CanonicalNaN bool
-	// Blocks charges for the blocks that are reached instead of whole functions and turns of loops. A program compiled by
-	// Go is one loop a function, and would pay for all of it at every jump.
+	// Blocks charges fuel for the basic blocks that are reached instead of for whole functions and
+	// loop iterations. The Go compiler turns each function into one big loop, so without this
+	// option a Go program would pay for the whole function at every jump.
 	Blocks bool
-	// First makes canonical NaNs as version 1 of the rewriter did, in vectors wherever one can arise: the same results and the
-	// same fuel, in more time.
+	// First canonicalises vector NaNs as version 1 of the rewriter did, wherever one can arise.
+	// Results and fuel are the same, but the module runs more slowly.
 	First  bool
 	Limits Limits
 }
 
-// Rewrite lints a module and returns its metered form. Charges are taken at the entry of every function and of
-// every turn of a loop, one unit for each instruction up to the next charge, both arms of an if counted; bulk
-// operations on memories and tables cost one unit more for every 64 bytes or elements. Custom sections are
-// dropped. The same bytes and options always give the same result.
+// Rewrite lints a module and returns a copy with fuel metering. Fuel is charged on entry to every
+// function and every loop iteration, at one unit for each instruction up to the next charge,
+// counting both arms of an if. Bulk memory and table operations cost one more unit for every 64
+// bytes or elements. Custom sections are dropped. The same input and options always give the same
+// output.
 //
-// The counter cannot be reached by the module itself: Lint has checked that it names only globals and locals of
-// its own.
+// The module cannot access the fuel counter, because Lint has checked that it refers only to its
+// own globals and locals.
 func Rewrite(b []byte, options Options) ([]byte, error) {
 	limits := options.Limits.withDefaults()
 	m, err := parse(b, limits)
@@ -53,7 +56,7 @@ func Rewrite(b []byte, options Options) ([]byte, error) {
 		out = appendSection(out, s.id, data)
 	}
 	if len(out) > limits.RewrittenBytes {
-		return nil, refuse(ErrTooLarge, -1, "rewritten module of %d bytes, limit %d", len(out), limits.RewrittenBytes)
+		return nil, refuse(ErrTooLarge, -1, "rewritten module size of %d bytes exceeds the limit of %d", len(out), limits.RewrittenBytes)
 	}
 	return out, nil
 }
@@ -62,14 +65,15 @@ func appendSection(b []byte, id byte, data []byte) []byte {
 	return append(appendU32(append(b, id), uint32(len(data))), data...)
 }
 
-// oneMore returns a vector with its length raised by one.
+// incrementLength returns a copy of an encoded vector with its length prefix increased by one.
 func incrementLength(data []byte) []byte {
 	c := &cursor{b: data}
 	n := c.u32()
 	return append(appendU32(nil, n+1), data[c.at:]...)
 }
 
-// appendCounter adds a mutable i64, initially zero.
+// appendCounter appends the definition of the fuel counter, a mutable i64 global that starts at
+// zero.
 func appendCounter(b []byte) []byte { return append(b, typeI64, 1, opI64Const, 0, opEnd) }
 
 func appendExport(b []byte, global uint32) []byte {
@@ -86,7 +90,7 @@ func (m *module) rewriteCode(options Options, limits Limits) ([]byte, error) {
 		}
 		out = append(appendU32(out, uint32(len(code))), code...)
 		if len(out) > limits.RewrittenBytes {
-			return nil, refuse(ErrTooLarge, -1, "rewritten code above %d bytes", limits.RewrittenBytes)
+			return nil, refuse(ErrTooLarge, -1, "rewritten code exceeds the limit of %d bytes", limits.RewrittenBytes)
 		}
 	}
 	return out, nil

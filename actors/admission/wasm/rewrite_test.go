@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// The exact bytes of a metered function: a change here is a new RewriterVersion.
+// TestMeteredBytes pins the exact bytes of a metered function. Changing them requires a new
+// RewriterVersion.
 func TestMeteredBytes(t *testing.T) {
 	in := withRunBody("\x00", "\x03\x40\x01\x0b") // a loop around one nop
 	got, err := Rewrite(in.bytes(), Options{})
@@ -40,12 +41,12 @@ func TestRewriteIsDeterministicAndNotRepeatable(t *testing.T) {
 			}
 			second, _ := Rewrite(bytes.Clone(b), Options{CanonicalNaN: canonical})
 			if Name(first) != Name(second) {
-				t.Errorf("%s: two results", name)
+				t.Errorf("%s: rewriting twice gave different output", name)
 			}
 			_, err = Rewrite(first, Options{})
 			wantKind(t, err, ErrReserved)
 			if canonical == (Name(first) == Name(must(Rewrite(b, Options{})))) && strings.HasPrefix(name, "ray") {
-				t.Errorf("%s: canonical NaNs change nothing", name)
+				t.Errorf("%s: CanonicalNaN must change the output exactly when it is set", name)
 			}
 		}
 	}
@@ -74,7 +75,7 @@ func addSeeds(f *testing.F) {
 	f.Add(tableGrow().bytes())
 }
 
-// FuzzLint: any bytes are either described or refused with a typed error.
+// FuzzLint checks that any input is either accepted with plausible Info or rejected with an *Error.
 func FuzzLint(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -89,7 +90,8 @@ func FuzzLint(f *testing.F) {
 	})
 }
 
-// FuzzRewrite: what passes the lint can be rewritten, twice alike, into something that parses and keeps its shape.
+// FuzzRewrite checks that a module that passes Lint is rewritten deterministically, and that the
+// output parses and has the same structure.
 func FuzzRewrite(f *testing.F) {
 	addSeeds(f)
 	f.Fuzz(func(t *testing.T, b []byte) {
@@ -106,19 +108,20 @@ func FuzzRewrite(f *testing.F) {
 				t.Fatal(err)
 			}
 			if again, _ := Rewrite(b, options); !bytes.Equal(out, again) {
-				t.Fatal("two results")
+				t.Fatal("rewriting twice gave different output")
 			}
 			checkShape(t, out, info)
 		}
 	})
 }
 
-// checkShape undoes the reserved export name and lints the metered module.
+// checkShape renames the reserved fuel export, lints the metered module and compares its structure
+// with the original's.
 func checkShape(t *testing.T, out []byte, before Info) {
 	t.Helper()
 	at := 1 + bytes.Index(out, []byte("\x0d"+FuelGlobal+"\x03"))
 	if at == 0 {
-		t.Fatal("no counter")
+		t.Fatal("the fuel counter is not exported")
 	}
 	renamed := bytes.Clone(out)
 	copy(renamed[at:], "fuel_for_test")

@@ -1,9 +1,10 @@
 package wasm
 
-// Active segments are checked here so that an admitted module always instantiates.
+// The bounds of active segments are checked here so that a validated module can always be
+// instantiated.
 
-// constant reads a constant expression. Without imports there is no global it could name.
-// It returns the value when it is an i32, else false.
+// constant reads a constant expression and returns its value if it is an i32. It rejects
+// global.get, which could refer only to an imported global.
 func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 	switch op := c.byte(); op {
 	case opI32Const:
@@ -16,25 +17,25 @@ func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 		c.readBytes(8)
 	case opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "null of type %#x", t)
+			c.fail(ErrUnsupported, "ref.null has unknown type %#x", t)
 		}
 	case opRefFunc:
 		m.readFuncRef(c)
 	case opVector:
 		if sub := c.u32(); c.ok() && sub != vecConst {
-			c.fail(ErrUnsupported, "constant expression with vector opcode %#x", sub)
+			c.fail(ErrUnsupported, "constant expression uses vector opcode %#x", sub)
 		}
 		c.readBytes(16)
 	default:
-		c.fail(ErrUnsupported, "constant expression with opcode %#x", op)
+		c.fail(ErrUnsupported, "constant expression uses opcode %#x", op)
 	}
 	if end := c.byte(); c.ok() && end != opEnd {
-		c.fail(ErrUnsupported, "constant expression of several instructions")
+		c.fail(ErrUnsupported, "constant expression has more than one instruction")
 	}
 	return value, isI32
 }
 
-// take reads a function index and remembers that the function may be called indirectly.
+// readFuncRef reads a function index and records that the function may be called indirectly.
 func (m *module) readFuncRef(c *cursor) {
 	if i := c.index(len(m.functions), "function"); c.ok() {
 		m.addressTaken[i] = true
@@ -43,8 +44,8 @@ func (m *module) readFuncRef(c *cursor) {
 
 // Bits of an element segment's flags.
 const (
-	elementInactive    = 1 // passive, or declarative with elementExplicit
-	elementExplicit    = 2 // names its table
+	elementInactive    = 1 // passive, or declarative if elementExplicit is also set
+	elementExplicit    = 2 // has an explicit table index
 	elementExpressions = 4
 )
 
@@ -53,7 +54,7 @@ func (m *module) readElements(c *cursor, limits Limits) {
 	for range m.elements {
 		flags := c.u32()
 		if flags > 7 {
-			c.fail(ErrUnsupported, "element segment of kind %d", flags)
+			c.fail(ErrUnsupported, "unknown element segment kind %d", flags)
 		}
 		if !c.ok() {
 			return
@@ -84,9 +85,9 @@ func (m *module) readElements(c *cursor, limits Limits) {
 			continue
 		}
 		if uint64(tableIndex) >= uint64(len(m.tables)) {
-			c.fail(ErrMalformed, "element segment for table %d of %d", tableIndex, len(m.tables))
+			c.fail(ErrMalformed, "element segment refers to table %d, but there are %d tables", tableIndex, len(m.tables))
 		} else if uint64(offset)+uint64(n) > uint64(m.tables[tableIndex].minSize) {
-			c.fail(ErrSegment, "elements %d to %d", offset, uint64(offset)+uint64(n))
+			c.fail(ErrSegment, "element segment covers indices %d to %d", offset, uint64(offset)+uint64(n))
 		}
 	}
 }
@@ -97,7 +98,7 @@ func (m *module) readElementKind(c *cursor, flags uint32) {
 		return
 	}
 	if flags&elementExpressions != 0 && !isRefType(kind) || flags&elementExpressions == 0 && kind != 0 {
-		c.fail(ErrUnsupported, "elements of kind %#x", kind)
+		c.fail(ErrUnsupported, "unknown element kind %#x", kind)
 	}
 }
 
@@ -106,12 +107,12 @@ func (m *module) readData(c *cursor, limits Limits) {
 	for range m.data {
 		flags := c.u32()
 		if flags > 2 {
-			c.fail(ErrUnsupported, "data segment of kind %d", flags)
+			c.fail(ErrUnsupported, "unknown data segment kind %d", flags)
 		}
 		var offset uint32
 		if flags == 2 {
 			if i := c.u32(); i != 0 {
-				c.fail(ErrMemory, "data segment for memory %d", i)
+				c.fail(ErrMemory, "data segment refers to memory %d", i)
 			}
 		}
 		if flags != 1 {
@@ -122,7 +123,7 @@ func (m *module) readData(c *cursor, limits Limits) {
 			return
 		}
 		if end := uint64(offset) + uint64(len(bytes)); flags != 1 && end > uint64(m.pages)<<16 {
-			c.fail(ErrSegment, "data from %d to %d", offset, end)
+			c.fail(ErrSegment, "data segment covers addresses %d to %d", offset, end)
 		}
 	}
 }
@@ -130,7 +131,7 @@ func (m *module) readData(c *cursor, limits Limits) {
 func (m *module) offset(c *cursor) uint32 {
 	v, isI32 := m.constant(c)
 	if c.ok() && !isI32 {
-		c.fail(ErrMalformed, "offset is not an i32")
+		c.fail(ErrMalformed, "segment offset is not an i32")
 	}
 	return v
 }

@@ -2,66 +2,69 @@ package wasm
 
 import "slices"
 
-// ways says how far a vector may be from the one that it would be if every NaN were made canonical at once: its due.
+// nanState is a set of guarantees about how a vector relates to its exact value, which is the value
+// that it would have if every NaN were canonicalised as soon as it is produced.
 type nanState byte
 
 const (
-	isExact    nanState = 1 << iota // it has the bits of its due
-	fixableF32                      // its due is what making it canonical as f32x4 gives
-	fixableF64                      // or as f64x2
-	likeF32                         // as f32x4 it differs from its due in the bits of NaNs, if at all
+	isExact    nanState = 1 << iota // the vector equals its exact value
+	fixableF32                      // canonicalising it as f32x4 gives its exact value
+	fixableF64                      // canonicalising it as f64x2 gives its exact value
+	likeF32                         // as f32x4, it differs from its exact value at most in the bits of NaNs
 	likeF64
 	anyState = isExact | fixableF32 | fixableF64 | likeF32 | likeF64
 )
 
-// value is a vector of a function: what an operation made, or what a local holds where ways through the code meet.
+// value is a vector in SSA form. It is either the result of an instruction or the merged value of a
+// local at a control-flow join (a phi node).
 type value struct {
 	state  nanState
-	at     int   // byte behind the operation
-	loops  int   // around it
-	inputs []use // where ways meet: what comes on each; nil for an operation
-	alias  int32 // index of the value that this one turned out to be, mostly its own
-	uses   []use // that want it repaired
+	at     int   // offset just past the producing instruction
+	loops  int   // number of enclosing loops
+	inputs []use // for a merged value, its input on each incoming edge; otherwise nil
+	alias  int32 // index of the value that this one was found to equal, or its own index
+	uses   []use // uses that require a repair
 }
 
-// use is a place that a value gets to, and where it could be repaired.
+// use is a point that a value reaches and at which it could be repaired.
 type use struct {
 	value int32
-	at    int      // byte before which a repair would stand
-	local int      // that holds the value; onStack: it is on top of the stack
-	loops int      // around that byte
-	need  nanState // one of these will do
+	at    int      // offset at which a repair would be inserted
+	local int      // local that holds the value, or onStack if it is on top of the stack
+	loops int      // number of loops that enclose the offset
+	need  nanState // the use is satisfied by any one of these guarantees
 }
 
 const onStack = -1
 
-// tracer follows the vectors through a function. Value 0 stands for everything that already is its due.
+// tracer follows the data flow of vectors through a function. Value 0 represents every value that
+// is already exact.
 type tracer struct {
 	m       *module
-	locals  []int   // that hold vectors
-	slots   []int   // of every local: its index there, or -1
-	current []int32 // what these locals hold
+	locals  []int   // indices of the locals of vector type
+	slots   []int   // for every local, its index in locals, or -1
+	current []int32 // current value of each vector local
 	stack   []use
 	frames  []frame
 	values  []value
 	uses    []use
 	loops   int
-	dead    bool // what follows is never reached
-	budget  int  // of steps
-	failed  bool // it ran out of them, or the code is not valid
+	dead    bool // the current instruction is unreachable
+	budget  int  // remaining analysis steps
+	failed  bool // the budget is exhausted or the code is invalid
 }
 
 type frame struct {
-	op              byte // opBlock also for the function
-	dead            bool // it stands in code that is never reached
-	height          int  // of the stack below it
+	op              byte // opBlock for the function body too
+	dead            bool // the block is in unreachable code
+	height          int  // stack height below the block's parameters
 	params, results int
-	entry           edge   // of an if
-	incoming        []edge // at its end
-	first           int32  // of a loop: value of the first local at its head; the others follow
+	entry           edge   // for an if, the state on entry
+	incoming        []edge // edges that lead to the end of the block
+	first           int32  // for a loop, the merged value of the first vector local at its header; the others follow
 }
 
-// arrival is a way to the end of a block.
+// edge is a control-flow edge to the end of a block, with the values of the vector locals along it.
 type edge struct {
 	locals []int32
 	at     int
@@ -99,7 +102,8 @@ func (t *tracer) spend(steps int) {
 	}
 }
 
-// stepsOfValue is what a value costs: it takes as much more room than an entry of a list.
+// stepsPerValue is the budget charged for a value, which takes about this many times the memory of
+// a list entry.
 const stepsPerValue = 32
 
 func (t *tracer) add(v value) int32 {
@@ -112,7 +116,7 @@ func (t *tracer) add(v value) int32 {
 func (t *tracer) find(v int32) int32 {
 	for t.values[v].alias != v {
 		next := t.values[v].alias
-		t.values[v].alias = t.values[next].alias // the next search has half the way
+		t.values[v].alias = t.values[next].alias // path halving shortens later searches
 		v = next
 	}
 	return v
@@ -139,7 +143,8 @@ func (t *tracer) require(u use, need nanState) {
 	}
 }
 
-// release wants the top of the stack to be its due: it goes where it is not followed.
+// escape requires the top n stack entries to be exact, because they flow to a place where they are
+// not traced.
 func (t *tracer) escape(n int) {
 	t.spend(n)
 	if len(t.stack)-n < t.frames[len(t.frames)-1].height {
@@ -152,7 +157,7 @@ func (t *tracer) escape(n int) {
 	}
 }
 
-// step follows one instruction of the code.
+// step traces one instruction.
 func (t *tracer) step(i instruction, code []byte) {
 	switch i.op {
 	case opBlock, opLoop, opIf:
@@ -273,7 +278,7 @@ func (t *tracer) beginBlock(i instruction) {
 	t.frames = append(t.frames, f)
 }
 
-// branch goes to the end of a block or the head of a loop.
+// branch records an edge to the end of a block or to the header of a loop.
 func (t *tracer) branch(label uint32, at int) {
 	if t.failed || uint64(label) >= uint64(len(t.frames)) {
 		t.failed = true
@@ -310,7 +315,8 @@ func (t *tracer) beginElse(i instruction) {
 	t.restore(f.height, f.params)
 }
 
-// restore makes the stack what it is where a block begins or ends.
+// restore truncates the stack to height and pushes the given number of exact values, as at the
+// start or end of a block.
 func (t *tracer) restore(height, values int) {
 	t.spend(values)
 	t.stack = t.stack[:min(height, len(t.stack))]
@@ -337,7 +343,7 @@ func (t *tracer) endBlock(i instruction) {
 	if !t.dead {
 		f.incoming = append(f.incoming, t.newEdge(i.at))
 	}
-	if f.op == opIf { // there is no else
+	if f.op == opIf { // an if without else
 		f.incoming = append(f.incoming, f.entry)
 	}
 	t.frames = t.frames[:len(t.frames)-1]
@@ -347,7 +353,8 @@ func (t *tracer) endBlock(i instruction) {
 	}
 }
 
-// closeLoop finds out which locals the loop has left alone.
+// closeLoop finds the locals that the loop does not change, and replaces their merged values with
+// their values on entry.
 func (t *tracer) closeLoop(f frame) {
 	t.loops--
 	for slot := range t.current {

@@ -1,10 +1,10 @@
-// Package wasm admits WebAssembly modules: Lint checks that a module is deterministic and bounded, Rewrite adds
-// a fuel counter and, where asked, canonical NaNs, so that every machine computes the same bytes and spends the
-// same fuel.
+// Package wasm validates and meters WebAssembly modules. Lint checks that a module is deterministic
+// and bounded. Rewrite adds a fuel counter and, optionally, NaN canonicalisation, so that every
+// machine computes the same output and uses the same fuel.
 //
-// Limits: it does not type-check. A module must also compile in an engine, the original before the rewritten
-// one; and a loop-heavy module within all limits here may still take an engine seconds to compile, which is why
-// engines run behind a time limit.
+// The package does not type-check, so a module must also be compiled by an engine: first the
+// original, then the rewritten one. A module with many loops can be within all limits and still
+// take seconds to compile, so engines run under a timeout.
 package wasm
 
 import (
@@ -13,20 +13,26 @@ import (
 	"fmt"
 )
 
-// RewriterVersion names the rules of Lint, Rewrite and the packages link and kernel together. It changes whenever the same input
-// may give other bytes or another verdict. Modules that an earlier version admitted keep their bytes and their names: 1 and 2,
-// where ordinary programs came, made NaNs canonical as Options.First does; 4 knows kernels; 5 has a WASI host that follows
-// POSIX more closely, and joins data segments in any order.
+// RewriterVersion identifies the combined rules of Lint, Rewrite and the packages link and kernel.
+// It changes whenever the same input may produce different output or be accepted or rejected
+// differently. Modules accepted by an earlier version keep their bytes and their names.
+//
+//   - Version 2 added WASI programs. Versions 1 and 2 canonicalised NaNs as Options.First does.
+//   - Version 4 added GPU kernels.
+//   - Version 5 has a WASI host that follows POSIX more closely, and joins data segments that
+//     appear in any order.
 const RewriterVersion = 5
 
-// FuelGlobal is the exported mutable i64 that Rewrite adds. The host sets it to the fuel limit after
-// instantiation; what it has lost is the fuel used; once negative, the module traps.
+// FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
+// fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module
+// traps once it is negative.
 const FuelGlobal = "__shardy_fuel"
 
-// Reasons to refuse a module. Every error of this package is an *Error around one of them.
+// Reasons for rejecting a module. Every error from this package is an *Error that wraps one of
+// them.
 var (
 	ErrMalformed   = errors.New("wasm: malformed module")
-	ErrUnsupported = errors.New("wasm: not in core 2.0")
+	ErrUnsupported = errors.New("wasm: feature is not part of WebAssembly 2.0")
 	ErrTooLarge    = errors.New("wasm: too large")
 	ErrComplex     = errors.New("wasm: too complex")
 	ErrImports     = errors.New("wasm: imports are not allowed")
@@ -34,17 +40,17 @@ var (
 	ErrTable       = errors.New("wasm: table is not allowed")
 	ErrStart       = errors.New("wasm: start function is not allowed")
 	ErrExports     = errors.New("wasm: job interface is not exported")
-	ErrSegment     = errors.New("wasm: segment lies outside its memory or table")
-	ErrRecursion   = errors.New("wasm: calls may recurse")
+	ErrSegment     = errors.New("wasm: segment is out of bounds of its memory or table")
+	ErrRecursion   = errors.New("wasm: recursion is not allowed")
 	ErrThreads     = errors.New("wasm: threads are not allowed")
 	ErrRelaxedSIMD = errors.New("wasm: relaxed SIMD is not deterministic")
 	ErrReserved    = errors.New("wasm: export name is reserved")
 )
 
-// Error says what is wrong and where.
+// Error describes why a module was rejected and where.
 type Error struct {
-	Kind   error  // one of the reasons above
-	Offset int    // byte offset in the module, -1 when it concerns the whole
+	Kind   error  // one of the Err variables
+	Offset int    // byte offset in the module, or -1 if the error concerns the whole module
 	Detail string // may be empty
 }
 
@@ -59,18 +65,18 @@ func (e *Error) Error() string {
 	return text
 }
 
-// Unwrap returns the reason.
+// Unwrap returns e.Kind.
 func (e *Error) Unwrap() error { return e.Kind }
 
 func refuse(kind error, offset int, format string, args ...any) error {
 	return &Error{Kind: kind, Offset: offset, Detail: fmt.Sprintf(format, args...)}
 }
 
-// Class tells what numbers a module computes with.
+// Class describes the kinds of numbers that a module computes with.
 type Class byte
 
 const (
-	// Integer modules need no care about NaNs.
+	// Integer modules use no floating point, so they need no NaN canonicalisation.
 	Integer Class = 'I'
 	// Float modules use scalar floating point.
 	Float Class = 'F'
@@ -83,34 +89,35 @@ func (c Class) String() string { return string(rune(c)) }
 // Info describes a module that passed Lint.
 type Info struct {
 	Class        Class
-	MemoryPages  uint32 // of 64 KiB; least and most
+	MemoryPages  uint32 // memory size in 64 KiB pages; both the minimum and the maximum
 	Functions    int
-	Loops        int // in all functions
+	Loops        int // total over all functions
 	Instructions int
-	CallDepth    int // functions on the longest chain of calls
+	CallDepth    int // number of functions on the longest call chain
 	SIMD         bool
 }
 
-// Limits bounds a module. A zero field means its default.
+// Limits bounds the size and complexity of a module. A zero field selects its default.
 type Limits struct {
-	ModuleBytes      int    // 1 MiB
-	RewrittenBytes   int    // 4 MiB, of what Rewrite returns
-	MemoryPages      uint32 // 8192 of 64 KiB, which is 512 MiB
-	Types            int    // 2,000
-	Functions        int    // 2,000
-	Globals          int    // 1,000
-	Tables           int    // 4
-	TableElements    uint32 // 10,000 in each table
-	Exports          int    // 100
-	Segments         int    // 10,000 of each kind
-	BodyBytes        int    // 256 KiB in each function
-	Locals           int    // 1,000 in each function, parameters included
-	LoopsPerFunction int    // 1,000: engines take quadratic time
-	Loops            int    // 4,000
-	Nesting          int    // 500 blocks inside each other
-	CallDepth        int    // 128 functions; interpreters stop at about 1,000 frames
-	StackSlots       int    // 20,000 locals on the longest chain of calls; browsers have a stack of 1 MiB
-	// Counted means that the module bounds the depth of its calls itself, as package link writes it: recursion is allowed.
+	ModuleBytes      int    // default 1 MiB
+	RewrittenBytes   int    // size of Rewrite's output; default 4 MiB
+	MemoryPages      uint32 // 64 KiB pages; default 8192 (512 MiB)
+	Types            int    // default 2,000
+	Functions        int    // default 2,000
+	Globals          int    // default 1,000
+	Tables           int    // default 4
+	TableElements    uint32 // per table; default 10,000
+	Exports          int    // default 100
+	Segments         int    // element and data segments, each; default 10,000
+	BodyBytes        int    // per function; default 256 KiB
+	Locals           int    // per function, including parameters; default 1,000
+	LoopsPerFunction int    // default 1,000, because engines take quadratic time to compile loops
+	Loops            int    // per module; default 4,000
+	Nesting          int    // depth of nested blocks; default 500
+	CallDepth        int    // default 128 functions, because interpreters stop at about 1,000 frames
+	StackSlots       int    // locals on one call chain; default 20,000, because browsers have a 1 MiB stack
+	// Counted means that the module limits its own call depth at run time, as the output of package
+	// link does. Recursion is then allowed, and CallDepth and StackSlots are not checked.
 	Counted bool
 }
 
@@ -141,6 +148,6 @@ func orDefault[T int | uint32](field *T, value T) {
 	}
 }
 
-// Name is how a module is called everywhere: the SHA-256 of its bytes, for an admitted one of the rewritten
-// bytes.
+// Name returns the SHA-256 hash that identifies a module throughout the system. A validated module
+// is identified by the hash of its rewritten bytes.
 func Name(module []byte) [32]byte { return sha256.Sum256(module) }

@@ -1,9 +1,12 @@
-// The two measurements behind a worker's admission, as a job module. Nothing can be prepared: all work follows
-// from the nonce.
-// Chunk: u32 mode, u32 size, u64 nonce[4]. Output: u64 digest[4].
-// Mode 1, compute: `size` dependent rounds of a 128 x 128 single-precision matrix product.
-// Mode 2, memory: a fill of `size` blocks of 1 KiB, each made of its predecessor and an earlier block that the
-// data choose (as in Argon2d, RFC 9106), then 4,096 dependent look-ups.
+// This job module implements the two benchmarks for admitting a worker. All work depends on the
+// nonce, so none can be precomputed.
+//
+// Input: u32 mode, u32 size, u64 nonce[4]. Output: u64 digest[4].
+//
+//   - Mode 1 (compute) runs `size` dependent rounds of a 128 x 128 single-precision matrix product.
+//   - Mode 2 (memory) fills `size` blocks of 1 KiB and then makes 4,096 dependent look-ups. Each
+//     block is derived from its predecessor and from an earlier block chosen by the data, as in
+//     Argon2d (RFC 9106).
 #include "shardy.h"
 
 typedef struct {
@@ -36,7 +39,7 @@ static f32 a[CELLS] __attribute__((aligned(64)));
 static f32 b[CELLS] __attribute__((aligned(64)));
 static f32 c[CELLS] __attribute__((aligned(64)));
 
-// Numbers in [-1, 1) times a factor.
+// fill_matrix fills a matrix with random numbers in [-1, 1), multiplied by factor.
 static void fill_matrix(f32 *matrix, f32 factor) {
   for (u32 i = 0; i < CELLS; i++) matrix[i] = (f32)((i32)(random() >> 40) - (1 << 23)) * (1.0f / (1 << 23)) * factor;
 }
@@ -62,8 +65,9 @@ static void multiply(void) {
   }
 }
 
-// Every round's second matrix follows from all results before it; the first is the last product, clamped so that
-// no number ever becomes infinite.
+// compute runs the compute challenge. In each round, the second matrix is seeded by the hash of all
+// earlier results. The first matrix is the previous product, clamped so that no value can become
+// infinite.
 static u64 compute(u64 seed, u32 rounds) {
   state = seed;
   fill_matrix(a, 1);

@@ -13,11 +13,12 @@ typedef long long i64;
 #define IMPORT(name) __attribute__((import_module("link"), import_name(name)))
 #define EXPORT(name) __attribute__((export_name(name)))
 
-// Replaced by the linker: constants, and the program's _start.
-IMPORT("base") u32 base(void);         // address of the state; above it nothing is used
-IMPORT("args") u32 args(void);         // address of arguments, variables and files, below the state
-IMPORT("pages") u32 first_pages(void); // pages that the program begins with
-IMPORT("most") u32 most_pages(void);   // pages that it asks for at most; 0: all
+// The linker replaces calls to these imports with constants or inline code, such as a call to the
+// program's _start.
+IMPORT("base") u32 base(void);         // address of the state, at the top of the memory
+IMPORT("args") u32 args(void);         // address of the arguments, environment and files, below the state
+IMPORT("pages") u32 first_pages(void); // the program's initial memory size
+IMPORT("most") u32 most_pages(void);   // the program's maximum memory size, or 0 if it has none
 IMPORT("start") void start(void);
 IMPORT("exited") void set_exited(void); // sets the global that makes every function return
 
@@ -28,10 +29,11 @@ enum { APPEND = 1, NONBLOCK = 4, RIGHT_WRITE = 64 };           // descriptor fla
 enum { CLOCK, READABLE, WRITABLE };                            // event types
 enum { KEEP = 2048, ROOT = 3, FDS = 256, CLOCKS = 4, ADVICES = 6, NAME_MAX = 255 };
 
-// What a descriptor stands for. FIRST and above are the files of /data.
+// A node identifies the file or directory that a descriptor refers to. Nodes from FIRST upwards are
+// the files in /data.
 enum { NOTHING, CHUNK, RESULT, ERRORS, TOP, DATA, FIRST };
 
-enum { OUTPUT = 1, MEMORY = 2, DEPTH = 3, SHARED = 4 }; // reasons, as in state.go
+enum { OUTPUT = 1, MEMORY = 2, DEPTH = 3, SHARED = 4 }; // failure reasons; see hostFailures in state.go
 
 struct __attribute__((packed, aligned(4))) descriptor {
   u64 at; // the file offset, which may lie past the end
@@ -41,13 +43,13 @@ struct __attribute__((packed, aligned(4))) descriptor {
 
 // Workers of every release read the fields up to tail after a trap (state.go), so those must stay where they are.
 struct state {
-  u32 exited, code;     // what proc_exit was called with
+  u32 exited, code;     // whether proc_exit was called, and its argument
   u32 errors;           // bytes written to standard error: the first KEEP are in head, the last KEEP of the others in tail
-  u32 input, size;      // the chunk
+  u32 input, size;      // address and size of the chunk
   u32 files;            // address of the table of files
   u32 output, written, room;
-  u32 pages, most;      // memory as the program sees it
-  u32 refused;          // why the host itself gave up, one of the reasons below
+  u32 pages, most;      // current and maximum memory size as the program sees it
+  u32 refused;          // failure reason if the host itself trapped, or 0
   u64 now, seed;
   u8 head[KEEP], tail[KEEP];
   struct descriptor fds[FDS];
@@ -68,19 +70,21 @@ EXPORT("shardy_alloc") u32 shardy_alloc(u32 n) {
   return (args() - n) & ~15u;
 }
 
-// Files lie as settings.go encodes them: their number, then of each where its name is, how long that is, where the content is
-// and how long that is, counted from the number.
+// The file table is written by encodeFiles in settings.go. It has the number of files and then, for
+// each file, the offset and length of its name and of its content. Offsets are relative to the
+// start of the table.
 #define FILES AT(u32, S->files)
 #define ENTRY(node) (S->files + 16 * ((node) - FIRST + 1))
 
-// An output may be as long as the chunk and 4 MiB, at most 16 MiB.
+// shardy_run runs the program on a chunk. The output may be 4 MiB larger than the chunk, but at
+// most 16 MiB.
 EXPORT("shardy_run") u64 shardy_run(u32 input, u32 n) {
   u32 lowest = input;
   S->files = (args() + 16 + AT(u32, args() + 4) + AT(u32, args() + 12) + 15) & ~15u;
   for (u32 node = FIRST; node < FIRST + FILES; node++) {
     u32 size = AT(u32, ENTRY(node) + 12);
     if (AT(u32, ENTRY(node) + 8)) continue;
-    if (size > n) refuse(SHARED); // what is not in the program comes before the chunk
+    if (size > n) refuse(SHARED); // the contents of shared files precede the chunk in the input
     AT(u32, ENTRY(node) + 8) = input - S->files;
     input += size;
     n -= size;
@@ -121,7 +125,8 @@ EXPORT("proc_exit") void proc_exit(u32 code) {
   set_exited();
 }
 
-// Arguments and variables lie as settings.go encodes them: the number of either and their bytes, then the texts.
+// Settings.encode in settings.go writes the count and total size of the arguments and of the
+// environment, and then the strings.
 static __attribute__((always_inline)) u32 sizes(u32 which, u32 n, u32 size) {
   AT(u32, n) = AT(u32, args() + which);
   AT(u32, size) = AT(u32, args() + which + 4);
@@ -365,7 +370,8 @@ EXPORT("path_readlink") u32 path_readlink(u32 fd, u32 path, u32 n, u32 buf, u32 
   return node > 0 ? INVAL : walk_error(node);
 }
 
-// An entry is 24 bytes and the name; the last may be cut off, and is then asked for again.
+// A directory entry is 24 bytes followed by the name. The last entry may be truncated; the caller
+// then requests it again.
 EXPORT("fd_readdir") u32 fd_readdir(u32 fd, u32 buf, u32 n, u64 cookie, u32 p) {
   u32 folder = node_of(fd), used = 0;
   if (!is_folder(folder)) return folder ? NOTDIR : BADF;

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds the programs: clang-19, lld-19, wasi-libc and libclang-rt-19-dev-wasm32.
+# Builds the test programs; needs clang-19, lld-19, wasi-libc and libclang-rt-19-dev-wasm32.
 set -e
 cd "$(dirname "$0")"
 for p in ECHO LISTEN REMOVE; do

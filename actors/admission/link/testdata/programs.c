@@ -1,4 +1,4 @@
-// Programs for the tests of the linker, small enough to be kept: see build.sh.
+// Test programs for the linker. Their binaries are small enough to be checked in; see build.sh.
 #include <fcntl.h>
 #include <stdlib.h>
 #include <sys/socket.h>
