@@ -154,12 +154,12 @@ func (t Type) Whole() bool { return t != Float32 && t != Float64 && t != Float16
 // Parameters counts the numbers that were trained: weights of all graphs and of Constant nodes, without shapes and indices.
 func (g *Graph) Parameters() (n int64) {
 	for _, w := range g.Weights {
-		n += w.trained()
+		n += w.trainedCount()
 	}
 	for _, node := range g.Nodes {
 		for _, a := range node.Attributes {
 			if a.Tensor != nil {
-				n += a.Tensor.trained()
+				n += a.Tensor.trainedCount()
 			}
 			if a.Graph != nil {
 				n += a.Graph.Parameters()
@@ -169,7 +169,7 @@ func (g *Graph) Parameters() (n int64) {
 	return n
 }
 
-func (t *Tensor) trained() int64 {
+func (t *Tensor) trainedCount() int64 {
 	if t.Type == Int64 || t.Type == Bool || t.Type == String {
 		return 0
 	}

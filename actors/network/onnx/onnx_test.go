@@ -77,7 +77,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-func TestWeightsInAnotherFile(t *testing.T) {
+func TestExternalWeights(t *testing.T) {
 	g := small
 	g.Weights = map[string]onnxtest.Tensor{"w": {Dims: []int{1}, File: "weights.bin"}}
 	m, err := onnx.Read(g.Bytes())

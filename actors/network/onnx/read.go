@@ -21,7 +21,7 @@ func Read(b []byte) (m *Model, err error) {
 	if len(b) > MaxBytes {
 		fail("the file is larger than 2 GiB, which no ONNX file can be")
 	}
-	if what := looksLike(b); what != "" {
+	if what := detectOtherFormat(b); what != "" {
 		fail("this is %s, not an ONNX file", what)
 	}
 	r := &reader{}
@@ -53,7 +53,7 @@ func Read(b []byte) (m *Model, err error) {
 }
 
 // looksLike recognises what people take for an ONNX file by mistake.
-func looksLike(b []byte) string {
+func detectOtherFormat(b []byte) string {
 	starts := func(s string) bool { return len(b) >= len(s) && string(b[:len(s)]) == s }
 	switch {
 	case len(b) == 0:
@@ -77,7 +77,7 @@ func looksLike(b []byte) string {
 // reader counts what has been read: small messages take more memory than their bytes.
 type reader struct{ nodes, items int }
 
-func (r *reader) item() {
+func (r *reader) countItem() {
 	if r.items++; r.items > maxItems {
 		fail("the file has more than %d names, attributes and weights", maxItems)
 	}
@@ -128,7 +128,7 @@ func (r *reader) text(s []byte) string {
 }
 
 func (r *reader) pair(s []byte) (key, value string) {
-	r.item()
+	r.countItem()
 	r.fields(s, "the file's metadata", func(n protowire.Number, _ uint64, s []byte) {
 		switch n {
 		case 1:
@@ -150,12 +150,12 @@ func (r *reader) opset(m *Model, s []byte) {
 			version = int64(v)
 		}
 	})
-	if standard(domain) {
+	if isStandardDomain(domain) {
 		m.Opset = version
 	}
 }
 
-func standard(domain string) bool { return domain == "" || domain == "ai.onnx" }
+func isStandardDomain(domain string) bool { return domain == "" || domain == "ai.onnx" }
 
 func (r *reader) graph(s []byte, depth int) *Graph {
 	if depth > maxDepth {
@@ -193,10 +193,10 @@ func (r *reader) node(s []byte, depth int) *Node {
 	r.fields(s, "a node", func(n protowire.Number, _ uint64, s []byte) {
 		switch n {
 		case 1:
-			r.item()
+			r.countItem()
 			node.Inputs = append(node.Inputs, r.text(s))
 		case 2:
-			r.item()
+			r.countItem()
 			node.Outputs = append(node.Outputs, r.text(s))
 		case 3:
 			node.Name = r.text(s)
@@ -209,7 +209,7 @@ func (r *reader) node(s []byte, depth int) *Node {
 			}
 			node.Attributes[name] = a
 		case 7:
-			if node.Domain = r.text(s); standard(node.Domain) {
+			if node.Domain = r.text(s); isStandardDomain(node.Domain) {
 				node.Domain = ""
 			}
 		}
@@ -218,7 +218,7 @@ func (r *reader) node(s []byte, depth int) *Node {
 }
 
 func (r *reader) attribute(s []byte, depth int) (name string, a *Attribute) {
-	r.item()
+	r.countItem()
 	a = &Attribute{}
 	r.fields(s, "an attribute", func(n protowire.Number, v uint64, s []byte) {
 		seen := Kind(0)
@@ -237,11 +237,11 @@ func (r *reader) attribute(s []byte, depth int) (name string, a *Attribute) {
 		case 6:
 			a.Graph, seen = r.graph(s, depth+1), Body
 		case 7:
-			a.Floats, seen = floats(a.Floats, v, s), Floats
+			a.Floats, seen = appendFloats(a.Floats, v, s), Floats
 		case 8:
-			a.Ints, seen = r.numbers(a.Ints, v, s), Ints
+			a.Ints, seen = r.appendInts(a.Ints, v, s), Ints
 		case 9:
-			r.item()
+			r.countItem()
 			a.Texts, seen = append(a.Texts, r.text(s)), Texts
 		case 20:
 			a.Kind = Kind(v)
@@ -256,7 +256,7 @@ func (r *reader) attribute(s []byte, depth int) (name string, a *Attribute) {
 }
 
 // floats adds one number or a packed list.
-func floats(to []float32, v uint64, s []byte) []float32 {
+func appendFloats(to []float32, v uint64, s []byte) []float32 {
 	if s == nil {
 		return append(to, math.Float32frombits(uint32(v)))
 	}
@@ -268,9 +268,9 @@ func floats(to []float32, v uint64, s []byte) []float32 {
 }
 
 // numbers adds one whole number or a packed list. It is for shapes and settings, which are short.
-func (r *reader) numbers(to []int64, v uint64, s []byte) []int64 {
+func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 	if s == nil {
-		r.item()
+		r.countItem()
 		return append(to, int64(v))
 	}
 	for len(s) > 0 {
@@ -278,7 +278,7 @@ func (r *reader) numbers(to []int64, v uint64, s []byte) []int64 {
 		if n < 0 {
 			fail("a list of numbers is damaged or cut short")
 		}
-		r.item()
+		r.countItem()
 		to, s = append(to, int64(x)), s[n:]
 	}
 	return to
@@ -286,7 +286,7 @@ func (r *reader) numbers(to []int64, v uint64, s []byte) []int64 {
 
 // value reads an input or output: its name, type and shape.
 func (r *reader) value(s []byte) (v Value) {
-	r.item()
+	r.countItem()
 	v.Any = true
 	r.fields(s, "an input or output", func(n protowire.Number, _ uint64, s []byte) {
 		switch n {
@@ -316,7 +316,7 @@ func (r *reader) value(s []byte) (v Value) {
 }
 
 func (r *reader) dim(s []byte) (d Dim) {
-	r.item()
+	r.countItem()
 	r.fields(s, "a shape", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 1:

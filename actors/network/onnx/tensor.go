@@ -30,7 +30,7 @@ var widths = map[Type]int64{
 }
 
 func (r *reader) tensor(s []byte) (name string, t *Tensor) {
-	r.item()
+	r.countItem()
 	t = &Tensor{Dims: []int64{}}
 	join := func(to *[]byte, s []byte) { // one packed list is the rule, and stays where it is
 		if *to == nil {
@@ -42,7 +42,7 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 	r.fields(s, "a weight", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 1:
-			t.Dims = r.numbers(t.Dims, v, s)
+			t.Dims = r.appendInts(t.Dims, v, s)
 		case 2:
 			t.Type = Type(v)
 		case 3:
@@ -71,9 +71,9 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 			case "location":
 				t.File = value
 			case "offset":
-				t.Offset = decimal(value)
+				t.Offset = parseDecimal(value)
 			case "length":
-				t.Length = decimal(value)
+				t.Length = parseDecimal(value)
 			}
 		case 14:
 			if v == 1 && t.File == "" {
@@ -95,7 +95,7 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 	return name, t
 }
 
-func decimal(s string) (n int64) {
+func parseDecimal(s string) (n int64) {
 	for _, c := range []byte(s) {
 		if c < '0' || c > '9' || n > math.MaxInt64/10-1 {
 			fail("weights in another file begin at %q, which is no number", s)
@@ -155,7 +155,7 @@ func (t *Tensor) Floats() ([]float32, error) {
 		return out, err
 	}
 	if t.File != "" {
-		return nil, t.missing()
+		return nil, t.missingFileError()
 	}
 	b := t.raw
 	if b == nil {
@@ -179,7 +179,7 @@ func (t *Tensor) Ints() ([]int64, error) {
 	return out, err
 }
 
-func (t *Tensor) missing() error {
+func (t *Tensor) missingFileError() error {
 	return &Error{"weights are in another file, " + t.File + ", which is not there: it belongs beside the model"}
 }
 
@@ -187,7 +187,7 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 	width, ok := widths[t.Type]
 	switch {
 	case t.File != "":
-		return t.missing()
+		return t.missingFileError()
 	case !ok:
 		return &Error{"a weight has elements of type " + t.Type.String() + ", which is not supported"}
 	}
@@ -203,7 +203,7 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 			}
 			s = s[n:]
 			if t.Type == Float16 {
-				f(i, half(uint16(v)), 0)
+				f(i, float16Value(uint16(v)), 0)
 			} else {
 				f(i, 0, int64(v))
 			}
@@ -218,7 +218,7 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 		case Float64:
 			f(i, math.Float64frombits(binary.LittleEndian.Uint64(s)), 0)
 		case Float16:
-			f(i, half(binary.LittleEndian.Uint16(s)), 0)
+			f(i, float16Value(binary.LittleEndian.Uint16(s)), 0)
 		case Uint8, Bool:
 			f(i, 0, int64(s[0]))
 		case Int8:
@@ -239,7 +239,7 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 }
 
 // half is the value of 16 bits of floating point.
-func half(h uint16) float64 {
+func float16Value(h uint16) float64 {
 	sign, exponent, fraction := 1.0, int(h>>10&31), float64(h&1023)
 	if h>>15 != 0 {
 		sign = -1

@@ -12,9 +12,11 @@ const (
 	int32s = 6
 )
 
-func whole(kind int64, dims []int, v ...int64) Tensor { return Tensor{Dims: dims, Ints: v, Type: kind} }
+func intTensor(kind int64, dims []int, v ...int64) Tensor {
+	return Tensor{Dims: dims, Ints: v, Type: kind}
+}
 
-func words(x ...string) string { return strings.Join(x, " ") }
+func joinNames(x ...string) string { return strings.Join(x, " ") }
 
 // Dice are those of a test, as math/rand/v2 has them.
 type Dice interface {
@@ -24,7 +26,7 @@ type Dice interface {
 }
 
 // drawn makes small quantised networks.
-type drawn struct {
+type generator struct {
 	Dice
 	Graph
 	next int
@@ -38,36 +40,36 @@ type layer struct {
 	n, c, h, w  int
 }
 
-func (d *drawn) name() string {
+func (d *generator) name() string {
 	d.next++
 	return fmt.Sprint("n", d.next)
 }
 
-func (d *drawn) weight(t Tensor) string {
+func (d *generator) weight(t Tensor) string {
 	name := d.name()
 	d.Weights[name] = t
 	return name
 }
 
-func (d *drawn) pick(n ...int) int { return n[d.IntN(len(n))] }
+func (d *generator) pick(n ...int) int { return n[d.IntN(len(n))] }
 
 // scaled draws a scale and a zero point.
-func (d *drawn) scaled(x *layer, size float64) {
+func (d *generator) randomQuantization(x *layer, size float64) {
 	x.kind = int64(d.pick(uint8s, int8s))
 	zero := d.Int64N(256)
 	if x.kind == int8s {
 		zero -= 128
 	}
 	x.scale = d.weight(Floats(nil, float32(size*(0.5+d.Float64()))))
-	x.zero = d.weight(whole(x.kind, nil, zero))
+	x.zero = d.weight(intTensor(x.kind, nil, zero))
 }
 
-func (d *drawn) node(op, in string, attributes map[string]any, out string) {
+func (d *generator) node(op, in string, attributes map[string]any, out string) {
 	d.Nodes = append(d.Nodes, Node{Op: op, In: in, Out: out, Attributes: attributes})
 }
 
 // convolved is a convolution with whatever settings.
-func (d *drawn) convolved(x layer) layer {
+func (d *generator) addConvolution(x layer) layer {
 	y := layer{name: d.name(), n: x.n}
 	groups := 1
 	switch d.IntN(3) {
@@ -106,14 +108,14 @@ func (d *drawn) convolved(x layer) layer {
 	if d.IntN(4) == 0 {
 		shift = d.Int64N(128)
 	}
-	d.scaled(&y, 0.01*math.Sqrt(float64(x.c/groups*k*k)))
-	d.node("QLinearConv", words(x.name, x.scale, x.zero, d.weight(whole(kind, []int{y.c, x.c / groups, k, k}, w...)), d.weight(Floats([]int{y.c}, by...)),
-		d.weight(whole(kind, nil, shift)), y.scale, y.zero, d.weight(whole(int32s, []int{y.c}, bias...))),
+	d.randomQuantization(&y, 0.01*math.Sqrt(float64(x.c/groups*k*k)))
+	d.node("QLinearConv", joinNames(x.name, x.scale, x.zero, d.weight(intTensor(kind, []int{y.c, x.c / groups, k, k}, w...)), d.weight(Floats([]int{y.c}, by...)),
+		d.weight(intTensor(kind, nil, shift)), y.scale, y.zero, d.weight(intTensor(int32s, []int{y.c}, bias...))),
 		map[string]any{"group": groups, "pads": []int{pad, pad, pad, pad}, "strides": []int{stride, stride}}, y.name)
 	return y
 }
 
-func (d *drawn) step(x layer) layer {
+func (d *generator) addLayer(x layer) layer {
 	y := x
 	y.name = d.name()
 	switch d.IntN(9) {
@@ -122,50 +124,50 @@ func (d *drawn) step(x layer) layer {
 		y.h, y.w = (x.h-k)/2+1, (x.w-k)/2+1
 		d.node("MaxPool", x.name, map[string]any{"kernel_shape": []int{k, k}, "strides": []int{2, 2}}, y.name)
 	case 1:
-		d.scaled(&y, 0.02)
+		d.randomQuantization(&y, 0.02)
 		k := min(2, x.h, x.w)
 		y.h, y.w = x.h-k+1, x.w-k+1
-		d.node("com.microsoft:QLinearAveragePool", words(x.name, x.scale, x.zero, y.scale, y.zero), map[string]any{"kernel_shape": []int{k, k}}, y.name)
+		d.node("com.microsoft:QLinearAveragePool", joinNames(x.name, x.scale, x.zero, y.scale, y.zero), map[string]any{"kernel_shape": []int{k, k}}, y.name)
 	case 2:
-		d.scaled(&y, 0.02)
-		z := d.convolved(x)
+		d.randomQuantization(&y, 0.02)
+		z := d.addConvolution(x)
 		if z.c != x.c || z.h != x.h || z.w != x.w {
 			return z
 		}
-		d.node("com.microsoft:"+[]string{"QLinearAdd", "QLinearMul"}[d.IntN(2)], words(x.name, x.scale, x.zero, z.name, z.scale, z.zero, y.scale, y.zero), nil, y.name)
+		d.node("com.microsoft:"+[]string{"QLinearAdd", "QLinearMul"}[d.IntN(2)], joinNames(x.name, x.scale, x.zero, z.name, z.scale, z.zero, y.scale, y.zero), nil, y.name)
 	case 3:
-		a, b := d.convolved(x), x
+		a, b := d.addConvolution(x), x
 		if a.h != b.h || a.w != b.w {
 			return a
 		}
 		y.c = a.c + b.c
-		d.scaled(&y, 0.02)
-		d.node("com.microsoft:QLinearConcat", words(y.scale, y.zero, a.name, a.scale, a.zero, b.name, b.scale, b.zero), map[string]any{"axis": 1}, y.name)
+		d.randomQuantization(&y, 0.02)
+		d.node("com.microsoft:QLinearConcat", joinNames(y.scale, y.zero, a.name, a.scale, a.zero, b.name, b.scale, b.zero), map[string]any{"axis": 1}, y.name)
 	case 4:
 		d.node("Transpose", x.name, map[string]any{"perm": []int{0, 1, 3, 2}}, y.name)
 		y.h, y.w = x.w, x.h
 	default:
-		return d.convolved(x)
+		return d.addConvolution(x)
 	}
 	return y
 }
 
 // Quantized draws a small network from float32 to float32 that computes bytes in between. Its images have up to so many channels, lines and
 // columns.
-func Quantized(dice Dice, size int) Graph {
-	d := &drawn{Dice: dice, Graph: Graph{Weights: map[string]Tensor{}}}
+func Quantized(rng Dice, size int) Graph {
+	d := &generator{Dice: rng, Graph: Graph{Weights: map[string]Tensor{}}}
 	x := layer{name: "q", n: 1, c: 1 + d.IntN(size), h: 1 + d.IntN(size), w: 1 + d.IntN(size)}
 	d.Inputs, d.Outputs = []Port{In("x", 1, x.c, x.h, x.w)}, []Port{In("y")}
-	d.scaled(&x, 0.02)
-	d.node("QuantizeLinear", words("x", x.scale, x.zero), nil, "q")
+	d.randomQuantization(&x, 0.02)
+	d.node("QuantizeLinear", joinNames("x", x.scale, x.zero), nil, "q")
 	for range 1 + d.IntN(5) {
-		x = d.step(x)
+		x = d.addLayer(x)
 	}
 	if d.IntN(2) == 0 {
 		y := x
 		y.name = d.name()
-		d.scaled(&y, 0.01)
-		d.node("com.microsoft:QLinearGlobalAveragePool", words(x.name, x.scale, x.zero, y.scale, y.zero), nil, y.name)
+		d.randomQuantization(&y, 0.01)
+		d.node("com.microsoft:QLinearGlobalAveragePool", joinNames(x.name, x.scale, x.zero, y.scale, y.zero), nil, y.name)
 		y.h, y.w = 1, 1
 		x = y
 	}
@@ -176,17 +178,17 @@ func Quantized(dice Dice, size int) Graph {
 		for i := range w {
 			w[i] = d.Int64N(256) - 128
 		}
-		weights, none := d.weight(whole(int8s, []int{in, out}, w...)), d.weight(whole(int8s, nil, 0))
+		weights, none := d.weight(intTensor(int8s, []int{in, out}, w...)), d.weight(intTensor(int8s, nil, 0))
 		if d.IntN(2) == 0 { // sums as they are
-			d.node("MatMulInteger", words("flat", weights, x.zero, none), nil, "sums")
+			d.node("MatMulInteger", joinNames("flat", weights, x.zero, none), nil, "sums")
 			d.node("Cast", "sums", map[string]any{"to": 1}, "y")
 			return d.Graph
 		}
 		y := layer{name: "last"}
-		d.scaled(&y, 0.1)
-		d.node("QLinearMatMul", words("flat", x.scale, x.zero, weights, d.weight(Floats(nil, 0.003)), none, y.scale, y.zero), nil, y.name)
+		d.randomQuantization(&y, 0.1)
+		d.node("QLinearMatMul", joinNames("flat", x.scale, x.zero, weights, d.weight(Floats(nil, 0.003)), none, y.scale, y.zero), nil, y.name)
 		x = y
 	}
-	d.node("DequantizeLinear", words(x.name, x.scale, x.zero), nil, "y")
+	d.node("DequantizeLinear", joinNames(x.name, x.scale, x.zero), nil, "y")
 	return d.Graph
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // acting are the operators of one value, with their attributes.
-var acting = map[string]string{
+var unaryOperators = map[string]string{
 	"Relu": "", "LeakyRelu": "alpha", "Elu": "alpha", "Selu": "alpha gamma", "Celu": "alpha", "ThresholdedRelu": "alpha",
 	"HardSwish": "", "HardSigmoid": "alpha beta", "Sigmoid": "", "Tanh": "", "Softplus": "", "Softsign": "", "Erf": "",
 	"Gelu": "approximate", "Mish": "", "Exp": "", "Log": "", "Sqrt": "", "Abs": "", "Neg": "", "Reciprocal": "", "Floor": "", "Ceil": "",
@@ -25,7 +25,7 @@ func (c *call) activate() *value {
 	case "Relu":
 		a = activation{actClip, 0, infinite}
 	case "Clip":
-		a = activation{actClip, c.setting("min", 1, -infinite), c.setting("max", 2, infinite)}
+		a = activation{actClip, c.floatParameter("min", 1, -infinite), c.floatParameter("max", 2, infinite)}
 	case "LeakyRelu":
 		a = activation{actLeaky, c.float("alpha", 0.01), 0}
 	case "Elu":
@@ -51,13 +51,13 @@ func (c *call) activate() *value {
 	case "Softplus":
 		do(actSoftplus)
 	case "Softsign":
-		x = c.still(x)
+		x = c.markShared(x)
 		return c.binary("Div", x, c.scaled(c.activated(x, activation{code: actAbs}), 1, 1))
 	case "Mish":
-		x = c.still(x)
+		x = c.markShared(x)
 		return c.binary("Mul", x, c.activated(c.activated(x, activation{code: actSoftplus}), activation{code: actTanh}))
 	case "Gelu":
-		return c.gelu(c.still(x))
+		return c.gelu(c.markShared(x))
 	case "Erf":
 		do(actErf)
 	case "Exp":
@@ -102,7 +102,7 @@ func (c *call) activate() *value {
 }
 
 // still is a value that is looked at more than once: nothing may be added to the step that made it.
-func (b *builder) still(v *value) *value {
+func (b *builder) markShared(v *value) *value {
 	if v.in != nil {
 		v.in.shared = true
 	}
@@ -112,9 +112,9 @@ func (b *builder) still(v *value) *value {
 func (c *call) gelu(x *value) *value {
 	half := c.scaled(x, 0.5, 0)
 	if how := c.text("approximate", "none"); how == "tanh" {
-		cube := c.binary("Mul", c.combined(combining["Mul"], x, x), x)
+		cube := c.binary("Mul", c.combined(binaryCodes["Mul"], x, x), x)
 		inner := c.binary("Add", x, c.scaled(cube, 0.044715, 0))
-		t := c.activated(c.still(c.scaled(inner, float32(math.Sqrt(2/math.Pi)), 0)), activation{code: actTanh})
+		t := c.activated(c.markShared(c.scaled(inner, float32(math.Sqrt(2/math.Pi)), 0)), activation{code: actTanh})
 		return c.binary("Mul", half, c.scaled(t, 1, 1))
 	} else if how != "none" {
 		fail("its approximation %q is not supported", how)

@@ -16,19 +16,19 @@ type port struct {
 }
 
 type builder struct {
-	opset      int64
-	steps      []*step
-	weights    weights
-	placed     map[*float32]placing // by their first number
-	values     map[string]*value
-	uses       map[string]int
-	lowered    int // nodes so far
-	inputs     []port
-	outputs    []port
-	operations int64
-	work       int64
-	sums       bool       // of quantised numbers are whole ones throughout: see List
-	node       *onnx.Node // that is being lowered
+	opset       int64
+	steps       []*step
+	weights     weights
+	placed      map[*float32]weightBlock // by their first number
+	values      map[string]*value
+	uses        map[string]int
+	lowered     int // nodes so far
+	inputs      []port
+	outputs     []port
+	operations  int64
+	work        int64
+	integerSums bool       // of quantised numbers are whole ones throughout: see List
+	node        *onnx.Node // that is being lowered
 }
 
 // Make plans a network for samples whose inputs have the given sizes. An input that is not named has the size of the file, one
@@ -39,14 +39,14 @@ func Make(m *onnx.Model, sizes map[string][]int) (p *Plan, err error) {
 
 // MakeForPixels is Make for pictures, if pixels are given.
 func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan, error) {
-	return caught(func() *Plan {
+	return catchError(func() *Plan {
 		b := build(m, sizes, pixels, false)
-		return b.whole().encode()
+		return b.wholeSection().encode()
 	})
 }
 
 // caught returns what a planner refused.
-func caught[T any](do func() T) (made T, err error) {
+func catchError[T any](do func() T) (made T, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:
@@ -59,12 +59,12 @@ func caught[T any](do func() T) (made T, err error) {
 	return do(), nil
 }
 
-func (b *builder) whole() *section {
+func (b *builder) wholeSection() *section {
 	return &section{inputs: b.inputs, outputs: b.outputs, steps: b.steps, weights: b.weights, operations: b.operations, work: b.work}
 }
 
-func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, sums bool) *builder {
-	b := &builder{opset: m.Opset, sums: sums, placed: map[*float32]placing{}, values: map[string]*value{}}
+func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bool) *builder {
+	b := &builder{opset: m.Opset, integerSums: integerSums, placed: map[*float32]weightBlock{}, values: map[string]*value{}}
 	b.constants(m.Graph)
 	for name := range sizes {
 		if !slices.ContainsFunc(m.Graph.Inputs, func(v onnx.Value) bool { return v.Name == name }) {
@@ -75,11 +75,11 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, sums bool) *bu
 		b.inputs = append(b.inputs, b.input(in, sizes[in.Name]))
 	}
 	if pixels != nil {
-		b.toNumbers(pixels)
+		b.normalizePixels(pixels)
 	}
 	graph := *m.Graph
 	graph.Nodes = simplified(&graph)
-	b.uses = uses(&graph)
+	b.uses = countUses(&graph)
 	for _, n := range graph.Nodes {
 		b.lower(n)
 	}
@@ -126,12 +126,12 @@ func names(in []onnx.Value) string {
 
 func (b *builder) constants(g *onnx.Graph) {
 	for name, t := range g.Weights {
-		b.values[name] = loaded("weight "+fmt.Sprintf("%q", name), t)
+		b.values[name] = decodeWeight("weight "+fmt.Sprintf("%q", name), t)
 	}
 }
 
 // loaded decodes a weight.
-func loaded(where string, t *onnx.Tensor) *value {
+func decodeWeight(where string, t *onnx.Tensor) *value {
 	dims := make([]int, len(t.Dims))
 	for i, d := range t.Dims {
 		dims[i] = int(d)
@@ -190,14 +190,14 @@ func (b *builder) input(in onnx.Value, dims []int) port {
 	if !kind.Whole() {
 		kind = onnx.Float32
 	}
-	v := b.computed(kind, dims, inOrder(len(dims)))
+	v := b.newValue(kind, dims, inOrder(len(dims)))
 	v.in.shared = true
 	b.values[in.Name] = v
 	return port{name: in.Name, value: v}
 }
 
 // toNumbers puts what the network wants in the place of pixels.
-func (b *builder) toNumbers(p *Pixels) {
+func (b *builder) normalizePixels(p *Pixels) {
 	if len(b.inputs) != 1 || p.Axis >= b.inputs[0].rank() {
 		fail("pictures are for networks with one input that is a picture")
 	}
@@ -210,9 +210,9 @@ func (b *builder) toNumbers(p *Pixels) {
 	}{{"Mul", p.By}, {"Add", p.Shift}} {
 		dims := slices.Repeat([]int{1}, x.rank())
 		dims[p.Axis] = len(step.with)
-		x = b.binary(step.op, x, numbers(step.with, dims...))
+		x = b.binary(step.op, x, floatConstant(step.with, dims...))
 	}
-	b.values[in.name] = b.still(x)
+	b.values[in.name] = b.markShared(x)
 }
 
 // Shape is how an input's or output's shape is shown: 1x3xheightx640.
@@ -245,7 +245,7 @@ func example(in onnx.Value) string {
 }
 
 // uses finds out how often each name is looked at.
-func uses(g *onnx.Graph) map[string]int {
+func countUses(g *onnx.Graph) map[string]int {
 	n := map[string]int{}
 	var count func(g *onnx.Graph)
 	count = func(g *onnx.Graph) {

@@ -16,7 +16,7 @@ type call struct {
 }
 
 // keepingWide are operators that take whole numbers beyond 2^24: the rounded ones are what they would make of them.
-var keepingWide = []string{"Cast", "DequantizeLinear", "Flatten", "Identity", "Reshape", "Squeeze", "Transpose", "Unsqueeze"}
+var acceptsWideInts = []string{"Cast", "DequantizeLinear", "Flatten", "Identity", "Reshape", "Squeeze", "Transpose", "Unsqueeze"}
 
 func (b *builder) lower(n *onnx.Node) {
 	defer func() {
@@ -52,7 +52,7 @@ func (b *builder) lower(n *onnx.Node) {
 		if name != "" && v == nil {
 			fail("nothing makes its input %q", name)
 		}
-		if v != nil && v.wide && !slices.Contains(keepingWide, n.Op) {
+		if v != nil && v.wide && !slices.Contains(acceptsWideInts, n.Op) {
 			fail("its input %q has whole numbers beyond 2^24: they have to be changed to float32 first", name)
 		}
 		c.in = append(c.in, v)
@@ -105,7 +105,7 @@ func (c *call) attribute(name string, kind onnx.Kind) *onnx.Attribute {
 
 func (c *call) int(name string, otherwise int) int {
 	if a := c.attribute(name, onnx.Int); a != nil {
-		return within(a.Int)
+		return clampInt(a.Int)
 	}
 	return otherwise
 }
@@ -130,11 +130,11 @@ func (c *call) ints(name string) []int {
 	if a == nil {
 		return nil
 	}
-	return withinAll(a.Ints)
+	return clampInts(a.Ints)
 }
 
 // settings are whole numbers that were an attribute once, and in newer files are an input. nil: neither is there.
-func (c *call) settings(name string, input int) []int {
+func (c *call) intsParameter(name string, input int) []int {
 	if c.node.Attributes[name] != nil {
 		return c.ints(name)
 	}
@@ -142,11 +142,11 @@ func (c *call) settings(name string, input int) []int {
 	if v == nil {
 		return nil
 	}
-	return withinAll(c.known(v, name).allInts())
+	return clampInts(c.requireConstant(v, name).allInts())
 }
 
 // known is a value that must not depend on the network's inputs.
-func (c *call) known(v *value, what string) *value {
+func (c *call) requireConstant(v *value, what string) *value {
 	if !v.constant() {
 		fail("its %s depends on the network's input: only a fixed one is supported", what)
 	}
@@ -154,7 +154,7 @@ func (c *call) known(v *value, what string) *value {
 }
 
 // setting is a single number that was an attribute once.
-func (c *call) setting(name string, input int, otherwise float32) float32 {
+func (c *call) floatParameter(name string, input int, otherwise float32) float32 {
 	if c.node.Attributes[name] != nil {
 		return c.float(name, otherwise)
 	}
@@ -162,7 +162,7 @@ func (c *call) setting(name string, input int, otherwise float32) float32 {
 	if v == nil {
 		return otherwise
 	}
-	all := c.known(v, name).allFloats()
+	all := c.requireConstant(v, name).allFloats()
 	if len(all) != 1 {
 		fail("its %s is not one number", name)
 	}
@@ -170,12 +170,12 @@ func (c *call) setting(name string, input int, otherwise float32) float32 {
 }
 
 // within keeps numbers where arithmetic on them cannot overflow: "to the end" is often written as the largest one.
-func within(n int64) int { return int(max(min(n, 1<<40), -1<<40)) }
+func clampInt(n int64) int { return int(max(min(n, 1<<40), -1<<40)) }
 
-func withinAll(n []int64) []int {
+func clampInts(n []int64) []int {
 	out := make([]int, len(n))
 	for i, x := range n {
-		out[i] = within(x)
+		out[i] = clampInt(x)
 	}
 	return out
 }

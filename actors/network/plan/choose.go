@@ -8,7 +8,7 @@ import (
 )
 
 func (c *call) dropout() *value {
-	if t := c.optional(2); t != nil && c.setting("training_mode", 2, 0) != 0 {
+	if t := c.optional(2); t != nil && c.floatParameter("training_mode", 2, 0) != 0 {
 		fail("it is set for training: export the network for inference")
 	}
 	return c.arg(0)
@@ -18,9 +18,9 @@ func (c *call) where() *value {
 	which, x, y := c.arg(0), c.arg(1), c.arg(2)
 	dims := broadcast(broadcast(which.dims, x.dims), y.dims)
 	if which.constant() && x.constant() && y.constant() {
-		w, p, q := which.stretched(dims).allInts(), x.stretched(dims), y.stretched(dims)
+		w, p, q := which.broadcastTo(dims).allInts(), x.broadcastTo(dims), y.broadcastTo(dims)
 		if x.ints != nil && y.ints != nil {
-			out, other := wholes(p.allInts(), dims...), q.allInts()
+			out, other := intConstant(p.allInts(), dims...), q.allInts()
 			for i := range w {
 				if w[i] == 0 {
 					out.ints[i] = other[i]
@@ -28,7 +28,7 @@ func (c *call) where() *value {
 			}
 			return out
 		}
-		out, other := numbers(slices.Clone(p.allFloats()), dims...), q.allFloats()
+		out, other := floatConstant(slices.Clone(p.allFloats()), dims...), q.allFloats()
 		for i := range w {
 			if w[i] == 0 {
 				out.floats[i] = other[i]
@@ -41,14 +41,14 @@ func (c *call) where() *value {
 
 // selected takes each number of x where which is true, else of y.
 func (b *builder) selected(which, x, y *value, dims []int) *value {
-	out := b.computed(x.kind, dims, inOrder(len(dims)))
+	out := b.newValue(x.kind, dims, inOrder(len(dims)))
 	args := []arg{}
 	var strides [][]int
 	for _, v := range []*value{which, x, y} {
 		v = v.asFloats()
-		args, strides = append(args, b.operand(v)), append(strides, v.stretched(dims).strides)
+		args, strides = append(args, b.operand(v)), append(strides, v.broadcastTo(dims).strides)
 	}
-	b.emit(stepSelect, out.in, append(append(args, arg{in: out.in}), joined(dims, strides...)...)...)
+	b.emit(stepSelect, out.in, append(append(args, arg{in: out.in}), mergeAxes(dims, strides...)...)...)
 	return out
 }
 
@@ -71,11 +71,11 @@ func (c *call) cast() *value {
 		fail("a change to type %s is not supported", to)
 	}
 	if x.constant() {
-		y := wholes(x.allInts(), x.dims...)
+		y := intConstant(x.allInts(), x.dims...)
 		y.kind = to
 		if to == onnx.Bool {
 			for i, v := range x.allFloats() {
-				y.ints[i] = truth(v != 0)
+				y.ints[i] = boolToInt(v != 0)
 			}
 		}
 		return y
@@ -83,7 +83,7 @@ func (c *call) cast() *value {
 	y := x
 	switch {
 	case to == onnx.Bool && x.kind != onnx.Bool:
-		y = c.activated(c.activated(c.still(x), activation{code: actNot}), activation{code: actNot})
+		y = c.activated(c.activated(c.markShared(x), activation{code: actNot}), activation{code: actNot})
 	case !x.kind.Whole():
 		y = c.activated(x, activation{code: actTrunc})
 	case to != onnx.Int32 && to != onnx.Int64 && x.kind != onnx.Bool:
@@ -95,11 +95,11 @@ func (c *call) cast() *value {
 }
 
 // choose is If. Exporters write it where a shape decides, and the answer is known. Where the input decides, both branches are computed.
-func (c *call) choose() []*value {
+func (c *call) lowerIf() []*value {
 	which := c.arg(0)
 	if which.constant() {
 		name := "else_branch"
-		if c.setting("condition", 0, 0) != 0 {
+		if c.floatParameter("condition", 0, 0) != 0 {
 			name = "then_branch"
 		}
 		return c.branch(name)
@@ -107,7 +107,7 @@ func (c *call) choose() []*value {
 	if size(which.dims) != 1 {
 		fail("its condition has the shape %v, not one number", which.dims)
 	}
-	which = c.still(which.view([]int{}, []int{}, 0))
+	which = c.markShared(which.view([]int{}, []int{}, 0))
 	outside := maps.Clone(c.values)
 	yes := c.branch("then_branch")
 	c.values = maps.Clone(outside) // both may use the same names
@@ -131,11 +131,11 @@ func (c *call) branch(name string) []*value {
 	if a == nil || a.Graph == nil {
 		fail("its %s is missing", name)
 	}
-	return c.inside(a.Graph, name)
+	return c.lowerSubgraph(a.Graph, name)
 }
 
 // inside computes a network that is part of a node.
-func (c *call) inside(g *onnx.Graph, name string) (out []*value) {
+func (c *call) lowerSubgraph(g *onnx.Graph, name string) (out []*value) {
 	c.constants(g)
 	for _, n := range g.Nodes {
 		c.lower(n)

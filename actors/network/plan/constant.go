@@ -11,15 +11,15 @@ func (c *call) constant() *value {
 	for name, a := range c.node.Attributes {
 		switch {
 		case a.Tensor != nil && name == "value":
-			return loaded(c.node.Describe(), a.Tensor)
+			return decodeWeight(c.node.Describe(), a.Tensor)
 		case name == "value_float":
 			return scalar(a.Float)
 		case name == "value_floats":
-			return numbers(a.Floats, len(a.Floats))
+			return floatConstant(a.Floats, len(a.Floats))
 		case name == "value_int":
-			return wholes([]int64{a.Int})
+			return intConstant([]int64{a.Int})
 		case name == "value_ints":
-			return wholes(a.Ints, len(a.Ints))
+			return intConstant(a.Ints, len(a.Ints))
 		}
 	}
 	fail("its value is not a number")
@@ -27,11 +27,11 @@ func (c *call) constant() *value {
 }
 
 func (c *call) constantOfShape() *value {
-	dims := c.settings("input", 0)
+	dims := c.intsParameter("input", 0)
 	size(dims)
 	v := scalar(0)
 	if a := c.attribute("value", onnx.Weight); a != nil && a.Tensor != nil {
-		if v = loaded(c.node.Describe(), a.Tensor); size(v.dims) != 1 {
+		if v = decodeWeight(c.node.Describe(), a.Tensor); size(v.dims) != 1 {
 			fail("its value is not one number")
 		}
 	}
@@ -51,13 +51,13 @@ func (c *call) shape() *value {
 	for _, d := range dims[from:max(from, to)] {
 		out = append(out, int64(d))
 	}
-	return wholes(out, len(out))
+	return intConstant(out, len(out))
 }
 
-func (c *call) sequence() *value {
+func (c *call) lowerRange() *value {
 	var p [3]*value
 	for i := range p {
-		p[i] = c.known(c.arg(i), []string{"start", "limit", "step"}[i])
+		p[i] = c.requireConstant(c.arg(i), []string{"start", "limit", "step"}[i])
 		if size(p[i].dims) != 1 {
 			fail("it begins, ends or goes on by more than one number")
 		}
@@ -71,7 +71,7 @@ func (c *call) sequence() *value {
 		for i := from; step > 0 && i < to || step < 0 && i > to; i += step {
 			out = append(out, i)
 		}
-		return wholes(out, len(out))
+		return intConstant(out, len(out))
 	}
 	from, to, step := float64(p[0].allFloats()[0]), float64(p[1].allFloats()[0]), float64(p[2].allFloats()[0])
 	if n := (to - from) / step; !(n < maxSize/16) {
@@ -81,7 +81,7 @@ func (c *call) sequence() *value {
 	for i := 0; ; i++ {
 		x := from + float64(float64(i)*step)
 		if step > 0 && x >= to || step < 0 && x <= to {
-			return numbers(out, len(out))
+			return floatConstant(out, len(out))
 		}
 		out = append(out, float32(x))
 	}

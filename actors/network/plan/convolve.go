@@ -12,14 +12,14 @@ func (b *builder) arranged(v *value, order []int) *value {
 	if v.constant() {
 		v = v.asFloats()
 	}
-	if v.liesIn(order) {
+	if v.isContiguous(order) {
 		return v
 	}
 	return b.copied(v, order)
 }
 
 func (b *builder) copied(v *value, order []int) *value {
-	out := b.computed(v.kind, v.dims, order)
+	out := b.newValue(v.kind, v.dims, order)
 	out.wide = v.wide
 	b.copyTo(out, v)
 	return out
@@ -32,8 +32,8 @@ func (b *builder) copyTo(to, v *value) {
 	if o, ok := to.order(); ok {
 		order = o
 	}
-	b.emit(stepCopy, nil, append([]arg{b.operand(v), {n: to.from, in: to.in}},
-		joined(pick(v.dims, order), pick(v.strides, order), pick(to.strides, order))...)...)
+	b.emit(stepCopy, nil, append([]arg{b.operand(v), {n: to.offset, in: to.in}},
+		mergeAxes(pick(v.dims, order), pick(v.strides, order), pick(to.strides, order))...)...)
 	b.work += int64(size(v.dims))
 }
 
@@ -86,12 +86,12 @@ func (c *call) spans(in, kernel []int) []span {
 		default:
 			fail("its auto_pad %q is not supported", auto)
 		}
-		room := n + before + after - reach
-		if room < 0 {
+		extent := n + before + after - reach
+		if extent < 0 {
 			fail("its kernel of %d does not fit into %d numbers", reach, n)
 		}
-		out[i] = span{k, s, d, before, room/s + 1}
-		if c.int("ceil_mode", 0) != 0 && room%s != 0 && out[i].out*s < n+before { // no window may begin behind the image
+		out[i] = span{k, s, d, before, extent/s + 1}
+		if c.int("ceil_mode", 0) != 0 && extent%s != 0 && out[i].out*s < n+before { // no window may begin behind the image
 			out[i].out++
 		}
 	}
@@ -117,7 +117,7 @@ func (c *call) window(in, kernel []int) window {
 }
 
 // image makes a value of two or three axes one of four: batch, channels, height, width.
-func image(v *value) *value {
+func asImage(v *value) *value {
 	switch v.rank() {
 	case 4:
 		return v
@@ -129,7 +129,7 @@ func image(v *value) *value {
 }
 
 // flat undoes image.
-func flat(v *value, rank int) *value {
+func fromImage(v *value, rank int) *value {
 	if rank == 4 {
 		return v
 	}
@@ -137,7 +137,7 @@ func flat(v *value, rank int) *value {
 }
 
 func (c *call) conv() *value {
-	x, w := c.arg(0), c.known(c.arg(1), "weights")
+	x, w := c.arg(0), c.requireConstant(c.arg(1), "weights")
 	if w.rank() != x.rank() || w.rank() < 3 {
 		fail("its input has %d axes, its weights %d", x.rank(), w.rank())
 	}
@@ -148,7 +148,7 @@ func (c *call) conv() *value {
 		return c.biased(c.convolveDepth(x, w, c.int("group", 1), c.spans(x.dims[2:], w.dims[2:])))
 	}
 	win := c.window(x.dims[2:], w.dims[2:])
-	return c.biased(flat(c.convolve(image(x), image(w), c.int("group", 1), win), x.rank()))
+	return c.biased(fromImage(c.convolve(asImage(x), asImage(w), c.int("group", 1), win), x.rank()))
 }
 
 // biased adds the third input to each channel.
@@ -176,17 +176,17 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 		fail("weights of the shape %v in %d groups do not fit an input of %d channels", w.dims, groups, in)
 	}
 	taps := win.kernel[0] * win.kernel[1]
-	if taps*each > mostTaps || win.kernel[0] > 64 || win.kernel[1] > 4096 {
-		fail("one of its sums has %d terms, at most %d are supported", taps*each, mostTaps)
+	if taps*each > maxTerms || win.kernel[0] > 64 || win.kernel[1] > 4096 {
+		fail("one of its sums has %d terms, at most %d are supported", taps*each, maxTerms)
 	}
 	x = b.arranged(x, channelsLast(4))
-	y := b.computed(onnx.Float32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
+	y := b.newValue(onnx.Float32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
 	numbers := w.allFloats()
-	f := &folded{at: 1}
-	f.scale, f.bias = plainScale(out)
+	f := &foldableWeights{at: 1}
+	f.scale, f.bias = identityScale(out)
 	weight := func(o, tap, c int) float64 { return float64(numbers[(o*each+c)*taps+tap]) * f.scale[o] }
-	deep := groups == in && out == in && in > 1 && fitsBand(win)
-	if deep { // every channel has its own kernel
+	depthwise := groups == in && out == in && in > 1 && fitsBand(win)
+	if depthwise { // every channel has its own kernel
 		f.pack = func(_, bias []float64) (weights, biases []float32) {
 			wide := (out + 3) &^ 3
 			weights, biases = make([]float32, taps*wide), make([]float32, wide)
@@ -199,12 +199,14 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 			return append(weights, 0, 0, 0, 0), append(biases, 0, 0, 0, 0)
 		}
 	} else {
-		f.pack = func(_, bias []float64) ([]float32, []float32) { return inPanels(groups, out, taps, each, weight, bias) }
+		f.pack = func(_, bias []float64) ([]float32, []float32) {
+			return packPanels(groups, out, taps, each, weight, bias)
+		}
 	}
 	args := []arg{b.operand(x), {}, {}, {in: y.in}}
 	args = append(args, words(x.dims[0], x.dims[2], x.dims[3], in, win.kernel[0], win.kernel[1], win.stride[0], win.stride[1],
-		win.before[0], win.before[1], win.dilation[0], win.dilation[1], win.out[0], win.out[1], out, groups, int(truth(deep)))...)
-	b.emit(stepConvolve, y.in, args...).acting().weighs(f)
+		win.before[0], win.before[1], win.dilation[0], win.dilation[1], win.out[0], win.out[1], out, groups, int(boolToInt(depthwise)))...)
+	b.emit(stepConvolve, y.in, args...).withActivation().setWeights(f)
 	b.operations += 2 * int64(size(y.dims)) * int64(taps*each)
 	return y
 }
@@ -230,7 +232,7 @@ func (c *call) batchNorm() *value {
 	}
 	var p [4][]float32
 	for i := range p {
-		v := c.known(c.arg(i+1), "parameters")
+		v := c.requireConstant(c.arg(i+1), "parameters")
 		if v.rank() != 1 || v.dims[0] != x.dims[1] {
 			fail("its parameters have the shape %v for %d channels", v.dims, x.dims[1])
 		}
@@ -242,6 +244,6 @@ func (c *call) batchNorm() *value {
 		s := float64(p[0][i]) / math.Sqrt(float64(p[3][i])+epsilon)
 		scale[i], shift[i] = float32(s), float32(float64(p[1][i])-float64(float64(p[2][i])*s))
 	}
-	x = c.binary("Mul", x, perChannel(numbers(scale, len(scale)), x.rank()))
-	return c.binary("Add", x, perChannel(numbers(shift, len(shift)), x.rank()))
+	x = c.binary("Mul", x, perChannel(floatConstant(scale, len(scale)), x.rank()))
+	return c.binary("Add", x, perChannel(floatConstant(shift, len(shift)), x.rank()))
 }

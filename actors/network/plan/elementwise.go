@@ -7,17 +7,17 @@ import (
 )
 
 // combining are the operators of two values and their codes in kernel.c.
-var combining = map[string]int{
+var binaryCodes = map[string]int{
 	"Add": 0, "Sub": 1, "Mul": 2, "Div": 3, "Min": 4, "Max": 5, "Pow": 6, "PRelu": 7, "Equal": 8, "Less": 9, "LessOrEqual": 10,
 	"Greater": 11, "GreaterOrEqual": 12, "And": 4, "Or": 5, "Xor": 13,
 }
 
 const combineFirst = 14 // the first value as it is
 
-var comparing = []string{"Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual", "And", "Or", "Xor"}
+var booleanOperators = []string{"Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual", "And", "Or", "Xor"}
 
 // computed is a value that a step will write.
-func (b *builder) computed(kind onnx.Type, dims, order []int) *value {
+func (b *builder) newValue(kind onnx.Type, dims, order []int) *value {
 	return &value{kind: kind, dims: slices.Clone(dims), strides: packed(dims, order), in: &buffer{size: size(dims)}}
 }
 
@@ -26,30 +26,30 @@ func (v *value) asFloats() *value {
 	if !v.constant() || v.floats != nil {
 		return v
 	}
-	w := numbers(v.allFloats(), v.dims...)
+	w := floatConstant(v.allFloats(), v.dims...)
 	w.kind = v.kind
 	return w
 }
 
 // tail is the step that made a value, if something can still be added to it: nobody else has seen the numbers.
-func tail(v *value) *step {
-	if v.constant() || v.in.shared || v.in.made == nil || v.in.made.act == 0 || v.from != 0 || size(v.dims) != v.in.size {
+func fusableStep(v *value) *step {
+	if v.constant() || v.in.shared || v.in.producer == nil || v.in.producer.act == 0 || v.offset != 0 || size(v.dims) != v.in.size {
 		return nil
 	}
 	if _, whole := v.order(); !whole {
 		return nil
 	}
-	return v.in.made
+	return v.in.producer
 }
 
 // activated applies a function to every number.
 func (b *builder) activated(v *value, a activation) *value {
-	if s := tail(v); s != nil && !s.active() {
+	if s := fusableStep(v); s != nil && !s.hasActivation() {
 		s.activate(a)
 		return v
 	}
 	out := b.combined(combineFirst, v, v)
-	out.in.made.activate(a)
+	out.in.producer.activate(a)
 	return out
 }
 
@@ -69,17 +69,17 @@ func (b *builder) combined(code int, x, y *value) *value {
 // combinedIn lays the result in memory as order says.
 func (b *builder) combinedIn(order []int, code int, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
-	out := b.computed(x.kind, dims, order)
+	out := b.newValue(x.kind, dims, order)
 	args := append([]arg{word(code), b.operand(x), b.operand(y), {in: out.in}},
-		joined(pick(dims, order), pick(x.stretched(dims).strides, order), pick(y.stretched(dims).strides, order))...)
-	b.emit(stepCombine, out.in, args...).acting()
+		mergeAxes(pick(dims, order), pick(x.broadcastTo(dims).strides, order), pick(y.broadcastTo(dims).strides, order))...)
+	b.emit(stepCombine, out.in, args...).withActivation()
 	return out
 }
 
-const loops = 6 // axes that a step can walk
+const maxStepAxes = 6 // axes that a step can walk
 
 // joined makes one axis of neighbours that are walked as one, and fills up to six.
-func joined(dims []int, strides ...[]int) []arg {
+func mergeAxes(dims []int, strides ...[]int) []arg {
 	var d []int
 	s := make([][]int, len(strides))
 	for i, n := range dims {
@@ -108,13 +108,13 @@ func joined(dims []int, strides ...[]int) []arg {
 			s[j] = []int{1}
 		}
 	}
-	if len(d) > loops {
-		fail("its numbers lie along more than %d axes", loops)
+	if len(d) > maxStepAxes {
+		fail("its numbers lie along more than %d axes", maxStepAxes)
 	}
-	out := words(slices.Repeat([]int{1}, loops-len(d))...)
+	out := words(slices.Repeat([]int{1}, maxStepAxes-len(d))...)
 	out = append(out, words(d...)...)
 	for _, x := range s {
-		out = append(append(out, words(make([]int, loops-len(d))...)...), words(x...)...)
+		out = append(append(out, words(make([]int, maxStepAxes-len(d))...)...), words(x...)...)
 	}
 	return out
 }
@@ -123,22 +123,22 @@ func joined(dims []int, strides ...[]int) []arg {
 // moved by becomes part of its weights.
 func (b *builder) binary(op string, x, y *value) *value {
 	if x.constant() && y.constant() {
-		if v := folding(op, x, y); v != nil {
+		if v := foldBinary(op, x, y); v != nil {
 			return v
 		}
 	}
 	if x.constant() && !y.constant() && (op == "Add" || op == "Mul") {
 		x, y = y, x
 	}
-	if y.constant() && absorbed(op, x, y) {
+	if y.constant() && foldIntoWeights(op, x, y) {
 		return x
 	}
-	if by, shift, ok := scaling(op, y); ok && !x.kind.Whole() && slices.Equal(broadcast(x.dims, y.dims), x.dims) {
+	if by, shift, ok := asScaleAndShift(op, y); ok && !x.kind.Whole() && slices.Equal(broadcast(x.dims, y.dims), x.dims) {
 		return b.scaled(x, by, shift)
 	}
-	whole := x.kind.Whole() && !slices.Contains(comparing, op)
-	out := b.combined(combining[op], x, y)
-	if out.kind = x.kind; slices.Contains(comparing, op) {
+	whole := x.kind.Whole() && !slices.Contains(booleanOperators, op)
+	out := b.combined(binaryCodes[op], x, y)
+	if out.kind = x.kind; slices.Contains(booleanOperators, op) {
 		out.kind = onnx.Bool
 	}
 	if op == "Div" && whole {
@@ -148,7 +148,7 @@ func (b *builder) binary(op string, x, y *value) *value {
 }
 
 // scaling is an operation with one known number as x by + shift.
-func scaling(op string, y *value) (by, shift float32, ok bool) {
+func asScaleAndShift(op string, y *value) (by, shift float32, ok bool) {
 	if !y.constant() || size(y.dims) != 1 {
 		return 0, 0, false
 	}
@@ -167,24 +167,24 @@ func scaling(op string, y *value) (by, shift float32, ok bool) {
 
 // scaled multiplies every number and adds to it.
 func (b *builder) scaled(v *value, by, shift float32) *value {
-	s := tail(v)
+	s := fusableStep(v)
 	if s == nil {
 		v = b.combined(combineFirst, v, v)
-		s = v.in.made
+		s = v.in.producer
 	}
-	s.scaled(by, shift)
+	s.addScaling(by, shift)
 	return v
 }
 
 // absorbed makes a constant part of the weights of the product that made x.
-func absorbed(op string, x, k *value) bool {
-	s := tail(x)
-	if s == nil || s.takes == nil || s.active() || !slices.Equal(broadcast(x.dims, k.dims), x.dims) {
+func foldIntoWeights(op string, x, k *value) bool {
+	s := fusableStep(x)
+	if s == nil || s.foldInto == nil || s.hasActivation() || !slices.Equal(broadcast(x.dims, k.dims), x.dims) {
 		return false
 	}
-	f := s.takes
+	f := s.foldInto
 	each := make([]float64, len(f.scale))
-	spread := k.asFloats().stretched(x.dims)
+	spread := k.asFloats().broadcastTo(x.dims)
 	for a, stride := range spread.strides { // it may differ between channels only
 		if stride != 0 && x.dims[a] != 1 && (x.strides[a] != 1 || x.dims[a] != len(each)) {
 			return false
@@ -192,7 +192,7 @@ func absorbed(op string, x, k *value) bool {
 	}
 	all := spread.floats
 	for i := range each {
-		at := spread.from
+		at := spread.offset
 		for a, stride := range spread.strides {
 			if x.dims[a] != 1 && stride != 0 {
 				at += i * stride
@@ -224,7 +224,7 @@ func (c *call) combineAll() *value {
 		op = "Add"
 	}
 	if c.int("broadcast", 0) != 0 { // before version 7, the second value was laid along an axis of the first
-		c.in[1] = c.laid(c.arg(1), x.rank())
+		c.in[1] = c.alignToAxis(c.arg(1), x.rank())
 	}
 	if op == "PRelu" && c.opset < 7 && c.arg(1).rank() == 1 && x.rank() > 1 {
 		c.in[1] = perChannel(c.arg(1), x.rank())
@@ -243,7 +243,7 @@ func (c *call) combineAll() *value {
 }
 
 // laid gives a value further axes behind its own, so that it begins at the axis that the node says.
-func (c *call) laid(v *value, rank int) *value {
+func (c *call) alignToAxis(v *value, rank int) *value {
 	after := rank - v.rank() - axis(c.int("axis", rank-v.rank()), rank+1)
 	if after < 0 {
 		fail("%v does not fit there", v.dims)
@@ -258,9 +258,9 @@ func (c *call) power(x, y *value) *value {
 		case 1:
 			return x
 		case 2:
-			return c.combined(combining["Mul"], x, x)
+			return c.combined(binaryCodes["Mul"], x, x)
 		case 3:
-			return c.combined(combining["Mul"], c.combined(combining["Mul"], x, x), x)
+			return c.combined(binaryCodes["Mul"], c.combined(binaryCodes["Mul"], x, x), x)
 		case 0.5:
 			return c.activated(x, activation{code: actSqrt})
 		}
@@ -276,7 +276,7 @@ func (c *call) modulo() *value {
 	q := c.binary("Div", x, y)
 	r := c.binary("Sub", x, c.binary("Mul", q, y))
 	if c.int("fmod", 0) == 0 { // the sign of the divisor
-		for i, d := range y.stretched(r.dims).allInts() {
+		for i, d := range y.broadcastTo(r.dims).allInts() {
 			if r.ints[i] != 0 && (r.ints[i] < 0) != (d < 0) {
 				r.ints[i] += d
 			}

@@ -8,14 +8,14 @@ import (
 )
 
 // folding works out what is known: nil if that is left to the workers.
-func folding(op string, x, y *value) *value {
+func foldBinary(op string, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
-	compares := slices.Contains(comparing, op)
+	compares := slices.Contains(booleanOperators, op)
 	whole := x.ints != nil && y.ints != nil
 	if !whole && (x.ints != nil || y.ints != nil || size(dims) > 1<<16) {
 		return nil
 	}
-	p, q := x.stretched(dims), y.stretched(dims)
+	p, q := x.broadcastTo(dims), y.broadcastTo(dims)
 	out := &value{kind: x.kind, dims: dims, strides: rowMajor(dims)}
 	if compares {
 		out.kind = onnx.Bool
@@ -43,7 +43,7 @@ func folding(op string, x, y *value) *value {
 	return out
 }
 
-func truth(b bool) int64 {
+func boolToInt(b bool) int64 {
 	if b {
 		return 1
 	}
@@ -79,17 +79,17 @@ func foldedInt(op string, x, y int64) int64 {
 		}
 		return x
 	case "Xor":
-		return truth(x != y)
+		return boolToInt(x != y)
 	case "Equal":
-		return truth(x == y)
+		return boolToInt(x == y)
 	case "Less":
-		return truth(x < y)
+		return boolToInt(x < y)
 	case "LessOrEqual":
-		return truth(x <= y)
+		return boolToInt(x <= y)
 	case "Greater":
-		return truth(x > y)
+		return boolToInt(x > y)
 	}
-	return truth(x >= y)
+	return boolToInt(x >= y)
 }
 
 // foldedFloat knows what every machine computes alike.
@@ -104,15 +104,15 @@ func foldedFloat(op string, x, y float32) (float32, bool) {
 	case "Div":
 		return x / y, true
 	case "Equal":
-		return float32(truth(x == y)), true
+		return float32(boolToInt(x == y)), true
 	case "Less":
-		return float32(truth(x < y)), true
+		return float32(boolToInt(x < y)), true
 	case "LessOrEqual":
-		return float32(truth(x <= y)), true
+		return float32(boolToInt(x <= y)), true
 	case "Greater":
-		return float32(truth(x > y)), true
+		return float32(boolToInt(x > y)), true
 	case "GreaterOrEqual":
-		return float32(truth(x >= y)), true
+		return float32(boolToInt(x >= y)), true
 	}
 	return 0, false
 }
@@ -122,12 +122,12 @@ func foldedActivation(x *value, a activation) *value {
 	if x.ints != nil {
 		f := map[int]func(n int64) int64{
 			actNegate: func(n int64) int64 { return -n }, actAbs: func(n int64) int64 { return max(n, -n) },
-			actNot: func(n int64) int64 { return truth(n == 0) }, actSign: func(n int64) int64 { return truth(n > 0) - truth(n < 0) },
+			actNot: func(n int64) int64 { return boolToInt(n == 0) }, actSign: func(n int64) int64 { return boolToInt(n > 0) - boolToInt(n < 0) },
 		}[a.code]
 		if f == nil {
 			return nil
 		}
-		out := wholes(x.allInts(), x.dims...)
+		out := intConstant(x.allInts(), x.dims...)
 		out.kind = x.kind
 		for i, n := range out.ints {
 			out.ints[i] = f(n)
@@ -141,7 +141,7 @@ func foldedActivation(x *value, a activation) *value {
 	if f == nil {
 		return nil
 	}
-	out := numbers(slices.Clone(x.allFloats()), x.dims...)
+	out := floatConstant(slices.Clone(x.allFloats()), x.dims...)
 	for i, v := range out.floats {
 		out.floats[i] = float32(f(float64(v)))
 	}

@@ -68,7 +68,7 @@ func (c *chooser) network() onnxtest.Graph {
 	for _, out := range []string{"a", "y"} {
 		n := onnxtest.Node{Op: all[c.of(len(all))], In: names[c.of(len(names))], Out: out, Attributes: map[string]any{}}
 		op := operators[n.Op]
-		for i := range max(op.least-1, 0) + c.of(min(op.most-op.least, 3)+1) {
+		for i := range max(op.minInputs-1, 0) + c.of(min(op.maxInputs-op.minInputs, 3)+1) {
 			if c.of(12) == 1 {
 				n.In += " -"
 				continue
@@ -81,7 +81,7 @@ func (c *chooser) network() onnxtest.Graph {
 				n.Attributes[name] = c.setting()
 			}
 		}
-		if op.most == 0 {
+		if op.maxInputs == 0 {
 			n.In = ""
 		}
 		g.Nodes, names = append(g.Nodes, n), append(names, out)

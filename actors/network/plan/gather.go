@@ -10,10 +10,10 @@ func (c *call) concat() *value {
 	for i := range c.in {
 		all[i] = c.arg(i)
 	}
-	return c.joinedAlong(axis(c.int("axis", 0), all[0].rank()), all)
+	return c.concatenate(axis(c.int("axis", 0), all[0].rank()), all)
 }
 
-func (b *builder) joinedAlong(a int, all []*value) *value {
+func (b *builder) concatenate(a int, all []*value) *value {
 	first := all[0]
 	dims, known, whole := slices.Clone(first.dims), true, true
 	dims[a] = 0
@@ -56,7 +56,7 @@ func (b *builder) joinedAlong(a int, all []*value) *value {
 			break
 		}
 	}
-	out := b.computed(first.kind, dims, order)
+	out := b.newValue(first.kind, dims, order)
 	out.in.shared = true
 	from := 0
 	for _, v := range all {
@@ -74,7 +74,7 @@ func (c *call) gather() *value {
 	before, after := x.dims[:a], x.dims[a+1:]
 	dims := slices.Concat(before, which.dims, after)
 	if !which.constant() {
-		return c.gathered(x, which, a, dims)
+		return c.gatherRows(x, which, a, dims)
 	}
 	at := which.allInts()
 	for i := range at {
@@ -85,15 +85,15 @@ func (c *call) gather() *value {
 			at[i] += int64(x.dims[a])
 		}
 	}
-	if step, ok := evenly(at); ok {
+	if step, ok := constantStep(at); ok {
 		cut := slices.Clone(x.dims)
 		cut[a] = len(at)
 		s := slices.Clone(x.strides)
 		s[a] *= step
-		return c.reshaped(c.still(x.view(cut, s, int(at[0])*x.strides[a])), dims)
+		return c.reshaped(c.markShared(x.view(cut, s, int(at[0])*x.strides[a])), dims)
 	}
 	if x.constant() {
-		return c.gatheredHere(x, at, a, dims)
+		return c.gatherConstant(x, at, a, dims)
 	}
 	taps := make([]tap, len(at))
 	for i, n := range at {
@@ -103,7 +103,7 @@ func (c *call) gather() *value {
 }
 
 // evenly tells whether indices are one step apart.
-func evenly(at []int64) (step int, ok bool) {
+func constantStep(at []int64) (step int, ok bool) {
 	if len(at) == 0 {
 		return 0, false
 	}
@@ -117,7 +117,7 @@ func evenly(at []int64) (step int, ok bool) {
 	return step, true
 }
 
-func (c *call) gatheredHere(x *value, at []int64, a int, dims []int) *value {
+func (c *call) gatherConstant(x *value, at []int64, a int, dims []int) *value {
 	parts := make([]*value, len(at))
 	one := slices.Clone(x.dims)
 	one[a] = 1
@@ -127,24 +127,24 @@ func (c *call) gatheredHere(x *value, at []int64, a int, dims []int) *value {
 	for i, n := range at {
 		parts[i] = x.view(one, x.strides, int(n)*x.strides[a])
 	}
-	return c.reshaped(c.joinedAlong(a, parts), dims)
+	return c.reshaped(c.concatenate(a, parts), dims)
 }
 
 // gathered takes rows by indices that are computed, as networks look up words.
-func (c *call) gathered(x, which *value, a int, dims []int) *value {
+func (c *call) gatherRows(x, which *value, a int, dims []int) *value {
 	if a != 0 {
 		fail("its indices depend on the network's input: that is supported along axis 0 only")
 	}
 	x, which = c.arranged(x, inOrder(x.rank())), c.arranged(which, inOrder(which.rank()))
-	out := c.computed(x.kind, dims, inOrder(len(dims)))
+	out := c.newValue(x.kind, dims, inOrder(len(dims)))
 	row := size(x.dims[1:])
 	c.emit(stepGather, out.in, append([]arg{c.operand(x), c.operand(which), {in: out.in}}, words(x.dims[0], row, size(which.dims))...)...)
 	return out
 }
 
 func (c *call) pad() *value {
-	x, pads, fill := c.arg(0), c.settings("pads", 1), c.setting("value", 2, 0)
-	mode, axes := c.text("mode", "constant"), c.settings("axes", 3)
+	x, pads, fill := c.arg(0), c.intsParameter("pads", 1), c.floatParameter("value", 2, 0)
+	mode, axes := c.text("mode", "constant"), c.intsParameter("axes", 3)
 	if axes == nil {
 		axes = inOrder(x.rank())
 	}
@@ -169,14 +169,14 @@ func (c *call) pad() *value {
 		dims[a] -= max(-before[a], 0) + max(-after[a], 0)
 		before[a], after[a] = max(before[a], 0), max(after[a], 0)
 	}
-	x = c.still(x.view(dims, x.strides, from))
+	x = c.markShared(x.view(dims, x.strides, from))
 	for a, d := range dims {
 		if mode == "constant" || before[a]+after[a] == 0 {
 			continue
 		}
 		taps := make([]tap, before[a]+d+after[a])
 		for i := range taps {
-			taps[i] = tap{mirror(mode, i-before[a], d), 1}
+			taps[i] = tap{padIndex(mode, i-before[a], d), 1}
 		}
 		x = c.resampled(x, a, len(taps), 1, taps)
 		before[a], after[a] = 0, 0
@@ -205,7 +205,7 @@ func (c *call) pad() *value {
 }
 
 // mirror is which of n elements stands at a place outside of them.
-func mirror(mode string, i, n int) int {
+func padIndex(mode string, i, n int) int {
 	if n < 1 || mode == "reflect" && (i <= -n || i >= 2*n-1) && n > 1 || mode != "edge" && (i < -8*n || i > 8*n) {
 		fail("its pads are larger than what they repeat")
 	}

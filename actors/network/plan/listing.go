@@ -38,7 +38,7 @@ const (
 	Combine = stepCombine
 	Reduce  = stepReduce
 	Pool    = stepPool
-	Whole   = stepWhole
+	Whole   = stepIntegerProduct
 )
 
 // Codes of what a step does to each number before it stores it.
@@ -58,35 +58,35 @@ const (
 // List plans a network as MakeForPixels does, with the same results. Sums of quantised numbers are whole ones throughout, also where
 // the program is quicker with float32.
 func List(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Listing, error) {
-	return caught(func() *Listing {
+	return catchError(func() *Listing {
 		b := build(m, sizes, pixels, true)
-		return b.whole().list()
+		return b.wholeSection().list()
 	})
 }
 
 func (b *section) list() *Listing {
 	l := &Listing{weights: b.weights}
-	places := map[*buffer]int{}
-	for _, x := range b.lives() {
-		places[x] = len(l.Buffers)
+	indices := map[*buffer]int{}
+	for _, x := range b.liveRanges() {
+		indices[x] = len(l.Buffers)
 		l.Buffers = append(l.Buffers, x.size)
 	}
-	shown := func(a arg) Arg {
+	convert := func(a arg) Arg {
 		if a.in == nil {
 			return Arg{a.n, -1, a.weight}
 		}
-		return Arg{a.n, places[a.in], false}
+		return Arg{a.n, indices[a.in], false}
 	}
 	for _, p := range b.inputs {
-		l.Inputs = append(l.Inputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, shown(p.operand())})
+		l.Inputs = append(l.Inputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, convert(p.operand())})
 	}
 	for _, p := range b.outputs {
-		l.Outputs = append(l.Outputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, shown(p.operand())})
+		l.Outputs = append(l.Outputs, Listed{Port{p.name, p.kind, p.dims, p.pixels}, convert(p.operand())})
 	}
 	for _, s := range b.steps {
 		step := Step{Code: s.code, Node: s.node}
 		for _, a := range s.args {
-			step.Args = append(step.Args, shown(a))
+			step.Args = append(step.Args, convert(a))
 		}
 		l.Steps = append(l.Steps, step)
 	}

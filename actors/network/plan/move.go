@@ -22,7 +22,7 @@ func (b *builder) reshaped(v *value, dims []int) *value {
 		}
 		return v.view(dims, strides, 0)
 	}
-	if v.constant() && !v.liesIn(inOrder(v.rank())) {
+	if v.constant() && !v.isContiguous(inOrder(v.rank())) {
 		w := &value{kind: v.kind}
 		if v.floats != nil {
 			w.floats = v.allFloats()
@@ -38,7 +38,7 @@ func (b *builder) reshaped(v *value, dims []int) *value {
 }
 
 func (c *call) reshape() *value {
-	x, want := c.arg(0), slices.Clone(c.settings("shape", 1))
+	x, want := c.arg(0), slices.Clone(c.intsParameter("shape", 1))
 	known, open := 1, -1
 	for i, d := range want {
 		switch {
@@ -73,17 +73,17 @@ func (c *call) flatten() *value {
 }
 
 func (c *call) squeeze() *value {
-	x, axes := c.arg(0), c.settings("axes", 1)
-	gone := make([]bool, x.rank())
+	x, axes := c.arg(0), c.intsParameter("axes", 1)
+	removed := make([]bool, x.rank())
 	for _, a := range axes {
 		if a = axis(a, x.rank()); x.dims[a] != 1 {
 			fail("axis %d has %d elements and cannot go", a, x.dims[a])
 		}
-		gone[a] = true
+		removed[a] = true
 	}
 	dims, strides := []int{}, []int{}
 	for i, d := range x.dims {
-		if gone[i] || axes == nil && d == 1 {
+		if removed[i] || axes == nil && d == 1 {
 			continue
 		}
 		dims, strides = append(dims, d), append(strides, x.strides[i])
@@ -92,7 +92,7 @@ func (c *call) squeeze() *value {
 }
 
 func (c *call) unsqueeze() *value {
-	x, axes := c.arg(0), c.settings("axes", 1)
+	x, axes := c.arg(0), c.intsParameter("axes", 1)
 	rank := x.rank() + len(axes)
 	dims, strides := make([]int, rank), make([]int, rank)
 	for _, a := range axes {
@@ -134,7 +134,7 @@ func (c *call) transpose() *value {
 
 func (c *call) slice() *value {
 	x := c.arg(0)
-	starts, ends, axes, steps := c.settings("starts", 1), c.settings("ends", 2), c.settings("axes", 3), c.settings("steps", 4)
+	starts, ends, axes, steps := c.intsParameter("starts", 1), c.intsParameter("ends", 2), c.intsParameter("axes", 3), c.intsParameter("steps", 4)
 	if axes == nil {
 		axes = inOrder(len(starts))
 	}
@@ -152,7 +152,7 @@ func (c *call) slice() *value {
 			fail("it has a step of 0, or cuts an axis twice")
 		}
 		seen[a] = true
-		first, n := cut(x.dims[a], starts[i], ends[i], steps[i])
+		first, n := sliceRange(x.dims[a], starts[i], ends[i], steps[i])
 		dims[a] = n
 		if n > 0 {
 			from += first * strides[a]
@@ -163,18 +163,18 @@ func (c *call) slice() *value {
 }
 
 // cut works out which of n elements a slice has: the first, and how many.
-func cut(n, start, end, step int) (first, count int) {
-	least, most := 0, n
+func sliceRange(n, start, end, step int) (first, count int) {
+	low, high := 0, n
 	if step < 0 {
-		least, most = -1, n-1
+		low, high = -1, n-1
 	}
-	place := func(i int) int {
+	clampIndex := func(i int) int {
 		if i < 0 {
 			i += n
 		}
-		return min(max(i, least), most)
+		return min(max(i, low), high)
 	}
-	first, last := place(start), place(end)
+	first, last := clampIndex(start), clampIndex(end)
 	if step < 0 {
 		return first, max((first-last-step-1)/-step, 0)
 	}
@@ -183,7 +183,7 @@ func cut(n, start, end, step int) (first, count int) {
 
 func (c *call) split() []*value {
 	x := c.arg(0)
-	a, parts := axis(c.int("axis", 0), x.rank()), c.settings("split", 1)
+	a, parts := axis(c.int("axis", 0), x.rank()), c.intsParameter("split", 1)
 	if parts == nil {
 		n := len(c.node.Outputs)
 		if c.int("num_outputs", n) != n {
@@ -202,7 +202,7 @@ func (c *call) split() []*value {
 		}
 		dims := slices.Clone(x.dims)
 		dims[a] = n
-		out = append(out, c.still(x.view(dims, x.strides, total*x.strides[a])))
+		out = append(out, c.markShared(x.view(dims, x.strides, total*x.strides[a])))
 		total += n
 	}
 	if total != x.dims[a] {
@@ -213,11 +213,11 @@ func (c *call) split() []*value {
 
 func (c *call) expand() *value {
 	x := c.arg(0)
-	return c.still(x.stretched(broadcast(x.dims, c.settings("shape", 1))))
+	return c.markShared(x.broadcastTo(broadcast(x.dims, c.intsParameter("shape", 1))))
 }
 
 func (c *call) tile() *value {
-	x, times := c.arg(0), c.settings("repeats", 1)
+	x, times := c.arg(0), c.intsParameter("repeats", 1)
 	if len(times) != x.rank() {
 		fail("it repeats %d axes of %d", len(times), x.rank())
 	}
@@ -229,7 +229,7 @@ func (c *call) tile() *value {
 		dims, strides = append(dims, n, x.dims[i]), append(strides, 0, x.strides[i])
 		out = append(out, size([]int{n, x.dims[i]}))
 	}
-	return c.reshaped(c.still(x.view(dims, strides, 0)), out)
+	return c.reshaped(c.markShared(x.view(dims, strides, 0)), out)
 }
 
 func (c *call) depthToSpace() *value {
@@ -244,7 +244,7 @@ func (c *call) depthToSpace() *value {
 	} else if mode != "DCR" {
 		fail("its mode %q is not supported", mode)
 	}
-	x = c.reshaped(c.still(x), dims)
+	x = c.reshaped(c.markShared(x), dims)
 	return c.reshaped(x.view(pick(dims, order), pick(x.strides, order), 0), []int{n, d, h * s, w * s})
 }
 
@@ -254,7 +254,7 @@ func (c *call) spaceToDepth() *value {
 		fail("a blocksize of %d does not fit %v", s, x.dims)
 	}
 	n, d, h, w := x.dims[0], x.dims[1], x.dims[2]/s, x.dims[3]/s
-	x = c.reshaped(c.still(x), []int{n, d, h, s, w, s})
+	x = c.reshaped(c.markShared(x), []int{n, d, h, s, w, s})
 	order := []int{0, 3, 5, 1, 2, 4}
 	return c.reshaped(x.view(pick(x.dims, order), pick(x.strides, order), 0), []int{n, d * s * s, h, w})
 }

@@ -9,9 +9,9 @@ import (
 
 // operator is how an operator becomes steps.
 type operator struct {
-	lower       func(c *call) []*value
-	least, most int    // inputs
-	attributes  string // all that are understood
+	lower                func(c *call) []*value
+	minInputs, maxInputs int    // inputs
+	attributes           string // all that are understood
 }
 
 func (o operator) check(n *onnx.Node) {
@@ -26,15 +26,15 @@ func (o operator) check(n *onnx.Node) {
 		slices.Sort(unknown)
 		fail("its attribute %s is not supported", strings.Join(unknown, ", "))
 	}
-	if len(n.Inputs) < o.least || len(n.Inputs) > o.most {
-		fail("it has %d inputs, not %d to %d", len(n.Inputs), o.least, o.most)
+	if len(n.Inputs) < o.minInputs || len(n.Inputs) > o.maxInputs {
+		fail("it has %d inputs, not %d to %d", len(n.Inputs), o.minInputs, o.maxInputs)
 	}
 	if len(n.Outputs) == 0 {
 		fail("it has no output")
 	}
 }
 
-const many = 10_000 // inputs
+const maxInputs = 10_000 // inputs
 
 // Operators are the names of all that are supported, in order.
 func Operators() []string {
@@ -91,7 +91,7 @@ func init() { // the table refers to functions that refer to it
 		"Dropout":      {one((*call).dropout), 1, 3, "ratio seed"},
 		"Slice":        {one((*call).slice), 1, 5, "starts ends axes steps"},
 		"Split":        {(*call).split, 1, 2, "axis split num_outputs"},
-		"Concat":       {one((*call).concat), 1, many, "axis"},
+		"Concat":       {one((*call).concat), 1, maxInputs, "axis"},
 		"Expand":       {one((*call).expand), 2, 2, ""},
 		"Tile":         {one((*call).tile), 2, 2, ""},
 		"Gather":       {one((*call).gather), 2, 2, "axis"},
@@ -102,33 +102,33 @@ func init() { // the table refers to functions that refer to it
 		"Upsample":     {one((*call).resize), 1, 2, "mode scales"},
 		"Where":        {one((*call).where), 3, 3, ""},
 		"Cast":         {one((*call).cast), 1, 1, "to saturate"},
-		"If":           {(*call).choose, 1, 1, "then_branch else_branch"},
-		"Loop":         {(*call).loop, 2, many, "body"},
-		"Scan":         {(*call).scan, 1, many, "body num_scan_inputs"},
+		"If":           {(*call).lowerIf, 1, 1, "then_branch else_branch"},
+		"Loop":         {(*call).loop, 2, maxInputs, "body"},
+		"Scan":         {(*call).scan, 1, maxInputs, "body num_scan_inputs"},
 		"LSTM":         {(*call).lstm, 3, 8, "activations direction hidden_size input_forget layout"},
 		"GRU":          {(*call).gru, 3, 6, "activations direction hidden_size layout linear_before_reset"},
 
 		"Constant":        {one((*call).constant), 0, 0, "value value_float value_floats value_int value_ints"},
 		"ConstantOfShape": {one((*call).constantOfShape), 1, 1, "value"},
 		"Shape":           {one((*call).shape), 1, 1, "start end"},
-		"Size":            {one(func(c *call) *value { return wholes([]int64{int64(size(c.arg(0).dims))}) }), 1, 1, ""},
-		"Range":           {one((*call).sequence), 3, 3, ""},
+		"Size":            {one(func(c *call) *value { return intConstant([]int64{int64(size(c.arg(0).dims))}) }), 1, 1, ""},
+		"Range":           {one((*call).lowerRange), 3, 3, ""},
 	}
-	for name := range combining {
+	for name := range binaryCodes {
 		operators[name] = operator{one((*call).combineAll), 2, 2, "axis broadcast"}
 	}
 	for _, name := range []string{"Sum", "Mean", "Max", "Min"} {
-		operators[name] = operator{one((*call).combineAll), 1, many, ""}
+		operators[name] = operator{one((*call).combineAll), 1, maxInputs, ""}
 	}
 	operators["Mod"] = operator{one((*call).modulo), 2, 2, "fmod"}
-	for name, attributes := range acting {
+	for name, attributes := range unaryOperators {
 		operators[name] = operator{one((*call).activate), 1, 1, attributes}
 	}
 	operators["Clip"] = operator{one((*call).activate), 1, 3, "min max"}
-	for name := range reducing {
+	for name := range reductionCodes {
 		operators[name] = operator{one((*call).reduction), 1, 2, "axes keepdims noop_with_empty_axes"}
 	}
 	for name, plain := range microsoft {
-		operators["com.microsoft:"+name] = operator{one((*call).quantizedForm), 5, many, "channels_last " + operators[plain].attributes}
+		operators["com.microsoft:"+name] = operator{one((*call).quantizedForm), 5, maxInputs, "channels_last " + operators[plain].attributes}
 	}
 }

@@ -79,7 +79,7 @@ type section struct {
 	inputs, outputs  []port
 	steps            []*step
 	weights          weights
-	moved            func(n int) int // where a weight is here; nil: where it was
+	relocate         func(n int) int // where a weight is here; nil: where it was
 	operations, work int64
 
 	weightsAt, workAt int
@@ -93,7 +93,7 @@ func (b *section) encode() *Plan {
 		words += 2 + len(s.args)
 	}
 	words = align(words)
-	work := b.place()
+	work := b.allocateBuffers()
 	b.weightsAt, b.workAt = words, words+b.weights.size()
 	total := b.workAt + work + slack
 	if int64(total)*4 > math.MaxInt32 {
@@ -108,7 +108,7 @@ func (b *section) encode() *Plan {
 	put(Magic, words, b.workAt, total, len(b.inputs), len(b.outputs), len(b.steps), 0)
 	for i, list := range [][]port{b.inputs, b.outputs} {
 		for _, v := range list {
-			put(b.address(v.operand()), size(v.dims)|int(truth(v.pixels))<<31)
+			put(b.address(v.operand()), size(v.dims)|int(boolToInt(v.pixels))<<31)
 			to := &p.Inputs
 			if i == 1 {
 				to = &p.Outputs
@@ -140,8 +140,8 @@ func (b *section) address(a arg) int {
 	switch {
 	case a.in != nil:
 		return b.workAt + a.in.at + a.n
-	case a.weight && b.moved != nil:
-		return b.weightsAt + b.moved(a.n)
+	case a.weight && b.relocate != nil:
+		return b.weightsAt + b.relocate(a.n)
 	case a.weight:
 		return b.weightsAt + a.n
 	}

@@ -56,7 +56,7 @@ func TestRefusals(t *testing.T) {
 }
 
 // Scaling, moving and cutting off behind a product are part of it, and views cost nothing.
-func TestStepsAreFew(t *testing.T) {
+func TestStepsAreFused(t *testing.T) {
 	g := one("Conv", "x w", map[string]any{"pads": []int{1, 1, 1, 1}}, map[string]Tensor{
 		"w": Floats([]int{2, 1, 3, 3}, make([]float32, 18)...), "p": Floats([]int{2}, 1, 2), "shape": Ints(1, -1),
 	}, 1, 1, 4, 4)

@@ -10,7 +10,7 @@ import (
 const panel = 8
 
 // inPanels packs weights as the kernel of products reads them; w is the weight of an output channel, a tap and an input channel.
-func inPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias []float64) (weights, biases []float32) {
+func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias []float64) (weights, biases []float32) {
 	each := out / groups
 	wide := (each + panel - 1) / panel * panel
 	weights, biases = make([]float32, 0, groups*wide*taps*in), make([]float32, 0, groups*wide)
@@ -52,34 +52,34 @@ func (b *builder) pack() {
 	}
 }
 
-func plainScale(n int) (scale, bias []float64) {
+func identityScale(n int) (scale, bias []float64) {
 	return slices.Repeat([]float64{1}, n), make([]float64, n)
 }
 
 // mostTaps bounds what one output number is summed up from.
-const mostTaps = 1 << 15
+const maxTerms = 1 << 15
 
 // dense multiplies the last axis by known weights: a convolution with a kernel of one pixel.
-func (b *builder) dense(x, w *value) *value { return b.denseWith(x, w.dims, weighing(w)) }
+func (b *builder) dense(x, w *value) *value { return b.denseWithWeights(x, w.dims, denseWeights(w)) }
 
-func weighing(w *value) *folded {
+func denseWeights(w *value) *foldableWeights {
 	k, n, all := w.dims[0], w.dims[1], w.allFloats()
-	f := &folded{at: 1}
-	f.scale, f.bias = plainScale(n)
+	f := &foldableWeights{at: 1}
+	f.scale, f.bias = identityScale(n)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
-		return inPanels(1, n, 1, k, func(o, _, c int) float64 { return float64(all[c*n+o]) * scale[o] }, bias)
+		return packPanels(1, n, 1, k, func(o, _, c int) float64 { return float64(all[c*n+o]) * scale[o] }, bias)
 	}
 	return f
 }
 
 // denseWith is dense with weights that several steps may have in common, as long as nothing is added to them.
-func (b *builder) denseWith(x *value, shape []int, f *folded) *value {
+func (b *builder) denseWithWeights(x *value, shape []int, f *foldableWeights) *value {
 	k, n := shape[0], shape[1]
 	if x.dims[x.rank()-1] != k {
 		fail("shapes %v and %v do not fit", x.dims, shape)
 	}
-	if k < 1 || k > mostTaps {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, mostTaps)
+	if k < 1 || k > maxTerms {
+		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
 	}
 	order := inOrder(x.rank())
 	x = b.arranged(x, order)
@@ -87,10 +87,10 @@ func (b *builder) denseWith(x *value, shape []int, f *folded) *value {
 	if size(dims) == 0 {
 		fail("its result %v is empty", dims)
 	}
-	y := b.computed(onnx.Float32, dims, order)
+	y := b.newValue(onnx.Float32, dims, order)
 	rows := size(dims[:len(dims)-1])
 	args := append([]arg{b.operand(x), {}, {}, {in: y.in}}, words(1, 1, rows, k, 1, 1, 1, 1, 0, 0, 1, 1, 1, rows, n, 1, 0)...)
-	b.emit(stepConvolve, y.in, args...).acting().weighs(f)
+	b.emit(stepConvolve, y.in, args...).withActivation().setWeights(f)
 	b.operations += 2 * int64(size(dims)) * int64(k)
 	return y
 }
@@ -101,10 +101,10 @@ func (c *call) gemm() *value {
 		fail("its inputs have %d and %d axes, not two", x.rank(), y.rank())
 	}
 	if c.int("transA", 0) != 0 {
-		x = turned(x)
+		x = transposed(x)
 	}
 	if c.int("transB", 0) != 0 {
-		y = turned(y)
+		y = transposed(y)
 	}
 	out := c.product(x, y)
 	if alpha := c.float("alpha", 1); alpha != 1 {
@@ -119,7 +119,7 @@ func (c *call) gemm() *value {
 	return out
 }
 
-func turned(v *value) *value {
+func transposed(v *value) *value {
 	return v.view([]int{v.dims[1], v.dims[0]}, []int{v.strides[1], v.strides[0]}, 0)
 }
 
@@ -164,8 +164,8 @@ func (b *builder) multiply(x, y *value) *value {
 	if y.dims[q-2] != k {
 		fail("shapes %v and %v do not fit", x.dims, y.dims)
 	}
-	if k < 1 || k > mostTaps {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, mostTaps)
+	if k < 1 || k > maxTerms {
+		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
 	}
 	batch := broadcast(x.dims[:r-2], y.dims[:q-2])
 	if size(batch)*m*n == 0 {
@@ -177,14 +177,14 @@ func (b *builder) multiply(x, y *value) *value {
 			return b.arranged(v, inOrder(v.rank())), 0
 		}
 		full := append(slices.Clone(batch), rows, columns)
-		return b.arranged(v.stretched(full), inOrder(len(full))), rows * columns
+		return b.arranged(v.broadcastTo(full), inOrder(len(full))), rows * columns
 	}
 	x, xs := even(x, m, k)
 	y, ys := even(y, k, n)
-	out := b.computed(onnx.Float32, append(slices.Clone(batch), m, n), inOrder(len(batch)+2))
+	out := b.newValue(onnx.Float32, append(slices.Clone(batch), m, n), inOrder(len(batch)+2))
 	scratch := &buffer{size: (n + panel - 1) / panel * panel * k}
 	b.emit(stepMultiply, out.in, append([]arg{b.operand(x), b.operand(y), {in: out.in}, {in: scratch}},
-		words(size(batch), m, k, n, xs, ys)...)...).acting()
+		words(size(batch), m, k, n, xs, ys)...)...).withActivation()
 	b.operations += 2 * int64(size(out.dims)) * int64(k)
 	return out
 }

@@ -8,7 +8,7 @@ import (
 )
 
 // quantum is the smallest number of a type that others are quantised to, and how many there are above it.
-func quantum(kind onnx.Type) (low, span float32) {
+func quantizedRange(kind onnx.Type) (low, span float32) {
 	switch kind {
 	case onnx.Uint8:
 		return 0, 255
@@ -37,14 +37,14 @@ func (c *call) alongAxis(v *value, like *value) *value {
 	return v.view(dims, strides, 0)
 }
 
-func (c *call) unblocked() {
+func (c *call) refuseBlockQuantization() {
 	if c.int("block_size", 0) != 0 {
 		fail("its attribute block_size is not 0, which is not supported")
 	}
 }
 
 func (c *call) quantizeLinear() *value {
-	c.unblocked()
+	c.refuseBlockQuantization()
 	x, scale, kind := c.arg(0).asFloats(), c.arg(1), onnx.Uint8
 	if to := c.int("output_dtype", 0); to != 0 {
 		kind = onnx.Type(to)
@@ -62,17 +62,17 @@ func (c *call) quantizeLinear() *value {
 // 1 / scale rounds otherwise.
 func (b *builder) quantized(x, scale, zero *value, kind onnx.Type) *value {
 	if x.constant() && scale.constant() && zero.constant() {
-		return quantizedHere(x, scale, zero, kind)
+		return quantizeConstant(x, scale, zero, kind)
 	}
-	return b.rounded(b.combined(combining["Div"], x, scale), zero, kind)
+	return b.rounded(b.combined(binaryCodes["Div"], x, scale), zero, kind)
 }
 
 // quantizedHere is for weights, which some exporters leave to be quantised.
-func quantizedHere(x, scale, zero *value, kind onnx.Type) *value {
-	low, span := quantum(kind)
-	out := wholes(make([]int64, size(x.dims)), x.dims...)
+func quantizeConstant(x, scale, zero *value, kind onnx.Type) *value {
+	low, span := quantizedRange(kind)
+	out := intConstant(make([]int64, size(x.dims)), x.dims...)
 	out.kind = kind
-	all, by, from := x.allFloats(), scale.stretched(x.dims).allFloats(), zero.stretched(x.dims).allFloats()
+	all, by, from := x.allFloats(), scale.broadcastTo(x.dims).allFloats(), zero.broadcastTo(x.dims).allFloats()
 	for i, v := range all {
 		n := math.RoundToEven(float64(v/by[i])) + float64(from[i])
 		out.ints[i] = int64(min(max(n, float64(low)), float64(low+span)))
@@ -82,14 +82,14 @@ func quantizedHere(x, scale, zero *value, kind onnx.Type) *value {
 
 // rounded is the last part of it.
 func (b *builder) rounded(x, zero *value, kind onnx.Type) *value {
-	low, span := quantum(kind)
+	low, span := quantizedRange(kind)
 	if code := actBytes; zero.constant() && size(zero.dims) == 1 {
 		if span > 255 {
 			code = actWords
 		}
 		x = b.activated(x, activation{code, zero.allFloats()[0], low})
 	} else {
-		x = b.activated(b.combined(combining["Add"], b.activated(x, activation{code: actRound}), zero), activation{actClip, low, low + span})
+		x = b.activated(b.combined(binaryCodes["Add"], b.activated(x, activation{code: actRound}), zero), activation{actClip, low, low + span})
 	}
 	y := *x
 	y.kind = kind
@@ -97,7 +97,7 @@ func (b *builder) rounded(x, zero *value, kind onnx.Type) *value {
 }
 
 func (c *call) dequantizeLinear() *value {
-	c.unblocked()
+	c.refuseBlockQuantization()
 	x, scale, zero := c.arg(0), c.alongAxis(c.arg(1), c.arg(0)), c.optional(2)
 	if zero != nil {
 		zero = c.alongAxis(zero, x)
@@ -113,20 +113,20 @@ func (b *builder) dequantized(x, scale, zero *value) *value {
 	if x.constant() && scale.constant() && zero.constant() {
 		out := make([]float32, size(x.dims))
 		at, from := make([]int, len(out)), make([]int, len(out))
-		scale, zero = scale.asFloats().stretched(x.dims), zero.stretched(x.dims)
+		scale, zero = scale.asFloats().broadcastTo(x.dims), zero.broadcastTo(x.dims)
 		scale.walk(func(i, a int) { at[i] = a })
 		zero.walk(func(i, a int) { from[i] = a })
 		x.walk(func(i, a int) { // the difference is exact, and the product has room: both are rounded once
 			out[i] = float32(float64(x.number(a)-zero.number(from[i])) * float64(scale.floats[at[i]]))
 		})
-		return numbers(out, x.dims...)
+		return floatConstant(out, x.dims...)
 	}
-	x = b.combined(combining["Sub"], x, zero)
+	x = b.combined(binaryCodes["Sub"], x, zero)
 	x.kind = onnx.Float32
 	if scale.constant() && size(scale.dims) == 1 {
 		return b.scaled(x, scale.allFloats()[0], 0)
 	}
-	return b.combined(combining["Mul"], x, scale)
+	return b.combined(binaryCodes["Mul"], x, scale)
 }
 
 // number is a constant's at a place in memory, exactly.
@@ -139,16 +139,16 @@ func (v *value) number(at int) float64 {
 
 // dynamicQuantizeLinear finds scale and zero point in the numbers themselves.
 func (c *call) dynamicQuantizeLinear() []*value {
-	x := c.still(c.arranged(c.arg(0), inOrder(c.arg(0).rank())))
+	x := c.markShared(c.arranged(c.arg(0), inOrder(c.arg(0).rank())))
 	all := x.view([]int{size(x.dims)}, []int{1}, 0)
 	end := func(code, with int) *value {
-		return c.still(c.combined(with, c.reduce(code, all, []int{0}), scalar(0)))
+		return c.markShared(c.combined(with, c.reduce(code, all, []int{0}), scalar(0)))
 	}
-	low, high := end(reduceMin, combining["Min"]), end(reduceMax, combining["Max"])
-	scale := c.still(c.combined(combining["Div"], c.combined(combining["Sub"], high, low), scalar(255)))
-	scale = c.still(c.combined(combining["Add"], scale, c.combined(combining["Equal"], scale, scalar(0)))) // nothing but zeroes: 1
-	zero := c.rounded(c.combined(combining["Div"], c.combined(combining["Sub"], scalar(0), low), scale), scalar(0), onnx.Uint8)
-	one := func(v *value) *value { return c.still(v.view([]int{}, []int{}, 0)) }
+	low, high := end(reduceMin, binaryCodes["Min"]), end(reduceMax, binaryCodes["Max"])
+	scale := c.markShared(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], high, low), scalar(255)))
+	scale = c.markShared(c.combined(binaryCodes["Add"], scale, c.combined(binaryCodes["Equal"], scale, scalar(0)))) // nothing but zeroes: 1
+	zero := c.rounded(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], scalar(0), low), scale), scalar(0), onnx.Uint8)
+	one := func(v *value) *value { return c.markShared(v.view([]int{}, []int{}, 0)) }
 	scale, zero = one(scale), one(zero)
 	return []*value{c.quantized(x, scale, zero, onnx.Uint8), scale, zero}
 }

@@ -14,7 +14,7 @@ type recurrent struct {
 }
 
 func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []string) {
-	r := &recurrent{call: c, gates: gates, x: c.arg(0), w: c.known(c.arg(1), "weights"), r: c.known(c.arg(2), "weights")}
+	r := &recurrent{call: c, gates: gates, x: c.arg(0), w: c.requireConstant(c.arg(1), "weights"), r: c.requireConstant(c.arg(2), "weights")}
 	directions := []string{"forward"}
 	switch d := c.text("direction", "forward"); d {
 	case "forward":
@@ -41,12 +41,12 @@ func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []stri
 		fail("its weights have the shapes %v and %v for an input of %v", r.w.dims, r.r.dims, r.x.dims)
 	}
 	if b := c.optional(bias); b != nil {
-		if r.bias = c.known(b, "bias"); !slices.Equal(b.dims, []int{len(directions), 2 * gates * r.hidden}) {
+		if r.bias = c.requireConstant(b, "bias"); !slices.Equal(b.dims, []int{len(directions), 2 * gates * r.hidden}) {
 			fail("its bias has the shape %v", b.dims)
 		}
 	}
 	if l := c.optional(4); l != nil {
-		for _, n := range c.known(l, "sequence_lens").allInts() {
+		for _, n := range c.requireConstant(l, "sequence_lens").allInts() {
 			if int(n) != r.length {
 				fail("sequences of different lengths are not supported")
 			}
@@ -56,41 +56,41 @@ func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []stri
 }
 
 // along is one element of the first axis.
-func along(v *value, i int) *value { return v.view(v.dims[1:], v.strides[1:], i*v.strides[0]) }
+func elementAt(v *value, i int) *value { return v.view(v.dims[1:], v.strides[1:], i*v.strides[0]) }
 
 // part is a stretch of the last axis.
-func part(v *value, from, n int) *value {
+func sliceLastAxis(v *value, from, n int) *value {
 	dims, last := slices.Clone(v.dims), v.rank()-1
 	dims[last] = n
 	return v.view(dims, v.strides, from*v.strides[last])
 }
 
 // first is the state that a direction begins with.
-func (r *recurrent) first(input, direction int) *value {
+func (r *recurrent) initialState(input, direction int) *value {
 	v := r.optional(input)
 	if v == nil {
-		return scalar(0).stretched([]int{r.batch, r.hidden})
+		return scalar(0).broadcastTo([]int{r.batch, r.hidden})
 	}
 	if v.rank() != 3 || v.dims[0] <= direction || !slices.Equal(v.dims[1:], []int{r.batch, r.hidden}) {
 		fail("its first state has the shape %v", v.dims)
 	}
-	return r.still(along(v, direction))
+	return r.markShared(elementAt(v, direction))
 }
 
 // given is what the inputs add to the gates, for all steps at once. The biases of the first gates are all in it; of the others, only
 // those of the inputs.
-func (r *recurrent) given(d, both int) *value {
-	w := along(r.w, d)
-	y := r.dense(r.x, turned(w))
+func (r *recurrent) inputProjection(d, both int) *value {
+	w := elementAt(r.w, d)
+	y := r.dense(r.x, transposed(w))
 	if r.bias != nil {
-		b, n := along(r.bias, d).allFloats(), r.gates*r.hidden
+		b, n := elementAt(r.bias, d).allFloats(), r.gates*r.hidden
 		sum := slices.Clone(b[:n])
 		for i := range both * r.hidden {
 			sum[i] += b[n+i]
 		}
-		y = r.binary("Add", y, numbers(sum, n))
+		y = r.binary("Add", y, floatConstant(sum, n))
 	}
-	return r.still(y)
+	return r.markShared(y)
 }
 
 // outputs puts the states of all steps and directions together: Y, and the last ones.
@@ -110,8 +110,8 @@ func (r *recurrent) outputs(states [][]*value) (all, last *value) {
 		h := states[d][t]
 		ends = append(ends, h.view([]int{1, r.batch, r.hidden}, []int{0, h.strides[0], h.strides[1]}, 0))
 	}
-	all = r.joinedAlong(0, steps)
-	return r.reshaped(all, []int{r.length, len(states), r.batch, r.hidden}), r.joinedAlong(0, ends)
+	all = r.concatenate(0, steps)
+	return r.reshaped(all, []int{r.length, len(states), r.batch, r.hidden}), r.concatenate(0, ends)
 }
 
 func (r *recurrent) reversed(d, directions int) bool {
@@ -126,25 +126,25 @@ func (c *call) lstm() []*value {
 	n := r.hidden
 	states, cells := make([][]*value, len(directions)), []*value{}
 	for d := range directions {
-		h, cell := r.first(5, d), r.first(6, d)
-		given, weights := r.given(d, 4), weighing(turned(along(r.r, d)))
+		h, cell := r.initialState(5, d), r.initialState(6, d)
+		given, weights := r.inputProjection(d, 4), denseWeights(transposed(elementAt(r.r, d)))
 		states[d] = make([]*value, r.length)
 		for i := range r.length {
 			t := i
 			if r.reversed(d, len(directions)) {
 				t = r.length - 1 - i
 			}
-			g := c.still(c.combined(combining["Add"], c.still(c.denseWith(h, []int{n, 4 * n}, weights)), along(given, t)))
-			gate := func(i, act int) *value { return c.activated(part(g, i*n, n), activation{code: act}) }
-			kept := c.combined(combining["Mul"], gate(2, actSigmoid), cell)
-			cell = c.still(c.combined(combining["Add"], kept, c.combined(combining["Mul"], gate(0, actSigmoid), gate(3, actTanh))))
-			h = c.still(c.combined(combining["Mul"], gate(1, actSigmoid), c.activated(cell, activation{code: actTanh})))
+			g := c.markShared(c.combined(binaryCodes["Add"], c.markShared(c.denseWithWeights(h, []int{n, 4 * n}, weights)), elementAt(given, t)))
+			gate := func(i, act int) *value { return c.activated(sliceLastAxis(g, i*n, n), activation{code: act}) }
+			kept := c.combined(binaryCodes["Mul"], gate(2, actSigmoid), cell)
+			cell = c.markShared(c.combined(binaryCodes["Add"], kept, c.combined(binaryCodes["Mul"], gate(0, actSigmoid), gate(3, actTanh))))
+			h = c.markShared(c.combined(binaryCodes["Mul"], gate(1, actSigmoid), c.activated(cell, activation{code: actTanh})))
 			states[d][t] = h
 		}
 		cells = append(cells, cell.view([]int{1, r.batch, n}, []int{0, cell.strides[0], cell.strides[1]}, 0))
 	}
 	all, last := r.outputs(states)
-	return []*value{all, last, c.joinedAlong(0, cells)}
+	return []*value{all, last, c.concatenate(0, cells)}
 }
 
 func (c *call) gru() []*value {
@@ -152,35 +152,35 @@ func (c *call) gru() []*value {
 	n, late := r.hidden, c.int("linear_before_reset", 0) != 0
 	states := make([][]*value, len(directions))
 	for d := range directions {
-		h := r.first(5, d)
+		h := r.initialState(5, d)
 		both := 3
 		if late {
 			both = 2
 		}
-		given, back := r.given(d, both), turned(along(r.r, d))
-		gates, candidate := weighing(part(back, 0, 2*n)), weighing(part(back, 2*n, n))
+		given, back := r.inputProjection(d, both), transposed(elementAt(r.r, d))
+		gates, candidate := denseWeights(sliceLastAxis(back, 0, 2*n)), denseWeights(sliceLastAxis(back, 2*n, n))
 		states[d] = make([]*value, r.length)
 		for i := range r.length {
 			t := i
 			if r.reversed(d, len(directions)) {
 				t = r.length - 1 - i
 			}
-			now := along(given, t)
-			g := c.still(c.activated(c.combined(combining["Add"], c.still(c.denseWith(h, []int{n, 2 * n}, gates)), part(now, 0, 2*n)), activation{code: actSigmoid}))
-			update, reset := part(g, 0, n), part(g, n, n)
+			now := elementAt(given, t)
+			g := c.markShared(c.activated(c.combined(binaryCodes["Add"], c.markShared(c.denseWithWeights(h, []int{n, 2 * n}, gates)), sliceLastAxis(now, 0, 2*n)), activation{code: actSigmoid}))
+			update, reset := sliceLastAxis(g, 0, n), sliceLastAxis(g, n, n)
 			var fresh *value
 			if late {
-				fresh = c.still(c.denseWith(h, []int{n, n}, candidate))
+				fresh = c.markShared(c.denseWithWeights(h, []int{n, n}, candidate))
 				if r.bias != nil {
-					fresh = c.combined(combining["Add"], fresh, numbers(along(r.bias, d).allFloats()[5*n:], n))
+					fresh = c.combined(binaryCodes["Add"], fresh, floatConstant(elementAt(r.bias, d).allFloats()[5*n:], n))
 				}
-				fresh = c.combined(combining["Mul"], reset, fresh)
+				fresh = c.combined(binaryCodes["Mul"], reset, fresh)
 			} else {
-				fresh = c.still(c.denseWith(c.combined(combining["Mul"], reset, h), []int{n, n}, candidate))
+				fresh = c.markShared(c.denseWithWeights(c.combined(binaryCodes["Mul"], reset, h), []int{n, n}, candidate))
 			}
-			fresh = c.still(c.activated(c.combined(combining["Add"], fresh, part(now, 2*n, n)), activation{code: actTanh}))
+			fresh = c.markShared(c.activated(c.combined(binaryCodes["Add"], fresh, sliceLastAxis(now, 2*n, n)), activation{code: actTanh}))
 			// (1 - update) fresh + update h
-			h = c.still(c.combined(combining["Add"], fresh, c.combined(combining["Mul"], update, c.combined(combining["Sub"], h, fresh))))
+			h = c.markShared(c.combined(binaryCodes["Add"], fresh, c.combined(binaryCodes["Mul"], update, c.combined(binaryCodes["Sub"], h, fresh))))
 			states[d][t] = h
 		}
 	}

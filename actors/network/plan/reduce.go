@@ -20,17 +20,17 @@ const (
 )
 
 // reducing are the operators that make one number of many, and what they do after all else.
-var reducing = map[string]int{
+var reductionCodes = map[string]int{
 	"ReduceSum": reduceSum, "ReduceMean": reduceMean, "ReduceMax": reduceMax, "ReduceMin": reduceMin, "ReduceProd": reduceProduct,
 	"ReduceL1": reduceSum, "ReduceL2": reduceSum, "ReduceSumSquare": reduceSum, "ReduceLogSum": reduceSum, "ReduceLogSumExp": reduceSum,
 }
 
 func (c *call) reduction() *value {
 	x, keep := c.arg(0), c.int("keepdims", 1) != 0
-	code, plain := reducing[c.node.Op]
+	code, plain := reductionCodes[c.node.Op]
 	var axes []int
 	if plain {
-		axes = c.settings("axes", 1)
+		axes = c.intsParameter("axes", 1)
 		if len(axes) == 0 && c.int("noop_with_empty_axes", 0) != 0 {
 			return x
 		}
@@ -53,19 +53,19 @@ func (c *call) reduction() *value {
 		fail("its axes %v are not all different", axes)
 	}
 	if x.constant() {
-		if v := reducedHere(c.node.Op, x, axes); v != nil {
-			return dropped(v, axes, keep)
+		if v := reduceConstant(c.node.Op, x, axes); v != nil {
+			return dropAxes(v, axes, keep)
 		}
 	}
 	var top *value
 	switch c.node.Op {
 	case "ReduceL1":
-		x = c.activated(c.still(x), activation{code: actAbs})
+		x = c.activated(c.markShared(x), activation{code: actAbs})
 	case "ReduceL2", "ReduceSumSquare":
-		x = c.combined(combining["Mul"], x, x)
+		x = c.combined(binaryCodes["Mul"], x, x)
 	case "ReduceLogSumExp":
-		top = c.still(c.reduce(reduceMax, x, axes))
-		x = c.activated(c.combined(combining["Sub"], x, top), activation{code: actExp})
+		top = c.markShared(c.reduce(reduceMax, x, axes))
+		x = c.activated(c.combined(binaryCodes["Sub"], x, top), activation{code: actExp})
 	}
 	y := c.reduce(code, x, axes)
 	switch c.node.Op {
@@ -74,15 +74,15 @@ func (c *call) reduction() *value {
 	case "ReduceLogSum":
 		y = c.activated(y, activation{code: actLog})
 	case "ReduceLogSumExp":
-		y = c.combined(combining["Add"], c.activated(y, activation{code: actLog}), top)
+		y = c.combined(binaryCodes["Add"], c.activated(y, activation{code: actLog}), top)
 	case "ArgMax", "ArgMin":
 		y.kind = onnx.Int64
 	}
-	return dropped(y, axes, keep)
+	return dropAxes(y, axes, keep)
 }
 
 // reducedHere works out what networks do with shapes.
-func reducedHere(op string, x *value, axes []int) *value {
+func reduceConstant(op string, x *value, axes []int) *value {
 	if x.ints == nil || len(axes) != x.rank() || size(x.dims) == 0 {
 		return nil
 	}
@@ -102,11 +102,11 @@ func reducedHere(op string, x *value, axes []int) *value {
 			return nil
 		}
 	}
-	return wholes([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
+	return intConstant([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
 }
 
 // dropped takes away the axes that have one element now, unless they are to be kept.
-func dropped(v *value, axes []int, keep bool) *value {
+func dropAxes(v *value, axes []int, keep bool) *value {
 	if keep {
 		return v
 	}
@@ -125,10 +125,10 @@ func (b *builder) reduce(code int, x *value, axes []int) *value {
 	if !ok {
 		order = inOrder(x.rank())
 	}
-	outer, n, inner, ok := grouped(x.dims, order, axes)
+	outer, n, inner, ok := groupAxes(x.dims, order, axes)
 	if !ok { // they do not lie side by side: bring them to the end
 		order = append(slices.DeleteFunc(inOrder(x.rank()), func(a int) bool { return slices.Contains(axes, a) }), axes...)
-		outer, n, inner, _ = grouped(x.dims, order, axes)
+		outer, n, inner, _ = groupAxes(x.dims, order, axes)
 	}
 	if n == 0 {
 		fail("nothing is left to be reduced")
@@ -138,14 +138,14 @@ func (b *builder) reduce(code int, x *value, axes []int) *value {
 	for _, a := range axes {
 		dims[a] = 1
 	}
-	y := b.computed(x.kind, dims, order)
-	b.emit(stepReduce, y.in, append([]arg{word(code), b.operand(x), {in: y.in}}, words(outer, n, inner)...)...).acting()
+	y := b.newValue(x.kind, dims, order)
+	b.emit(stepReduce, y.in, append([]arg{word(code), b.operand(x), {in: y.in}}, words(outer, n, inner)...)...).withActivation()
 	b.work += int64(size(x.dims))
 	return y
 }
 
 // grouped cuts axes in an order into those before, among and after the given ones. Axes of one element may stand anywhere.
-func grouped(dims, order, axes []int) (outer, n, inner int, ok bool) {
+func groupAxes(dims, order, axes []int) (outer, n, inner int, ok bool) {
 	outer, n, inner = 1, 1, 1
 	state := 0
 	for _, a := range order {
@@ -168,7 +168,7 @@ func grouped(dims, order, axes []int) (outer, n, inner int, ok bool) {
 }
 
 func (c *call) softmax() *value {
-	x, logs, otherwise := c.arg(0), truth(c.node.Op == "LogSoftmax"), -1
+	x, logs, otherwise := c.arg(0), boolToInt(c.node.Op == "LogSoftmax"), -1
 	if c.opset < 13 {
 		otherwise = 1
 	}
@@ -189,8 +189,8 @@ func (b *builder) softmaxed(x *value, a, logs int) *value {
 		order = inOrder(x.rank())
 	}
 	x = b.arranged(x, order)
-	outer, n, inner, _ := grouped(x.dims, order, []int{a})
-	y := b.computed(x.kind, x.dims, order)
+	outer, n, inner, _ := groupAxes(x.dims, order, []int{a})
+	y := b.newValue(x.kind, x.dims, order)
 	b.emit(stepSoftmax, y.in, append([]arg{b.operand(x), {in: y.in}}, words(outer, n, inner, logs)...)...)
 	b.work += 3 * int64(size(x.dims))
 	return y
@@ -213,15 +213,15 @@ func (c *call) pool() *value {
 		return c.pooledDepth(x, c.spans(x.dims[2:], kernel), c.node.Op == "AveragePool", padded != 0)
 	}
 	win := c.window(x.dims[2:], kernel)
-	return flat(c.pooled(image(x), win, c.node.Op == "AveragePool", padded != 0), x.rank())
+	return fromImage(c.pooled(asImage(x), win, c.node.Op == "AveragePool", padded != 0), x.rank())
 }
 
 func (b *builder) pooled(x *value, win window, mean, padded bool) *value {
 	x = b.arranged(x, channelsLast(4))
-	y := b.computed(x.kind, []int{x.dims[0], x.dims[1], win.out[0], win.out[1]}, channelsLast(4))
+	y := b.newValue(x.kind, []int{x.dims[0], x.dims[1], win.out[0], win.out[1]}, channelsLast(4))
 	b.emit(stepPool, y.in, append([]arg{b.operand(x), {in: y.in}}, words(x.dims[0], x.dims[2], x.dims[3], x.dims[1],
 		win.kernel[0], win.kernel[1], win.stride[0], win.stride[1], win.before[0], win.before[1], win.dilation[0], win.dilation[1],
-		win.out[0], win.out[1], int(truth(mean)), int(truth(padded)))...)...).acting()
+		win.out[0], win.out[1], int(boolToInt(mean)), int(boolToInt(padded)))...)...).withActivation()
 	b.work += int64(size(y.dims)) * int64(win.kernel[0]*win.kernel[1])
 	return y
 }
@@ -239,11 +239,11 @@ func (c *call) globalPool() *value {
 
 // normalized gives the numbers along some axes the mean 0 and the variance 1.
 func (b *builder) normalized(x *value, axes []int, epsilon float32) *value {
-	mean := b.reduce(reduceMean, b.still(x), axes)
-	d := b.still(b.combined(combining["Sub"], x, mean))
-	variance := b.reduce(reduceMean, b.combined(combining["Mul"], d, d), axes)
+	mean := b.reduce(reduceMean, b.markShared(x), axes)
+	d := b.markShared(b.combined(binaryCodes["Sub"], x, mean))
+	variance := b.reduce(reduceMean, b.combined(binaryCodes["Mul"], d, d), axes)
 	deviation := b.activated(b.scaled(variance, 1, epsilon), activation{code: actSqrt})
-	return b.combined(combining["Div"], d, deviation)
+	return b.combined(binaryCodes["Div"], d, deviation)
 }
 
 func (c *call) instanceNorm() *value {
@@ -278,14 +278,14 @@ func (c *call) lrn() *value {
 	if x.rank() < 2 || n < 1 || n > 1<<12 {
 		fail("its size is %d, its input has %d axes", n, x.rank())
 	}
-	x = c.still(c.arranged(x, inOrder(x.rank())))
-	squares := c.reshaped(c.combined(combining["Mul"], x, x), []int{x.dims[0], x.dims[1], 1, size(x.dims[2:])})
+	x = c.markShared(c.arranged(x, inOrder(x.rank())))
+	squares := c.reshaped(c.combined(binaryCodes["Mul"], x, x), []int{x.dims[0], x.dims[1], 1, size(x.dims[2:])})
 	lines := squares.view(pick(squares.dims, []int{0, 3, 1, 2}), pick(squares.strides, []int{0, 3, 1, 2}), 0)
 	win := window{
 		kernel: [2]int{n, 1}, stride: [2]int{1, 1}, dilation: [2]int{1, 1}, before: [2]int{(n - 1) / 2, 0}, out: [2]int{x.dims[1], 1},
 	}
-	around := c.scaled(c.pooled(lines, win, true, true), c.float("alpha", 0.0001), c.float("bias", 1))
-	back := around.view(pick(around.dims, []int{0, 2, 3, 1}), pick(around.strides, []int{0, 2, 3, 1}), 0)
-	power := c.combined(combining["Pow"], back, scalar(-c.float("beta", 0.75)))
-	return c.combined(combining["Mul"], x, c.reshaped(power, x.dims))
+	neighbours := c.scaled(c.pooled(lines, win, true, true), c.float("alpha", 0.0001), c.float("bias", 1))
+	back := neighbours.view(pick(neighbours.dims, []int{0, 2, 3, 1}), pick(neighbours.strides, []int{0, 2, 3, 1}), 0)
+	power := c.combined(binaryCodes["Pow"], back, scalar(-c.float("beta", 0.75)))
+	return c.combined(binaryCodes["Mul"], x, c.reshaped(power, x.dims))
 }

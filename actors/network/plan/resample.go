@@ -34,7 +34,7 @@ func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	}
 	dims := slices.Clone(x.dims)
 	dims[a] = m
-	y := b.computed(x.kind, dims, order)
+	y := b.newValue(x.kind, dims, order)
 	table := make([]float32, 0, 2*len(taps))
 	for _, t := range taps {
 		table = append(table, float32(t.index), float32(t.weight)) // indices are below 2^24: checked in size of an axis
@@ -42,7 +42,7 @@ func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	if x.dims[a] >= 1<<24 {
 		fail("an axis of %d numbers is too long", x.dims[a])
 	}
-	b.emit(stepResample, y.in, append([]arg{b.operand(x), {in: y.in}, b.constantAt(table)}, words(outer, x.dims[a], inner, m, each)...)...).acting()
+	b.emit(stepResample, y.in, append([]arg{b.operand(x), {in: y.in}, b.constantAt(table)}, words(outer, x.dims[a], inner, m, each)...)...).withActivation()
 	b.work += int64(size(dims)) * int64(each)
 	return y
 }
@@ -60,17 +60,17 @@ func (c *call) resize() *value {
 	}
 	r := resizing{
 		mode: c.text("mode", "nearest"), round: c.text("nearest_mode", "round_prefer_floor"), cubic: float64(c.float("cubic_coeff_a", -0.75)),
-		where: c.text("coordinate_transformation_mode", "half_pixel"), inside: c.int("exclude_outside", 0) != 0,
+		transform: c.text("coordinate_transformation_mode", "half_pixel"), excludeOutside: c.int("exclude_outside", 0) != 0,
 	}
 	scales, sizes := c.scales(x)
 	if c.node.Op == "Upsample" || c.opset < 11 {
-		r.where, r.round = "asymmetric", "floor"
+		r.transform, r.round = "asymmetric", "floor"
 	}
 	if r.mode == "bilinear" {
 		r.mode = "linear"
 	}
-	if r.where == "tf_crop_and_resize" {
-		fail("its coordinate_transformation_mode %q is not supported", r.where)
+	if r.transform == "tf_crop_and_resize" {
+		fail("its coordinate_transformation_mode %q is not supported", r.transform)
 	}
 	for a, d := range x.dims {
 		m, scale := d, 1.0
@@ -89,7 +89,7 @@ func (c *call) resize() *value {
 			continue
 		}
 		each, taps := r.taps(d, m, scale)
-		x = c.resampled(c.still(x), a, m, each, taps)
+		x = c.resampled(c.markShared(x), a, m, each, taps)
 	}
 	return x
 }
@@ -100,10 +100,10 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 	if a := c.attribute("scales", onnx.Floats); a != nil {
 		list = a.Floats
 	} else if i := min(len(c.in)-1, 2); i > 0 && c.in[i] != nil {
-		list = c.known(c.in[i], "scales").allFloats()
+		list = c.requireConstant(c.in[i], "scales").allFloats()
 	}
 	if len(c.in) == 4 && c.in[3] != nil {
-		sizes = withinAll(c.known(c.in[3], "sizes").allInts())
+		sizes = clampInts(c.requireConstant(c.in[3], "sizes").allInts())
 	}
 	axes := c.ints("axes")
 	if axes == nil {
@@ -129,18 +129,18 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 }
 
 type resizing struct {
-	mode, round, where string
-	cubic              float64
-	inside             bool // numbers outside of the image have no weight
+	mode, round, transform string
+	cubic                  float64
+	excludeOutside         bool // numbers outside of the image have no weight
 }
 
 // place is where the middle of a new number lies among n old ones.
-func (r *resizing) place(i, n, m int, scale float64) float64 {
+func (r *resizing) sourceCoordinate(i, n, m int, scale float64) float64 {
 	x, length := float64(i), float64(float64(n)*scale)
-	switch r.where {
+	switch r.transform {
 	case "half_pixel", "half_pixel_symmetric":
 		at := (x+0.5)/scale - 0.5
-		if r.where == "half_pixel_symmetric" {
+		if r.transform == "half_pixel_symmetric" {
 			at += float64(n) / 2 * (1 - float64(m)/length)
 		}
 		return at
@@ -159,13 +159,13 @@ func (r *resizing) place(i, n, m int, scale float64) float64 {
 	case "tf_half_pixel_for_nn":
 		return (x + 0.5) / scale
 	}
-	fail("its coordinate_transformation_mode %q is not supported", r.where)
+	fail("its coordinate_transformation_mode %q is not supported", r.transform)
 	return 0
 }
 
 func (r *resizing) taps(n, m int, scale float64) (each int, all []tap) {
 	for i := range m {
-		at := r.place(i, n, m, scale)
+		at := r.sourceCoordinate(i, n, m, scale)
 		var taps []tap
 		low := math.Floor(at)
 		part := at - low
@@ -186,14 +186,14 @@ func (r *resizing) taps(n, m int, scale float64) (each int, all []tap) {
 		}
 		total := 0.0
 		for j, t := range taps {
-			if r.inside && (t.index < 0 || t.index >= n) {
+			if r.excludeOutside && (t.index < 0 || t.index >= n) {
 				taps[j].weight = 0
 			}
 			taps[j].index = min(max(t.index, 0), n-1)
 			total += taps[j].weight
 		}
 		for j := range taps {
-			if r.inside {
+			if r.excludeOutside {
 				taps[j].weight /= total
 			}
 		}

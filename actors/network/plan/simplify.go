@@ -9,10 +9,10 @@ import (
 
 // simplified finds functions that exporters write as several nodes, and makes them one again. It changes no node.
 func simplified(g *onnx.Graph) []*onnx.Node {
-	s := simplifier{made: map[string]*onnx.Node{}, uses: uses(g), weights: g.Weights, gone: map[*onnx.Node]bool{}}
+	s := simplifier{producers: map[string]*onnx.Node{}, uses: countUses(g), weights: g.Weights, removed: map[*onnx.Node]bool{}}
 	for _, n := range g.Nodes {
 		for _, o := range n.Outputs {
-			s.made[o] = n
+			s.producers[o] = n
 		}
 	}
 	out := make([]*onnx.Node, 0, len(g.Nodes))
@@ -26,28 +26,28 @@ func simplified(g *onnx.Graph) []*onnx.Node {
 		}
 		out = append(out, n)
 	}
-	return slices.DeleteFunc(out, func(n *onnx.Node) bool { return s.gone[n] })
+	return slices.DeleteFunc(out, func(n *onnx.Node) bool { return s.removed[n] })
 }
 
 type simplifier struct {
-	made    map[string]*onnx.Node
-	uses    map[string]int
-	weights map[string]*onnx.Tensor
-	gone    map[*onnx.Node]bool
+	producers map[string]*onnx.Node
+	uses      map[string]int
+	weights   map[string]*onnx.Tensor
+	removed   map[*onnx.Node]bool
 }
 
 // by is the node that makes a value for one reader alone.
-func (s *simplifier) by(name, op string) *onnx.Node {
-	if n := s.made[name]; n != nil && n.Op == op && n.Domain == "" && s.uses[name] == 1 && len(n.Inputs) > 0 && len(n.Outputs) == 1 {
+func (s *simplifier) soleProducer(name, op string) *onnx.Node {
+	if n := s.producers[name]; n != nil && n.Op == op && n.Domain == "" && s.uses[name] == 1 && len(n.Inputs) > 0 && len(n.Outputs) == 1 {
 		return n
 	}
 	return nil
 }
 
 // is tells whether a name stands for this number.
-func (s *simplifier) is(name string, want float64) bool {
+func (s *simplifier) isConstant(name string, want float64) bool {
 	t := s.weights[name]
-	if n := s.made[name]; t == nil && n != nil && n.Op == "Constant" && n.Attributes["value"] != nil {
+	if n := s.producers[name]; t == nil && n != nil && n.Op == "Constant" && n.Attributes["value"] != nil {
 		t = n.Attributes["value"].Tensor
 	}
 	if t == nil || t.Count() != 1 {
@@ -63,18 +63,18 @@ func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 		return "", ""
 	}
 	for i, name := range n.Inputs {
-		if m := s.by(name, "Sigmoid"); m != nil && len(m.Attributes) == 0 {
+		if m := s.soleProducer(name, "Sigmoid"); m != nil && len(m.Attributes) == 0 {
 			x := m.Inputs[0]
-			one := s.by(x, "Mul") // some write Sigmoid(1 x)
-			if one != nil && len(one.Inputs) == 2 && s.is(one.Inputs[1], 1) {
+			one := s.soleProducer(x, "Mul") // some write Sigmoid(1 x)
+			if one != nil && len(one.Inputs) == 2 && s.isConstant(one.Inputs[1], 1) {
 				x = one.Inputs[0]
 			}
 			if x != n.Inputs[1-i] {
 				continue
 			}
-			s.gone[m] = true
+			s.removed[m] = true
 			if x != m.Inputs[0] {
-				s.gone[one] = true
+				s.removed[one] = true
 			}
 			return swish, x
 		}
@@ -84,20 +84,20 @@ func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 
 // hardSwish is x Clip(x + 3, 0, 6) / 6.
 func (s *simplifier) hardSwish(n *onnx.Node) (op, from string) {
-	if n.Domain != "" || len(n.Inputs) != 2 || !(n.Op == "Div" && s.is(n.Inputs[1], 6) || n.Op == "Mul" && s.is(n.Inputs[1], 1.0/6)) {
+	if n.Domain != "" || len(n.Inputs) != 2 || !(n.Op == "Div" && s.isConstant(n.Inputs[1], 6) || n.Op == "Mul" && s.isConstant(n.Inputs[1], 1.0/6)) {
 		return "", ""
 	}
-	m := s.by(n.Inputs[0], "Mul")
+	m := s.soleProducer(n.Inputs[0], "Mul")
 	if m == nil || len(m.Inputs) != 2 {
 		return "", ""
 	}
 	for i, name := range m.Inputs {
-		clip := s.by(name, "Clip")
+		clip := s.soleProducer(name, "Clip")
 		if clip == nil || !s.bound(clip, "min", 1, 0) || !s.bound(clip, "max", 2, 6) {
 			continue
 		}
-		if add := s.by(clip.Inputs[0], "Add"); add != nil && len(add.Inputs) == 2 && add.Inputs[0] == m.Inputs[1-i] && s.is(add.Inputs[1], 3) {
-			s.gone[m], s.gone[clip], s.gone[add] = true, true, true
+		if add := s.soleProducer(clip.Inputs[0], "Add"); add != nil && len(add.Inputs) == 2 && add.Inputs[0] == m.Inputs[1-i] && s.isConstant(add.Inputs[1], 3) {
+			s.removed[m], s.removed[clip], s.removed[add] = true, true, true
 			return "HardSwish", add.Inputs[0]
 		}
 	}
@@ -108,5 +108,5 @@ func (s *simplifier) bound(n *onnx.Node, name string, input int, want float32) b
 	if a := n.Attributes[name]; a != nil {
 		return a.Float == want
 	}
-	return input < len(n.Inputs) && s.is(n.Inputs[input], float64(want))
+	return input < len(n.Inputs) && s.isConstant(n.Inputs[input], float64(want))
 }

@@ -12,14 +12,14 @@ import (
 // Network is a network that can be cut into stages: plans of which each takes what the one before gives. Together they give the same
 // bits as one plan.
 type Network struct {
-	b      *builder
-	narrow []int64 // numbers to be handed over, if it is cut before a step
-	weight []int64 // of all steps before
+	b             *builder
+	cutSize       []int64 // numbers to be handed over, if it is cut before a step
+	weightsBefore []int64 // of all steps before
 }
 
 // Prepare plans a network as MakeForPixels does.
 func Prepare(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Network, error) {
-	return caught(func() *Network {
+	return catchError(func() *Network {
 		n := &Network{b: build(m, sizes, pixels, false)}
 		n.measure()
 		return n
@@ -28,7 +28,7 @@ func Prepare(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Network, e
 
 // block is the place among the weights that an address belongs to.
 func (w weights) block(n int) int {
-	i, found := slices.BinarySearchFunc(w, n, func(p placing, n int) int { return cmp.Compare(p.at, n) })
+	i, found := slices.BinarySearchFunc(w, n, func(p weightBlock, n int) int { return cmp.Compare(p.at, n) })
 	if !found {
 		i--
 	}
@@ -37,17 +37,17 @@ func (w weights) block(n int) int {
 
 func (n *Network) measure() {
 	steps := n.b.steps
-	n.narrow, n.weight = make([]int64, len(steps)+1), make([]int64, len(steps)+1)
-	for _, x := range n.b.whole().lives() {
+	n.cutSize, n.weightsBefore = make([]int64, len(steps)+1), make([]int64, len(steps)+1)
+	for _, x := range n.b.wholeSection().liveRanges() {
 		if from, to := x.first-1, x.last-1; from < to { // cuts behind its first and before its last step; see lives
-			n.narrow[min(from, len(steps))] += int64(x.size)
+			n.cutSize[min(from, len(steps))] += int64(x.size)
 			if to <= len(steps) {
-				n.narrow[to] -= int64(x.size)
+				n.cutSize[to] -= int64(x.size)
 			}
 		}
 	}
 	for i := 1; i <= len(steps); i++ {
-		n.narrow[i] += n.narrow[i-1]
+		n.cutSize[i] += n.cutSize[i-1]
 	}
 	seen := make([]bool, len(n.b.weights))
 	for i, s := range steps {
@@ -60,7 +60,7 @@ func (n *Network) measure() {
 				}
 			}
 		}
-		n.weight[i+1] = n.weight[i] + sum
+		n.weightsBefore[i+1] = n.weightsBefore[i] + sum
 	}
 }
 
@@ -70,18 +70,18 @@ func (n *Network) cuts(stages int) []int {
 	if stages > steps {
 		fail("%d stages are more than the network has steps, %d", stages, steps)
 	}
-	total, out := n.weight[steps], []int{0}
+	total, out := n.weightsBefore[steps], []int{0}
 	for i := 1; i < stages; i++ {
 		want := total * int64(i) / int64(stages)
-		best, least, far := 0, int64(math.MaxInt64), int64(math.MaxInt64)
+		best, bestWidth, bestDistance := 0, int64(math.MaxInt64), int64(math.MaxInt64)
 		for k := out[i-1] + 1; k <= steps-(stages-i); k++ {
-			off := max(n.weight[k]-want, want-n.weight[k])
-			width := n.narrow[k]
+			off := max(n.weightsBefore[k]-want, want-n.weightsBefore[k])
+			width := n.cutSize[k]
 			if off > total/int64(4*stages) { // too far away: only the nearest of these counts, if there is no other
 				width = math.MaxInt64 - 1
 			}
-			if width < least || width == least && off < far {
-				best, least, far = k, width, off
+			if width < bestWidth || width == bestWidth && off < bestDistance {
+				best, bestWidth, bestDistance = k, width, off
 			}
 		}
 		out = append(out, best)
@@ -91,15 +91,15 @@ func (n *Network) cuts(stages int) []int {
 
 // Stages cuts the network.
 func (n *Network) Stages(stages int) ([]*Plan, error) {
-	return caught(func() (plans []*Plan) {
+	return catchError(func() (plans []*Plan) {
 		if stages == 1 {
-			return []*Plan{n.b.whole().encode()}
+			return []*Plan{n.b.wholeSection().encode()}
 		}
 		at, inputs := n.cuts(stages), n.b.inputs
 		for i := range stages {
 			outputs := n.b.outputs
 			if i < stages-1 {
-				outputs = n.handed(at[i+1])
+				outputs = n.liveAcross(at[i+1])
 			}
 			plans = append(plans, n.stage(at[i], at[i+1], inputs, outputs).encode())
 			inputs = outputs
@@ -109,8 +109,8 @@ func (n *Network) Stages(stages int) ([]*Plan, error) {
 }
 
 // handed are the buffers that are written before a step and read from there on.
-func (n *Network) handed(step int) (all []port) {
-	for _, x := range n.b.whole().lives() {
+func (n *Network) liveAcross(step int) (all []port) {
+	for _, x := range n.b.wholeSection().liveRanges() {
 		if x.first-2 < step && x.last-2 >= step {
 			all = append(all, port{name: fmt.Sprint("part ", len(all)+1), value: &value{kind: onnx.Float32, dims: []int{x.size}, strides: []int{1}, in: x}})
 		}
@@ -125,13 +125,13 @@ func (n *Network) stage(from, to int, inputs, outputs []port) *section {
 		p.operations, p.work = n.b.steps[to].operations, n.b.steps[to].work
 	}
 	p.operations, p.work = p.operations-n.b.steps[from].operations, p.work-n.b.steps[from].work
-	places := map[int]int{}
-	p.moved = func(at int) int {
+	offsets := map[int]int{}
+	p.relocate = func(at int) int {
 		if len(n.b.weights) == 0 {
 			return 0
 		}
 		i := n.b.weights.block(at)
-		return places[i] + at - n.b.weights[i].at
+		return offsets[i] + at - n.b.weights[i].at
 	}
 	for _, s := range p.steps {
 		for _, a := range s.args {
@@ -139,10 +139,10 @@ func (n *Network) stage(from, to int, inputs, outputs []port) *section {
 				continue
 			}
 			i := n.b.weights.block(a.n)
-			if _, ok := places[i]; ok {
+			if _, ok := offsets[i]; ok {
 				continue
 			}
-			places[i] = p.weights.add(n.b.weights[i].numbers)
+			offsets[i] = p.weights.add(n.b.weights[i].numbers)
 		}
 	}
 	return p

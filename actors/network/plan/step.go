@@ -20,7 +20,7 @@ const (
 	stepResample
 	stepSelect
 	stepGather
-	stepWhole
+	stepIntegerProduct
 )
 
 // arg is a word of a step: a number, or an address in a buffer or among the weights.
@@ -85,18 +85,18 @@ const (
 
 // step is one call of a kernel.
 type step struct {
-	code    int
-	args    []arg
-	act     int     // place of the activation's five words; 0: the step has none
-	weights *folded // of this step, a product
-	takes   *folded // weights that a constant can become part of: mostly the same
+	code     int
+	args     []arg
+	act      int              // place of the activation's five words; 0: the step has none
+	weights  *foldableWeights // of this step, a product
+	foldInto *foldableWeights // weights that a constant can become part of: mostly the same
 
 	operations, work int64      // of all steps before it
 	node             *onnx.Node // that it is for; nil: an input
 }
 
 // folded are weights that are packed last, because what follows a product can become part of them.
-type folded struct {
+type foldableWeights struct {
 	scale, bias []float64 // for each channel of the output
 	pack        func(scale, bias []float64) (weights, biases []float32)
 	at          int // place of the two addresses in args
@@ -104,10 +104,10 @@ type folded struct {
 	weights, biases []float32 // packed
 }
 
-func (s *step) active() bool { return s.act > 0 && s.args[s.act].n != actNone }
+func (s *step) hasActivation() bool { return s.act > 0 && s.args[s.act].n != actNone }
 
 // scaled multiplies what the step stores, and adds to it.
-func (s *step) scaled(by, shift float32) {
+func (s *step) addScaling(by, shift float32) {
 	a := s.args[s.act:]
 	if a[0].n&actScaled != 0 {
 		old, moved := math.Float32frombits(uint32(int32(a[3].n))), math.Float32frombits(uint32(int32(a[4].n)))
@@ -129,20 +129,20 @@ func (b *builder) emit(code int, to *buffer, args ...arg) *step {
 		fail("more than %d steps", maxSteps)
 	}
 	if to != nil {
-		to.made = s
+		to.producer = s
 		b.work += int64(to.size)
 	}
 	return s
 }
 
 // active adds the words of an activation to a step.
-func (s *step) acting() *step {
+func (s *step) withActivation() *step {
 	s.act = len(s.args)
 	s.args = append(s.args, words(actNone, 0, 0, 0, 0)...)
 	return s
 }
 
-func (s *step) weighs(f *folded) { s.weights, s.takes = f, f }
+func (s *step) setWeights(f *foldableWeights) { s.weights, s.foldInto = f, f }
 
 const maxSteps = 200_000
 
@@ -155,14 +155,14 @@ func (b *builder) constantAt(v []float32) arg {
 		return arg{n: at.at, weight: true}
 	}
 	at := b.weights.add(v)
-	b.placed[&v[0]] = placing{at, v}
+	b.placed[&v[0]] = weightBlock{at, v}
 	return arg{n: at, weight: true}
 }
 
 // weights are numbers that lie one behind the other in a plan, but not here: they may be most of the memory.
-type weights []placing
+type weights []weightBlock
 
-type placing struct {
+type weightBlock struct {
 	at      int
 	numbers []float32
 }
@@ -177,48 +177,48 @@ func (w weights) size() int {
 
 func (w *weights) add(v []float32) (at int) {
 	at = (w.size() + 3) &^ 3
-	*w = append(*w, placing{at, v})
+	*w = append(*w, weightBlock{at, v})
 	return at
 }
 
 // operand is where a value's first number is. A constant is among the weights as a whole, so its strides hold there too.
 func (b *builder) operand(v *value) arg {
 	if !v.constant() {
-		return arg{n: v.from, in: v.in}
+		return arg{n: v.offset, in: v.in}
 	}
 	if v.floats == nil {
 		fail("a constant of type %s in a place for computed numbers", v.kind)
 	}
 	a := b.constantAt(v.floats)
-	a.n += v.from
+	a.n += v.offset
 	return a
 }
 
-func (p port) operand() arg { return arg{n: p.from, in: p.in} }
+func (p port) operand() arg { return arg{n: p.offset, in: p.in} }
 
 // place gives every buffer a part of the work memory; those that are not alive at the same time share it. It returns the size.
-func (b *section) place() int {
-	all := b.lives()
+func (b *section) allocateBuffers() int {
+	all := b.liveRanges()
 	slices.SortStableFunc(all, func(x, y *buffer) int { return cmp.Compare(y.size, x.size) })
-	room := func(x *buffer) int { return align(x.size + 8) }
+	paddedSize := func(x *buffer) int { return align(x.size + 8) }
 	var done []*buffer // in the order of their places
 	total := 0
 	for _, x := range all {
 		x.at = 0
 		for _, o := range done {
-			if o.first <= x.last && x.first <= o.last && x.at+room(x) > o.at && o.at+room(o) > x.at {
-				x.at = o.at + room(o)
+			if o.first <= x.last && x.first <= o.last && x.at+paddedSize(x) > o.at && o.at+paddedSize(o) > x.at {
+				x.at = o.at + paddedSize(o)
 			}
 		}
 		i, _ := slices.BinarySearchFunc(done, x.at, func(o *buffer, at int) int { return cmp.Compare(o.at, at) })
 		done = slices.Insert(done, i, x)
-		total = max(total, x.at+room(x))
+		total = max(total, x.at+paddedSize(x))
 	}
 	return total
 }
 
 // lives finds the buffers in the order in which they are needed, and when: inputs at 1, then each step, then outputs.
-func (b *section) lives() (all []*buffer) {
+func (b *section) liveRanges() (all []*buffer) {
 	known := map[*buffer]bool{}
 	touch := func(in *buffer, at int) {
 		if in == nil {

@@ -8,7 +8,7 @@ import (
 
 // convTranspose is a convolution over the image with zeroes between its pixels.
 func (c *call) convTranspose() *value {
-	x, w := image(c.arg(0)), image(c.known(c.arg(1), "weights"))
+	x, w := asImage(c.arg(0)), asImage(c.requireConstant(c.arg(1), "weights"))
 	rank, groups := c.arg(0).rank(), c.int("group", 1)
 	if w.dims[0] != x.dims[1] || groups < 1 || w.dims[0]%groups != 0 || c.arg(1).rank() != rank {
 		fail("weights of the shape %v in %d groups do not fit an input of %d channels", w.dims, groups, x.dims[1])
@@ -60,8 +60,8 @@ func (c *call) convTranspose() *value {
 			fail("its pads are larger than its kernel")
 		}
 	}
-	if groups == 1 && rank == 4 && apart(w, stride, win, x.dims) {
-		return c.biased(c.blocks(x, w))
+	if groups == 1 && rank == 4 && blocksDoNotOverlap(w, stride, win, x.dims) {
+		return c.biased(c.transposeByBlocks(x, w))
 	}
 	if size(spread) != size(x.dims) {
 		zeroes := c.filled(0, spread, channelsLast(4))
@@ -70,40 +70,40 @@ func (c *call) convTranspose() *value {
 		c.copyTo(zeroes.view(x.dims, s, 0), x)
 		x = zeroes
 	}
-	return c.biased(flat(c.convolve(x, mirrored(w, groups), groups, win), rank))
+	return c.biased(fromImage(c.convolve(x, flipWeights(w, groups), groups, win), rank))
 }
 
 // apart tells whether every pixel makes a block of its own: the kernel is as large as its stride.
-func apart(w *value, stride [2]int, win window, in []int) bool {
-	return stride == win.kernel && win.dilation == [2]int{1, 1} && w.dims[0] <= mostTaps &&
+func blocksDoNotOverlap(w *value, stride [2]int, win window, in []int) bool {
+	return stride == win.kernel && win.dilation == [2]int{1, 1} && w.dims[0] <= maxTerms &&
 		win.out == [2]int{in[2] * stride[0], in[3] * stride[1]} && win.before == [2]int{stride[0] - 1, stride[1] - 1}
 }
 
 // blocks makes a block of pixels out of each one, as a product whose outputs are then laid side by side.
-func (b *builder) blocks(x, w *value) *value {
+func (b *builder) transposeByBlocks(x, w *value) *value {
 	in, out, kh, kw := w.dims[0], w.dims[1], w.dims[2], w.dims[3]
 	taps, all := kh*kw, w.allFloats()
 	n, h, wide := x.dims[0], x.dims[2], x.dims[3]
-	f := &folded{at: 1}
-	f.scale, f.bias = plainScale(out)
+	f := &foldableWeights{at: 1}
+	f.scale, f.bias = identityScale(out)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
 		weight := func(o, _, c int) float64 { return float64(all[(c*out+o%out)*taps+o/out]) * scale[o%out] }
-		return inPanels(1, out*taps, 1, in, weight, slices.Repeat(bias, taps))
+		return packPanels(1, out*taps, 1, in, weight, slices.Repeat(bias, taps))
 	}
 	rows := b.arranged(x, channelsLast(4)).view([]int{n * h * wide, in}, []int{in, 1}, 0)
-	y := b.denseWith(rows, []int{in, out * taps}, f)
-	y.in.made.takes = nil // its channels are not those of the result
-	y = b.still(y.view([]int{n, h, wide, kh, kw, out}, rowMajor([]int{n, h, wide, kh, kw, out}), 0))
+	y := b.denseWithWeights(rows, []int{in, out * taps}, f)
+	y.in.producer.foldInto = nil // its channels are not those of the result
+	y = b.markShared(y.view([]int{n, h, wide, kh, kw, out}, rowMajor([]int{n, h, wide, kh, kw, out}), 0))
 	order := []int{0, 1, 3, 2, 4, 5}
 	y = y.view(pick(y.dims, order), pick(y.strides, order), 0)
 	laid := b.combinedIn(inOrder(6), combineFirst, y, y)
-	laid.in.made.takes = f
+	laid.in.producer.foldInto = f
 	dims := []int{n, out, h * kh, wide * kw}
 	return laid.view(dims, packed(dims, channelsLast(4)), 0)
 }
 
 // mirrored gives weights of a transposed convolution the order and direction of an ordinary one's.
-func mirrored(w *value, groups int) *value {
+func flipWeights(w *value, groups int) *value {
 	in, each, h, wide := w.dims[0]/groups, w.dims[1], w.dims[2], w.dims[3]
 	from, to := w.allFloats(), make([]float32, size(w.dims))
 	for g := range groups {
@@ -115,13 +115,13 @@ func mirrored(w *value, groups int) *value {
 			}
 		}
 	}
-	return numbers(to, groups*each, in, h, wide)
+	return floatConstant(to, groups*each, in, h, wide)
 }
 
 // filled is a buffer full of one number.
 func (b *builder) filled(f float32, dims, order []int) *value {
-	out := b.computed(onnx.Float32, dims, order)
+	out := b.newValue(onnx.Float32, dims, order)
 	out.in.shared = true // what is copied into it comes later
-	b.copyTo(out, scalar(f).stretched(dims))
+	b.copyTo(out, scalar(f).broadcastTo(dims))
 	return out
 }

@@ -11,7 +11,7 @@ type buffer struct {
 	size        int
 	first, last int // steps between which it is alive
 	at          int // where place put it
-	made        *step
+	producer    *step
 	shared      bool // somebody else may look at the numbers as they are now
 }
 
@@ -21,7 +21,7 @@ type value struct {
 	kind    onnx.Type
 	dims    []int
 	strides []int // of the numbers in memory, for each axis; 0: the same number again
-	from    int
+	offset  int
 	in      *buffer
 	floats  []float32 // of a constant, when its type is a floating one
 	ints    []int64   // of a constant, else
@@ -84,7 +84,7 @@ func pick(x, order []int) []int {
 }
 
 // liesIn tells whether the value fills its memory without gaps, its axes in this order.
-func (v *value) liesIn(order []int) bool {
+func (v *value) isContiguous(order []int) bool {
 	for a, s := range packed(v.dims, order) {
 		if v.dims[a] != 1 && v.strides[a] != s {
 			return false
@@ -96,24 +96,24 @@ func (v *value) liesIn(order []int) bool {
 // order is how the axes lie in memory from far to near. ok: there are no gaps and no repetitions.
 func (v *value) order() (order []int, ok bool) {
 	for _, o := range [][]int{inOrder(v.rank()), channelsLast(v.rank())} {
-		if v.liesIn(o) {
+		if v.isContiguous(o) {
 			return o, true
 		}
 	}
 	order = inOrder(v.rank())
 	slices.SortStableFunc(order, func(a, b int) int { return v.strides[b] - v.strides[a] })
-	return order, v.liesIn(order)
+	return order, v.isContiguous(order)
 }
 
 // view shows the same numbers under another shape.
 func (v *value) view(dims, strides []int, from int) *value {
 	w := *v
-	w.dims, w.strides, w.from = slices.Clone(dims), slices.Clone(strides), v.from+from
+	w.dims, w.strides, w.offset = slices.Clone(dims), slices.Clone(strides), v.offset+from
 	return &w
 }
 
 // stretched repeats a value along the axes that it lacks, or has one element of.
-func (v *value) stretched(dims []int) *value {
+func (v *value) broadcastTo(dims []int) *value {
 	s := make([]int, len(dims))
 	for i := range v.dims {
 		if v.dims[i] != 1 {
@@ -147,7 +147,7 @@ func broadcast(a, b []int) []int {
 
 // walk calls f for every element in the written order with its place in memory.
 func (v *value) walk(f func(i, at int)) {
-	index, at := make([]int, v.rank()), v.from
+	index, at := make([]int, v.rank()), v.offset
 	for i := range size(v.dims) {
 		f(i, at)
 		for a := v.rank() - 1; a >= 0; a-- {
@@ -161,19 +161,19 @@ func (v *value) walk(f func(i, at int)) {
 	}
 }
 
-func numbers(v []float32, dims ...int) *value {
+func floatConstant(v []float32, dims ...int) *value {
 	return &value{kind: onnx.Float32, dims: dims, strides: rowMajor(dims), floats: v}
 }
 
-func wholes(v []int64, dims ...int) *value {
+func intConstant(v []int64, dims ...int) *value {
 	return &value{kind: onnx.Int64, dims: dims, strides: rowMajor(dims), ints: v}
 }
 
-func scalar(f float32) *value { return numbers([]float32{f}) }
+func scalar(f float32) *value { return floatConstant([]float32{f}) }
 
 // allFloats returns a constant's numbers in the written order.
 func (v *value) allFloats() []float32 {
-	if v.floats != nil && v.from == 0 && len(v.floats) == size(v.dims) && v.liesIn(inOrder(v.rank())) {
+	if v.floats != nil && v.offset == 0 && len(v.floats) == size(v.dims) && v.isContiguous(inOrder(v.rank())) {
 		return v.floats
 	}
 	out := make([]float32, size(v.dims))

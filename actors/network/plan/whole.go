@@ -8,23 +8,23 @@ import (
 )
 
 // whole is a product of quantised numbers with known weights. Its sums are whole numbers of 32 bits, which no order of additions changes.
-type whole struct {
-	zero   *value  // of the input; may be computed
-	w      *value  // output channels, input channels, and the kernel's axes
-	shifts []int64 // zero points of the weights, for each output channel
-	bias   []int64 // for each output channel; may be nil
-	to     *scaling8
+type integerProduct struct {
+	zero        *value  // of the input; may be computed
+	w           *value  // output channels, input channels, and the kernel's axes
+	weightZeros []int64 // zero points of the weights, for each output channel
+	bias        []int64 // for each output channel; may be nil
+	to          *requantization
 }
 
 // scaling8 is what a sum is made into: times a factor for each output channel, and rounded.
-type scaling8 struct {
+type requantization struct {
 	by   []float32
 	zero float32
 	kind onnx.Type
 }
 
 // each is one whole number for each of n channels, or one for all.
-func each(v *value, n int) []int64 {
+func intsPerChannel(v *value, n int) []int64 {
 	if v == nil {
 		return make([]int64, n)
 	}
@@ -38,7 +38,7 @@ func each(v *value, n int) []int64 {
 	return all
 }
 
-func eachFloat(v *value, n int) []float32 {
+func floatsPerChannel(v *value, n int) []float32 {
 	all := v.allFloats()
 	if len(all) == 1 {
 		return slices.Repeat(all, n)
@@ -50,76 +50,76 @@ func eachFloat(v *value, n int) []float32 {
 }
 
 // exact is up to where float32 has all whole numbers.
-const exact = 1 << 24
+const maxExactInt = 1 << 24
 
 // sum finds the largest sum that can come out, when inputs are at most 255 away from their zero point.
-func (q *whole) sum() (most int64) {
+func (q *integerProduct) maxSum() (largest int64) {
 	out := q.w.dims[0]
 	n := size(q.w.dims[1:])
 	all := q.w.allInts()
 	for o := range out {
 		sum := int64(0)
 		for _, w := range all[o*n : (o+1)*n] {
-			sum += 255 * max(w-q.shifts[o], q.shifts[o]-w)
+			sum += 255 * max(w-q.weightZeros[o], q.weightZeros[o]-w)
 		}
 		if q.bias != nil {
 			sum += max(q.bias[o], -q.bias[o])
 		}
-		most = max(most, sum)
+		largest = max(largest, sum)
 	}
-	return most
+	return largest
 }
 
 // convolved is the product over an image of four axes.
-func (b *builder) convolved(x *value, q *whole, groups int, win window) *value {
+func (b *builder) convolveQuantized(x *value, q *integerProduct, groups int, win window) *value {
 	in, out, per := x.dims[1], q.w.dims[0], q.w.dims[1]
 	if groups < 1 || per*groups != in || out%groups != 0 || out == 0 {
 		fail("weights of the shape %v in %d groups do not fit an input of %d channels", q.w.dims, groups, in)
 	}
 	taps := win.kernel[0] * win.kernel[1]
-	if taps*per > mostTaps || win.kernel[0] > 64 || win.kernel[1] > 4096 {
-		fail("one of its sums has %d terms, at most %d are supported", taps*per, mostTaps)
+	if taps*per > maxTerms || win.kernel[0] > 64 || win.kernel[1] > 4096 {
+		fail("one of its sums has %d terms, at most %d are supported", taps*per, maxTerms)
 	}
-	if groups == in && per == 1 && !b.sums && q.sum() < exact { // every channel has its own kernel: there float32 is quicker, and as exact
-		return b.inFloats(x, q, groups, win)
+	if groups == in && per == 1 && !b.integerSums && q.maxSum() < maxExactInt { // every channel has its own kernel: there float32 is quicker, and as exact
+		return b.convolveInFloats(x, q, groups, win)
 	}
 	x = b.arranged(x, channelsLast(4))
-	y := b.computed(onnx.Int32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
-	b.wholeStep(x, y, q, words(x.dims[0], x.dims[2], x.dims[3], in, win.kernel[0], win.kernel[1], win.stride[0], win.stride[1],
+	y := b.newValue(onnx.Int32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
+	b.emitIntegerProduct(x, y, q, words(x.dims[0], x.dims[2], x.dims[3], in, win.kernel[0], win.kernel[1], win.stride[0], win.stride[1],
 		win.before[0], win.before[1], win.dilation[0], win.dilation[1], win.out[0], win.out[1], out, groups, 0))
 	b.operations += int64(size(y.dims)) * int64(taps*per)
 	return y
 }
 
 // rows is the product of a matrix: its last axis by weights of two axes.
-func (b *builder) rows(x *value, q *whole) *value {
+func (b *builder) denseQuantized(x *value, q *integerProduct) *value {
 	n, k := q.w.dims[0], q.w.dims[1]
 	if x.rank() < 1 || x.dims[x.rank()-1] != k {
 		fail("shapes %v and %v do not fit", x.dims, []int{k, n})
 	}
-	if k < 1 || k > mostTaps {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, mostTaps)
+	if k < 1 || k > maxTerms {
+		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
 	}
 	x = b.arranged(x, inOrder(x.rank()))
 	dims := append(slices.Clone(x.dims[:x.rank()-1]), n)
 	if size(dims) == 0 {
 		fail("its result %v is empty", dims)
 	}
-	y := b.computed(onnx.Int32, dims, inOrder(len(dims)))
+	y := b.newValue(onnx.Int32, dims, inOrder(len(dims)))
 	rows := size(dims[:len(dims)-1])
-	b.wholeStep(x, y, q, words(1, 1, rows, k, 1, 1, 1, 1, 0, 0, 1, 1, 1, rows, n, 1, 0))
+	b.emitIntegerProduct(x, y, q, words(1, 1, rows, k, 1, 1, 1, 1, 0, 0, 1, 1, 1, rows, n, 1, 0))
 	b.operations += int64(size(dims)) * int64(k)
 	return y
 }
 
 // wholeStep emits the step; shape are the words of a convolution.
-func (b *builder) wholeStep(x, y *value, q *whole, shape []arg) {
+func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg) {
 	if x.kind != onnx.Uint8 && x.kind != onnx.Int8 {
 		fail("its input is of %s, not quantised to 8 bits", x.kind)
 	}
 	weights, biases := q.pack(shape[15].n)
 	args := append([]arg{b.operand(x), b.constantAt(weights), b.constantAt(biases), {in: y.in}}, shape...)
-	s := b.emit(stepWhole, y.in, args...).acting()
+	s := b.emit(stepIntegerProduct, y.in, args...).withActivation()
 	zero := q.zero
 	if zero == nil {
 		zero = scalar(0)
@@ -127,10 +127,10 @@ func (b *builder) wholeStep(x, y *value, q *whole, shape []arg) {
 	s.args = append(s.args, b.operand(zero.asFloats()))
 	if q.to == nil {
 		s.args = append(s.args, word(0), word(0), word(0), word(0), word(0))
-		y.wide = q.sum() > exact
+		y.wide = q.maxSum() > maxExactInt
 		return
 	}
-	least, span := quantum(q.to.kind)
+	least, span := quantizedRange(q.to.kind)
 	wide := make([]float32, len(biases)) // in panels, as the biases are
 	each := q.w.dims[0] / shape[15].n
 	for o, by := range q.to.by {
@@ -144,7 +144,7 @@ func (b *builder) wholeStep(x, y *value, q *whole, shape []arg) {
 func padded(n int) int { return (n + panel - 1) / panel * panel }
 
 // pack lays two neighbouring input channels of a weight into one word, and the words as inPanels does.
-func (q *whole) pack(groups int) (weights, biases []float32) {
+func (q *integerProduct) pack(groups int) (weights, biases []float32) {
 	out, in := q.w.dims[0]/groups, q.w.dims[1]
 	taps, all := size(q.w.dims[2:]), q.w.allInts()
 	for g := range groups {
@@ -154,9 +154,9 @@ func (q *whole) pack(groups int) (weights, biases []float32) {
 					for j := range panel {
 						pair := uint32(0)
 						if o := g*out + p + j; p+j < out {
-							pair = uint32(uint16(all[(o*in+c)*taps+t] - q.shifts[o]))
+							pair = uint32(uint16(all[(o*in+c)*taps+t] - q.weightZeros[o]))
 							if c+1 < in {
-								pair |= uint32(uint16(all[(o*in+c+1)*taps+t]-q.shifts[o])) << 16
+								pair |= uint32(uint16(all[(o*in+c+1)*taps+t]-q.weightZeros[o])) << 16
 							}
 						}
 						weights = append(weights, math.Float32frombits(pair))
@@ -176,24 +176,24 @@ func (q *whole) pack(groups int) (weights, biases []float32) {
 }
 
 // inFloats computes the same where every sum is exact in float32.
-func (b *builder) inFloats(x *value, q *whole, groups int, win window) *value {
+func (b *builder) convolveInFloats(x *value, q *integerProduct, groups int, win window) *value {
 	if q.zero != nil {
-		x = b.combined(combining["Sub"], x, q.zero)
+		x = b.combined(binaryCodes["Sub"], x, q.zero)
 	}
 	w := make([]float32, size(q.w.dims))
 	n := len(w) / q.w.dims[0]
 	for i, v := range q.w.allInts() {
-		w[i] = float32(v - q.shifts[i/n])
+		w[i] = float32(v - q.weightZeros[i/n])
 	}
-	y := b.convolve(x, numbers(w, q.w.dims...), groups, win)
-	f := y.in.made.takes
+	y := b.convolve(x, floatConstant(w, q.w.dims...), groups, win)
+	f := y.in.producer.foldInto
 	for o, v := range q.bias {
 		f.bias[o] = float64(v)
 	}
-	y.in.made.takes = nil // what follows must not change the order of roundings
+	y.in.producer.foldInto = nil // what follows must not change the order of roundings
 	if y.kind = onnx.Int32; q.to == nil {
 		return y
 	}
-	by := numbers(q.to.by, len(q.to.by), 1, 1)
-	return b.rounded(b.combined(combining["Mul"], y, by), scalar(q.to.zero), q.to.kind)
+	by := floatConstant(q.to.by, len(q.to.by), 1, 1)
+	return b.rounded(b.combined(binaryCodes["Mul"], y, by), scalar(q.to.zero), q.to.kind)
 }

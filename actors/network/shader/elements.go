@@ -23,35 +23,35 @@ func (w *writer) combine(v *value, s *plan.Step) {
 	if op != opFirst {
 		z = w.operand(s.Args[2], axesOf(n, contiguous(n), s.Args[16:22]))
 	}
-	here, there := act.supported()
-	if op > opMost && op != opFirst || !here {
+	inGo, inShader := act.supported()
+	if op > opMax && op != opFirst || !inGo {
 		w.refuse(s.Node, "")
 	}
-	v.known = x.formula(v.size).with(z.formula(v.size), func(x, z float32) float32 { return act.of(combined(op, x, z)) })
+	v.byteFormula = x.formula(v.size).with(z.formula(v.size), func(x, z float32) float32 { return act.apply(combined(op, x, z)) })
 	if act.code == plan.Bytes {
 		v.form = form{true, int(act.b)}
-	} else if v.known != nil && len(v.known.of) == 1 {
-		if low := v.known.of[0].low; asBytes(v.known.table(), low) {
+	} else if v.byteFormula != nil && len(v.byteFormula.inputs) == 1 {
+		if low := v.byteFormula.inputs[0].low; asBytes(v.byteFormula.table(), low) {
 			v.form = form{true, low}
 		}
 	}
-	if v.known != nil && (v.bytes || len(v.known.of) < 2) {
-		v.sources = v.known.of
-		v.made = func() string { return w.looked(v) }
+	if v.byteFormula != nil && (v.bytes || len(v.byteFormula.inputs) < 2) {
+		v.sources = v.byteFormula.inputs
+		v.body = func() string { return w.tableLookup(v) }
 		return
 	}
-	if !there {
+	if !inShader {
 		w.refuse(s.Node, "")
 	}
-	w.reads(v, x, z)
-	if by, ok := z.scalar(); v.bytes && x.value != nil && (ok && rising(op, by) || op == opFirst) {
-		v.made = func() string {
-			at := w.words(thresholds(v.low, func(x float32) float32 { return act.of(combined(op, x, by)) }))
-			return returning("found(%s, %d, %d)%s", w.bits(x), at, int(act.a)-v.low, plus(v.low))
+	w.addSources(v, x, z)
+	if by, ok := z.scalar(); v.bytes && x.value != nil && (ok && isMonotonic(op, by) || op == opFirst) {
+		v.body = func() string {
+			at := w.words(thresholds(v.low, func(x float32) float32 { return act.apply(combined(op, x, by)) }))
+			return returning("found(%s, %d, %d)%s", w.bits(x), at, int(act.a)-v.low, plusConstant(v.low))
 		}
 		return
 	}
-	v.made = func() string {
+	v.body = func() string {
 		text := combinedText(op, w.bits(x), w.bits(z))
 		if v.bytes {
 			return returning("clamp(whole(%s) + %d, %d, %d)", text, int(act.a), v.low, v.low+255)
@@ -61,7 +61,7 @@ func (w *writer) combine(v *value, s *plan.Step) {
 }
 
 // rising tells whether a larger number never gives a smaller result.
-func rising(op int, by float32) bool {
+func isMonotonic(op int, by float32) bool {
 	return op == opAdd || op == opSubtract || (op == opTimes || op == opDivide) && by > 0 && !math.IsInf(float64(by), 1)
 }
 
@@ -83,25 +83,25 @@ func thresholds(low int, of func(x float32) float32) (all []uint32) {
 }
 
 // reads notes what a function calls.
-func (w *writer) reads(v *value, from ...operand) {
+func (w *writer) addSources(v *value, from ...operand) {
 	for _, o := range from {
 		if o.value != nil {
 			v.sources = append(v.sources, o.value)
-			o.again = o.again || v.size > o.size
+			o.reread = o.reread || v.size > o.size
 		}
 	}
 }
 
 // looked is the body of a function that looks its result up in a table.
-func (w *writer) looked(v *value) string {
+func (w *writer) tableLookup(v *value) string {
 	at := ""
-	for i, from := range v.known.of {
-		one := fmt.Sprintf("u32(%s(n, i)%s)", from.name, plus(-from.low))
-		if at += one; i+1 < len(v.known.of) {
+	for i, from := range v.byteFormula.inputs {
+		one := fmt.Sprintf("u32(%s(n, i)%s)", from.name, plusConstant(-from.low))
+		if at += one; i+1 < len(v.byteFormula.inputs) {
 			at += " * 256 + "
 		}
 	}
-	table := v.known.table()
+	table := v.byteFormula.table()
 	if at == "" {
 		at = "0"
 	}
@@ -115,11 +115,11 @@ func (w *writer) looked(v *value) string {
 		}
 		packed[i/4] |= uint32(uint8(int(x)-v.low-128)) << (8 * (i % 4))
 	}
-	return fmt.Sprintf("  let k = %s;\n", at) + returning("byte(w[%d + k / 4], k)%s", w.words(packed), plus(v.low+128))
+	return fmt.Sprintf("  let k = %s;\n", at) + returning("byte(w[%d + k / 4], k)%s", w.words(packed), plusConstant(v.low+128))
 }
 
 // plus adds a number that may be 0 or below.
-func plus(n int) string {
+func plusConstant(n int) string {
 	switch {
 	case n == 0:
 		return ""
@@ -176,14 +176,14 @@ func (w *writer) copies(v *value) {
 		if v.bytes && (p.value != nil && p.form != v.form || p.value == nil && !asBytes(p.constants[:p.reach], v.low)) {
 			v.form = form{}
 		}
-		w.reads(v, p.operand)
+		w.addSources(v, p.operand)
 	}
-	v.made = func() string {
+	v.body = func() string {
 		var text strings.Builder
 		for i := len(parts) - 1; i >= 0; i-- {
 			p, value := parts[i], ""
 			if value = w.bits(parts[i].operand); v.bytes {
-				value = w.whole(parts[i].operand)
+				value = w.asInt(parts[i].operand)
 			}
 			if p.name != "i" {
 				fmt.Fprintf(&text, "  let %s = i - %d;\n", p.name, p.from)
@@ -192,14 +192,14 @@ func (w *writer) copies(v *value) {
 				text.WriteString(returning("%s", value))
 				break
 			}
-			fmt.Fprintf(&text, "  if (%s) { return %s; }\n", within(p.name, p.axes), value)
+			fmt.Fprintf(&text, "  if (%s) { return %s; }\n", inRegion(p.name, p.axes), value)
 		}
 		return text.String()
 	}
 }
 
 // within tells whether a place is one that a step writes.
-func within(r string, axes []axis) string {
+func inRegion(r string, axes []axis) string {
 	if len(axes) == 0 {
 		return r + " == 0"
 	}

@@ -12,8 +12,8 @@ const (
 	opSubtract
 	opTimes
 	opDivide
-	opLeast
-	opMost
+	opMin
+	opMax
 	opFirst = 14
 )
 
@@ -30,14 +30,14 @@ func activationOf(a []plan.Arg) activation {
 }
 
 // Comparisons as vectors of WebAssembly do them: the first number stays where the other is none.
-func least(x, y float32) float32 {
+func pseudoMin(x, y float32) float32 {
 	if y < x {
 		return y
 	}
 	return x
 }
 
-func most(x, y float32) float32 {
+func pseudoMax(x, y float32) float32 {
 	if x < y {
 		return y
 	}
@@ -55,22 +55,22 @@ func combined(op int, x, y float32) float32 {
 		return float32(x * y)
 	case opDivide:
 		return float32(x / y)
-	case opLeast:
-		return least(x, y)
-	case opMost:
-		return most(x, y)
+	case opMin:
+		return pseudoMin(x, y)
+	case opMax:
+		return pseudoMax(x, y)
 	}
 	return x
 }
 
-func (a activation) of(x float32) float32 {
+func (a activation) apply(x float32) float32 {
 	switch a.code &^ plan.Scaled {
 	case plan.Clip:
-		x = least(most(x, a.a), a.b)
+		x = pseudoMin(pseudoMax(x, a.a), a.b)
 	case plan.HardSwish:
-		x = float32(float32(x*least(most(float32(x+3), 0), 6)) * sixth)
+		x = float32(float32(x*pseudoMin(pseudoMax(float32(x+3), 0), 6)) * sixth)
 	case plan.HardSigmoid:
-		x = least(most(float32(float32(x*a.a)+a.b), 0), 1)
+		x = pseudoMin(pseudoMax(float32(float32(x*a.a)+a.b), 0), 1)
 	case plan.Absolute:
 		x = float32(math.Abs(float64(x)))
 	case plan.Negate:
@@ -84,7 +84,7 @@ func (a activation) of(x float32) float32 {
 	case plan.Round:
 		x = float32(math.RoundToEven(float64(x)))
 	case plan.Bytes:
-		x = least(most(float32(float32(math.RoundToEven(float64(x)))+a.a), a.b), a.b+255)
+		x = pseudoMin(pseudoMax(float32(float32(math.RoundToEven(float64(x)))+a.a), a.b), a.b+255)
 	}
 	if a.code&plan.Scaled != 0 {
 		x = float32(float32(x*a.scale) + a.shift)
@@ -96,17 +96,17 @@ const sixth = float32(1 / 6.)
 
 // combinedText is the same for bits, in the kernel.
 func combinedText(op int, x, y string) string {
-	name := map[int]string{opAdd: "sum", opTimes: "product", opDivide: "quotient", opLeast: "least", opMost: "most"}[op]
+	name := map[int]string{opAdd: "sum", opTimes: "product", opDivide: "quotient", opMin: "least", opMax: "most"}[op]
 	switch {
 	case op == opSubtract:
-		return "sum(" + x + ", " + minus(y) + ")"
+		return "sum(" + x + ", " + negateText(y) + ")"
 	case name != "":
 		return name + "(" + x + ", " + y + ")"
 	}
 	return x
 }
 
-func minus(x string) string { return "(" + x + " ^ 0x80000000)" }
+func negateText(x string) string { return "(" + x + " ^ 0x80000000)" }
 
 // text is what an activation makes of a number's bits. Bytes is left to others: it gives no bits.
 func (a activation) text(x string) string {
@@ -121,7 +121,7 @@ func (a activation) text(x string) string {
 	case plan.Absolute:
 		x = "(" + x + " & 0x7fffffff)"
 	case plan.Negate:
-		x = minus(x)
+		x = negateText(x)
 	case plan.Reciprocal:
 		x = "quotient(" + literal(1) + ", " + x + ")"
 	case plan.Round:
@@ -134,7 +134,7 @@ func (a activation) text(x string) string {
 }
 
 // supported tells whether of knows an activation, and whether text does.
-func (a activation) supported() (here, there bool) {
+func (a activation) supported() (inGo, inShader bool) {
 	switch a.code &^ plan.Scaled {
 	case 0, plan.Clip, plan.Absolute, plan.Negate, plan.Reciprocal, plan.Round:
 		return true, true

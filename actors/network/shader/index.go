@@ -30,7 +30,7 @@ func axesOf(n, out, in []plan.Arg) (all []axis) {
 }
 
 // walked is the place that is read for the one that is written, which is the name of a variable. The text is i where both are the same.
-func walked(i string, axes []axis, from int) string {
+func indexExpression(i string, axes []axis, from int) string {
 	var terms []string
 	for k, a := range axes {
 		if a.in == 0 {

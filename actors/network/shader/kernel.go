@@ -9,58 +9,58 @@ import (
 )
 
 const (
-	bindings  = 5  // for values, beside weights, samples and results
-	deepest   = 12 // functions that call each other
-	groupSize = 64
-	mostX     = 65535 // workgroups in one direction
+	bindings      = 5  // for values, beside weights, samples and results
+	maxCallDepth  = 12 // functions that call each other
+	groupSize     = 64
+	maxWorkgroups = 65535 // workgroups in one direction
 )
 
 // kernel writes the text: routines, then values in the order in which they are computed, each with its pass if it is kept.
 func (w *writer) kernel() string {
 	for _, out := range w.l.Outputs {
-		w.need(w.values[out.At.Buffer], true)
+		w.markUsed(w.values[out.At.Buffer], true)
 	}
 	var all []*value
-	for _, v := range slices.Concat(w.more, w.values) { // copies go before the products that read them
+	for _, v := range slices.Concat(w.copiesForProducts, w.values) { // copies go before the products that read them
 		if v.uses > 0 && !v.input {
 			all = append(all, v)
 		}
 	}
 	slices.SortStableFunc(all, func(a, b *value) int { return cmp.Compare(a.order, b.order) })
 	sizes := w.allocate(all)
-	var parts []passage
+	var parts []fragment
 	var products []int
 	for _, in := range w.l.Inputs {
-		parts = append(parts, passage{text: w.sample(w.values[in.At.Buffer])})
+		parts = append(parts, fragment{text: w.sample(w.values[in.At.Buffer])})
 	}
 	for _, v := range all {
 		if v.product != nil {
 			products = append(products, len(parts))
 			parts = append(parts, w.pass(v))
-		} else if v.kept {
+		} else if v.stored {
 			p := w.store(v)
-			p.text = fmt.Sprintf("fn f%s(n: u32, i: u32) -> %s {\n%s}\n", v.name, v.kind(), v.made()) + p.text
+			p.text = fmt.Sprintf("fn f%s(n: u32, i: u32) -> %s {\n%s}\n", v.name, v.kind(), v.body()) + p.text
 			parts = append(parts, p)
 		} else {
-			parts = append(parts, passage{text: fmt.Sprintf("fn %s(n: u32, i: u32) -> %s {\n%s}\n", v.name, v.kind(), v.made())})
+			parts = append(parts, fragment{text: fmt.Sprintf("fn %s(n: u32, i: u32) -> %s {\n%s}\n", v.name, v.kind(), v.body())})
 		}
-		if v.kept && v.called {
-			parts = append(parts, passage{text: v.fetch()})
+		if v.stored && v.called {
+			parts = append(parts, fragment{text: v.fetch()})
 		}
 	}
 	last, result := w.result()
 	parts = append(parts, last)
 	head := w.buffers(sizes, result)
-	text := joined(head, parts)
+	text := joinFragments(head, parts)
 	slices.SortStableFunc(products, func(a, b int) int {
 		return cmp.Compare(parts[a].product.product.operations(), parts[b].product.product.operations())
 	})
-	for columns := mostColumns / 2; columns > 0 && len(text) > maxText; columns /= 2 { // the smallest first
+	for columns := maxColumns / 2; columns > 0 && len(text) > maxText; columns /= 2 { // the smallest first
 		for _, i := range products {
 			if v := parts[i].product; len(text) > maxText {
 				v.product.columns = columns
 				parts[i] = w.pass(v)
-				text = joined(head, parts)
+				text = joinFragments(head, parts)
 			}
 		}
 	}
@@ -70,7 +70,7 @@ func (w *writer) kernel() string {
 const maxText = 64 << 10 // of a kernel
 
 // passage is a part of the text, which may have a pass.
-type passage struct {
+type fragment struct {
 	text    string
 	entry   string // of the pass
 	groups  [3]int
@@ -78,15 +78,15 @@ type passage struct {
 }
 
 // joined is the whole text, without the indentation that is for people.
-func joined(buffers string, parts []passage) string {
-	var notes, text strings.Builder
+func joinFragments(buffers string, parts []fragment) string {
+	var directives, text strings.Builder
 	for _, p := range parts {
 		if p.entry != "" {
-			fmt.Fprintf(&notes, "//! dispatch %s %d %d %d\n", p.entry, p.groups[0], p.groups[1], p.groups[2])
+			fmt.Fprintf(&directives, "//! dispatch %s %d %d %d\n", p.entry, p.groups[0], p.groups[1], p.groups[2])
 		}
 		text.WriteString(p.text)
 	}
-	lines := strings.Split(notes.String()+buffers+withRoutines(text.String())+text.String(), "\n")
+	lines := strings.Split(directives.String()+buffers+withRoutines(text.String())+text.String(), "\n")
 	for i := range lines {
 		lines[i] = strings.TrimLeft(lines[i], " ")
 	}
@@ -113,26 +113,26 @@ func (w *writer) buffers(sizes []int, results int) string {
 }
 
 // need counts who reads a value, and decides what is kept.
-func (w *writer) need(v *value, called bool) {
+func (w *writer) markUsed(v *value, called bool) {
 	v.called = v.called || called
 	if v.uses++; v.uses > 1 {
 		return
 	}
 	for _, from := range v.sources {
-		w.need(from, v.product == nil)
+		w.markUsed(from, v.product == nil)
 	}
 }
 
 // cheap is what is rather computed again than kept.
-func (v *value) cheap() bool { return v.known != nil && len(v.known.of) < 2 }
+func (v *value) cheap() bool { return v.byteFormula != nil && len(v.byteFormula.inputs) < 2 }
 
 // allocate decides what is kept and gives it a place. What a pass reads is never in the buffer that it writes. It returns how many words
 // the buffers have.
 func (w *writer) allocate(all []*value) (sizes []int) {
 	for _, v := range slices.Backward(all) {
-		if v.cheap() && (v.uses > 1 || v.again) {
+		if v.cheap() && (v.uses > 1 || v.reread) {
 			for _, from := range v.sources {
-				from.again = true
+				from.reread = true
 			}
 		}
 	}
@@ -142,17 +142,17 @@ func (w *writer) allocate(all []*value) (sizes []int) {
 	for _, v := range all {
 		reads[v] = map[*value]bool{}
 		for _, from := range v.sources {
-			if from.kept {
+			if from.stored {
 				reads[v][from] = true
 			} else if !from.input {
 				maps.Copy(reads[v], reads[from])
 				depth[v] = max(depth[v], depth[from]+1)
 			}
 		}
-		if !v.cheap() && (v.uses > 1 || v.again) || depth[v] > deepest {
-			v.kept = true
+		if !v.cheap() && (v.uses > 1 || v.reread) || depth[v] > maxCallDepth {
+			v.stored = true
 		}
-		if !v.kept {
+		if !v.stored {
 			continue
 		}
 		depth[v] = 0
@@ -171,7 +171,7 @@ func (w *writer) allocate(all []*value) (sizes []int) {
 	for _, out := range w.l.Outputs {
 		v := w.values[out.At.Buffer]
 		for from := range reads[v] {
-			if !v.kept {
+			if !v.stored {
 				from.last = len(kept)
 			}
 		}
@@ -185,13 +185,13 @@ func (w *writer) allocate(all []*value) (sizes []int) {
 		if v.binding = slices.Index(taken, false); v.binding < 0 {
 			w.refuse(v.node, fmt.Sprintf("it reads more than %d values", bindings-1))
 		}
-		sizes = w.lay(v, kept[:i], sizes)
+		sizes = w.assignOffset(v, kept[:i], sizes)
 	}
 	return sizes
 }
 
 // lay finds room for a value among those that are alive in its buffer.
-func (w *writer) lay(v *value, before []*value, sizes []int) []int {
+func (w *writer) assignOffset(v *value, before []*value, sizes []int) []int {
 	var alive []*value
 	for _, o := range before {
 		if o.binding == v.binding && o.last >= v.first {
@@ -222,9 +222,9 @@ func (v *value) fetch() string {
 	case !v.bytes:
 		return begin + returning("%si / %d * %d + i %% %d]", at, v.inner, v.pitch(), v.inner) + "}\n"
 	case v.inner == v.size || v.inner%4 == 0:
-		return begin + returning("byte(%si / 4], i)%s", at, plus(v.low+128)) + "}\n"
+		return begin + returning("byte(%si / 4], i)%s", at, plusConstant(v.low+128)) + "}\n"
 	}
-	return begin + returning("byte(%si / %d * %d + i %% %d / 4], i %% %d)%s", at, v.inner, v.pitch(), v.inner, v.inner, plus(v.low+128)) + "}\n"
+	return begin + returning("byte(%si / %d * %d + i %% %d / 4], i %% %d)%s", at, v.inner, v.pitch(), v.inner, v.inner, plusConstant(v.low+128)) + "}\n"
 }
 
 // sample is the function that reads an input.
@@ -251,10 +251,10 @@ func (w *writer) chunkWords() int {
 }
 
 // each is a pass that computes so many words one by one: its body knows them as j.
-func each(entry string, words int, format string, args ...any) passage {
+func elementwisePass(entry string, words int, format string, args ...any) fragment {
 	count := (words + groupSize - 1) / groupSize
 	x, y, j := count, 1, "id.x"
-	if count > mostX {
+	if count > maxWorkgroups {
 		x, y = 1<<15, (count+1<<15-1)>>15
 		j = fmt.Sprintf("id.x + id.y * %d", x*groupSize)
 	}
@@ -262,14 +262,14 @@ func each(entry string, words int, format string, args ...any) passage {
 	if x*y*groupSize != words {
 		text += fmt.Sprintf("  if (j >= %d) { return; }\n", words)
 	}
-	return passage{text: text + fmt.Sprintf(format, args...) + "}\n", entry: entry, groups: [3]int{x, y, 1}}
+	return fragment{text: text + fmt.Sprintf(format, args...) + "}\n", entry: entry, groups: [3]int{x, y, 1}}
 }
 
 // store is the pass that keeps a value.
-func (w *writer) store(v *value) passage {
+func (w *writer) store(v *value) fragment {
 	entry, words := "p"+v.name, v.words*w.samples
 	if !v.bytes {
-		return each(entry, words, "  m%d[%d + j] = f%s(j / %d, j %% %d);\n", v.binding, v.at, v.name, v.words, v.words)
+		return elementwisePass(entry, words, "  m%d[%d + j] = f%s(j / %d, j %% %d);\n", v.binding, v.at, v.name, v.words, v.words)
 	}
 	first := fmt.Sprintf("j %% %d", v.words)
 	if v.inner%4 == 0 || v.inner == v.size {
@@ -277,18 +277,18 @@ func (w *writer) store(v *value) passage {
 	} else {
 		first = fmt.Sprintf("%s / %d * %d + j %% %d * 4", first, v.pitch(), v.inner, v.pitch())
 	}
-	return each(entry, words, `  let from = %s;
+	return elementwisePass(entry, words, `  let from = %s;
   var all = 0u;
   for (var k = 0u; k < 4; k++) { all |= (u32(f%s(j / %d, from + k)%s) & 0xff) << (8 * k); }
   m%d[%d + j] = all;
-`, first, v.name, v.words, plus(-v.low-128), v.binding, v.at)
+`, first, v.name, v.words, plusConstant(-v.low-128), v.binding, v.at)
 }
 
 // result is the last pass: it lays the outputs of a sample one behind the other, as float32.
-func (w *writer) result() (p passage, words int) {
+func (w *writer) result() (p fragment, words int) {
 	one, all := 0, ""
 	for i, out := range w.l.Outputs {
-		o := operand{value: w.values[out.At.Buffer], index: "i" + plus(out.At.N-one)}
+		o := operand{value: w.values[out.At.Buffer], index: "i" + plusConstant(out.At.N-one)}
 		one += out.Count()
 		if i+1 < len(w.l.Outputs) {
 			all += fmt.Sprintf("  if (i < %d) { return %s; }\n", one, w.bits(o))
@@ -296,7 +296,7 @@ func (w *writer) result() (p passage, words int) {
 			all += returning("%s", w.bits(o))
 		}
 	}
-	p = each("finish", one*w.samples, "  results[j] = output(j / %d, j %% %d);\n", one, one)
+	p = elementwisePass("finish", one*w.samples, "  results[j] = output(j / %d, j %% %d);\n", one, one)
 	p.text = "fn output(n: u32, i: u32) -> u32 {\n" + all + "}\n" + p.text
 	return p, one * w.samples
 }

@@ -7,7 +7,7 @@ import (
 )
 
 // mostColumns is how many results beside each other an invocation computes, so that it fetches weights once for all of them.
-const mostColumns = 4
+const maxColumns = 4
 
 // pass is the text of one that computes a product. Its invocations have three numbers: of four output channels, of some columns, and of a
 // line in all images of all samples.
@@ -16,45 +16,45 @@ type pass struct {
 	*product
 	to *value
 
-	lines, high, wide, across int // of all images of all samples; of an image that is read; columns that are written
-	row                       int // words from one column that is read to the next
-	count, fours, runs        int // columns of an invocation; invocations in the first two directions
-	loops                     int // that are open
+	rows, height, width, outColumns int // of all images of all samples; of an image that is read; columns that are written
+	row                             int // words from one column that is read to the next
+	count, fours, runs              int // columns of an invocation; invocations in the first two directions
+	loops                           int // that are open
 }
 
 func (p *pass) add(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
 
-func (w *writer) pass(v *value) passage {
+func (w *writer) pass(v *value) fragment {
 	p := &pass{product: v.product, to: v, row: v.product.from.rowWords(v.product.in), fours: (v.product.out + 3) / 4}
-	p.lines, p.high, p.wide, p.across = w.samples*p.images*p.oh, p.product.high, p.product.wide, p.ow
-	if p.kh*p.kw*p.sh*p.sw == 1 && p.top+p.left == 0 && p.oh == p.high && p.ow == p.wide && p.at == 0 && p.from.words == p.images*p.high*p.wide*p.row {
-		p.wide *= p.lines // each pixel for itself: all images are one long line
-		p.lines, p.high, p.across = 1, 1, p.wide
+	p.rows, p.height, p.width, p.outColumns = w.samples*p.images*p.oh, p.product.height, p.product.width, p.ow
+	if p.kh*p.kw*p.sh*p.sw == 1 && p.top+p.left == 0 && p.oh == p.height && p.ow == p.width && p.at == 0 && p.from.words == p.images*p.height*p.width*p.row {
+		p.width *= p.rows // each pixel for itself: all images are one long line
+		p.rows, p.height, p.outColumns = 1, 1, p.width
 	}
-	p.count = min(p.columns, p.across)
-	p.runs = (p.across + p.count - 1) / p.count
-	x, y := shape(p.fours, p.runs)
+	p.count = min(p.columns, p.outColumns)
+	p.runs = (p.outColumns + p.count - 1) / p.count
+	x, y := workgroupShape(p.fours, p.runs)
 	p.add("@compute @workgroup_size(%d, %d)\nfn p%s(@builtin(global_invocation_id) id: vec3<u32>) {", x, y, v.name)
 	if p.runs%y != 0 {
 		p.add("if (id.y >= %d) { return; }", p.runs)
 	}
 	for c := range p.count {
 		for k := range 4 {
-			p.add("var %s = 0;", total(c, k))
+			p.add("var %s = 0;", accumulator(c, k))
 		}
 	}
-	p.sumUp()
+	p.accumulate()
 	if v.bytes {
 		p.storeBytes()
 	} else {
 		p.storeSums()
 	}
 	p.add("}")
-	return passage{p.String(), "p" + v.name, [3]int{p.fours / x, (p.runs + y - 1) / y, p.lines}, v}
+	return fragment{p.String(), "p" + v.name, [3]int{p.fours / x, (p.runs + y - 1) / y, p.rows}, v}
 }
 
 // total is the name of a sum: that of a column and a channel.
-func total(column, channel int) string { return string(rune('A' + column*4 + channel)) }
+func accumulator(column, channel int) string { return string(rune('A' + column*4 + channel)) }
 
 // loop is left out where it would turn once.
 func (p *pass) loop(name string, count int) bool {
@@ -66,10 +66,10 @@ func (p *pass) loop(name string, count int) bool {
 }
 
 // sumUp goes over the taps of the kernel, and for each over the input channels.
-func (p *pass) sumUp() {
+func (p *pass) accumulate() {
 	tap := p.words * p.planes * 4 // weights
 	line, column := fmt.Sprintf("id.z %% %d * %d - %d", p.oh, p.sh, p.top), fmt.Sprintf("id.y * %d - %d", p.count*p.sw, p.left)
-	if p.lines == 1 {
+	if p.rows == 1 {
 		line = fmt.Sprintf("%du", uint32(-p.top))
 	}
 	weight := fmt.Sprintf("%d + id.x * %d", p.weights, p.kh*p.kw*tap)
@@ -92,16 +92,16 @@ func (p *pass) sumUp() {
 	}
 	p.add("let q = %s;", weight)
 	for k := range 4 {
-		p.add("let w%d = w[q%s];", k, plus(k))
+		p.add("let w%d = w[q%s];", k, plusConstant(k))
 	}
 	for c := range p.count {
-		read := fmt.Sprintf("m%d[f%s%s]", p.from.binding, next, plus(c*p.sw*p.row))
+		read := fmt.Sprintf("m%d[f%s%s]", p.from.binding, next, plusConstant(c*p.sw*p.row))
 		if bordered {
 			read = fmt.Sprintf("(%s & in%d) | out%d", read, c, c)
 		}
 		p.add("let x%d = %s;", c, read)
 		for k := range 4 {
-			p.add("%s += dot4I8Packed(x%d, w%d);", total(c, k), c, k)
+			p.add("%s += dot4I8Packed(x%d, w%d);", accumulator(c, k), c, k)
 		}
 	}
 	p.add("%s", strings.Repeat("}", p.loops))
@@ -109,10 +109,10 @@ func (p *pass) sumUp() {
 
 // pixel is where the first column under the kernel lies, of line r and column u.
 func (p *pass) pixel() string {
-	at := fmt.Sprintf("(r * %d + u) * %d + %d", p.wide, p.row, p.from.at+p.at)
-	if p.lines > 1 {
+	at := fmt.Sprintf("(r * %d + u) * %d + %d", p.width, p.row, p.from.at+p.at)
+	if p.rows > 1 {
 		if p.images > 1 {
-			at = fmt.Sprintf("id.z / %d %% %d * %d + %s", p.oh, p.images, p.high*p.wide*p.row, at)
+			at = fmt.Sprintf("id.z / %d %% %d * %d + %s", p.oh, p.images, p.height*p.width*p.row, at)
 		}
 		at = fmt.Sprintf("id.z / %d * %d + %s", p.oh*p.images, p.from.words, at)
 	}
@@ -125,34 +125,34 @@ func (p *pass) pixel() string {
 // border says of each column whether it is in the image: what is beside it is the zero point. It returns false if all always are.
 func (p *pass) border() bool {
 	lowest, last := (p.oh-1)*p.sh+(p.kh-1)*p.dh-p.top, (p.runs*p.count-1)*p.sw+(p.kw-1)*p.dw-p.left
-	if p.top+p.left == 0 && (lowest < p.high || p.lines == 1 && p.high == 1 && p.kh == 1) && last < p.wide {
+	if p.top+p.left == 0 && (lowest < p.height || p.rows == 1 && p.height == 1 && p.kh == 1) && last < p.width {
 		return false
 	}
 	for c := range p.count {
-		p.add("let in%d = select(0u, 0xffffffffu, r < %d && u%s < %d);", c, p.high, plus(c*p.sw), p.wide)
-		p.add("let out%d = 0x%xu & ~in%d;", c, p.outside, c)
+		p.add("let in%d = select(0u, 0xffffffffu, r < %d && u%s < %d);", c, p.height, plusConstant(c*p.sw), p.width)
+		p.add("let out%d = 0x%xu & ~in%d;", c, p.paddingWord, c)
 	}
 	return true
 }
 
 // storeBytes quantises the sums.
 func (p *pass) storeBytes() {
-	p.add("let to = %d + id.z * %d + id.y * %d + id.x;", p.to.at, p.across*p.fours, p.count*p.fours)
+	p.add("let to = %d + id.z * %d + id.y * %d + id.x;", p.to.at, p.outColumns*p.fours, p.count*p.fours)
 	for c := range p.count {
 		p.store(c, fmt.Sprintf("m%d[to%s] = four(%s, %s, %s, %s, %d + id.x * 8, %d);",
-			p.to.binding, plus(c*p.fours), total(c, 0), total(c, 1), total(c, 2), total(c, 3), p.ends, p.rest))
+			p.to.binding, plusConstant(c*p.fours), accumulator(c, 0), accumulator(c, 1), accumulator(c, 2), accumulator(c, 3), p.biasesAndScales, p.outputOffset))
 	}
 }
 
 // storeSums keeps them as float32.
 func (p *pass) storeSums() {
 	act := activationOf(p.step.Args[21:])
-	p.add("let to = %d + id.z * %d + id.y * %d + id.x * 4;", p.to.at, p.across*p.fours*4, p.count*p.fours*4)
+	p.add("let to = %d + id.z * %d + id.y * %d + id.x * 4;", p.to.at, p.outColumns*p.fours*4, p.count*p.fours*4)
 	for c := range p.count {
 		var text strings.Builder
 		for k := range 4 {
-			sum := fmt.Sprintf("number(%s + i32(w[%d + id.x * 8]))", total(c, k), p.ends+k)
-			fmt.Fprintf(&text, "m%d[to%s] = %s; ", p.to.binding, plus(c*p.fours*4+k), act.text(sum))
+			sum := fmt.Sprintf("number(%s + i32(w[%d + id.x * 8]))", accumulator(c, k), p.biasesAndScales+k)
+			fmt.Fprintf(&text, "m%d[to%s] = %s; ", p.to.binding, plusConstant(c*p.fours*4+k), act.text(sum))
 		}
 		p.store(c, text.String())
 	}
@@ -160,18 +160,18 @@ func (p *pass) storeSums() {
 
 // store does it only if the column is there.
 func (p *pass) store(column int, text string) {
-	if p.across%p.count != 0 && column > 0 {
-		text = fmt.Sprintf("if (id.y * %d + %d < %d) { %s }", p.count, column, p.across, text)
+	if p.outColumns%p.count != 0 && column > 0 {
+		text = fmt.Sprintf("if (id.y * %d + %d < %d) { %s }", p.count, column, p.outColumns, text)
 	}
 	p.add("%s", text)
 }
 
 // shape finds a workgroup for so many invocations in two directions: few of them shall have nothing to do. In the first direction it is
 // none, since the lint would not see then that no two invocations write the same word.
-func shape(outs, runs int) (x, y int) {
-	const usual, most = 64, 256
+func workgroupShape(outs, runs int) (x, y int) {
+	const usual, largest = 64, 256
 	best := math.Inf(1)
-	for i := 1; i <= min(outs, most); i++ {
+	for i := 1; i <= min(outs, largest); i++ {
 		if outs%i != 0 {
 			continue
 		}

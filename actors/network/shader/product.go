@@ -13,30 +13,30 @@ type product struct {
 	from *value // has rows of the input's channels, each of which begins a word
 	at   int    // first of these words in it
 
-	images, high, wide, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, out int
+	images, height, width, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, out int
 
-	columns int // that an invocation computes beside each other
-	groups  int // joined, so that each has whole words
-	words   int // of a group's input channels
-	fours   int // of a group's output channels
-	planes  int // weights are sums of so many bytes
-	rest    int // what a result is moved by
+	columns      int // that an invocation computes beside each other
+	groups       int // joined, so that each has whole words
+	words        int // of a group's input channels
+	fours        int // of a group's output channels
+	planes       int // weights are sums of so many bytes
+	outputOffset int // what a result is moved by
 
-	weights, ends int    // places among the weights; ends: the biases of four channels, then their scales, then the next four
-	outside       uint32 // a word of zero points
+	weights, biasesAndScales int    // places among the weights; ends: the biases of four channels, then their scales, then the next four
+	paddingWord              uint32 // a word of zero points
 }
 
 // multiply is a step that sums up products of bytes and weights.
 func (w *writer) multiply(v *value, s *plan.Step) {
-	a := numbersOf(s.Args)
+	a := intArgs(s.Args)
 	p := &product{
-		step: s, columns: mostColumns, images: a[4], high: a[5], wide: a[6], in: a[7], kh: a[8], kw: a[9], sh: a[10], sw: a[11], top: a[12], left: a[13],
+		step: s, columns: maxColumns, images: a[4], height: a[5], width: a[6], in: a[7], kh: a[8], kw: a[9], sh: a[10], sw: a[11], top: a[12], left: a[13],
 		dh: a[14], dw: a[15], oh: a[16], ow: a[17], out: a[18],
 	}
 	if s.Args[26].Buffer >= 0 {
 		w.refuse(s.Node, "its zero point depends on the network's input")
 	}
-	v.product, v.kept, v.inner = p, true, p.out
+	v.product, v.stored, v.inner = p, true, p.out
 	rise := 0
 	if a[27] != 0 {
 		low, high := number(s.Args[30]), number(s.Args[31])
@@ -45,13 +45,13 @@ func (w *writer) multiply(v *value, s *plan.Step) {
 		}
 		v.form = form{true, int(low)}
 		rise = int(number(s.Args[29])) - int(low) - 128
-	} else if _, there := activationOf(s.Args[21:]).supported(); !there || a[21] == plan.Bytes {
+	} else if _, inShader := activationOf(s.Args[21:]).supported(); !inShader || a[21] == plan.Bytes {
 		w.refuse(s.Node, "")
 	}
 	if s.Args[0].Buffer < 0 {
 		w.refuse(s.Node, "its input is constant")
 	}
-	p.from, p.at = w.rows(s, w.read(s.Args[0].Buffer), s.Args[0].N, p.in, p.images*p.high*p.wide)
+	p.from, p.at = w.rows(s, w.resolve(s.Args[0].Buffer), s.Args[0].N, p.in, p.images*p.height*p.width)
 	v.sources = []*value{p.from}
 	w.pack(p, a[19], int(w.l.Weights(s.Args[26])[0]), rise)
 }
@@ -64,24 +64,24 @@ func (w *writer) rows(s *plan.Step, x *value, at, in, count int) (from *value, w
 		}
 		pitch := (in + 3) / 4
 		if x.inner == in && at%in == 0 || x.inner%4 == 0 && in%4 == 0 && at%4 == 0 {
-			x.kept = true
+			x.stored = true
 			return x, at/in*pitch + at%in/4
 		}
 	}
-	for _, c := range w.more {
+	for _, c := range w.copiesForProducts {
 		if c.sources[0] == x && c.inner == in && c.from == at && c.size == in*count {
 			return c, 0
 		}
 	}
-	c := &value{name: fmt.Sprint("c", len(w.more)), size: in * count, order: w.values[w.written(s).Buffer].order, node: s.Node, ready: true}
-	c.kept, c.inner, c.from, c.form = true, in, at, x.form
+	c := &value{name: fmt.Sprint("c", len(w.copiesForProducts)), size: in * count, order: w.values[w.destination(s).Buffer].order, node: s.Node, ready: true}
+	c.stored, c.inner, c.from, c.form = true, in, at, x.form
 	if !x.bytes {
 		w.refuse(s.Node, "its input is not quantised to bytes before")
 	}
-	o := operand{value: x, index: "i" + plus(at)}
-	w.reads(c, o)
-	c.made = func() string { return returning("%s", w.whole(o)) }
-	w.more = append(w.more, c)
+	o := operand{value: x, index: "i" + plusConstant(at)}
+	w.addSources(c, o)
+	c.body = func() string { return returning("%s", w.asInt(o)) }
+	w.copiesForProducts = append(w.copiesForProducts, c)
 	return c, 0
 }
 
@@ -92,7 +92,7 @@ func (w *writer) pack(p *product, groups, zero, rise int) {
 	for join < groups && (groups%join != 0 || join*each%4 != 0 || join*out%4 != 0) {
 		join++
 	}
-	p.groups, p.words, p.fours, p.rest = groups/join, (join*each+3)/4, (join*out+3)/4, rise
+	p.groups, p.words, p.fours, p.outputOffset = groups/join, (join*each+3)/4, (join*out+3)/4, rise
 	taps, pairs, panels := p.kh*p.kw, (each+1)/2, (out+7)/8
 	all, biases, scales := w.l.Weights(p.step.Args[1]), w.l.Weights(p.step.Args[2]), []float32(nil)
 	if p.step.Args[28].Weight {
@@ -116,7 +116,7 @@ func (w *writer) pack(p *product, groups, zero, rise int) {
 		p.planes++
 	}
 	zero -= p.from.low + 128
-	p.outside = 0x01010101 * uint32(uint8(zero))
+	p.paddingWord = 0x01010101 * uint32(uint8(zero))
 	count := p.groups * p.fours
 	packed := make([]uint32, count*taps*p.planes*p.words*4)
 	ends := make([]uint32, 8*count)
@@ -150,7 +150,7 @@ func (w *writer) pack(p *product, groups, zero, rise int) {
 			}
 		}
 	}
-	p.weights, p.ends = w.words(packed), w.words(ends)
+	p.weights, p.biasesAndScales = w.words(packed), w.words(ends)
 }
 
 // scale holds one against what the kernel's routine understands. One that is too small for it makes 0 of every sum.

@@ -33,7 +33,7 @@ func Write(l *plan.Listing, samples int) (k *Kernel, err error) {
 		}
 	}()
 	w := &writer{l: l, samples: samples}
-	w.begin()
+	w.analyze()
 	text := w.kernel()
 	k = &Kernel{Text: []byte(text), Samples: samples}
 	for _, x := range w.data {
@@ -43,13 +43,13 @@ func Write(l *plan.Listing, samples int) (k *Kernel, err error) {
 }
 
 type writer struct {
-	l       *plan.Listing
-	samples int
-	values  []*value // of the listing's buffers
-	more    []*value // made for products
-	input   int      // words of a sample
-	data    []uint32 // weights
-	placed  map[constant]int
+	l                 *plan.Listing
+	samples           int
+	values            []*value // of the listing's buffers
+	copiesForProducts []*value // made for products
+	input             int      // words of a sample
+	data              []uint32 // weights
+	placed            map[constant]int
 }
 
 // refuse says which operator keeps a network from being a kernel.
@@ -65,7 +65,7 @@ func (w *writer) refuse(n *onnx.Node, why string) {
 }
 
 // begin finds out what every buffer holds, up to the outputs.
-func (w *writer) begin() {
+func (w *writer) analyze() {
 	w.placed = map[constant]int{}
 	for i, size := range w.l.Buffers {
 		w.values = append(w.values, &value{name: fmt.Sprint("v", i), size: size})
@@ -83,19 +83,19 @@ func (w *writer) begin() {
 	}
 	for i := range w.l.Steps {
 		s := &w.l.Steps[i]
-		v := w.values[w.written(s).Buffer]
+		v := w.values[w.destination(s).Buffer]
 		if v.ready {
 			w.refuse(s.Node, "it changes what was read before")
 		}
 		v.steps, v.order, v.node = append(v.steps, s), i, s.Node
 	}
 	for _, out := range w.l.Outputs {
-		w.read(out.At.Buffer)
+		w.resolve(out.At.Buffer)
 	}
 }
 
 // written is where a step writes to.
-func (w *writer) written(s *plan.Step) plan.Arg {
+func (w *writer) destination(s *plan.Step) plan.Arg {
 	at, ok := map[int]int{plan.Copy: 1, plan.Combine: 3, plan.Reduce: 2, plan.Pool: 1, plan.Whole: 3}[s.Code]
 	if !ok {
 		w.refuse(s.Node, "")
@@ -104,7 +104,7 @@ func (w *writer) written(s *plan.Step) plan.Arg {
 }
 
 // read is a value that somebody looks at.
-func (w *writer) read(buffer int) *value {
+func (w *writer) resolve(buffer int) *value {
 	v := w.values[buffer]
 	if v.ready {
 		return v
@@ -134,9 +134,9 @@ func (w *writer) operand(a plan.Arg, axes []axis) operand { return w.operandBy("
 // operandBy is an operand whose place follows from a variable.
 func (w *writer) operandBy(variable string, a plan.Arg, axes []axis) operand {
 	if a.Buffer >= 0 {
-		return operand{value: w.read(a.Buffer), index: walked(variable, axes, a.N)}
+		return operand{value: w.resolve(a.Buffer), index: indexExpression(variable, axes, a.N)}
 	}
-	o := operand{constants: w.l.Weights(a), index: walked(variable, axes, 0), reach: reach(axes)}
+	o := operand{constants: w.l.Weights(a), index: indexExpression(variable, axes, 0), reach: reach(axes)}
 	for _, x := range axes {
 		if x.in < 0 {
 			panic(&plan.Error{Detail: "it reads constants backwards"})
@@ -160,7 +160,7 @@ func (w *writer) bits(o operand) string {
 }
 
 // whole is an operand's number as an i32, which it is or is rounded to.
-func (w *writer) whole(o operand) string {
+func (w *writer) asInt(o operand) string {
 	switch {
 	case o.value == nil || !o.bytes:
 		return "whole(" + w.bits(o) + ")"

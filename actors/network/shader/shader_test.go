@@ -32,7 +32,7 @@ const (
 )
 
 // deep is a network of so many quantised convolutions.
-func deep(layers int) Graph {
+func deepNetwork(layers int) Graph {
 	g := Graph{
 		Inputs: []Port{In("x", 1, 8, side, side)}, Outputs: []Port{In("y")}, Nodes: []Node{{Op: "QuantizeLinear", In: "x s z", Out: "a"}},
 		Weights: map[string]Tensor{
@@ -49,9 +49,9 @@ func deep(layers int) Graph {
 }
 
 // What the lint refuses, a text of 64 KiB among it, nobody can compute. Texts of deep networks are made shorter.
-func TestTextsPassTheLint(t *testing.T) {
+func TestGeneratedKernelsAreValid(t *testing.T) {
 	for _, layers := range []int{1, 20, 60} {
-		k, err := shader.Write(listed(t, deep(layers)), 3)
+		k, err := shader.Write(listed(t, deepNetwork(layers)), 3)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -66,10 +66,10 @@ func TestTextsPassTheLint(t *testing.T) {
 }
 
 // Whatever the sizes, the lint sees that no two invocations meet.
-func TestDrawnNetworksPassTheLint(t *testing.T) {
+func TestRandomNetworksGiveValidKernels(t *testing.T) {
 	for seed := range uint64(100) {
-		dice := rand.New(rand.NewPCG(seed, 2))
-		k, err := shader.Write(listed(t, Quantized(dice, 40)), 1+dice.IntN(4))
+		rng := rand.New(rand.NewPCG(seed, 2))
+		k, err := shader.Write(listed(t, Quantized(rng, 40)), 1+rng.IntN(4))
 		if err == nil {
 			_, err = kernel.Parse(k.Text)
 		}
@@ -80,10 +80,10 @@ func TestDrawnNetworksPassTheLint(t *testing.T) {
 }
 
 func TestRefusals(t *testing.T) {
-	product := deep(1)
+	product := deepNetwork(1)
 	product.Nodes = append(product.Nodes[:2:2], Node{Op: "DequantizeLinear", In: "aa s z", Out: "b"}, Node{Op: "Conv", In: "b v", Out: "y"})
 	product.Weights["v"] = Floats([]int{1, 8, 1, 1}, make([]float32, 8)...)
-	soft := deep(1)
+	soft := deepNetwork(1)
 	soft.Nodes = append(soft.Nodes[:2:2], Node{Op: "DequantizeLinear", In: "aa s z", Out: "b"}, Node{Op: "Softmax", In: "b", Out: "y"})
 	for want, g := range map[string]Graph{`node "the y" (Conv)`: product, `node "the y" (Softmax)`: soft} {
 		if _, err := shader.Write(listed(t, g), 1); !errors.As(err, new(*plan.Error)) || !strings.Contains(err.Error(), want) {

@@ -18,17 +18,17 @@ type value struct {
 	form
 	ready bool // it has been read: nobody writes any more
 
-	made    func() string // the body of its function, for the number i of sample n
-	sources []*value      // that it calls
-	known   *formula      // nil: it is not made of few bytes alone
-	product *product      // it has a pass of its own
-	input   bool
-	from    int // of what it is a copy: the first number
+	body        func() string // the body of its function, for the number i of sample n
+	sources     []*value      // that it calls
+	byteFormula *formula      // nil: it is not made of few bytes alone
+	product     *product      // it has a pass of its own
+	input       bool
+	from        int // of what it is a copy: the first number
 
 	uses   int
-	again  bool // its numbers are looked at more than once
+	reread bool // its numbers are looked at more than once
 	called bool
-	place
+	storage
 }
 
 // form is how numbers are represented: as bytes, if all are whole ones from low on to low + 255, or as the bits of float32.
@@ -38,8 +38,8 @@ type form struct {
 }
 
 // place is where a value is kept, for all samples one after the other.
-type place struct {
-	kept        bool
+type storage struct {
+	stored      bool
 	inner       int // bytes and sums lie in rows of so many; 0: as they are counted
 	words       int // of a sample
 	binding, at int
@@ -63,7 +63,7 @@ func (v *value) pitch() int {
 
 // formula is a number that depends on one byte or two, at the same place of other values.
 type formula struct {
-	of      []*value
+	inputs  []*value
 	compute func(in []int) float32
 }
 
@@ -90,8 +90,8 @@ func (o operand) formula(size int) *formula {
 	if o.value == nil || o.index != "i" || o.size != size {
 		return nil
 	}
-	if o.known != nil && (!o.bytes || len(o.known.of) < 2) {
-		return o.known
+	if o.byteFormula != nil && (!o.bytes || len(o.byteFormula.inputs) < 2) {
+		return o.byteFormula
 	}
 	if o.bytes {
 		return &formula{[]*value{o.value}, func(in []int) float32 { return float32(in[0]) }}
@@ -104,9 +104,9 @@ func (f *formula) with(g *formula, do func(x, y float32) float32) *formula {
 	if f == nil || g == nil {
 		return nil
 	}
-	all := append([]*value{}, f.of...)
-	where := make([]int, len(g.of)) // g's bytes among all
-	for i, v := range g.of {
+	all := append([]*value{}, f.inputs...)
+	where := make([]int, len(g.inputs)) // g's bytes among all
+	for i, v := range g.inputs {
 		at := -1
 		for j, u := range all {
 			if u == v {
@@ -127,23 +127,23 @@ func (f *formula) with(g *formula, do func(x, y float32) float32) *formula {
 		for i, at := range where {
 			other[i] = in[at]
 		}
-		return do(f.compute(in[:len(f.of)]), g.compute(other[:len(where)]))
+		return do(f.compute(in[:len(f.inputs)]), g.compute(other[:len(where)]))
 	}}
 }
 
 // table has what a formula gives for every byte, or for every pair, the second one changing first.
 func (f *formula) table() (all []float32) {
-	if len(f.of) == 0 {
+	if len(f.inputs) == 0 {
 		return []float32{f.compute(nil)}
 	}
 	for a := range 256 {
-		a += f.of[0].low
-		if len(f.of) == 1 {
+		a += f.inputs[0].low
+		if len(f.inputs) == 1 {
 			all = append(all, f.compute([]int{a}))
 			continue
 		}
 		for b := range 256 {
-			all = append(all, f.compute([]int{a, b + f.of[1].low}))
+			all = append(all, f.compute([]int{a, b + f.inputs[1].low}))
 		}
 	}
 	return all

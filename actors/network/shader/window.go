@@ -8,7 +8,7 @@ import (
 )
 
 // numbersOf are the arguments of a step that are whole numbers.
-func numbersOf(a []plan.Arg) []int {
+func intArgs(a []plan.Arg) []int {
 	out := make([]int, len(a))
 	for i := range a {
 		out[i] = a[i].N
@@ -18,30 +18,30 @@ func numbersOf(a []plan.Arg) []int {
 
 // pool takes the largest number or the mean under a window, in the order of the program's sums.
 func (w *writer) pool(v *value, s *plan.Step) {
-	a := numbersOf(s.Args[2:18])
+	a := intArgs(s.Args[2:18])
 	high, wide, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, mean, padded := a[1], a[2], a[3], a[4], a[5], a[6], a[7], a[8], a[9], a[10], a[11], a[12], a[13], a[14] != 0, a[15] != 0
 	x := w.operandBy("at", s.Args[0], []axis{{1, 1, 1}})
 	act := activationOf(s.Args[18:])
-	if _, there := act.supported(); !there || act.code == plan.Bytes {
+	if _, inShader := act.supported(); !inShader || act.code == plan.Bytes {
 		w.refuse(s.Node, "")
 	}
-	if misses(oh, sh, top, kh, dh, high) || misses(ow, sw, left, kw, dw, wide) {
+	if missesInput(oh, sh, top, kh, dh, high) || missesInput(ow, sw, left, kw, dw, wide) {
 		w.refuse(s.Node, "its window is beside the image somewhere")
 	}
 	if x.value == nil {
 		w.refuse(s.Node, "")
 	}
-	w.reads(v, x)
-	x.again = x.again || kh > sh || kw > sw
+	w.addSources(v, x)
+	x.reread = x.reread || kh > sh || kw > sw
 	largest := !mean && x.bytes && act.code == 0
 	if largest {
 		v.form = x.form
 	}
-	v.made = func() string {
+	v.body = func() string {
 		begin, next, value, end := "0u", "sum(all, %s)", w.bits(x), "all"
 		switch {
 		case largest:
-			begin, next, value = fmt.Sprint(v.low), "max(all, %s)", w.whole(x)
+			begin, next, value = fmt.Sprint(v.low), "max(all, %s)", w.asInt(x)
 		case !mean:
 			begin, next = "0xff800000u", "most(all, %s)"
 		case padded:
@@ -69,7 +69,7 @@ func (w *writer) pool(v *value, s *plan.Step) {
 }
 
 // misses tells whether a window lies beside all numbers of an axis for one of its places.
-func misses(out, stride, before, kernel, dilation, size int) bool {
+func missesInput(out, stride, before, kernel, dilation, size int) bool {
 	for i := range out {
 		hit := false
 		for k := range kernel {
@@ -87,27 +87,27 @@ func misses(out, stride, before, kernel, dilation, size int) bool {
 const (
 	reduceSum = iota
 	reduceMean
-	reduceMost
-	reduceLeast
+	reduceMax
+	reduceMin
 )
 
 // reduce makes one number of n, which lie a step apart.
 func (w *writer) reduce(v *value, s *plan.Step) {
 	op, n, step := s.Args[0].N, s.Args[4].N, s.Args[5].N
 	act := activationOf(s.Args[6:])
-	_, there := act.supported()
-	if op > reduceLeast || !there || act.code == plan.Bytes {
+	_, inShader := act.supported()
+	if op > reduceMin || !inShader || act.code == plan.Bytes {
 		w.refuse(s.Node, "")
 	}
 	x := w.operandBy("at", s.Args[1], []axis{{1, 1, 1}})
 	if x.value == nil {
 		w.refuse(s.Node, "")
 	}
-	w.reads(v, x)
-	x.again = true // one invocation would compute all of them
-	v.made = func() string {
+	w.addSources(v, x)
+	x.reread = true // one invocation would compute all of them
+	v.body = func() string {
 		begin := fmt.Sprintf("  let from = i / %d * %d + i %% %d;\n", step, n*step, step)
-		next := map[int]string{reduceMost: "most", reduceLeast: "least"}[op]
+		next := map[int]string{reduceMax: "most", reduceMin: "least"}[op]
 		end := "all"
 		if op == reduceMean {
 			end = "quotient(all, " + literal(float32(n)) + ")"
@@ -117,16 +117,16 @@ func (w *writer) reduce(v *value, s *plan.Step) {
 			begin += fmt.Sprintf("  var at = from;\n  var all = %s;\n  for (var k = 0u; k < %d; k++) {\n    at = from + k * %d;\n    all = %s(all, %s);\n  }\n",
 				w.bits(x), n, step, next, w.bits(x))
 		case step == 1 && n >= 4:
-			begin += w.four(x, n)
+			begin += w.sumByLanes(x, n)
 		default:
-			begin += w.runs(x, n, step)
+			begin += w.sumByRuns(x, n, step)
 		}
 		return begin + returning("%s", act.text(end))
 	}
 }
 
 // runs sums up 64 numbers at a time, as kernel.c does.
-func (w *writer) runs(x operand, n, step int) string {
+func (w *writer) sumByRuns(x operand, n, step int) string {
 	return fmt.Sprintf(`  var all = 0u;
   for (var k = 0u; k < %d; k += 64) {
     var run = 0x80000000u;
@@ -140,7 +140,7 @@ func (w *writer) runs(x operand, n, step int) string {
 }
 
 // four sums up four numbers side by side, and 64 of each at a time.
-func (w *writer) four(x operand, n int) string {
+func (w *writer) sumByLanes(x operand, n int) string {
 	text := fmt.Sprintf("  var lanes: array<u32, 4>;\n  for (var q = 0u; q < 4; q++) {\n    var at = from + q;\n    lanes[q] = %s;\n", w.bits(x))
 	if n >= 8 {
 		text += fmt.Sprintf(`    for (var k = 4u; k <= %[2]d; k += 256) {
