@@ -53,7 +53,6 @@ func (s sections) bytes() []byte {
 }
 
 // vec encodes items as a WebAssembly vector.
-// string.
 func vec(items ...string) string {
 	var b strings.Builder
 	b.WriteString(string(appendU32(nil, uint32(len(items)))))

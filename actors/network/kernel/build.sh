@@ -1,5 +1,5 @@
 #!/bin/sh
-# Builds kernel.wasm: clang-19 and lld-19.
+# Builds kernel.wasm; needs clang-19 and lld-19.
 set -e
 cd "$(dirname "$0")"
 clang-19 --target=wasm32 -std=gnu17 -O3 -mllvm -disable-lsr -Wall -Wextra -ffreestanding -nostdlib -mbulk-memory -msimd128 -ffp-contract=off -fno-builtin-memcpy \

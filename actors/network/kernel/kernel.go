@@ -1,7 +1,8 @@
-// Package kernel holds the program that works off plans of neural networks (c/kernel.c), and makes a job of it and a plan. Every
-// machine computes the same bits: sums have one order, and nothing is used that a processor may round in its own way.
+// Package kernel contains the WASI program that executes neural network plans (c/kernel.c), and
+// combines it with a plan to make a job. Every machine computes the same bits, because sums have a
+// fixed order and the program uses no operation whose rounding depends on the CPU.
 //
-// Limits: the plan with its weights is part of the program, whose size is bounded (MaxPlan).
+// A plan includes the network's weights, and its size is limited to [MaxPlan].
 package kernel
 
 import (
@@ -14,25 +15,28 @@ import (
 var program []byte
 
 const (
-	planAt    = 4 << 20 // PLAN in c/memory.h
+	planAt    = 4 << 20 // address of the plan; PLAN in c/memory.h
 	headBytes = 32
 	page      = 64 << 10
-	// MaxInside is how large a plan may be to be part of the program. A larger one is a file that the program reads, named File.
+	// MaxInside is the size in bytes of the largest plan that is embedded in the program. The
+	// program reads a larger plan from a data file named File.
 	MaxInside = 16 << 20
 	File      = "plan"
-	// MaxPlan is how large a plan may be, weights included: a job can be given so much beside its program.
+	// MaxPlan is the size in bytes of the largest plan, including its weights. It is the amount of
+	// data that a job can be given in addition to its program.
 	MaxPlan = 256 << 20
 )
 
-// TooLarge refuses a plan that no job has room for.
+// TooLarge is the error for a plan that exceeds [MaxPlan].
 type TooLarge struct{ Bytes int64 }
 
 func (e *TooLarge) Error() string {
-	return fmt.Sprintf("the network has %.1f MiB of weights: a job has room for %d", float64(e.Bytes)/(1<<20), MaxPlan>>20)
+	return fmt.Sprintf("the network has %.1f MiB of weights, but a job is limited to %d MiB", float64(e.Bytes)/(1<<20), MaxPlan>>20)
 }
 
-// Program returns an ordinary program of WASI that computes a plan, and the bytes of memory that it needs beside its chunk, its output
-// and its file. needs is what the plan says (plan.Plan.MemoryBytes).
+// Program returns a WASI program that executes a plan, and the bytes of memory that it needs in
+// addition to its chunk, its output and its data file. The needs argument is the plan's own
+// requirement, plan.Plan.MemoryBytes.
 func Program(plan []byte, needs int64) (module []byte, memory uint64, err error) {
 	if len(plan) > MaxPlan {
 		return nil, 0, &TooLarge{int64(len(plan))}
@@ -45,18 +49,20 @@ func Program(plan []byte, needs int64) (module []byte, memory uint64, err error)
 		body := rest[1+n : 1+n+int(size)]
 		rest = rest[1+n+int(size):]
 		switch id {
-		case memorySection: // one, of a fixed size
+		case memorySection: // one memory of fixed size
 			body = append([]byte{1, 1}, binary.AppendUvarint(binary.AppendUvarint(nil, memory/page), memory/page)...)
-		case codeSection: // before it stands how many segments there are
+		case codeSection: // the data count section must precede the code
 			module = section(module, dataCountSection, []byte{1})
 		}
 		module = section(module, id, body)
 	}
 	if len(plan) > MaxInside {
-		plan = make([]byte, headBytes) // none
+		plan = make([]byte, headBytes) // a zero header makes the program read the plan from File
 	}
-	// The program has no data of its own, see TestProgram: the plan is the only segment.
-	segment := append(binary.AppendUvarint([]byte{1, 1}, uint64(len(plan))), plan...) // passive: the program copies it
+	// The program has no data of its own (TestProgram checks this), so the plan is the only
+	// segment.
+	// a passive segment, which the program copies into memory
+	segment := append(binary.AppendUvarint([]byte{1, 1}, uint64(len(plan))), plan...)
 	return section(module, dataSection, segment), memory, nil
 }
 

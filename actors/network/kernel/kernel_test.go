@@ -12,18 +12,18 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
-// The program becomes a job, and the memory that it is said to need is the one that it begins with.
+// The program links into a job, and the job has more memory than Program says that it needs.
 func TestProgram(t *testing.T) {
 	for rest := program[8:]; len(rest) > 0; {
 		size, n := binary.Uvarint(rest[1:])
 		if rest[0] == dataSection {
-			t.Error("the program has data of its own: Program would lose it")
+			t.Error("the program has its own data section, which Program would discard")
 		}
 		rest = rest[1+n+int(size):]
 	}
 	module, memory, err := Program(make([]byte, 1<<20), 3<<20)
 	if err != nil || memory != planAt+3<<20 {
-		t.Fatalf("%d bytes of memory, %v", memory, err)
+		t.Fatalf("got %d bytes of memory, error %v", memory, err)
 	}
 	form, err := link.Prepare(module, false)
 	if err != nil {
@@ -33,7 +33,7 @@ func TestProgram(t *testing.T) {
 		t.Errorf("%+v", form.Info)
 	}
 	if module, _, err = Program(make([]byte, MaxInside+1), 20<<20); err != nil || len(module) > 64<<10 {
-		t.Errorf("a large plan is in the program: %d bytes, %v", len(module), err)
+		t.Errorf("a large plan must not be embedded: got a module of %d bytes, error %v", len(module), err)
 	}
 	if _, _, err := Program(make([]byte, MaxPlan+1), 300<<20); !errors.As(err, new(*TooLarge)) {
 		t.Errorf("%v", err)
@@ -43,7 +43,7 @@ func TestProgram(t *testing.T) {
 func TestProgramIsBuiltFromItsSources(t *testing.T) {
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
 		if _, err := exec.LookPath(tool); err != nil {
-			t.Skipf("%s is missing", tool)
+			t.Skipf("%s is not installed", tool)
 		}
 	}
 	out := filepath.Join(t.TempDir(), "out.wasm")
@@ -51,6 +51,6 @@ func TestProgramIsBuiltFromItsSources(t *testing.T) {
 		t.Fatalf("%v: %s", err, text)
 	}
 	if rebuilt, err := os.ReadFile(out); err != nil || !bytes.Equal(rebuilt, program) {
-		t.Errorf("%v: the sources give another program: run build.sh", err)
+		t.Errorf("the sources build a different program than kernel.wasm: run build.sh (read error: %v)", err)
 	}
 }

@@ -1,9 +1,10 @@
-// Package onnx reads files of the ONNX format into plain values. It promises that any bytes give a model or an error that
-// names what is wrong, and that a model takes little more memory than its file: weights stay where they are until they are
-// asked for.
+// Package onnx parses ONNX model files into plain Go values. Any input yields either a model or an
+// error that names the problem. A model takes little more memory than its file, because weights are
+// not decoded until they are requested.
 //
-// Limits: it reads what a trained network needs. Training information, functions and sparse weights are refused by name, not
-// skipped; whether the operators make sense is the planner's concern.
+// The package reads only the parts that inference needs. Training information, functions and sparse
+// weights are rejected with a specific error instead of being skipped. Operators are not validated
+// here; package plan does that.
 package onnx
 
 import (
@@ -12,49 +13,49 @@ import (
 	"strings"
 )
 
-// Bounds of a file. Real networks stay far below.
+// Limits on a file. Real networks are far below them.
 const (
-	MaxBytes = 2<<30 - 1 // protobuf has no larger messages
+	MaxBytes = 2<<30 - 1 // the largest possible protobuf message
 	maxNodes = 100_000
 	maxAxes  = 16
-	maxDepth = 8 // graphs inside each other
+	maxDepth = 8 // nesting depth of subgraphs
 	maxItems = 1 << 20
 )
 
-// Error says why a file is refused.
+// Error describes why a file was rejected.
 type Error struct{ Detail string }
 
 func (e *Error) Error() string { return e.Detail }
 
 func fail(format string, args ...any) { panic(&Error{fmt.Sprintf(format, args...)}) }
 
-// Model is a whole file.
+// Model is the content of an ONNX file.
 type Model struct {
 	Producer string
-	Opset    int64 // version of the standard operators
+	Opset    int64 // version of the standard operator set
 	Graph    *Graph
 	Metadata map[string]string
 }
 
-// Graph is a network: nodes in an order in which they can be computed.
+// Graph is a neural network. Its nodes are expected to be in topological order.
 type Graph struct {
 	Name            string
 	Nodes           []*Node
-	Weights         map[string]*Tensor // initializers
-	Inputs, Outputs []Value            // an input may have a weight of the same name, as its default
+	Weights         map[string]*Tensor // the initializers, by name
+	Inputs, Outputs []Value            // a weight with the same name as an input is that input's default
 }
 
-// Value is an input or output.
+// Value describes an input or output of a graph.
 type Value struct {
 	Name string
 	Type Type
 	Dims []Dim
-	Any  bool // the file does not say how many axes there are
+	Any  bool // the file does not specify the rank
 }
 
-// Dim is the size of an axis: a number, or a name for what the file leaves open.
+// Dim is the size of an axis, which is either a number or a symbolic name.
 type Dim struct {
-	Size int64 // 0: open
+	Size int64 // 0 if the size is not fixed
 	Name string
 }
 
@@ -68,14 +69,14 @@ func (d Dim) String() string {
 	return "?"
 }
 
-// Node is one operator at work.
+// Node is one application of an operator.
 type Node struct {
 	Name, Op, Domain string
-	Inputs, Outputs  []string // an empty name: left out
+	Inputs, Outputs  []string // an empty name is an omitted optional input or output
 	Attributes       map[string]*Attribute
 }
 
-// Describe names the node for people.
+// Describe returns a description of the node for error messages.
 func (n *Node) Describe() string {
 	op := n.Op
 	if n.Domain != "" {
@@ -85,15 +86,15 @@ func (n *Node) Describe() string {
 	case n.Name != "":
 		return fmt.Sprintf("node %q (%s)", n.Name, op)
 	case len(n.Outputs) > 0:
-		return fmt.Sprintf("the node that makes %q (%s)", n.Outputs[0], op)
+		return fmt.Sprintf("the node that produces %q (%s)", n.Outputs[0], op)
 	}
-	return fmt.Sprintf("a node without name (%s)", op)
+	return fmt.Sprintf("an unnamed node (%s)", op)
 }
 
-// Kind is what an attribute holds, numbered as in the format.
+// Kind is the type of an attribute's value, numbered as in the ONNX format.
 type Kind int64
 
-// The kinds of attributes that operators here may have.
+// The attribute kinds that the supported operators use.
 const (
 	Float  Kind = 1
 	Int    Kind = 2
@@ -105,7 +106,7 @@ const (
 	Texts  Kind = 8
 )
 
-// Attribute is a setting of a node; which field counts is said by Kind.
+// Attribute is a parameter of a node. Kind selects the field that holds its value.
 type Attribute struct {
 	Kind   Kind
 	Float  float32
@@ -118,10 +119,10 @@ type Attribute struct {
 	Texts  []string
 }
 
-// Type is the type of a tensor's elements, numbered as in the format.
+// Type is the element type of a tensor, numbered as in the ONNX format.
 type Type int64
 
-// The types that can be read.
+// The element types that this package recognises.
 const (
 	Float32 Type = 1
 	Uint8   Type = 2
@@ -148,10 +149,12 @@ func (t Type) String() string {
 	return fmt.Sprintf("type %d", int64(t))
 }
 
-// Whole tells whether values of the type are whole numbers or truth values.
+// Whole reports whether t is an integer or boolean type, that is, not Float16, Float32 or Float64.
 func (t Type) Whole() bool { return t != Float32 && t != Float64 && t != Float16 }
 
-// Parameters counts the numbers that were trained: weights of all graphs and of Constant nodes, without shapes and indices.
+// Parameters returns the number of trained values in the weights and Constant nodes of g and its
+// subgraphs. Tensors of type int64, bool and string are not counted, because they hold shapes and
+// indices.
 func (g *Graph) Parameters() (n int64) {
 	for _, w := range g.Weights {
 		n += w.trainedCount()
@@ -176,7 +179,8 @@ func (t *Tensor) trainedCount() int64 {
 	return t.Count()
 }
 
-// product multiplies sizes; ok is false when one is negative or the result could not be a length.
+// product returns the product of dims. It returns false if a size is negative or the product is too
+// large for a tensor.
 func product(dims []int64) (n int64, ok bool) {
 	n = 1
 	for _, d := range dims {

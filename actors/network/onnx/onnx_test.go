@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 )
 
-// small is a network with a bit of everything.
+// small is a network that uses most features of the format.
 var small = onnxtest.Graph{
 	Inputs:  []onnxtest.Port{onnxtest.In("x", "batch", 2)},
 	Outputs: []onnxtest.Port{onnxtest.In("y", "batch", 2)},
@@ -48,7 +48,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// Whoever has the wrong file hears which one it is.
+// The error for a file of the wrong kind says what kind of file it is.
 func TestRefusals(t *testing.T) {
 	whole := small.Bytes()
 	short := small
@@ -61,14 +61,14 @@ func TestRefusals(t *testing.T) {
 		want string
 	}{
 		{"nothing", nil, "an empty file"},
-		{"half", whole[:len(whole)*2/3], "damaged or cut short"},
+		{"half", whole[:len(whole)*2/3], "damaged or truncated"},
 		{"text", []byte("<html>"), "this is text"},
 		{"archive", []byte("PK\x03\x04rest"), "ZIP archive"},
 		{"pointer", []byte("version https://git-lfs.github.com/spec/v1\n"), "git lfs pull"},
-		{"noise", []byte("\x93NUMPY\x01\x00v\x00"), "no ONNX file"},
-		{"no network", []byte{8, 8}, "there is no network"},
-		{"few weights", short.Bytes(), `weight "w" has not as many values as its shape [2 2] says`},
-		{"impossible weights", huge.Bytes(), `weight "w" has an impossible shape`},
+		{"noise", []byte("\x93NUMPY\x01\x00v\x00"), "not an ONNX file"},
+		{"no network", []byte{8, 8}, "contains no network"},
+		{"too few values", short.Bytes(), `the number of values in weight "w" does not match its shape [2 2]`},
+		{"invalid shape", huge.Bytes(), `weight "w" has an invalid shape`},
 	} {
 		_, err := onnx.Read(c.file)
 		if _, typed := errors.AsType[*onnx.Error](err); !typed || !strings.Contains(err.Error(), c.want) {
@@ -85,7 +85,7 @@ func TestExternalWeights(t *testing.T) {
 		t.Fatal(err)
 	}
 	w := m.Graph.Weights["w"]
-	if _, err := w.Floats(); err == nil || !strings.Contains(err.Error(), "weights.bin, which is not there") {
+	if _, err := w.Floats(); err == nil || !strings.Contains(err.Error(), "weights.bin is missing") {
 		t.Errorf("%v", err)
 	}
 	if err := w.Attach("w", []byte{0, 0}); err == nil || !strings.Contains(err.Error(), "beyond the end of weights.bin") {
@@ -99,7 +99,8 @@ func TestExternalWeights(t *testing.T) {
 	}
 }
 
-// Whatever the bytes, Read returns, and what it read can be looked at.
+// FuzzRead checks that Read returns a model or an *Error for any input, and that decoding the
+// model's weights does not panic.
 func FuzzRead(f *testing.F) {
 	f.Add(small.Bytes())
 	f.Add([]byte("\x3a\x0c\x2a\x0a\x08\x01\x10\x0b\x22\x04\x00\x00\x00\x00"))

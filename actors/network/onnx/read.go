@@ -7,7 +7,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Read reads a file. The model keeps parts of the bytes: they must not change afterwards. Errors are of type *Error.
+// Read parses an ONNX file. The model refers to b, so the caller must not modify b afterwards.
+// Errors are of type *Error.
 func Read(b []byte) (m *Model, err error) {
 	defer func() {
 		switch p := recover().(type) {
@@ -19,7 +20,7 @@ func Read(b []byte) (m *Model, err error) {
 		}
 	}()
 	if len(b) > MaxBytes {
-		fail("the file is larger than 2 GiB, which no ONNX file can be")
+		fail("the file is larger than 2 GiB, the maximum size of an ONNX file")
 	}
 	if what := detectOtherFormat(b); what != "" {
 		fail("this is %s, not an ONNX file", what)
@@ -32,7 +33,7 @@ func Read(b []byte) (m *Model, err error) {
 			m.Producer = r.text(s)
 		case 7:
 			if m.Graph != nil {
-				fail("the file has two networks")
+				fail("the file contains more than one network")
 			}
 			m.Graph = r.graph(s, 0)
 		case 8:
@@ -41,31 +42,32 @@ func Read(b []byte) (m *Model, err error) {
 			key, value := r.pair(s)
 			m.Metadata[key] = value
 		case 20:
-			fail("the file has information for training, which is not supported: export the network for inference")
+			fail("the file contains training information, which is not supported: export the network for inference")
 		case 25:
 			fail("the file defines functions, which are not supported: export the network with its functions inlined")
 		}
 	})
 	if m.Graph == nil || len(m.Graph.Outputs) == 0 {
-		fail("there is no network in this file: it may be no ONNX file, or damaged")
+		fail("the file contains no network: it is damaged or is not an ONNX file")
 	}
 	return m, nil
 }
 
-// looksLike recognises what people take for an ONNX file by mistake.
+// detectOtherFormat describes b if it is a kind of file that users often mistake for an ONNX file.
+// Otherwise it returns "".
 func detectOtherFormat(b []byte) string {
 	starts := func(s string) bool { return len(b) >= len(s) && string(b[:len(s)]) == s }
 	switch {
 	case len(b) == 0:
 		return "an empty file"
 	case starts("version https://git-lfs"):
-		return "a pointer of Git LFS (git lfs pull brings the file)"
+		return "a Git LFS pointer (run git lfs pull to fetch the file)"
 	case starts("PK\x03\x04"):
-		return "a ZIP archive, perhaps of PyTorch"
+		return "a ZIP archive, perhaps a PyTorch model"
 	case starts("\x89HDF"):
-		return "an HDF5 file, perhaps of Keras"
+		return "an HDF5 file, perhaps a Keras model"
 	case starts("\x1f\x8b"):
-		return "packed with gzip"
+		return "a gzip file"
 	case starts("<"), starts("{"):
 		return "text"
 	case len(b) > 8 && string(b[4:8]) == "TFL3":
@@ -74,7 +76,8 @@ func detectOtherFormat(b []byte) string {
 	return ""
 }
 
-// reader counts what has been read: small messages take more memory than their bytes.
+// reader counts the nodes and other items that it has parsed. They must be limited because a small
+// message takes more memory than its encoding.
 type reader struct{ nodes, items int }
 
 func (r *reader) countItem() {
@@ -83,12 +86,13 @@ func (r *reader) countItem() {
 	}
 }
 
-// fields calls f for every field of a message: v is a number's value, s the bytes of what has a length.
+// fields calls f for every field of a protobuf message, with the value v of a numeric field or the
+// bytes s of a length-delimited one. The what argument names the message in errors.
 func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint64, s []byte)) {
 	for len(b) > 0 {
 		n, t, size := protowire.ConsumeTag(b)
 		if size < 0 {
-			fail("%s is damaged or cut short, or this is no ONNX file", what)
+			fail("%s is damaged or truncated, or this is not an ONNX file", what)
 		}
 		b = b[size:]
 		var v uint64
@@ -110,7 +114,7 @@ func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint
 			size = -1
 		}
 		if size < 0 {
-			fail("%s is damaged or cut short, or this is no ONNX file", what)
+			fail("%s is damaged or truncated, or this is not an ONNX file", what)
 		}
 		b = b[size:]
 		f(n, v, s)
@@ -119,10 +123,10 @@ func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint
 
 func (r *reader) text(s []byte) string {
 	if !utf8.Valid(s) {
-		fail("a name in the file is no text: it is damaged, or no ONNX file")
+		fail("a name in the file is not valid UTF-8: the file is damaged or is not an ONNX file")
 	}
 	if len(s) > 1<<20 {
-		fail("a text in the file is longer than 1 MiB")
+		fail("a string in the file is longer than 1 MiB")
 	}
 	return string(s)
 }
@@ -142,7 +146,7 @@ func (r *reader) pair(s []byte) (key, value string) {
 
 func (r *reader) opset(m *Model, s []byte) {
 	domain, version := "", int64(0)
-	r.fields(s, "the list of operators", func(n protowire.Number, v uint64, s []byte) {
+	r.fields(s, "the list of operator sets", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 1:
 			domain = r.text(s)
@@ -159,7 +163,7 @@ func isStandardDomain(domain string) bool { return domain == "" || domain == "ai
 
 func (r *reader) graph(s []byte, depth int) *Graph {
 	if depth > maxDepth {
-		fail("more than %d networks inside each other", maxDepth)
+		fail("subgraphs are nested more than %d deep", maxDepth)
 	}
 	g := &Graph{Weights: map[string]*Tensor{}}
 	r.fields(s, "the network", func(n protowire.Number, _ uint64, s []byte) {
@@ -174,7 +178,7 @@ func (r *reader) graph(s []byte, depth int) *Graph {
 		case 5:
 			name, t := r.tensor(s)
 			if name == "" || g.Weights[name] != nil {
-				fail("two weights have the name %q", name)
+				fail("weight name %q is empty or used twice", name)
 			}
 			g.Weights[name] = t
 		case 11:
@@ -205,7 +209,7 @@ func (r *reader) node(s []byte, depth int) *Node {
 		case 5:
 			name, a := r.attribute(s, depth)
 			if node.Attributes[name] != nil {
-				fail("%s has the attribute %s twice", node.Describe(), name)
+				fail("%s has a duplicate attribute %s", node.Describe(), name)
 			}
 			node.Attributes[name] = a
 		case 7:
@@ -246,16 +250,16 @@ func (r *reader) attribute(s []byte, depth int) (name string, a *Attribute) {
 		case 20:
 			a.Kind = Kind(v)
 		case 21:
-			fail("an attribute refers to a function's, which is not supported")
+			fail("an attribute refers to an attribute of a function, which is not supported")
 		}
-		if a.Kind == 0 { // old files do not say
+		if a.Kind == 0 { // old files omit the attribute's type
 			a.Kind = seen
 		}
 	})
 	return name, a
 }
 
-// floats adds one number or a packed list.
+// appendFloats appends a single float or a packed list of floats.
 func appendFloats(to []float32, v uint64, s []byte) []float32 {
 	if s == nil {
 		return append(to, math.Float32frombits(uint32(v)))
@@ -267,7 +271,8 @@ func appendFloats(to []float32, v uint64, s []byte) []float32 {
 	return to
 }
 
-// numbers adds one whole number or a packed list. It is for shapes and settings, which are short.
+// appendInts appends a single integer or a packed list of integers. Each counts towards maxItems,
+// so it is meant for short lists such as shapes and attributes.
 func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 	if s == nil {
 		r.countItem()
@@ -276,7 +281,7 @@ func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 	for len(s) > 0 {
 		x, n := protowire.ConsumeVarint(s)
 		if n < 0 {
-			fail("a list of numbers is damaged or cut short")
+			fail("a list of integers is damaged or truncated")
 		}
 		r.countItem()
 		to, s = append(to, int64(x)), s[n:]
@@ -284,7 +289,7 @@ func (r *reader) appendInts(to []int64, v uint64, s []byte) []int64 {
 	return to
 }
 
-// value reads an input or output: its name, type and shape.
+// value parses the name, type and shape of an input or output.
 func (r *reader) value(s []byte) (v Value) {
 	r.countItem()
 	v.Any = true
@@ -295,7 +300,7 @@ func (r *reader) value(s []byte) (v Value) {
 		case 2:
 			r.fields(s, "a type", func(n protowire.Number, _ uint64, s []byte) {
 				if n != 1 {
-					return // a sequence, a map: its type stays 0, and whoever wants it refuses it
+					return // a sequence or map; its Type stays 0, and the caller rejects it if it needs the value
 				}
 				r.fields(s, "a type", func(n protowire.Number, e uint64, s []byte) {
 					switch n {
@@ -310,7 +315,7 @@ func (r *reader) value(s []byte) (v Value) {
 		}
 	})
 	if len(v.Dims) > maxAxes {
-		fail("%q has %d axes, at most %d are supported", v.Name, len(v.Dims), maxAxes)
+		fail("%q has %d axes, but at most %d are supported", v.Name, len(v.Dims), maxAxes)
 	}
 	return v
 }
@@ -320,7 +325,7 @@ func (r *reader) dim(s []byte) (d Dim) {
 	r.fields(s, "a shape", func(n protowire.Number, v uint64, s []byte) {
 		switch n {
 		case 1:
-			d.Size = max(int64(v), 0) // some exporters write -1 for what is open
+			d.Size = max(int64(v), 0) // some exporters write -1 for a size that is not fixed
 		case 2:
 			d.Name = r.text(s)
 		}

@@ -7,24 +7,25 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Tensor is a weight. Its values stay encoded until they are asked for.
+// Tensor is a weight. Its values are not decoded until they are requested.
 type Tensor struct {
 	Type Type
 	Dims []int64
-	// File is set when the values are in another file beside the model's, until Attach brings them.
+	// File names the external data file, next to the model, that holds the values. Attach clears
+	// it.
 	File           string
-	Offset, Length int64 // of the values there; Length 0: to the end
+	Offset, Length int64 // byte range in File; a Length of 0 means that it is not specified
 
-	raw     []byte // values as in memory, little-endian
-	fixed   []byte // the same, from the lists of 32 or 64 bits
+	raw     []byte // little-endian values from raw_data
+	fixed   []byte // little-endian values from float_data or double_data
 	varints []byte
 	count   int64
 }
 
-// Count is how many values there are.
+// Count returns the number of values.
 func (t *Tensor) Count() int64 { return t.count }
 
-// widths are the bytes of a value in raw.
+// widths maps each supported type to the size in bytes of one value in raw.
 var widths = map[Type]int64{
 	Float32: 4, Uint8: 1, Int8: 1, Uint16: 2, Int16: 2, Int32: 4, Int64: 8, Bool: 1, Float16: 2, Float64: 8, Uint32: 4, Uint64: 8,
 }
@@ -32,7 +33,7 @@ var widths = map[Type]int64{
 func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 	r.countItem()
 	t = &Tensor{Dims: []int64{}}
-	join := func(to *[]byte, s []byte) { // one packed list is the rule, and stays where it is
+	join := func(to *[]byte, s []byte) { // usually there is a single packed list, which is not copied
 		if *to == nil {
 			*to = s[:len(s):len(s)]
 		} else {
@@ -46,7 +47,7 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 		case 2:
 			t.Type = Type(v)
 		case 3:
-			fail("a weight is cut into segments, which is not supported")
+			fail("a weight is split into segments, which is not supported")
 		case 4:
 			if s == nil {
 				s = protowire.AppendFixed32(nil, uint32(v))
@@ -82,11 +83,11 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 		}
 	})
 	if len(t.Dims) > maxAxes {
-		fail("weight %q has %d axes, at most %d are supported", name, len(t.Dims), maxAxes)
+		fail("weight %q has %d axes, but at most %d are supported", name, len(t.Dims), maxAxes)
 	}
 	count, ok := product(t.Dims)
 	if !ok {
-		fail("weight %q has an impossible shape, %v", name, t.Dims)
+		fail("weight %q has an invalid shape %v", name, t.Dims)
 	}
 	t.count = count
 	if t.File == "" {
@@ -98,18 +99,19 @@ func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 func parseDecimal(s string) (n int64) {
 	for _, c := range []byte(s) {
 		if c < '0' || c > '9' || n > math.MaxInt64/10-1 {
-			fail("weights in another file begin at %q, which is no number", s)
+			fail("the offset or length of an external weight is %q, which is not a number", s)
 		}
 		n = n*10 + int64(c-'0')
 	}
 	return n
 }
 
-// check holds the bytes against the shape: a file that was cut short or edited shows here.
+// check verifies that the number of values matches the shape, which detects a truncated or edited
+// file.
 func (t *Tensor) check(name string) {
 	width, ok := widths[t.Type]
 	if !ok {
-		return // refused when somebody asks for its values
+		return // an unsupported type is rejected only when its values are requested
 	}
 	have := int64(0)
 	switch {
@@ -128,16 +130,17 @@ func (t *Tensor) check(name string) {
 		}
 	}
 	if have != t.count {
-		fail("weight %q has not as many values as its shape %v says: the file is damaged", name, t.Dims)
+		fail("the number of values in weight %q does not match its shape %v: the file is damaged", name, t.Dims)
 	}
 }
 
-// Attach gives a tensor the contents of the file that it names.
+// Attach supplies the contents of the external data file that t.File names. The name of the tensor
+// is used in errors.
 func (t *Tensor) Attach(name string, file []byte) error {
 	width, size := widths[t.Type], int64(len(file))
 	want := t.count * width
 	if t.Offset > size || size-t.Offset < want || t.Length != 0 && t.Length != want {
-		return &Error{"weight \"" + name + "\" lies beyond the end of " + t.File + ": that file is cut short, or another one"}
+		return &Error{"weight \"" + name + "\" extends beyond the end of " + t.File + ": the file is truncated or belongs to another model"}
 	}
 	t.raw, t.File = file[t.Offset:t.Offset+want], ""
 	return nil
@@ -168,7 +171,7 @@ func (t *Tensor) Floats() ([]float32, error) {
 	return out, nil
 }
 
-// Ints returns the values as whole numbers; those of floating types are cut off.
+// Ints returns the values as int64. Floating-point values are truncated.
 func (t *Tensor) Ints() ([]int64, error) {
 	out := make([]int64, t.count)
 	err := t.each(func(i int64, f float64, n int64) {
@@ -180,7 +183,7 @@ func (t *Tensor) Ints() ([]int64, error) {
 }
 
 func (t *Tensor) missingFileError() error {
-	return &Error{"weights are in another file, " + t.File + ", which is not there: it belongs beside the model"}
+	return &Error{"the external weights file " + t.File + " is missing: put it in the same directory as the model"}
 }
 
 func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
@@ -238,7 +241,7 @@ func (t *Tensor) each(f func(i int64, x float64, n int64)) error {
 	return nil
 }
 
-// half is the value of 16 bits of floating point.
+// float16Value decodes an IEEE 754 half-precision number.
 func float16Value(h uint16) float64 {
 	sign, exponent, fraction := 1.0, int(h>>10&31), float64(h&1023)
 	if h>>15 != 0 {
@@ -256,11 +259,11 @@ func float16Value(h uint16) float64 {
 	return sign * math.Ldexp(1024+fraction, exponent-25)
 }
 
-// Filled is a tensor of a type that has the same number everywhere.
+// Filled returns a tensor of the given type and shape in which every element is number.
 func Filled(kind Type, dims []int64, number float64) (*Tensor, error) {
 	n, ok := product(dims)
 	if !ok || n > maxItems {
-		return nil, &Error{"a shape that is too large for one number"}
+		return nil, &Error{"the shape is invalid or too large to fill with a single value"}
 	}
 	t := &Tensor{Type: kind, Dims: dims, count: n}
 	switch {
@@ -273,7 +276,7 @@ func Filled(kind Type, dims []int64, number float64) (*Tensor, error) {
 			t.varints = protowire.AppendVarint(t.varints, uint64(int64(number)))
 		}
 	default:
-		return nil, &Error{"a number that does not fit type " + kind.String()}
+		return nil, &Error{"the value cannot be represented in type " + kind.String()}
 	}
 	return t, nil
 }

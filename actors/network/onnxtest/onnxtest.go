@@ -1,5 +1,5 @@
-// Package onnxtest writes small networks for tests, so that each test shows the network that it is about. Limits: it writes what it
-// is told, also what no network may have.
+// Package onnxtest builds small ONNX files for tests, so that each test can spell out the network
+// that it uses. It does no validation, so it can also build invalid networks.
 package onnxtest
 
 import (
@@ -14,45 +14,47 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// Graph is a network. Its names are arbitrary.
+// Graph describes a network. Its names are arbitrary.
 type Graph struct {
-	Opset           int64 // 17 if 0
+	Opset           int64 // defaults to 17
 	Inputs, Outputs []Port
 	Nodes           []Node
 	Weights         map[string]Tensor
 	Metadata        map[string]string
-	Producer        string // "onnxtest" if empty
+	Producer        string // defaults to "onnxtest"
 }
 
-// Port is an input or output of float32, or of another type by its number. A Dim is an int, or a string for an open one.
+// Port is an input or output. Type is an ONNX type number. Each element of Dims is an int, or a
+// string for a symbolic size.
 type Port struct {
 	Name string
 	Type int64
 	Dims []any
 }
 
-// In is a port of float32.
+// In returns a float32 port.
 func In(name string, dims ...any) Port { return Port{name, 1, dims} }
 
-// Node is an operator with the names of its inputs and outputs, divided by blanks; "-" leaves one out.
+// Node applies an operator. In and Out are space-separated names, in which "-" is an omitted
+// optional name.
 type Node struct {
 	Op, In, Out string
-	Attributes  map[string]any // int, float32, string, []int, []float32, []string, Tensor, Graph
+	Attributes  map[string]any // values are int, float32, string, []int, []float32, []string, Tensor or Graph
 }
 
-// Tensor is a weight: Ints, if there are any, else Floats.
+// Tensor is a weight. Its values are Ints if there are any, and Floats otherwise.
 type Tensor struct {
 	Dims   []int
 	Floats []float32
 	Ints   []int64
-	Type   int64  // of Ints, by its number; 0: int64
-	File   string // where the numbers are, if not here
+	Type   int64  // ONNX type number of Ints; 0 means int64
+	File   string // external data file that holds the values, if any
 }
 
-// Floats is a weight of these numbers.
+// Floats returns a float32 tensor with the given shape and values.
 func Floats(dims []int, v ...float32) Tensor { return Tensor{Dims: dims, Floats: v} }
 
-// Ints is a weight of whole numbers along one axis.
+// Ints returns a one-dimensional int64 tensor.
 func Ints(v ...int64) Tensor { return Tensor{Dims: []int{len(v)}, Ints: v} }
 
 type message []byte
@@ -71,7 +73,7 @@ func (m *message) float(field protowire.Number, v float32) {
 	*m = protowire.AppendFixed32(protowire.AppendTag(*m, field, protowire.Fixed32Type), math.Float32bits(v))
 }
 
-// Bytes is the network as a file.
+// Bytes encodes the network as an ONNX file.
 func (g Graph) Bytes() []byte {
 	var m, opset message
 	m.number(1, 8)
@@ -181,7 +183,7 @@ func attribute(name string, v any) (m message) {
 		}
 		kind = 8
 	default:
-		panic(fmt.Sprintf("onnxtest: an attribute of %T", v))
+		panic(fmt.Sprintf("onnxtest: unsupported attribute type %T", v))
 	}
 	m.number(20, kind)
 	return m
@@ -201,7 +203,7 @@ func (t Tensor) tensor(name string) (m message) {
 	if t.Type != 0 {
 		kind, raw = t.Type, nil
 		for _, n := range t.Ints {
-			raw = append(raw, byte(n)) // types of one byte
+			raw = append(raw, byte(n)) // one byte, unless the type is int32
 			if t.Type == 6 {
 				raw = binary.LittleEndian.AppendUint32(raw[:len(raw)-1], uint32(n))
 			}

@@ -7,7 +7,7 @@ import (
 )
 
 const (
-	uint8s = 2 // types of ONNX
+	uint8s = 2 // ONNX type numbers
 	int8s  = 3
 	int32s = 6
 )
@@ -18,21 +18,21 @@ func intTensor(kind int64, dims []int, v ...int64) Tensor {
 
 func joinNames(x ...string) string { return strings.Join(x, " ") }
 
-// Dice are those of a test, as math/rand/v2 has them.
+// Dice is a source of random numbers, such as a *rand.Rand from math/rand/v2.
 type Dice interface {
 	IntN(n int) int
 	Int64N(n int64) int64
 	Float64() float64
 }
 
-// drawn makes small quantised networks.
+// generator builds small random quantised networks.
 type generator struct {
 	Dice
 	Graph
 	next int
 }
 
-// layer is a quantised value of a drawn network.
+// layer is a quantised value in a generated network.
 type layer struct {
 	name        string
 	scale, zero string
@@ -53,7 +53,7 @@ func (d *generator) weight(t Tensor) string {
 
 func (d *generator) pick(n ...int) int { return n[d.IntN(len(n))] }
 
-// scaled draws a scale and a zero point.
+// randomQuantization gives x a random type, scale and zero point.
 func (d *generator) randomQuantization(x *layer, size float64) {
 	x.kind = int64(d.pick(uint8s, int8s))
 	zero := d.Int64N(256)
@@ -68,7 +68,7 @@ func (d *generator) node(op, in string, attributes map[string]any, out string) {
 	d.Nodes = append(d.Nodes, Node{Op: op, In: in, Out: out, Attributes: attributes})
 }
 
-// convolved is a convolution with whatever settings.
+// addConvolution adds a convolution of x with random parameters.
 func (d *generator) addConvolution(x layer) layer {
 	y := layer{name: d.name(), n: x.n}
 	groups := 1
@@ -152,8 +152,8 @@ func (d *generator) addLayer(x layer) layer {
 	return y
 }
 
-// Quantized draws a small network from float32 to float32 that computes bytes in between. Its images have up to so many channels, lines and
-// columns.
+// Quantized returns a small random network with float32 input and output that computes with 8-bit
+// integers in between. The input image has at most size channels, rows and columns.
 func Quantized(rng Dice, size int) Graph {
 	d := &generator{Dice: rng, Graph: Graph{Weights: map[string]Tensor{}}}
 	x := layer{name: "q", n: 1, c: 1 + d.IntN(size), h: 1 + d.IntN(size), w: 1 + d.IntN(size)}
@@ -179,7 +179,7 @@ func Quantized(rng Dice, size int) Graph {
 			w[i] = d.Int64N(256) - 128
 		}
 		weights, none := d.weight(intTensor(int8s, []int{in, out}, w...)), d.weight(intTensor(int8s, nil, 0))
-		if d.IntN(2) == 0 { // sums as they are
+		if d.IntN(2) == 0 { // output the int32 sums without requantising them
 			d.node("MatMulInteger", joinNames("flat", weights, x.zero, none), nil, "sums")
 			d.node("Cast", "sums", map[string]any{"to": 1}, "y")
 			return d.Graph

@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// acting are the operators of one value, with their attributes.
+// unaryOperators maps the element-wise operators with one input to the attributes that they accept.
 var unaryOperators = map[string]string{
 	"Relu": "", "LeakyRelu": "alpha", "Elu": "alpha", "Selu": "alpha gamma", "Celu": "alpha", "ThresholdedRelu": "alpha",
 	"HardSwish": "", "HardSigmoid": "alpha beta", "Sigmoid": "", "Tanh": "", "Softplus": "", "Softsign": "", "Erf": "",
@@ -14,7 +14,8 @@ var unaryOperators = map[string]string{
 	"Round": "", "Sign": "", "Sin": "", "Cos": "", "Not": "", "IsNaN": "", swish: "",
 }
 
-// swish is x sigmoid(x), which networks spell as two nodes. No operator has this name.
+// swish is the internal operator for x * Sigmoid(x), which networks express as two nodes. No ONNX
+// operator has this name.
 const swish = "x*Sigmoid(x)"
 
 func (c *call) activate() *value {
@@ -101,7 +102,8 @@ func (c *call) activate() *value {
 	return out
 }
 
-// still is a value that is looked at more than once: nothing may be added to the step that made it.
+// markShared records that v has more than one reader, so that no further operation is fused into
+// the step that produced it. It returns v.
 func (b *builder) markShared(v *value) *value {
 	if v.in != nil {
 		v.in.shared = true
@@ -117,7 +119,7 @@ func (c *call) gelu(x *value) *value {
 		t := c.activated(c.markShared(c.scaled(inner, float32(math.Sqrt(2/math.Pi)), 0)), activation{code: actTanh})
 		return c.binary("Mul", half, c.scaled(t, 1, 1))
 	} else if how != "none" {
-		fail("its approximation %q is not supported", how)
+		fail("approximation %q is not supported", how)
 	}
 	e := c.activated(c.scaled(x, float32(math.Sqrt(0.5)), 0), activation{code: actErf})
 	return c.binary("Mul", half, c.scaled(e, 1, 1))

@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// port is an input or output with its place.
+// port is an input or output of the network together with its value.
 type port struct {
 	name string
 	*value
@@ -19,25 +19,27 @@ type builder struct {
 	opset       int64
 	steps       []*step
 	weights     weights
-	placed      map[*float32]weightBlock // by their first number
+	placed      map[*float32]weightBlock // constants already among the weights, keyed by their first element
 	values      map[string]*value
 	uses        map[string]int
-	lowered     int // nodes so far
+	lowered     int // number of nodes lowered so far
 	inputs      []port
 	outputs     []port
 	operations  int64
 	work        int64
-	integerSums bool       // of quantised numbers are whole ones throughout: see List
-	node        *onnx.Node // that is being lowered
+	integerSums bool       // always sum quantised values as integers; see List
+	node        *onnx.Node // node being lowered
 }
 
-// Make plans a network for samples whose inputs have the given sizes. An input that is not named has the size of the file, one
-// sample at a time. Errors are of type *Error or *onnx.Error.
+// Make plans a network for samples whose inputs have the given sizes. An input that is not in sizes
+// has the shape that the file declares, with a batch size of 1 if that is not fixed. Errors are of
+// type *Error or *onnx.Error.
 func Make(m *onnx.Model, sizes map[string][]int) (p *Plan, err error) {
 	return MakeForPixels(m, sizes, nil)
 }
 
-// MakeForPixels is Make for pictures, if pixels are given.
+// MakeForPixels is like Make, but if pixels is not nil, the input is an image that arrives as
+// bytes.
 func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan, error) {
 	return catchError(func() *Plan {
 		b := build(m, sizes, pixels, false)
@@ -45,7 +47,7 @@ func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan
 	})
 }
 
-// caught returns what a planner refused.
+// catchError calls do and converts a panic with an *Error into a returned error.
 func catchError[T any](do func() T) (made T, err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -68,7 +70,7 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bo
 	b.constants(m.Graph)
 	for name := range sizes {
 		if !slices.ContainsFunc(m.Graph.Inputs, func(v onnx.Value) bool { return v.Name == name }) {
-			fail("the network has no input %q, it has %s", name, names(Inputs(m)))
+			fail("the network has no input %q; its inputs are %s", name, names(Inputs(m)))
 		}
 	}
 	for _, in := range Inputs(m) {
@@ -86,7 +88,7 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bo
 	for _, out := range graph.Outputs {
 		b.outputs = append(b.outputs, b.output(out.Name))
 	}
-	b.values = nil // weights are there twice until they are packed
+	b.values = nil // release the original weights, which would otherwise be in memory next to the packed ones
 	b.pack()
 	return b
 }
@@ -95,18 +97,19 @@ func (b *builder) output(name string) port {
 	v := b.values[name]
 	switch {
 	case v == nil:
-		fail("nothing makes the output %q", name)
+		fail("no node produces the output %q", name)
 	case v.wide:
-		fail("the output %q has whole numbers beyond 2^24: change them to float32 in the network", name)
+		fail("the output %q may contain integers above 2^24: cast it to float32 in the network", name)
 	case size(v.dims) == 0:
-		fail("the output %q is empty: %v", name, v.dims)
+		fail("the output %q has the empty shape %v", name, v.dims)
 	case v.constant():
 		v = b.copied(v.asFloats(), inOrder(v.rank()))
 	}
 	return port{name: name, value: b.arranged(v, inOrder(v.rank()))}
 }
 
-// Inputs are those that a user has to give: not the ones with a weight of the same name.
+// Inputs returns the inputs that the user must supply, which are those without a weight of the same
+// name.
 func Inputs(m *onnx.Model) (in []onnx.Value) {
 	for _, v := range m.Graph.Inputs {
 		if m.Graph.Weights[v.Name] == nil {
@@ -130,7 +133,7 @@ func (b *builder) constants(g *onnx.Graph) {
 	}
 }
 
-// loaded decodes a weight.
+// decodeWeight converts a tensor to a constant value. The where argument names it in errors.
 func decodeWeight(where string, t *onnx.Tensor) *value {
 	dims := make([]int, len(t.Dims))
 	for i, d := range t.Dims {
@@ -152,18 +155,19 @@ func decodeWeight(where string, t *onnx.Tensor) *value {
 
 const maxRank = 8
 
-// input gives an input its size: what the user says, else what the file says, one sample at a time.
+// input creates the value for a network input. Its shape is dims if the user gave one, and
+// otherwise the declared shape with an unspecified batch size set to 1.
 func (b *builder) input(in onnx.Value, dims []int) port {
 	where := fmt.Sprintf("input %q", in.Name)
 	refuse := func(format string, args ...any) { panic(&Error{where, fmt.Sprintf(format, args...)}) }
 	switch in.Type {
 	case onnx.Float32, onnx.Float16, onnx.Float64, onnx.Uint8, onnx.Int8, onnx.Int16, onnx.Uint16, onnx.Int32, onnx.Int64, onnx.Bool:
 	default:
-		refuse("its type, %s, is not supported", in.Type)
+		refuse("type %s is not supported", in.Type)
 	}
 	if dims == nil {
 		if in.Any {
-			refuse("the file does not say its shape: give it with --size %s=1x3x224x224", in.Name)
+			refuse("the file does not specify its shape: set one, as in --size %s=1x3x224x224", in.Name)
 		}
 		for i, d := range in.Dims {
 			n := int(d.Size)
@@ -171,20 +175,20 @@ func (b *builder) input(in onnx.Value, dims []int) port {
 				n = 1
 			}
 			if n == 0 {
-				refuse("its shape is %s: say what it shall be, as in --size %s=%s", Shape(in), in.Name, example(in))
+				refuse("its shape %s is not fixed: set one, as in --size %s=%s", Shape(in), in.Name, example(in))
 			}
 			dims = append(dims, n)
 		}
 	} else if !in.Any && len(dims) != len(in.Dims) {
-		refuse("it has %d axes, %s, not %d", len(in.Dims), Shape(in), len(dims))
+		refuse("it has %d axes (%s), but the given size has %d", len(in.Dims), Shape(in), len(dims))
 	}
 	for i, d := range dims {
 		if d < 1 || d > maxSize || !in.Any && in.Dims[i].Size > 0 && in.Dims[i].Size != int64(d) {
-			refuse("a size of %v does not fit its shape, %s", dims, Shape(in))
+			refuse("the size %v does not match its shape %s", dims, Shape(in))
 		}
 	}
 	if len(dims) > maxRank {
-		refuse("it has %d axes, at most %d are supported", len(dims), maxRank)
+		refuse("it has %d axes, but at most %d are supported", len(dims), maxRank)
 	}
 	kind := in.Type
 	if !kind.Whole() {
@@ -196,10 +200,11 @@ func (b *builder) input(in onnx.Value, dims []int) port {
 	return port{name: in.Name, value: v}
 }
 
-// toNumbers puts what the network wants in the place of pixels.
+// normalizePixels adds the steps that scale and shift pixel bytes to the values that the network
+// expects.
 func (b *builder) normalizePixels(p *Pixels) {
 	if len(b.inputs) != 1 || p.Axis >= b.inputs[0].rank() {
-		fail("pictures are for networks with one input that is a picture")
+		fail("image samples require a network whose only input is an image")
 	}
 	in := &b.inputs[0]
 	in.pixels = true
@@ -215,7 +220,7 @@ func (b *builder) normalizePixels(p *Pixels) {
 	b.values[in.name] = b.markShared(x)
 }
 
-// Shape is how an input's or output's shape is shown: 1x3xheightx640.
+// Shape formats the shape of an input or output, for example as 1x3xheightx640.
 func Shape(v onnx.Value) string {
 	if v.Any {
 		return "of any shape"
@@ -244,7 +249,7 @@ func example(in onnx.Value) string {
 	return strings.Join(parts, "x")
 }
 
-// uses finds out how often each name is looked at.
+// countUses returns how many times each name is read in g and its subgraphs.
 func countUses(g *onnx.Graph) map[string]int {
 	n := map[string]int{}
 	var count func(g *onnx.Graph)
@@ -260,7 +265,7 @@ func countUses(g *onnx.Graph) map[string]int {
 			}
 		}
 		for _, o := range g.Outputs {
-			n[o.Name] += 2 // it must stay as it is
+			n[o.Name] += 2 // an output counts as shared, so that nothing is fused into it
 		}
 	}
 	count(g)

@@ -8,14 +8,16 @@ import (
 
 const maxLowered = 1_000_000
 
-// call is a node under way.
+// call holds a node and its input values while the node is lowered to steps.
 type call struct {
 	*builder
 	node *onnx.Node
-	in   []*value // nil: left out
+	in   []*value // nil for an omitted input
 }
 
-// keepingWide are operators that take whole numbers beyond 2^24: the rounded ones are what they would make of them.
+// acceptsWideInts lists the operators that accept integers above 2^24. Such integers are stored
+// rounded to float32, and these operators either only move them or would round them in the same
+// way.
 var acceptsWideInts = []string{"Cast", "DequantizeLinear", "Flatten", "Identity", "Reshape", "Squeeze", "Transpose", "Unsqueeze"}
 
 func (b *builder) lower(n *onnx.Node) {
@@ -35,7 +37,7 @@ func (b *builder) lower(n *onnx.Node) {
 	b.node = n
 	defer func() { b.node = outer }()
 	if b.lowered++; b.lowered > maxLowered {
-		fail("with what its loops repeat, the network has more than %d nodes", maxLowered)
+		fail("the network has more than %d nodes after its loops are unrolled", maxLowered)
 	}
 	name := n.Op
 	if n.Domain != "" {
@@ -50,27 +52,27 @@ func (b *builder) lower(n *onnx.Node) {
 	for _, name := range n.Inputs {
 		v := b.values[name]
 		if name != "" && v == nil {
-			fail("nothing makes its input %q", name)
+			fail("no node produces the input %q", name)
 		}
 		if v != nil && v.wide && !slices.Contains(acceptsWideInts, n.Op) {
-			fail("its input %q has whole numbers beyond 2^24: they have to be changed to float32 first", name)
+			fail("the input %q may contain integers above 2^24: cast it to float32 first", name)
 		}
 		c.in = append(c.in, v)
 	}
 	out := op.lower(c)
 	if len(out) < len(n.Outputs) && slices.ContainsFunc(n.Outputs[len(out):], func(o string) bool { return b.uses[o] > 0 }) {
-		fail("its output %d is not supported", len(out)+1)
+		fail("output %d is not supported", len(out)+1)
 	}
 	for i, v := range out {
 		if i >= len(n.Outputs) || n.Outputs[i] == "" {
 			continue
 		}
 		if v.rank() > maxRank {
-			fail("its result has %d axes, at most %d are supported", v.rank(), maxRank)
+			fail("the result has %d axes, but at most %d are supported", v.rank(), maxRank)
 		}
 		name := n.Outputs[i]
 		if old := b.values[name]; old != nil {
-			fail("%q is made twice", name)
+			fail("the name %q is defined twice", name)
 		}
 		if v.in != nil && b.uses[name] != 1 {
 			v.in.shared = true
@@ -79,15 +81,15 @@ func (b *builder) lower(n *onnx.Node) {
 	}
 }
 
-// arg is an input that must be there.
+// arg returns the required input i.
 func (c *call) arg(i int) *value {
 	if i >= len(c.in) || c.in[i] == nil {
-		fail("its input %d is missing", i+1)
+		fail("input %d is missing", i+1)
 	}
 	return c.in[i]
 }
 
-// optional is an input or nil.
+// optional returns input i, or nil if it is omitted.
 func (c *call) optional(i int) *value {
 	if i >= len(c.in) {
 		return nil
@@ -98,7 +100,7 @@ func (c *call) optional(i int) *value {
 func (c *call) attribute(name string, kind onnx.Kind) *onnx.Attribute {
 	a := c.node.Attributes[name]
 	if a != nil && a.Kind != kind {
-		fail("its attribute %s is of another kind than it should be", name)
+		fail("attribute %s has the wrong type", name)
 	}
 	return a
 }
@@ -124,7 +126,7 @@ func (c *call) text(name, otherwise string) string {
 	return otherwise
 }
 
-// ints is an attribute or nil.
+// ints returns an integer list attribute, or nil if it is absent.
 func (c *call) ints(name string) []int {
 	a := c.attribute(name, onnx.Ints)
 	if a == nil {
@@ -133,7 +135,8 @@ func (c *call) ints(name string) []int {
 	return clampInts(a.Ints)
 }
 
-// settings are whole numbers that were an attribute once, and in newer files are an input. nil: neither is there.
+// intsParameter returns a list of integers that is an attribute in older opsets and a constant
+// input in newer ones. It returns nil if both are absent.
 func (c *call) intsParameter(name string, input int) []int {
 	if c.node.Attributes[name] != nil {
 		return c.ints(name)
@@ -145,15 +148,16 @@ func (c *call) intsParameter(name string, input int) []int {
 	return clampInts(c.requireConstant(v, name).allInts())
 }
 
-// known is a value that must not depend on the network's inputs.
+// requireConstant returns v, and fails if v depends on the network's inputs.
 func (c *call) requireConstant(v *value, what string) *value {
 	if !v.constant() {
-		fail("its %s depends on the network's input: only a fixed one is supported", what)
+		fail("the %s must be constant and not depend on the network's input", what)
 	}
 	return v
 }
 
-// setting is a single number that was an attribute once.
+// floatParameter returns a number that is an attribute in older opsets and a constant input in
+// newer ones. It returns otherwise if both are absent.
 func (c *call) floatParameter(name string, input int, otherwise float32) float32 {
 	if c.node.Attributes[name] != nil {
 		return c.float(name, otherwise)
@@ -164,12 +168,13 @@ func (c *call) floatParameter(name string, input int, otherwise float32) float32
 	}
 	all := c.requireConstant(v, name).allFloats()
 	if len(all) != 1 {
-		fail("its %s is not one number", name)
+		fail("the %s must be a single number", name)
 	}
 	return all[0]
 }
 
-// within keeps numbers where arithmetic on them cannot overflow: "to the end" is often written as the largest one.
+// clampInt limits n to a range in which arithmetic cannot overflow. Exporters often write the
+// largest int64 to mean "to the end".
 func clampInt(n int64) int { return int(max(min(n, 1<<40), -1<<40)) }
 
 func clampInts(n []int64) []int {
@@ -182,7 +187,7 @@ func clampInts(n []int64) []int {
 
 func axis(a, rank int) int {
 	if a < -rank || a >= rank {
-		fail("it works on axis %d of %d", a, rank)
+		fail("axis %d is out of range for %d axes", a, rank)
 	}
 	if a < 0 {
 		a += rank

@@ -9,7 +9,7 @@ import (
 
 func (c *call) dropout() *value {
 	if t := c.optional(2); t != nil && c.floatParameter("training_mode", 2, 0) != 0 {
-		fail("it is set for training: export the network for inference")
+		fail("the node is in training mode: export the network for inference")
 	}
 	return c.arg(0)
 }
@@ -39,7 +39,7 @@ func (c *call) where() *value {
 	return c.selected(which, x, y, dims)
 }
 
-// selected takes each number of x where which is true, else of y.
+// selected takes each element from x where which is true, and from y elsewhere.
 func (b *builder) selected(which, x, y *value, dims []int) *value {
 	out := b.newValue(x.kind, dims, inOrder(len(dims)))
 	args := []arg{}
@@ -55,7 +55,7 @@ func (b *builder) selected(which, x, y *value, dims []int) *value {
 func (c *call) cast() *value {
 	x, a := c.arg(0), c.attribute("to", onnx.Int)
 	if a == nil {
-		fail("it does not say to which type")
+		fail("the attribute \"to\" is missing")
 	}
 	to := onnx.Type(a.Int)
 	switch to {
@@ -68,7 +68,7 @@ func (c *call) cast() *value {
 		return &y
 	case onnx.Int32, onnx.Int64, onnx.Bool, onnx.Uint8, onnx.Int8, onnx.Int16, onnx.Uint16, onnx.Uint32, onnx.Uint64:
 	default:
-		fail("a change to type %s is not supported", to)
+		fail("casting to %s is not supported", to)
 	}
 	if x.constant() {
 		y := intConstant(x.allInts(), x.dims...)
@@ -87,14 +87,16 @@ func (c *call) cast() *value {
 	case !x.kind.Whole():
 		y = c.activated(x, activation{code: actTrunc})
 	case to != onnx.Int32 && to != onnx.Int64 && x.kind != onnx.Bool:
-		fail("a change from %s to %s is not supported", x.kind, to)
+		fail("casting from %s to %s is not supported", x.kind, to)
 	}
 	z := *y
 	z.kind = to
 	return &z
 }
 
-// choose is If. Exporters write it where a shape decides, and the answer is known. Where the input decides, both branches are computed.
+// lowerIf lowers If. Exporters mostly use it for conditions on shapes, which are constant, so only
+// one branch is lowered. If the condition depends on the input, both branches are computed and one
+// result is selected.
 func (c *call) lowerIf() []*value {
 	which := c.arg(0)
 	if which.constant() {
@@ -105,21 +107,21 @@ func (c *call) lowerIf() []*value {
 		return c.branch(name)
 	}
 	if size(which.dims) != 1 {
-		fail("its condition has the shape %v, not one number", which.dims)
+		fail("the condition has the shape %v, but must be a single value", which.dims)
 	}
 	which = c.markShared(which.view([]int{}, []int{}, 0))
 	outside := maps.Clone(c.values)
 	yes := c.branch("then_branch")
-	c.values = maps.Clone(outside) // both may use the same names
+	c.values = maps.Clone(outside) // the branches may define the same names
 	no := c.branch("else_branch")
 	c.values = outside
 	if len(yes) != len(no) {
-		fail("its branches give %d and %d values", len(yes), len(no))
+		fail("the branches return different numbers of values, %d and %d", len(yes), len(no))
 	}
 	out := make([]*value, len(yes))
 	for i := range yes {
 		if !slices.Equal(yes[i].dims, no[i].dims) || size(yes[i].dims) == 0 || yes[i].wide || no[i].wide {
-			fail("its branches give %v and %v, and the network's input decides between them: that is supported for equal shapes", yes[i].dims, no[i].dims)
+			fail("the branches return the shapes %v and %v, but when the condition depends on the network's input they must be equal, non-empty and without integers above 2^24", yes[i].dims, no[i].dims)
 		}
 		out[i] = c.selected(which, yes[i], no[i], yes[i].dims)
 	}
@@ -129,12 +131,12 @@ func (c *call) lowerIf() []*value {
 func (c *call) branch(name string) []*value {
 	a := c.attribute(name, onnx.Body)
 	if a == nil || a.Graph == nil {
-		fail("its %s is missing", name)
+		fail("attribute %s is missing", name)
 	}
 	return c.lowerSubgraph(a.Graph, name)
 }
 
-// inside computes a network that is part of a node.
+// lowerSubgraph lowers a graph that is an attribute of the node, and returns its outputs.
 func (c *call) lowerSubgraph(g *onnx.Graph, name string) (out []*value) {
 	c.constants(g)
 	for _, n := range g.Nodes {
@@ -143,7 +145,7 @@ func (c *call) lowerSubgraph(g *onnx.Graph, name string) (out []*value) {
 	for _, o := range g.Outputs {
 		v := c.values[o.Name]
 		if v == nil {
-			fail("nothing makes %q in its %s", o.Name, name)
+			fail("no node produces %q in the %s", o.Name, name)
 		}
 		out = append(out, v)
 	}

@@ -6,7 +6,7 @@ import (
 
 func (c *call) constant() *value {
 	if len(c.node.Attributes) != 1 {
-		fail("it has %d values, not one", len(c.node.Attributes))
+		fail("the node has %d attributes, but must have exactly one value", len(c.node.Attributes))
 	}
 	for name, a := range c.node.Attributes {
 		switch {
@@ -22,7 +22,7 @@ func (c *call) constant() *value {
 			return intConstant(a.Ints, len(a.Ints))
 		}
 	}
-	fail("its value is not a number")
+	fail("the value is not numeric")
 	return nil
 }
 
@@ -32,7 +32,7 @@ func (c *call) constantOfShape() *value {
 	v := scalar(0)
 	if a := c.attribute("value", onnx.Weight); a != nil && a.Tensor != nil {
 		if v = decodeWeight(c.node.Describe(), a.Tensor); size(v.dims) != 1 {
-			fail("its value is not one number")
+			fail("the value must be a single number")
 		}
 	}
 	return v.view(dims, make([]int, len(dims)), 0)
@@ -59,13 +59,13 @@ func (c *call) lowerRange() *value {
 	for i := range p {
 		p[i] = c.requireConstant(c.arg(i), []string{"start", "limit", "step"}[i])
 		if size(p[i].dims) != 1 {
-			fail("it begins, ends or goes on by more than one number")
+			fail("start, limit and delta must each be a single number")
 		}
 	}
 	if p[0].ints != nil {
 		from, to, step := p[0].allInts()[0], p[1].allInts()[0], p[2].allInts()[0]
 		if step == 0 || (to-from)/step > maxSize/16 {
-			fail("it would have no end")
+			fail("the range is infinite or too long")
 		}
 		out := []int64{}
 		for i := from; step > 0 && i < to || step < 0 && i > to; i += step {
@@ -75,7 +75,7 @@ func (c *call) lowerRange() *value {
 	}
 	from, to, step := float64(p[0].allFloats()[0]), float64(p[1].allFloats()[0]), float64(p[2].allFloats()[0])
 	if n := (to - from) / step; !(n < maxSize/16) {
-		fail("it would have no end")
+		fail("the range is infinite or too long")
 	}
 	out := []float32{}
 	for i := 0; ; i++ {

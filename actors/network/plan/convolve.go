@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// arranged is the value with its axes in this order in memory, copied if it lies otherwise.
+// arranged returns v with its axes contiguous in memory in the given order, copying it if
+// necessary.
 func (b *builder) arranged(v *value, order []int) *value {
 	if v.constant() {
 		v = v.asFloats()
@@ -25,7 +26,7 @@ func (b *builder) copied(v *value, order []int) *value {
 	return out
 }
 
-// copyTo writes the numbers of a value into the place of another one of the same shape.
+// copyTo emits a step that copies v into to, which has the same shape.
 func (b *builder) copyTo(to, v *value) {
 	v = v.asFloats()
 	order := inOrder(v.rank())
@@ -37,18 +38,19 @@ func (b *builder) copyTo(to, v *value) {
 	b.work += int64(size(v.dims))
 }
 
-// window is how a kernel moves over an image of two axes.
+// window describes how a convolution or pooling kernel slides over a two-dimensional image.
 type window struct {
 	kernel, stride, dilation, before, out [2]int
 }
 
-// span is how a kernel moves along one axis.
+// span describes how a kernel slides along one axis.
 type span struct{ kernel, stride, dilation, before, out int }
 
-// spans read the attributes that convolutions and pools have in common.
+// spans returns a span for each axis, from the attributes that convolutions and pooling operators
+// share.
 func (c *call) spans(in, kernel []int) []span {
 	if len(kernel) != len(in) {
-		fail("its kernel has %d axes, the input %d", len(kernel), len(in))
+		fail("the kernel has %d axes, but the input has %d spatial axes", len(kernel), len(in))
 	}
 	each := func(name string, otherwise int) []int {
 		given := c.ints(name)
@@ -56,13 +58,13 @@ func (c *call) spans(in, kernel []int) []span {
 			return slices.Repeat([]int{otherwise}, len(in))
 		}
 		if len(given) != len(in) {
-			fail("its %s has %d numbers, not %d", name, len(given), len(in))
+			fail("attribute %s has %d values, want %d", name, len(given), len(in))
 		}
 		return given
 	}
 	strides, dilations, pads, auto := each("strides", 1), each("dilations", 1), c.ints("pads"), c.text("auto_pad", "NOTSET")
 	if pads != nil && len(pads) != 2*len(in) {
-		fail("its pads are %d numbers, not %d", len(pads), 2*len(in))
+		fail("attribute pads has %d values, want %d", len(pads), 2*len(in))
 	}
 	out := make([]span, len(in))
 	for i, n := range in {
@@ -72,7 +74,7 @@ func (c *call) spans(in, kernel []int) []span {
 			before, after = pads[i], pads[i+len(in)]
 		}
 		if s < 1 || d < 1 || k < 1 || before < 0 || after < 0 || max(s, d, k, before, after) > 1<<16 {
-			fail("its kernel, strides, dilations or pads are out of bounds")
+			fail("the kernel size, strides, dilations or pads are out of range")
 		}
 		reach := (k-1)*d + 1
 		switch auto {
@@ -84,21 +86,23 @@ func (c *call) spans(in, kernel []int) []span {
 				before, after = after, before
 			}
 		default:
-			fail("its auto_pad %q is not supported", auto)
+			fail("auto_pad %q is not supported", auto)
 		}
 		extent := n + before + after - reach
 		if extent < 0 {
-			fail("its kernel of %d does not fit into %d numbers", reach, n)
+			fail("a kernel of size %d does not fit an axis of size %d", reach, n)
 		}
 		out[i] = span{k, s, d, before, extent/s + 1}
-		if c.int("ceil_mode", 0) != 0 && extent%s != 0 && out[i].out*s < n+before { // no window may begin behind the image
+		// a window must not start past the end of the image
+		if c.int("ceil_mode", 0) != 0 && extent%s != 0 && out[i].out*s < n+before {
 			out[i].out++
 		}
 	}
 	return out
 }
 
-// windowOf moves over an image. An input with one axis is an image with one line.
+// windowOf combines one or two spans into a window. A one-dimensional input is treated as an image
+// with a single row.
 func windowOf(spans []span) (w window) {
 	if len(spans) < 2 {
 		spans = append([]span{{1, 1, 1, 0, 1}}, spans...)
@@ -111,12 +115,12 @@ func windowOf(spans []span) (w window) {
 
 func (c *call) window(in, kernel []int) window {
 	if len(in) < 1 || len(in) > 2 {
-		fail("it works on %d axes: one or two are supported", len(in))
+		fail("the input has %d spatial axes, but only one or two are supported", len(in))
 	}
 	return windowOf(c.spans(in, kernel))
 }
 
-// image makes a value of two or three axes one of four: batch, channels, height, width.
+// asImage returns a view of a value with three or four axes as batch, channels, height and width.
 func asImage(v *value) *value {
 	switch v.rank() {
 	case 4:
@@ -124,11 +128,11 @@ func asImage(v *value) *value {
 	case 3:
 		return v.view([]int{v.dims[0], v.dims[1], 1, v.dims[2]}, []int{v.strides[0], v.strides[1], 0, v.strides[2]}, 0)
 	}
-	fail("its input has %d axes, not three or four", v.rank())
+	fail("the input has %d axes, want three or four", v.rank())
 	return nil
 }
 
-// flat undoes image.
+// fromImage is the inverse of asImage.
 func fromImage(v *value, rank int) *value {
 	if rank == 4 {
 		return v
@@ -139,10 +143,10 @@ func fromImage(v *value, rank int) *value {
 func (c *call) conv() *value {
 	x, w := c.arg(0), c.requireConstant(c.arg(1), "weights")
 	if w.rank() != x.rank() || w.rank() < 3 {
-		fail("its input has %d axes, its weights %d", x.rank(), w.rank())
+		fail("the input has %d axes, but the weights have %d", x.rank(), w.rank())
 	}
 	if k := c.ints("kernel_shape"); k != nil && !slices.Equal(k, w.dims[2:]) {
-		fail("its kernel_shape is %v, its weights are %v", k, w.dims)
+		fail("kernel_shape %v does not match weights of shape %v", k, w.dims)
 	}
 	if x.rank() == 5 {
 		return c.biased(c.convolveDepth(x, w, c.int("group", 1), c.spans(x.dims[2:], w.dims[2:])))
@@ -151,19 +155,20 @@ func (c *call) conv() *value {
 	return c.biased(fromImage(c.convolve(asImage(x), asImage(w), c.int("group", 1), win), x.rank()))
 }
 
-// biased adds the third input to each channel.
+// biased adds the node's optional third input to each channel of y.
 func (c *call) biased(y *value) *value {
 	bias := c.optional(2)
 	if bias == nil {
 		return y
 	}
 	if bias.rank() != 1 || bias.dims[0] != y.dims[1] {
-		fail("its bias has the shape %v for %d channels", bias.dims, y.dims[1])
+		fail("a bias of shape %v does not match %d channels", bias.dims, y.dims[1])
 	}
 	return c.binary("Add", y, perChannel(bias, y.rank()))
 }
 
-// perChannel lets one axis of numbers stand for axis 1.
+// perChannel returns a view of a one-dimensional value that broadcasts along axis 1 of a value of
+// the given rank.
 func perChannel(v *value, rank int) *value {
 	dims, strides := slices.Repeat([]int{1}, rank-1), make([]int, rank-1)
 	dims[0], strides[0] = v.dims[0], v.strides[0]
@@ -173,11 +178,11 @@ func perChannel(v *value, rank int) *value {
 func (b *builder) convolve(x, w *value, groups int, win window) *value {
 	in, out, each := x.dims[1], w.dims[0], w.dims[1]
 	if groups < 1 || each*groups != in || out%groups != 0 || out == 0 {
-		fail("weights of the shape %v in %d groups do not fit an input of %d channels", w.dims, groups, in)
+		fail("weights of shape %v in %d groups do not match an input of %d channels", w.dims, groups, in)
 	}
 	taps := win.kernel[0] * win.kernel[1]
 	if taps*each > maxTerms || win.kernel[0] > 64 || win.kernel[1] > 4096 {
-		fail("one of its sums has %d terms, at most %d are supported", taps*each, maxTerms)
+		fail("each output is a sum of %d terms, but at most %d are supported, from a kernel of at most 64x4096", taps*each, maxTerms)
 	}
 	x = b.arranged(x, channelsLast(4))
 	y := b.newValue(onnx.Float32, []int{x.dims[0], out, win.out[0], win.out[1]}, channelsLast(4))
@@ -211,7 +216,8 @@ func (b *builder) convolve(x, w *value, groups int, win window) *value {
 	return y
 }
 
-// fitsBand tells whether the kernel's copy of some lines of the image has room: see convolveDeep in kernel.c.
+// fitsBand reports whether the image rows that a depthwise convolution needs at once fit in its
+// scratch buffer. See convolve_deep in c/products.h of package kernel.
 func fitsBand(w window) bool {
 	wide := ((w.out[1]+3)&^3-1)*w.stride[1] + (w.kernel[1]-1)*w.dilation[1] + 1
 	return wide*((w.kernel[0]-1)*w.dilation[0]+1)*panel <= bandSize
@@ -221,20 +227,20 @@ const bandSize = 1 << 15
 
 func (c *call) batchNorm() *value {
 	if c.int("training_mode", 0) != 0 || c.opset < 7 && c.int("is_test", 0) == 0 {
-		fail("it is set for training: export the network for inference")
+		fail("the node is in training mode: export the network for inference")
 	}
 	if c.int("spatial", 1) != 1 {
-		fail("its attribute spatial is not 1, which is not supported")
+		fail("attribute spatial must be 1")
 	}
 	x := c.arg(0)
 	if x.rank() < 2 {
-		fail("its input has %d axes", x.rank())
+		fail("the input has %d axes, want at least two", x.rank())
 	}
 	var p [4][]float32
 	for i := range p {
 		v := c.requireConstant(c.arg(i+1), "parameters")
 		if v.rank() != 1 || v.dims[0] != x.dims[1] {
-			fail("its parameters have the shape %v for %d channels", v.dims, x.dims[1])
+			fail("parameters of shape %v do not match %d channels", v.dims, x.dims[1])
 		}
 		p[i] = v.allFloats()
 	}

@@ -6,22 +6,24 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// combining are the operators of two values and their codes in kernel.c.
+// binaryCodes maps the element-wise binary operators to their codes in the C program (see package
+// kernel).
 var binaryCodes = map[string]int{
 	"Add": 0, "Sub": 1, "Mul": 2, "Div": 3, "Min": 4, "Max": 5, "Pow": 6, "PRelu": 7, "Equal": 8, "Less": 9, "LessOrEqual": 10,
 	"Greater": 11, "GreaterOrEqual": 12, "And": 4, "Or": 5, "Xor": 13,
 }
 
-const combineFirst = 14 // the first value as it is
+const combineFirst = 14 // returns the first operand unchanged
 
 var booleanOperators = []string{"Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual", "And", "Or", "Xor"}
 
-// computed is a value that a step will write.
+// newValue returns a value backed by a new buffer, for a step to write.
 func (b *builder) newValue(kind onnx.Type, dims, order []int) *value {
 	return &value{kind: kind, dims: slices.Clone(dims), strides: packed(dims, order), in: &buffer{size: size(dims)}}
 }
 
-// asFloats makes a constant of whole numbers one that a step can read.
+// asFloats converts an integer constant to float32, which is the only type that steps can read. It
+// returns other values unchanged.
 func (v *value) asFloats() *value {
 	if !v.constant() || v.floats != nil {
 		return v
@@ -31,7 +33,8 @@ func (v *value) asFloats() *value {
 	return w
 }
 
-// tail is the step that made a value, if something can still be added to it: nobody else has seen the numbers.
+// fusableStep returns the step that produced v if another operation can still be fused into it, and
+// nil otherwise. That requires v to cover the step's whole output and to have no other reader.
 func fusableStep(v *value) *step {
 	if v.constant() || v.in.shared || v.in.producer == nil || v.in.producer.act == 0 || v.offset != 0 || size(v.dims) != v.in.size {
 		return nil
@@ -42,7 +45,8 @@ func fusableStep(v *value) *step {
 	return v.in.producer
 }
 
-// activated applies a function to every number.
+// activated applies an activation function to every element of v, fusing it into the preceding step
+// if possible.
 func (b *builder) activated(v *value, a activation) *value {
 	if s := fusableStep(v); s != nil && !s.hasActivation() {
 		s.activate(a)
@@ -53,12 +57,12 @@ func (b *builder) activated(v *value, a activation) *value {
 	return out
 }
 
-// combined computes two values element by element; they have the same shape, or are repeated.
+// combined emits an element-wise binary operation with broadcasting.
 func (b *builder) combined(code int, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	x, y = x.asFloats(), y.asFloats()
 	order := inOrder(len(dims))
-	for _, v := range []*value{y, x} { // the result lies like the first that is as large
+	for _, v := range []*value{y, x} { // the result gets the memory layout of the first full-size operand
 		if o, ok := v.order(); ok && !v.constant() && size(v.dims) == size(dims) && v.rank() == len(dims) {
 			order = o
 		}
@@ -66,7 +70,7 @@ func (b *builder) combined(code int, x, y *value) *value {
 	return b.combinedIn(order, code, x, y)
 }
 
-// combinedIn lays the result in memory as order says.
+// combinedIn is like combined, but lays out the axes of the result in the given order.
 func (b *builder) combinedIn(order []int, code int, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	out := b.newValue(x.kind, dims, order)
@@ -76,9 +80,10 @@ func (b *builder) combinedIn(order []int, code int, x, y *value) *value {
 	return out
 }
 
-const maxStepAxes = 6 // axes that a step can walk
+const maxStepAxes = 6 // number of axes that a step can iterate over
 
-// joined makes one axis of neighbours that are walked as one, and fills up to six.
+// mergeAxes encodes dims and each operand's strides as step arguments. It merges adjacent axes that
+// are contiguous in every operand, and pads the result to maxStepAxes axes.
 func mergeAxes(dims []int, strides ...[]int) []arg {
 	var d []int
 	s := make([][]int, len(strides))
@@ -102,14 +107,14 @@ func mergeAxes(dims []int, strides ...[]int) []arg {
 			s[j] = append(s[j], strides[j][i])
 		}
 	}
-	if len(d) == 0 { // one number, or none
+	if len(d) == 0 { // a single element, or none
 		d = []int{min(size(dims), 1)}
 		for j := range s {
 			s[j] = []int{1}
 		}
 	}
 	if len(d) > maxStepAxes {
-		fail("its numbers lie along more than %d axes", maxStepAxes)
+		fail("the operation iterates over more than %d non-contiguous axes", maxStepAxes)
 	}
 	out := words(slices.Repeat([]int{1}, maxStepAxes-len(d))...)
 	out = append(out, words(d...)...)
@@ -119,8 +124,8 @@ func mergeAxes(dims []int, strides ...[]int) []arg {
 	return out
 }
 
-// binary computes two values element by element. What is known already is worked out here, and what a product is scaled with or
-// moved by becomes part of its weights.
+// binary lowers an element-wise binary operator. It folds constant operands, and it folds a
+// constant scale or offset that follows a convolution or matrix product into that step's weights.
 func (b *builder) binary(op string, x, y *value) *value {
 	if x.constant() && y.constant() {
 		if v := foldBinary(op, x, y); v != nil {
@@ -147,7 +152,7 @@ func (b *builder) binary(op string, x, y *value) *value {
 	return out
 }
 
-// scaling is an operation with one known number as x by + shift.
+// asScaleAndShift expresses an operation with a scalar constant y as x*by + shift, if possible.
 func asScaleAndShift(op string, y *value) (by, shift float32, ok bool) {
 	if !y.constant() || size(y.dims) != 1 {
 		return 0, 0, false
@@ -165,7 +170,7 @@ func asScaleAndShift(op string, y *value) (by, shift float32, ok bool) {
 	return 0, 0, false
 }
 
-// scaled multiplies every number and adds to it.
+// scaled computes v*by + shift for every element, fusing it into the preceding step if possible.
 func (b *builder) scaled(v *value, by, shift float32) *value {
 	s := fusableStep(v)
 	if s == nil {
@@ -176,7 +181,8 @@ func (b *builder) scaled(v *value, by, shift float32) *value {
 	return v
 }
 
-// absorbed makes a constant part of the weights of the product that made x.
+// foldIntoWeights tries to fold the operation "x op k", where k is constant, into the weights and
+// biases of the step that produced x. It reports whether it succeeded.
 func foldIntoWeights(op string, x, k *value) bool {
 	s := fusableStep(x)
 	if s == nil || s.foldInto == nil || s.hasActivation() || !slices.Equal(broadcast(x.dims, k.dims), x.dims) {
@@ -185,7 +191,7 @@ func foldIntoWeights(op string, x, k *value) bool {
 	f := s.foldInto
 	each := make([]float64, len(f.scale))
 	spread := k.asFloats().broadcastTo(x.dims)
-	for a, stride := range spread.strides { // it may differ between channels only
+	for a, stride := range spread.strides { // the constant may vary only along the channel axis
 		if stride != 0 && x.dims[a] != 1 && (x.strides[a] != 1 || x.dims[a] != len(each)) {
 			return false
 		}
@@ -217,13 +223,13 @@ func foldIntoWeights(op string, x, k *value) bool {
 	return true
 }
 
-// combineAll lowers the operators of two values, and those of any number of them.
+// combineAll lowers the binary and variadic element-wise operators.
 func (c *call) combineAll() *value {
 	op, x := c.node.Op, c.arg(0)
 	if op == "Sum" || op == "Mean" {
 		op = "Add"
 	}
-	if c.int("broadcast", 0) != 0 { // before version 7, the second value was laid along an axis of the first
+	if c.int("broadcast", 0) != 0 { // before opset 7, the second operand was aligned to a given axis of the first
 		c.in[1] = c.alignToAxis(c.arg(1), x.rank())
 	}
 	if op == "PRelu" && c.opset < 7 && c.arg(1).rank() == 1 && x.rank() > 1 {
@@ -242,11 +248,12 @@ func (c *call) combineAll() *value {
 	return x
 }
 
-// laid gives a value further axes behind its own, so that it begins at the axis that the node says.
+// alignToAxis appends axes of size 1 to v so that it starts at the node's axis attribute when it is
+// broadcast to the given rank.
 func (c *call) alignToAxis(v *value, rank int) *value {
 	after := rank - v.rank() - axis(c.int("axis", rank-v.rank()), rank+1)
 	if after < 0 {
-		fail("%v does not fit there", v.dims)
+		fail("an operand of shape %v cannot be broadcast at the given axis", v.dims)
 	}
 	return v.view(append(slices.Clone(v.dims), slices.Repeat([]int{1}, after)...), append(slices.Clone(v.strides), make([]int, after)...), 0)
 }
@@ -271,11 +278,11 @@ func (c *call) power(x, y *value) *value {
 func (c *call) modulo() *value {
 	x, y := c.arg(0), c.arg(1)
 	if !x.constant() || !y.constant() || x.ints == nil || y.ints == nil {
-		fail("only fixed whole numbers are supported")
+		fail("only constant integer operands are supported")
 	}
 	q := c.binary("Div", x, y)
 	r := c.binary("Sub", x, c.binary("Mul", q, y))
-	if c.int("fmod", 0) == 0 { // the sign of the divisor
+	if c.int("fmod", 0) == 0 { // the result takes the sign of the divisor
 		for i, d := range y.broadcastTo(r.dims).allInts() {
 			if r.ints[i] != 0 && (r.ints[i] < 0) != (d < 0) {
 				r.ints[i] += d

@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// folding works out what is known: nil if that is left to the workers.
+// foldBinary evaluates a binary operator on two constants. It returns nil if the operation must be
+// left to the workers.
 func foldBinary(op string, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	compares := slices.Contains(booleanOperators, op)
@@ -60,7 +61,7 @@ func foldedInt(op string, x, y int64) int64 {
 		return x * y
 	case "Div":
 		if y == 0 {
-			fail("it divides by zero")
+			fail("division by zero")
 		}
 		return x / y
 	case "Min", "And":
@@ -92,7 +93,7 @@ func foldedInt(op string, x, y int64) int64 {
 	return boolToInt(x >= y)
 }
 
-// foldedFloat knows what every machine computes alike.
+// foldedFloat evaluates op if its result is the same on every machine, and returns false otherwise.
 func foldedFloat(op string, x, y float32) (float32, bool) {
 	switch op {
 	case "Add":
@@ -117,7 +118,8 @@ func foldedFloat(op string, x, y float32) (float32, bool) {
 	return 0, false
 }
 
-// foldedActivation knows the functions that every machine computes alike.
+// foldedActivation applies an activation to a constant if its result is the same on every machine,
+// and returns nil otherwise.
 func foldedActivation(x *value, a activation) *value {
 	if x.ints != nil {
 		f := map[int]func(n int64) int64{

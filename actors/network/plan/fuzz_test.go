@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 )
 
-// chooser makes choices out of bytes; when they are used up, it takes the first of everything.
+// chooser derives choices from fuzz input. Once the input is exhausted, it always picks the first
+// option.
 type chooser []byte
 
 func (c *chooser) of(n int) int {
@@ -23,7 +24,7 @@ func (c *chooser) of(n int) int {
 	return int(b) % n
 }
 
-// tensor has a few small numbers, sometimes of a shape that does not fit.
+// tensor returns a small tensor, whose shape may be invalid for its use.
 func (c *chooser) tensor() (t onnxtest.Tensor) {
 	n := 1
 	for range c.of(5) {
@@ -60,7 +61,7 @@ func (c *chooser) setting() any {
 	return list
 }
 
-// network has two operators with settings and weights that may or may not fit.
+// network returns a graph of two operators whose attributes and weights may be invalid.
 func (c *chooser) network() onnxtest.Graph {
 	all := Operators()
 	g := onnxtest.Graph{Outputs: []onnxtest.Port{onnxtest.In("y")}, Weights: map[string]onnxtest.Tensor{}, Opset: int64(6 + c.of(13))}
@@ -94,7 +95,7 @@ func (c *chooser) network() onnxtest.Graph {
 	return g
 }
 
-// Whatever the network, Make returns.
+// FuzzMake checks that Make returns a plan or an *Error for any network.
 func FuzzMake(f *testing.F) {
 	for i := range Operators() {
 		f.Add(slices.Repeat([]byte{byte(i)}, 40))

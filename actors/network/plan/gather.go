@@ -4,7 +4,7 @@ import "slices"
 
 func (c *call) concat() *value {
 	if c.node.Attributes["axis"] == nil {
-		fail("it does not say along which axis")
+		fail("attribute axis is missing")
 	}
 	all := make([]*value, len(c.in))
 	for i := range c.in {
@@ -23,7 +23,7 @@ func (b *builder) concatenate(a int, all []*value) *value {
 			same[a] = dims[a]
 		}
 		if !slices.Equal(same, dims) {
-			fail("shapes %v and %v do not fit", first.dims, v.dims)
+			fail("shapes %v and %v are incompatible", first.dims, v.dims)
 		}
 		dims[a] += v.dims[a]
 		known, whole = known && v.constant(), whole && v.ints != nil
@@ -79,7 +79,7 @@ func (c *call) gather() *value {
 	at := which.allInts()
 	for i := range at {
 		if at[i] < int64(-x.dims[a]) || at[i] >= int64(x.dims[a]) {
-			fail("it wants element %d of %d", at[i], x.dims[a])
+			fail("index %d is out of range for an axis of size %d", at[i], x.dims[a])
 		}
 		if at[i] < 0 {
 			at[i] += int64(x.dims[a])
@@ -102,7 +102,7 @@ func (c *call) gather() *value {
 	return c.reshaped(c.resampled(x, a, len(at), 1, taps), dims)
 }
 
-// evenly tells whether indices are one step apart.
+// constantStep reports whether the indices are evenly spaced, and returns the spacing.
 func constantStep(at []int64) (step int, ok bool) {
 	if len(at) == 0 {
 		return 0, false
@@ -130,10 +130,10 @@ func (c *call) gatherConstant(x *value, at []int64, a int, dims []int) *value {
 	return c.reshaped(c.concatenate(a, parts), dims)
 }
 
-// gathered takes rows by indices that are computed, as networks look up words.
+// gatherRows selects rows by indices that are computed at run time, as in an embedding look-up.
 func (c *call) gatherRows(x, which *value, a int, dims []int) *value {
 	if a != 0 {
-		fail("its indices depend on the network's input: that is supported along axis 0 only")
+		fail("indices that depend on the network's input are supported only along axis 0")
 	}
 	x, which = c.arranged(x, inOrder(x.rank())), c.arranged(which, inOrder(which.rank()))
 	out := c.newValue(x.kind, dims, inOrder(len(dims)))
@@ -149,20 +149,20 @@ func (c *call) pad() *value {
 		axes = inOrder(x.rank())
 	}
 	if len(pads) != 2*len(axes) {
-		fail("its pads are %d numbers for %d axes", len(pads), len(axes))
+		fail("pads has %d values for %d axes, want two per axis", len(pads), len(axes))
 	}
 	if mode != "constant" && mode != "reflect" && mode != "edge" && mode != "wrap" {
-		fail("its mode %q is not supported", mode)
+		fail("mode %q is not supported", mode)
 	}
 	before, after := make([]int, x.rank()), make([]int, x.rank())
 	for i, a := range axes {
 		a = axis(a, x.rank())
 		before[a], after[a] = pads[i], pads[i+len(axes)]
 		if cut := max(-before[a], 0) + max(-after[a], 0); cut > x.dims[a] {
-			fail("it cuts %d of %d elements", cut, x.dims[a])
+			fail("negative pads remove %d elements from an axis of size %d", cut, x.dims[a])
 		}
 	}
-	// What is to be cut goes first.
+	// Apply the negative pads, which crop, first.
 	dims, from := slices.Clone(x.dims), 0
 	for a := range dims {
 		from += max(-before[a], 0) * x.strides[a]
@@ -204,10 +204,11 @@ func (c *call) pad() *value {
 	return out
 }
 
-// mirror is which of n elements stands at a place outside of them.
+// padIndex returns the index, among n elements, of the element that the padding mode puts at
+// position i.
 func padIndex(mode string, i, n int) int {
 	if n < 1 || mode == "reflect" && (i <= -n || i >= 2*n-1) && n > 1 || mode != "edge" && (i < -8*n || i > 8*n) {
-		fail("its pads are larger than what they repeat")
+		fail("the pads are too large for the axis that they repeat")
 	}
 	switch {
 	case mode == "wrap":

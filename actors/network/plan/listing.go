@@ -2,37 +2,39 @@ package plan
 
 import "github.com/shardy-network/orchestrator/actors/network/onnx"
 
-// Listing is a network as steps that have no place in memory yet, for those who compute them in another way than the program of package
-// kernel. Codes and arguments are those that kernel.c reads.
+// Listing is a planned network whose buffers have not been assigned addresses. It is for back ends
+// other than the C program in package kernel. The step codes and arguments are the same as for that
+// program.
 type Listing struct {
 	Inputs, Outputs []Listed
-	Buffers         []int // how many numbers each has
+	Buffers         []int // number of elements in each buffer
 	Steps           []Step
 
 	weights weights
 }
 
-// Listed is an input or output, and where its numbers are.
+// Listed is an input or output together with its location.
 type Listed struct {
 	Port
 	At Arg
 }
 
-// Step is one call of a kernel.
+// Step is one operation of a plan, such as a convolution or a copy.
 type Step struct {
 	Code int
 	Args []Arg
-	Node *onnx.Node // that it is for; nil: an input
+	Node *onnx.Node // node that the step belongs to, or nil for input preprocessing
 }
 
-// Arg is a word of a step.
+// Arg is an argument of a step: an integer, or a location in a buffer or in the weights.
 type Arg struct {
-	N      int  // the word; in a buffer or among the weights, how far from the beginning
-	Buffer int  // -1: none
-	Weight bool // it stands for a place among the weights
+	N      int  // the integer, or the offset in the buffer or the weights
+	Buffer int  // index of the buffer, or -1
+	Weight bool // N is an offset in the weights
 }
 
-// Codes of steps that have a meaning for others.
+// Step codes that other back ends use. Whole is a convolution or matrix product of quantised
+// integers.
 const (
 	Copy    = stepCopy
 	Combine = stepCombine
@@ -41,7 +43,8 @@ const (
 	Whole   = stepIntegerProduct
 )
 
-// Codes of what a step does to each number before it stores it.
+// Activation codes, which select the function that a step applies to each element before storing
+// it.
 const (
 	Clip        = actClip
 	HardSwish   = actHardSwish
@@ -52,11 +55,11 @@ const (
 	Reciprocal  = actReciprocal
 	Round       = actRound
 	Bytes       = actBytes
-	Scaled      = actScaled // a flag: the result is scaled and moved then
+	Scaled      = actScaled // a flag: the function's result is then scaled and shifted
 )
 
-// List plans a network as MakeForPixels does, with the same results. Sums of quantised numbers are whole ones throughout, also where
-// the program is quicker with float32.
+// List plans a network like MakeForPixels, and the listing computes the same results. Sums of
+// quantised values always use integers, even where the C program would use float32 for speed.
 func List(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Listing, error) {
 	return catchError(func() *Listing {
 		b := build(m, sizes, pixels, true)
@@ -93,7 +96,7 @@ func (b *section) list() *Listing {
 	return l
 }
 
-// Weights are the numbers from a place among them on, up to the end of those that were put there together.
+// Weights returns the weights from the given location to the end of the constant that contains it.
 func (l *Listing) Weights(at Arg) []float32 {
 	if len(l.weights) == 0 {
 		return nil

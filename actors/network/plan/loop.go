@@ -6,36 +6,37 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// maxTurns bounds a loop: its steps are written out.
+// maxIterations limits the iterations of a Loop or Scan, because loops are unrolled.
 const maxIterations = 10_000
 
-// body is the network inside a Loop or Scan.
+// body returns the body graph of a Loop or Scan, and checks its number of inputs.
 func (c *call) body(inputs int) *onnx.Graph {
 	a := c.attribute("body", onnx.Body)
 	if a == nil || a.Graph == nil {
-		fail("its body is missing")
+		fail("attribute body is missing")
 	}
 	if len(a.Graph.Inputs) != inputs {
-		fail("its body has %d inputs, not %d", len(a.Graph.Inputs), inputs)
+		fail("the body has %d inputs, want %d", len(a.Graph.Inputs), inputs)
 	}
-	for _, v := range c.values { // the body looks at them again and again
+	for _, v := range c.values { // every iteration may read these values
 		c.markShared(v)
 	}
 	return a.Graph
 }
 
-// turn computes the body once. Its names are free again afterwards.
+// iterate lowers one iteration of a body. Afterwards it undefines the body's names, so that the
+// next iteration can define them again.
 func (c *call) iterate(g *onnx.Graph, in []*value) (out []*value) {
 	for i, v := range in {
 		if c.values[g.Inputs[i].Name] != nil {
-			fail("%q is made twice", g.Inputs[i].Name)
+			fail("the name %q is defined twice", g.Inputs[i].Name)
 		}
 		c.values[g.Inputs[i].Name] = c.markShared(v)
 	}
 	out = c.lowerSubgraph(g, "body")
 	for _, v := range out {
 		if v.wide {
-			fail("its body gives whole numbers beyond 2^24")
+			fail("the body may return integers above 2^24")
 		}
 		c.markShared(v)
 	}
@@ -62,7 +63,7 @@ func (c *call) undefine(g *onnx.Graph) {
 	}
 }
 
-// stacked lays the results of all turns behind each other.
+// stacked stacks each output of all iterations along a new first axis.
 func (c *call) stacked(iterations [][]*value) (out []*value) {
 	if len(iterations) == 0 {
 		return nil
@@ -78,32 +79,32 @@ func (c *call) stacked(iterations [][]*value) (out []*value) {
 	return out
 }
 
-// loop is Loop with a known number of turns.
+// loop unrolls a Loop with a constant trip count.
 func (c *call) loop() []*value {
 	if c.optional(0) == nil {
-		fail("it does not say how often it turns: only a fixed number is supported")
+		fail("the trip count is missing: only loops with a constant trip count are supported")
 	}
-	iterations := c.intsParameter("number of turns", 0)
+	iterations := c.intsParameter("trip count", 0)
 	condition := c.optional(1)
 	if condition == nil {
 		condition = intConstant([]int64{1})
 	}
 	carried := slices.Clone(c.in[2:])
 	if slices.Contains(carried, nil) || len(iterations) != 1 || iterations[0] > maxIterations {
-		fail("a value that it begins with is missing, or it turns more than %d times", maxIterations)
+		fail("an initial value is missing, or the trip count is not a single number of at most %d", maxIterations)
 	}
 	g := c.body(2 + len(carried))
 	var scanOutputs [][]*value
 	for i := range iterations[0] {
 		if size(condition.dims) != 1 {
-			fail("its condition is not one number")
+			fail("the condition must be a single value")
 		}
 		if c.requireConstant(condition, "condition").allInts()[0] == 0 {
 			break
 		}
 		out := c.iterate(g, append([]*value{intConstant([]int64{int64(i)}), condition}, carried...))
 		if len(out) < 1+len(carried) {
-			fail("its body gives %d values", len(out))
+			fail("the body returns too few values (%d)", len(out))
 		}
 		condition, carried = out[0], out[1:1+len(carried)]
 		scanOutputs = append(scanOutputs, out[1+len(carried):])
@@ -111,16 +112,16 @@ func (c *call) loop() []*value {
 	return append(slices.Clone(carried), c.stacked(scanOutputs)...)
 }
 
-// scan is Scan: a turn for each element of some inputs.
+// scan unrolls a Scan, which runs its body once for each element of the scanned inputs.
 func (c *call) scan() []*value {
 	n := c.int("num_scan_inputs", 0)
 	if c.opset < 9 || n < 1 || n > len(c.in) || slices.Contains(c.in, nil) {
-		fail("it goes over %d of %d inputs, which is not supported", n, len(c.in))
+		fail("scanning %d of %d inputs is not supported; Scan needs opset 9 or later, at least one scanned input and no omitted ones", n, len(c.in))
 	}
 	carried, scanned := slices.Clone(c.in[:len(c.in)-n]), c.in[len(c.in)-n:]
 	for _, v := range scanned {
 		if v.rank() == 0 || v.dims[0] != scanned[0].dims[0] || v.dims[0] > maxIterations {
-			fail("it goes over %v and %v", scanned[0].dims, v.dims)
+			fail("cannot scan inputs of shapes %v and %v: their first axes must be equal and within the limit on iterations", scanned[0].dims, v.dims)
 		}
 	}
 	g := c.body(len(c.in))
@@ -132,7 +133,7 @@ func (c *call) scan() []*value {
 		}
 		out := c.iterate(g, in)
 		if len(out) < len(carried) {
-			fail("its body gives %d values", len(out))
+			fail("the body returns too few values (%d)", len(out))
 		}
 		carried = out[:len(carried)]
 		scanOutputs = append(scanOutputs, out[len(carried):])

@@ -2,12 +2,13 @@ package plan
 
 import "slices"
 
-// reshaped gives the numbers another shape. They move only where the old axes lie otherwise than they are written.
+// reshaped returns v with a new shape. It copies the elements only if the shape really changes and
+// they are not in row-major order.
 func (b *builder) reshaped(v *value, dims []int) *value {
 	if size(dims) != size(v.dims) {
-		fail("%v cannot be reshaped to %v", v.dims, dims)
+		fail("shape %v cannot be reshaped to %v", v.dims, dims)
 	}
-	var old, long []int // axes of more than one element
+	var old, long []int // sizes and strides of the axes whose size is not 1
 	for i, d := range v.dims {
 		if d != 1 {
 			old, long = append(old, d), append(long, v.strides[i])
@@ -44,20 +45,20 @@ func (c *call) reshape() *value {
 		switch {
 		case d == 0 && c.int("allowzero", 0) == 0:
 			if i >= x.rank() {
-				fail("its shape %v keeps axis %d of %d", want, i, x.rank())
+				fail("the new shape %v copies axis %d, but the input has %d axes", want, i, x.rank())
 			}
 			want[i] = x.dims[i]
 		case d == -1 && open < 0:
 			open = i
 			continue
 		case d < 0:
-			fail("its shape is %v", want)
+			fail("the new shape %v is invalid", want)
 		}
 		known = size([]int{known, want[i]})
 	}
 	if open >= 0 {
 		if known == 0 || size(x.dims)%known != 0 {
-			fail("%v cannot be reshaped to %v", x.dims, want)
+			fail("shape %v cannot be reshaped to %v", x.dims, want)
 		}
 		want[open] = size(x.dims) / known
 	}
@@ -77,7 +78,7 @@ func (c *call) squeeze() *value {
 	removed := make([]bool, x.rank())
 	for _, a := range axes {
 		if a = axis(a, x.rank()); x.dims[a] != 1 {
-			fail("axis %d has %d elements and cannot go", a, x.dims[a])
+			fail("axis %d has size %d and cannot be squeezed", a, x.dims[a])
 		}
 		removed[a] = true
 	}
@@ -104,16 +105,16 @@ func (c *call) unsqueeze() *value {
 			continue
 		}
 		if next == x.rank() {
-			fail("its axes %v are not all different", axes)
+			fail("axes %v contain duplicates", axes)
 		}
 		dims[i], strides[i] = x.dims[next], x.strides[next]
 		next++
-		if dims[i] == 1 { // a real axis of one element, not one of the new ones
+		if dims[i] == 1 { // an existing axis of size 1, not an inserted one
 			strides[i] = 0
 		}
 	}
 	if next != x.rank() {
-		fail("its axes %v are not all different", axes)
+		fail("axes %v contain duplicates", axes)
 	}
 	return x.view(dims, strides, 0)
 }
@@ -127,7 +128,7 @@ func (c *call) transpose() *value {
 	sorted := slices.Clone(order)
 	slices.Sort(sorted)
 	if !slices.Equal(sorted, inOrder(x.rank())) {
-		fail("its perm %v does not fit %d axes", order, x.rank())
+		fail("perm %v is not a permutation of %d axes", order, x.rank())
 	}
 	return x.view(pick(x.dims, order), pick(x.strides, order), 0)
 }
@@ -142,14 +143,14 @@ func (c *call) slice() *value {
 		steps = slices.Repeat([]int{1}, len(starts))
 	}
 	if len(ends) != len(starts) || len(axes) != len(starts) || len(steps) != len(starts) {
-		fail("its starts, ends, axes and steps are not equally many")
+		fail("starts, ends, axes and steps have different lengths")
 	}
 	dims, strides, from := slices.Clone(x.dims), slices.Clone(x.strides), 0
 	seen := map[int]bool{}
 	for i, a := range axes {
 		a = axis(a, x.rank())
 		if step := steps[i]; step == 0 || seen[a] {
-			fail("it has a step of 0, or cuts an axis twice")
+			fail("a step is 0, or an axis is sliced twice")
 		}
 		seen[a] = true
 		first, n := sliceRange(x.dims[a], starts[i], ends[i], steps[i])
@@ -162,7 +163,8 @@ func (c *call) slice() *value {
 	return x.view(dims, strides, from)
 }
 
-// cut works out which of n elements a slice has: the first, and how many.
+// sliceRange returns the first index and the number of elements that a slice selects from an axis
+// of size n.
 func sliceRange(n, start, end, step int) (first, count int) {
 	low, high := 0, n
 	if step < 0 {
@@ -187,7 +189,7 @@ func (c *call) split() []*value {
 	if parts == nil {
 		n := len(c.node.Outputs)
 		if c.int("num_outputs", n) != n {
-			fail("it has %d outputs, but num_outputs says otherwise", n)
+			fail("the node has %d outputs, which does not match num_outputs", n)
 		}
 		each := (x.dims[a] + n - 1) / n
 		for left := x.dims[a]; len(parts) < n; left -= each {
@@ -198,7 +200,7 @@ func (c *call) split() []*value {
 	var out []*value
 	for _, n := range parts {
 		if n < 0 || n > x.dims[a]-total {
-			fail("its parts %v do not fit %d elements", parts, x.dims[a])
+			fail("split sizes %v do not add up to the axis size %d", parts, x.dims[a])
 		}
 		dims := slices.Clone(x.dims)
 		dims[a] = n
@@ -206,7 +208,7 @@ func (c *call) split() []*value {
 		total += n
 	}
 	if total != x.dims[a] {
-		fail("its parts %v do not fit %d elements", parts, x.dims[a])
+		fail("split sizes %v do not add up to the axis size %d", parts, x.dims[a])
 	}
 	return out
 }
@@ -219,12 +221,12 @@ func (c *call) expand() *value {
 func (c *call) tile() *value {
 	x, times := c.arg(0), c.intsParameter("repeats", 1)
 	if len(times) != x.rank() {
-		fail("it repeats %d axes of %d", len(times), x.rank())
+		fail("repeats has %d values for %d axes", len(times), x.rank())
 	}
 	var dims, strides, out []int
 	for i, n := range times {
 		if n < 0 {
-			fail("it repeats %v times", times)
+			fail("repeats %v contains a negative value", times)
 		}
 		dims, strides = append(dims, n, x.dims[i]), append(strides, 0, x.strides[i])
 		out = append(out, size([]int{n, x.dims[i]}))
@@ -235,14 +237,14 @@ func (c *call) tile() *value {
 func (c *call) depthToSpace() *value {
 	x, s := c.arg(0), c.int("blocksize", 0)
 	if x.rank() != 4 || s < 1 || s > 1<<10 || x.dims[1]%(s*s) != 0 {
-		fail("a blocksize of %d does not fit %v", s, x.dims)
+		fail("blocksize %d does not match the input shape %v", s, x.dims)
 	}
 	n, d, h, w := x.dims[0], x.dims[1]/(s*s), x.dims[2], x.dims[3]
 	dims, order := []int{n, s, s, d, h, w}, []int{0, 3, 4, 1, 5, 2}
 	if mode := c.text("mode", "DCR"); mode == "CRD" {
 		dims, order = []int{n, d, s, s, h, w}, []int{0, 1, 4, 2, 5, 3}
 	} else if mode != "DCR" {
-		fail("its mode %q is not supported", mode)
+		fail("mode %q is not supported", mode)
 	}
 	x = c.reshaped(c.markShared(x), dims)
 	return c.reshaped(x.view(pick(dims, order), pick(x.strides, order), 0), []int{n, d, h * s, w * s})
@@ -251,7 +253,7 @@ func (c *call) depthToSpace() *value {
 func (c *call) spaceToDepth() *value {
 	x, s := c.arg(0), c.int("blocksize", 0)
 	if x.rank() != 4 || s < 1 || x.dims[2]%s != 0 || x.dims[3]%s != 0 {
-		fail("a blocksize of %d does not fit %v", s, x.dims)
+		fail("blocksize %d does not match the input shape %v", s, x.dims)
 	}
 	n, d, h, w := x.dims[0], x.dims[1], x.dims[2]/s, x.dims[3]/s
 	x = c.reshaped(c.markShared(x), []int{n, d, h, s, w, s})

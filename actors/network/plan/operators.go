@@ -7,11 +7,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// operator is how an operator becomes steps.
+// operator describes how an ONNX operator is lowered to steps.
 type operator struct {
 	lower                func(c *call) []*value
-	minInputs, maxInputs int    // inputs
-	attributes           string // all that are understood
+	minInputs, maxInputs int
+	attributes           string // space-separated names of the supported attributes
 }
 
 func (o operator) check(n *onnx.Node) {
@@ -24,19 +24,19 @@ func (o operator) check(n *onnx.Node) {
 	}
 	if len(unknown) > 0 {
 		slices.Sort(unknown)
-		fail("its attribute %s is not supported", strings.Join(unknown, ", "))
+		fail("attribute %s is not supported", strings.Join(unknown, ", "))
 	}
 	if len(n.Inputs) < o.minInputs || len(n.Inputs) > o.maxInputs {
-		fail("it has %d inputs, not %d to %d", len(n.Inputs), o.minInputs, o.maxInputs)
+		fail("the node has %d inputs, want %d to %d", len(n.Inputs), o.minInputs, o.maxInputs)
 	}
 	if len(n.Outputs) == 0 {
-		fail("it has no output")
+		fail("the node has no output")
 	}
 }
 
-const maxInputs = 10_000 // inputs
+const maxInputs = 10_000 // for variadic operators
 
-// Operators are the names of all that are supported, in order.
+// Operators returns the sorted names of all supported operators.
 func Operators() []string {
 	var all []string
 	for name := range operators {
@@ -50,7 +50,7 @@ func Operators() []string {
 
 var operators map[string]operator
 
-func init() { // the table refers to functions that refer to it
+func init() { // a variable initialiser would form a cycle with the functions in the table
 	one := func(f func(c *call) *value) func(c *call) []*value {
 		return func(c *call) []*value { return []*value{f(c)} }
 	}

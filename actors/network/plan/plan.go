@@ -1,10 +1,13 @@
-// Package plan turns a network into a plan: a straight list of steps over one memory, for the sizes of one sample, that the
-// program of package kernel works off. It promises that a network that it takes computes what the operators' definitions say,
-// within the accuracy of float32, and that the same file and sizes give the same bytes. What it does not know (an operator, an
-// attribute, a type) is refused by name and with the node.
+// Package plan compiles an ONNX network into a plan, a straight-line list of steps over a single
+// memory for samples of one fixed size. The C program in package kernel executes plans. Translating
+// a node into steps is called lowering.
 //
-// Limits: shapes must be known beforehand, and whole numbers that are computed from inputs are kept as float32, which is exact
-// up to 2^24.
+// A plan computes the results that the operator definitions specify, within float32 accuracy, and
+// the same file and sizes always give the same bytes. An unsupported operator, attribute or type is
+// rejected with an error that names it and its node.
+//
+// All shapes must be known at planning time. Integers that are computed from the inputs are stored
+// as float32, which is exact up to 2^24.
 package plan
 
 import (
@@ -15,9 +18,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// Error says why a network cannot be planned, and at which node.
+// Error describes why a network cannot be planned.
 type Error struct {
-	Where  string // a node, an input; may be empty
+	Where  string // the node or input concerned; may be empty
 	Detail string
 }
 
@@ -30,15 +33,15 @@ func (e *Error) Error() string {
 
 func fail(format string, args ...any) { panic(&Error{Detail: fmt.Sprintf(format, args...)}) }
 
-// Port is an input or output of a plan.
+// Port describes an input or output of a plan.
 type Port struct {
 	Name   string
 	Type   onnx.Type
 	Dims   []int
-	Pixels bool // its numbers travel as bytes
+	Pixels bool // the elements are transferred as bytes instead of float32
 }
 
-// Bytes is how many bytes a sample has there.
+// Bytes returns the size of the port's data in one sample.
 func (p Port) Bytes() int {
 	if p.Pixels {
 		return p.Count()
@@ -46,46 +49,50 @@ func (p Port) Bytes() int {
 	return 4 * p.Count()
 }
 
-// Pixels say that the only input comes as bytes, and what each colour's are multiplied by and moved by then. That is a quarter of what
-// numbers take on their way to the workers.
+// Pixels specifies that the network's only input is an image that is sent as bytes, which takes a
+// quarter of the bandwidth of float32. The plan multiplies each colour channel by its element of By
+// and then adds its element of Shift.
 type Pixels struct {
-	Axis      int // of the colours
+	Axis      int // axis of the colour channels
 	By, Shift []float32
 }
 
-// Count is how many numbers a sample has there.
+// Count returns the number of elements of the port in one sample.
 func (p Port) Count() int { return size(p.Dims) }
 
-// Plan is a network made ready for samples of one size.
+// Plan is a network that has been compiled for samples of one size.
 type Plan struct {
 	Inputs, Outputs []Port
 	Steps           int
-	Operations      int64 // multiplications and additions of products and convolutions, for one sample
-	Work            int64 // numbers that all steps read or write, for one sample
+	Operations      int64 // multiplications and additions in matrix products and convolutions, per sample
+	Work            int64 // elements that all steps read or write, per sample
 	Bytes           []byte
-	MemoryBytes     int64 // that the program needs, the plan included
+	MemoryBytes     int64 // memory that the program needs, including the plan
 }
 
-// Magic begins every plan. Another meaning of the steps needs another one.
+// Magic is the first word of every plan. It must change if the meaning of the steps changes.
 const Magic = 0x314e4853 // SHN1
 
 const (
 	headWords = 8
-	slack     = 16 // numbers behind the last: vectors read past the end
+	slack     = 16 // elements of padding at the end, because vector loads read past the last element
 )
 
-// section is what becomes a plan: all steps, or those of a stage.
+// section is the part of a network that is encoded as one plan: all its steps, or those of one
+// stage.
 type section struct {
-	inputs, outputs  []port
-	steps            []*step
-	weights          weights
-	relocate         func(n int) int // where a weight is here; nil: where it was
+	inputs, outputs []port
+	steps           []*step
+	weights         weights
+	// maps a weight's offset in the network to its offset in this section; nil if they are the same
+	relocate         func(n int) int
 	operations, work int64
 
 	weightsAt, workAt int
 }
 
-// encode lays the plan out as kernel.c reads it: a head, where inputs and outputs lie, the steps, the weights.
+// encode returns the plan in the layout that kernel.c reads: a header, the locations of the inputs
+// and outputs, the steps, and the weights.
 func (b *section) encode() *Plan {
 	p := &Plan{Steps: len(b.steps), Operations: b.operations, Work: b.work}
 	words := headWords + 2*(len(b.inputs)+len(b.outputs))
@@ -97,7 +104,7 @@ func (b *section) encode() *Plan {
 	b.weightsAt, b.workAt = words, words+b.weights.size()
 	total := b.workAt + work + slack
 	if int64(total)*4 > math.MaxInt32 {
-		fail("one sample needs %d MiB of memory", int64(total)>>18)
+		fail("one sample needs %d MiB of memory, but the limit is 2 GiB", int64(total)>>18)
 	}
 	out := make([]byte, 0, 4*b.workAt)
 	put := func(v ...int) {
@@ -123,7 +130,7 @@ func (b *section) encode() *Plan {
 		}
 	}
 	for _, w := range b.weights {
-		out = out[:4*(words+w.at)] // what is between them is 0
+		out = out[:4*(words+w.at)] // the alignment gaps are zero
 		for _, x := range w.numbers {
 			out = binary.LittleEndian.AppendUint32(out, math.Float32bits(x))
 		}
@@ -135,7 +142,7 @@ func (b *section) encode() *Plan {
 
 func align(n int) int { return (n + 15) &^ 15 }
 
-// address is the word that stands for an argument.
+// address returns the word that encodes an argument in the plan.
 func (b *section) address(a arg) int {
 	switch {
 	case a.in != nil:

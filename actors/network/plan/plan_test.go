@@ -21,12 +21,12 @@ func read(t testing.TB, g Graph) *onnx.Model {
 	return m
 }
 
-// one is a network of one node from x to y.
+// one returns a network with a single node from x to y.
 func one(op, in string, attributes map[string]any, weights map[string]Tensor, dims ...any) Graph {
 	return Graph{Inputs: []Port{In("x", dims...)}, Outputs: []Port{In("y")}, Weights: weights, Nodes: []Node{{Op: op, In: in, Out: "y", Attributes: attributes}}}
 }
 
-// What is not understood is refused by its name and with its node.
+// An unsupported or invalid construct is rejected with an error that names it and its node.
 func TestRefusals(t *testing.T) {
 	kernel := map[string]Tensor{"w": Floats([]int{1, 2, 1, 1}, 1, 2)}
 	for _, c := range []struct {
@@ -36,16 +36,16 @@ func TestRefusals(t *testing.T) {
 		want  string
 	}{
 		{"operator", one("TopK", "x", nil, nil, 1, 2), nil, `node "the y" (TopK): this operator is not supported`},
-		{"attribute", one("Relu", "x", map[string]any{"slope": 1}, nil, 1, 2), nil, `node "the y" (Relu): its attribute slope is not supported`},
-		{"kind of an attribute", one("Conv", "x w", map[string]any{"group": "two"}, kernel, 1, 2, 3, 3), nil, "attribute group is of another kind"},
-		{"channels", one("Conv", "x w", nil, kernel, 1, 3, 3, 3), nil, "do not fit an input of 3 channels"},
-		{"shapes", one("Add", "x w", nil, map[string]Tensor{"w": Floats([]int{3}, 1, 2, 3)}, 1, 2), nil, "shapes [1 2] and [3] do not fit"},
-		{"missing value", one("Add", "x z", nil, nil, 1, 2), nil, `nothing makes its input "z"`},
-		{"training", one("BatchNormalization", "x p p p p", map[string]any{"training_mode": 1}, map[string]Tensor{"p": Floats([]int{1}, 1)}, 1, 1), nil, "set for training: export the network for inference"},
-		{"open size", one("Relu", "x", nil, nil, "batch", 3, "height", "width"), nil, `input "x": its shape is batchx3xheightxwidth: say what it shall be, as in --size x=1x3x224x224`},
-		{"wrong size", one("Relu", "x", nil, nil, 1, 3), map[string][]int{"x": {1, 4}}, "a size of [1 4] does not fit its shape, 1x3"},
-		{"no such input", one("Relu", "x", nil, nil, 1, 3), map[string][]int{"z": {1, 4}}, `the network has no input "z", it has x`},
-		{"weights elsewhere", one("Add", "x w", nil, map[string]Tensor{"w": {Dims: []int{1}, File: "w.bin"}}, 1, 2), nil, "w.bin, which is not there"},
+		{"attribute", one("Relu", "x", map[string]any{"slope": 1}, nil, 1, 2), nil, `node "the y" (Relu): attribute slope is not supported`},
+		{"attribute type", one("Conv", "x w", map[string]any{"group": "two"}, kernel, 1, 2, 3, 3), nil, "attribute group has the wrong type"},
+		{"channels", one("Conv", "x w", nil, kernel, 1, 3, 3, 3), nil, "do not match an input of 3 channels"},
+		{"shapes", one("Add", "x w", nil, map[string]Tensor{"w": Floats([]int{3}, 1, 2, 3)}, 1, 2), nil, "shapes [1 2] and [3] are incompatible"},
+		{"missing value", one("Add", "x z", nil, nil, 1, 2), nil, `no node produces the input "z"`},
+		{"training", one("BatchNormalization", "x p p p p", map[string]any{"training_mode": 1}, map[string]Tensor{"p": Floats([]int{1}, 1)}, 1, 1), nil, "in training mode: export the network for inference"},
+		{"symbolic size", one("Relu", "x", nil, nil, "batch", 3, "height", "width"), nil, `input "x": its shape batchx3xheightxwidth is not fixed: set one, as in --size x=1x3x224x224`},
+		{"wrong size", one("Relu", "x", nil, nil, 1, 3), map[string][]int{"x": {1, 4}}, "the size [1 4] does not match its shape 1x3"},
+		{"no such input", one("Relu", "x", nil, nil, 1, 3), map[string][]int{"z": {1, 4}}, `the network has no input "z"; its inputs are x`},
+		{"external weights", one("Add", "x w", nil, map[string]Tensor{"w": {Dims: []int{1}, File: "w.bin"}}, 1, 2), nil, "w.bin is missing"},
 		{"too large", one("Expand", "x w", nil, map[string]Tensor{"w": Ints(1<<20, 1<<20, 1)}, 1, 1), nil, "too large"},
 	} {
 		_, err := plan.Make(read(t, c.graph), c.sizes)
@@ -55,7 +55,7 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// Scaling, moving and cutting off behind a product are part of it, and views cost nothing.
+// Scaling, shifting and clipping are fused into the preceding convolution, and views need no steps.
 func TestStepsAreFused(t *testing.T) {
 	g := one("Conv", "x w", map[string]any{"pads": []int{1, 1, 1, 1}}, map[string]Tensor{
 		"w": Floats([]int{2, 1, 3, 3}, make([]float32, 18)...), "p": Floats([]int{2}, 1, 2), "shape": Ints(1, -1),
@@ -68,15 +68,16 @@ func TestStepsAreFused(t *testing.T) {
 		t.Fatal(err)
 	}
 	if p.Steps != 2 || p.Operations != 2*2*16*9 {
-		t.Errorf("%d steps, %d operations", p.Steps, p.Operations)
+		t.Errorf("got %d steps and %d operations, want 2 and 576", p.Steps, p.Operations)
 	}
 	again, err := plan.Make(read(t, g), map[string][]int{"x": {1, 1, 4, 4}})
 	if err != nil || !bytes.Equal(p.Bytes, again.Bytes) {
-		t.Errorf("the same network has two plans: %v", err)
+		t.Errorf("planning the same network twice gave different plans (error: %v)", err)
 	}
 }
 
-// Weights are most of a network: they are decoded, packed and written into the plan, and not copied beside that.
+// Weights are most of a network. They are decoded, packed and written into the plan, and must not
+// be copied beyond that.
 func TestWeightsAreNotCopied(t *testing.T) {
 	const n = 1024
 	m := read(t, one("MatMul", "x w", nil, map[string]Tensor{"w": Floats([]int{n, n}, make([]float32, n*n)...)}, 1, n))
@@ -91,6 +92,6 @@ func TestWeightsAreNotCopied(t *testing.T) {
 	}
 	runtime.ReadMemStats(&after)
 	if times := float64(after.TotalAlloc-before.TotalAlloc) / (4 * n * n); times > 3.5 {
-		t.Errorf("planning takes %.1f times the memory of the weights", times)
+		t.Errorf("planning allocated %.1f times the size of the weights, want at most 3.5", times)
 	}
 }

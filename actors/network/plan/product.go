@@ -6,10 +6,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// panel is how many output channels a product computes side by side.
+// panel is the number of output channels that a convolution or matrix product computes at once.
 const panel = 8
 
-// inPanels packs weights as the kernel of products reads them; w is the weight of an output channel, a tap and an input channel.
+// packPanels lays out weights and biases in panels, as the C program reads them. The function w
+// returns the weight for an output channel, a tap (a position in the convolution kernel) and an
+// input channel.
 func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias []float64) (weights, biases []float32) {
 	each := out / groups
 	wide := (each + panel - 1) / panel * panel
@@ -39,13 +41,14 @@ func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias [
 	return weights, biases
 }
 
-// pack puts the weights of all products among the constants, now that nothing more can be added to them.
+// pack adds the weights of all products to the plan. It runs last, when no more operations can be
+// folded into them.
 func (b *builder) pack() {
 	for _, s := range b.steps {
 		if f := s.weights; f != nil {
 			if f.weights == nil {
 				f.weights, f.biases = f.pack(f.scale, f.bias)
-				f.pack = nil // and what it was made of
+				f.pack = nil // release the unpacked weights that the closure holds
 			}
 			s.args[f.at], s.args[f.at+1] = b.constantAt(f.weights), b.constantAt(f.biases)
 		}
@@ -56,10 +59,10 @@ func identityScale(n int) (scale, bias []float64) {
 	return slices.Repeat([]float64{1}, n), make([]float64, n)
 }
 
-// mostTaps bounds what one output number is summed up from.
+// maxTerms limits the number of terms in the sum for one output element.
 const maxTerms = 1 << 15
 
-// dense multiplies the last axis by known weights: a convolution with a kernel of one pixel.
+// dense multiplies the last axis of x by a constant matrix. It is lowered as a 1x1 convolution.
 func (b *builder) dense(x, w *value) *value { return b.denseWithWeights(x, w.dims, denseWeights(w)) }
 
 func denseWeights(w *value) *foldableWeights {
@@ -72,20 +75,21 @@ func denseWeights(w *value) *foldableWeights {
 	return f
 }
 
-// denseWith is dense with weights that several steps may have in common, as long as nothing is added to them.
+// denseWithWeights is like dense but takes prepared weights. Several steps may share them, provided
+// that nothing is folded into them.
 func (b *builder) denseWithWeights(x *value, shape []int, f *foldableWeights) *value {
 	k, n := shape[0], shape[1]
 	if x.dims[x.rank()-1] != k {
-		fail("shapes %v and %v do not fit", x.dims, shape)
+		fail("shapes %v and %v are incompatible", x.dims, shape)
 	}
 	if k < 1 || k > maxTerms {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
+		fail("each output is a sum of %d terms, but only 1 to %d are supported", k, maxTerms)
 	}
 	order := inOrder(x.rank())
 	x = b.arranged(x, order)
 	dims := append(slices.Clone(x.dims[:x.rank()-1]), n)
 	if size(dims) == 0 {
-		fail("its result %v is empty", dims)
+		fail("the result has the empty shape %v", dims)
 	}
 	y := b.newValue(onnx.Float32, dims, order)
 	rows := size(dims[:len(dims)-1])
@@ -98,7 +102,7 @@ func (b *builder) denseWithWeights(x *value, shape []int, f *foldableWeights) *v
 func (c *call) gemm() *value {
 	x, y := c.arg(0), c.arg(1)
 	if x.rank() != 2 || y.rank() != 2 {
-		fail("its inputs have %d and %d axes, not two", x.rank(), y.rank())
+		fail("the inputs have %d and %d axes, want two each", x.rank(), y.rank())
 	}
 	if c.int("transA", 0) != 0 {
 		x = transposed(x)
@@ -125,10 +129,10 @@ func transposed(v *value) *value {
 
 func (c *call) matMul() *value { return c.product(c.arg(0), c.arg(1)) }
 
-// product is a matrix product, with all axes but the last two repeated where they have to be.
+// product lowers a matrix product, broadcasting all axes except the last two.
 func (b *builder) product(x, y *value) *value {
 	if x.rank() == 0 || y.rank() == 0 {
-		fail("it multiplies matrices, not single numbers")
+		fail("the inputs must be vectors or matrices, not scalars")
 	}
 	row, column := x.rank() == 1, y.rank() == 1
 	if row {
@@ -157,21 +161,22 @@ func (b *builder) product(x, y *value) *value {
 	return out.view(dims, strides, 0)
 }
 
-// multiply is for two computed matrices.
+// multiply lowers a general matrix product, whose right operand is packed at run time.
 func (b *builder) multiply(x, y *value) *value {
 	r, q := x.rank(), y.rank()
 	m, k, n := x.dims[r-2], x.dims[r-1], y.dims[q-1]
 	if y.dims[q-2] != k {
-		fail("shapes %v and %v do not fit", x.dims, y.dims)
+		fail("shapes %v and %v are incompatible", x.dims, y.dims)
 	}
 	if k < 1 || k > maxTerms {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
+		fail("each output is a sum of %d terms, but only 1 to %d are supported", k, maxTerms)
 	}
 	batch := broadcast(x.dims[:r-2], y.dims[:q-2])
 	if size(batch)*m*n == 0 {
-		fail("its result %v is empty", append(slices.Clone(batch), m, n))
+		fail("the result has the empty shape %v", append(slices.Clone(batch), m, n))
 	}
-	// Both get one stride from matrix to matrix: 0 for one that is repeated.
+	// Give each operand a single stride between its matrices, which is 0 if one matrix is
+	// broadcast.
 	even := func(v *value, rows, columns int) (*value, int) {
 		if size(v.dims) == rows*columns {
 			return b.arranged(v, inOrder(v.rank())), 0

@@ -7,20 +7,21 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// single is an input that stands for all of its kind.
+// scalarInput returns the optional input i, which must have a single element.
 func (c *call) scalarInput(i int) *value {
 	v := c.optional(i)
 	if v != nil && size(v.dims) != 1 {
-		fail("its input %d is not one number", i+1)
+		fail("input %d must be a single number", i+1)
 	}
 	return v
 }
 
-// sums are what ConvInteger and QLinearConv have in common.
+// integerConvInputs reads the inputs that ConvInteger and QLinearConv have in common. The arguments
+// are the positions of those inputs.
 func (c *call) integerConvInputs(x, zero, w, shifts int) (*value, *integerProduct, window) {
 	in, weights := c.arg(x), c.requireConstant(c.arg(w), "weights")
 	if weights.rank() != in.rank() || weights.rank() < 3 {
-		fail("its input has %d axes, its weights %d", in.rank(), weights.rank())
+		fail("the input has %d axes, but the weights have %d", in.rank(), weights.rank())
 	}
 	q := &integerProduct{zero: c.scalarInput(zero), w: asImage(weights)}
 	if v := c.optional(shifts); v != nil {
@@ -35,11 +36,12 @@ func (c *call) convInteger() *value {
 	return fromImage(c.convolveQuantized(x, q, c.int("group", 1), win), c.arg(0).rank())
 }
 
-// factors are by how much the sums have to be multiplied, for each output channel.
+// requantizationScales returns the factor by which the sums of each of n output channels are
+// multiplied. The arguments x, w and y are the positions of the input, weight and output scales.
 func (c *call) requantizationScales(x, w, y, n int) []float32 {
 	in, out := c.requireConstant(c.arg(x), "scales").allFloats(), c.requireConstant(c.arg(y), "scales").allFloats()
 	if len(in) != 1 || len(out) != 1 {
-		fail("its scales are not one number")
+		fail("the input and output scales must each be a single number")
 	}
 	by := slices.Clone(floatsPerChannel(c.requireConstant(c.arg(w), "scales"), n))
 	for i := range by {
@@ -48,11 +50,12 @@ func (c *call) requantizationScales(x, w, y, n int) []float32 {
 	return by
 }
 
-// to says what the result is quantised to.
+// outputQuantization returns the quantisation of the result, given its scales and the position of
+// its zero point input.
 func (c *call) outputQuantization(by []float32, zero int) *requantization {
 	z := c.requireConstant(c.arg(zero), "zero point")
 	if size(z.dims) != 1 {
-		fail("its zero point is not one number")
+		fail("the zero point must be a single number")
 	}
 	return &requantization{by, z.allFloats()[0], z.kind}
 }
@@ -67,7 +70,8 @@ func (c *call) qLinearConv() *value {
 	return fromImage(c.convolveQuantized(x, q, c.int("group", 1), win), c.arg(0).rank())
 }
 
-// integerProduct multiplies matrices of quantised numbers.
+// integerProduct lowers a product of quantised matrices. If to is nil, the result is the int32
+// sums.
 func (c *call) integerProduct(x, xZero, y, yZero *value, to func(columns int) *requantization) *value {
 	if y.constant() && y.rank() == 2 && !x.constant() && x.rank() > 1 && (yZero == nil || yZero.constant()) {
 		q := &integerProduct{zero: xZero, w: transposed(y), weightZeros: intsPerChannel(yZero, y.dims[1])}
@@ -77,10 +81,10 @@ func (c *call) integerProduct(x, xZero, y, yZero *value, to func(columns int) *r
 		return c.denseQuantized(x, q)
 	}
 	if x.rank() < 2 || y.rank() < 2 {
-		fail("its inputs have %d and %d axes, at least two are supported", x.rank(), y.rank())
+		fail("the inputs have %d and %d axes, want at least two each", x.rank(), y.rank())
 	}
 	if k := x.dims[x.rank()-1]; k*255*255 >= maxExactInt {
-		fail("it multiplies two computed matrices with sums of %d terms, at most %d are exact", k, (maxExactInt-1)/(255*255))
+		fail("the product of two non-constant matrices has sums of %d terms, but at most %d can be computed exactly", k, (maxExactInt-1)/(255*255))
 	}
 	for _, v := range []struct{ from, zero **value }{{&x, &xZero}, {&y, &yZero}} {
 		if *v.zero != nil {
@@ -103,11 +107,11 @@ func (c *call) qLinearMatMul() *value {
 	return c.integerProduct(c.arg(0), c.scalarInput(2), c.arg(3), c.arg(5), func(n int) *requantization { return c.outputQuantization(c.requantizationScales(1, 4, 6, n), 7) })
 }
 
-// qGemm is QLinearMatMul with a bias, of onnxruntime.
+// qGemm lowers QGemm, ONNX Runtime's variant of QLinearMatMul with a bias.
 func (c *call) qGemm() *value {
 	x, y := c.arg(0), c.requireConstant(c.arg(3), "weights")
 	if x.rank() != 2 || y.rank() != 2 || c.float("alpha", 1) != 1 {
-		fail("its inputs have %d and %d axes, or its alpha is not 1", x.rank(), y.rank())
+		fail("the inputs must have two axes each (they have %d and %d), and alpha must be 1", x.rank(), y.rank())
 	}
 	if c.int("transA", 0) != 0 {
 		x = transposed(x)
@@ -121,26 +125,28 @@ func (c *call) qGemm() *value {
 		q.bias = intsPerChannel(c.requireConstant(b, "bias"), n)
 	}
 	if c.optional(7) == nil {
-		fail("it gives numbers that are not quantised, which is not supported")
+		fail("an output that is not quantised is not supported")
 	}
 	q.to = c.outputQuantization(c.requantizationScales(1, 4, 7, n), 8)
 	return c.denseQuantized(x, q)
 }
 
-// as computes another operator with this one's attributes.
+// lowerAs lowers the operator op with the given inputs and this node's attributes.
 func (c *call) lowerAs(op string, in ...*value) *value {
 	n := *c.node
 	n.Op, n.Domain = op, ""
 	return operators[op].lower(&call{builder: c.builder, node: &n, in: in})[0]
 }
 
-// triple is a quantised value among the inputs, as a number.
+// dequantizedInput returns input i, dequantised with the scale and zero point in the next two
+// inputs.
 func (c *call) dequantizedInput(i int) *value {
 	c.arg(i + 1)
 	return c.markShared(c.dequantized(c.arg(i), c.scalarInput(i+1), c.scalarInput(i+2)))
 }
 
-// microsoft are onnxruntime's quantised forms of other operators. They are computed as those, between numbers that are quantised.
+// microsoft maps ONNX Runtime's quantised operators to their float equivalents. They are lowered by
+// dequantising the inputs, applying the float operator and quantising the result.
 var microsoft = map[string]string{
 	"QLinearAdd": "Add", "QLinearMul": "Mul", "QLinearGlobalAveragePool": "GlobalAveragePool", "QLinearAveragePool": "AveragePool",
 	"QLinearSigmoid": "Sigmoid", "QLinearLeakyRelu": "LeakyRelu", "QLinearConcat": "Concat",
@@ -148,23 +154,23 @@ var microsoft = map[string]string{
 
 func (c *call) quantizedForm() *value {
 	if c.int("channels_last", 0) != 0 {
-		fail("its attribute channels_last is not 0, which is not supported")
+		fail("attribute channels_last must be 0")
 	}
-	op := strings.TrimPrefix(c.node.Op, "com.microsoft:") // some files say it so
+	op := strings.TrimPrefix(c.node.Op, "com.microsoft:") // some files put the domain in the operator name
 	var in []*value
 	first, last, out := 0, len(c.in)-2, len(c.in)-2
 	if op == "QLinearConcat" {
 		first, last, out = 2, len(c.in), 0
 	}
 	if (last-first)%3 != 0 || last <= first {
-		fail("it has %d inputs", len(c.in))
+		fail("%d inputs is not a valid number for this operator", len(c.in))
 	}
 	for i := first; i < last; i += 3 {
 		in = append(in, c.dequantizedInput(i))
 	}
 	scale, zero := c.scalarInput(out), c.scalarInput(out+1)
 	if scale == nil || zero == nil {
-		fail("the scale or zero point of its result is missing")
+		fail("the scale or zero point of the result is missing")
 	}
 	return c.quantized(c.lowerAs(microsoft[op], in...), scale, zero, zero.kind)
 }

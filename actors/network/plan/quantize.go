@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// quantum is the smallest number of a type that others are quantised to, and how many there are above it.
+// quantizedRange returns the minimum of a quantised type and the distance from there to its
+// maximum.
 func quantizedRange(kind onnx.Type) (low, span float32) {
 	switch kind {
 	case onnx.Uint8:
@@ -19,18 +20,19 @@ func quantizedRange(kind onnx.Type) (low, span float32) {
 	case onnx.Int16:
 		return -32768, 65535
 	}
-	fail("numbers are quantised to %s, which is not supported", kind)
+	fail("quantisation to %s is not supported", kind)
 	return 0, 0
 }
 
-// alongAxis lets one axis of numbers stand for an axis of something larger. One number stands for all.
+// alongAxis returns a view of a scale or zero point that broadcasts to like. A single number
+// applies to all elements, and a vector applies along the node's axis attribute.
 func (c *call) alongAxis(v *value, like *value) *value {
 	if size(v.dims) == 1 {
 		return v.view([]int{}, []int{}, 0)
 	}
 	a := axis(c.int("axis", 1), like.rank())
 	if v.rank() != 1 || v.dims[0] != like.dims[a] {
-		fail("its scales or zero points have the shape %v for an input of %v", v.dims, like.dims)
+		fail("scales or zero points of shape %v do not match an input of shape %v", v.dims, like.dims)
 	}
 	dims, strides := slices.Repeat([]int{1}, like.rank()-a), make([]int, like.rank()-a)
 	dims[0], strides[0] = v.dims[0], v.strides[0]
@@ -39,7 +41,7 @@ func (c *call) alongAxis(v *value, like *value) *value {
 
 func (c *call) refuseBlockQuantization() {
 	if c.int("block_size", 0) != 0 {
-		fail("its attribute block_size is not 0, which is not supported")
+		fail("attribute block_size must be 0")
 	}
 }
 
@@ -58,8 +60,8 @@ func (c *call) quantizeLinear() *value {
 	return c.quantized(x, c.alongAxis(scale, x), c.alongAxis(zero, x), kind)
 }
 
-// quantized is x / scale + zero, rounded to the nearest number of a type, of two equally near the even one. It divides: a product with
-// 1 / scale rounds otherwise.
+// quantized computes x/scale, rounds it half to even, adds zero and saturates to the given type. It
+// must divide, because multiplying by 1/scale rounds differently.
 func (b *builder) quantized(x, scale, zero *value, kind onnx.Type) *value {
 	if x.constant() && scale.constant() && zero.constant() {
 		return quantizeConstant(x, scale, zero, kind)
@@ -67,7 +69,8 @@ func (b *builder) quantized(x, scale, zero *value, kind onnx.Type) *value {
 	return b.rounded(b.combined(binaryCodes["Div"], x, scale), zero, kind)
 }
 
-// quantizedHere is for weights, which some exporters leave to be quantised.
+// quantizeConstant quantises a constant at planning time. Some exporters leave weights to be
+// quantised by the network.
 func quantizeConstant(x, scale, zero *value, kind onnx.Type) *value {
 	low, span := quantizedRange(kind)
 	out := intConstant(make([]int64, size(x.dims)), x.dims...)
@@ -80,7 +83,8 @@ func quantizeConstant(x, scale, zero *value, kind onnx.Type) *value {
 	return out
 }
 
-// rounded is the last part of it.
+// rounded rounds x, adds the zero point and saturates to the given type. It is the last stage of
+// quantisation.
 func (b *builder) rounded(x, zero *value, kind onnx.Type) *value {
 	low, span := quantizedRange(kind)
 	if code := actBytes; zero.constant() && size(zero.dims) == 1 {
@@ -105,7 +109,8 @@ func (c *call) dequantizeLinear() *value {
 	return c.dequantized(x, scale, zero)
 }
 
-// dequantized is (x - zero) scale: the difference is exact, so that it is rounded once. Weights are worked out here.
+// dequantized computes (x - zero) * scale. The difference is exact, so the result is rounded only
+// once. Constants are dequantised at planning time.
 func (b *builder) dequantized(x, scale, zero *value) *value {
 	if zero == nil {
 		zero = scalar(0)
@@ -116,7 +121,7 @@ func (b *builder) dequantized(x, scale, zero *value) *value {
 		scale, zero = scale.asFloats().broadcastTo(x.dims), zero.broadcastTo(x.dims)
 		scale.walk(func(i, a int) { at[i] = a })
 		zero.walk(func(i, a int) { from[i] = a })
-		x.walk(func(i, a int) { // the difference is exact, and the product has room: both are rounded once
+		x.walk(func(i, a int) { // computed in float64 and rounded to float32 once
 			out[i] = float32(float64(x.number(a)-zero.number(from[i])) * float64(scale.floats[at[i]]))
 		})
 		return floatConstant(out, x.dims...)
@@ -129,7 +134,7 @@ func (b *builder) dequantized(x, scale, zero *value) *value {
 	return b.combined(binaryCodes["Mul"], x, scale)
 }
 
-// number is a constant's at a place in memory, exactly.
+// number returns the element of a constant at the given offset, without rounding it to float32.
 func (v *value) number(at int) float64 {
 	if v.floats != nil {
 		return float64(v.floats[at])
@@ -137,7 +142,8 @@ func (v *value) number(at int) float64 {
 	return float64(v.ints[at])
 }
 
-// dynamicQuantizeLinear finds scale and zero point in the numbers themselves.
+// dynamicQuantizeLinear lowers DynamicQuantizeLinear, which derives the scale and zero point from
+// the range of its input.
 func (c *call) dynamicQuantizeLinear() []*value {
 	x := c.markShared(c.arranged(c.arg(0), inOrder(c.arg(0).rank())))
 	all := x.view([]int{size(x.dims)}, []int{1}, 0)
@@ -146,7 +152,8 @@ func (c *call) dynamicQuantizeLinear() []*value {
 	}
 	low, high := end(reduceMin, binaryCodes["Min"]), end(reduceMax, binaryCodes["Max"])
 	scale := c.markShared(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], high, low), scalar(255)))
-	scale = c.markShared(c.combined(binaryCodes["Add"], scale, c.combined(binaryCodes["Equal"], scale, scalar(0)))) // nothing but zeroes: 1
+	// the scale is 1 if the input is all zeros
+	scale = c.markShared(c.combined(binaryCodes["Add"], scale, c.combined(binaryCodes["Equal"], scale, scalar(0))))
 	zero := c.rounded(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], scalar(0), low), scale), scalar(0), onnx.Uint8)
 	one := func(v *value) *value { return c.markShared(v.view([]int{}, []int{}, 0)) }
 	scale, zero = one(scale), one(zero)

@@ -6,11 +6,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// recurrent is what LSTM and GRU have in common: gates over a sequence, in one or both directions.
+// recurrent holds the state that is common to lowering LSTM and GRU, which apply gates over a
+// sequence in one or both directions.
 type recurrent struct {
 	*call
 	gates, hidden, length, batch int
-	x, w, r, bias                *value // of all directions; bias may be nil
+	x, w, r, bias                *value // for all directions; bias may be nil
 }
 
 func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []string) {
@@ -23,26 +24,26 @@ func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []stri
 	case "bidirectional":
 		directions = []string{"forward", "reverse"}
 	default:
-		fail("its direction %q is not supported", d)
+		fail("direction %q is not supported", d)
 	}
 	if a := c.attribute("activations", onnx.Texts); a != nil && !slices.Equal(a.Texts, slices.Repeat(defaults, len(directions))) {
-		fail("its activations %v are not supported, only %v", a.Texts, defaults)
+		fail("activations %v are not supported, only the default %v", a.Texts, defaults)
 	}
 	for _, name := range []string{"layout", "input_forget"} {
 		if c.int(name, 0) != 0 {
-			fail("its attribute %s is not 0, which is not supported", name)
+			fail("attribute %s must be 0", name)
 		}
 	}
 	if r.x.rank() != 3 || r.w.rank() != 3 || r.r.rank() != 3 {
-		fail("its inputs have not three axes")
+		fail("the input and the weights must have three axes")
 	}
 	r.length, r.batch, r.hidden = r.x.dims[0], r.x.dims[1], r.r.dims[2]
 	if !slices.Equal(r.w.dims, []int{len(directions), gates * r.hidden, r.x.dims[2]}) || !slices.Equal(r.r.dims, []int{len(directions), gates * r.hidden, r.hidden}) {
-		fail("its weights have the shapes %v and %v for an input of %v", r.w.dims, r.r.dims, r.x.dims)
+		fail("weights of shapes %v and %v do not match an input of shape %v", r.w.dims, r.r.dims, r.x.dims)
 	}
 	if b := c.optional(bias); b != nil {
 		if r.bias = c.requireConstant(b, "bias"); !slices.Equal(b.dims, []int{len(directions), 2 * gates * r.hidden}) {
-			fail("its bias has the shape %v", b.dims)
+			fail("the bias has the wrong shape %v", b.dims)
 		}
 	}
 	if l := c.optional(4); l != nil {
@@ -55,30 +56,31 @@ func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []stri
 	return r, directions
 }
 
-// along is one element of the first axis.
+// elementAt returns a view of element i along the first axis.
 func elementAt(v *value, i int) *value { return v.view(v.dims[1:], v.strides[1:], i*v.strides[0]) }
 
-// part is a stretch of the last axis.
+// sliceLastAxis returns a view of n elements of the last axis, starting at from.
 func sliceLastAxis(v *value, from, n int) *value {
 	dims, last := slices.Clone(v.dims), v.rank()-1
 	dims[last] = n
 	return v.view(dims, v.strides, from*v.strides[last])
 }
 
-// first is the state that a direction begins with.
+// initialState returns the initial state of a direction from the given optional input, or zeros.
 func (r *recurrent) initialState(input, direction int) *value {
 	v := r.optional(input)
 	if v == nil {
 		return scalar(0).broadcastTo([]int{r.batch, r.hidden})
 	}
 	if v.rank() != 3 || v.dims[0] <= direction || !slices.Equal(v.dims[1:], []int{r.batch, r.hidden}) {
-		fail("its first state has the shape %v", v.dims)
+		fail("the initial state has the wrong shape %v", v.dims)
 	}
 	return r.markShared(elementAt(v, direction))
 }
 
-// given is what the inputs add to the gates, for all steps at once. The biases of the first gates are all in it; of the others, only
-// those of the inputs.
+// inputProjection returns the input's contribution to the gates of direction d for all time steps
+// at once. It includes the input biases of all gates, and the recurrent biases of as many leading
+// gates as both specifies.
 func (r *recurrent) inputProjection(d, both int) *value {
 	w := elementAt(r.w, d)
 	y := r.dense(r.x, transposed(w))
@@ -93,7 +95,8 @@ func (r *recurrent) inputProjection(d, both int) *value {
 	return r.markShared(y)
 }
 
-// outputs puts the states of all steps and directions together: Y, and the last ones.
+// outputs assembles the hidden states of all time steps and directions (the output Y), and the
+// final state of each direction.
 func (r *recurrent) outputs(states [][]*value) (all, last *value) {
 	var steps, ends []*value
 	for t := range r.length {
@@ -179,7 +182,7 @@ func (c *call) gru() []*value {
 				fresh = c.markShared(c.denseWithWeights(c.combined(binaryCodes["Mul"], reset, h), []int{n, n}, candidate))
 			}
 			fresh = c.markShared(c.activated(c.combined(binaryCodes["Add"], fresh, sliceLastAxis(now, 2*n, n)), activation{code: actTanh}))
-			// (1 - update) fresh + update h
+			// h = (1 - update)*fresh + update*h
 			h = c.markShared(c.combined(binaryCodes["Add"], fresh, c.combined(binaryCodes["Mul"], update, c.combined(binaryCodes["Sub"], h, fresh))))
 			states[d][t] = h
 		}

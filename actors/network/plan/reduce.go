@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// Codes of reductions, as in kernel.c.
+// Reduction codes, as in the C program.
 const (
 	reduceSum = iota
 	reduceMean
@@ -19,7 +19,8 @@ const (
 	reduceArgMinLast
 )
 
-// reducing are the operators that make one number of many, and what they do after all else.
+// reductionCodes maps each Reduce operator to its underlying reduction. Some operators also
+// transform their input or their result.
 var reductionCodes = map[string]int{
 	"ReduceSum": reduceSum, "ReduceMean": reduceMean, "ReduceMax": reduceMax, "ReduceMin": reduceMin, "ReduceProd": reduceProduct,
 	"ReduceL1": reduceSum, "ReduceL2": reduceSum, "ReduceSumSquare": reduceSum, "ReduceLogSum": reduceSum, "ReduceLogSumExp": reduceSum,
@@ -50,7 +51,7 @@ func (c *call) reduction() *value {
 		axes[i] = axis(axes[i], x.rank())
 	}
 	if slices.Sort(axes); len(slices.Compact(slices.Clone(axes))) < len(axes) {
-		fail("its axes %v are not all different", axes)
+		fail("axes %v contain duplicates", axes)
 	}
 	if x.constant() {
 		if v := reduceConstant(c.node.Op, x, axes); v != nil {
@@ -81,7 +82,8 @@ func (c *call) reduction() *value {
 	return dropAxes(y, axes, keep)
 }
 
-// reducedHere works out what networks do with shapes.
+// reduceConstant reduces an integer constant over all its axes at planning time, as networks do to
+// compute shapes. It returns nil if it cannot.
 func reduceConstant(op string, x *value, axes []int) *value {
 	if x.ints == nil || len(axes) != x.rank() || size(x.dims) == 0 {
 		return nil
@@ -105,7 +107,7 @@ func reduceConstant(op string, x *value, axes []int) *value {
 	return intConstant([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
 }
 
-// dropped takes away the axes that have one element now, unless they are to be kept.
+// dropAxes removes the reduced axes, which now have size 1, unless keep is set.
 func dropAxes(v *value, axes []int, keep bool) *value {
 	if keep {
 		return v
@@ -119,19 +121,19 @@ func dropAxes(v *value, axes []int, keep bool) *value {
 	return v.view(dims, strides, 0)
 }
 
-// reduce makes one number of all along some axes, which keep one element.
+// reduce emits a reduction over the given axes, which have size 1 in the result.
 func (b *builder) reduce(code int, x *value, axes []int) *value {
 	order, ok := x.order()
 	if !ok {
 		order = inOrder(x.rank())
 	}
 	outer, n, inner, ok := groupAxes(x.dims, order, axes)
-	if !ok { // they do not lie side by side: bring them to the end
+	if !ok { // the axes are not adjacent in memory, so move them to the end
 		order = append(slices.DeleteFunc(inOrder(x.rank()), func(a int) bool { return slices.Contains(axes, a) }), axes...)
 		outer, n, inner, _ = groupAxes(x.dims, order, axes)
 	}
 	if n == 0 {
-		fail("nothing is left to be reduced")
+		fail("cannot reduce over an empty axis")
 	}
 	x = b.arranged(x, order)
 	dims := slices.Clone(x.dims)
@@ -144,7 +146,9 @@ func (b *builder) reduce(code int, x *value, axes []int) *value {
 	return y
 }
 
-// grouped cuts axes in an order into those before, among and after the given ones. Axes of one element may stand anywhere.
+// groupAxes returns the number of elements before, within and after the given axes when all axes
+// are laid out in order. It returns false if the given axes are not adjacent. Axes of size 1 are
+// ignored.
 func groupAxes(dims, order, axes []int) (outer, n, inner int, ok bool) {
 	outer, n, inner = 1, 1, 1
 	state := 0
@@ -173,10 +177,11 @@ func (c *call) softmax() *value {
 		otherwise = 1
 	}
 	if x.rank() == 0 {
-		fail("its input has no axes")
+		fail("the input must have at least one axis")
 	}
 	a := axis(c.int("axis", otherwise), x.rank())
-	if c.opset < 13 && a < x.rank()-1 && size(x.dims[a+1:]) > 1 { // it took all axes from there on together
+	// before opset 13, Softmax flattened all axes from this one on
+	if c.opset < 13 && a < x.rank()-1 && size(x.dims[a+1:]) > 1 {
 		flat := c.reshaped(x, []int{size(x.dims[:a]), size(x.dims[a:])})
 		return c.reshaped(c.softmaxed(flat, 1, int(logs)), x.dims)
 	}
@@ -199,15 +204,15 @@ func (b *builder) softmaxed(x *value, a, logs int) *value {
 func (c *call) pool() *value {
 	x := c.arg(0)
 	if x.rank() < 3 {
-		fail("its input has %d axes, not three or four", x.rank())
+		fail("the input has %d axes, want three to five", x.rank())
 	}
 	kernel := c.ints("kernel_shape")
 	if kernel == nil {
-		fail("it has no kernel_shape")
+		fail("attribute kernel_shape is missing")
 	}
 	padded := c.int("count_include_pad", 0)
 	if padded != 0 && c.int("ceil_mode", 0) != 0 {
-		fail("count_include_pad and ceil_mode together are not supported")
+		fail("count_include_pad and ceil_mode cannot be used together")
 	}
 	if x.rank() == 5 {
 		return c.pooledDepth(x, c.spans(x.dims[2:], kernel), c.node.Op == "AveragePool", padded != 0)
@@ -229,7 +234,7 @@ func (b *builder) pooled(x *value, win window, mean, padded bool) *value {
 func (c *call) globalPool() *value {
 	x := c.arg(0)
 	if x.rank() < 3 {
-		fail("its input has %d axes", x.rank())
+		fail("the input has %d axes, want at least three", x.rank())
 	}
 	if c.node.Op == "GlobalMaxPool" {
 		return c.reduce(reduceMax, x, inOrder(x.rank())[2:])
@@ -237,7 +242,7 @@ func (c *call) globalPool() *value {
 	return c.reduce(reduceMean, x, inOrder(x.rank())[2:])
 }
 
-// normalized gives the numbers along some axes the mean 0 and the variance 1.
+// normalized normalises x to mean 0 and variance 1 along the given axes.
 func (b *builder) normalized(x *value, axes []int, epsilon float32) *value {
 	mean := b.reduce(reduceMean, b.markShared(x), axes)
 	d := b.markShared(b.combined(binaryCodes["Sub"], x, mean))
@@ -255,7 +260,7 @@ func (c *call) instanceNorm() *value {
 	for i, op := range []string{"Mul", "Add"} {
 		p := c.arg(i + 1)
 		if p.rank() != 1 || p.dims[0] != x.dims[1] {
-			fail("its parameters have the shape %v for %d channels", p.dims, x.dims[1])
+			fail("parameters of shape %v do not match %d channels", p.dims, x.dims[1])
 		}
 		y = c.binary(op, y, perChannel(p, x.rank()))
 	}
@@ -272,11 +277,12 @@ func (c *call) layerNorm() *value {
 	return y
 }
 
-// lrn divides by what lies in the neighbouring channels. Seen as an image whose lines are the channels, that is a pool.
+// lrn lowers local response normalisation. The sum over neighbouring channels is computed by
+// average pooling on a view of the input whose rows are the channels.
 func (c *call) lrn() *value {
 	x, n := c.arg(0), c.int("size", 0)
 	if x.rank() < 2 || n < 1 || n > 1<<12 {
-		fail("its size is %d, its input has %d axes", n, x.rank())
+		fail("size must be 1 to 4096 (it is %d), and the input must have at least two axes (it has %d)", n, x.rank())
 	}
 	x = c.markShared(c.arranged(x, inOrder(x.rank())))
 	squares := c.reshaped(c.combined(binaryCodes["Mul"], x, x), []int{x.dims[0], x.dims[1], 1, size(x.dims[2:])})

@@ -7,13 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// tap is one of the numbers that a resampled one is made of, and its weight.
+// tap is one input element that contributes to a resampled element, with its weight.
 type tap struct {
 	index  int
 	weight float64
 }
 
-// resampled makes each of m numbers along an axis out of some of the old ones.
+// resampled resamples axis a to m elements. Each is the weighted sum of a group of consecutive
+// entries in taps, and each is the size of a group.
 func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	order, ok := x.order()
 	if !ok || x.constant() {
@@ -37,26 +38,27 @@ func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	y := b.newValue(x.kind, dims, order)
 	table := make([]float32, 0, 2*len(taps))
 	for _, t := range taps {
-		table = append(table, float32(t.index), float32(t.weight)) // indices are below 2^24: checked in size of an axis
+		// exact, because the axis is checked below to be shorter than 2^24
+		table = append(table, float32(t.index), float32(t.weight))
 	}
 	if x.dims[a] >= 1<<24 {
-		fail("an axis of %d numbers is too long", x.dims[a])
+		fail("an axis of size %d is too long; it must be below 2^24", x.dims[a])
 	}
 	b.emit(stepResample, y.in, append([]arg{b.operand(x), {in: y.in}, b.constantAt(table)}, words(outer, x.dims[a], inner, m, each)...)...).withActivation()
 	b.work += int64(size(dims)) * int64(each)
 	return y
 }
 
-// resize is Resize and its forerunner Upsample.
+// resize lowers Resize and its predecessor, Upsample.
 func (c *call) resize() *value {
 	x := c.arg(0)
 	for name, only := range map[string]string{"keep_aspect_ratio_policy": "stretch"} {
 		if how := c.text(name, only); how != only {
-			fail("its %s %q is not supported", name, how)
+			fail("%s %q is not supported", name, how)
 		}
 	}
 	if c.int("antialias", 0) != 0 {
-		fail("its antialias is not supported")
+		fail("antialias is not supported")
 	}
 	r := resizing{
 		mode: c.text("mode", "nearest"), round: c.text("nearest_mode", "round_prefer_floor"), cubic: float64(c.float("cubic_coeff_a", -0.75)),
@@ -70,7 +72,7 @@ func (c *call) resize() *value {
 		r.mode = "linear"
 	}
 	if r.transform == "tf_crop_and_resize" {
-		fail("its coordinate_transformation_mode %q is not supported", r.transform)
+		fail("coordinate_transformation_mode %q is not supported", r.transform)
 	}
 	for a, d := range x.dims {
 		m, scale := d, 1.0
@@ -83,7 +85,7 @@ func (c *call) resize() *value {
 			m = int(math.Floor(float64(d) * scale))
 		}
 		if m < 1 || m > maxSize {
-			fail("it makes %d numbers out of %d", m, d)
+			fail("the new size %d of an axis of size %d is out of range", m, d)
 		}
 		if m == d && scale == 1 {
 			continue
@@ -94,7 +96,8 @@ func (c *call) resize() *value {
 	return x
 }
 
-// scales are the factors or the sizes of the axes, whichever the node has.
+// scales returns either the scale factors or the new sizes of all axes, whichever the node
+// specifies.
 func (c *call) scales(x *value) (scales []float64, sizes []int) {
 	var list []float32
 	if a := c.attribute("scales", onnx.Floats); a != nil {
@@ -110,7 +113,7 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 		axes = inOrder(x.rank())
 	}
 	if len(list) > 0 && sizes != nil || len(list) == 0 && sizes == nil || len(list)+len(sizes) != len(axes) {
-		fail("it has %d scales and %d sizes for %d axes", len(list), len(sizes), len(axes))
+		fail("the node has %d scales and %d sizes for %d axes, want either one scale or one size per axis", len(list), len(sizes), len(axes))
 	}
 	if sizes != nil {
 		all := slices.Clone(x.dims)
@@ -122,7 +125,7 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 	scales = slices.Repeat([]float64{1}, x.rank())
 	for i, a := range axes {
 		if scales[axis(a, x.rank())] = float64(list[i]); !(list[i] > 0 && list[i] < 1<<20) {
-			fail("its scales are %v", list)
+			fail("scales %v are out of range", list)
 		}
 	}
 	return scales, nil
@@ -131,10 +134,11 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 type resizing struct {
 	mode, round, transform string
 	cubic                  float64
-	excludeOutside         bool // numbers outside of the image have no weight
+	excludeOutside         bool // elements outside the image get no weight
 }
 
-// place is where the middle of a new number lies among n old ones.
+// sourceCoordinate returns the position in the input of output element i, for an axis that is
+// resized from n to m elements.
 func (r *resizing) sourceCoordinate(i, n, m int, scale float64) float64 {
 	x, length := float64(i), float64(float64(n)*scale)
 	switch r.transform {
@@ -159,7 +163,7 @@ func (r *resizing) sourceCoordinate(i, n, m int, scale float64) float64 {
 	case "tf_half_pixel_for_nn":
 		return (x + 0.5) / scale
 	}
-	fail("its coordinate_transformation_mode %q is not supported", r.transform)
+	fail("coordinate_transformation_mode %q is not supported", r.transform)
 	return 0
 }
 
@@ -182,7 +186,7 @@ func (r *resizing) taps(n, m int, scale float64) (each int, all []tap) {
 				taps = append(taps, tap{int(low) - 1 + j, w})
 			}
 		default:
-			fail("its mode %q is not supported", r.mode)
+			fail("mode %q is not supported", r.mode)
 		}
 		total := 0.0
 		for j, t := range taps {
@@ -213,6 +217,6 @@ func (r *resizing) nearest(at float64) float64 {
 	case "ceil":
 		return math.Ceil(at)
 	}
-	fail("its nearest_mode %q is not supported", r.round)
+	fail("nearest_mode %q is not supported", r.round)
 	return 0
 }

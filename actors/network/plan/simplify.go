@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// simplified finds functions that exporters write as several nodes, and makes them one again. It changes no node.
+// simplified returns the nodes of g with the multi-node patterns that exporters write for Swish and
+// HardSwish replaced by single nodes. It does not modify g or its nodes.
 func simplified(g *onnx.Graph) []*onnx.Node {
 	s := simplifier{producers: map[string]*onnx.Node{}, uses: countUses(g), weights: g.Weights, removed: map[*onnx.Node]bool{}}
 	for _, n := range g.Nodes {
@@ -36,7 +37,8 @@ type simplifier struct {
 	removed   map[*onnx.Node]bool
 }
 
-// by is the node that makes a value for one reader alone.
+// soleProducer returns the node that produces name, provided that its operator is op and that the
+// value has only one reader. Otherwise it returns nil.
 func (s *simplifier) soleProducer(name, op string) *onnx.Node {
 	if n := s.producers[name]; n != nil && n.Op == op && n.Domain == "" && s.uses[name] == 1 && len(n.Inputs) > 0 && len(n.Outputs) == 1 {
 		return n
@@ -44,7 +46,7 @@ func (s *simplifier) soleProducer(name, op string) *onnx.Node {
 	return nil
 }
 
-// is tells whether a name stands for this number.
+// isConstant reports whether name is a scalar constant that is approximately want.
 func (s *simplifier) isConstant(name string, want float64) bool {
 	t := s.weights[name]
 	if n := s.producers[name]; t == nil && n != nil && n.Op == "Constant" && n.Attributes["value"] != nil {
@@ -57,7 +59,7 @@ func (s *simplifier) isConstant(name string, want float64) bool {
 	return err == nil && math.Abs(float64(v[0])-want) < 1e-6
 }
 
-// swish is x Sigmoid(x).
+// swish matches x * Sigmoid(x).
 func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 	if n.Op != "Mul" || len(n.Inputs) != 2 || n.Domain != "" {
 		return "", ""
@@ -65,7 +67,7 @@ func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 	for i, name := range n.Inputs {
 		if m := s.soleProducer(name, "Sigmoid"); m != nil && len(m.Attributes) == 0 {
 			x := m.Inputs[0]
-			one := s.soleProducer(x, "Mul") // some write Sigmoid(1 x)
+			one := s.soleProducer(x, "Mul") // some exporters write Sigmoid(x * 1)
 			if one != nil && len(one.Inputs) == 2 && s.isConstant(one.Inputs[1], 1) {
 				x = one.Inputs[0]
 			}
@@ -82,7 +84,7 @@ func (s *simplifier) swish(n *onnx.Node) (op, from string) {
 	return "", ""
 }
 
-// hardSwish is x Clip(x + 3, 0, 6) / 6.
+// hardSwish matches x * Clip(x + 3, 0, 6) / 6.
 func (s *simplifier) hardSwish(n *onnx.Node) (op, from string) {
 	if n.Domain != "" || len(n.Inputs) != 2 || !(n.Op == "Div" && s.isConstant(n.Inputs[1], 6) || n.Op == "Mul" && s.isConstant(n.Inputs[1], 1.0/6)) {
 		return "", ""

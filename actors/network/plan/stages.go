@@ -9,15 +9,15 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// Network is a network that can be cut into stages: plans of which each takes what the one before gives. Together they give the same
-// bits as one plan.
+// Network is a planned network that can be split into stages. Each stage is a plan whose input is
+// the output of the previous stage. Together they compute the same bits as a single plan.
 type Network struct {
 	b             *builder
-	cutSize       []int64 // numbers to be handed over, if it is cut before a step
-	weightsBefore []int64 // of all steps before
+	cutSize       []int64 // for each step, the number of elements passed on by a cut just before it
+	weightsBefore []int64 // for each step, the size of the weights of all earlier steps, plus one per step
 }
 
-// Prepare plans a network as MakeForPixels does.
+// Prepare plans a network like MakeForPixels, for splitting into stages.
 func Prepare(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Network, error) {
 	return catchError(func() *Network {
 		n := &Network{b: build(m, sizes, pixels, false)}
@@ -26,7 +26,7 @@ func Prepare(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Network, e
 	})
 }
 
-// block is the place among the weights that an address belongs to.
+// block returns the index of the weight block that contains offset n.
 func (w weights) block(n int) int {
 	i, found := slices.BinarySearchFunc(w, n, func(p weightBlock, n int) int { return cmp.Compare(p.at, n) })
 	if !found {
@@ -39,7 +39,8 @@ func (n *Network) measure() {
 	steps := n.b.steps
 	n.cutSize, n.weightsBefore = make([]int64, len(steps)+1), make([]int64, len(steps)+1)
 	for _, x := range n.b.wholeSection().liveRanges() {
-		if from, to := x.first-1, x.last-1; from < to { // cuts behind its first and before its last step; see lives
+		// the buffer crosses every cut between its first and last use; see liveRanges
+		if from, to := x.first-1, x.last-1; from < to {
 			n.cutSize[min(from, len(steps))] += int64(x.size)
 			if to <= len(steps) {
 				n.cutSize[to] -= int64(x.size)
@@ -64,11 +65,12 @@ func (n *Network) measure() {
 	}
 }
 
-// cuts finds the narrowest places around those that would give each stage as many weights.
+// cuts returns the step indices at which to split the network, including 0 and the end. Near each
+// point that divides the weights evenly, it picks the cut that passes on the least data.
 func (n *Network) cuts(stages int) []int {
 	steps := len(n.b.steps)
 	if stages > steps {
-		fail("%d stages are more than the network has steps, %d", stages, steps)
+		fail("cannot split the network into %d stages, because it has only %d steps", stages, steps)
 	}
 	total, out := n.weightsBefore[steps], []int{0}
 	for i := 1; i < stages; i++ {
@@ -77,7 +79,8 @@ func (n *Network) cuts(stages int) []int {
 		for k := out[i-1] + 1; k <= steps-(stages-i); k++ {
 			off := max(n.weightsBefore[k]-want, want-n.weightsBefore[k])
 			width := n.cutSize[k]
-			if off > total/int64(4*stages) { // too far away: only the nearest of these counts, if there is no other
+			// too far from an even split; the nearest such cut is used only if there is no other
+			if off > total/int64(4*stages) {
 				width = math.MaxInt64 - 1
 			}
 			if width < bestWidth || width == bestWidth && off < bestDistance {
@@ -89,7 +92,7 @@ func (n *Network) cuts(stages int) []int {
 	return append(out, steps)
 }
 
-// Stages cuts the network.
+// Stages splits the network into the given number of stages and returns their plans.
 func (n *Network) Stages(stages int) ([]*Plan, error) {
 	return catchError(func() (plans []*Plan) {
 		if stages == 1 {
@@ -108,7 +111,8 @@ func (n *Network) Stages(stages int) ([]*Plan, error) {
 	})
 }
 
-// handed are the buffers that are written before a step and read from there on.
+// liveAcross returns a port for each buffer that is written before the given step and read by it or
+// later.
 func (n *Network) liveAcross(step int) (all []port) {
 	for _, x := range n.b.wholeSection().liveRanges() {
 		if x.first-2 < step && x.last-2 >= step {
@@ -118,7 +122,7 @@ func (n *Network) liveAcross(step int) (all []port) {
 	return all
 }
 
-// stage takes some steps with the weights that they need.
+// stage returns a section with the steps in [from, to) and only the weights that they use.
 func (n *Network) stage(from, to int, inputs, outputs []port) *section {
 	p := &section{inputs: inputs, outputs: outputs, steps: n.b.steps[from:to], operations: n.b.operations, work: n.b.work}
 	if to < len(n.b.steps) {
@@ -148,5 +152,5 @@ func (n *Network) stage(from, to int, inputs, outputs []port) *section {
 	return p
 }
 
-// WeightBytes is how much room the weights take.
+// WeightBytes returns the size of the network's weights in bytes.
 func (n *Network) WeightBytes() uint64 { return 4 * uint64(n.b.weights.size()) }

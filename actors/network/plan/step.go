@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// Codes of steps, as in kernel.c.
+// Step codes, as in kernel.c.
 const (
 	stepConvolve = 1 + iota
 	stepMultiply
@@ -23,7 +23,7 @@ const (
 	stepIntegerProduct
 )
 
-// arg is a word of a step: a number, or an address in a buffer or among the weights.
+// arg is an argument of a step: an integer, or an offset in a buffer or in the weights.
 type arg struct {
 	n      int
 	in     *buffer
@@ -42,15 +42,15 @@ func words(n ...int) []arg {
 
 func bits(f float32) arg { return arg{n: int(int32(math.Float32bits(f)))} }
 
-// activation is what a step does to each number before it stores it.
+// activation is the function that a step applies to each element before storing it.
 type activation struct {
 	code int
 	a, b float32
 }
 
-const actScaled = 256 // the function's result is scaled and moved: with the two words behind a and b
+const actScaled = 256 // flag: scale and shift the function's result by the two words that follow a and b
 
-// Codes of activations, as in kernel.c.
+// Activation codes, as in c/functions.h of package kernel.
 const (
 	actNone = iota
 	actClip
@@ -83,30 +83,32 @@ const (
 	actWords
 )
 
-// step is one call of a kernel.
+// step is one operation of a plan, such as a convolution or a copy.
 type step struct {
 	code     int
 	args     []arg
-	act      int              // place of the activation's five words; 0: the step has none
-	weights  *foldableWeights // of this step, a product
-	foldInto *foldableWeights // weights that a constant can become part of: mostly the same
+	act      int              // index in args of the activation's five words, or 0 if the step cannot have one
+	weights  *foldableWeights // the step's own weights, if it is a product
+	foldInto *foldableWeights // weights into which a following constant operation can be folded; usually the step's own
 
-	operations, work int64      // of all steps before it
-	node             *onnx.Node // that it is for; nil: an input
+	operations, work int64      // totals of all earlier steps
+	node             *onnx.Node // node that the step belongs to, or nil for input preprocessing
 }
 
-// folded are weights that are packed last, because what follows a product can become part of them.
+// foldableWeights holds the weights of a product. They are packed last, because a scale or offset
+// that follows the product can be folded into them.
 type foldableWeights struct {
-	scale, bias []float64 // for each channel of the output
+	scale, bias []float64 // per output channel
 	pack        func(scale, bias []float64) (weights, biases []float32)
-	at          int // place of the two addresses in args
+	at          int // index in args of the weight address, which the bias address follows
 
-	weights, biases []float32 // packed
+	weights, biases []float32 // the result of pack
 }
 
 func (s *step) hasActivation() bool { return s.act > 0 && s.args[s.act].n != actNone }
 
-// scaled multiplies what the step stores, and adds to it.
+// addScaling makes the step multiply each result by a factor and add a shift, after any earlier
+// scaling.
 func (s *step) addScaling(by, shift float32) {
 	a := s.args[s.act:]
 	if a[0].n&actScaled != 0 {
@@ -121,12 +123,12 @@ func (s *step) activate(a activation) {
 	copy(s.args[s.act:], []arg{word(a.code), bits(a.a), bits(a.b)})
 }
 
-// emit adds a step that writes to a buffer.
+// emit appends a step. If to is not nil, the step is recorded as the producer of that buffer.
 func (b *builder) emit(code int, to *buffer, args ...arg) *step {
 	s := &step{code: code, args: args, operations: b.operations, work: b.work, node: b.node}
 	b.steps = append(b.steps, s)
 	if len(b.steps) > maxSteps {
-		fail("more than %d steps", maxSteps)
+		fail("the network needs more than %d steps", maxSteps)
 	}
 	if to != nil {
 		to.producer = s
@@ -135,7 +137,7 @@ func (b *builder) emit(code int, to *buffer, args ...arg) *step {
 	return s
 }
 
-// active adds the words of an activation to a step.
+// withActivation appends the five words of an activation, initially none, to the step's arguments.
 func (s *step) withActivation() *step {
 	s.act = len(s.args)
 	s.args = append(s.args, words(actNone, 0, 0, 0, 0)...)
@@ -146,7 +148,8 @@ func (s *step) setWeights(f *foldableWeights) { s.weights, s.foldInto = f, f }
 
 const maxSteps = 200_000
 
-// constantAt puts numbers among the weights, once.
+// constantAt adds v to the weights, unless the same slice is already there, and returns its
+// location.
 func (b *builder) constantAt(v []float32) arg {
 	if len(v) == 0 {
 		return arg{weight: true}
@@ -159,7 +162,8 @@ func (b *builder) constantAt(v []float32) arg {
 	return arg{n: at, weight: true}
 }
 
-// weights are numbers that lie one behind the other in a plan, but not here: they may be most of the memory.
+// weights lists the constants that are stored contiguously in an encoded plan. They are not copied
+// into one slice before that, because they may take up most of the available memory.
 type weights []weightBlock
 
 type weightBlock struct {
@@ -181,13 +185,14 @@ func (w *weights) add(v []float32) (at int) {
 	return at
 }
 
-// operand is where a value's first number is. A constant is among the weights as a whole, so its strides hold there too.
+// operand returns the location of a value's first element. A constant's whole backing array is
+// added to the weights, so its strides remain valid.
 func (b *builder) operand(v *value) arg {
 	if !v.constant() {
 		return arg{n: v.offset, in: v.in}
 	}
 	if v.floats == nil {
-		fail("a constant of type %s in a place for computed numbers", v.kind)
+		fail("a constant of type %s is not supported as an operand here", v.kind)
 	}
 	a := b.constantAt(v.floats)
 	a.n += v.offset
@@ -196,12 +201,13 @@ func (b *builder) operand(v *value) arg {
 
 func (p port) operand() arg { return arg{n: p.offset, in: p.in} }
 
-// place gives every buffer a part of the work memory; those that are not alive at the same time share it. It returns the size.
+// allocateBuffers assigns each buffer an offset in the working memory and returns the size of that
+// memory. Buffers whose live ranges do not overlap may share space.
 func (b *section) allocateBuffers() int {
 	all := b.liveRanges()
 	slices.SortStableFunc(all, func(x, y *buffer) int { return cmp.Compare(y.size, x.size) })
 	paddedSize := func(x *buffer) int { return align(x.size + 8) }
-	var done []*buffer // in the order of their places
+	var done []*buffer // sorted by offset
 	total := 0
 	for _, x := range all {
 		x.at = 0
@@ -217,7 +223,8 @@ func (b *section) allocateBuffers() int {
 	return total
 }
 
-// lives finds the buffers in the order in which they are needed, and when: inputs at 1, then each step, then outputs.
+// liveRanges returns the buffers in order of first use, and sets their first and last fields.
+// Inputs are used at time 1, step i at time i+2, and outputs after the last step.
 func (b *section) liveRanges() (all []*buffer) {
 	known := map[*buffer]bool{}
 	touch := func(in *buffer, at int) {

@@ -6,19 +6,20 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// convTranspose is a convolution over the image with zeroes between its pixels.
+// convTranspose lowers ConvTranspose as an ordinary convolution over the input with zeros inserted
+// between its pixels.
 func (c *call) convTranspose() *value {
 	x, w := asImage(c.arg(0)), asImage(c.requireConstant(c.arg(1), "weights"))
 	rank, groups := c.arg(0).rank(), c.int("group", 1)
 	if w.dims[0] != x.dims[1] || groups < 1 || w.dims[0]%groups != 0 || c.arg(1).rank() != rank {
-		fail("weights of the shape %v in %d groups do not fit an input of %d channels", w.dims, groups, x.dims[1])
+		fail("weights of shape %v in %d groups do not match an input of %d channels", w.dims, groups, x.dims[1])
 	}
-	first := 4 - rank // axes that are not there
+	first := 4 - rank // number of spatial axes that asImage added
 	two := func(name string, otherwise int) [2]int {
 		v := [2]int{otherwise, otherwise}
 		given := c.ints(name)
 		if given != nil && len(given) != rank-2 {
-			fail("its %s has %d numbers, not %d", name, len(given), rank-2)
+			fail("attribute %s has %d values, want %d", name, len(given), rank-2)
 		}
 		copy(v[first:], given)
 		return v
@@ -29,14 +30,14 @@ func (c *call) convTranspose() *value {
 	}
 	pads, auto, want := c.ints("pads"), c.text("auto_pad", "NOTSET"), two("output_shape", 0)
 	if pads != nil && len(pads) != 2*(rank-2) {
-		fail("its pads are %d numbers, not %d", len(pads), 2*(rank-2))
+		fail("attribute pads has %d values, want %d", len(pads), 2*(rank-2))
 	}
 	win := window{stride: [2]int{1, 1}, dilation: dilation}
 	spread := slices.Clone(x.dims)
 	for i := range 2 {
 		k, s, n := w.dims[2+i], stride[i], x.dims[2+i]
 		if s < 1 || dilation[i] < 1 || extra[i] < 0 || max(s, dilation[i], extra[i]) > 1<<12 {
-			fail("its strides, dilations or output_padding are out of bounds")
+			fail("the strides, dilations or output_padding are out of range")
 		}
 		reach := (k-1)*dilation[i] + 1
 		before, after := 0, 0
@@ -57,7 +58,7 @@ func (c *call) convTranspose() *value {
 		}
 		win.kernel[i], win.out[i], spread[2+i] = k, full-before-after, (n-1)*s+1
 		if win.before[i] = reach - 1 - before; win.out[i] < 1 || win.before[i] < 0 {
-			fail("its pads are larger than its kernel")
+			fail("the pads are too large for the kernel")
 		}
 	}
 	if groups == 1 && rank == 4 && blocksDoNotOverlap(w, stride, win, x.dims) {
@@ -73,13 +74,15 @@ func (c *call) convTranspose() *value {
 	return c.biased(fromImage(c.convolve(x, flipWeights(w, groups), groups, win), rank))
 }
 
-// apart tells whether every pixel makes a block of its own: the kernel is as large as its stride.
+// blocksDoNotOverlap reports whether each input pixel produces its own block of output pixels,
+// which is the case when the kernel size equals the stride and there is no padding or dilation.
 func blocksDoNotOverlap(w *value, stride [2]int, win window, in []int) bool {
 	return stride == win.kernel && win.dilation == [2]int{1, 1} && w.dims[0] <= maxTerms &&
 		win.out == [2]int{in[2] * stride[0], in[3] * stride[1]} && win.before == [2]int{stride[0] - 1, stride[1] - 1}
 }
 
-// blocks makes a block of pixels out of each one, as a product whose outputs are then laid side by side.
+// transposeByBlocks lowers a transposed convolution whose blocks do not overlap. A matrix product
+// computes the block for each pixel, and a second step interleaves the blocks.
 func (b *builder) transposeByBlocks(x, w *value) *value {
 	in, out, kh, kw := w.dims[0], w.dims[1], w.dims[2], w.dims[3]
 	taps, all := kh*kw, w.allFloats()
@@ -92,7 +95,7 @@ func (b *builder) transposeByBlocks(x, w *value) *value {
 	}
 	rows := b.arranged(x, channelsLast(4)).view([]int{n * h * wide, in}, []int{in, 1}, 0)
 	y := b.denseWithWeights(rows, []int{in, out * taps}, f)
-	y.in.producer.foldInto = nil // its channels are not those of the result
+	y.in.producer.foldInto = nil // this step's channels are not those of the final result
 	y = b.markShared(y.view([]int{n, h, wide, kh, kw, out}, rowMajor([]int{n, h, wide, kh, kw, out}), 0))
 	order := []int{0, 1, 3, 2, 4, 5}
 	y = y.view(pick(y.dims, order), pick(y.strides, order), 0)
@@ -102,7 +105,8 @@ func (b *builder) transposeByBlocks(x, w *value) *value {
 	return laid.view(dims, packed(dims, channelsLast(4)), 0)
 }
 
-// mirrored gives weights of a transposed convolution the order and direction of an ordinary one's.
+// flipWeights converts the weights of a transposed convolution into those of an ordinary one, by
+// swapping the channel axes and reversing the kernel.
 func flipWeights(w *value, groups int) *value {
 	in, each, h, wide := w.dims[0]/groups, w.dims[1], w.dims[2], w.dims[3]
 	from, to := w.allFloats(), make([]float32, size(w.dims))
@@ -118,10 +122,10 @@ func flipWeights(w *value, groups int) *value {
 	return floatConstant(to, groups*each, in, h, wide)
 }
 
-// filled is a buffer full of one number.
+// filled returns a new value in which every element is f.
 func (b *builder) filled(f float32, dims, order []int) *value {
 	out := b.newValue(onnx.Float32, dims, order)
-	out.in.shared = true // what is copied into it comes later
+	out.in.shared = true // later steps copy into it, so nothing may be fused into this one
 	b.copyTo(out, scalar(f).broadcastTo(dims))
 	return out
 }

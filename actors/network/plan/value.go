@@ -6,47 +6,51 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// buffer is a part of the work memory that steps write and read.
+// buffer is a region of the working memory that steps write and read.
 type buffer struct {
 	size        int
-	first, last int // steps between which it is alive
-	at          int // where place put it
+	first, last int // live range; see liveRanges
+	at          int // offset assigned by allocateBuffers
 	producer    *step
-	shared      bool // somebody else may look at the numbers as they are now
+	shared      bool // the current contents may have other readers, so nothing may be fused into the producer
 }
 
-// value is what stands behind a name of the network: a view of a buffer, or of constants. Transposed, cut and repeated values
-// are views too, so most of what only moves numbers costs nothing.
+// value is a tensor of the network, represented as a strided view of a buffer or of a constant.
+// Transposed, sliced and broadcast values are views too, so most operators that only rearrange
+// elements cost nothing.
 type value struct {
 	kind    onnx.Type
 	dims    []int
-	strides []int // of the numbers in memory, for each axis; 0: the same number again
+	strides []int // in elements, for each axis; 0 for a broadcast axis
 	offset  int
 	in      *buffer
-	floats  []float32 // of a constant, when its type is a floating one
-	ints    []int64   // of a constant, else
-	wide    bool      // whole numbers that may be beyond those that float32 has: rounded, which only a change to float32 may do
+	floats  []float32 // data of a floating-point constant
+	ints    []int64   // data of an integer or boolean constant
+	// wide marks integers that may exceed 2^24 and so were rounded when they were stored as
+	// float32. Only the operators in acceptsWideInts may read them.
+	wide bool
 }
 
 func (v *value) constant() bool { return v.in == nil }
 
 func (v *value) rank() int { return len(v.dims) }
 
-// maxSize is how many numbers a value may have: beyond it, one sample would not fit into a job's memory anyway.
+// maxSize limits the number of elements in a value. A larger one would not fit in a job's memory
+// anyway.
 const maxSize = 1 << 28
 
 func size(dims []int) int {
 	n := 1
 	for _, d := range dims {
 		if d < 0 || d > 0 && n > maxSize/d {
-			fail("a shape of %v is too large", dims)
+			fail("shape %v is too large or has a negative size", dims)
 		}
 		n *= d
 	}
 	return n
 }
 
-// rowMajor are the strides of axes that lie in memory as they are written, the last one closest.
+// rowMajor returns the strides of a contiguous row-major layout.
 func rowMajor(dims []int) []int { return packed(dims, inOrder(len(dims))) }
 
 func inOrder(rank int) []int {
@@ -57,7 +61,7 @@ func inOrder(rank int) []int {
 	return o
 }
 
-// channelsLast is the order in which convolutions want their axes: the channels, axis 1, closest.
+// channelsLast returns the axis order that convolutions need, with the channels (axis 1) innermost.
 func channelsLast(rank int) []int {
 	if rank < 3 {
 		return inOrder(rank)
@@ -65,7 +69,8 @@ func channelsLast(rank int) []int {
 	return append(append([]int{0}, inOrder(rank)[2:]...), 1)
 }
 
-// packed are the strides without gaps of axes in an order from far to near.
+// packed returns the strides of a contiguous layout with the axes in the given order, outermost
+// first.
 func packed(dims, order []int) []int {
 	s, n := make([]int, len(dims)), 1
 	for _, a := range slices.Backward(order) {
@@ -83,7 +88,7 @@ func pick(x, order []int) []int {
 	return r
 }
 
-// liesIn tells whether the value fills its memory without gaps, its axes in this order.
+// isContiguous reports whether v is stored without gaps, with its axes in the given order.
 func (v *value) isContiguous(order []int) bool {
 	for a, s := range packed(v.dims, order) {
 		if v.dims[a] != 1 && v.strides[a] != s {
@@ -93,7 +98,8 @@ func (v *value) isContiguous(order []int) bool {
 	return true
 }
 
-// order is how the axes lie in memory from far to near. ok: there are no gaps and no repetitions.
+// order returns the order of v's axes in memory, outermost first, and reports whether v is stored
+// without gaps or broadcasting.
 func (v *value) order() (order []int, ok bool) {
 	for _, o := range [][]int{inOrder(v.rank()), channelsLast(v.rank())} {
 		if v.isContiguous(o) {
@@ -105,14 +111,16 @@ func (v *value) order() (order []int, ok bool) {
 	return order, v.isContiguous(order)
 }
 
-// view shows the same numbers under another shape.
+// view returns a view of the same data with another shape and strides, starting from elements
+// further on.
 func (v *value) view(dims, strides []int, from int) *value {
 	w := *v
 	w.dims, w.strides, w.offset = slices.Clone(dims), slices.Clone(strides), v.offset+from
 	return &w
 }
 
-// stretched repeats a value along the axes that it lacks, or has one element of.
+// broadcastTo returns a view of v that is repeated along the axes that it lacks or that have size
+// 1.
 func (v *value) broadcastTo(dims []int) *value {
 	s := make([]int, len(dims))
 	for i := range v.dims {
@@ -123,7 +131,7 @@ func (v *value) broadcastTo(dims []int) *value {
 	return v.view(dims, s, 0)
 }
 
-// broadcast is the shape that two shapes have together.
+// broadcast returns the shape to which two shapes broadcast.
 func broadcast(a, b []int) []int {
 	n := max(len(a), len(b))
 	out := make([]int, n)
@@ -136,7 +144,7 @@ func broadcast(a, b []int) []int {
 	for i := range n {
 		x, y := at(a, i), at(b, i)
 		if x != y && x != 1 && y != 1 {
-			fail("shapes %v and %v do not fit", a, b)
+			fail("shapes %v and %v are incompatible", a, b)
 		}
 		if out[i] = x; x == 1 {
 			out[i] = y
@@ -145,7 +153,8 @@ func broadcast(a, b []int) []int {
 	return out
 }
 
-// walk calls f for every element in the written order with its place in memory.
+// walk calls f for every element in row-major order, with the element's index and its offset in
+// memory.
 func (v *value) walk(f func(i, at int)) {
 	index, at := make([]int, v.rank()), v.offset
 	for i := range size(v.dims) {
@@ -171,7 +180,7 @@ func intConstant(v []int64, dims ...int) *value {
 
 func scalar(f float32) *value { return floatConstant([]float32{f}) }
 
-// allFloats returns a constant's numbers in the written order.
+// allFloats returns a constant's elements in row-major order. The result may alias the constant.
 func (v *value) allFloats() []float32 {
 	if v.floats != nil && v.offset == 0 && len(v.floats) == size(v.dims) && v.isContiguous(inOrder(v.rank())) {
 		return v.floats
@@ -187,7 +196,7 @@ func (v *value) allFloats() []float32 {
 	return out
 }
 
-// allInts does the same for whole numbers. Fractions are cut off.
+// allInts returns a constant's elements in row-major order, truncated to integers.
 func (v *value) allInts() []int64 {
 	out := make([]int64, size(v.dims))
 	v.walk(func(i, at int) {

@@ -7,23 +7,26 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnx"
 )
 
-// whole is a product of quantised numbers with known weights. Its sums are whole numbers of 32 bits, which no order of additions changes.
+// integerProduct describes a convolution or matrix product of quantised values with constant
+// weights. Its sums are 32-bit integers, so they do not depend on the order of the additions.
 type integerProduct struct {
-	zero        *value  // of the input; may be computed
-	w           *value  // output channels, input channels, and the kernel's axes
-	weightZeros []int64 // zero points of the weights, for each output channel
-	bias        []int64 // for each output channel; may be nil
+	zero        *value  // zero point of the input; need not be constant
+	w           *value  // weights, by output channel, input channel and kernel position
+	weightZeros []int64 // per output channel
+	bias        []int64 // per output channel; may be nil
 	to          *requantization
 }
 
-// scaling8 is what a sum is made into: times a factor for each output channel, and rounded.
+// requantization converts sums to quantised values. Each sum is multiplied by the factor for its
+// output channel, rounded, and offset by the zero point.
 type requantization struct {
 	by   []float32
 	zero float32
 	kind onnx.Type
 }
 
-// each is one whole number for each of n channels, or one for all.
+// intsPerChannel returns an integer for each of n channels. It broadcasts a single value, and
+// returns zeros if v is nil.
 func intsPerChannel(v *value, n int) []int64 {
 	if v == nil {
 		return make([]int64, n)
@@ -33,7 +36,7 @@ func intsPerChannel(v *value, n int) []int64 {
 		return slices.Repeat(all, n)
 	}
 	if len(all) != n {
-		fail("there are %d zero points or biases for %d channels", len(all), n)
+		fail("%d zero points or biases do not match %d channels", len(all), n)
 	}
 	return all
 }
@@ -44,15 +47,16 @@ func floatsPerChannel(v *value, n int) []float32 {
 		return slices.Repeat(all, n)
 	}
 	if len(all) != n {
-		fail("there are %d scales for %d channels", len(all), n)
+		fail("%d scales do not match %d channels", len(all), n)
 	}
 	return all
 }
 
-// exact is up to where float32 has all whole numbers.
+// maxExactInt is the limit up to which float32 represents every integer exactly.
 const maxExactInt = 1 << 24
 
-// sum finds the largest sum that can come out, when inputs are at most 255 away from their zero point.
+// maxSum returns the largest possible magnitude of a sum, given that inputs differ from their zero
+// point by at most 255.
 func (q *integerProduct) maxSum() (largest int64) {
 	out := q.w.dims[0]
 	n := size(q.w.dims[1:])
@@ -70,17 +74,18 @@ func (q *integerProduct) maxSum() (largest int64) {
 	return largest
 }
 
-// convolved is the product over an image of four axes.
+// convolveQuantized lowers a quantised convolution of an image with four axes.
 func (b *builder) convolveQuantized(x *value, q *integerProduct, groups int, win window) *value {
 	in, out, per := x.dims[1], q.w.dims[0], q.w.dims[1]
 	if groups < 1 || per*groups != in || out%groups != 0 || out == 0 {
-		fail("weights of the shape %v in %d groups do not fit an input of %d channels", q.w.dims, groups, in)
+		fail("weights of shape %v in %d groups do not match an input of %d channels", q.w.dims, groups, in)
 	}
 	taps := win.kernel[0] * win.kernel[1]
 	if taps*per > maxTerms || win.kernel[0] > 64 || win.kernel[1] > 4096 {
-		fail("one of its sums has %d terms, at most %d are supported", taps*per, maxTerms)
+		fail("each output is a sum of %d terms, but at most %d are supported, from a kernel of at most 64x4096", taps*per, maxTerms)
 	}
-	if groups == in && per == 1 && !b.integerSums && q.maxSum() < maxExactInt { // every channel has its own kernel: there float32 is quicker, and as exact
+	// for a depthwise convolution, float32 is faster and equally exact
+	if groups == in && per == 1 && !b.integerSums && q.maxSum() < maxExactInt {
 		return b.convolveInFloats(x, q, groups, win)
 	}
 	x = b.arranged(x, channelsLast(4))
@@ -91,19 +96,19 @@ func (b *builder) convolveQuantized(x *value, q *integerProduct, groups int, win
 	return y
 }
 
-// rows is the product of a matrix: its last axis by weights of two axes.
+// denseQuantized multiplies the last axis of x by a constant quantised matrix.
 func (b *builder) denseQuantized(x *value, q *integerProduct) *value {
 	n, k := q.w.dims[0], q.w.dims[1]
 	if x.rank() < 1 || x.dims[x.rank()-1] != k {
-		fail("shapes %v and %v do not fit", x.dims, []int{k, n})
+		fail("shapes %v and %v are incompatible", x.dims, []int{k, n})
 	}
 	if k < 1 || k > maxTerms {
-		fail("one of its sums has %d terms, 1 to %d are supported", k, maxTerms)
+		fail("each output is a sum of %d terms, but only 1 to %d are supported", k, maxTerms)
 	}
 	x = b.arranged(x, inOrder(x.rank()))
 	dims := append(slices.Clone(x.dims[:x.rank()-1]), n)
 	if size(dims) == 0 {
-		fail("its result %v is empty", dims)
+		fail("the result has the empty shape %v", dims)
 	}
 	y := b.newValue(onnx.Int32, dims, inOrder(len(dims)))
 	rows := size(dims[:len(dims)-1])
@@ -112,10 +117,11 @@ func (b *builder) denseQuantized(x *value, q *integerProduct) *value {
 	return y
 }
 
-// wholeStep emits the step; shape are the words of a convolution.
+// emitIntegerProduct emits the step for q. The shape argument holds the geometry words of a
+// convolution step.
 func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg) {
 	if x.kind != onnx.Uint8 && x.kind != onnx.Int8 {
-		fail("its input is of %s, not quantised to 8 bits", x.kind)
+		fail("the input has type %s, but must be quantised to 8 bits", x.kind)
 	}
 	weights, biases := q.pack(shape[15].n)
 	args := append([]arg{b.operand(x), b.constantAt(weights), b.constantAt(biases), {in: y.in}}, shape...)
@@ -131,19 +137,20 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 		return
 	}
 	least, span := quantizedRange(q.to.kind)
-	wide := make([]float32, len(biases)) // in panels, as the biases are
+	wide := make([]float32, len(biases)) // padded to panels, like the biases
 	each := q.w.dims[0] / shape[15].n
 	for o, by := range q.to.by {
 		wide[o/each*padded(each)+o%each] = by
 	}
 	s.args = append(s.args, word(1), b.constantAt(wide), bits(q.to.zero), bits(least), bits(least+span))
-	s.act = 0 // nothing is added behind the rounding
+	s.act = 0 // nothing can be fused after the rounding
 	y.kind = q.to.kind
 }
 
 func padded(n int) int { return (n + panel - 1) / panel * panel }
 
-// pack lays two neighbouring input channels of a weight into one word, and the words as inPanels does.
+// pack returns the weights and biases in the layout of packPanels. Each word holds the 16-bit
+// weights of two adjacent input channels.
 func (q *integerProduct) pack(groups int) (weights, biases []float32) {
 	out, in := q.w.dims[0]/groups, q.w.dims[1]
 	taps, all := size(q.w.dims[2:]), q.w.allInts()
@@ -175,7 +182,8 @@ func (q *integerProduct) pack(groups int) (weights, biases []float32) {
 	return weights, biases
 }
 
-// inFloats computes the same where every sum is exact in float32.
+// convolveInFloats is like convolveQuantized but uses float32. The caller must ensure that every
+// sum is exact in float32.
 func (b *builder) convolveInFloats(x *value, q *integerProduct, groups int, win window) *value {
 	if q.zero != nil {
 		x = b.combined(binaryCodes["Sub"], x, q.zero)
@@ -190,7 +198,7 @@ func (b *builder) convolveInFloats(x *value, q *integerProduct, groups int, win 
 	for o, v := range q.bias {
 		f.bias[o] = float64(v)
 	}
-	y.in.producer.foldInto = nil // what follows must not change the order of roundings
+	y.in.producer.foldInto = nil // folding later operations into the weights would change the rounding
 	if y.kind = onnx.Int32; q.to == nil {
 		return y
 	}

@@ -2,17 +2,20 @@ package shader
 
 import "strings"
 
-// A routine is a function of the kernel, which has no floating-point numbers: those that the plan's program computes are bits here, and
-// the arithmetic of IEEE 754 is done on them in whole numbers. It rounds to the nearest, of two equally near to the even one.
+// A routine is a WGSL helper function for the generated kernel. Kernels cannot use floating point,
+// so a float32 is represented by its bits and IEEE 754 arithmetic is emulated with integers,
+// rounding half to even. The text of a routine, including its name, is part of the module's hash
+// and must not change.
 type routine struct{ name, text string }
 
-// routines are in the order in which they refer to each other.
+// routines lists the helper functions. Each may call only those before it.
 var routines = []routine{
-	// The number of 24 digits, the first of which is not written unless it is 0.
+	// digits returns the 24-bit significand, including the implicit leading bit.
 	{"digits", `fn digits(x: u32) -> u32 {
   return (x & 0x7fffff) | select(0u, 0x800000u, (x & 0x7f800000) != 0);
 }`},
-	// m times 2^(e - 158), where the last bit of m says whether something was left out behind it.
+	// joined rounds m * 2^(e - 158) to a float32 with the given sign. The lowest bit of m is a
+	// sticky bit, set if nonzero bits were discarded.
 	{"joined", `fn joined(sign: u32, e: i32, m: u32) -> u32 {
   if (m == 0) { return sign; }
   let zeros = countLeadingZeros(m);
@@ -94,7 +97,8 @@ var routines = []routine{
 	{"most", `fn most(a: u32, b: u32) -> u32 {
   return select(a, b, less(a, b));
 }`},
-	// The nearest whole number. Those beyond 2^23 stay there: they are used where less is cut off; and what is no number is 0.
+	// whole rounds to the nearest integer, and returns 0 for NaN. It saturates at a magnitude of
+	// 2^23, which is harmless because callers clamp to a smaller range.
 	{"whole", `fn whole(a: u32) -> i32 {
   let e = (a >> 23) & 255;
   if (e < 126 || (a & 0x7fffffff) > 0x7f800000) { return 0; }
@@ -110,7 +114,7 @@ var routines = []routine{
   if (((a >> 23) & 255) >= 150) { return a; }
   return (a & 0x80000000) | number(abs(whole(a)));
 }`},
-	// whole(product(number(n), by)) for a normal number above 0.
+	// scaled computes whole(product(number(n), by)), where by is a positive normal number.
 	{"scaled", `fn scaled(n: i32, by: u32) -> i32 {
   let size = u32(abs(n));
   if (size == 0) { return 0; }
@@ -134,7 +138,8 @@ var routines = []routine{
   }
   return select(i32(r), -i32(r), n < 0);
 }`},
-	// How many of 255 thresholds a number reaches. They lie among the weights.
+	// found returns how many of 255 sorted thresholds, stored in the weights, a number reaches. For
+	// NaN it returns none.
 	{"found", `fn found(a: u32, at: u32, none: i32) -> i32 {
   if ((a & 0x7fffffff) > 0x7f800000) { return none; }
   let key = select(i32(a), -i32(a & 0x7fffffff), a >= 0x80000000);
@@ -145,20 +150,21 @@ var routines = []routine{
   }
   return i32(n);
 }`},
-	// Four sums as the bytes of a word: their biases lie at a place among the weights, then their scales.
+	// quarter requantises a sum to a byte, and four packs four such bytes into a word. The four
+	// biases are stored in the weights at offset at, followed by the four scales.
 	{"quarter", `fn quarter(n: i32, at: u32, rise: i32) -> u32 {
   return u32(clamp(scaled(n + i32(w[at]), w[at + 4]) + rise, -128, 127)) & 0xff;
 }`},
 	{"four", `fn four(a: i32, b: i32, c: i32, d: i32, at: u32, rise: i32) -> u32 {
   return quarter(a, at, rise) | (quarter(b, at + 1, rise) << 8) | (quarter(c, at + 2, rise) << 16) | (quarter(d, at + 3, rise) << 24);
 }`},
-	// One of the four bytes of a word, with its sign.
+	// byte returns one of the four bytes of a word, sign-extended.
 	{"byte", `fn byte(all: u32, i: u32) -> i32 {
   return i32(all << (24 - 8 * (i % 4))) >> 24;
 }`},
 }
 
-// withRoutines puts those before a text that it needs.
+// withRoutines returns the definitions of the routines that text calls, directly or indirectly.
 func withRoutines(text string) string {
 	var all []string
 	for i := len(routines) - 1; i >= 0; i-- {

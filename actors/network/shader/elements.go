@@ -9,12 +9,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// returning is a function's body of one expression.
+// returning formats a WGSL return statement.
 func returning(format string, args ...any) string {
 	return "  return " + fmt.Sprintf(format, args...) + ";\n"
 }
 
-// combine is a step that computes two values, or one, number by number.
+// combine translates an element-wise step with one or two operands.
 func (w *writer) combine(v *value, s *plan.Step) {
 	op, act := s.Args[0].N, activationOf(s.Args[22:])
 	n := s.Args[4:10]
@@ -60,12 +60,13 @@ func (w *writer) combine(v *value, s *plan.Step) {
 	}
 }
 
-// rising tells whether a larger number never gives a smaller result.
+// isMonotonic reports whether "x op by" is non-decreasing in x.
 func isMonotonic(op int, by float32) bool {
 	return op == opAdd || op == opSubtract || (op == opTimes || op == opDivide) && by > 0 && !math.IsInf(float64(by), 1)
 }
 
-// thresholds are the smallest numbers that give low + 1, low + 2 and so on up to low + 255, as whole numbers that have the same order.
+// thresholds returns the smallest inputs for which the function of reaches low+1, low+2 and so on
+// up to low+255. Each is encoded as a signed integer that sorts like the float.
 func thresholds(low int, of func(x float32) float32) (all []uint32) {
 	const infinite = 0x7f800000
 	at := -infinite
@@ -82,7 +83,7 @@ func thresholds(low int, of func(x float32) float32) (all []uint32) {
 	return all
 }
 
-// reads notes what a function calls.
+// addSources records that v's function calls the functions of the operands.
 func (w *writer) addSources(v *value, from ...operand) {
 	for _, o := range from {
 		if o.value != nil {
@@ -92,7 +93,7 @@ func (w *writer) addSources(v *value, from ...operand) {
 	}
 }
 
-// looked is the body of a function that looks its result up in a table.
+// tableLookup returns the body of a function that looks up v's result in a precomputed table.
 func (w *writer) tableLookup(v *value) string {
 	at := ""
 	for i, from := range v.byteFormula.inputs {
@@ -110,7 +111,7 @@ func (w *writer) tableLookup(v *value) string {
 	}
 	packed := make([]uint32, (len(table)+3)/4)
 	for i, x := range table {
-		if x != x { // by a scale of 0
+		if x != x { // NaN, caused by a scale of 0
 			x = float32(v.low)
 		}
 		packed[i/4] |= uint32(uint8(int(x)-v.low-128)) << (8 * (i % 4))
@@ -118,7 +119,7 @@ func (w *writer) tableLookup(v *value) string {
 	return fmt.Sprintf("  let k = %s;\n", at) + returning("byte(w[%d + k / 4], k)%s", w.words(packed), plusConstant(v.low+128))
 }
 
-// plus adds a number that may be 0 or below.
+// plusConstant formats the addition of n, which may be zero or negative.
 func plusConstant(n int) string {
 	switch {
 	case n == 0:
@@ -129,15 +130,16 @@ func plusConstant(n int) string {
 	return fmt.Sprintf(" + %d", n)
 }
 
-// part is what one step copies into a value.
+// part is the region of a value that one copy step writes.
 type part struct {
 	operand
 	from int
 	axes []axis
-	name string // of the variable that counts from its beginning
+	name string // WGSL variable that holds the index relative to the start of the part
 }
 
-// parts are those of a value that can still be seen: the last one lies over the others.
+// parts returns the parts of v that are not completely overwritten. Later parts take precedence
+// over earlier ones.
 func (w *writer) parts(v *value) (all []part) {
 	for i, s := range v.steps {
 		if s.Code != plan.Copy {
@@ -153,7 +155,7 @@ func (w *writer) parts(v *value) (all []part) {
 	return all
 }
 
-// covers tells whether a step writes all of so many numbers.
+// covers reports whether a step with these axes writes all size elements.
 func covers(axes []axis, size int) bool {
 	for _, a := range axes {
 		if a.out*a.n != size {
@@ -164,7 +166,7 @@ func covers(axes []axis, size int) bool {
 	return size == 1
 }
 
-// copies are steps that write parts of a value.
+// copies translates a value that is assembled by copy steps.
 func (w *writer) copies(v *value) {
 	parts := w.parts(v)
 	for _, p := range parts {
@@ -188,7 +190,7 @@ func (w *writer) copies(v *value) {
 			if p.name != "i" {
 				fmt.Fprintf(&text, "  let %s = i - %d;\n", p.name, p.from)
 			}
-			if i == 0 { // what nobody has written, nobody reads
+			if i == 0 { // no check is needed, because elements that no step writes are never read
 				text.WriteString(returning("%s", value))
 				break
 			}
@@ -198,7 +200,8 @@ func (w *writer) copies(v *value) {
 	}
 }
 
-// within tells whether a place is one that a step writes.
+// inRegion returns a WGSL condition that holds if the step with these axes writes the element at
+// index r.
 func inRegion(r string, axes []axis) string {
 	if len(axes) == 0 {
 		return r + " == 0"

@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// Codes of what combines two numbers, as in kernel.c.
+// Codes of binary operations, as in the C program that executes plans.
 const (
 	opAdd = iota
 	opSubtract
@@ -17,7 +17,7 @@ const (
 	opFirst = 14
 )
 
-// activation is what a step does to each number before it stores it.
+// activation is the function that a step applies to each element before storing it.
 type activation struct {
 	code               int
 	a, b, scale, shift float32
@@ -29,7 +29,8 @@ func activationOf(a []plan.Arg) activation {
 	return activation{a[0].N, number(a[1]), number(a[2]), number(a[3]), number(a[4])}
 }
 
-// Comparisons as vectors of WebAssembly do them: the first number stays where the other is none.
+// pseudoMin and pseudoMax behave like WebAssembly's pmin and pmax: they return x if either argument
+// is NaN.
 func pseudoMin(x, y float32) float32 {
 	if y < x {
 		return y
@@ -44,7 +45,8 @@ func pseudoMax(x, y float32) float32 {
 	return x
 }
 
-// Every operation below is rounded to float32 by itself, on every machine.
+// combined evaluates a binary operation. The explicit conversions here and in apply round every
+// operation to float32 and prevent fused multiply-add, so the result is the same on every machine.
 func combined(op int, x, y float32) float32 {
 	switch op {
 	case opAdd:
@@ -94,7 +96,7 @@ func (a activation) apply(x float32) float32 {
 
 const sixth = float32(1 / 6.)
 
-// combinedText is the same for bits, in the kernel.
+// combinedText returns the WGSL for a binary operation on float32 bits.
 func combinedText(op int, x, y string) string {
 	name := map[int]string{opAdd: "sum", opTimes: "product", opDivide: "quotient", opMin: "least", opMax: "most"}[op]
 	switch {
@@ -108,7 +110,8 @@ func combinedText(op int, x, y string) string {
 
 func negateText(x string) string { return "(" + x + " ^ 0x80000000)" }
 
-// text is what an activation makes of a number's bits. Bytes is left to others: it gives no bits.
+// text returns the WGSL that applies the activation to float32 bits. The caller must handle
+// plan.Bytes, whose result is an integer.
 func (a activation) text(x string) string {
 	switch a.code &^ plan.Scaled {
 	case plan.Clip:
@@ -133,7 +136,7 @@ func (a activation) text(x string) string {
 	return x
 }
 
-// supported tells whether of knows an activation, and whether text does.
+// supported reports whether the activation is implemented in Go (by apply) and in WGSL (by text).
 func (a activation) supported() (inGo, inShader bool) {
 	switch a.code &^ plan.Scaled {
 	case 0, plan.Clip, plan.Absolute, plan.Negate, plan.Reciprocal, plan.Round:

@@ -9,10 +9,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// axis is one along which a step walks: so many numbers, and how far the next one is, there where it writes and where it reads.
+// axis is one axis of a step's iteration: its size, and its strides in the output and in the input.
 type axis struct{ n, out, in int }
 
-// axesOf reads them from a step, and makes one of neighbours that are walked as one.
+// axesOf returns the axes of a step, outermost first, merging adjacent axes that are contiguous in
+// both input and output.
 func axesOf(n, out, in []plan.Arg) (all []axis) {
 	for i := range n {
 		if n[i].N != 1 {
@@ -29,7 +30,8 @@ func axesOf(n, out, in []plan.Arg) (all []axis) {
 	return all
 }
 
-// walked is the place that is read for the one that is written, which is the name of a variable. The text is i where both are the same.
+// indexExpression returns the WGSL for the input index that corresponds to the output index in the
+// variable named i. If the two are the same, the result is exactly i.
 func indexExpression(i string, axes []axis, from int) string {
 	var terms []string
 	for k, a := range axes {
@@ -44,7 +46,7 @@ func indexExpression(i string, axes []axis, from int) string {
 			t += fmt.Sprintf(" / %d", a.out)
 		}
 		if a.in != 1 {
-			t += fmt.Sprintf(" * %du", uint32(a.in)) // below zero, it wraps around
+			t += fmt.Sprintf(" * %du", uint32(a.in)) // a negative stride works by wrapping around
 		}
 		terms = append(terms, t)
 	}
@@ -54,7 +56,8 @@ func indexExpression(i string, axes []axis, from int) string {
 	return strings.Join(terms, " + ")
 }
 
-// reach is how many numbers are looked at, from the first on.
+// reach returns the number of input elements from the first one to the furthest one that the step
+// reads.
 func reach(axes []axis) int {
 	n := 1
 	for _, a := range axes {
@@ -63,7 +66,7 @@ func reach(axes []axis) int {
 	return n
 }
 
-// contiguous are the distances between numbers that are written one after the other.
+// contiguous returns the row-major strides for axes of sizes n.
 func contiguous(n []plan.Arg) []plan.Arg {
 	out, all := make([]plan.Arg, len(n)), 1
 	for i := len(n) - 1; i >= 0; i-- {

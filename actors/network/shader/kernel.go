@@ -9,19 +9,20 @@ import (
 )
 
 const (
-	bindings      = 5  // for values, beside weights, samples and results
-	maxCallDepth  = 12 // functions that call each other
+	bindings      = 5  // buffers for intermediate values, in addition to those for weights, samples and results
+	maxCallDepth  = 12 // depth of calls between value functions
 	groupSize     = 64
-	maxWorkgroups = 65535 // workgroups in one direction
+	maxWorkgroups = 65535 // per dimension of a dispatch
 )
 
-// kernel writes the text: routines, then values in the order in which they are computed, each with its pass if it is kept.
+// kernel returns the kernel's source: the routines, and then the values in the order in which they
+// are computed. Each stored value has a pass.
 func (w *writer) kernel() string {
 	for _, out := range w.l.Outputs {
 		w.markUsed(w.values[out.At.Buffer], true)
 	}
 	var all []*value
-	for _, v := range slices.Concat(w.copiesForProducts, w.values) { // copies go before the products that read them
+	for _, v := range slices.Concat(w.copiesForProducts, w.values) { // a copy must precede the product that reads it
 		if v.uses > 0 && !v.input {
 			all = append(all, v)
 		}
@@ -55,7 +56,8 @@ func (w *writer) kernel() string {
 	slices.SortStableFunc(products, func(a, b int) int {
 		return cmp.Compare(parts[a].product.product.operations(), parts[b].product.product.operations())
 	})
-	for columns := maxColumns / 2; columns > 0 && len(text) > maxText; columns /= 2 { // the smallest first
+	// shorten the source, starting with the cheapest products
+	for columns := maxColumns / 2; columns > 0 && len(text) > maxText; columns /= 2 {
 		for _, i := range products {
 			if v := parts[i].product; len(text) > maxText {
 				v.product.columns = columns
@@ -67,17 +69,17 @@ func (w *writer) kernel() string {
 	return text
 }
 
-const maxText = 64 << 10 // of a kernel
+const maxText = 64 << 10 // limit on a kernel's source, in bytes
 
-// passage is a part of the text, which may have a pass.
+// fragment is a piece of the kernel's source, which may define a pass.
 type fragment struct {
 	text    string
-	entry   string // of the pass
+	entry   string // entry point of the pass, or ""
 	groups  [3]int
-	product *value // nil: it is none
+	product *value // the product that the pass computes, or nil
 }
 
-// joined is the whole text, without the indentation that is for people.
+// joinFragments returns the complete source, with indentation removed.
 func joinFragments(buffers string, parts []fragment) string {
 	var directives, text strings.Builder
 	for _, p := range parts {
@@ -93,7 +95,8 @@ func joinFragments(buffers string, parts []fragment) string {
 	return strings.Join(lines, "\n")
 }
 
-// buffers declares them: weights, samples, values, results.
+// buffers returns the declarations of the buffers: weights, samples, intermediate values and
+// results.
 func (w *writer) buffers(sizes []int, results int) string {
 	var head strings.Builder
 	binding := 0
@@ -112,7 +115,8 @@ func (w *writer) buffers(sizes []int, results int) string {
 	return head.String()
 }
 
-// need counts who reads a value, and decides what is kept.
+// markUsed counts a use of v and, on its first use, of its sources. The called argument says
+// whether the user calls v's function, as opposed to reading its memory directly.
 func (w *writer) markUsed(v *value, called bool) {
 	v.called = v.called || called
 	if v.uses++; v.uses > 1 {
@@ -123,11 +127,12 @@ func (w *writer) markUsed(v *value, called bool) {
 	}
 }
 
-// cheap is what is rather computed again than kept.
+// cheap reports whether v is a function of at most one byte, which is cheaper to recompute than to
+// store.
 func (v *value) cheap() bool { return v.byteFormula != nil && len(v.byteFormula.inputs) < 2 }
 
-// allocate decides what is kept and gives it a place. What a pass reads is never in the buffer that it writes. It returns how many words
-// the buffers have.
+// allocate decides which values are stored and assigns each a buffer and an offset. A pass never
+// reads the buffer that it writes. It returns the size of each buffer in words.
 func (w *writer) allocate(all []*value) (sizes []int) {
 	for _, v := range slices.Backward(all) {
 		if v.cheap() && (v.uses > 1 || v.reread) {
@@ -137,7 +142,7 @@ func (w *writer) allocate(all []*value) (sizes []int) {
 		}
 	}
 	depth := map[*value]int{}
-	reads := map[*value]map[*value]bool{} // what is kept and looked at when a value is computed
+	reads := map[*value]map[*value]bool{} // stored values that are read to compute each value
 	var kept []*value
 	for _, v := range all {
 		reads[v] = map[*value]bool{}
@@ -183,14 +188,15 @@ func (w *writer) allocate(all []*value) (sizes []int) {
 			taken[from.binding] = true
 		}
 		if v.binding = slices.Index(taken, false); v.binding < 0 {
-			w.refuse(v.node, fmt.Sprintf("it reads more than %d values", bindings-1))
+			w.refuse(v.node, fmt.Sprintf("on a GPU, one pass can read at most %d intermediate buffers, and this node needs more", bindings-1))
 		}
 		sizes = w.assignOffset(v, kept[:i], sizes)
 	}
 	return sizes
 }
 
-// lay finds room for a value among those that are alive in its buffer.
+// assignOffset places v in the first gap between the live values in its buffer, and returns the
+// updated buffer sizes.
 func (w *writer) assignOffset(v *value, before []*value, sizes []int) []int {
 	var alive []*value
 	for _, o := range before {
@@ -212,7 +218,7 @@ func (w *writer) assignOffset(v *value, before []*value, sizes []int) []int {
 	return sizes
 }
 
-// fetch is the function that reads a value where it is kept.
+// fetch returns the WGSL function that reads a stored value.
 func (v *value) fetch() string {
 	begin := fmt.Sprintf("fn %s(n: u32, i: u32) -> %s {\n", v.name, v.kind())
 	at := fmt.Sprintf("m%d[%d + n * %d + ", v.binding, v.at, v.words)
@@ -227,13 +233,13 @@ func (v *value) fetch() string {
 	return begin + returning("byte(%si / %d * %d + i %% %d / 4], i %% %d)%s", at, v.inner, v.pitch(), v.inner, v.inner, plusConstant(v.low+128)) + "}\n"
 }
 
-// sample is the function that reads an input.
+// sample returns the WGSL function that reads an input.
 func (w *writer) sample(v *value) string {
 	if !v.called {
 		return ""
 	}
 	begin := fmt.Sprintf("fn %s(n: u32, i: u32) -> %s {\n", v.name, v.kind())
-	if w.l.Inputs[0].Pixels { // bytes without gaps
+	if w.l.Inputs[0].Pixels { // packed bytes
 		return begin + fmt.Sprintf("  let k = n * %d + i;\n", v.size) + returning("i32((samples[k / 4] >> (8 * (k %% 4))) & 0xff)") + "}\n"
 	}
 	if v.bytes {
@@ -242,7 +248,7 @@ func (w *writer) sample(v *value) string {
 	return begin + returning("samples[n * %d + %d + i]", w.input, v.at) + "}\n"
 }
 
-// chunkWords is how long a chunk is.
+// chunkWords returns the size of a chunk in words.
 func (w *writer) chunkWords() int {
 	if w.l.Inputs[0].Pixels {
 		return (w.samples*w.input + 3) / 4
@@ -250,7 +256,8 @@ func (w *writer) chunkWords() int {
 	return w.samples * w.input
 }
 
-// each is a pass that computes so many words one by one: its body knows them as j.
+// elementwisePass returns a pass with one invocation per output word. The body, given by format and
+// args, has the word's index in j.
 func elementwisePass(entry string, words int, format string, args ...any) fragment {
 	count := (words + groupSize - 1) / groupSize
 	x, y, j := count, 1, "id.x"
@@ -265,7 +272,7 @@ func elementwisePass(entry string, words int, format string, args ...any) fragme
 	return fragment{text: text + fmt.Sprintf(format, args...) + "}\n", entry: entry, groups: [3]int{x, y, 1}}
 }
 
-// store is the pass that keeps a value.
+// store returns the pass that computes and stores a value.
 func (w *writer) store(v *value) fragment {
 	entry, words := "p"+v.name, v.words*w.samples
 	if !v.bytes {
@@ -284,7 +291,8 @@ func (w *writer) store(v *value) fragment {
 `, first, v.name, v.words, plusConstant(-v.low-128), v.binding, v.at)
 }
 
-// result is the last pass: it lays the outputs of a sample one behind the other, as float32.
+// result returns the final pass, which concatenates each sample's outputs as float32, and the size
+// of the result in words.
 func (w *writer) result() (p fragment, words int) {
 	one, all := 0, ""
 	for i, out := range w.l.Outputs {

@@ -6,20 +6,22 @@ import (
 	"strings"
 )
 
-// mostColumns is how many results beside each other an invocation computes, so that it fetches weights once for all of them.
+// maxColumns is the number of adjacent output columns that one invocation computes, so that it
+// loads each weight once for all of them.
 const maxColumns = 4
 
-// pass is the text of one that computes a product. Its invocations have three numbers: of four output channels, of some columns, and of a
-// line in all images of all samples.
+// pass builds the WGSL for the pass that computes a product. In an invocation's id, x selects four
+// output channels, y selects a run of columns, and z selects a row among all images of all samples.
 type pass struct {
 	strings.Builder
 	*product
 	to *value
 
-	rows, height, width, outColumns int // of all images of all samples; of an image that is read; columns that are written
-	row                             int // words from one column that is read to the next
-	count, fours, runs              int // columns of an invocation; invocations in the first two directions
-	loops                           int // that are open
+	// output rows of all images of all samples; size of an input image; output width
+	rows, height, width, outColumns int
+	row                             int // words per input pixel
+	count, fours, runs              int // columns per invocation; invocations in x; invocations in y
+	loops                           int // number of open loops
 }
 
 func (p *pass) add(format string, args ...any) { fmt.Fprintf(p, format+"\n", args...) }
@@ -28,7 +30,7 @@ func (w *writer) pass(v *value) fragment {
 	p := &pass{product: v.product, to: v, row: v.product.from.rowWords(v.product.in), fours: (v.product.out + 3) / 4}
 	p.rows, p.height, p.width, p.outColumns = w.samples*p.images*p.oh, p.product.height, p.product.width, p.ow
 	if p.kh*p.kw*p.sh*p.sw == 1 && p.top+p.left == 0 && p.oh == p.height && p.ow == p.width && p.at == 0 && p.from.words == p.images*p.height*p.width*p.row {
-		p.width *= p.rows // each pixel for itself: all images are one long line
+		p.width *= p.rows // pixels are independent in a 1x1 convolution, so treat all images as one long row
 		p.rows, p.height, p.outColumns = 1, 1, p.width
 	}
 	p.count = min(p.columns, p.outColumns)
@@ -53,10 +55,10 @@ func (w *writer) pass(v *value) fragment {
 	return fragment{p.String(), "p" + v.name, [3]int{p.fours / x, (p.runs + y - 1) / y, p.rows}, v}
 }
 
-// total is the name of a sum: that of a column and a channel.
+// accumulator returns the name of the WGSL variable that holds the sum for a column and a channel.
 func accumulator(column, channel int) string { return string(rune('A' + column*4 + channel)) }
 
-// loop is left out where it would turn once.
+// loop opens a loop and reports whether it did. A loop with a single iteration is omitted.
 func (p *pass) loop(name string, count int) bool {
 	if count > 1 {
 		p.add("for (var %s = 0u; %s < %d; %s++) {", name, name, count, name)
@@ -65,9 +67,9 @@ func (p *pass) loop(name string, count int) bool {
 	return count > 1
 }
 
-// sumUp goes over the taps of the kernel, and for each over the input channels.
+// accumulate emits the loops over the kernel's taps and, within each tap, over the input channels.
 func (p *pass) accumulate() {
-	tap := p.words * p.planes * 4 // weights
+	tap := p.words * p.planes * 4 // words of weights per tap
 	line, column := fmt.Sprintf("id.z %% %d * %d - %d", p.oh, p.sh, p.top), fmt.Sprintf("id.y * %d - %d", p.count*p.sw, p.left)
 	if p.rows == 1 {
 		line = fmt.Sprintf("%du", uint32(-p.top))
@@ -107,7 +109,7 @@ func (p *pass) accumulate() {
 	p.add("%s", strings.Repeat("}", p.loops))
 }
 
-// pixel is where the first column under the kernel lies, of line r and column u.
+// pixel returns the WGSL for the address of the input pixel at row r and column u.
 func (p *pass) pixel() string {
 	at := fmt.Sprintf("(r * %d + u) * %d + %d", p.width, p.row, p.from.at+p.at)
 	if p.rows > 1 {
@@ -122,7 +124,8 @@ func (p *pass) pixel() string {
 	return at
 }
 
-// border says of each column whether it is in the image: what is beside it is the zero point. It returns false if all always are.
+// border emits masks that replace pixels outside the image with the zero point. It returns false,
+// and emits nothing, if the window never leaves the image.
 func (p *pass) border() bool {
 	lowest, last := (p.oh-1)*p.sh+(p.kh-1)*p.dh-p.top, (p.runs*p.count-1)*p.sw+(p.kw-1)*p.dw-p.left
 	if p.top+p.left == 0 && (lowest < p.height || p.rows == 1 && p.height == 1 && p.kh == 1) && last < p.width {
@@ -135,7 +138,7 @@ func (p *pass) border() bool {
 	return true
 }
 
-// storeBytes quantises the sums.
+// storeBytes emits code that requantises the sums and stores them as bytes.
 func (p *pass) storeBytes() {
 	p.add("let to = %d + id.z * %d + id.y * %d + id.x;", p.to.at, p.outColumns*p.fours, p.count*p.fours)
 	for c := range p.count {
@@ -144,7 +147,7 @@ func (p *pass) storeBytes() {
 	}
 }
 
-// storeSums keeps them as float32.
+// storeSums emits code that stores the sums as float32.
 func (p *pass) storeSums() {
 	act := activationOf(p.step.Args[21:])
 	p.add("let to = %d + id.z * %d + id.y * %d + id.x * 4;", p.to.at, p.outColumns*p.fours*4, p.count*p.fours*4)
@@ -158,7 +161,7 @@ func (p *pass) storeSums() {
 	}
 }
 
-// store does it only if the column is there.
+// store emits text, guarded by a bounds check if the column may lie beyond the end of the row.
 func (p *pass) store(column int, text string) {
 	if p.outColumns%p.count != 0 && column > 0 {
 		text = fmt.Sprintf("if (id.y * %d + %d < %d) { %s }", p.count, column, p.outColumns, text)
@@ -166,8 +169,9 @@ func (p *pass) store(column int, text string) {
 	p.add("%s", text)
 }
 
-// shape finds a workgroup for so many invocations in two directions: few of them shall have nothing to do. In the first direction it is
-// none, since the lint would not see then that no two invocations write the same word.
+// workgroupShape chooses a workgroup size for outs x runs invocations that leaves few of them idle.
+// The x size must divide outs exactly, or kernel validation could not prove that invocations write
+// different words.
 func workgroupShape(outs, runs int) (x, y int) {
 	const usual, largest = 64, 256
 	best := math.Inf(1)

@@ -7,26 +7,28 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// product is a convolution of bytes, or a product of matrices, which is one with a kernel of one pixel.
+// product describes a convolution of quantised bytes. A matrix product is a convolution with a 1x1
+// kernel.
 type product struct {
 	step *plan.Step
-	from *value // has rows of the input's channels, each of which begins a word
-	at   int    // first of these words in it
+	from *value // the input, stored so that each pixel's channels start on a word boundary
+	at   int    // offset of the first word in from
 
 	images, height, width, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, out int
 
-	columns      int // that an invocation computes beside each other
-	groups       int // joined, so that each has whole words
-	words        int // of a group's input channels
-	fours        int // of a group's output channels
-	planes       int // weights are sums of so many bytes
-	outputOffset int // what a result is moved by
+	columns      int // adjacent output columns per invocation
+	groups       int // number of groups, after merging them so that each fills whole words
+	words        int // words of input channels per group
+	fours        int // sets of four output channels per group
+	planes       int // number of signed bytes whose sum represents each weight
+	outputOffset int // added to each requantised result
 
-	weights, biasesAndScales int    // places among the weights; ends: the biases of four channels, then their scales, then the next four
-	paddingWord              uint32 // a word of zero points
+	// offsets in the weight buffer; biases and scales alternate in sets of four channels
+	weights, biasesAndScales int
+	paddingWord              uint32 // the input's zero point in each of four bytes
 }
 
-// multiply is a step that sums up products of bytes and weights.
+// multiply translates a step that convolves or multiplies quantised bytes with weights.
 func (w *writer) multiply(v *value, s *plan.Step) {
 	a := intArgs(s.Args)
 	p := &product{
@@ -34,14 +36,14 @@ func (w *writer) multiply(v *value, s *plan.Step) {
 		dh: a[14], dw: a[15], oh: a[16], ow: a[17], out: a[18],
 	}
 	if s.Args[26].Buffer >= 0 {
-		w.refuse(s.Node, "its zero point depends on the network's input")
+		w.refuse(s.Node, "on a GPU, the zero point must be constant and not depend on the network's input")
 	}
 	v.product, v.stored, v.inner = p, true, p.out
 	rise := 0
 	if a[27] != 0 {
 		low, high := number(s.Args[30]), number(s.Args[31])
 		if high-low != 255 {
-			w.refuse(s.Node, "its result has more than 8 bits")
+			w.refuse(s.Node, "on a GPU, the result must be quantised to 8 bits")
 		}
 		v.form = form{true, int(low)}
 		rise = int(number(s.Args[29])) - int(low) - 128
@@ -49,14 +51,15 @@ func (w *writer) multiply(v *value, s *plan.Step) {
 		w.refuse(s.Node, "")
 	}
 	if s.Args[0].Buffer < 0 {
-		w.refuse(s.Node, "its input is constant")
+		w.refuse(s.Node, "on a GPU, the input must not be a constant")
 	}
 	p.from, p.at = w.rows(s, w.resolve(s.Args[0].Buffer), s.Args[0].N, p.in, p.images*p.height*p.width)
 	v.sources = []*value{p.from}
 	w.pack(p, a[19], int(w.l.Weights(s.Args[26])[0]), rise)
 }
 
-// rows finds the input of a product in memory, or has it laid there as products need it.
+// rows returns the stored value and word offset from which a product reads its input x. If x cannot
+// be stored in the layout that products need, it adds a copy that is.
 func (w *writer) rows(s *plan.Step, x *value, at, in, count int) (from *value, word int) {
 	if x.bytes && !x.input {
 		if x.inner == 0 && x.size%in == 0 {
@@ -76,7 +79,7 @@ func (w *writer) rows(s *plan.Step, x *value, at, in, count int) (from *value, w
 	c := &value{name: fmt.Sprint("c", len(w.copiesForProducts)), size: in * count, order: w.values[w.destination(s).Buffer].order, node: s.Node, ready: true}
 	c.stored, c.inner, c.from, c.form = true, in, at, x.form
 	if !x.bytes {
-		w.refuse(s.Node, "its input is not quantised to bytes before")
+		w.refuse(s.Node, "on a GPU, the input must be quantised to 8 bits")
 	}
 	o := operand{value: x, index: "i" + plusConstant(at)}
 	w.addSources(c, o)
@@ -85,7 +88,8 @@ func (w *writer) rows(s *plan.Step, x *value, at, in, count int) (from *value, w
 	return c, 0
 }
 
-// pack lays the weights as the pass reads them: for four outputs, each tap and four inputs, one word for each output.
+// pack lays out the weights in the order in which the pass reads them: by set of four output
+// channels, then by tap, then by set of four input channels, with one word for each output channel.
 func (w *writer) pack(p *product, groups, zero, rise int) {
 	each, out := p.in/groups, p.out/groups
 	join := 1
@@ -98,7 +102,7 @@ func (w *writer) pack(p *product, groups, zero, rise int) {
 	if p.step.Args[28].Weight {
 		scales = w.l.Weights(p.step.Args[28])
 	}
-	weight := func(o, tap, c int) int { // of an output and input of the whole image
+	weight := func(o, tap, c int) int { // o and c are channel numbers across all groups
 		if o >= p.out || c >= p.in || c/each != o/out {
 			return 0
 		}
@@ -153,21 +157,25 @@ func (w *writer) pack(p *product, groups, zero, rise int) {
 	p.weights, p.biasesAndScales = w.words(packed), w.words(ends)
 }
 
-// scale holds one against what the kernel's routine understands. One that is too small for it makes 0 of every sum.
+// scale returns the bits of a scale, and refuses one that the routine "scaled" cannot handle. A
+// scale below the smallest normal number is raised to that number, which still rounds every sum to
+// 0.
 func (w *writer) scale(p *product, by float32) uint32 {
-	const smallest = 0x00800000 // of the normal numbers
+	const smallest = 0x00800000 // smallest normal float32
 	if !(by >= 0) || math.IsInf(float64(by), 0) {
-		w.refuse(p.step.Node, fmt.Sprintf("its scale is %v", by))
+		w.refuse(p.step.Node, fmt.Sprintf("on a GPU, a scale must be finite and not negative, but it is %v", by))
 	}
 	return max(math.Float32bits(by), smallest)
 }
 
-// operations are its multiplications, of four numbers each.
+// operations returns a measure of the product's cost: its multiplication steps, each on four input
+// channels.
 func (p *product) operations() int {
 	return p.images * p.oh * p.ow * p.groups * p.fours * p.kh * p.kw * p.words * p.planes
 }
 
-// rowWords is how far the next pixel is in memory.
+// rowWords returns the distance in words between adjacent pixels that have the given number of
+// channels.
 func (v *value) rowWords(in int) int {
 	if v.inner == in {
 		return v.pitch()

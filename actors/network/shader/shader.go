@@ -1,8 +1,10 @@
-// Package shader writes a network of quantised numbers as a kernel, so that graphics cards compute it. It promises the bits that the
-// plan's program gives: sums of quantised numbers are whole ones, and what is float32 in between is computed in whole numbers too.
+// Package shader compiles a quantised network to a WGSL kernel so that it can run on GPUs. The
+// kernel computes the same bits as the CPU program for the network's plan: quantised sums are
+// integers, and float32 operations between them are emulated with integers.
 //
-// Limits: what is not quantised is for short ways only, such as the mean of an image; a network whose products are of float32 is refused
-// with the node. Inputs that are no numbers (NaN) count as zero points where they are quantised.
+// The emulation is meant only for small amounts of work, such as the mean of an image. A network
+// with float32 convolutions or matrix products is rejected with an error that names the node. A NaN
+// input is quantised to the zero point.
 package shader
 
 import (
@@ -14,14 +16,15 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// Kernel is a network for a number of samples at a time.
+// Kernel is a network compiled for a fixed number of samples per chunk.
 type Kernel struct {
-	Text    []byte // in the part of WGSL that package kernel of the admission takes
-	Weights []byte // what its first buffer is filled with, for all chunks
-	Samples int    // in a chunk: those that are missing in the last one are to be filled up
+	Text    []byte // source in the WGSL subset that package admission/kernel accepts
+	Weights []byte // contents of the first buffer, the same for all chunks
+	Samples int    // samples per chunk; the caller must pad the last chunk
 }
 
-// Write writes the kernel. Its errors are of type *plan.Error.
+// Write compiles a listing to a kernel that processes the given number of samples per chunk. Errors
+// are of type *plan.Error.
 func Write(l *plan.Listing, samples int) (k *Kernel, err error) {
 	defer func() {
 		switch r := recover().(type) {
@@ -45,26 +48,27 @@ func Write(l *plan.Listing, samples int) (k *Kernel, err error) {
 type writer struct {
 	l                 *plan.Listing
 	samples           int
-	values            []*value // of the listing's buffers
-	copiesForProducts []*value // made for products
-	input             int      // words of a sample
-	data              []uint32 // weights
+	values            []*value // one for each buffer of the listing
+	copiesForProducts []*value // copies in the layout that products need
+	input             int      // input elements per sample
+	data              []uint32 // contents of the weight buffer
 	placed            map[constant]int
 }
 
-// refuse says which operator keeps a network from being a kernel.
+// refuse panics with a *plan.Error that names the node that cannot be compiled. An empty why
+// selects a generic reason.
 func (w *writer) refuse(n *onnx.Node, why string) {
 	where := ""
 	if n != nil {
 		where = n.Describe()
 	}
 	if why == "" {
-		why = "cards compute this operator between quantised numbers only, or not at all"
+		why = "this operator is not supported on a GPU, or only between quantised values"
 	}
 	panic(&plan.Error{Where: where, Detail: why})
 }
 
-// begin finds out what every buffer holds, up to the outputs.
+// analyze determines how each buffer that the outputs depend on is computed.
 func (w *writer) analyze() {
 	w.placed = map[constant]int{}
 	for i, size := range w.l.Buffers {
@@ -74,7 +78,7 @@ func (w *writer) analyze() {
 		v := w.values[in.At.Buffer]
 		v.input, v.ready, v.at = true, true, w.input
 		w.input += v.size
-		switch { // they come as float32, unless they are pixels
+		switch { // inputs other than pixels arrive as float32, even if their values are bytes
 		case in.Pixels, in.Type == onnx.Uint8:
 			v.form = form{true, 0}
 		case in.Type == onnx.Int8:
@@ -85,7 +89,7 @@ func (w *writer) analyze() {
 		s := &w.l.Steps[i]
 		v := w.values[w.destination(s).Buffer]
 		if v.ready {
-			w.refuse(s.Node, "it changes what was read before")
+			w.refuse(s.Node, "on a GPU, a step cannot overwrite an input or a value that was already read")
 		}
 		v.steps, v.order, v.node = append(v.steps, s), i, s.Node
 	}
@@ -94,7 +98,7 @@ func (w *writer) analyze() {
 	}
 }
 
-// written is where a step writes to.
+// destination returns the argument that a step writes to.
 func (w *writer) destination(s *plan.Step) plan.Arg {
 	at, ok := map[int]int{plan.Copy: 1, plan.Combine: 3, plan.Reduce: 2, plan.Pool: 1, plan.Whole: 3}[s.Code]
 	if !ok {
@@ -103,7 +107,7 @@ func (w *writer) destination(s *plan.Step) plan.Arg {
 	return s.Args[at]
 }
 
-// read is a value that somebody looks at.
+// resolve returns the value of a buffer, translating the steps that write it on first use.
 func (w *writer) resolve(buffer int) *value {
 	v := w.values[buffer]
 	if v.ready {
@@ -111,7 +115,7 @@ func (w *writer) resolve(buffer int) *value {
 	}
 	v.ready = true
 	if len(v.steps) == 0 {
-		w.refuse(v.node, "it reads what nobody writes")
+		w.refuse(v.node, "a value is read but never written")
 	}
 	s := v.steps[0]
 	switch {
@@ -131,7 +135,7 @@ func (w *writer) resolve(buffer int) *value {
 
 func (w *writer) operand(a plan.Arg, axes []axis) operand { return w.operandBy("i", a, axes) }
 
-// operandBy is an operand whose place follows from a variable.
+// operandBy returns the operand for an argument, indexed by the named WGSL variable.
 func (w *writer) operandBy(variable string, a plan.Arg, axes []axis) operand {
 	if a.Buffer >= 0 {
 		return operand{value: w.resolve(a.Buffer), index: indexExpression(variable, axes, a.N)}
@@ -139,13 +143,13 @@ func (w *writer) operandBy(variable string, a plan.Arg, axes []axis) operand {
 	o := operand{constants: w.l.Weights(a), index: indexExpression(variable, axes, 0), reach: reach(axes)}
 	for _, x := range axes {
 		if x.in < 0 {
-			panic(&plan.Error{Detail: "it reads constants backwards"})
+			panic(&plan.Error{Detail: "on a GPU, a constant cannot be read in reverse order"})
 		}
 	}
 	return o
 }
 
-// bits is an operand's number as the bits of float32.
+// bits returns the WGSL for an operand's element as float32 bits.
 func (w *writer) bits(o operand) string {
 	x, known := o.scalar()
 	switch {
@@ -159,7 +163,7 @@ func (w *writer) bits(o operand) string {
 	return o.call()
 }
 
-// whole is an operand's number as an i32, which it is or is rounded to.
+// asInt returns the WGSL for an operand's element as an i32, rounding it if necessary.
 func (w *writer) asInt(o operand) string {
 	switch {
 	case o.value == nil || !o.bytes:
@@ -172,13 +176,14 @@ func (o operand) call() string { return fmt.Sprintf("%s(n, %s)", o.name, o.index
 
 func literal(x float32) string { return fmt.Sprintf("0x%xu", math.Float32bits(x)) }
 
-// constant is a list of numbers that the plan has.
+// constant identifies a slice of the plan's weights.
 type constant struct {
 	first *float32
 	count int
 }
 
-// numbers puts float32 among the weights, once.
+// numbers adds float32 values to the weight buffer, unless the same slice is already there, and
+// returns their offset.
 func (w *writer) numbers(all []float32) int {
 	key := constant{&all[0], len(all)}
 	if at, ok := w.placed[key]; ok {

@@ -27,11 +27,11 @@ func listed(t *testing.T, g Graph) *plan.Listing {
 }
 
 const (
-	uint8s = 2 // a type of ONNX
+	uint8s = 2 // ONNX type number
 	side   = 32
 )
 
-// deep is a network of so many quantised convolutions.
+// deepNetwork returns a network with the given number of quantised convolutions.
 func deepNetwork(layers int) Graph {
 	g := Graph{
 		Inputs: []Port{In("x", 1, 8, side, side)}, Outputs: []Port{In("y")}, Nodes: []Node{{Op: "QuantizeLinear", In: "x s z", Out: "a"}},
@@ -48,7 +48,8 @@ func deepNetwork(layers int) Graph {
 	return g
 }
 
-// What the lint refuses, a text of 64 KiB among it, nobody can compute. Texts of deep networks are made shorter.
+// The generated source must pass kernel validation, which limits it to 64 KiB. For deep networks it
+// has to be shortened.
 func TestGeneratedKernelsAreValid(t *testing.T) {
 	for _, layers := range []int{1, 20, 60} {
 		k, err := shader.Write(listed(t, deepNetwork(layers)), 3)
@@ -60,12 +61,13 @@ func TestGeneratedKernelsAreValid(t *testing.T) {
 			t.Fatalf("%d layers: %v", layers, err)
 		}
 		if got, want := parsed.Input()-len(k.Weights), 3*8*side*side*4; got != want || parsed.Output() != want {
-			t.Errorf("%d layers take %d bytes and give %d, not %d", layers, got, parsed.Output(), want)
+			t.Errorf("%d layers: input has %d bytes and output %d, want %d each", layers, got, parsed.Output(), want)
 		}
 	}
 }
 
-// Whatever the sizes, the lint sees that no two invocations meet.
+// For any sizes, kernel validation must be able to prove that the generated passes have no data
+// races.
 func TestRandomNetworksGiveValidKernels(t *testing.T) {
 	for seed := range uint64(100) {
 		rng := rand.New(rand.NewPCG(seed, 2))
@@ -87,7 +89,7 @@ func TestRefusals(t *testing.T) {
 	soft.Nodes = append(soft.Nodes[:2:2], Node{Op: "DequantizeLinear", In: "aa s z", Out: "b"}, Node{Op: "Softmax", In: "b", Out: "y"})
 	for want, g := range map[string]Graph{`node "the y" (Conv)`: product, `node "the y" (Softmax)`: soft} {
 		if _, err := shader.Write(listed(t, g), 1); !errors.As(err, new(*plan.Error)) || !strings.Contains(err.Error(), want) {
-			t.Errorf("%v, not %s", err, want)
+			t.Errorf("got error %v, want it to contain %s", err, want)
 		}
 	}
 }

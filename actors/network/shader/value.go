@@ -7,43 +7,45 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// value is what a buffer of the plan holds. It becomes a function of the kernel that gives its numbers one by one, or is computed by a
-// pass and kept in memory: then the function reads there.
+// value represents the contents of one buffer of the plan. It becomes a WGSL function that returns
+// one element. The function either computes the element, or reads it from memory if the value is
+// stored by a pass.
 type value struct {
 	name  string
-	size  int // numbers of a sample
-	order int // the step that writes it last
+	size  int // elements per sample
+	order int // index of the last step that writes it
 	node  *onnx.Node
-	steps []*plan.Step // that write to it
+	steps []*plan.Step // steps that write it
 	form
-	ready bool // it has been read: nobody writes any more
+	ready bool // it has been resolved, and no further step may write it
 
-	body        func() string // the body of its function, for the number i of sample n
-	sources     []*value      // that it calls
-	byteFormula *formula      // nil: it is not made of few bytes alone
-	product     *product      // it has a pass of its own
+	body        func() string // generates the body of the function for element i of sample n
+	sources     []*value      // values that it reads
+	byteFormula *formula      // nil unless it is a function of at most two bytes
+	product     *product      // not nil if it is a product, which has its own pass
 	input       bool
-	from        int // of what it is a copy: the first number
+	from        int // for a copy, the index of its first element in the source
 
 	uses   int
-	reread bool // its numbers are looked at more than once
+	reread bool // its elements are read more than once
 	called bool
 	storage
 }
 
-// form is how numbers are represented: as bytes, if all are whole ones from low on to low + 255, or as the bits of float32.
+// form is the representation of a value's elements. If bytes is set, they are integers from low to
+// low+255. Otherwise they are float32 bits.
 type form struct {
 	bytes bool
 	low   int
 }
 
-// place is where a value is kept, for all samples one after the other.
+// storage describes where a stored value is. Its samples follow each other in memory.
 type storage struct {
 	stored      bool
-	inner       int // bytes and sums lie in rows of so many; 0: as they are counted
-	words       int // of a sample
+	inner       int // elements per padded row, for bytes and sums; 0 if there is no padding
+	words       int // words per sample
 	binding, at int
-	first, last int // passes: the one that writes it, and the last one that reads it
+	first, last int // the pass that writes it and the last pass that reads it
 }
 
 func (v *value) kind() string {
@@ -53,26 +55,28 @@ func (v *value) kind() string {
 	return "u32"
 }
 
-// pitch is how many words a row has.
+// pitch returns the number of words per row.
 func (v *value) pitch() int {
 	if v.bytes {
 		return (v.inner + 3) / 4
 	}
-	return (v.inner + 3) &^ 3 // sums of a product
+	return (v.inner + 3) &^ 3 // the sums of a product
 }
 
-// formula is a number that depends on one byte or two, at the same place of other values.
+// formula computes an element from at most two bytes, which are at the same index in other values.
+// It can therefore be tabulated.
 type formula struct {
 	inputs  []*value
 	compute func(in []int) float32
 }
 
-// operand is what a step reads: constants or a value, and which of them for the number i of the result.
+// operand is an input of a step, either constants or a value. Its index is the WGSL for the input
+// element that corresponds to output element i.
 type operand struct {
 	*value
 	constants []float32
 	index     string
-	reach     int // constants that are looked at
+	reach     int // number of constants that the step can read
 }
 
 func (o operand) scalar() (x float32, ok bool) {
@@ -82,7 +86,8 @@ func (o operand) scalar() (x float32, ok bool) {
 	return o.constants[0], true
 }
 
-// formula is nil if the operand depends on more than a few bytes at the place i.
+// formula returns the operand as a formula, or nil if it is not a scalar constant or a function of
+// bytes at index i.
 func (o operand) formula(size int) *formula {
 	if x, ok := o.scalar(); ok {
 		return &formula{nil, func([]int) float32 { return x }}
@@ -99,13 +104,13 @@ func (o operand) formula(size int) *formula {
 	return nil
 }
 
-// with computes something of two formulas. It is nil if that needs more than two bytes.
+// with returns the formula do(f, g), or nil if it would depend on more than two bytes.
 func (f *formula) with(g *formula, do func(x, y float32) float32) *formula {
 	if f == nil || g == nil {
 		return nil
 	}
 	all := append([]*value{}, f.inputs...)
-	where := make([]int, len(g.inputs)) // g's bytes among all
+	where := make([]int, len(g.inputs)) // index in all of each of g's inputs
 	for i, v := range g.inputs {
 		at := -1
 		for j, u := range all {
@@ -131,7 +136,8 @@ func (f *formula) with(g *formula, do func(x, y float32) float32) *formula {
 	}}
 }
 
-// table has what a formula gives for every byte, or for every pair, the second one changing first.
+// table returns the formula's result for every byte or pair of bytes. The second byte varies
+// fastest.
 func (f *formula) table() (all []float32) {
 	if len(f.inputs) == 0 {
 		return []float32{f.compute(nil)}
@@ -149,7 +155,8 @@ func (f *formula) table() (all []float32) {
 	return all
 }
 
-// asBytes tells whether numbers are whole ones from low on to low + 255. What is below zero and rounds to it is none: it has a sign.
+// asBytes reports whether all numbers are integers from low to low+255. Negative zero does not
+// qualify, because a byte cannot represent its sign.
 func asBytes(numbers []float32, low int) bool {
 	for _, x := range numbers {
 		if x != float32(math.Trunc(float64(x))) || x < float32(low) || x > float32(low+255) || x == 0 && math.Signbit(float64(x)) {

@@ -7,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// numbersOf are the arguments of a step that are whole numbers.
+// intArgs returns the N field of each argument.
 func intArgs(a []plan.Arg) []int {
 	out := make([]int, len(a))
 	for i := range a {
@@ -16,7 +16,7 @@ func intArgs(a []plan.Arg) []int {
 	return out
 }
 
-// pool takes the largest number or the mean under a window, in the order of the program's sums.
+// pool translates max or average pooling. It sums in the same order as the CPU program.
 func (w *writer) pool(v *value, s *plan.Step) {
 	a := intArgs(s.Args[2:18])
 	high, wide, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, mean, padded := a[1], a[2], a[3], a[4], a[5], a[6], a[7], a[8], a[9], a[10], a[11], a[12], a[13], a[14] != 0, a[15] != 0
@@ -26,7 +26,7 @@ func (w *writer) pool(v *value, s *plan.Step) {
 		w.refuse(s.Node, "")
 	}
 	if missesInput(oh, sh, top, kh, dh, high) || missesInput(ow, sw, left, kw, dw, wide) {
-		w.refuse(s.Node, "its window is beside the image somewhere")
+		w.refuse(s.Node, "on a GPU, every pooling window must overlap the image")
 	}
 	if x.value == nil {
 		w.refuse(s.Node, "")
@@ -68,7 +68,8 @@ func (w *writer) pool(v *value, s *plan.Step) {
 	}
 }
 
-// misses tells whether a window lies beside all numbers of an axis for one of its places.
+// missesInput reports whether the window, at any of its positions along an axis, covers only
+// padding.
 func missesInput(out, stride, before, kernel, dilation, size int) bool {
 	for i := range out {
 		hit := false
@@ -83,7 +84,7 @@ func missesInput(out, stride, before, kernel, dilation, size int) bool {
 	return false
 }
 
-// Codes of reductions, as in kernel.c.
+// Reduction codes, as in the C program that executes plans.
 const (
 	reduceSum = iota
 	reduceMean
@@ -91,7 +92,7 @@ const (
 	reduceMin
 )
 
-// reduce makes one number of n, which lie a step apart.
+// reduce translates a reduction of n elements that are a fixed stride apart.
 func (w *writer) reduce(v *value, s *plan.Step) {
 	op, n, step := s.Args[0].N, s.Args[4].N, s.Args[5].N
 	act := activationOf(s.Args[6:])
@@ -104,7 +105,7 @@ func (w *writer) reduce(v *value, s *plan.Step) {
 		w.refuse(s.Node, "")
 	}
 	w.addSources(v, x)
-	x.reread = true // one invocation would compute all of them
+	x.reread = true // store x, or a single invocation would compute all its elements
 	v.body = func() string {
 		begin := fmt.Sprintf("  let from = i / %d * %d + i %% %d;\n", step, n*step, step)
 		next := map[int]string{reduceMax: "most", reduceMin: "least"}[op]
@@ -125,7 +126,7 @@ func (w *writer) reduce(v *value, s *plan.Step) {
 	}
 }
 
-// runs sums up 64 numbers at a time, as kernel.c does.
+// sumByRuns returns WGSL that sums in runs of 64 elements, as the CPU program does.
 func (w *writer) sumByRuns(x operand, n, step int) string {
 	return fmt.Sprintf(`  var all = 0u;
   for (var k = 0u; k < %d; k += 64) {
@@ -139,7 +140,8 @@ func (w *writer) sumByRuns(x operand, n, step int) string {
 `, n, min(n, 64), step, n, w.bits(x))
 }
 
-// four sums up four numbers side by side, and 64 of each at a time.
+// sumByLanes returns WGSL that sums in four interleaved lanes, each in runs of 64 elements, as the
+// CPU program does.
 func (w *writer) sumByLanes(x operand, n int) string {
 	text := fmt.Sprintf("  var lanes: array<u32, 4>;\n  for (var q = 0u; q < 4; q++) {\n    var at = from + q;\n    lanes[q] = %s;\n", w.bits(x))
 	if n >= 8 {

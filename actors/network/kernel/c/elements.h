@@ -1,7 +1,9 @@
-// Steps that go over numbers one by one. Six axes are walked, the last one closest.
+// Element-wise steps, reductions and pooling. A step iterates over six axes, of which the last is
+// the innermost.
 enum { AXES = 6 };
 
-// How far a walk reaches, and that it never goes below its beginning: slices backwards begin at their last number.
+// check_walk traps unless every element that an iteration visits is in bounds. Strides may be
+// negative, because a reversed slice starts at its last element.
 static inline void check_walk(u32 at, const u32 *n, const i32 *s, int write) {
   i32 low = 0;
   u64 high = 0;
@@ -99,7 +101,7 @@ static KERNEL void select(const Select *o) {
   }
 }
 
-typedef struct { u32 x, y, outer, n, inner, logs; } Softmax; // four sums side by side, then one
+typedef struct { u32 x, y, outer, n, inner, logs; } Softmax; // sums in four lanes, which are added at the end
 static KERNEL void softmax(const Softmax *o) {
   u64 total = times(times(o->outer, o->n), o->inner);
   const f32 *all = from(o->x, total);
@@ -128,7 +130,7 @@ static inline v4 taken(u32 op, v4 a, v4 v) {
 }
 typedef struct { u32 op, x, y, outer, n, inner; Activation f; } Reduce;
 
-static v4 place(u32 op, const f32 *x, u32 n, u32 step) { // of the largest or smallest
+static v4 place(u32 op, const f32 *x, u32 n, u32 step) { // returns the index of the maximum or minimum
   v4 best = LOAD(x), at = EVERY(0.f);
   for (u32 k = 1; k < n; k++) {
     v4 v = LOAD(x + (u64)k * step);
@@ -138,7 +140,8 @@ static v4 place(u32 op, const f32 *x, u32 n, u32 step) { // of the largest or sm
   return at;
 }
 
-// Sums of many numbers go in runs of 64, so that small ones are not lost beside a large one.
+// Long sums are computed in runs of 64, so that small terms are not lost when they are added to a
+// large total.
 static KERNEL void reduce(const Reduce *o) {
   u64 total = times(times(o->outer, o->n), o->inner);
   const f32 *x = from(o->x, total);
@@ -151,7 +154,7 @@ static KERNEL void reduce(const Reduce *o) {
     v4 all = begin;
     if (op >= WHERE_LARGEST) {
       all = place(op, p, n, s);
-    } else if (s == 1 && n >= 4) { // four side by side, then those that are left
+    } else if (s == 1 && n >= 4) { // four lanes, then the remaining elements
       u32 k = 4;
       all = LOAD(p);
       while (k + 4 <= n) {
@@ -202,7 +205,8 @@ static KERNEL void pool(const Pool *o) {
   }
 }
 
-// Each of m numbers along an axis is made of some old ones: the table has their places and weights.
+// Each of the m output elements along an axis is a weighted sum of input elements. The table holds
+// their indices and weights.
 typedef struct { u32 x, y, table, outer, n, inner, m, each; Activation f; } Resample;
 static KERNEL void resample(const Resample *o) {
   const f32 *x = from(o->x, times(times(o->outer, o->n), o->inner)), *table = from(o->table, times(times(o->m, o->each), 2));
@@ -220,13 +224,13 @@ static KERNEL void resample(const Resample *o) {
   }
 }
 
-typedef struct { u32 x, which, y, n, row, m; } Gather; // rows by computed numbers
+typedef struct { u32 x, which, y, n, row, m; } Gather; // selects rows by indices computed at run time
 static KERNEL void gather(const Gather *o) {
   const f32 *x = from(o->x, times(o->n, o->row)), *which = from(o->which, o->m);
   f32 *y = into(o->y, times(o->m, o->row));
   for (u32 i = 0; i < o->m; i++, y += o->row) {
     f32 k = which[i] < 0 ? which[i] + o->n : which[i];
-    if (!(k >= 0 && k < o->n)) __builtin_trap(); // a sample that asks for a row that is not there
+    if (!(k >= 0 && k < o->n)) __builtin_trap(); // the sample refers to a row that does not exist
     __builtin_memcpy(y, x + (u64)(u32)k * o->row, o->row * 4);
   }
 }

@@ -1,16 +1,17 @@
-// Functions of four numbers at once, made of additions, multiplications, divisions and roots alone: these are the same on every
-// machine. Polynomials are Taylor series, long enough for float32.
+// Math functions on vectors of four floats. They use only addition, multiplication, division and
+// square root, whose results are the same on every machine. The polynomials are Taylor series with
+// enough terms for float32.
 static inline v4 choose(m4 mask, v4 a, v4 b) { return (v4)(((m4)a & mask) | ((m4)b & ~mask)); }
 static inline v4 least(v4 a, v4 b) { return __builtin_wasm_pmin_f32x4(a, b); }
 static inline v4 most(v4 a, v4 b) { return __builtin_wasm_pmax_f32x4(a, b); }
 static inline v4 absolute(v4 x) { return __builtin_wasm_abs_f32x4(x); }
 static inline v4 root(v4 x) { return __builtin_wasm_sqrt_f32x4(x); }
 
-// 2^k e^r with |r| <= ln 2 / 2; k is rounded by adding 3 * 2^22.
+// e^x = 2^k e^r with |r| <= ln 2 / 2. Adding 3 * 2^22 rounds k to an integer.
 static v4 exponential(v4 x) {
   v4 y = most(least(x, EVERY(88.72f)), EVERY(-87.3f));
   v4 t = y * 1.44269504f + 12582912.f, k = t - 12582912.f;
-  v4 r = y - k * 0.693359375f + k * 2.12194440e-4f; // ln 2 in two parts: the first times k is exact
+  v4 r = y - k * 0.693359375f + k * 2.12194440e-4f; // ln 2 is split in two so that the first part times k is exact
   v4 p = r * (1 / 5040.f) + 1 / 720.f;
   p = p * r + 1 / 120.f;
   p = p * r + 1 / 24.f;
@@ -18,18 +19,18 @@ static v4 exponential(v4 x) {
   p = p * r + 0.5f;
   p = p * r + 1.f;
   p = p * r + 1.f;
-  m4 e = ((m4)t << 23) - (1 << 23); // in two steps, as 2^128 is none of these numbers
+  m4 e = ((m4)t << 23) - (1 << 23); // scale in two steps, because 2^128 is not a float32
   v4 y2 = (v4)((m4)p + e) * 2.f;
   y2 = choose(x < -103.97f, EVERY(0.f), y2);
   y2 = choose(x > 88.722839f, EVERY(__builtin_inff()), y2);
   return choose(x == x, y2, x);
 }
 
-// x = 2^k m with m about 1; ln m = 2 artanh((m - 1) / (m + 1)).
+// x = 2^k m with m close to 1, and ln m = 2 artanh((m - 1) / (m + 1)).
 static v4 logarithm(v4 x) {
   m4 tiny = x < 1.17549435e-38f;
   v4 y = choose(tiny, x * 8388608.f, x);
-  m4 k = ((m4)y - 0x3f3504f3) >> 23; // m from the root of 1/2 to the root of 2
+  m4 k = ((m4)y - 0x3f3504f3) >> 23; // m is between sqrt(1/2) and sqrt(2)
   v4 m = (v4)((m4)y - (k << 23));
   v4 s = (m - 1.f) / (m + 1.f), q = s * s;
   v4 p = q * (2 / 9.f) + 2 / 7.f;
@@ -45,7 +46,7 @@ static v4 logarithm(v4 x) {
 
 static v4 sigmoid(v4 x) { return 1.f / (1.f + exponential(-x)); }
 
-static v4 tangent(v4 x) { // hyperbolic
+static v4 tangent(v4 x) { // hyperbolic tangent
   v4 a = absolute(x), q = x * x;
   v4 p = q * (62 / 2835.f) - 17 / 315.f;
   p = p * q + 2 / 15.f;
@@ -54,7 +55,8 @@ static v4 tangent(v4 x) { // hyperbolic
   return choose(a < 0.25f, x + x * q * p, choose(x < 0.f, -t, t));
 }
 
-// Error function: the series for small numbers, else Abramowitz and Stegun 7.1.26, off by at most 1.5e-7.
+// The error function uses a series for small arguments, and otherwise formula 7.1.26 of Abramowitz
+// and Stegun, whose error is at most 1.5e-7.
 static v4 error_function(v4 x) {
   v4 a = absolute(x), q = x * x;
   v4 p = q * (-1 / 1320.f) + 1 / 216.f;
@@ -71,10 +73,10 @@ static v4 error_function(v4 x) {
   return choose(a < 0.5f, x * p * 1.12837917f, choose(x < 0.f, -y, y));
 }
 
-// Sine of x + quarter * pi / 2. Beyond some thousands it loses digits.
+// sine returns sin(x + quarter * pi / 2). It loses precision when |x| exceeds a few thousand.
 static v4 sine(v4 x, i32 quarter) {
   v4 t = x * 0.636619772f + 12582912.f, k = t - 12582912.f;
-  v4 r = x - k * 1.5703125f - k * 4.83751297e-4f - k * 7.54978995e-8f; // pi / 2 in three parts
+  v4 r = x - k * 1.5703125f - k * 4.83751297e-4f - k * 7.54978995e-8f; // pi / 2 is split in three
   m4 n = (m4)t + quarter;
   v4 q = r * r;
   v4 s = q * (-1 / 5040.f) + 1 / 120.f;
@@ -85,11 +87,11 @@ static v4 sine(v4 x, i32 quarter) {
   return choose((n & 2) != 0, -y, y);
 }
 
-// Whole exponents of any base; else the base must not be negative.
+// power returns x^y. It returns NaN for a negative base unless the exponent is an integer.
 static v4 power(v4 x, v4 y) {
   v4 whole = __builtin_wasm_nearest_f32x4(y), size = absolute(x);
   v4 p = exponential(y * logarithm(size));
-  v4 square = EVERY(1.f), base = size; // small whole exponents exactly
+  v4 square = EVERY(1.f), base = size; // small integer exponents use repeated squaring
   m4 n = __builtin_convertvector(choose(absolute(y) <= 16.f, absolute(y), EVERY(0.f)), m4);
   for (int i = 0; i < 5; i++, n >>= 1, base *= base) square = choose((n & 1) != 0, square * base, square);
   m4 simple = (whole == y) & (absolute(y) <= 16.f);
@@ -100,12 +102,13 @@ static v4 power(v4 x, v4 y) {
   return choose((x < 0.f) & (whole != y), EVERY(__builtin_nanf("")), p);
 }
 
-// What a step does to each number before it stores it; codes as in plan/step.go.
+// The activation functions that a step can apply to each element before storing it. The codes match
+// plan/step.go.
 enum {
   NONE, CLIP, HARD_SWISH, HARD_SIGMOID, SIGMOID, SWISH, SQRT, EXP, TANH, ABS, NEGATE, LEAKY, RECIPROCAL, FLOOR, CEIL, ROUND, LOG, ERF, ELU,
   SIGN, SOFTPLUS, THRESHOLD, NOT, SIN, COS, IS_NAN, TRUNC, BYTES, WORDS, SCALED = 256
 };
-typedef struct { u32 code; f32 a, b, scale, shift; } Activation; // with SCALED, what the function gives is scaled and moved
+typedef struct { u32 code; f32 a, b, scale, shift; } Activation; // with SCALED, the result is then scaled and shifted
 
 static inline __attribute__((always_inline)) v4 function(v4 x, u32 code, const Activation *f) {
   v4 zero = EVERY(0.f), one = EVERY(1.f);
@@ -142,7 +145,7 @@ static inline __attribute__((always_inline)) v4 function(v4 x, u32 code, const A
   }
   __builtin_trap();
 }
-static inline void store(f32 *to, v4 v, u32 n) { // the first n of them
+static inline void store(f32 *to, v4 v, u32 n) { // stores the first n lanes
   if (n >= 4) {
     STORE(to, v);
     return;
@@ -155,7 +158,8 @@ static KERNEL v4 activate(v4 x, const Activation *f) {
   x = function(x, f->code & (SCALED - 1), f);
   return f->code & SCALED ? x * f->scale + f->shift : x;
 }
-// Does it to n numbers in a row, and the frequent functions without a call for every four.
+// activate_all applies an activation to n consecutive elements. The common functions are inlined to
+// avoid a call per vector.
 #define EACH(function) ONCE for (; i + 16 <= n; i += 16) FULLY for (int k = 12; k >= 0; k -= 4) { \
     v4 v = LOAD(x + i + k); \
     STORE(x + i + k, function); \
@@ -172,7 +176,7 @@ static KERNEL void activate_all(f32 *x, u64 n, const Activation *f) {
   }
   for (; i < n; i += 4) store(x + i, activate(LOAD(x + i), f), n - i);
 }
-static inline v4 finish(v4 x, const Activation *f) { // the frequent ones without a call
+static inline v4 finish(v4 x, const Activation *f) { // like activate, with the common cases inlined
   if (f->code == NONE) return x;
   if (f->code == CLIP) return least(most(x, EVERY(f->a)), EVERY(f->b));
   return activate(x, f);

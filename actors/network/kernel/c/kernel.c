@@ -1,11 +1,13 @@
-// Works off the plan of a neural network (actors/network/plan) for every sample of standard input, and writes what comes out. Samples
-// are float32, little-endian: all inputs one after the other, and so are the outputs. A plan that reaches beyond its memory traps.
+// This program executes the plan of a neural network (see actors/network/plan) for every sample on
+// standard input, and writes the results to standard output. A sample is the concatenation of all
+// inputs as little-endian float32, and outputs have the same format. A plan that accesses memory
+// outside its bounds traps.
 #include "memory.h"
 #include "functions.h"
 #include "products.h"
 #include "elements.h"
 
-typedef struct { u32 at, size; } Port; // PIXELS: an input of bytes
+typedef struct { u32 at, size; } Port; // the PIXELS bit in size marks an input of bytes
 enum { PIXELS = 1u << 31 };
 
 #define STEP(code, type, f) case code: if (words != sizeof(type) / 4) __builtin_trap(); f((const type *)args); break;
@@ -26,7 +28,8 @@ static void step(u32 code, u32 words, const u32 *args) {
   }
 }
 
-// Bytes are read into the end of their numbers' place, and become numbers from the beginning on.
+// read_input reads one input of a sample. Bytes are read into the end of the input's buffer and
+// then expanded to float32 in place.
 static int read_input(const Port *in) {
   u32 n = in->size & ~PIXELS;
   f32 *to = NUMBERS + in->at;
@@ -37,18 +40,21 @@ static int read_input(const Port *in) {
   return 1;
 }
 
-// Copies from the program's only segment of data.
+// take copies bytes from the program's only data segment.
 static void take(void *to, u32 at, u32 size) {
   __asm__ volatile("local.get %0\nlocal.get %1\nlocal.get %2\nmemory.init 0, 0" : : "r"(to), "r"(at), "r"(size) : "memory");
 }
-// The plan lies in the program, or in a file that all of its jobs share. The program takes it itself: wasmtime is slower to begin with
-// memory that has something in it.
+// read_plan loads the plan from the data segment, or from a file that all jobs share. The segment
+// is passive and is copied here because wasmtime is slower to instantiate a module with initialised
+// memory.
 static void read_plan(void) {
   Head h;
   i32 file = 0;
   take(&h, 0, sizeof h);
   if (!h.magic) {
-    volatile u64 path[2]; // "data/plan"; as a text it would be data of the program, which has none
+    // "data/plan"; a string literal would need a data segment, and the program must have none of
+    // its own
+    volatile u64 path[2];
     path[0] = 0x616c702f61746164, path[1] = 'n';
     if (path_open(3, 0, (const char *)path, 9, 0, 2, 0, 0, &file) || !read_all(file, &h, sizeof h)) __builtin_trap();
   }
@@ -76,7 +82,7 @@ __attribute__((export_name("_start"))) void start(void) {
   const Port *in = (const Port *)(h + 1), *out = in + h->inputs;
   for (;;) {
     for (u32 i = 0; i < h->inputs; i++) if (!read_input(in + i)) {
-      if (i) __builtin_trap(); // half a sample
+      if (i) __builtin_trap(); // truncated sample
       return;
     }
     const u32 *s = (const u32 *)(out + h->outputs);

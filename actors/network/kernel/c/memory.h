@@ -1,4 +1,4 @@
-// The memory that a plan describes, and where a program of WASI gets its samples from.
+// The memory layout of a plan, and the WASI calls for reading samples and writing results.
 typedef unsigned char u8;
 typedef unsigned int u32;
 typedef int i32;
@@ -15,14 +15,15 @@ typedef f32 loose __attribute__((vector_size(16), aligned(4)));
 #define KERNEL __attribute__((noinline))
 #define ONCE _Pragma("clang loop unroll(disable)")
 
-enum { PLAN = 4 << 20, MAGIC = 0x314e4853, SLACK = 16 }; // PLAN: where kernel.go puts the plan
+enum { PLAN = 4 << 20, MAGIC = 0x314e4853, SLACK = 16 }; // PLAN is the address of the plan; planAt in kernel.go
 
-// Addresses in a plan count numbers from its beginning: head, steps, weights, then what steps may write.
+// Addresses in a plan are in 32-bit words from its start. The header is followed by the steps, the
+// weights and the working memory.
 typedef struct { u32 magic, words, work, total, inputs, outputs, steps, unused; } Head;
 #define HEAD ((const Head *)PLAN)
 #define NUMBERS ((f32 *)PLAN)
 
-static inline u64 times(u64 a, u64 b) { // a plan with sizes beyond the memory is no plan
+static inline u64 times(u64 a, u64 b) { // traps on sizes that cannot fit in memory
   if (b && a > (1ull << 32) / b) __builtin_trap();
   return a * b;
 }
@@ -41,7 +42,7 @@ WASI("fd_read") i32 fd_read(i32 file, const Bytes *list, u32 n, u32 *done);
 WASI("path_open") i32 path_open(i32 folder, u32 links, const char *path, u32 n, u32 make, u64 rights, u64 inherit, u32 flags, i32 *file);
 WASI("fd_write") i32 fd_write(i32 file, const Bytes *list, u32 n, u32 *done);
 
-// Reads a whole input; false: there was nothing any more.
+// read_all reads exactly size bytes. It returns false at the end of the input.
 static int read_all(i32 file, void *to, u32 size) {
   u32 have = 0, n;
   while (have < size) {
@@ -50,7 +51,7 @@ static int read_all(i32 file, void *to, u32 size) {
     if (!n) break;
     have += n;
   }
-  if (have && have < size) __builtin_trap(); // half a sample
+  if (have && have < size) __builtin_trap(); // truncated sample
   return have == size;
 }
 static void write_all(const f32 *from, u32 size) {

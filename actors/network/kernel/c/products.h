@@ -1,14 +1,15 @@
-// Products and convolutions. Every output number is a sum in one order: taps of the kernel, then channels. Weights lie in panels of
-// eight output channels; four pixels and a panel are summed up in registers.
+// Matrix products and convolutions. Every output is summed in a fixed order: by kernel tap, then by
+// channel. Weights are stored in panels of eight output channels, and the sums for four pixels and
+// one panel are accumulated in registers.
 enum { ROWS = 4, PANEL = 8, TERMS = 1 << 15, CACHED = 1 << 16, AT_ONCE = 48 };
 
-static v4 packed[ROWS * TERMS];      // numbers of four pixels side by side, each one four times
-static const f32 *under[ROWS * TERMS]; // what lies under each tap of the kernel
-static f32 zeroes[TERMS + SLACK];    // beyond the border
+static v4 packed[ROWS * TERMS];      // inputs of four pixels, interleaved, each splatted to a vector
+static const f32 *under[ROWS * TERMS]; // the input pixel under each tap of the kernel
+static f32 zeroes[TERMS + SLACK];    // the padding outside the image
 
-// Stores four pixels of a panel, as many as there are.
+// put stores one panel for four pixels, or fewer at an edge.
 static inline __attribute__((always_inline)) void put(v4 (*sum)[2], const Activation *f, f32 *to, u32 stride, u32 rows, u32 n) {
-  if (rows >= ROWS && n >= PANEL && f->code <= CLIP) { // nearly always
+  if (rows >= ROWS && n >= PANEL && f->code <= CLIP) { // the common case
     if (f->code == CLIP) {
       v4 low = EVERY(f->a), high = EVERY(f->b);
       FULLY for (int r = 0; r < ROWS; r++) sum[r][0] = least(most(sum[r][0], low), high), sum[r][1] = least(most(sum[r][1], low), high);
@@ -34,11 +35,11 @@ static inline void tile(const v4 *x, u32 terms, const f32 *w, const f32 *bias, f
   for (u32 r = 0; r < ROWS && r < rows; r++) for (u32 i = 0; i < PANEL && i < n; i++) to[r * stride + i] = all[r * PANEL + i];
 }
 
-// Packs what lies under the taps for four pixels.
+// pack copies the inputs under all taps for four pixels into the layout of packed.
 static KERNEL v4 *pack(v4 *to, const f32 **x, u32 taps, u32 channels) {
   for (u32 t = 0; t < taps; t++, x += ROWS) {
     const f32 *a = x[0], *b = x[1], *c = x[2], *d = x[3];
-    u32 i = 0; // four at once, the last first: wazero then checks once whether they are inside the memory
+    u32 i = 0; // four at a time, the last first, so that wazero needs only one bounds check
     ONCE for (; i + 4 <= channels; i += 4, to += 4 * ROWS) FULLY for (int k = 3; k >= 0; k--)
       to[4 * k + 3] = EVERY(d[i + k]), to[4 * k + 2] = EVERY(c[i + k]), to[4 * k + 1] = EVERY(b[i + k]), to[4 * k] = EVERY(a[i + k]);
     ONCE for (; i < channels; i++, to += ROWS) to[0] = EVERY(a[i]), to[1] = EVERY(b[i]), to[2] = EVERY(c[i]), to[3] = EVERY(d[i]);
@@ -51,8 +52,9 @@ typedef struct {
   Activation f;
 } Convolve;
 
-// Where each channel has its own kernel: a band of lines is copied with its border, eight channels wide, so that every load is at
-// a constant distance from the last.
+// Depthwise convolution, in which each channel has its own kernel. A band of rows is copied with
+// its padding, eight channels at a time, so that every load is at a constant offset from the
+// previous one.
 static f32 band[1 << 15];
 static inline __attribute__((always_inline)) void
 deep_tile(u32 kw, u32 sw, u32 dw, const Convolve *o, const f32 *x, u32 line, const f32 *w, const f32 *bias, f32 *to, u32 rows, u32 n) {
@@ -71,7 +73,7 @@ deep_tile(u32 kw, u32 sw, u32 dw, const Convolve *o, const f32 *x, u32 line, con
     else FULLY for (u32 r = 0; r < ROWS; r++, y += o->out) if (r < rows) store(y, sum[r], n - c);
   }
 }
-// The usual kernels are constants.
+// Specialised versions for the common kernel widths and strides.
 #define DEEP(name, kw, sw, dw) \
   static KERNEL void name(const Convolve *o, const f32 *x, u32 line, const f32 *w, const f32 *bias, f32 *to, u32 rows, u32 n) { \
     deep_tile(kw, sw, dw, o, x, line, w, bias, to, rows, n); \
@@ -86,7 +88,7 @@ static KERNEL void convolve_deep(const Convolve *o, const f32 *x, const f32 *w, 
   u64 wide = times(((o->ow + 3) & ~3u) - 1, o->sw) + times(o->kw - 1, o->dw) + 1, reach = times(o->kh - 1, o->dh) + 1;
   u32 room = sizeof band / sizeof *band / PANEL;
   if (times(wide, reach) > room || !o->sh || o->out != o->in) __builtin_trap();
-  u32 lines = (room / wide - reach) / o->sh + 1; // of the output, at once
+  u32 lines = (room / wide - reach) / o->sh + 1; // output rows per band
   u32 usual = o->kw < 16 && o->sw < 16 && o->dw < 16 ? o->kw << 8 | o->sw << 4 | o->dw : 0;
   for (u32 i = 0; i < o->n; i++) for (u32 oy = 0; oy < o->oh; oy += lines) for (u32 c = 0; c < o->in; c += PANEL) {
     u32 count = o->oh - oy < lines ? o->oh - oy : lines;
@@ -116,16 +118,19 @@ static KERNEL void convolve_deep(const Convolve *o, const f32 *x, const f32 *w, 
   }
 }
 
-// Quantised numbers: two neighbouring channels are one word, and sums are whole numbers of 32 bits.
+// Quantised products. Two adjacent channels are packed into one word, and the sums are 32-bit
+// integers.
 typedef short w8 __attribute__((vector_size(16)));
 typedef struct {
-  Convolve c; // its bias is of whole numbers
-  u32 zero, scaled, scales; // scaled: each sum times the channel's scale is rounded, moved and held between two numbers
+  Convolve c; // the biases are integers
+  // if scaled is set, each sum is multiplied by its channel's scale, rounded, shifted and clamped
+  u32 zero, scaled, scales;
   f32 shift, low, high;
 } Whole;
 
 static KERNEL v4 *pack_whole(v4 *to, const f32 **x, u32 taps, u32 channels, f32 zero) {
-  for (u32 t = 0; t < taps; t++, x += ROWS) for (u32 i = 0; i < channels; i += 4) { // what is read beyond them has no weight
+  // channels read past the end have a weight of zero
+  for (u32 t = 0; t < taps; t++, x += ROWS) for (u32 i = 0; i < channels; i += 4) {
     u32 two = i + 2 < channels;
     for (u32 r = 0; r < ROWS; r++) {
       m4 n = __builtin_convertvector(LOAD(x[r] + i) - zero, m4), p = (m4)__builtin_wasm_narrow_s_i16x8_i32x4(n, n);
@@ -156,7 +161,7 @@ static void tile_whole(const v4 *x, u32 terms, const f32 *w, const f32 *bias, co
   put(y, &o->c.f, to, o->c.out, rows, n);
 }
 
-// One walk for both kinds of numbers: q is 0 where they are float32.
+// convolve_any implements both float32 and quantised convolution. For float32, q is null.
 static inline __attribute__((always_inline)) void convolve_any(const Convolve *o, const Whole *q) {
   if (!o->groups || o->in % o->groups || o->out % o->groups) __builtin_trap();
   u32 taps = times(o->kh, o->kw), each = o->in / o->groups, out = o->out / o->groups, panels = (out + PANEL - 1) / PANEL;
@@ -175,7 +180,7 @@ static inline __attribute__((always_inline)) void convolve_any(const Convolve *o
     terms = taps * ((each + 1) / 2);
     zero = *from(q->zero, 1);
     if (q->scaled) scales = from(q->scales, o->groups * panels * PANEL);
-    for (u32 i = 0; i < each; i++) zeroes[i] = zero; // until the end of this step
+    for (u32 i = 0; i < each; i++) zeroes[i] = zero; // reset at the end of this step
   }
   const f32 *w = from(o->weights, times(times(o->groups * panels, PANEL), terms)), *bias = from(o->bias, o->groups * panels * PANEL);
   u32 block = AT_ONCE;
@@ -214,7 +219,8 @@ static inline __attribute__((always_inline)) void convolve_any(const Convolve *o
 static KERNEL void convolve(const Convolve *o) { convolve_any(o, 0); }
 static KERNEL void convolve_whole(const Whole *o) { convolve_any(&o->c, o); }
 
-typedef struct { u32 x, z, y, panels, batch, m, k, n, xs, zs; Activation f; } Multiply; // z is computed: it is put into panels first
+// z is not constant, so it is packed into panels first
+typedef struct { u32 x, z, y, panels, batch, m, k, n, xs, zs; Activation f; } Multiply;
 static KERNEL void multiply(const Multiply *o) {
   u32 panels = (o->n + PANEL - 1) / PANEL;
   u64 xn = times(o->m, o->k), zn = times(o->k, o->n), yn = times(o->m, o->n);

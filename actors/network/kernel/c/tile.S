@@ -1,6 +1,8 @@
-// void sum_terms(const v4 *x, const f32 *w, u32 terms, const f32 *bias, f32 *to, u32 stride): the innermost loop, sums of four pixels
-// and a panel of eight channels; stride is in bytes. A compiler moves the products of several terms together, and engines then run out
-// of registers: with the best form in C a network takes a quarter longer in Chromium and an eighth longer in wazero.
+// void sum_terms(const v4 *x, const f32 *w, u32 terms, const f32 *bias, f32 *to, u32 stride)
+//
+// sum_terms is the innermost loop of a product. It computes the sums for four pixels and a panel of eight channels; stride is in
+// bytes. It is written in assembly because the C compiler groups the multiplications of several terms, which makes engines run out
+// of registers. With the best C version, a network takes a quarter longer in Chromium and an eighth longer in wazero.
 #define X 0
 #define WEIGHTS 1
 #define TERMS 2
@@ -89,14 +91,14 @@ sum_terms:
 	.local	v128, v128, v128, v128, v128, v128, v128, v128, v128, v128, v128
 	begin	0, A0, B0, C0, D0
 	begin	16, A1, B1, C1, D1
-	block	// four terms a turn
+	block	// four terms per iteration
 	add	TERMS, -4
 	local.get	TERMS
 	i32.const	0
 	i32.lt_s
 	br_if	0
 	loop
-	load	X, 240, PIXEL	// the last first: wazero then knows that the others are inside the memory too
+	load	X, 240, PIXEL	// load the last first, so that wazero can omit the bounds checks of the others
 	load	WEIGHTS, 112, W1
 	term	0
 	term	1
@@ -111,7 +113,7 @@ sum_terms:
 	br_if	0
 	end_loop
 	end_block
-	block	// those that are left
+	block	// the remaining terms
 	add	TERMS, 4
 	local.get	TERMS
 	i32.eqz
