@@ -165,7 +165,7 @@ func (i *interval) checkDisjoint(all []sharedAccess) {
 	reads := !conflicts(count, false)
 	t := all[sort.Search(count, func(n int) bool { return conflicts(n, reads) })-1]
 	if reads {
-		fail(t.at, "one invocation might read what another one writes to %s: put a barrier between the accesses", t.v.name)
+		fail(t.at, "one invocation might read an element of %s that another one writes: put a barrier between the accesses", t.v.name)
 	}
 	fail(t.at, "two invocations might write the same element of %s with no barrier between the writes", t.v.name)
 }

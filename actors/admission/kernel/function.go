@@ -188,7 +188,7 @@ func (f *function) checkBufferAccesses() {
 			fail(f.at, "in %s, two invocations might write the same element of %s", f.name, v.name)
 		}
 		if !disjoint(slices.Concat(f.writes[v], f.reads[v]), identities) {
-			fail(f.at, "in %s, one invocation might read what another one writes to %s: use two passes or two buffers", f.name, v.name)
+			fail(f.at, "in %s, one invocation might read an element of %s that another one writes: use two passes or two buffers", f.name, v.name)
 		}
 	}
 }

@@ -48,10 +48,10 @@ func TestRefusals(t *testing.T) {
 		"out[id.x + 1] = 1;":                          "out has 256 elements, but this index ranges from 1 to 256",
 		"out[data[id.x]] = 1;":                        "must be linear",
 		"out[id.x] = 1; out[255 - id.x] = 1;":         "two invocations might write",
-		"out[id.x] = out[id.x ^ 1];":                  "might read what another one writes",
-		"out[id.x] = out[255 - id.x];":                "might read what another one writes",
+		"out[id.x] = out[id.x ^ 1];":                  "might read an element of out that another one writes",
+		"out[id.x] = out[255 - id.x];":                "might read an element of out that another one writes",
 		// the index is clamped to 255
-		"out[id.x] = out[id.x + 256];":                                "might read what another one writes",
+		"out[id.x] = out[id.x + 256];":                                "might read an element of out that another one writes",
 		"data[id.x] = 1;":                                             "only read_write",
 		"let x = count[0];":                                           "atomicLoad(&count[...])",
 		"atomicExchange(&count[0], 1);":                               "order of invocations",

@@ -136,7 +136,7 @@ const (
 	noFloats     = "floating point is not allowed, because results differ between GPUs"
 	noLoops      = "use a for loop with constant bounds, so that the loop is certain to end"
 	noExtensions = "extensions are not allowed"
-	noStorage    = "not allowed; read what another invocation writes to a buffer in a later pass"
+	noStorage    = "not allowed; to read another invocation's writes to a buffer, use a later pass"
 	noBarrier    = "a barrier must be a statement of its own"
 	noTextures   = "textures are not allowed; use buffers"
 )

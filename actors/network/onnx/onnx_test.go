@@ -48,7 +48,7 @@ func TestRead(t *testing.T) {
 	}
 }
 
-// The error for a file of the wrong kind says what kind of file it is.
+// The error for a file in another format names that format.
 func TestRefusals(t *testing.T) {
 	whole := small.Bytes()
 	short := small

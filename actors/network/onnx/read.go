@@ -87,7 +87,7 @@ func (r *reader) countItem() {
 }
 
 // fields calls f for every field of a protobuf message, with the value v of a numeric field or the
-// bytes s of a length-delimited one. The what argument names the message in errors.
+// bytes s of a length-delimited one. The name argument describes the message in errors.
 func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint64, s []byte)) {
 	for len(b) > 0 {
 		n, t, size := protowire.ConsumeTag(b)

@@ -166,6 +166,7 @@ func (b *builder) input(in onnx.Value, dims []int) port {
 		refuse("type %s is not supported", in.Type)
 	}
 	if dims == nil {
+		// The CLI recognises the next two errors by the text "--size".
 		if in.Any {
 			refuse("the file does not specify its shape: set one, as in --size %s=1x3x224x224", in.Name)
 		}

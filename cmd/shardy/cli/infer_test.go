@@ -51,7 +51,7 @@ func TestInferDescribes(t *testing.T) {
 	s.expect(t, 0, "--size x=1x224x2", "infer", "open.onnx")
 	s.expect(t, 0, "y: float32, 1x5x2", "infer", "open.onnx", "--size", "1x5x2")
 	s.expect(t, 2, "want positive integers separated by x", "infer", "open.onnx", "--size", "1,5,2")
-	s.expect(t, 4, "damaged or cut short", "infer", "half.onnx")
+	s.expect(t, 4, "damaged or truncated", "infer", "half.onnx")
 	s.expect(t, 4, `(Unheard): this operator is not supported`, "infer", "unknown.onnx", "--input", "line.onnx")
 }
 

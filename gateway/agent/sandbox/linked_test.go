@@ -114,10 +114,10 @@ func TestLinkedC(t *testing.T) {
 	runLinked(t, open(t, Config{}), form.Metered, []linkedRun{
 		{input: "2\n-1.5\n1e3\n", output: "-1.5\n2\n1000\n3 numbers, sum 830.19437786555989\n"},
 		{input: "deep 1000\n", output: "deep 1001\n0 numbers, sum 0\n"},
-		{input: "deep 1300\n", detail: "calls deeper than 1,200: recursion has that limit in programs not compiled by Go"},
+		{input: "deep 1300\n", detail: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go"},
 		{input: "exit 0\n", output: "left\n"}, // from inside main
 		{input: "exit 3\n", detail: "exit status 3", errors: "leaving as told: exit 3\n"},
-		{input: strings.Repeat(" ", 62<<20), detail: "chunk and program do not fit into the memory: cut smaller chunks, or give it more with --memory"},
+		{input: strings.Repeat(" ", 62<<20), detail: "the chunk and the program do not fit in memory: use smaller chunks or raise --memory"},
 	})
 }
 
@@ -227,7 +227,7 @@ func TestLinkedSharedFiles(t *testing.T) {
 		t.Errorf("loaded %d times for two children", loads)
 	}
 	task.Shared = nil
-	if got, err := s.Run(t.Context(), task); err != nil || got.Detail != "the job came without the files of --data, or with other ones" {
+	if got, err := s.Run(t.Context(), task); err != nil || got.Detail != "the job's shared data is missing or does not match the files given with --data" {
 		t.Errorf("%v: %s, %s", err, got.Status, got.Detail)
 	}
 }
