@@ -87,9 +87,9 @@ func PassesAdmission(claim *eventv1.Profile, proven *eventv1.Proven, policy *eve
 
 // highestTier returns the highest tier whose minimums p meets, or 0.
 func highestTier(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier) {
-	for _, floor := range policy.GetTiers() {
-		if p.GetMflops() >= floor.Mflops && p.GetMemoryBytes() >= floor.MemoryBytes && p.GetGpuMops() >= floor.GpuMops {
-			tier = Tier(floor.Tier)
+	for _, minimums := range policy.GetTiers() {
+		if p.GetMflops() >= minimums.Mflops && p.GetMemoryBytes() >= minimums.MemoryBytes && p.GetGpuMops() >= minimums.GpuMops {
+			tier = Tier(minimums.Tier)
 		}
 	}
 	return tier
@@ -155,12 +155,12 @@ func CheckPolicy(p *eventv1.AdmissionPolicy) error {
 		return fmt.Errorf("%w: %d tiers, want 1 to %d", ErrPolicy, n, MaxTiers)
 	}
 	previous := &eventv1.TierFloor{}
-	for _, floor := range p.Tiers {
-		if floor == nil || floor.Tier <= previous.Tier || floor.Mflops < previous.Mflops || floor.MemoryBytes < previous.MemoryBytes ||
-			floor.GpuMops < previous.GpuMops || floor == p.Tiers[0] && floor.GpuMops > 0 {
-			return fmt.Errorf("%w: tier %d is not above tier %d", ErrPolicy, floor.GetTier(), previous.Tier)
+	for _, tier := range p.Tiers {
+		if tier == nil || tier.Tier <= previous.Tier || tier.Mflops < previous.Mflops || tier.MemoryBytes < previous.MemoryBytes ||
+			tier.GpuMops < previous.GpuMops || tier == p.Tiers[0] && tier.GpuMops > 0 {
+			return fmt.Errorf("%w: tier %d is not above tier %d", ErrPolicy, tier.GetTier(), previous.Tier)
 		}
-		previous = floor
+		previous = tier
 	}
 	return nil
 }

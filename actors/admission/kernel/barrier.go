@@ -18,8 +18,8 @@ func (p *parser) barrier() *statement {
 		fail(at, "a barrier is not allowed inside an if, because every invocation must reach it")
 	}
 	p.refuseEarlyExit(p.f.firstReturn)
-	for _, around := range p.loops {
-		around.hasBarrier = true
+	for _, enclosing := range p.loops {
+		enclosing.hasBarrier = true
 	}
 	p.f.hasBarrier = true
 	p.expect("(", ")", ";")

@@ -93,8 +93,8 @@ func TestBarriersAccepted(t *testing.T) {
 
 // findRace interprets a kernel and returns the interpreter's panic value if it finds a data race,
 // or nil.
-func findRace(k *Kernel, seed uint64) (met any) {
-	defer func() { met = recover() }()
+func findRace(k *Kernel, seed uint64) (race any) {
+	defer func() { race = recover() }()
 	interpret(k, make([]byte, k.Input()), rand.New(rand.NewPCG(seed, 1)))
 	return nil
 }
@@ -105,11 +105,11 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 	admitted := 0
 	for seed := range uint64(3000) {
 		d := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
-		var write func(depth int, turn string)
-		write = func(depth int, turn string) {
+		var write func(depth int, loopVar string)
+		write = func(depth int, loopVar string) {
 			for range 1 + d.IntN(3) {
 				at := func() string {
-					return d.pick("i", "i", "i", "i * 2", "i * 2 + 1", "i + 1", "at.y * 8 + at.x", "at.x * 4 + at.y", "at.x", "i + "+turn, "i * 2 + "+turn, turn+" * 32 + i", "5")
+					return d.pick("i", "i", "i", "i * 2", "i * 2 + 1", "i + 1", "at.y * 8 + at.x", "at.x * 4 + at.y", "at.x", "i + "+loopVar, "i * 2 + "+loopVar, loopVar+" * 32 + i", "5")
 				}
 				switch d.IntN(7) {
 				case 0, 1:
@@ -119,7 +119,7 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 				case 4:
 					fmt.Fprintf(d, "sum += tile[%s];\n", at())
 				case 5:
-					fmt.Fprintf(d, "if (%s) { tile[%s] %s; }\n", d.pick("i < 3", "i < 8", "i == 0", "i > 7", "at.x == 1 && at.y < 2", "i + "+turn+" < 4"), at(), d.pick("+= 1", "= tile["+at()+" + 8]"))
+					fmt.Fprintf(d, "if (%s) { tile[%s] %s; }\n", d.pick("i < 3", "i < 8", "i == 0", "i > 7", "at.x == 1 && at.y < 2", "i + "+loopVar+" < 4"), at(), d.pick("+= 1", "= tile["+at()+" + 8]"))
 				case 6:
 					if depth > 0 {
 						d.next++
@@ -139,8 +139,8 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 			continue
 		}
 		admitted++
-		if met := findRace(k, seed); met != nil {
-			t.Fatalf("seed %d: %v\n%s", seed, met, text)
+		if race := findRace(k, seed); race != nil {
+			t.Fatalf("seed %d: %v\n%s", seed, race, text)
 		}
 	}
 	if admitted < 300 {
@@ -155,8 +155,8 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 		k.passes[0].groups = [3]uint32{1, 1, 1}
 		loop := k.passes[0].body[1]
 		loop.body = slices.Delete(slices.Clone(loop.body), left, left+1)
-		if met := fmt.Sprint(findRace(k, 0)); !strings.Contains(met, "race on") {
-			t.Errorf("without the barrier at statement %d: got %s, want a race", left, met)
+		if race := fmt.Sprint(findRace(k, 0)); !strings.Contains(race, "race on") {
+			t.Errorf("without the barrier at statement %d: got %s, want a race", left, race)
 		}
 	}
 }

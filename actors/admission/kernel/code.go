@@ -126,12 +126,12 @@ func (c *code) count(local, to uint32, body func()) {
 		return
 	}
 	c.repeat(uint64(to), func() {
-		again := c.depth
+		header := c.depth
 		body()
 		c.increment(local, 1)
 		c.word(to)
 		c.op(opLess + 1)
-		c.branch(opBranchIf, again)
+		c.branch(opBranchIf, header)
 	})
 }
 

@@ -169,11 +169,11 @@ func (c *code) loop(s *statement) {
 	c.word(uint32(s.v.lo))
 	c.set(v)
 	c.open(opBlock)
-	leave := c.depth
+	breakDepth := c.depth
 	c.repeat(s.trips, func() {
-		again := c.depth
+		header := c.depth
 		c.open(opBlock)
-		c.loops = append(c.loops, [2]int{leave, c.depth})
+		c.loops = append(c.loops, [2]int{breakDepth, c.depth})
 		if s.hasBarrier {
 			c.parts(s.body)
 		} else {
@@ -184,7 +184,7 @@ func (c *code) loop(s *statement) {
 		c.increment(v, uint32(s.step))
 		c.word(uint32(s.last))
 		c.op(opLessEqual)
-		c.branch(opBranchIf, again)
+		c.branch(opBranchIf, header)
 	})
 	c.end()
 }

@@ -87,23 +87,23 @@ func (p *parser) entryParameters() {
 	all, index := f.builtinIDs()
 	for !p.is(")") {
 		p.expect("@", "builtin", "(")
-		what := p.name()
+		builtinName := p.name()
 		at := p.last.at
 		p.expect(")")
 		name := p.name()
 		named := p.last.at
 		p.expect(":")
-		switch values, ok := all[what]; {
+		switch values, ok := all[builtinName]; {
 		case ok:
 			if !p.accept("vec3u") {
 				p.expect("vec3", "<", "u32", ">")
 			}
 			p.define(named, name, values)
-		case what == "local_invocation_index":
+		case builtinName == "local_invocation_index":
 			p.expect("u32")
 			p.define(named, name, index)
 		default:
-			fail(at, "unsupported built-in value %s: use global_invocation_id, local_invocation_id, workgroup_id or local_invocation_index", what)
+			fail(at, "unsupported built-in value %s: use global_invocation_id, local_invocation_id, workgroup_id or local_invocation_index", builtinName)
 		}
 		if !p.accept(",") {
 			break

@@ -158,16 +158,16 @@ func (r *invocation) index(e *expression, write bool) *uint32 {
 
 // block runs statements and returns the jump that ended them ("break", "continue", "return" or "")
 // and the returned value.
-func (r *invocation) block(body []*statement) (left string, value uint32) {
+func (r *invocation) block(body []*statement) (jump string, value uint32) {
 	for _, s := range body {
-		if left, value = r.statement(s); left != "" {
-			return left, value
+		if jump, value = r.statement(s); jump != "" {
+			return jump, value
 		}
 	}
 	return "", 0
 }
 
-func (r *invocation) statement(s *statement) (left string, value uint32) {
+func (r *invocation) statement(s *statement) (jump string, value uint32) {
 	if s.value != nil && s.op != "for" {
 		value = r.value(s.value)
 	}
@@ -193,9 +193,9 @@ func (r *invocation) statement(s *statement) (left string, value uint32) {
 	case "for":
 		for i := s.v.lo; i <= s.last; i += s.step {
 			r.words[s.v] = uint32(i)
-			if left, value := r.block(s.body); left == "return" {
-				return left, value
-			} else if left == "break" {
+			if jump, value := r.block(s.body); jump == "return" {
+				return jump, value
+			} else if jump == "break" {
 				break
 			}
 		}

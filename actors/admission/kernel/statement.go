@@ -73,8 +73,8 @@ func (p *parser) statement() *statement {
 		if len(p.loops) == 0 {
 			fail(t.at, "%s is outside a loop", t.text)
 		}
-		if around := p.loops[len(p.loops)-1]; around.firstExit == (position{}) {
-			around.firstExit = t.at
+		if enclosing := p.loops[len(p.loops)-1]; enclosing.firstExit == (position{}) {
+			enclosing.firstExit = t.at
 		}
 		p.expect(";")
 		return &statement{op: t.text}
@@ -213,13 +213,13 @@ func (p *parser) loop() *statement {
 	v.step, v.form = s.step, affineVariable(v)
 	p.open()
 	p.declare(v)
-	around := &loopState{}
-	p.loops = append(p.loops, around)
+	state := &loopState{}
+	p.loops = append(p.loops, state)
 	s.body = p.block()
 	p.loops = p.loops[:len(p.loops)-1]
 	p.close()
-	if s.hasBarrier = around.hasBarrier; s.hasBarrier {
-		p.refuseEarlyExit(around.firstExit)
+	if s.hasBarrier = state.hasBarrier; s.hasBarrier {
+		p.refuseEarlyExit(state.firstExit)
 		p.refuseEarlyExit(p.f.firstReturn)
 	}
 	return s

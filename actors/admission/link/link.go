@@ -127,7 +127,7 @@ func (l *linker) link() []byte {
 	if !ok || start.kind != 0 || l.signatureOf(start.index) != (signature{}) {
 		fail(wasm.ErrExports, "the program does not export _start: build a command, not a library")
 	}
-	if _, imported := l.raw[5]; !imported || l.pages == 0 {
+	if _, defined := l.raw[5]; !defined || l.pages == 0 {
 		fail(wasm.ErrMemory, "the program does not define a memory")
 	}
 	l.args = l.settings.encode()

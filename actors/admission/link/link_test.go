@@ -50,12 +50,12 @@ func TestIsProgram(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		b    []byte
 		want bool
 	}{"program": {echo, true}, "job": {linked, false}, "text": {[]byte("hello"), false}, "nothing": {nil, false}, "half": {echo[:200], false}} {
 		if got := IsProgram(c.b); got != c.want {
-			t.Errorf("%s: %v", what, got)
+			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
@@ -84,7 +84,7 @@ func TestPrepareIsDeterministic(t *testing.T) {
 }
 
 func TestSettingsAreBounded(t *testing.T) {
-	for what, s := range map[string]Settings{
+	for name, s := range map[string]Settings{
 		"too many":              {Args: make([]string, MaxArguments+1)},
 		"too long":              {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
 		"zero byte":             {Args: []string{"a\x00b"}},
@@ -95,7 +95,7 @@ func TestSettingsAreBounded(t *testing.T) {
 		"files":                 {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
 	} {
 		if _, err := Bind(program(t, "echo"), s); err == nil {
-			t.Errorf("%s: Bind succeeded, want an error", what)
+			t.Errorf("%s: Bind succeeded, want an error", name)
 		}
 	}
 }

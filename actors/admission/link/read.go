@@ -68,10 +68,10 @@ func (r *reader) signed() int64 {
 }
 
 // index reads an index and checks that it is less than limit.
-func (r *reader) index(limit int, what string) uint32 {
+func (r *reader) index(limit int, noun string) uint32 {
 	n := r.u32()
 	if uint64(n) >= uint64(limit) {
-		fail(wasm.ErrMalformed, "%s index %d is out of range (count is %d)", what, n, limit)
+		fail(wasm.ErrMalformed, "%s index %d is out of range (count is %d)", noun, n, limit)
 	}
 	return n
 }

@@ -10,7 +10,7 @@ import (
 func TestBlocksAreChargedSeparately(t *testing.T) {
 	arm, short := strings.Repeat("\x01", 150), strings.Repeat("\x01", 90)
 	for _, c := range []struct {
-		what, body string
+		name, body string
 		charges    []int64 // in order, omitting charges that were moved elsewhere
 	}{
 		{"two arms", "\x41\x00\x04\x40" + arm + "\x05" + arm + "\x0b\x01\x0b", []int64{4, 152, 151}},
@@ -20,7 +20,7 @@ func TestBlocksAreChargedSeparately(t *testing.T) {
 	} {
 		edits, _, err := (&module{}).planBody(&cursor{b: []byte(c.body)}, 0, Options{Blocks: true}, false)
 		if err != nil {
-			t.Fatalf("%s: %v", c.what, err)
+			t.Fatalf("%s: %v", c.name, err)
 		}
 		var got []int64
 		for _, e := range edits {
@@ -29,12 +29,12 @@ func TestBlocksAreChargedSeparately(t *testing.T) {
 			}
 		}
 		if len(got) != len(c.charges) {
-			t.Errorf("%s: charges %d, want %d", c.what, got, c.charges)
+			t.Errorf("%s: charges %d, want %d", c.name, got, c.charges)
 			continue
 		}
 		for i := range got {
 			if got[i] != c.charges[i] {
-				t.Errorf("%s: charges %d, want %d", c.what, got, c.charges)
+				t.Errorf("%s: charges %d, want %d", c.name, got, c.charges)
 				break
 			}
 		}

@@ -78,24 +78,24 @@ func (c *cursor) signed(bits int) int64 {
 
 // count reads the length of a vector. It fails with kind if the length exceeds limit, and with
 // ErrMalformed if fewer bytes remain than there are elements.
-func (c *cursor) count(limit int, kind error, what string) int {
+func (c *cursor) count(limit int, kind error, noun string) int {
 	n := c.u32()
 	if uint64(n) > uint64(limit) {
-		c.fail(kind, "%d %s exceed the limit of %d", n, what, limit)
+		c.fail(kind, "%d %s exceed the limit of %d", n, noun, limit)
 		return 0
 	}
 	if uint64(n) > uint64(len(c.b)-c.at) {
-		c.fail(ErrMalformed, "%d %s are declared, but only %d bytes remain", n, what, len(c.b)-c.at)
+		c.fail(ErrMalformed, "%d %s are declared, but only %d bytes remain", n, noun, len(c.b)-c.at)
 		return 0
 	}
 	return int(n)
 }
 
 // index reads an index and checks that it is less than limit.
-func (c *cursor) index(limit int, what string) uint32 {
+func (c *cursor) index(limit int, noun string) uint32 {
 	n := c.u32()
 	if int64(n) >= int64(limit) {
-		c.fail(ErrMalformed, "%s index %d is out of range (count is %d)", what, n, max(limit, 0))
+		c.fail(ErrMalformed, "%s index %d is out of range (count is %d)", noun, n, max(limit, 0))
 		return 0
 	}
 	return n

@@ -22,8 +22,8 @@ func Read(b []byte) (m *Model, err error) {
 	if len(b) > MaxBytes {
 		fail("the file is larger than 2 GiB, the maximum size of an ONNX file")
 	}
-	if what := detectOtherFormat(b); what != "" {
-		fail("this is %s, not an ONNX file", what)
+	if format := detectOtherFormat(b); format != "" {
+		fail("this is %s, not an ONNX file", format)
 	}
 	r := &reader{}
 	m = &Model{Metadata: map[string]string{}}
@@ -88,11 +88,11 @@ func (r *reader) countItem() {
 
 // fields calls f for every field of a protobuf message, with the value v of a numeric field or the
 // bytes s of a length-delimited one. The name argument describes the message in errors.
-func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint64, s []byte)) {
+func (r *reader) fields(b []byte, name string, f func(n protowire.Number, v uint64, s []byte)) {
 	for len(b) > 0 {
 		n, t, size := protowire.ConsumeTag(b)
 		if size < 0 {
-			fail("%s is damaged or truncated, or this is not an ONNX file", what)
+			fail("%s is damaged or truncated, or this is not an ONNX file", name)
 		}
 		b = b[size:]
 		var v uint64
@@ -114,7 +114,7 @@ func (r *reader) fields(b []byte, what string, f func(n protowire.Number, v uint
 			size = -1
 		}
 		if size < 0 {
-			fail("%s is damaged or truncated, or this is not an ONNX file", what)
+			fail("%s is damaged or truncated, or this is not an ONNX file", name)
 		}
 		b = b[size:]
 		f(n, v, s)

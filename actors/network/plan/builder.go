@@ -48,7 +48,7 @@ func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan
 }
 
 // catchError calls do and converts a panic with an *Error into a returned error.
-func catchError[T any](do func() T) (made T, err error) {
+func catchError[T any](do func() T) (result T, err error) {
 	defer func() {
 		switch r := recover().(type) {
 		case nil:

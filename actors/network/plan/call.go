@@ -105,25 +105,25 @@ func (c *call) attribute(name string, kind onnx.Kind) *onnx.Attribute {
 	return a
 }
 
-func (c *call) int(name string, otherwise int) int {
+func (c *call) int(name string, fallback int) int {
 	if a := c.attribute(name, onnx.Int); a != nil {
 		return clampInt(a.Int)
 	}
-	return otherwise
+	return fallback
 }
 
-func (c *call) float(name string, otherwise float32) float32 {
+func (c *call) float(name string, fallback float32) float32 {
 	if a := c.attribute(name, onnx.Float); a != nil {
 		return a.Float
 	}
-	return otherwise
+	return fallback
 }
 
-func (c *call) text(name, otherwise string) string {
+func (c *call) text(name, fallback string) string {
 	if a := c.attribute(name, onnx.Text); a != nil {
 		return a.Text
 	}
-	return otherwise
+	return fallback
 }
 
 // ints returns an integer list attribute, or nil if it is absent.
@@ -149,22 +149,22 @@ func (c *call) intsParameter(name string, input int) []int {
 }
 
 // requireConstant returns v, and fails if v depends on the network's inputs.
-func (c *call) requireConstant(v *value, what string) *value {
+func (c *call) requireConstant(v *value, name string) *value {
 	if !v.constant() {
-		fail("the %s must be constant and not depend on the network's input", what)
+		fail("the %s must be constant and not depend on the network's input", name)
 	}
 	return v
 }
 
 // floatParameter returns a number that is an attribute in older opsets and a constant input in
-// newer ones. It returns otherwise if both are absent.
-func (c *call) floatParameter(name string, input int, otherwise float32) float32 {
+// newer ones. It returns fallback if both are absent.
+func (c *call) floatParameter(name string, input int, fallback float32) float32 {
 	if c.node.Attributes[name] != nil {
-		return c.float(name, otherwise)
+		return c.float(name, fallback)
 	}
 	v := c.optional(input)
 	if v == nil {
-		return otherwise
+		return fallback
 	}
 	all := c.requireConstant(v, name).allFloats()
 	if len(all) != 1 {

@@ -52,10 +52,10 @@ func (c *call) spans(in, kernel []int) []span {
 	if len(kernel) != len(in) {
 		fail("the kernel has %d axes, but the input has %d spatial axes", len(kernel), len(in))
 	}
-	each := func(name string, otherwise int) []int {
+	each := func(name string, fallback int) []int {
 		given := c.ints(name)
 		if given == nil {
-			return slices.Repeat([]int{otherwise}, len(in))
+			return slices.Repeat([]int{fallback}, len(in))
 		}
 		if len(given) != len(in) {
 			fail("attribute %s has %d values, want %d", name, len(given), len(in))

@@ -39,7 +39,7 @@ func fusableStep(v *value) *step {
 	if v.constant() || v.in.shared || v.in.producer == nil || v.in.producer.act == 0 || v.offset != 0 || size(v.dims) != v.in.size {
 		return nil
 	}
-	if _, whole := v.order(); !whole {
+	if _, contiguous := v.order(); !contiguous {
 		return nil
 	}
 	return v.in.producer
@@ -141,12 +141,12 @@ func (b *builder) binary(op string, x, y *value) *value {
 	if by, shift, ok := asScaleAndShift(op, y); ok && !x.kind.Whole() && slices.Equal(broadcast(x.dims, y.dims), x.dims) {
 		return b.scaled(x, by, shift)
 	}
-	whole := x.kind.Whole() && !slices.Contains(booleanOperators, op)
+	integer := x.kind.Whole() && !slices.Contains(booleanOperators, op)
 	out := b.combined(binaryCodes[op], x, y)
 	if out.kind = x.kind; slices.Contains(booleanOperators, op) {
 		out.kind = onnx.Bool
 	}
-	if op == "Div" && whole {
+	if op == "Div" && integer {
 		out = b.activated(out, activation{code: actTrunc})
 	}
 	return out

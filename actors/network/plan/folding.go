@@ -12,8 +12,8 @@ import (
 func foldBinary(op string, x, y *value) *value {
 	dims := broadcast(x.dims, y.dims)
 	compares := slices.Contains(booleanOperators, op)
-	whole := x.ints != nil && y.ints != nil
-	if !whole && (x.ints != nil || y.ints != nil || size(dims) > 1<<16) {
+	allInts := x.ints != nil && y.ints != nil
+	if !allInts && (x.ints != nil || y.ints != nil || size(dims) > 1<<16) {
 		return nil
 	}
 	p, q := x.broadcastTo(dims), y.broadcastTo(dims)
@@ -23,19 +23,19 @@ func foldBinary(op string, x, y *value) *value {
 	}
 	at := make([]int, size(dims))
 	q.walk(func(i, a int) { at[i] = a })
-	if whole {
+	if allInts {
 		out.ints = make([]int64, len(at))
 		p.walk(func(i, a int) { out.ints[i] = foldedInt(op, p.ints[a], q.ints[at[i]]) })
 		return out
 	}
 	out.floats = make([]float32, len(at))
-	known := true
+	exact := true
 	p.walk(func(i, a int) {
 		var ok bool
 		out.floats[i], ok = foldedFloat(op, p.floats[a], q.floats[at[i]])
-		known = known && ok
+		exact = exact && ok
 	})
-	if !known {
+	if !exact {
 		return nil
 	}
 	if compares {

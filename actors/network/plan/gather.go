@@ -15,7 +15,7 @@ func (c *call) concat() *value {
 
 func (b *builder) concatenate(a int, all []*value) *value {
 	first := all[0]
-	dims, known, whole := slices.Clone(first.dims), true, true
+	dims, allConstant, allInts := slices.Clone(first.dims), true, true
 	dims[a] = 0
 	for _, v := range all {
 		same := slices.Clone(v.dims)
@@ -26,12 +26,12 @@ func (b *builder) concatenate(a int, all []*value) *value {
 			fail("shapes %v and %v are incompatible", first.dims, v.dims)
 		}
 		dims[a] += v.dims[a]
-		known, whole = known && v.constant(), whole && v.ints != nil
+		allConstant, allInts = allConstant && v.constant(), allInts && v.ints != nil
 	}
 	order := inOrder(len(dims))
-	if known {
+	if allConstant {
 		out := &value{kind: first.kind, dims: dims, strides: rowMajor(dims)}
-		if whole {
+		if allInts {
 			out.ints = make([]int64, size(dims))
 		} else {
 			out.floats = make([]float32, size(dims))
@@ -39,7 +39,7 @@ func (b *builder) concatenate(a int, all []*value) *value {
 		from := 0
 		for _, v := range all {
 			part := out.view(v.dims, out.strides, from)
-			if whole {
+			if allInts {
 				n := v.allInts()
 				part.walk(func(i, at int) { out.ints[at] = n[i] })
 			} else {

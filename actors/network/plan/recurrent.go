@@ -79,15 +79,15 @@ func (r *recurrent) initialState(input, direction int) *value {
 }
 
 // inputProjection returns the input's contribution to the gates of direction d for all time steps
-// at once. It includes the input biases of all gates, and the recurrent biases of as many leading
-// gates as both specifies.
-func (r *recurrent) inputProjection(d, both int) *value {
+// at once. It includes the input biases of all gates, and the recurrent biases of the first
+// foldedGates gates.
+func (r *recurrent) inputProjection(d, foldedGates int) *value {
 	w := elementAt(r.w, d)
 	y := r.dense(r.x, transposed(w))
 	if r.bias != nil {
 		b, n := elementAt(r.bias, d).allFloats(), r.gates*r.hidden
 		sum := slices.Clone(b[:n])
-		for i := range both * r.hidden {
+		for i := range foldedGates * r.hidden {
 			sum[i] += b[n+i]
 		}
 		y = r.binary("Add", y, floatConstant(sum, n))
@@ -152,16 +152,16 @@ func (c *call) lstm() []*value {
 
 func (c *call) gru() []*value {
 	r, directions := c.recurrent(3, 3, []string{"Sigmoid", "Tanh"})
-	n, late := r.hidden, c.int("linear_before_reset", 0) != 0
+	n, linearBeforeReset := r.hidden, c.int("linear_before_reset", 0) != 0
 	states := make([][]*value, len(directions))
 	for d := range directions {
 		h := r.initialState(5, d)
-		both := 3
-		if late {
-			both = 2
+		foldedGates := 3
+		if linearBeforeReset {
+			foldedGates = 2
 		}
-		given, back := r.inputProjection(d, both), transposed(elementAt(r.r, d))
-		gates, candidate := denseWeights(sliceLastAxis(back, 0, 2*n)), denseWeights(sliceLastAxis(back, 2*n, n))
+		given, recurrence := r.inputProjection(d, foldedGates), transposed(elementAt(r.r, d))
+		gates, candidate := denseWeights(sliceLastAxis(recurrence, 0, 2*n)), denseWeights(sliceLastAxis(recurrence, 2*n, n))
 		states[d] = make([]*value, r.length)
 		for i := range r.length {
 			t := i
@@ -171,19 +171,19 @@ func (c *call) gru() []*value {
 			now := elementAt(given, t)
 			g := c.markShared(c.activated(c.combined(binaryCodes["Add"], c.markShared(c.denseWithWeights(h, []int{n, 2 * n}, gates)), sliceLastAxis(now, 0, 2*n)), activation{code: actSigmoid}))
 			update, reset := sliceLastAxis(g, 0, n), sliceLastAxis(g, n, n)
-			var fresh *value
-			if late {
-				fresh = c.markShared(c.denseWithWeights(h, []int{n, n}, candidate))
+			var hNew *value
+			if linearBeforeReset {
+				hNew = c.markShared(c.denseWithWeights(h, []int{n, n}, candidate))
 				if r.bias != nil {
-					fresh = c.combined(binaryCodes["Add"], fresh, floatConstant(elementAt(r.bias, d).allFloats()[5*n:], n))
+					hNew = c.combined(binaryCodes["Add"], hNew, floatConstant(elementAt(r.bias, d).allFloats()[5*n:], n))
 				}
-				fresh = c.combined(binaryCodes["Mul"], reset, fresh)
+				hNew = c.combined(binaryCodes["Mul"], reset, hNew)
 			} else {
-				fresh = c.markShared(c.denseWithWeights(c.combined(binaryCodes["Mul"], reset, h), []int{n, n}, candidate))
+				hNew = c.markShared(c.denseWithWeights(c.combined(binaryCodes["Mul"], reset, h), []int{n, n}, candidate))
 			}
-			fresh = c.markShared(c.activated(c.combined(binaryCodes["Add"], fresh, sliceLastAxis(now, 2*n, n)), activation{code: actTanh}))
-			// h = (1 - update)*fresh + update*h
-			h = c.markShared(c.combined(binaryCodes["Add"], fresh, c.combined(binaryCodes["Mul"], update, c.combined(binaryCodes["Sub"], h, fresh))))
+			hNew = c.markShared(c.activated(c.combined(binaryCodes["Add"], hNew, sliceLastAxis(now, 2*n, n)), activation{code: actTanh}))
+			// h = (1 - update)*hNew + update*h
+			h = c.markShared(c.combined(binaryCodes["Add"], hNew, c.combined(binaryCodes["Mul"], update, c.combined(binaryCodes["Sub"], h, hNew))))
 			states[d][t] = h
 		}
 	}

@@ -172,14 +172,14 @@ func groupAxes(dims, order, axes []int) (outer, n, inner int, ok bool) {
 }
 
 func (c *call) softmax() *value {
-	x, logs, otherwise := c.arg(0), boolToInt(c.node.Op == "LogSoftmax"), -1
+	x, logs, fallback := c.arg(0), boolToInt(c.node.Op == "LogSoftmax"), -1
 	if c.opset < 13 {
-		otherwise = 1
+		fallback = 1
 	}
 	if x.rank() == 0 {
 		fail("the input must have at least one axis")
 	}
-	a := axis(c.int("axis", otherwise), x.rank())
+	a := axis(c.int("axis", fallback), x.rank())
 	// before opset 13, Softmax flattened all axes from this one on
 	if c.opset < 13 && a < x.rank()-1 && size(x.dims[a+1:]) > 1 {
 		flat := c.reshaped(x, []int{size(x.dims[:a]), size(x.dims[a:])})

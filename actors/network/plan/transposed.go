@@ -15,8 +15,8 @@ func (c *call) convTranspose() *value {
 		fail("weights of shape %v in %d groups do not match an input of %d channels", w.dims, groups, x.dims[1])
 	}
 	first := 4 - rank // number of spatial axes that asImage added
-	two := func(name string, otherwise int) [2]int {
-		v := [2]int{otherwise, otherwise}
+	two := func(name string, fallback int) [2]int {
+		v := [2]int{fallback, fallback}
 		given := c.ints(name)
 		if given != nil && len(given) != rank-2 {
 			fail("attribute %s has %d values, want %d", name, len(given), rank-2)
@@ -86,40 +86,40 @@ func blocksDoNotOverlap(w *value, stride [2]int, win window, in []int) bool {
 func (b *builder) transposeByBlocks(x, w *value) *value {
 	in, out, kh, kw := w.dims[0], w.dims[1], w.dims[2], w.dims[3]
 	taps, all := kh*kw, w.allFloats()
-	n, h, wide := x.dims[0], x.dims[2], x.dims[3]
+	n, h, width := x.dims[0], x.dims[2], x.dims[3]
 	f := &foldableWeights{at: 1}
 	f.scale, f.bias = identityScale(out)
 	f.pack = func(scale, bias []float64) ([]float32, []float32) {
 		weight := func(o, _, c int) float64 { return float64(all[(c*out+o%out)*taps+o/out]) * scale[o%out] }
 		return packPanels(1, out*taps, 1, in, weight, slices.Repeat(bias, taps))
 	}
-	rows := b.arranged(x, channelsLast(4)).view([]int{n * h * wide, in}, []int{in, 1}, 0)
+	rows := b.arranged(x, channelsLast(4)).view([]int{n * h * width, in}, []int{in, 1}, 0)
 	y := b.denseWithWeights(rows, []int{in, out * taps}, f)
 	y.in.producer.foldInto = nil // this step's channels are not those of the final result
-	y = b.markShared(y.view([]int{n, h, wide, kh, kw, out}, rowMajor([]int{n, h, wide, kh, kw, out}), 0))
+	y = b.markShared(y.view([]int{n, h, width, kh, kw, out}, rowMajor([]int{n, h, width, kh, kw, out}), 0))
 	order := []int{0, 1, 3, 2, 4, 5}
 	y = y.view(pick(y.dims, order), pick(y.strides, order), 0)
 	laid := b.combinedIn(inOrder(6), combineFirst, y, y)
 	laid.in.producer.foldInto = f
-	dims := []int{n, out, h * kh, wide * kw}
+	dims := []int{n, out, h * kh, width * kw}
 	return laid.view(dims, packed(dims, channelsLast(4)), 0)
 }
 
 // flipWeights converts the weights of a transposed convolution into those of an ordinary one, by
 // swapping the channel axes and reversing the kernel.
 func flipWeights(w *value, groups int) *value {
-	in, each, h, wide := w.dims[0]/groups, w.dims[1], w.dims[2], w.dims[3]
+	in, each, h, width := w.dims[0]/groups, w.dims[1], w.dims[2], w.dims[3]
 	from, to := w.allFloats(), make([]float32, size(w.dims))
 	for g := range groups {
 		for i := range in {
 			for o := range each {
-				for t := range h * wide {
-					to[((g*each+o)*in+i)*h*wide+h*wide-1-t] = from[((g*in+i)*each+o)*h*wide+t]
+				for t := range h * width {
+					to[((g*each+o)*in+i)*h*width+h*width-1-t] = from[((g*in+i)*each+o)*h*width+t]
 				}
 			}
 		}
 	}
-	return floatConstant(to, groups*each, in, h, wide)
+	return floatConstant(to, groups*each, in, h, width)
 }
 
 // filled returns a new value in which every element is f.

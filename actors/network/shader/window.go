@@ -19,13 +19,13 @@ func intArgs(a []plan.Arg) []int {
 // pool translates max or average pooling. It sums in the same order as the CPU program.
 func (w *writer) pool(v *value, s *plan.Step) {
 	a := intArgs(s.Args[2:18])
-	high, wide, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, mean, padded := a[1], a[2], a[3], a[4], a[5], a[6], a[7], a[8], a[9], a[10], a[11], a[12], a[13], a[14] != 0, a[15] != 0
+	height, width, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, mean, padded := a[1], a[2], a[3], a[4], a[5], a[6], a[7], a[8], a[9], a[10], a[11], a[12], a[13], a[14] != 0, a[15] != 0
 	x := w.operandBy("at", s.Args[0], []axis{{1, 1, 1}})
 	act := activationOf(s.Args[18:])
 	if _, inShader := act.supported(); !inShader || act.code == plan.Bytes {
 		w.refuse(s.Node, "")
 	}
-	if missesInput(oh, sh, top, kh, dh, high) || missesInput(ow, sw, left, kw, dw, wide) {
+	if missesInput(oh, sh, top, kh, dh, height) || missesInput(ow, sw, left, kw, dw, width) {
 		w.refuse(s.Node, "on a GPU, every pooling window must overlap the image")
 	}
 	if x.value == nil {
@@ -57,8 +57,8 @@ func (w *writer) pool(v *value, s *plan.Step) {
 			t.WriteString("  var count = 0;\n")
 		}
 		fmt.Fprintf(&t, "  for (var j = 0u; j < %d; j++) {\n    let r = above + j * %d;\n", kh, dh)
-		fmt.Fprintf(&t, "    for (var k = 0u; k < %d; k++) {\n      let c = before + k * %d;\n      if (r < %d && c < %d) {\n", kw, dw, high, wide)
-		fmt.Fprintf(&t, "        let at = ((i / %d * %d + r) * %d + c) * %d + i %% %d;\n", in*ow*oh, high, wide, in, in)
+		fmt.Fprintf(&t, "    for (var k = 0u; k < %d; k++) {\n      let c = before + k * %d;\n      if (r < %d && c < %d) {\n", kw, dw, height, width)
+		fmt.Fprintf(&t, "        let at = ((i / %d * %d + r) * %d + c) * %d + i %% %d;\n", in*ow*oh, height, width, in, in)
 		fmt.Fprintf(&t, "        all = "+next+";\n", value)
 		if strings.Contains(end, "count") {
 			t.WriteString("        count++;\n")

@@ -102,10 +102,10 @@ func (r *sampler) condition(depth int, guard [2]string) string {
 // guarded generates one or two stores that are enclosed or preceded by conditions.
 func (r *sampler) guarded() string {
 	guard := guards[r.IntN(len(guards))]
-	index, leave := guard[0], "return"
-	turn := r.IntN(4) == 0
-	if turn {
-		index, leave = r.pick(index, index+" + k"), r.pick("return", "continue", "break")
+	index, jump := guard[0], "return"
+	inLoop := r.IntN(4) == 0
+	if inLoop {
+		index, jump = r.pick(index, index+" + k"), r.pick("return", "continue", "break")
 		fmt.Fprintf(r, "for (var k = %du; k < %du; k += %du) {\n", r.IntN(2), 2+r.IntN(4), 1+r.IntN(3))
 	}
 	for range 1 + r.IntN(2) {
@@ -113,7 +113,7 @@ func (r *sampler) guarded() string {
 		store := fmt.Sprintf("%s[%s] %s= %s;", name, index, r.pick("", "+"), r.pick("1", "data[i]", name+"["+index+" + 16]"))
 		switch r.IntN(5) {
 		case 0:
-			fmt.Fprintf(r, "if !%s { %s; }\n%s\n", r.condition(1, guard), leave, store)
+			fmt.Fprintf(r, "if !%s { %s; }\n%s\n", r.condition(1, guard), jump, store)
 		case 1:
 			fmt.Fprintf(r, "if !%s { } else { %s }\n", r.condition(1, guard), store)
 		case 2:
@@ -122,7 +122,7 @@ func (r *sampler) guarded() string {
 			fmt.Fprintf(r, "if %s { %s }\n", r.condition(1, guard), store)
 		}
 	}
-	if turn {
+	if inLoop {
 		r.WriteString("}\n")
 	}
 	return r.String()
@@ -143,8 +143,8 @@ func TestGuardedStoresHaveNoRaces(t *testing.T) {
 			continue
 		}
 		needed++
-		if met := findRace(k, seed); met != nil {
-			t.Fatalf("seed %d: %v\n%s", seed, met, text)
+		if race := findRace(k, seed); race != nil {
+			t.Fatalf("seed %d: %v\n%s", seed, race, text)
 		}
 	}
 	if needed < 300 {

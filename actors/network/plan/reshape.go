@@ -40,7 +40,7 @@ func (b *builder) reshaped(v *value, dims []int) *value {
 
 func (c *call) reshape() *value {
 	x, want := c.arg(0), slices.Clone(c.intsParameter("shape", 1))
-	known, open := 1, -1
+	fixedSize, inferred := 1, -1
 	for i, d := range want {
 		switch {
 		case d == 0 && c.int("allowzero", 0) == 0:
@@ -48,19 +48,19 @@ func (c *call) reshape() *value {
 				fail("the new shape %v copies axis %d, but the input has %d axes", want, i, x.rank())
 			}
 			want[i] = x.dims[i]
-		case d == -1 && open < 0:
-			open = i
+		case d == -1 && inferred < 0:
+			inferred = i
 			continue
 		case d < 0:
 			fail("the new shape %v is invalid", want)
 		}
-		known = size([]int{known, want[i]})
+		fixedSize = size([]int{fixedSize, want[i]})
 	}
-	if open >= 0 {
-		if known == 0 || size(x.dims)%known != 0 {
+	if inferred >= 0 {
+		if fixedSize == 0 || size(x.dims)%fixedSize != 0 {
 			fail("shape %v cannot be reshaped to %v", x.dims, want)
 		}
-		want[open] = size(x.dims) / known
+		want[inferred] = size(x.dims) / fixedSize
 	}
 	return c.reshaped(x, want)
 }
