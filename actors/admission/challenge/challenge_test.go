@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestModuleMatchesItsLock(t *testing.T) {
@@ -23,6 +24,7 @@ func TestModuleMatchesItsLock(t *testing.T) {
 	if want, got := string(lock), fmt.Sprintf("%x  challenge\n", sha256.Sum256(baseModule)); got != want {
 		t.Errorf("module hash is %s, but challenge.lock has %s", got, want)
 	}
+	soaktest.SkipShort(t)
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("cannot rebuild the module: %s is not installed", tool)

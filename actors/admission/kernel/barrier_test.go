@@ -1,6 +1,7 @@
 package kernel
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"flag"
 	"fmt"
@@ -9,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var rewrite = flag.Bool("rewrite", false, "regenerate the golden files")
@@ -102,8 +105,9 @@ func findRace(k *Kernel, seed uint64) (race any) {
 // TestAcceptedKernelsHaveNoRaces generates kernels with random accesses to workgroup memory, and
 // checks that the interpreter finds no race in those that Parse accepts.
 func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
-	admitted := 0
-	for seed := range uint64(3000) {
+	t.Parallel()
+	seeds, admitted := soaktest.Size(100, 1000, 3000), 0
+	for seed := range uint64(seeds) {
 		d := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		var write func(depth int, loopVar string)
 		write = func(depth int, loopVar string) {
@@ -143,7 +147,7 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 			t.Fatalf("seed %d: %v\n%s", seed, race, text)
 		}
 	}
-	if admitted < 300 {
+	if admitted < seeds/10 {
 		t.Errorf("only %d kernels were accepted", admitted)
 	}
 	text, err := os.ReadFile("testdata/tiles.wgsl")
@@ -164,8 +168,14 @@ func TestAcceptedKernelsHaveNoRaces(t *testing.T) {
 // TestSharedSamples interprets random kernels and compares the results with a golden file. The
 // sandbox tests check their twins against the same file.
 func TestSharedSamples(t *testing.T) {
+	t.Parallel()
+	const all = 40
+	seeds := soaktest.Size(1, 8, all)
+	if *rewrite {
+		seeds = all
+	}
 	var got strings.Builder
-	for seed := range uint64(40) {
+	for seed := range uint64(seeds) {
 		k, input := SampleShared(seed)
 		fmt.Fprintf(&got, "%d %x\n", seed, sha256.Sum256(interpret(k, input, rand.New(rand.NewPCG(seed, 2)))))
 	}
@@ -175,7 +185,8 @@ func TestSharedSamples(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if want, err := os.ReadFile(file); err != nil || string(want) != got.String() {
+	want, err := os.ReadFile(file)
+	if err != nil || bytes.Count(want, []byte("\n")) != all || !strings.HasPrefix(string(want), got.String()) {
 		t.Errorf("the results of the random kernels differ from the golden file (read error: %v); their hashes are now:\n%s", err, got.String())
 	}
 }

@@ -5,6 +5,8 @@ import (
 	"math/rand/v2"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // limited is the start of a kernel that has more invocations than its result has elements.
@@ -131,8 +133,9 @@ func (r *sampler) guarded() string {
 // TestGuardedStoresHaveNoRaces generates kernels that are accepted only because of their
 // conditions, and checks that their stores stay in bounds and do not race.
 func TestGuardedStoresHaveNoRaces(t *testing.T) {
-	needed := 0
-	for seed := range uint64(3000) {
+	t.Parallel()
+	seeds, needed := soaktest.Size(100, 750, 3000), 0
+	for seed := range uint64(seeds) {
 		r := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		text := limited + r.guarded() + "}\n"
 		k, err := Parse([]byte(text))
@@ -147,7 +150,7 @@ func TestGuardedStoresHaveNoRaces(t *testing.T) {
 			t.Fatalf("seed %d: %v\n%s", seed, race, text)
 		}
 	}
-	if needed < 300 {
+	if needed < seeds/10 {
 		t.Errorf("only %d kernels were accepted because of their conditions", needed)
 	}
 }

@@ -13,6 +13,7 @@ import (
 // module's name is the hash of those bytes, and jobs and event logs refer to it, so the hashes here
 // must never change.
 func TestModuleHashesAreStable(t *testing.T) {
+	t.Parallel()
 	for file, want := range map[string]string{
 		"counted": "1f3e4ba6aa9f7f5602cde2c6f71145608565b7289af64fa561964bbc2b0597fb", // the example in the manual
 		"primes":  "15e02b21f538b4873fcd249c6ae8e3447af8f8c6006e235620b4445939cdce8e",

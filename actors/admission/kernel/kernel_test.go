@@ -9,6 +9,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 const buffers = `//! dispatch main 4 1 1
@@ -34,6 +36,7 @@ func refused(t *testing.T, text, want string) {
 }
 
 func TestRefusals(t *testing.T) {
+	t.Parallel()
 	for body, want := range map[string]string{
 		"let x: f32 = 1.5;":                           noFloats,
 		"let x = 1.5;":                                noFloats,
@@ -222,9 +225,11 @@ func (a *affine) at(values map[*variable]int64) int64 {
 // TestDisjoint checks by brute force that accesses that are proven disjoint do not collide, and
 // that indices stay within their computed ranges.
 func TestDisjoint(t *testing.T) {
+	t.Parallel()
 	rng := rand.New(rand.NewPCG(1, 2))
 	proven, byConditions := 0, 0
-	for range 60_000 {
+	cases := soaktest.Size(1200, 12_000, 60_000)
+	for range cases {
 		ids := []*variable{{hi: rng.Int64N(4)}, {hi: rng.Int64N(4)}}
 		loopVar := &variable{lo: rng.Int64N(3), step: 1 + rng.Int64N(4)}
 		loopVar.hi = loopVar.lo + rng.Int64N(3)*loopVar.step
@@ -288,7 +293,7 @@ func TestDisjoint(t *testing.T) {
 			}
 		}
 	}
-	if proven < 1000 || byConditions < 1000 {
+	if proven < cases/60 || byConditions < cases/60 {
 		t.Errorf("only %d cases were proven disjoint, %d of them by using conditions", proven, byConditions)
 	}
 }
@@ -296,6 +301,8 @@ func TestDisjoint(t *testing.T) {
 // TestMutations mutates the tokens of valid kernels. Unlike random bytes, the results get past the
 // scanner.
 func TestMutations(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	seed := uint64(time.Now().UnixNano())
 	rng := rand.New(rand.NewPCG(seed, 0))
 	admitted := 0

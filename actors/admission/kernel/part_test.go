@@ -5,13 +5,17 @@ import (
 	"os"
 	"slices"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestWriters interprets random kernels and checks that Writers includes the workgroup that
 // actually wrote each word.
 func TestWriters(t *testing.T) {
+	t.Parallel()
 	written, named := 0, 0
-	for seed := range uint64(3000) {
+	seeds := soaktest.Size(100, 750, 3000)
+	for seed := range uint64(seeds) {
 		r := &sampler{randomSource: rand.New(rand.NewPCG(seed, 0))}
 		text := limited + r.guarded() + "}\n"
 		k, err := Parse([]byte(text))
@@ -38,8 +42,8 @@ func TestWriters(t *testing.T) {
 			}
 		}
 	}
-	if written < 1000 || named > written*5/4 {
-		t.Errorf("%d words were written and Writers returned %d workgroups; want at least 1000 words and few extra workgroups", written, named)
+	if written < seeds/3 || named > written*5/4 {
+		t.Errorf("%d words were written and Writers returned %d workgroups; want at least %d words and few extra workgroups", written, named, seeds/3)
 	}
 }
 

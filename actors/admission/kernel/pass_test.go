@@ -7,6 +7,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // stateOf interprets the first passes of a kernel and returns the resulting state.
@@ -26,7 +28,8 @@ func stateOf(k *Kernel, passes int, input []byte) (state []byte) {
 
 // TestAfter checks that the kernel returned by After computes the state that those passes leave.
 func TestAfter(t *testing.T) {
-	for seed := range uint64(60) {
+	t.Parallel()
+	for seed := range soaktest.Size[uint64](3, 20, 60) {
 		draw := Sample
 		if seed%3 == 0 {
 			draw = SampleShared

@@ -4,12 +4,15 @@ import (
 	"bytes"
 	"math/rand/v2"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestOf checks that Of recovers a kernel from its twin and rejects a modified twin.
 func TestOf(t *testing.T) {
+	t.Parallel()
 	d := rand.New(rand.NewPCG(1, 2))
-	for seed := range uint64(20) {
+	for seed := range soaktest.Size[uint64](1, 4, 20) {
 		for _, sample := range []func(uint64) (*Kernel, []byte){Sample, SampleShared} {
 			k, _ := sample(seed)
 			_, module, _ := k.Twin()

@@ -9,6 +9,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // withData returns a program with 4 MiB of memory whose _start function runs code.
@@ -47,6 +48,7 @@ func initialMemory(section []byte, size int64) (memory []byte, count uint32) {
 
 // A program may use all the segments that browsers accept, in any order and too far apart to be joined cheaply.
 func TestProgramWithMaxSegments(t *testing.T) {
+	soaktest.SkipShort(t)
 	segments := make([]segment, maxSegments)
 	for i := range segments {
 		segments[i] = segment{int64((i + 500) % maxSegments * 30), []byte{byte(i) | 1}}

@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func program(t testing.TB, name string) []byte {
@@ -23,7 +24,7 @@ func program(t testing.TB, name string) []byte {
 func TestRefusals(t *testing.T) {
 	echo := program(t, "echo")
 	for _, c := range []struct {
-		what    string
+		name    string
 		program []byte
 		kind    error
 		text    string
@@ -39,7 +40,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		_, err := Link(c.program, DefaultTurn)
 		if !errors.Is(err, c.kind) || !strings.Contains(err.Error(), c.text) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }
@@ -103,6 +104,7 @@ func TestSettingsAreBounded(t *testing.T) {
 // An exit check pushes a placeholder for each result, so a function with many results and many
 // calls would grow a thousandfold.
 func TestLinkedSizeIsBounded(t *testing.T) {
+	soaktest.SkipShort(t)
 	results := strings.Repeat("\x7b", 1000)
 	module := []byte(header)
 	section := func(id byte, data []byte) { module = append(u32(append(module, id), uint32(len(data))), data...) }

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // The program links into a job, and the job has more memory than Program says that it needs.
@@ -41,6 +42,7 @@ func TestProgram(t *testing.T) {
 }
 
 func TestProgramIsBuiltFromItsSources(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
 		if _, err := exec.LookPath(tool); err != nil {
 			t.Skipf("%s is not installed", tool)

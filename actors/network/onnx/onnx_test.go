@@ -56,7 +56,7 @@ func TestRefusals(t *testing.T) {
 	huge := small
 	huge.Weights = map[string]onnxtest.Tensor{"w": onnxtest.Floats([]int{1 << 30, 1 << 30, 1 << 30}, 1)}
 	for _, c := range []struct {
-		what string
+		name string
 		file []byte
 		want string
 	}{
@@ -72,7 +72,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		_, err := onnx.Read(c.file)
 		if _, typed := errors.AsType[*onnx.Error](err); !typed || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }

@@ -30,7 +30,7 @@ func one(op, in string, attributes map[string]any, weights map[string]Tensor, di
 func TestRefusals(t *testing.T) {
 	kernel := map[string]Tensor{"w": Floats([]int{1, 2, 1, 1}, 1, 2)}
 	for _, c := range []struct {
-		what  string
+		name  string
 		graph Graph
 		sizes map[string][]int
 		want  string
@@ -50,7 +50,7 @@ func TestRefusals(t *testing.T) {
 	} {
 		_, err := plan.Make(read(t, c.graph), c.sizes)
 		if _, typed := errors.AsType[*plan.Error](err); !typed || !strings.Contains(err.Error(), c.want) {
-			t.Errorf("%s: %v", c.what, err)
+			t.Errorf("%s: %v", c.name, err)
 		}
 	}
 }

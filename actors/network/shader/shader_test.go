@@ -11,6 +11,7 @@ import (
 	. "github.com/shardy-network/orchestrator/actors/network/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/actors/network/shader"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func listed(t *testing.T, g Graph) *plan.Listing {
@@ -69,7 +70,7 @@ func TestGeneratedKernelsAreValid(t *testing.T) {
 // For any sizes, kernel validation must be able to prove that the generated passes have no data
 // races.
 func TestRandomNetworksGiveValidKernels(t *testing.T) {
-	for seed := range uint64(100) {
+	for seed := range soaktest.Size[uint64](10, 100, 100) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		k, err := shader.Write(listed(t, Quantized(rng, 40)), 1+rng.IntN(4))
 		if err == nil {
