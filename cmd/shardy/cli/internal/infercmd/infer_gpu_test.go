@@ -15,6 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -45,6 +46,8 @@ func (k gpuKernel) compute(t *testing.T, box *sandbox.Sandbox, samples []byte) [
 // A quantised network gives the same results whether it is compiled to a kernel or to a WebAssembly
 // program.
 func TestKernelMatchesProgram(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -94,6 +97,7 @@ func compileWithPixels(t *testing.T, g onnxtest.Graph, pixels *plan.Pixels) []by
 
 // Kernels emulate floating point with integers. The results must match float32 bit for bit.
 func TestKernelFloatArithmetic(t *testing.T) {
+	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -135,6 +139,7 @@ func TestKernelFloatArithmetic(t *testing.T) {
 
 // The product of any integer sum and any scale is rounded as it would be in float32.
 func TestKernelScaleRounding(t *testing.T) {
+	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -172,6 +177,7 @@ func TestKernelScaleRounding(t *testing.T) {
 // A kernel's chunks have a fixed size, so the last chunk is padded, and the results for the padding
 // are dropped.
 func TestLastGPUChunkIsPadded(t *testing.T) {
+	t.Parallel()
 	n, err := NewNetwork("halved.onnx", infertest.HalvingNetwork.Bytes(), nil, nil, 0)
 	if err != nil {
 		t.Fatal(err)

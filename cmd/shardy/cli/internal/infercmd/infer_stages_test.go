@@ -9,11 +9,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // The output of a network is bit for bit the same for any number of stages.
 func TestStagesPreserveOutput(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, err := onnx.Read(infertest.DeepNetwork().Bytes())
 	if err != nil {
 		t.Fatal(err)
@@ -59,6 +62,8 @@ func TestStagesPreserveOutput(t *testing.T) {
 // A network that does not fit in a job's memory is split into as many stages as necessary, or
 // rejected if splitting cannot help.
 func TestStageCountFollowsMemory(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	g := infertest.DeepNetwork()
 	const n = 1000 // 4 MB of weights in each layer
 	for name := range g.Weights {

@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -150,6 +151,8 @@ var networks = map[string]struct {
 // The networks give the expected outputs, and these are bit for bit the same in V8 and, with fuel
 // metering, in wazero.
 func TestEnginesAgreeOnNetworks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -177,6 +180,8 @@ func TestEnginesAgreeOnNetworks(t *testing.T) {
 
 // A plan that is too large to embed in the program is passed as a shared file.
 func TestLargeNetwork(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const n = 2100 // 17 MiB of weights: twice the identity matrix
 	weight := make([]float32, n*n)
 	for i := range n {
@@ -215,6 +220,8 @@ const conformanceDir = "/usr/share/libonnx-testdata/data"
 // TestOperators runs the conformance tests of all supported operators. The planner may reject a
 // test with an error, but a wrong result is a failure.
 func TestOperators(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	files, _ := filepath.Glob(conformanceDir + "/*/*/model.onnx")
 	if len(files) == 0 {
 		t.Skip("no tests in " + conformanceDir + ": apt-get install libonnx-testdata")
@@ -354,6 +361,7 @@ func parseTensor(b []byte) (*onnx.Tensor, error) {
 
 // The table of operators in the manual matches the supported operators.
 func TestManualListsOperators(t *testing.T) {
+	t.Parallel()
 	manual, err := os.ReadFile("../../../../../docs/networks.md")
 	if err != nil {
 		t.Fatal(err)

@@ -8,12 +8,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/infertest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // Sums of quantised values are exact even where float32 would lose precision. The reference is
 // computed in int64.
 func TestIntegerSumsAreExact(t *testing.T) {
+	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
@@ -50,6 +52,8 @@ func TestIntegerSumsAreExact(t *testing.T) {
 // A quantised convolution matches its definition for grouped convolutions, odd channel counts, and
 // padding, which represents zero.
 func TestQuantizedConvolutions(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
 		t.Fatal(err)
