@@ -82,7 +82,7 @@ func (m *Model) Workers(ctx context.Context, q WorkerQuery) (rows []Worker, next
 		return nil, "", err
 	}
 	if q.Search != "" {
-		return m.searchWorkers(ctx, q)
+		return m.searchWorkers(ctx, q, maxSearchedWorkers)
 	}
 	order := byte(orderCreated)
 	if q.CaughtFirst && (q.After == "" || q.After[0] == orderCaught) {
@@ -140,7 +140,9 @@ func keyRange(search string) (low, high []byte, ok bool) {
 	return low, high, err1 == nil && err2 == nil
 }
 
-func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery) (rows []Worker, next string, err error) {
+// searchWorkers lists the workers whose key has the prefix q.Search. It examines at most maxExamined
+// workers, so a page may be short or empty and still have a next page.
+func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery, maxExamined int) (rows []Worker, next string, err error) {
 	low, high, ok := keyRange(q.Search)
 	if !ok {
 		return nil, "", nil // No key has this prefix.
@@ -158,13 +160,15 @@ func (m *Model) searchWorkers(ctx context.Context, q WorkerQuery) (rows []Worker
 		after = key
 	}
 	examined := 0
+	var last []byte // key of the last worker examined
 	err = m.read(ctx, func(c *conn) error {
 		return c.each(ctx, walkWorkersKey, []any{low, high, after}, func(r row) error {
 			w := r.worker()
-			if examined++; examined > maxSearchedWorkers || len(rows) == limit {
-				next = string(orderKey) + hex.EncodeToString(rows[len(rows)-1].Key)
+			if examined++; examined > maxExamined || len(rows) == limit {
+				next = string(orderKey) + hex.EncodeToString(last)
 				return errStopWalk
 			}
+			last = w.Key
 			if q.matches(w.Tier, w.State) {
 				rows = append(rows, w)
 			}
