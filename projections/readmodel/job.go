@@ -37,14 +37,15 @@ type job struct {
 	deadSeq      int64
 	submitFact   []byte // encoded JobSubmitted; cleared once the row is stored
 
-	stored        bool
-	packed        bool                     // whether the job is in a packed row instead of its own rows
-	hasFacts      bool                     // whether keepFact was called for the job
-	touched       bool                     // whether the current batch modified the job
-	storedState   operatorv1.JobState      // state in the database
-	storedReason  eventv1.DeadLetterReason // dead letter reason in the database
-	storedDeadSeq int64
-	loaded        []*attempt // attempts that are in memory; others are read on demand
+	stored           bool
+	packed           bool                     // whether the job is in a packed row instead of its own rows
+	hasFacts         bool                     // whether keepFact was called for the job
+	touched          bool                     // whether the current batch modified the job
+	storedState      operatorv1.JobState      // state in the database
+	storedReason     eventv1.DeadLetterReason // dead letter reason in the database
+	storedDeadSeq    int64
+	storedVerdictSeq int64
+	loaded           []*attempt // attempts that are in memory; others are read on demand
 }
 
 // A jobFact is one of a job's less common facts, stored verbatim in the turns table.
@@ -164,6 +165,12 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		return
 	}
 	b.touch(j)
+}
+
+// markStored records that the database has the job's current indexed columns.
+func (j *job) markStored() {
+	j.storedState, j.storedReason = j.state, j.reason
+	j.storedDeadSeq, j.storedVerdictSeq = j.deadSeq, j.verdictSeq
 }
 
 func (j *job) end(s operatorv1.JobState, at int64, detail string) {

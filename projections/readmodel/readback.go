@@ -28,7 +28,7 @@ func (s *store) readJob(ctx context.Context, id string) (j *job, err error) {
 			reason: eventv1.DeadLetterReason(r.int(9)), verdictSeq: r.int(10), deadSeq: r.int(11), stored: true,
 		}
 		decodeBody(&j.jobBody, r.blob(12))
-		j.storedState, j.storedReason, j.storedDeadSeq = j.state, j.reason, j.deadSeq
+		j.markStored()
 	})
 	return j, err
 }

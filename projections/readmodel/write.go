@@ -89,7 +89,7 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	case !j.stored:
 		err = w.run(ctx, insertJob, j.seq, j.id, int64(j.kind), int64(j.state), j.tenant, j.pipeline, j.module, j.submitted, j.decided,
 			j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq), b.scratch, j.submitFact)
-	case stateChanged:
+	case stateChanged || j.verdictSeq != j.storedVerdictSeq: // A correction changes only the verdict.
 		err = w.run(ctx, updateJobState, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq),
 			b.scratch, j.seq)
 	default:
@@ -102,7 +102,7 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 		b.countStateChange(j)
 	}
 	j.stored, j.touched, j.submitFact = true, false, nil
-	j.storedState, j.storedReason, j.storedDeadSeq = j.state, j.reason, j.deadSeq
+	j.markStored()
 	return nil
 }
 
