@@ -65,7 +65,7 @@ func (m *Mesh) PublishTransactions(ctx context.Context, txs [][]byte) error {
 }
 
 // batches sends what Submit has queued: when a message is full, or when the first in it has waited for the linger.
-func (m *Mesh) batches(ctx context.Context) {
+func (m *Mesh) batchLoop(ctx context.Context) {
 	linger := time.NewTimer(0)
 	<-linger.C
 	defer linger.Stop()
@@ -78,19 +78,19 @@ func (m *Mesh) batches(ctx context.Context) {
 			return
 		}
 		linger.Reset(m.cfg.Linger)
-		size, late := len(txs[0]), false
-		for len(txs) < MaxBatch && size < m.cfg.MaxMessage/2 && !late {
+		size, expired := len(txs[0]), false
+		for len(txs) < MaxBatch && size < m.cfg.MaxMessage/2 && !expired {
 			select {
 			case tx := <-m.outgoing:
 				txs = append(txs, tx)
 				size += len(tx)
 			case <-linger.C:
-				late = true
+				expired = true
 			case <-ctx.Done():
 				return
 			}
 		}
-		if !late {
+		if !expired {
 			linger.Stop()
 		}
 		if err := m.PublishTransactions(ctx, txs); err != nil && ctx.Err() == nil {

@@ -19,8 +19,8 @@ import (
 func TestBatches(t *testing.T) {
 	const n = 8 * MaxBatch // the last one, too, finds its message full: how fast they come does not matter
 	a := open(t, 0, func(c *Config) { c.Linger = 10 * time.Second })
-	b := open(t, 1, meets(a))
-	gathered(t, a, b)
+	b := open(t, 1, bootstrapFrom(a))
+	waitForTopics(t, a, b)
 	want := map[string]bool{}
 	for i := range n {
 		tx := transaction(t, 50, i)
@@ -47,14 +47,14 @@ func TestBatches(t *testing.T) {
 }
 
 // TestBigTransactions do not fit into one message together.
-func TestBigTransactions(t *testing.T) {
+func TestLargeTransactionsAreSplit(t *testing.T) {
 	accept := func(c *Config) {
 		c.MaxMessage = 256 << 10
 		c.Ports.CheckTransaction = func([]byte) error { return nil }
 	}
 	a := open(t, 0, accept)
-	b := open(t, 1, meets(a), accept)
-	gathered(t, a, b)
+	b := open(t, 1, bootstrapFrom(a), accept)
+	waitForTopics(t, a, b)
 	var txs [][]byte
 	for i := range 20 {
 		s := seal.SignTransaction(slices.Repeat([]byte{byte(i)}, 60_000), keyOf(50))
@@ -71,7 +71,7 @@ func TestBigTransactions(t *testing.T) {
 
 // TestQueueIsBounded fills the queue of a mesh that does not run.
 func TestQueueIsBounded(t *testing.T) {
-	c, err := configOf(0, &chain{}).withDefaults()
+	c, err := configOf(0, &fakeChain{}).withDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -114,13 +114,13 @@ func TestSlowReader(t *testing.T) {
 	r := newRogue(t, 101, b.Mesh)
 	const n = readerQueue + 100
 	for i := range n {
-		r.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i))))
+		r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i))))
 		if i%50 == 49 || i == n-1 { // one peer may not have too many wait
 			eventually(t, "they are checked", func() bool { return b.Status().Topics[1].In == int64(i+1) })
 		}
 	}
 	eventually(t, "some have no reader", func() bool { return b.Status().Topics[1].Overflowed > 0 })
-	r.say(PresenceTopic, encoded(t, presenceOf(101, time.Now())))
+	r.publish(PresenceTopic, encoded(t, presenceOf(101, time.Now())))
 	eventually(t, "another topic goes on", func() bool { return len(b.Orchestrators()) == 1 })
 	release()
 	count := func() int {
@@ -130,7 +130,7 @@ func TestSlowReader(t *testing.T) {
 	}
 	eventually(t, "the others are read", func() bool { return count() == n-int(b.Status().Topics[1].Overflowed) })
 	for i := range n { // in messages that pubsub has not seen
-		r.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i), transaction(t, 51, i))))
+		r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i), transaction(t, 51, i))))
 		if i%50 == 49 || i == n-1 {
 			eventually(t, "they are read", func() bool { return b.Status().Topics[1].In == int64(n+i+1) })
 		}
@@ -141,8 +141,8 @@ func TestSlowReader(t *testing.T) {
 // TestCloseUnderLoad closes an orchestrator while others use it. Nothing hangs, and nothing is left (TestMain).
 func TestCloseUnderLoad(t *testing.T) {
 	a := open(t, 0)
-	b := open(t, 1, meets(a))
-	gathered(t, a, b)
+	b := open(t, 1, bootstrapFrom(a))
+	waitForTopics(t, a, b)
 	var wg sync.WaitGroup
 	for g := range 4 {
 		wg.Go(func() {
@@ -170,7 +170,7 @@ func TestCloseUnderLoad(t *testing.T) {
 	}
 }
 
-func TestPortTaken(t *testing.T) {
+func TestListenPortInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -180,7 +180,7 @@ func TestPortTaken(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := configOf(0, &chain{})
+	c := configOf(0, &fakeChain{})
 	c.Listen = []string{"/ip4/127.0.0.1/tcp/" + port}
 	if m, err := New(c); err == nil {
 		t.Errorf("two listen on one port: %v", m.Close())
@@ -188,7 +188,7 @@ func TestPortTaken(t *testing.T) {
 }
 
 // TestWhoLives is the table by itself: order, rate, bounds and expiry.
-func TestWhoLives(t *testing.T) {
+func TestPresenceTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Config{
 			Key: keyOf(0), Chain: "test-1", MaxOrchestrators: 3, PresenceEvery: time.Second, PresenceExpiry: 5 * time.Second,
@@ -196,7 +196,7 @@ func TestWhoLives(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		tab := newTable(c, func(id peer.ID) bool { return string(id) == mustPeer(t, 1) })
+		tab := newPresenceTable(c, func(id peer.ID) bool { return string(id) == mustPeer(t, 1) })
 		see := func(n int, sequence uint64, at time.Duration) error {
 			p := presenceOf(n, time.Now().Add(at))
 			p.Sequence = sequence
@@ -204,7 +204,7 @@ func TestWhoLives(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return tab.see(id, p)
+			return tab.record(id, p)
 		}
 		for n := 10; n < 13; n++ {
 			if err := see(n, 5, 0); err != nil {
@@ -222,7 +222,7 @@ func TestWhoLives(t *testing.T) {
 		if err := see(1, 1, 0); err != nil {
 			t.Errorf("a validator finds no place: %v", err)
 		}
-		if n := len(tab.living()); n != 4 {
+		if n := len(tab.list()); n != 4 {
 			t.Errorf("%d live", n)
 		}
 		taken := 0
@@ -239,8 +239,8 @@ func TestWhoLives(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(2 * time.Second)
-		living := tab.living()
-		if len(living) != 1 || living[0].Peer != metAt(11, time.Now(), 0).Peer {
+		living := tab.list()
+		if len(living) != 1 || living[0].Peer != storedPeer(11, time.Now(), 0).Peer {
 			t.Errorf("alive after all but one were silent: %v", living)
 		}
 		if err := see(13, 1, 0); err != nil {

@@ -9,13 +9,13 @@ import (
 
 // BenchmarkBatch is what a message of 32 transactions costs here beside their check: reading, remembering, a turn.
 func BenchmarkBatch(b *testing.B) {
-	c, err := configOf(0, &chain{}).withDefaults()
+	c, err := configOf(0, &fakeChain{}).withDefaults()
 	if err != nil {
 		b.Fatal(err)
 	}
 	c.Ports.CheckTransaction = func([]byte) error { return nil }
-	k := newChecks(c, "self", nil)
-	check := k.guarded(k.transactions)
+	k := newGossipChecks(c, "self", nil)
+	check := k.queued(k.checkTransactions)
 	var txs [][]byte
 	for i := range 32 {
 		txs = append(txs, transaction(b, 50, i))
@@ -23,7 +23,7 @@ func BenchmarkBatch(b *testing.B) {
 	data := encoded(b, batchOf(txs...))
 	for b.Loop() {
 		m := &pubsub.Message{Message: &pb.Message{Topic: new(TransactionsTopic), Data: data}, ReceivedFrom: "other"}
-		if k.form(b.Context(), "other", m) != pubsub.ValidationAccept || check(b.Context(), "other", m) != pubsub.ValidationAccept {
+		if k.decode(b.Context(), "other", m) != pubsub.ValidationAccept || check(b.Context(), "other", m) != pubsub.ValidationAccept {
 			b.Fatal("refused")
 		}
 		k.forget(m)

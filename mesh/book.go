@@ -19,9 +19,9 @@ import (
 
 // Limits of the book.
 const (
-	maxBookPeers = 1_024
-	maxBookBytes = 4 * mebibyte
-	bookAge      = 90 * 24 * time.Hour
+	maxStoredPeers    = 1_024
+	maxPeerStoreBytes = 4 * mebibyte
+	maxStoredPeerAge  = 90 * 24 * time.Hour
 )
 
 // ErrBook is a file that is no peer book.
@@ -36,22 +36,22 @@ type Met struct {
 }
 
 // book remembers peers over restarts. A save replaces the file as a whole: after a crash it is the old one or the new one.
-type book struct {
+type peerStore struct {
 	file string // empty: none
 
-	mu  sync.Mutex
-	met map[peer.ID]Met
+	mu    sync.Mutex
+	peers map[peer.ID]Met
 }
 
-type bookFile struct {
+type peerStoreFile struct {
 	Format int   `json:"format"` // 1
 	Peers  []Met `json:"peers"`
 }
 
 // openBook reads a book; there may be none yet. A broken one is set aside with .broken at the end of its name: the book is
 // an aid, and not worth a refusal to start. The error tells, the book is empty and works.
-func openBook(file string) (*book, error) {
-	b := &book{file: file, met: map[peer.ID]Met{}}
+func openPeerStore(file string) (*peerStore, error) {
+	b := &peerStore{file: file, peers: map[peer.ID]Met{}}
 	if file == "" {
 		return b, nil
 	}
@@ -63,14 +63,14 @@ func openBook(file string) (*book, error) {
 		return b, fmt.Errorf("mesh: peer book: %w", err)
 	}
 	err = fmt.Errorf("%w: %d bytes", ErrBook, info.Size())
-	if info.Size() <= maxBookBytes {
+	if info.Size() <= maxPeerStoreBytes {
 		var raw []byte
 		if raw, err = os.ReadFile(file); err != nil {
 			return b, fmt.Errorf("mesh: peer book: %w", err)
 		}
-		var met []Met
-		if met, err = parseBook(raw); err == nil {
-			for _, p := range met {
+		var peers []Met
+		if peers, err = parsePeerStore(raw); err == nil {
+			for _, p := range peers {
 				b.put(p)
 			}
 			return b, nil
@@ -80,12 +80,12 @@ func openBook(file string) (*book, error) {
 }
 
 // parseBook reads the bytes of a book. Every entry of what it returns can be dialed as it is.
-func parseBook(raw []byte) ([]Met, error) {
-	var f bookFile
+func parsePeerStore(raw []byte) ([]Met, error) {
+	var f peerStoreFile
 	if err := json.Unmarshal(raw, &f); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBook, err)
 	}
-	if f.Format != 1 || len(f.Peers) > maxBookPeers {
+	if f.Format != 1 || len(f.Peers) > maxStoredPeers {
 		return nil, fmt.Errorf("%w: format %d, %d peers", ErrBook, f.Format, len(f.Peers))
 	}
 	for i, p := range f.Peers {
@@ -102,49 +102,49 @@ func parseBook(raw []byte) ([]Met, error) {
 	return f.Peers, nil
 }
 
-func (b *book) put(p Met) {
+func (b *peerStore) put(p Met) {
 	id, err := peer.Decode(p.Peer)
 	if err != nil {
 		return
 	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.met[id] = p
+	b.peers[id] = p
 }
 
 // best returns peers in the order in which to try them: by good standing, then by when they were seen.
-func (b *book) best(n int) []Met {
+func (b *peerStore) best(n int) []Met {
 	b.mu.Lock()
-	out := make([]Met, 0, len(b.met))
-	for _, p := range b.met {
+	out := make([]Met, 0, len(b.peers))
+	for _, p := range b.peers {
 		out = append(out, p)
 	}
 	b.mu.Unlock()
 	slices.SortFunc(out, func(x, y Met) int {
-		return cmp.Or(cmp.Compare(standing(y), standing(x)), y.Seen.Compare(x.Seen), cmp.Compare(x.Peer, y.Peer))
+		return cmp.Or(cmp.Compare(scoreRank(y), scoreRank(x)), y.Seen.Compare(x.Seen), cmp.Compare(x.Peer, y.Peer))
 	})
 	return out[:min(n, len(out))]
 }
 
-func standing(p Met) int {
+func scoreRank(p Met) int {
 	if p.Score < 0 {
 		return 0
 	}
 	return 1
 }
 
-func (b *book) size() int {
+func (b *peerStore) size() int {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	return len(b.met)
+	return len(b.peers)
 }
 
 // save writes the book: those seen within its age, the best of them.
-func (b *book) save() error {
-	kept := b.best(maxBookPeers)
-	kept = slices.DeleteFunc(kept, func(p Met) bool { return time.Since(p.Seen) > bookAge })
+func (b *peerStore) save() error {
+	kept := b.best(maxStoredPeers)
+	kept = slices.DeleteFunc(kept, func(p Met) bool { return time.Since(p.Seen) > maxStoredPeerAge })
 	b.mu.Lock()
-	clear(b.met)
+	clear(b.peers)
 	b.mu.Unlock()
 	for _, p := range kept {
 		b.put(p)
@@ -152,7 +152,7 @@ func (b *book) save() error {
 	if b.file == "" {
 		return nil
 	}
-	raw, err := json.MarshalIndent(bookFile{Format: 1, Peers: kept}, "", " ")
+	raw, err := json.MarshalIndent(peerStoreFile{Format: 1, Peers: kept}, "", " ")
 	if err != nil {
 		return fmt.Errorf("mesh: peer book: %w", err)
 	}

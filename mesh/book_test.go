@@ -11,7 +11,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-func metAt(n int, seen time.Time, score float64) Met {
+func storedPeer(n int, seen time.Time, score float64) Met {
 	id, err := PeerOf(public(keyOf(n)))
 	if err != nil {
 		panic(err) // a key made here
@@ -20,32 +20,32 @@ func metAt(n int, seen time.Time, score float64) Met {
 }
 
 // TestBookSurvives restarts an orchestrator that knows nobody but by its book.
-func TestBookSurvives(t *testing.T) {
+func TestPeerStoreSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
-	strangers := func(c *Config) { c.Ports.Validators = nil }
-	a := open(t, 0, strangers)
-	b := open(t, 1, meets(a), strangers, func(c *Config) { c.Book = file })
-	gathered(t, a, b)
+	noValidators := func(c *Config) { c.Ports.Validators = nil }
+	a := open(t, 0, noValidators)
+	b := open(t, 1, bootstrapFrom(a), noValidators, func(c *Config) { c.Book = file })
+	waitForTopics(t, a, b)
 	eventually(t, "addresses are known", func() bool { return len(b.host.Peerstore().Addrs(a.self)) > 0 })
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	again := open(t, 1, strangers, func(c *Config) { c.Book = file })
-	if n := again.Status().Book; n != 1 {
+	restarted := open(t, 1, noValidators, func(c *Config) { c.Book = file })
+	if n := restarted.Status().Book; n != 1 {
 		t.Fatalf("%d peers in the book", n)
 	}
-	eventually(t, "connected by the book", func() bool { return again.connected(a.self) })
+	eventually(t, "connected by the book", func() bool { return restarted.connected(a.self) })
 }
 
 // TestTornBook cuts the file at every length: the book is either as it was, or empty with the torn file set aside.
-func TestTornBook(t *testing.T) {
+func TestTruncatedPeerStore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
-	b, err := openBook(file)
+	b, err := openPeerStore(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range 3 {
-		b.put(metAt(i, time.Now(), 0))
+		b.put(storedPeer(i, time.Now(), 0))
 	}
 	if err := b.save(); err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestTornBook(t *testing.T) {
 		if err := os.WriteFile(file, whole[:n], 0o600); err != nil {
 			t.Fatal(err)
 		}
-		b, err := openBook(file)
+		b, err := openPeerStore(file)
 		if !errors.Is(err, ErrBook) || b.size() != 0 {
 			t.Fatalf("cut at %d: %d peers, %v", n, b.size(), err)
 		}
@@ -66,12 +66,12 @@ func TestTornBook(t *testing.T) {
 		if err != nil || len(aside) != n {
 			t.Fatalf("cut at %d: %d bytes set aside, %v", n, len(aside), err)
 		}
-		b.put(metAt(9, time.Now(), 0))
+		b.put(storedPeer(9, time.Now(), 0))
 		if err := b.save(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if b, err := openBook(file); err != nil || b.size() != 1 {
+	if b, err := openPeerStore(file); err != nil || b.size() != 1 {
 		t.Fatalf("after all: %d peers, %v", b.size(), err)
 	}
 	left, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*.part"))
@@ -81,44 +81,44 @@ func TestTornBook(t *testing.T) {
 }
 
 // TestBookIsBounded keeps the best: those of good standing that were seen last.
-func TestBookIsBounded(t *testing.T) {
+func TestPeerStoreIsBounded(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
-	b, err := openBook(file)
+	b, err := openPeerStore(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	now := time.Now()
-	for i := range maxBookPeers + 100 {
+	for i := range maxStoredPeers + 100 {
 		score := 0.0
 		if i < 50 { // seen last, but in bad standing
 			score = -5
 		}
-		b.put(metAt(i, now.Add(-time.Duration(i)*time.Minute), score))
+		b.put(storedPeer(i, now.Add(-time.Duration(i)*time.Minute), score))
 	}
-	b.put(metAt(5_000, now.Add(-2*bookAge), 9))
+	b.put(storedPeer(5_000, now.Add(-2*maxStoredPeerAge), 9))
 	if err := b.save(); err != nil {
 		t.Fatal(err)
 	}
-	read, err := openBook(file)
-	if err != nil || read.size() != maxBookPeers {
+	read, err := openPeerStore(file)
+	if err != nil || read.size() != maxStoredPeers {
 		t.Fatalf("%d peers, %v", read.size(), err)
 	}
-	if best := read.best(3); best[0].Peer != metAt(50, now, 0).Peer || best[0].Score != 0 || len(best) != 3 {
+	if best := read.best(3); best[0].Peer != storedPeer(50, now, 0).Peer || best[0].Score != 0 || len(best) != 3 {
 		t.Errorf("best %+v", best)
 	}
-	for _, p := range read.best(maxBookPeers) {
-		if p.Peer == metAt(5_000, now, 0).Peer || p.Score < 0 {
+	for _, p := range read.best(maxStoredPeers) {
+		if p.Peer == storedPeer(5_000, now, 0).Peer || p.Score < 0 {
 			t.Errorf("kept %+v", p)
 		}
 	}
 }
 
-func TestBookThatCannotBeSaved(t *testing.T) {
-	b, err := openBook(filepath.Join(t.TempDir(), "no", "such", "folder", "peers.json"))
+func TestPeerStoreSaveFailure(t *testing.T) {
+	b, err := openPeerStore(filepath.Join(t.TempDir(), "no", "such", "folder", "peers.json"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	b.put(metAt(1, time.Now(), 0))
+	b.put(storedPeer(1, time.Now(), 0))
 	if err := b.save(); err == nil {
 		t.Error("saved nowhere")
 	}
@@ -130,7 +130,7 @@ func TestBookThatCannotBeSaved(t *testing.T) {
 func FuzzBook(f *testing.F) {
 	f.Add([]byte(`{"format":1,"peers":[{"peer":"12D3KooWMm1c4pzeLPGkkCJMAgFbsfQ8xmVDusg272icWsaNHWzN","addresses":["/ip4/127.0.0.1/tcp/1"],"seen":"2026-01-01T00:00:00Z","score":1.5}]}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
-		met, err := parseBook(raw)
+		met, err := parsePeerStore(raw)
 		if err != nil {
 			if !errors.Is(err, ErrBook) {
 				t.Fatalf("untyped: %v", err)

@@ -35,7 +35,7 @@ func (m *Mesh) Bootstrap() Bootstrap {
 		b.Addresses = append(b.Addresses, a.String()+"/p2p/"+b.PeerID)
 	}
 	for _, id := range m.host.Network().Peers() {
-		o, ok := m.table.find(id) // only who says itself where it can be met
+		o, ok := m.presences.find(id) // only who says itself where it can be met
 		if ok && len(o.Addresses) > 0 && len(b.Peers) < maxBootstrapPeers {
 			b.Peers = append(b.Peers, o.Addresses[0]+"/p2p/"+o.Peer)
 		}
@@ -68,15 +68,15 @@ func AskBootstrap(ctx context.Context, client *http.Client, url, chain string) (
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBootstrap, err)
 	}
-	answer, err := client.Do(r)
+	resp, err := client.Do(r)
 	if err != nil {
 		return nil, fmt.Errorf("mesh: bootstrap: %w", err)
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%w: %s", ErrBootstrap, answer.Status)
+	defer resp.Body.Close()
+	if resp.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%w: %s", ErrBootstrap, resp.Status)
 	}
-	raw, err := io.ReadAll(io.LimitReader(answer.Body, maxBootstrapBytes+1))
+	raw, err := io.ReadAll(io.LimitReader(resp.Body, maxBootstrapBytes+1))
 	if err != nil {
 		return nil, fmt.Errorf("mesh: bootstrap: %w", err)
 	}

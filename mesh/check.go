@@ -24,25 +24,25 @@ const (
 
 // checks decide what becomes of a message. Accept: it is handed over and passed on. Reject: it is provably wrong, nobody
 // honest would have passed it on, and its sender loses score. Ignore: old, known, from the future, or not decidable here.
-type checks struct {
-	cfg    Config
-	self   peer.ID
-	lanes  *lanes
-	table  *table
-	txs    *recent // that were accepted
-	blocks *recent // likewise
+type gossipChecks struct {
+	cfg       Config
+	self      peer.ID
+	queue     *fairQueue
+	presences *presenceTable
+	txs       *recentIDs // that were accepted
+	blocks    *recentIDs // likewise
 }
 
-func newChecks(c Config, self peer.ID, t *table) *checks {
-	return &checks{
-		cfg: c, self: self, table: t, lanes: newLanes(c.Checks, max(c.MaxWaiting/4, 1)),
-		txs: newRecent(maxRememberedTransactions, c.Remember), blocks: newRecent(maxRememberedBlocks, c.Remember),
+func newGossipChecks(c Config, self peer.ID, t *presenceTable) *gossipChecks {
+	return &gossipChecks{
+		cfg: c, self: self, presences: t, queue: newFairQueue(c.Checks, max(c.MaxWaiting/4, 1)),
+		txs: newRecentIDs(maxRememberedTransactions, c.Remember), blocks: newRecentIDs(maxRememberedBlocks, c.Remember),
 	}
 }
 
 // form is the check of size and shape. It runs before any other and leaves what it has read at the message.
-func (c *checks) form(_ context.Context, from peer.ID, m *pubsub.Message) (result pubsub.ValidationResult) {
-	defer c.caught(m, from, &result)
+func (c *gossipChecks) decode(_ context.Context, from peer.ID, m *pubsub.Message) (result pubsub.ValidationResult) {
+	defer c.recoverPanic(m, from, &result)
 	var err error
 	switch m.GetTopic() {
 	case PresenceTopic:
@@ -57,11 +57,11 @@ func (c *checks) form(_ context.Context, from peer.ID, m *pubsub.Message) (resul
 	default:
 		err = malformed("topic %q", m.GetTopic())
 	}
-	return c.decide(m, from, err)
+	return c.classify(m, from, err)
 }
 
 // decide turns an error into what becomes of the message.
-func (c *checks) decide(m *pubsub.Message, from peer.ID, err error) pubsub.ValidationResult {
+func (c *gossipChecks) classify(m *pubsub.Message, from peer.ID, err error) pubsub.ValidationResult {
 	switch {
 	case err == nil:
 		return pubsub.ValidationAccept
@@ -74,7 +74,7 @@ func (c *checks) decide(m *pubsub.Message, from peer.ID, err error) pubsub.Valid
 
 // caught is deferred by checks. One that panics has met a message that nobody thought of: it is dropped, and not held
 // against its sender, for whom it may be as new.
-func (c *checks) caught(m *pubsub.Message, from peer.ID, result *pubsub.ValidationResult) {
+func (c *gossipChecks) recoverPanic(m *pubsub.Message, from peer.ID, result *pubsub.ValidationResult) {
 	if p := recover(); p != nil {
 		c.cfg.Logger.Error("gossip check panicked", "topic", m.GetTopic(), "from", from, "panic", fmt.Sprint(p))
 		*result = pubsub.ValidationIgnore
@@ -82,18 +82,18 @@ func (c *checks) caught(m *pubsub.Message, from peer.ID, result *pubsub.Validati
 }
 
 // guarded runs a check in its turn.
-func (c *checks) guarded(check func(context.Context, *pubsub.Message) error) pubsub.ValidatorEx {
+func (c *gossipChecks) queued(check func(context.Context, *pubsub.Message) error) pubsub.ValidatorEx {
 	return func(ctx context.Context, from peer.ID, m *pubsub.Message) (result pubsub.ValidationResult) {
-		defer c.caught(m, from, &result)
-		if !c.lanes.enter(ctx, from) {
+		defer c.recoverPanic(m, from, &result)
+		if !c.queue.acquire(ctx, from) {
 			return pubsub.ValidationIgnore
 		}
-		defer c.lanes.leave()
-		return c.decide(m, from, check(ctx, m))
+		defer c.queue.release()
+		return c.classify(m, from, check(ctx, m))
 	}
 }
 
-func (c *checks) presence(_ context.Context, m *pubsub.Message) error {
+func (c *gossipChecks) checkPresence(_ context.Context, m *pubsub.Message) error {
 	p := m.ValidatorData.(*ledgerv1.Presence)
 	author, err := PeerOf(p.Key)
 	if err != nil {
@@ -102,11 +102,11 @@ func (c *checks) presence(_ context.Context, m *pubsub.Message) error {
 	if author != m.GetFrom() {
 		return malformed("presence of %s by %s", author, m.GetFrom())
 	}
-	return c.table.see(author, p)
+	return c.presences.record(author, p)
 }
 
 // transactions checks what was not seen before, and leaves that at the message.
-func (c *checks) transactions(ctx context.Context, m *pubsub.Message) error {
+func (c *gossipChecks) checkTransactions(ctx context.Context, m *pubsub.Message) error {
 	b := m.ValidatorData.(batch)
 	var fresh batch
 	for i, id := range b.ids {
@@ -135,7 +135,7 @@ func (c *checks) transactions(ctx context.Context, m *pubsub.Message) error {
 	return nil
 }
 
-func (c *checks) announcement(_ context.Context, m *pubsub.Message) error {
+func (c *gossipChecks) checkAnnouncement(_ context.Context, m *pubsub.Message) error {
 	a := m.ValidatorData.(Announcement)
 	if own := c.cfg.Ports.Height(); a.Header.Height+announceDepth < own {
 		return fmt.Errorf("%w: block %d, have %d", ErrNotNow, a.Header.Height, own)
@@ -157,7 +157,7 @@ func (c *checks) announcement(_ context.Context, m *pubsub.Message) error {
 }
 
 // forget takes back that a message was seen, since its reader never got it.
-func (c *checks) forget(m *pubsub.Message) {
+func (c *gossipChecks) forget(m *pubsub.Message) {
 	switch d := m.ValidatorData.(type) {
 	case batch:
 		for _, id := range d.ids {

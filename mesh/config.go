@@ -115,7 +115,7 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Key) != ed25519.PrivateKeySize {
 		return c, fmt.Errorf("%w: key of %d bytes", ErrConfig, len(c.Key))
 	}
-	if !chainID(c.Chain) {
+	if !validChainID(c.Chain) {
 		return c, fmt.Errorf("%w: chain %q, want 1 to 32 of [a-z0-9-]", ErrConfig, c.Chain)
 	}
 	if !printable(c.Node, maxName) || !printable(c.Version, maxName) {
@@ -213,7 +213,7 @@ func setDefault[T comparable](v *T, d T) {
 	}
 }
 
-func chainID(s string) bool {
+func validChainID(s string) bool {
 	if len(s) < 1 || len(s) > 32 {
 		return false
 	}

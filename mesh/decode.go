@@ -53,16 +53,16 @@ func parseBatch(b []byte) (batch, error) {
 		return batch{}, malformed("batch of %d transactions", n)
 	}
 	out := batch{txs: m.Transactions, ids: make([]seal.Hash, 0, len(m.Transactions))}
-	inside := make(map[seal.Hash]bool, len(m.Transactions))
+	seen := make(map[seal.Hash]bool, len(m.Transactions))
 	for i, tx := range m.Transactions {
 		id, err := transactionID(tx)
 		if err != nil {
 			return batch{}, fmt.Errorf("transaction %d: %w", i, err)
 		}
-		if inside[id] {
+		if seen[id] {
 			return batch{}, malformed("transaction %d is there twice", i)
 		}
-		inside[id] = true
+		seen[id] = true
 		out.ids = append(out.ids, id)
 	}
 	return out, nil

@@ -10,14 +10,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 )
 
-func typed(err error) bool { return errors.Is(err, ErrMalformed) || errors.Is(err, ErrTooLarge) }
+func isDecodeError(err error) bool {
+	return errors.Is(err, ErrMalformed) || errors.Is(err, ErrTooLarge)
+}
 
 func FuzzBatch(f *testing.F) {
 	f.Add(encoded(f, batchOf(transaction(f, 1, 1), transaction(f, 2, 1))))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		b, err := parseBatch(raw)
 		if err != nil {
-			if !typed(err) {
+			if !isDecodeError(err) {
 				t.Fatalf("untyped: %v", err)
 			}
 			return
@@ -40,7 +42,7 @@ func FuzzAnnounce(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		a, err := parseAnnounce("test-1", raw)
 		if err != nil {
-			if !typed(err) {
+			if !isDecodeError(err) {
 				t.Fatalf("untyped: %v", err)
 			}
 			return
@@ -56,7 +58,7 @@ func FuzzPresence(f *testing.F) {
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		p, err := parsePresence(raw)
 		if err != nil {
-			if !typed(err) {
+			if !isDecodeError(err) {
 				t.Fatalf("untyped: %v", err)
 			}
 			return
@@ -107,8 +109,8 @@ func TestPresenceSignedByAnotherFirst(t *testing.T) {
 	victim := open(t, 0)
 	author, thief := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
 	data := encoded(t, presenceOf(101, time.Now()))
-	thief.say(PresenceTopic, data)
+	thief.publish(PresenceTopic, data)
 	eventually(t, "the thief is caught", func() bool { return victim.Status().Topics[0].Rejected == 1 })
-	author.say(PresenceTopic, data)
+	author.publish(PresenceTopic, data)
 	eventually(t, "the author is heard", func() bool { return len(victim.Orchestrators()) == 1 })
 }

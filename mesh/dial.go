@@ -15,36 +15,36 @@ import (
 )
 
 const (
-	parallelDials = 16
-	bookDials     = 16   // peers of the book that one round may try
-	maxLearned    = 1024 // orchestrators whose addresses are remembered from presence
-	pingTimeout   = 10 * time.Second
+	parallelDials   = 16
+	storedPeerDials = 16   // peers of the book that one round may try
+	maxLearned      = 1024 // orchestrators whose addresses are remembered from presence
+	pingTimeout     = 10 * time.Second
 )
 
 // calls are the peers to be called again when they are lost, and when.
-type calls struct {
-	boot map[peer.ID][]multiaddr.Multiaddr // immutable
+type dialState struct {
+	bootstrap map[peer.ID][]multiaddr.Multiaddr // immutable
 
-	mu      sync.Mutex
-	learned map[peer.ID][]multiaddr.Multiaddr // by presence: signed by the one who can be met there
-	waits   map[peer.ID]wait
+	mu       sync.Mutex
+	learned  map[peer.ID][]multiaddr.Multiaddr // by presence: signed by the one who can be met there
+	backoffs map[peer.ID]backoff
 }
 
-type wait struct {
+type backoff struct {
 	failures int
 	until    time.Time
 }
 
-func newCalls(boot []peer.AddrInfo) *calls {
-	c := &calls{boot: map[peer.ID][]multiaddr.Multiaddr{}, learned: map[peer.ID][]multiaddr.Multiaddr{}, waits: map[peer.ID]wait{}}
+func newDialState(boot []peer.AddrInfo) *dialState {
+	c := &dialState{bootstrap: map[peer.ID][]multiaddr.Multiaddr{}, learned: map[peer.ID][]multiaddr.Multiaddr{}, backoffs: map[peer.ID]backoff{}}
 	for _, b := range boot {
-		c.boot[b.ID] = b.Addrs
+		c.bootstrap[b.ID] = b.Addrs
 	}
 	return c
 }
 
 // learn keeps where an orchestrator says that it can be met.
-func (c *calls) learn(id peer.ID, addresses []string) {
+func (c *dialState) learn(id peer.ID, addresses []string) {
 	list, err := multiaddrs(addresses)
 	if err != nil || len(list) == 0 {
 		return
@@ -60,45 +60,45 @@ func (c *calls) learn(id peer.ID, addresses []string) {
 	c.learned[id] = list
 }
 
-func (c *calls) addresses(id peer.ID) []multiaddr.Multiaddr {
+func (c *dialState) addresses(id peer.ID) []multiaddr.Multiaddr {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return append(append([]multiaddr.Multiaddr(nil), c.boot[id]...), c.learned[id]...)
+	return append(append([]multiaddr.Multiaddr(nil), c.bootstrap[id]...), c.learned[id]...)
 }
 
-func (c *calls) due(id peer.ID, now time.Time) bool {
+func (c *dialState) due(id peer.ID, now time.Time) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return !now.Before(c.waits[id].until)
+	return !now.Before(c.backoffs[id].until)
 }
 
 // tried notes how a dial went: the wait doubles with each failure in a row, up to the cap, with a fifth of jitter.
-func (c *calls) tried(id peer.ID, err error, step, limit time.Duration) {
+func (c *dialState) recordResult(id peer.ID, err error, step, limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if err == nil {
-		delete(c.waits, id)
+		delete(c.backoffs, id)
 		return
 	}
-	if len(c.waits) >= 4*maxLearned {
-		clear(c.waits)
+	if len(c.backoffs) >= 4*maxLearned {
+		clear(c.backoffs)
 	}
-	w := c.waits[id]
+	w := c.backoffs[id]
 	d := min(limit, step<<min(w.failures, 20))
 	w.failures++
 	w.until = time.Now().Add(d - d/10 + rand.N(d/5+1))
-	c.waits[id] = w
+	c.backoffs[id] = w
 }
 
 // keepCalling looks after lost peers until ctx ends.
-func (m *Mesh) keepCalling(ctx context.Context) {
+func (m *Mesh) redialLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.RedialEvery)
 	defer tick.Stop()
-	guarded := map[peer.ID]bool{}
+	protected := map[peer.ID]bool{}
 	for {
-		m.protect(guarded)
-		m.showOut()
-		m.callRound(ctx)
+		m.protectValidators(protected)
+		m.disconnectDisallowed()
+		m.redialOnce(ctx)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -108,27 +108,27 @@ func (m *Mesh) keepCalling(ctx context.Context) {
 }
 
 // protect keeps the connection manager from closing connections to validators.
-func (m *Mesh) protect(guarded map[peer.ID]bool) {
-	now := map[peer.ID]bool{}
-	for _, id := range m.members.all() {
-		now[id] = true
-		if !guarded[id] {
+func (m *Mesh) protectValidators(protected map[peer.ID]bool) {
+	current := map[peer.ID]bool{}
+	for _, id := range m.validators.all() {
+		current[id] = true
+		if !protected[id] {
 			m.host.ConnManager().Protect(id, "validator")
-			guarded[id] = true
+			protected[id] = true
 		}
 	}
-	for id := range guarded {
-		if !now[id] {
+	for id := range protected {
+		if !current[id] {
 			m.host.ConnManager().Unprotect(id, "validator")
-			delete(guarded, id)
+			delete(protected, id)
 		}
 	}
 }
 
 // showOut closes connections to those who would not be let in any more, as validators of yesterday in a private mesh.
-func (m *Mesh) showOut() {
+func (m *Mesh) disconnectDisallowed() {
 	for _, id := range m.host.Network().Peers() {
-		if m.gate.welcome(id) {
+		if m.gater.allows(id) {
 			continue
 		}
 		if err := m.host.Network().ClosePeer(id); err != nil {
@@ -138,39 +138,39 @@ func (m *Mesh) showOut() {
 }
 
 // callRound dials who is lost and due: bootstrap peers, validators, and while there are few peers those of the book.
-func (m *Mesh) callRound(ctx context.Context) {
+func (m *Mesh) redialOnce(ctx context.Context) {
 	var g errgroup.Group
 	g.SetLimit(parallelDials)
-	asked := map[peer.ID]bool{m.self: true}
-	call := func(id peer.ID, more []multiaddr.Multiaddr) {
-		if asked[id] || m.connected(id) || !m.calls.due(id, time.Now()) || !m.gate.welcome(id) {
+	dialed := map[peer.ID]bool{m.self: true}
+	dial := func(id peer.ID, more []multiaddr.Multiaddr) {
+		if dialed[id] || m.connected(id) || !m.dials.due(id, time.Now()) || !m.gater.allows(id) {
 			return
 		}
-		asked[id] = true
+		dialed[id] = true
 		g.Go(func() error {
-			err := m.call(ctx, id, append(m.calls.addresses(id), more...))
-			m.calls.tried(id, err, m.cfg.RedialEvery, m.cfg.RedialCap)
+			err := m.dial(ctx, id, append(m.dials.addresses(id), more...))
+			m.dials.recordResult(id, err, m.cfg.RedialEvery, m.cfg.RedialCap)
 			return nil
 		})
 	}
-	for id := range m.calls.boot {
-		call(id, nil)
+	for id := range m.dials.bootstrap {
+		dial(id, nil)
 	}
-	for _, id := range m.members.all() {
-		call(id, nil)
+	for _, id := range m.validators.all() {
+		dial(id, nil)
 	}
 	if len(m.host.Network().Peers()) < m.cfg.LowPeers {
-		for _, p := range m.book.best(bookDials) {
+		for _, p := range m.store.best(storedPeerDials) {
 			if id, err := peer.Decode(p.Peer); err == nil {
 				more, _ := multiaddrs(p.Addresses) // checked when the book was read or written
-				call(id, more)
+				dial(id, more)
 			}
 		}
 	}
 	_ = g.Wait() // calls return nothing
 }
 
-func (m *Mesh) call(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
+func (m *Mesh) dial(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
 	ctx, cancel := context.WithTimeout(ctx, m.cfg.DialTimeout)
 	defer cancel()
 	if len(addresses) == 0 && len(m.host.Peerstore().Addrs(id)) == 0 && m.routes != nil {
@@ -196,27 +196,27 @@ func (m *Mesh) Connect(ctx context.Context, address string) error {
 	if err != nil {
 		return err
 	}
-	return m.call(ctx, infos[0].ID, infos[0].Addrs)
+	return m.dial(ctx, infos[0].ID, infos[0].Addrs)
 }
 
 // Block closes the door to a peer and its connections; zero means for good. Unblock opens the door again.
 func (m *Mesh) Block(id peer.ID, d time.Duration) error {
-	m.gate.block(id, d)
+	m.gater.block(id, d)
 	return m.host.Network().ClosePeer(id)
 }
 
 // Unblock forgives.
-func (m *Mesh) Unblock(id peer.ID) { m.gate.unblock(id) }
+func (m *Mesh) Unblock(id peer.ID) { m.gater.unblock(id) }
 
 // meet dials peers that were found in the local network.
-func (m *Mesh) meet(ctx context.Context) {
+func (m *Mesh) dialLocalPeers(ctx context.Context) {
 	for {
 		select {
 		case info := <-m.found:
-			if info.ID == m.self || m.connected(info.ID) || !m.gate.welcome(info.ID) {
+			if info.ID == m.self || m.connected(info.ID) || !m.gater.allows(info.ID) {
 				continue
 			}
-			if err := m.call(ctx, info.ID, info.Addrs); err != nil {
+			if err := m.dial(ctx, info.ID, info.Addrs); err != nil {
 				m.cfg.Logger.Debug("local peer not reached", "peer", info.ID, "error", err)
 			}
 		case <-ctx.Done():
@@ -234,14 +234,14 @@ func (m *Mesh) HandlePeerFound(info peer.AddrInfo) {
 }
 
 // keepBook writes down who is connected, and saves it, until ctx ends.
-func (m *Mesh) keepBook(ctx context.Context) {
+func (m *Mesh) peerStoreLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.BookEvery)
 	defer tick.Stop()
 	for {
 		select {
 		case <-tick.C:
-			m.writeBook()
-			if err := m.book.save(); err != nil {
+			m.recordConnectedPeers()
+			if err := m.store.save(); err != nil {
 				m.cfg.Logger.Warn("peer book not saved", "error", err)
 			}
 		case <-ctx.Done():
@@ -250,16 +250,16 @@ func (m *Mesh) keepBook(ctx context.Context) {
 	}
 }
 
-func (m *Mesh) writeBook() {
+func (m *Mesh) recordConnectedPeers() {
 	for _, id := range m.host.Network().Peers() {
 		if list := dialable(m.host.Peerstore().Addrs(id)); len(list) > 0 {
-			m.book.put(Met{Peer: id.String(), Addresses: list, Seen: time.Now().UTC(), Score: m.gossip.score(id)})
+			m.store.put(Met{Peer: id.String(), Addresses: list, Seen: time.Now().UTC(), Score: m.gossip.score(id)})
 		}
 	}
 }
 
 // keepPinging measures the way to every peer, one after the other, until ctx ends.
-func (m *Mesh) keepPinging(ctx context.Context) {
+func (m *Mesh) pingLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.PingEvery)
 	defer tick.Stop()
 	for {

@@ -12,7 +12,7 @@ const mdnsService = "_shardy._udp"
 
 // discover starts the Kademlia table and, where asked for, mDNS. The table finds peers and nothing else: it keeps no values
 // and no providers of others.
-func (m *Mesh) discover() error {
+func (m *Mesh) startDiscovery() error {
 	if !m.cfg.NoDHT {
 		routes, err := dht.New(
 			m.host,
@@ -34,7 +34,7 @@ func (m *Mesh) discover() error {
 		if err := local.Start(); err != nil {
 			return fmt.Errorf("mesh: mdns: %w", err)
 		}
-		m.local = local
+		m.mdns = local
 	}
 	return nil
 }

@@ -18,31 +18,31 @@ import (
 func TestJoinByBootstrap(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
-	b := open(t, 1, meets(a))
+	b := open(t, 1, bootstrapFrom(a))
 	eventually(t, "a knows where b is", func() bool { return len(a.Bootstrap().Peers) == 1 })
-	door := httptest.NewServer(a.BootstrapHandler())
-	t.Cleanup(door.Close)
-	list, err := AskBootstrap(ctx, door.Client(), door.URL+BootstrapPath, "test-1")
+	server := httptest.NewServer(a.BootstrapHandler())
+	t.Cleanup(server.Close)
+	list, err := AskBootstrap(ctx, server.Client(), server.URL+BootstrapPath, "test-1")
 	if err != nil {
 		t.Fatal(err)
 	}
 	c := open(t, 2, func(c *Config) { c.Bootstrap = list })
-	gathered(t, a, b, c)
+	waitForTopics(t, a, b, c)
 	for _, id := range []peer.ID{a.self, b.self} {
 		if !c.connected(id) {
 			t.Errorf("not connected to %s by %v", id, list)
 		}
 	}
-	if _, err := AskBootstrap(ctx, door.Client(), door.URL, "other"); !errors.Is(err, ErrBootstrap) {
+	if _, err := AskBootstrap(ctx, server.Client(), server.URL, "other"); !errors.Is(err, ErrBootstrap) {
 		t.Errorf("another chain: %v", err)
 	}
-	answer, err := door.Client().Post(door.URL, "text/plain", strings.NewReader("x"))
+	resp, err := server.Client().Post(server.URL, "text/plain", strings.NewReader("x"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = answer.Body.Close()
-	if answer.StatusCode != http.StatusMethodNotAllowed {
-		t.Errorf("POST: %s", answer.Status)
+	_ = resp.Body.Close()
+	if resp.StatusCode != http.StatusMethodNotAllowed {
+		t.Errorf("POST: %s", resp.Status)
 	}
 	long := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = w.Write(make([]byte, 2*maxBootstrapBytes))
@@ -54,12 +54,12 @@ func TestJoinByBootstrap(t *testing.T) {
 }
 
 // TestTable lets a dozen orchestrators know one of them only. By the Kademlia table each finds all.
-func TestTable(t *testing.T) {
-	strangers := func(c *Config) { c.Ports, c.PresenceEvery, c.LowPeers = Ports{}, time.Minute, 1 }
-	first := open(t, 200, strangers)
+func TestDHTFindsAllPeers(t *testing.T) {
+	dhtOnly := func(c *Config) { c.Ports, c.PresenceEvery, c.LowPeers = Ports{}, time.Minute, 1 }
+	first := open(t, 200, dhtOnly)
 	all := []*node{first}
 	for i := range 11 {
-		all = append(all, open(t, 201+i, strangers, meets(first)))
+		all = append(all, open(t, 201+i, dhtOnly, bootstrapFrom(first)))
 	}
 	for _, n := range all {
 		eventually(t, "the first one knows everybody", func() bool { return len(first.host.Network().Peers()) == 11 })
@@ -68,7 +68,7 @@ func TestTable(t *testing.T) {
 				continue
 			}
 			eventually(t, fmt.Sprintf("%s finds %s", n.cfg.Node, other.cfg.Node), func() bool {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
+				ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 				defer cancel()
 				info, err := n.routes.FindPeer(ctx, other.self)
 				return err == nil && len(info.Addrs) > 0
@@ -82,7 +82,7 @@ func TestTable(t *testing.T) {
 func TestValidatorsFindEachOther(t *testing.T) {
 	all := []*node{open(t, 0)}
 	for i := 1; i < 4; i++ {
-		all = append(all, open(t, i, meets(all[0])))
+		all = append(all, open(t, i, bootstrapFrom(all[0])))
 	}
 	for _, n := range all {
 		eventually(t, n.cfg.Node+" reaches all validators", func() bool { return n.Status().Reached == 3 })
@@ -90,23 +90,23 @@ func TestValidatorsFindEachOther(t *testing.T) {
 }
 
 // TestCalledAgain restarts an orchestrator at its old address: who knew it comes back by itself.
-func TestCalledAgain(t *testing.T) {
+func TestRedialAfterRestart(t *testing.T) {
 	a := open(t, 0)
-	where := a.host.Addrs()[0].String()
-	b := open(t, 1, meets(a), func(c *Config) { c.NoDHT = true })
-	gathered(t, a, b)
+	addr := a.host.Addrs()[0].String()
+	b := open(t, 1, bootstrapFrom(a), func(c *Config) { c.NoDHT = true })
+	waitForTopics(t, a, b)
 	if err := a.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "lost", func() bool { return !b.connected(a.self) })
-	again := open(t, 0, func(c *Config) { c.Listen = []string{where} })
-	gathered(t, again, b)
-	if err := again.Submit(transaction(t, 50, 1)); err != nil {
+	restarted := open(t, 0, func(c *Config) { c.Listen = []string{addr} })
+	waitForTopics(t, restarted, b)
+	if err := restarted.Submit(transaction(t, 50, 1)); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, "heard again", func() bool { return len(b.transactions()) == 1 })
 	eventually(t, "presence of the second life", func() bool {
-		return len(b.Orchestrators()) == 1 && b.Orchestrators()[0].At.After(again.started)
+		return len(b.Orchestrators()) == 1 && b.Orchestrators()[0].At.After(restarted.started)
 	})
 }
 
@@ -135,15 +135,15 @@ func TestLocalPeers(t *testing.T) {
 }
 
 // TestWaits: the wait for the next dial doubles up to its cap, and is gone after a success.
-func TestWaits(t *testing.T) { synctest.Test(t, waits) }
+func TestDialBackoff(t *testing.T) { synctest.Test(t, testDialBackoff) }
 
-func waits(t *testing.T) {
-	c := newCalls(nil)
+func testDialBackoff(t *testing.T) {
+	c := newDialState(nil)
 	failed := errors.New("no answer")
 	last := time.Duration(0)
 	for i := range 12 {
-		c.tried("p", failed, time.Second, time.Minute)
-		d := time.Until(c.waits["p"].until)
+		c.recordResult("p", failed, time.Second, time.Minute)
+		d := time.Until(c.backoffs["p"].until)
 		want := min(time.Minute, time.Second<<i)
 		if d < want*8/10 || d > want*12/10 {
 			t.Errorf("failure %d: wait %v, want about %v", i, d, want)
@@ -153,7 +153,7 @@ func waits(t *testing.T) {
 	if c.due("p", time.Now()) || !c.due("p", time.Now().Add(last+time.Second)) || !c.due("q", time.Now()) {
 		t.Error("due too early or never")
 	}
-	c.tried("p", nil, time.Second, time.Minute)
+	c.recordResult("p", nil, time.Second, time.Minute)
 	if !c.due("p", time.Now()) {
 		t.Error("a success does not end the wait")
 	}

@@ -16,25 +16,25 @@ import (
 )
 
 // maxDoors bounds the addresses whose rate of dials is remembered.
-const maxDoors = 8_192
+const maxLimitedAddresses = 8_192
 
 // gate decides with whom connections are made. It is the connection gater of the host.
-type gate struct {
+type connGater struct {
 	private, publicOnly bool
 	allow               map[peer.ID]bool // immutable
-	member              func(peer.ID) bool
+	isValidator         func(peer.ID) bool
 	dials, burst        int
 	refused             atomic.Int64
 
-	mu      sync.Mutex
-	blocked map[peer.ID]time.Time // until; zero: for good
-	doors   map[netip.Addr]*rate.Limiter
+	mu       sync.Mutex
+	blocked  map[peer.ID]time.Time // until; zero: for good
+	limiters map[netip.Addr]*rate.Limiter
 }
 
-func newGate(c Config, allow, block []peer.ID, member func(peer.ID) bool) *gate {
-	g := &gate{
-		private: c.Private, publicOnly: c.PublicOnly, member: member, dials: c.DialsPerIP, burst: c.DialBurstPerIP,
-		allow: map[peer.ID]bool{}, blocked: map[peer.ID]time.Time{}, doors: map[netip.Addr]*rate.Limiter{},
+func newConnGater(c Config, allow, block []peer.ID, isValidator func(peer.ID) bool) *connGater {
+	g := &connGater{
+		private: c.Private, publicOnly: c.PublicOnly, isValidator: isValidator, dials: c.DialsPerIP, burst: c.DialBurstPerIP,
+		allow: map[peer.ID]bool{}, blocked: map[peer.ID]time.Time{}, limiters: map[netip.Addr]*rate.Limiter{},
 	}
 	for _, id := range allow {
 		g.allow[id] = true
@@ -46,14 +46,14 @@ func newGate(c Config, allow, block []peer.ID, member func(peer.ID) bool) *gate 
 }
 
 // welcome reports whether a peer may be connected.
-func (g *gate) welcome(id peer.ID) bool {
+func (g *connGater) allows(id peer.ID) bool {
 	if g.isBlocked(id) {
 		return false
 	}
-	return !g.private || g.allow[id] || g.member(id)
+	return !g.private || g.allow[id] || g.isValidator(id)
 }
 
-func (g *gate) isBlocked(id peer.ID) bool {
+func (g *connGater) isBlocked(id peer.ID) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	until, ok := g.blocked[id]
@@ -64,7 +64,7 @@ func (g *gate) isBlocked(id peer.ID) bool {
 	return ok
 }
 
-func (g *gate) block(id peer.ID, d time.Duration) {
+func (g *connGater) block(id peer.ID, d time.Duration) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	var until time.Time
@@ -74,19 +74,19 @@ func (g *gate) block(id peer.ID, d time.Duration) {
 	g.blocked[id] = until
 }
 
-func (g *gate) unblock(id peer.ID) {
+func (g *connGater) unblock(id peer.ID) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	delete(g.blocked, id)
 }
 
-func (g *gate) blocks() map[peer.ID]time.Time {
+func (g *connGater) blockedPeers() map[peer.ID]time.Time {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return maps.Clone(g.blocked)
 }
 
-func (g *gate) count(allow bool) bool {
+func (g *connGater) countRefusal(allow bool) bool {
 	if !allow {
 		g.refused.Add(1)
 	}
@@ -94,27 +94,27 @@ func (g *gate) count(allow bool) bool {
 }
 
 // InterceptPeerDial implements connmgr.ConnectionGater.
-func (g *gate) InterceptPeerDial(id peer.ID) bool { return g.count(g.welcome(id)) }
+func (g *connGater) InterceptPeerDial(id peer.ID) bool { return g.countRefusal(g.allows(id)) }
 
 // InterceptAddrDial keeps addresses of private networks out where the configuration says so.
-func (g *gate) InterceptAddrDial(_ peer.ID, a multiaddr.Multiaddr) bool {
-	return g.count(!g.publicOnly || manet.IsPublicAddr(a))
+func (g *connGater) InterceptAddrDial(_ peer.ID, a multiaddr.Multiaddr) bool {
+	return g.countRefusal(!g.publicOnly || manet.IsPublicAddr(a))
 }
 
 // InterceptAccept bounds the rate of connections of one address, before anything is spent on a handshake.
-func (g *gate) InterceptAccept(c network.ConnMultiaddrs) bool {
+func (g *connGater) InterceptAccept(c network.ConnMultiaddrs) bool {
 	ip, err := manet.ToIP(c.RemoteMultiaddr())
 	if err != nil {
 		return true // no address to bound; the resource limits hold
 	}
 	addr, ok := netip.AddrFromSlice(ip)
 	if !ok {
-		return g.count(false)
+		return g.countRefusal(false)
 	}
-	return g.count(g.knock(addr.Unmap(), time.Now()))
+	return g.countRefusal(g.allowAttempt(addr.Unmap(), time.Now()))
 }
 
-func (g *gate) knock(addr netip.Addr, now time.Time) bool {
+func (g *connGater) allowAttempt(addr netip.Addr, now time.Time) bool {
 	if addr.IsLoopback() {
 		return true
 	}
@@ -125,36 +125,36 @@ func (g *gate) knock(addr netip.Addr, now time.Time) bool {
 	}
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	l, ok := g.doors[addr]
+	l, ok := g.limiters[addr]
 	if !ok {
-		if len(g.doors) >= maxDoors {
-			g.forget(now)
+		if len(g.limiters) >= maxLimitedAddresses {
+			g.evictLimiters(now)
 		}
 		l = rate.NewLimiter(rate.Limit(g.dials), g.burst)
-		g.doors[addr] = l
+		g.limiters[addr] = l
 	}
 	return l.AllowN(now, 1)
 }
 
 // forget makes room for a quarter: addresses whose allowance is whole again go first, then any.
-func (g *gate) forget(now time.Time) {
-	for a, l := range g.doors {
+func (g *connGater) evictLimiters(now time.Time) {
+	for a, l := range g.limiters {
 		if l.TokensAt(now) >= float64(g.burst) {
-			delete(g.doors, a)
+			delete(g.limiters, a)
 		}
 	}
-	for a := range g.doors {
-		if len(g.doors) <= maxDoors*3/4 {
+	for a := range g.limiters {
+		if len(g.limiters) <= maxLimitedAddresses*3/4 {
 			return
 		}
-		delete(g.doors, a)
+		delete(g.limiters, a)
 	}
 }
 
 // InterceptSecured decides when it is known who the other is.
-func (g *gate) InterceptSecured(_ network.Direction, id peer.ID, _ network.ConnMultiaddrs) bool {
-	return g.count(g.welcome(id))
+func (g *connGater) InterceptSecured(_ network.Direction, id peer.ID, _ network.ConnMultiaddrs) bool {
+	return g.countRefusal(g.allows(id))
 }
 
 // InterceptUpgraded implements connmgr.ConnectionGater.
-func (g *gate) InterceptUpgraded(network.Conn) (bool, control.DisconnectReason) { return true, 0 }
+func (g *connGater) InterceptUpgraded(network.Conn) (bool, control.DisconnectReason) { return true, 0 }

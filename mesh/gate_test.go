@@ -14,23 +14,23 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-func gateOf(t *testing.T, c Config) *gate {
+func newTestGater(t *testing.T, c Config) *connGater {
 	t.Helper()
 	c.Key, c.Chain = keyOf(0), "test-1"
 	c, err := c.withDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newGate(c, nil, nil, func(peer.ID) bool { return false })
+	return newConnGater(c, nil, nil, func(peer.ID) bool { return false })
 }
 
 // TestDoor bounds how often one address may knock; loopback may always.
-func TestDoor(t *testing.T) {
-	g := gateOf(t, Config{DialsPerIP: 2, DialBurstPerIP: 3})
+func TestConnectionRateLimit(t *testing.T) {
+	g := newTestGater(t, Config{DialsPerIP: 2, DialBurstPerIP: 3})
 	now := time.Now()
-	knocks := func(s string, at time.Time, n int) (in int) {
+	attempts := func(s string, at time.Time, n int) (in int) {
 		for range n {
-			if g.knock(netip.MustParseAddr(s), at) {
+			if g.allowAttempt(netip.MustParseAddr(s), at) {
 				in++
 			}
 		}
@@ -50,20 +50,20 @@ func TestDoor(t *testing.T) {
 		{"127.0.0.1", 0, 50},
 		{"::1", 0, 50},
 	} {
-		if got := knocks(tt.addr, now.Add(tt.after), 50); got != tt.want {
+		if got := attempts(tt.addr, now.Add(tt.after), 50); got != tt.want {
 			t.Errorf("%s after %v: %d of 50 let in, want %d", tt.addr, tt.after, got, tt.want)
 		}
 	}
-	for i := range 3 * maxDoors {
-		g.knock(netip.AddrFrom4([4]byte{100, byte(i >> 16), byte(i >> 8), byte(i)}), now)
+	for i := range 3 * maxLimitedAddresses {
+		g.allowAttempt(netip.AddrFrom4([4]byte{100, byte(i >> 16), byte(i >> 8), byte(i)}), now)
 	}
-	if n := len(g.doors); n > maxDoors {
+	if n := len(g.limiters); n > maxLimitedAddresses {
 		t.Errorf("%d addresses remembered", n)
 	}
 }
 
 func TestAddressesOfPrivateNetworks(t *testing.T) {
-	open, closed := gateOf(t, Config{}), gateOf(t, Config{PublicOnly: true})
+	open, closed := newTestGater(t, Config{}), newTestGater(t, Config{PublicOnly: true})
 	for s, public := range map[string]bool{
 		"/ip4/127.0.0.1/tcp/1": false, "/ip4/10.0.0.1/tcp/1": false, "/ip4/192.168.3.3/tcp/1": false, "/ip6/::1/tcp/1": false,
 		"/ip4/8.8.8.8/tcp/1": true,
@@ -79,7 +79,7 @@ func TestAddressesOfPrivateNetworks(t *testing.T) {
 func TestBlocked(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
-	h := stranger(t, 70)
+	h := newBareHost(t, 70)
 	if err := h.Connect(ctx, infoOf(a.Mesh)); err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestBlocked(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "over by itself", func() bool { return h.Connect(ctx, infoOf(a.Mesh)) == nil && a.connected(h.ID()) })
-	if len(a.gate.blocks()) != 0 {
+	if len(a.gater.blockedPeers()) != 0 {
 		t.Error("a block that is over is still there")
 	}
 
@@ -114,18 +114,18 @@ func TestBlocked(t *testing.T) {
 
 // TestPrivate lets validators and guests in, and nobody else.
 func TestPrivate(t *testing.T) {
-	guest, strange := stranger(t, 71), stranger(t, 72)
+	guest, outsider := newBareHost(t, 71), newBareHost(t, 72)
 	a := open(t, 0, func(c *Config) { c.Private, c.Allow = true, []string{guest.ID().String()} })
-	b := open(t, 1, meets(a))
+	b := open(t, 1, bootstrapFrom(a))
 	if err := guest.Connect(context.Background(), infoOf(a.Mesh)); err != nil {
 		t.Fatal(err)
 	}
-	_ = strange.Connect(context.Background(), infoOf(a.Mesh))
+	_ = outsider.Connect(context.Background(), infoOf(a.Mesh))
 	eventually(t, "the stranger is sent away", func() bool {
-		return a.Status().Refused > 0 && strange.Network().Connectedness(a.self) != network.Connected
+		return a.Status().Refused > 0 && outsider.Network().Connectedness(a.self) != network.Connected
 	})
 	eventually(t, "validator and guest are in", func() bool { return a.connected(b.self) && a.connected(guest.ID()) })
-	a.elect(setOf(2, 0, 2, 3, 4))
+	a.setValidators(setOf(2, 0, 2, 3, 4))
 	eventually(t, "who is no validator any more is shown out", func() bool { return !a.connected(b.self) && a.connected(guest.ID()) })
 }
 
@@ -133,7 +133,7 @@ func TestPrivate(t *testing.T) {
 func TestForValidators(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
-	h := stranger(t, 73)
+	h := newBareHost(t, 73)
 	a.host.SetStreamHandler(ConsensusProtocol, a.ForValidators(func(s network.Stream) {
 		_, _ = s.Write([]byte("in"))
 		_ = s.Close()
@@ -157,7 +157,7 @@ func TestForValidators(t *testing.T) {
 	if !errors.As(err, &reset) || reset.ErrorCode != network.StreamGated {
 		t.Fatalf("a stranger: %v", err)
 	}
-	a.elect(setOf(2, 0, 1, 2, 73))
+	a.setValidators(setOf(2, 0, 1, 2, 73))
 	if got, err := ask(); got != "in" || err != nil || !a.IsValidator(h.ID()) {
 		t.Fatalf("a validator: %q, %v", got, err)
 	}
@@ -167,7 +167,7 @@ func TestForValidators(t *testing.T) {
 func TestStreamLimits(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
-	h := stranger(t, 74)
+	h := newBareHost(t, 74)
 	hold := make(chan struct{})
 	t.Cleanup(func() { close(hold) })
 	a.host.SetStreamHandler(BlockSyncProtocol, func(s network.Stream) {

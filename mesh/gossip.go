@@ -19,34 +19,34 @@ const (
 	validateQueue = 1_024           // messages that wait for their author's signature to be verified
 	outboundQueue = 1_024           // RPCs to one peer
 	readerQueue   = 512             // messages that wait for a port
-	seenFor       = 2 * time.Minute // message ids are remembered; transactions and blocks longer, see Config.Remember
+	seenTTL       = 2 * time.Minute // message ids are remembered; transactions and blocks longer, see Config.Remember
 	maxControl    = 128 << 10       // bytes of control in an RPC
 	maxSubscribed = 16              // subscriptions in an RPC
 	scoresEvery   = time.Second
 )
 
 // spoken leaves out floodsub and the first gossipsub, which know no scores.
-var spoken = []protocol.ID{pubsub.GossipSubID_v13, pubsub.GossipSubID_v12, pubsub.GossipSubID_v11}
+var gossipProtocols = []protocol.ID{pubsub.GossipSubID_v13, pubsub.GossipSubID_v12, pubsub.GossipSubID_v11}
 
 // gossip is pubsub with the three topics.
 type gossip struct {
-	ps         *pubsub.PubSub
-	topics     map[string]*pubsub.Topic // immutable
-	subs       map[string]*pubsub.Subscription
-	allowances *allowances
-	traffic    *traffic
+	ps      *pubsub.PubSub
+	topics  map[string]*pubsub.Topic // immutable
+	subs    map[string]*pubsub.Subscription
+	limits  *rateLimits
+	traffic *traffic
 
 	mu     sync.Mutex
 	scores map[peer.ID]float64 // as pubsub told them last
 }
 
 // newGossip joins the topics whose ports are plugged. It lives until ctx ends.
-func newGossip(ctx context.Context, h host.Host, c Config, k *checks, member func(peer.ID) bool) (*gossip, error) {
+func newGossip(ctx context.Context, h host.Host, c Config, k *gossipChecks, isValidator func(peer.ID) bool) (*gossip, error) {
 	g := &gossip{
 		topics: map[string]*pubsub.Topic{}, subs: map[string]*pubsub.Subscription{},
-		allowances: newAllowances(c.MessagesPerSecond, c.BytesPerSecond), traffic: newTraffic(h.ID(), k.forget),
+		limits: newRateLimits(c.MessagesPerSecond, c.BytesPerSecond), traffic: newTraffic(h.ID(), k.forget),
 	}
-	params, thresholds := scoreParams(c.PeersPerIP, member)
+	params, thresholds := scoreParams(c.PeersPerIP, isValidator)
 	ps, err := pubsub.NewGossipSub(
 		ctx, h,
 		pubsub.WithMessageSignaturePolicy(pubsub.StrictSign),
@@ -56,34 +56,34 @@ func newGossip(ctx context.Context, h host.Host, c Config, k *checks, member fun
 		pubsub.WithValidateQueueSize(validateQueue),
 		pubsub.WithPeerOutboundQueueSize(outboundQueue),
 		pubsub.WithValidateThrottle(2*c.MaxWaiting),
-		pubsub.WithSeenMessagesTTL(seenFor),
+		pubsub.WithSeenMessagesTTL(seenTTL),
 		pubsub.WithFloodPublish(true),
 		pubsub.WithPeerExchange(false),
 		pubsub.WithGossipSubParams(routerParams()),
-		pubsub.WithGossipSubProtocols(spoken, pubsub.GossipSubDefaultFeatures),
+		pubsub.WithGossipSubProtocols(gossipProtocols, pubsub.GossipSubDefaultFeatures),
 		pubsub.WithSubscriptionFilter(pubsub.WrapLimitSubscriptionFilter(
 			pubsub.NewAllowlistSubscriptionFilter(PresenceTopic, TransactionsTopic, AnnounceTopic), maxSubscribed,
 		)),
-		pubsub.WithAppSpecificRpcInspector(g.allowances.inspect),
-		pubsub.WithDefaultValidator(pubsub.ValidatorEx(k.form), pubsub.WithValidatorInline(true)),
+		pubsub.WithAppSpecificRpcInspector(g.limits.inspect),
+		pubsub.WithDefaultValidator(pubsub.ValidatorEx(k.decode), pubsub.WithValidatorInline(true)),
 		pubsub.WithRawTracer(g.traffic),
 		pubsub.WithPeerScore(params, thresholds),
-		pubsub.WithPeerScoreInspect(pubsub.PeerScoreInspectFn(g.keepScores), scoresEvery),
+		pubsub.WithPeerScoreInspect(pubsub.PeerScoreInspectFn(g.storeScores), scoresEvery),
 	)
 	if err != nil {
 		return nil, fmt.Errorf("mesh: gossip: %w", err)
 	}
 	g.ps = ps
-	if err := g.join(PresenceTopic, c, k.guarded(k.presence)); err != nil {
+	if err := g.join(PresenceTopic, c, k.queued(k.checkPresence)); err != nil {
 		return nil, err
 	}
 	if c.Ports.CheckTransaction != nil {
-		if err := g.join(TransactionsTopic, c, k.guarded(k.transactions)); err != nil {
+		if err := g.join(TransactionsTopic, c, k.queued(k.checkTransactions)); err != nil {
 			return nil, err
 		}
 	}
 	if c.Ports.Validators != nil {
-		if err := g.join(AnnounceTopic, c, k.guarded(k.announcement)); err != nil {
+		if err := g.join(AnnounceTopic, c, k.queued(k.checkAnnouncement)); err != nil {
 			return nil, err
 		}
 	}
@@ -151,7 +151,7 @@ func (g *gossip) publish(ctx context.Context, topic string, b []byte) error {
 }
 
 // read hands over the messages of a topic one after the other, those of this orchestrator excepted.
-func (g *gossip) read(ctx context.Context, self peer.ID, topic string, take func(*pubsub.Message)) {
+func (g *gossip) read(ctx context.Context, self peer.ID, topic string, handle func(*pubsub.Message)) {
 	s, ok := g.subs[topic]
 	if !ok {
 		return
@@ -162,13 +162,13 @@ func (g *gossip) read(ctx context.Context, self peer.ID, topic string, take func
 			return // ctx has ended, or pubsub has
 		}
 		if m.ReceivedFrom != self {
-			take(m)
+			handle(m)
 		}
 	}
 }
 
 // joins wakes the heart whenever a peer joins the topic of presence.
-func (g *gossip) joins(ctx context.Context, events *pubsub.TopicEventHandler, wake chan<- struct{}) {
+func (g *gossip) watchJoins(ctx context.Context, events *pubsub.TopicEventHandler, wake chan<- struct{}) {
 	defer events.Cancel()
 	for {
 		e, err := events.NextPeerEvent(ctx)
@@ -184,7 +184,7 @@ func (g *gossip) joins(ctx context.Context, events *pubsub.TopicEventHandler, wa
 	}
 }
 
-func (g *gossip) keepScores(s map[peer.ID]float64) {
+func (g *gossip) storeScores(s map[peer.ID]float64) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.scores = s

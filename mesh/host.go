@@ -16,7 +16,7 @@ import (
 const userAgent = "shardy"
 
 // newHost makes the libp2p host: TCP, Noise and Yamux, by name and nothing else. No relay: others' traffic is not ours.
-func newHost(c Config, g *gate, bandwidth metrics.Reporter) (host.Host, error) {
+func newHost(c Config, g *connGater, bandwidth metrics.Reporter) (host.Host, error) {
 	key, err := privateKey(c.Key)
 	if err != nil {
 		return nil, err

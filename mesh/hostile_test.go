@@ -37,11 +37,11 @@ func announceOf(header, certificate []byte) *ledgerv1.BlockAnnounce {
 }
 
 // wrongs are messages of rogue n, and what becomes of it: some cost score, some do not.
-func wrongs(t *testing.T) map[string]struct {
-	topic  string
-	data   func(n int) []byte
-	edit   func(*pb.Message)
-	guilty bool
+func invalidMessages(t *testing.T) map[string]struct {
+	topic     string
+	data      func(n int) []byte
+	edit      func(*pb.Message)
+	penalised bool
 } {
 	presence := func(edit func(*ledgerv1.Presence)) func(int) []byte {
 		return func(n int) []byte {
@@ -69,10 +69,10 @@ func wrongs(t *testing.T) map[string]struct {
 	foreign.ChainId = "other"
 	garbage := func(n int) []byte { return bytes.Repeat([]byte{0xff, byte(n)}, 20) }
 	return map[string]struct {
-		topic  string
-		data   func(n int) []byte
-		edit   func(*pb.Message)
-		guilty bool
+		topic     string
+		data      func(n int) []byte
+		edit      func(*pb.Message)
+		penalised bool
 	}{
 		"garbage for a presence":        {PresenceTopic, garbage, nil, true},
 		"garbage for transactions":      {TransactionsTopic, garbage, nil, true},
@@ -112,8 +112,8 @@ func mustPeer(t *testing.T, n int) string {
 
 func expired(t *testing.T) []byte { return transaction(t, 59, 0) }
 
-// TestWrongMessages sends each by a rogue of its own. Nothing of it arrives, and only the guilty lose score.
-func TestWrongMessages(t *testing.T) {
+// TestWrongMessages sends each by a rogue of its own. Nothing of it arrives, and only the penalised lose score.
+func TestInvalidMessages(t *testing.T) {
 	old := expired(t)
 	victim := open(t, 0, func(c *Config) {
 		check := c.Ports.CheckTransaction
@@ -124,13 +124,13 @@ func TestWrongMessages(t *testing.T) {
 			return check(tx)
 		}
 	})
-	victim.chain.mu.Lock()
+	victim.fakeChain.mu.Lock()
 	victim.height = 20
-	victim.chain.mu.Unlock()
+	victim.fakeChain.mu.Unlock()
 	rogues := map[string]*rogue{}
 	n := 100
-	var guilty, innocent int64
-	all := wrongs(t)
+	var rejected, ignored int64
+	all := invalidMessages(t)
 	for name, w := range all {
 		n++
 		r := newRogue(t, n, victim.Mesh)
@@ -138,11 +138,11 @@ func TestWrongMessages(t *testing.T) {
 		if w.edit == nil {
 			w.edit = func(*pb.Message) {}
 		}
-		r.say(w.topic, w.data(n), w.edit)
-		if w.guilty {
-			guilty++
+		r.publish(w.topic, w.data(n), w.edit)
+		if w.penalised {
+			rejected++
 		} else {
-			innocent++
+			ignored++
 		}
 	}
 	sum := func(f func(TopicStatus) int64) (n int64) {
@@ -152,10 +152,10 @@ func TestWrongMessages(t *testing.T) {
 		return n
 	}
 	eventually(t, "all are refused", func() bool {
-		return sum(func(s TopicStatus) int64 { return s.Rejected }) == guilty && sum(func(s TopicStatus) int64 { return s.Ignored }) == innocent
+		return sum(func(s TopicStatus) int64 { return s.Rejected }) == rejected && sum(func(s TopicStatus) int64 { return s.Ignored }) == ignored
 	})
 	for name, w := range all {
-		if w.guilty {
+		if w.penalised {
 			eventually(t, name+" costs score", func() bool { return victim.gossip.score(rogues[name].h.ID()) < 0 })
 			continue
 		}
@@ -168,11 +168,11 @@ func TestWrongMessages(t *testing.T) {
 	}
 	repeated := rogues["garbage for a block"]
 	for i := range 12 {
-		repeated.say(AnnounceTopic, []byte{0xff, 0xff, byte(i)})
+		repeated.publish(AnnounceTopic, []byte{0xff, 0xff, byte(i)})
 	}
 	eventually(t, "who keeps on is not heard any more", func() bool { return victim.gossip.score(repeated.h.ID()) < graylistThreshold })
-	repeated.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 3))))
-	rogues["a block of long ago"].say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 4))))
+	repeated.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 3))))
+	rogues["a block of long ago"].publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 4))))
 	eventually(t, "others are", func() bool { return len(victim.transactions()) > 0 })
 	if got := victim.transactions(); !bytes.Equal(got[0], transaction(t, 50, 4)) {
 		t.Error("somebody on the grey list was heard")
@@ -188,25 +188,25 @@ func TestReplays(t *testing.T) {
 	_, more := certified(t, 5, 1, 0, 1, 2, 3)
 	p := presenceOf(101, time.Now())
 	p.Sequence = 7
-	said := a.message(PresenceTopic, encoded(t, p))
+	latest := a.message(PresenceTopic, encoded(t, p))
 	p.Sequence = 6
 	before := a.message(PresenceTopic, encoded(t, p))
 	for _, m := range []*pb.Message{
-		a.message(TransactionsTopic, encoded(t, batchOf(tx))), a.message(AnnounceTopic, encoded(t, announceOf(header, cert))), said,
+		a.message(TransactionsTopic, encoded(t, batchOf(tx))), a.message(AnnounceTopic, encoded(t, announceOf(header, cert))), latest,
 	} {
-		a.rpc(&pb.RPC{Publish: []*pb.Message{m}})
+		a.mustWrite(&pb.RPC{Publish: []*pb.Message{m}})
 	}
 	eventually(t, "one of each", func() bool {
 		return len(victim.transactions()) == 1 && len(victim.blocks()) == 1 && len(victim.Orchestrators()) == 1
 	})
 	for _, r := range []*rogue{a, b} {
-		r.rpc(&pb.RPC{Publish: []*pb.Message{said, before}})
-		r.say(TransactionsTopic, encoded(t, batchOf(tx)))
-		r.say(TransactionsTopic, append(encoded(t, batchOf(tx)), 0x98, 0x06, 0x01)) // a field that nobody knows
-		r.say(AnnounceTopic, encoded(t, announceOf(header, cert)))
-		r.say(AnnounceTopic, encoded(t, announceOf(header, more)))
+		r.mustWrite(&pb.RPC{Publish: []*pb.Message{latest, before}})
+		r.publish(TransactionsTopic, encoded(t, batchOf(tx)))
+		r.publish(TransactionsTopic, append(encoded(t, batchOf(tx)), 0x98, 0x06, 0x01)) // a field that nobody knows
+		r.publish(AnnounceTopic, encoded(t, announceOf(header, cert)))
+		r.publish(AnnounceTopic, encoded(t, announceOf(header, more)))
 	}
-	b.say(TransactionsTopic, encoded(t, batchOf(tx, next)))
+	b.publish(TransactionsTopic, encoded(t, batchOf(tx, next)))
 	eventually(t, "the new one", func() bool { return len(victim.transactions()) == 2 })
 	if txs := victim.transactions(); !bytes.Equal(txs[1], next) {
 		t.Error("an old transaction came again")
@@ -225,12 +225,12 @@ func TestReplays(t *testing.T) {
 }
 
 // TestGiant sends a message above the limit: the stream ends, the orchestrator goes on.
-func TestGiant(t *testing.T) {
+func TestOversizedMessage(t *testing.T) {
 	victim := open(t, 0, func(c *Config) { c.MaxMessage = 256 << 10 })
 	r, other := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
 	giant := &pb.RPC{Publish: []*pb.Message{r.message(TransactionsTopic, make([]byte, 300<<10))}}
 	eventually(t, "the stream is reset", func() bool { return r.write(giant) != nil })
-	other.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
+	other.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
 	eventually(t, "others are heard", func() bool { return len(victim.transactions()) == 1 })
 }
 
@@ -269,7 +269,7 @@ func TestFlood(t *testing.T) {
 	for i := range 40 {
 		tx := transaction(t, 52, i)
 		from[string(tx)] = true
-		honest.say(TransactionsTopic, encoded(t, batchOf(tx)))
+		honest.publish(TransactionsTopic, encoded(t, batchOf(tx)))
 	}
 	eventually(t, "all honest transactions", func() bool {
 		n := 0
@@ -301,8 +301,8 @@ func TestPanicInACheck(t *testing.T) {
 		}
 	})
 	r := newRogue(t, 101, victim.Mesh)
-	r.say(TransactionsTopic, encoded(t, batchOf(bad)))
-	r.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 2))))
+	r.publish(TransactionsTopic, encoded(t, batchOf(bad)))
+	r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 2))))
 	eventually(t, "the next message", func() bool { return len(victim.transactions()) == 1 })
 	eventually(t, "the dropped message is counted", func() bool { // messages are checked side by side
 		return victim.Status().Topics[1].Ignored == 1
@@ -313,7 +313,7 @@ func TestPanicInACheck(t *testing.T) {
 }
 
 // TestOwnMistakes: what this orchestrator itself must not publish is refused with a reason, and does not leave.
-func TestOwnMistakes(t *testing.T) {
+func TestInvalidLocalMessagesAreRefused(t *testing.T) {
 	m := open(t, 0)
 	forged := transaction(t, 50, 2)
 	forged[len(forged)-1] ^= 1

@@ -9,21 +9,21 @@ import (
 
 // lanes lets a few work at once and gives waiting peers turns: one message a peer, round and round, so that whoever sends
 // much waits behind its own messages only.
-type lanes struct {
+type fairQueue struct {
 	perPeer int
 
 	mu      sync.Mutex
 	free    int
 	waiting map[peer.ID][]chan struct{} // a turn is given by closing
-	round   []peer.ID                   // peers that wait, whose turn it is first
+	order   []peer.ID                   // peers that wait, whose turn it is first
 }
 
-func newLanes(width, perPeer int) *lanes {
-	return &lanes{perPeer: perPeer, free: width, waiting: map[peer.ID][]chan struct{}{}}
+func newFairQueue(width, perPeer int) *fairQueue {
+	return &fairQueue{perPeer: perPeer, free: width, waiting: map[peer.ID][]chan struct{}{}}
 }
 
 // enter waits for a turn. False: the peer has too much waiting already, or ctx is over; then leave must not be called.
-func (l *lanes) enter(ctx context.Context, p peer.ID) bool {
+func (l *fairQueue) acquire(ctx context.Context, p peer.ID) bool {
 	l.mu.Lock()
 	if l.free > 0 {
 		l.free--
@@ -36,7 +36,7 @@ func (l *lanes) enter(ctx context.Context, p peer.ID) bool {
 		return false
 	}
 	if len(queue) == 0 {
-		l.round = append(l.round, p)
+		l.order = append(l.order, p)
 	}
 	turn := make(chan struct{})
 	l.waiting[p] = append(queue, turn)
@@ -45,12 +45,12 @@ func (l *lanes) enter(ctx context.Context, p peer.ID) bool {
 	case <-turn:
 		return true
 	case <-ctx.Done():
-		return l.giveUp(p, turn)
+		return l.cancelWait(p, turn)
 	}
 }
 
 // giveUp takes a turn out of its queue. It returns true when the turn was given in the same moment.
-func (l *lanes) giveUp(p peer.ID, turn chan struct{}) bool {
+func (l *fairQueue) cancelWait(p peer.ID, turn chan struct{}) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	queue := l.waiting[p]
@@ -60,39 +60,39 @@ func (l *lanes) giveUp(p peer.ID, turn chan struct{}) bool {
 		}
 		l.waiting[p] = append(queue[:i:i], queue[i+1:]...)
 		if len(l.waiting[p]) == 0 {
-			l.drop(p)
+			l.removePeer(p)
 		}
 		return false
 	}
 	return true
 }
 
-func (l *lanes) drop(p peer.ID) {
+func (l *fairQueue) removePeer(p peer.ID) {
 	delete(l.waiting, p)
-	for i, q := range l.round {
+	for i, q := range l.order {
 		if q == p {
-			l.round = append(l.round[:i:i], l.round[i+1:]...)
+			l.order = append(l.order[:i:i], l.order[i+1:]...)
 			return
 		}
 	}
 }
 
 // leave hands the turn to the next peer.
-func (l *lanes) leave() {
+func (l *fairQueue) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if len(l.round) == 0 {
+	if len(l.order) == 0 {
 		l.free++
 		return
 	}
-	p := l.round[0]
+	p := l.order[0]
 	queue := l.waiting[p]
 	close(queue[0])
-	l.round = l.round[1:]
+	l.order = l.order[1:]
 	if len(queue) == 1 {
 		delete(l.waiting, p)
 		return
 	}
 	l.waiting[p] = queue[1:]
-	l.round = append(l.round, p)
+	l.order = append(l.order, p)
 }

@@ -16,10 +16,10 @@ import (
 )
 
 // TestTurns: a peer with much to do waits behind its own messages, another goes next.
-func TestTurns(t *testing.T) {
+func TestFairQueueRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := newLanes(1, 50)
-		if !l.enter(t.Context(), "first") {
+		l := newFairQueue(1, 50)
+		if !l.acquire(t.Context(), "first") {
 			t.Fatal("no lane at the start")
 		}
 		var mu sync.Mutex
@@ -27,39 +27,39 @@ func TestTurns(t *testing.T) {
 		var wg sync.WaitGroup
 		wait := func(p peer.ID) {
 			wg.Go(func() {
-				if !l.enter(t.Context(), p) {
+				if !l.acquire(t.Context(), p) {
 					t.Errorf("%s has no turn", p)
 					return
 				}
 				mu.Lock()
 				order = append(order, p)
 				mu.Unlock()
-				l.leave()
+				l.release()
 			})
 			synctest.Wait()
 		}
 		for range 50 {
 			wait("greedy")
 		}
-		if l.enter(t.Context(), "greedy") {
+		if l.acquire(t.Context(), "greedy") {
 			t.Error("one more than allowed waits")
 		}
 		wait("modest")
 		wait("shy")
-		l.leave()
+		l.release()
 		wg.Wait()
 		if len(order) != 52 || !slices.Equal(order[:4], []peer.ID{"greedy", "modest", "shy", "greedy"}) {
 			t.Errorf("order %v", order)
 		}
-		if l.free != 1 || len(l.waiting) != 0 || len(l.round) != 0 {
-			t.Errorf("left behind: %d free, %v, %v", l.free, l.waiting, l.round)
+		if l.free != 1 || len(l.waiting) != 0 || len(l.order) != 0 {
+			t.Errorf("left behind: %d free, %v, %v", l.free, l.waiting, l.order)
 		}
 	})
 }
 
 // TestLanes holds for any mix of peers, times of work and impatience: never more at work than there are lanes, all
 // lanes free at the end, and nothing remembered.
-func TestLanes(t *testing.T) {
+func TestFairQueueProperties(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		width := rapid.IntRange(1, 4).Draw(r, "width")
 		type visit struct{ peer, at, work, patience int }
@@ -70,7 +70,7 @@ func TestLanes(t *testing.T) {
 			}
 		}), 0, 40).Draw(r, "visits")
 		synctest.Test(t, func(t *testing.T) {
-			l := newLanes(width, 3)
+			l := newFairQueue(width, 3)
 			var mu sync.Mutex
 			busy, most := 0, 0
 			var wg sync.WaitGroup
@@ -79,10 +79,10 @@ func TestLanes(t *testing.T) {
 					time.Sleep(time.Duration(v.at) * time.Millisecond)
 					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(v.patience)*time.Millisecond)
 					defer cancel()
-					if !l.enter(ctx, peer.ID(fmt.Sprint(v.peer))) {
+					if !l.acquire(ctx, peer.ID(fmt.Sprint(v.peer))) {
 						return
 					}
-					defer l.leave()
+					defer l.release()
 					mu.Lock()
 					busy++
 					most = max(most, busy)
@@ -94,17 +94,17 @@ func TestLanes(t *testing.T) {
 				})
 			}
 			wg.Wait()
-			if most > width || l.free != width || len(l.waiting) != 0 || len(l.round) != 0 {
-				r.Errorf("%d at work in %d lanes; %d free, %v, %v", most, width, l.free, l.waiting, l.round)
+			if most > width || l.free != width || len(l.waiting) != 0 || len(l.order) != 0 {
+				r.Errorf("%d at work in %d lanes; %d free, %v, %v", most, width, l.free, l.waiting, l.order)
 			}
 		})
 	})
 }
 
 // TestRecent remembers at least half of the limit for half of the time, and never more than the limit.
-func TestRecent(t *testing.T) {
+func TestRecentIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRecent(100, time.Minute)
+		r := newRecentIDs(100, time.Minute)
 		id := func(n int) seal.Hash { return seal.Hash{byte(n), byte(n >> 8)} }
 		for i := range 1_000 {
 			if !r.add(id(i)) || r.add(id(i)) {
@@ -113,7 +113,7 @@ func TestRecent(t *testing.T) {
 			if i >= 49 && !r.has(id(i-49)) {
 				t.Fatalf("%d is forgotten after 49 others", i-49)
 			}
-			if n := len(r.now) + len(r.old); n > 100 {
+			if n := len(r.current) + len(r.previous); n > 100 {
 				t.Fatalf("%d remembered", n)
 			}
 		}

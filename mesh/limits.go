@@ -22,13 +22,13 @@ const (
 
 // allowed is how many streams of a protocol may be open in each direction, in all and with one peer, and the memory that
 // its handlers may reserve for one peer.
-type allowed struct {
-	id        protocol.ID
-	all, peer int
-	memory    int64
+type protocolLimit struct {
+	id             protocol.ID
+	total, perPeer int
+	memory         int64
 }
 
-var protocolLimits = []allowed{
+var protocolLimits = []protocolLimit{
 	// One long stream a direction and peer; room for the ones that a broken connection leaves behind.
 	{ConsensusProtocol, 1_024, 8, 8 * mebibyte},
 	// One request a stream: a joiner asks several at once.
@@ -50,16 +50,16 @@ func newResources(c Config) (network.ResourceManager, error) {
 		Protocol:     map[protocol.ID]rcmgr.ResourceLimits{},
 		ProtocolPeer: map[protocol.ID]rcmgr.ResourceLimits{},
 	}
-	most := rcmgr.LimitVal(2*c.HighPeers + 256)
-	partial.System.Conns, partial.System.ConnsInbound, partial.System.ConnsOutbound = most, most, most
-	partial.System.Streams, partial.System.StreamsInbound, partial.System.StreamsOutbound = 16*most, 16*most, 16*most
+	maxConns := rcmgr.LimitVal(2*c.HighPeers + 256)
+	partial.System.Conns, partial.System.ConnsInbound, partial.System.ConnsOutbound = maxConns, maxConns, maxConns
+	partial.System.Streams, partial.System.StreamsInbound, partial.System.StreamsOutbound = 16*maxConns, 16*maxConns, 16*maxConns
 	for _, l := range protocolLimits {
-		all, one := rcmgr.LimitVal(l.all), rcmgr.LimitVal(l.peer)
+		total, perPeer := rcmgr.LimitVal(l.total), rcmgr.LimitVal(l.perPeer)
 		partial.Protocol[l.id] = rcmgr.ResourceLimits{
-			Streams: 2 * all, StreamsInbound: all, StreamsOutbound: all, Memory: rcmgr.LimitVal64(max(c.MaxMemory/2, l.memory)),
+			Streams: 2 * total, StreamsInbound: total, StreamsOutbound: total, Memory: rcmgr.LimitVal64(max(c.MaxMemory/2, l.memory)),
 		}
 		partial.ProtocolPeer[l.id] = rcmgr.ResourceLimits{
-			Streams: 2 * one, StreamsInbound: one, StreamsOutbound: one, Memory: rcmgr.LimitVal64(l.memory),
+			Streams: 2 * perPeer, StreamsInbound: perPeer, StreamsOutbound: perPeer, Memory: rcmgr.LimitVal64(l.memory),
 		}
 	}
 	// Connections of one address: how many is said here, how often by the gate and, for those we make, by the waits of

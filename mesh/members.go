@@ -10,8 +10,8 @@ import (
 )
 
 // members are the validators of the present set, by peer id.
-type members struct {
-	now func() *ledgerv1.ValidatorSet // nil: there are none
+type validatorPeers struct {
+	current func() *ledgerv1.ValidatorSet // nil: there are none
 
 	mu      sync.Mutex
 	set     *ledgerv1.ValidatorSet // that ids are of
@@ -20,7 +20,7 @@ type members struct {
 }
 
 // refresh must be called with the lock held.
-func (m *members) refresh(set *ledgerv1.ValidatorSet) {
+func (m *validatorPeers) refresh(set *ledgerv1.ValidatorSet) {
 	if set == m.set || set.GetVersion() == m.set.GetVersion() && len(set.GetValidators()) == len(m.ordered) {
 		return
 	}
@@ -33,22 +33,22 @@ func (m *members) refresh(set *ledgerv1.ValidatorSet) {
 	}
 }
 
-func (m *members) has(id peer.ID) bool {
-	if m.now == nil {
+func (m *validatorPeers) has(id peer.ID) bool {
+	if m.current == nil {
 		return false
 	}
-	set := m.now()
+	set := m.current()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.refresh(set)
 	return m.ids[id]
 }
 
-func (m *members) all() []peer.ID {
-	if m.now == nil {
+func (m *validatorPeers) all() []peer.ID {
+	if m.current == nil {
 		return nil
 	}
-	set := m.now()
+	set := m.current()
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.refresh(set)
@@ -56,13 +56,13 @@ func (m *members) all() []peer.ID {
 }
 
 // IsValidator reports whether a peer is in the present set.
-func (m *Mesh) IsValidator(id peer.ID) bool { return m.members.has(id) }
+func (m *Mesh) IsValidator(id peer.ID) bool { return m.validators.has(id) }
 
 // ForValidators is a handler that resets the streams of all others: for consensus.
 func (m *Mesh) ForValidators(handle network.StreamHandler) network.StreamHandler {
 	return func(s network.Stream) {
-		if !m.members.has(s.Conn().RemotePeer()) {
-			m.gate.refused.Add(1)
+		if !m.validators.has(s.Conn().RemotePeer()) {
+			m.gater.refused.Add(1)
 			_ = s.ResetWithError(network.StreamGated)
 			return
 		}

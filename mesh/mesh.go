@@ -21,21 +21,21 @@ import (
 
 // Mesh is this orchestrator among others. All methods are safe for concurrent use.
 type Mesh struct {
-	cfg       Config
-	self      peer.ID
-	key       ed25519.PublicKey
-	started   time.Time
-	gate      *gate
-	members   *members
-	bandwidth *metrics.BandwidthCounter
-	host      host.Host
-	table     *table
-	checks    *checks
-	gossip    *gossip
-	book      *book
-	calls     *calls
-	routes    *dht.IpfsDHT // nil: off
-	local     mdns.Service // nil: off
+	cfg        Config
+	self       peer.ID
+	key        ed25519.PublicKey
+	started    time.Time
+	gater      *connGater
+	validators *validatorPeers
+	bandwidth  *metrics.BandwidthCounter
+	host       host.Host
+	presences  *presenceTable
+	checks     *gossipChecks
+	gossip     *gossip
+	store      *peerStore
+	dials      *dialState
+	routes     *dht.IpfsDHT // nil: off
+	mdns       mdns.Service // nil: off
 
 	outgoing     chan []byte   // transactions, from Submit to batches
 	joined       chan struct{} // wakes the heart
@@ -43,11 +43,11 @@ type Mesh struct {
 	closing      chan struct{}
 	lastSequence atomic.Uint64
 
-	once    sync.Once
-	stop    context.CancelFunc // of the goroutines below
-	silence context.CancelFunc // of pubsub, after them
-	work    sync.WaitGroup
-	err     error // of Close
+	once       sync.Once
+	stop       context.CancelFunc // of the goroutines below
+	stopPubsub context.CancelFunc // of pubsub, after them
+	wg         sync.WaitGroup
+	closeErr   error // of Close
 }
 
 // New starts an orchestrator's side of the mesh. It returns when it listens; it has met nobody yet.
@@ -60,7 +60,7 @@ func New(c Config) (*Mesh, error) {
 	if err != nil {
 		return nil, err
 	}
-	if m.host, err = newHost(m.cfg, m.gate, m.bandwidth); err != nil {
+	if m.host, err = newHost(m.cfg, m.gater, m.bandwidth); err != nil {
 		return nil, err
 	}
 	if err := m.start(); err != nil {
@@ -80,7 +80,7 @@ func prepare(c Config) (*Mesh, error) {
 	m := &Mesh{
 		cfg: c, key: c.Key.Public().(ed25519.PublicKey), started: time.Now(), bandwidth: metrics.NewBandwidthCounter(),
 		outgoing: make(chan []byte, c.QueueTransactions), joined: make(chan struct{}, 1), found: make(chan peer.AddrInfo, 64),
-		closing: make(chan struct{}), stop: func() {}, silence: func() {},
+		closing: make(chan struct{}), stop: func() {}, stopPubsub: func() {},
 	}
 	var err error
 	if m.self, err = PeerOf(m.key); err != nil {
@@ -94,11 +94,11 @@ func prepare(c Config) (*Mesh, error) {
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	m.members = &members{now: c.Ports.Validators}
-	m.gate = newGate(c, allow, block, m.members.has)
-	m.table = newTable(c, m.members.has)
-	m.checks = newChecks(c, m.self, m.table)
-	if m.book, err = openBook(c.Book); err != nil {
+	m.validators = &validatorPeers{current: c.Ports.Validators}
+	m.gater = newConnGater(c, allow, block, m.validators.has)
+	m.presences = newPresenceTable(c, m.validators.has)
+	m.checks = newGossipChecks(c, m.self, m.presences)
+	if m.store, err = openPeerStore(c.Book); err != nil {
 		c.Logger.Warn("peer book unreadable, starting an empty one", "file", c.Book, "error", err)
 	}
 	return m, nil
@@ -110,33 +110,33 @@ func (m *Mesh) start() error {
 	if err != nil {
 		return fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	m.calls = newCalls(boot)
+	m.dials = newDialState(boot)
 	for _, b := range boot {
 		m.host.ConnManager().Protect(b.ID, "bootstrap")
 	}
-	speaking, silence := context.WithCancel(context.Background())
-	m.silence = silence
-	if m.gossip, err = newGossip(speaking, m.host, m.cfg, m.checks, m.members.has); err != nil {
+	pubsubCtx, stopPubsub := context.WithCancel(context.Background())
+	m.stopPubsub = stopPubsub
+	if m.gossip, err = newGossip(pubsubCtx, m.host, m.cfg, m.checks, m.validators.has); err != nil {
 		return err
 	}
 	events, err := m.gossip.topics[PresenceTopic].EventHandler()
 	if err != nil {
 		return fmt.Errorf("mesh: topic %s: %w", PresenceTopic, err)
 	}
-	if err := m.discover(); err != nil {
+	if err := m.startDiscovery(); err != nil {
 		events.Cancel()
 		return err
 	}
-	ctx, stop := context.WithCancel(speaking)
+	ctx, stop := context.WithCancel(pubsubCtx)
 	m.stop = stop
 	for _, f := range []func(context.Context){
-		m.beat, m.batches, m.keepCalling, m.keepBook, m.keepPinging, m.meet,
-		func(ctx context.Context) { m.gossip.joins(ctx, events, m.joined) },
-		func(ctx context.Context) { m.gossip.read(ctx, m.self, PresenceTopic, m.takePresence) },
-		func(ctx context.Context) { m.gossip.read(ctx, m.self, TransactionsTopic, m.takeTransactions) },
-		func(ctx context.Context) { m.gossip.read(ctx, m.self, AnnounceTopic, m.takeAnnouncement) },
+		m.presenceLoop, m.batchLoop, m.redialLoop, m.peerStoreLoop, m.pingLoop, m.dialLocalPeers,
+		func(ctx context.Context) { m.gossip.watchJoins(ctx, events, m.joined) },
+		func(ctx context.Context) { m.gossip.read(ctx, m.self, PresenceTopic, m.handlePresence) },
+		func(ctx context.Context) { m.gossip.read(ctx, m.self, TransactionsTopic, m.handleTransactions) },
+		func(ctx context.Context) { m.gossip.read(ctx, m.self, AnnounceTopic, m.handleAnnouncement) },
 	} {
-		m.work.Go(func() { f(ctx) })
+		m.wg.Go(func() { f(ctx) })
 	}
 	return nil
 }
@@ -146,23 +146,23 @@ func (m *Mesh) Close() error {
 	m.once.Do(func() {
 		close(m.closing)
 		m.stop()
-		m.work.Wait()
+		m.wg.Wait()
 		var errs []error
-		if m.book != nil && m.gossip != nil {
-			m.writeBook()
-			errs = append(errs, m.book.save())
+		if m.store != nil && m.gossip != nil {
+			m.recordConnectedPeers()
+			errs = append(errs, m.store.save())
 		}
-		m.silence()
-		if m.local != nil {
-			errs = append(errs, m.local.Close())
+		m.stopPubsub()
+		if m.mdns != nil {
+			errs = append(errs, m.mdns.Close())
 		}
 		if m.routes != nil {
 			errs = append(errs, m.routes.Close())
 		}
 		errs = append(errs, m.host.Close())
-		m.err = errors.Join(errs...)
+		m.closeErr = errors.Join(errs...)
 	})
-	return m.err
+	return m.closeErr
 }
 
 // Host is for the rooms that serve streams.
@@ -173,7 +173,7 @@ func (m *Mesh) PeerID() string { return m.self.String() }
 
 // Orchestrators returns who lives, by what they say of themselves. This one is not among them.
 func (m *Mesh) Orchestrators() []Orchestrator {
-	out := m.table.living()
+	out := m.presences.list()
 	for i := range out {
 		if out[i].Peer == m.PeerID() {
 			return append(out[:i], out[i+1:]...)
@@ -182,19 +182,19 @@ func (m *Mesh) Orchestrators() []Orchestrator {
 	return out
 }
 
-func (m *Mesh) takePresence(msg *pubsub.Message) {
+func (m *Mesh) handlePresence(msg *pubsub.Message) {
 	if p, ok := msg.ValidatorData.(*ledgerv1.Presence); ok {
-		m.calls.learn(msg.GetFrom(), p.Addresses)
+		m.dials.learn(msg.GetFrom(), p.Addresses)
 	}
 }
 
-func (m *Mesh) takeTransactions(msg *pubsub.Message) {
+func (m *Mesh) handleTransactions(msg *pubsub.Message) {
 	if b, ok := msg.ValidatorData.(batch); ok && m.cfg.Ports.Transactions != nil {
 		m.cfg.Ports.Transactions(b.txs)
 	}
 }
 
-func (m *Mesh) takeAnnouncement(msg *pubsub.Message) {
+func (m *Mesh) handleAnnouncement(msg *pubsub.Message) {
 	if a, ok := msg.ValidatorData.(Announcement); ok && m.cfg.Ports.Announced != nil {
 		m.cfg.Ports.Announced(a)
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 // patience is for a machine that does other things as well.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
@@ -34,7 +34,7 @@ func keyOf(n int) ed25519.PrivateKey {
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
 // chain is a ledger as the mesh sees it: a set of validators, a height, and a check of transactions.
-type chain struct {
+type fakeChain struct {
 	mu        sync.Mutex
 	set       *ledgerv1.ValidatorSet
 	txs       [][]byte
@@ -42,25 +42,25 @@ type chain struct {
 	height    uint64
 }
 
-func (c *chain) transactions() [][]byte {
+func (c *fakeChain) transactions() [][]byte {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([][]byte(nil), c.txs...)
 }
 
-func (c *chain) blocks() []Announcement {
+func (c *fakeChain) blocks() []Announcement {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return append([]Announcement(nil), c.announced...)
 }
 
-func (c *chain) elect(set *ledgerv1.ValidatorSet) {
+func (c *fakeChain) setValidators(set *ledgerv1.ValidatorSet) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.set = set
 }
 
-func (c *chain) ports() Ports {
+func (c *fakeChain) ports() Ports {
 	return Ports{
 		CheckTransaction: checkSigned,
 		Transactions: func(txs [][]byte) {
@@ -112,15 +112,15 @@ func setOf(version uint64, keys ...int) *ledgerv1.ValidatorSet {
 
 type node struct {
 	*Mesh
-	*chain
+	*fakeChain
 }
 
-func quiet() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
+func discardLogger() *slog.Logger { return slog.New(slog.NewTextHandler(io.Discard, nil)) }
 
-func configOf(n int, c *chain) Config {
+func configOf(n int, c *fakeChain) Config {
 	return Config{
-		Key: keyOf(n), Chain: "test-1", Node: fmt.Sprintf("node-%d", n), Version: "v0", Ports: c.ports(), Logger: quiet(),
-		PresenceEvery: 400 * time.Millisecond, PresenceExpiry: patience, RedialEvery: 100 * time.Millisecond,
+		Key: keyOf(n), Chain: "test-1", Node: fmt.Sprintf("node-%d", n), Version: "v0", Ports: c.ports(), Logger: discardLogger(),
+		PresenceEvery: 400 * time.Millisecond, PresenceExpiry: testTimeout, RedialEvery: 100 * time.Millisecond,
 		RedialCap: 500 * time.Millisecond, PingEvery: time.Second, CheckTimeout: time.Minute,
 	}
 }
@@ -128,13 +128,13 @@ func configOf(n int, c *chain) Config {
 // open starts an orchestrator whose validators are the keys 0 to 3.
 func open(t *testing.T, n int, edits ...func(*Config)) *node {
 	t.Helper()
-	c := &chain{set: setOf(1, 0, 1, 2, 3)}
+	c := &fakeChain{set: setOf(1, 0, 1, 2, 3)}
 	cfg := configOf(n, c)
 	for _, edit := range edits {
 		edit(&cfg)
 	}
 	m, err := New(cfg)
-	for end := time.Now().Add(patience); err != nil && len(cfg.Listen) > 0 && time.Now().Before(end); m, err = New(cfg) {
+	for end := time.Now().Add(testTimeout); err != nil && len(cfg.Listen) > 0 && time.Now().Before(end); m, err = New(cfg) {
 		time.Sleep(10 * time.Millisecond) // another process was given the port that this one had before
 	}
 	if err != nil {
@@ -148,7 +148,7 @@ func open(t *testing.T, n int, edits ...func(*Config)) *node {
 	return &node{m, c}
 }
 
-func meets(others ...*node) func(*Config) {
+func bootstrapFrom(others ...*node) func(*Config) {
 	return func(c *Config) {
 		for _, o := range others {
 			c.Bootstrap = append(c.Bootstrap, o.Bootstrap().Addresses...)
@@ -159,17 +159,17 @@ func meets(others ...*node) func(*Config) {
 // eventually waits for something that other goroutines bring about.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(testTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", patience, what)
+			t.Fatalf("not within %v: %s", testTimeout, what)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
 // gathered waits until all see each other in all topics.
-func gathered(t *testing.T, nodes ...*node) {
+func waitForTopics(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, n.cfg.Node+" has its topics' peers", func() bool {
@@ -228,10 +228,10 @@ func certified(t testing.TB, height, version uint64, signers ...int) (header, ce
 }
 
 // TestTwoTellEachOther sends something over every topic in both directions.
-func TestTwoTellEachOther(t *testing.T) {
+func TestGossipBetweenTwoPeers(t *testing.T) {
 	a := open(t, 0)
-	b := open(t, 1, meets(a))
-	gathered(t, a, b)
+	b := open(t, 1, bootstrapFrom(a))
+	waitForTopics(t, a, b)
 	for i, n := range []*node{a, b} {
 		if err := n.Submit(transaction(t, 50+i, 1)); err != nil {
 			t.Fatal(err)

@@ -33,89 +33,89 @@ type Orchestrator struct {
 }
 
 // table is who lives. An orchestrator is dropped when it was silent for the expiry.
-type table struct {
-	cfg    Config
-	member func(peer.ID) bool
+type presenceTable struct {
+	cfg         Config
+	isValidator func(peer.ID) bool
 
-	mu    sync.Mutex
-	alive map[peer.ID]*place
+	mu      sync.Mutex
+	entries map[peer.ID]*presenceEntry
 }
 
-type place struct {
+type presenceEntry struct {
 	o    Orchestrator
 	rate *rate.Limiter
 }
 
-func newTable(c Config, member func(peer.ID) bool) *table {
-	return &table{cfg: c, member: member, alive: map[peer.ID]*place{}}
+func newPresenceTable(c Config, isValidator func(peer.ID) bool) *presenceTable {
+	return &presenceTable{cfg: c, isValidator: isValidator, entries: map[peer.ID]*presenceEntry{}}
 }
 
 // see takes a presence in. It refuses with ErrNotNow what is old, too early, too often, or one too many.
-func (t *table) see(author peer.ID, p *ledgerv1.Presence) error {
+func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 	now := time.Now()
 	at := time.UnixMicro(p.AtUs)
 	if d := now.Sub(at); d > t.cfg.PresenceSkew || d < -t.cfg.PresenceSkew {
 		return fmt.Errorf("%w: presence of %s, %v from now", ErrNotNow, author, d)
 	}
-	member := t.member(author)
+	isValidator := t.isValidator(author)
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	own, ok := t.alive[author]
+	entry, ok := t.entries[author]
 	switch {
-	case ok && p.Sequence <= own.o.Sequence:
-		return fmt.Errorf("%w: presence %d of %s, have %d", ErrNotNow, p.Sequence, author, own.o.Sequence)
-	case ok && !own.rate.AllowN(now, 1):
+	case ok && p.Sequence <= entry.o.Sequence:
+		return fmt.Errorf("%w: presence %d of %s, have %d", ErrNotNow, p.Sequence, author, entry.o.Sequence)
+	case ok && !entry.rate.AllowN(now, 1):
 		return fmt.Errorf("%w: %s says too often that it lives", ErrNotNow, author)
-	case !ok && len(t.alive) >= t.cfg.MaxOrchestrators && !member:
-		if t.prune(now); len(t.alive) >= t.cfg.MaxOrchestrators {
+	case !ok && len(t.entries) >= t.cfg.MaxOrchestrators && !isValidator:
+		if t.prune(now); len(t.entries) >= t.cfg.MaxOrchestrators {
 			return fmt.Errorf("%w: no place for %s", ErrNotNow, author)
 		}
 	}
 	if !ok {
-		own = &place{rate: rate.NewLimiter(rate.Every(t.cfg.PresenceEvery/4), 8)}
-		t.alive[author] = own
+		entry = &presenceEntry{rate: rate.NewLimiter(rate.Every(t.cfg.PresenceEvery/4), 8)}
+		t.entries[author] = entry
 	}
-	own.o = Orchestrator{
-		Peer: author.String(), Key: p.Key, Validator: member, Node: p.Node, Version: p.Version, Height: p.Height,
+	entry.o = Orchestrator{
+		Peer: author.String(), Key: p.Key, Validator: isValidator, Node: p.Node, Version: p.Version, Height: p.Height,
 		Capacity: Capacity{FreeCredits: p.FreeCredits}, Addresses: p.Addresses, Sequence: p.Sequence, At: at, Seen: now,
 	}
-	copy(own.o.Capacity.Idle[:], p.Idle)
+	copy(entry.o.Capacity.Idle[:], p.Idle)
 	return nil
 }
 
-func (t *table) prune(now time.Time) {
-	for id, own := range t.alive {
-		if now.Sub(own.o.Seen) > t.cfg.PresenceExpiry {
-			delete(t.alive, id)
+func (t *presenceTable) prune(now time.Time) {
+	for id, entry := range t.entries {
+		if now.Sub(entry.o.Seen) > t.cfg.PresenceExpiry {
+			delete(t.entries, id)
 		}
 	}
 }
 
 // living returns those alive in the order of their ids.
-func (t *table) living() []Orchestrator {
+func (t *presenceTable) list() []Orchestrator {
 	t.mu.Lock()
 	t.prune(time.Now())
-	out := make([]Orchestrator, 0, len(t.alive))
-	for _, own := range t.alive {
-		out = append(out, own.o)
+	out := make([]Orchestrator, 0, len(t.entries))
+	for _, entry := range t.entries {
+		out = append(out, entry.o)
 	}
 	t.mu.Unlock()
 	slices.SortFunc(out, func(a, b Orchestrator) int { return strings.Compare(a.Peer, b.Peer) })
 	return out
 }
 
-func (t *table) find(id peer.ID) (Orchestrator, bool) {
+func (t *presenceTable) find(id peer.ID) (Orchestrator, bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	own, ok := t.alive[id]
-	if !ok || time.Since(own.o.Seen) > t.cfg.PresenceExpiry {
+	entry, ok := t.entries[id]
+	if !ok || time.Since(entry.o.Seen) > t.cfg.PresenceExpiry {
 		return Orchestrator{}, false
 	}
-	return own.o, true
+	return entry.o, true
 }
 
 // beat says that this orchestrator lives: at once when somebody joins, and at every interval.
-func (m *Mesh) beat(ctx context.Context) {
+func (m *Mesh) presenceLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.PresenceEvery)
 	defer tick.Stop()
 	for {
@@ -142,7 +142,7 @@ func (m *Mesh) beat(ctx context.Context) {
 func (m *Mesh) PublishPresence(ctx context.Context) error {
 	now := time.Now().UnixMicro()
 	p := &ledgerv1.Presence{
-		Node: m.cfg.Node, Sequence: m.sequence(now), AtUs: now, Height: m.cfg.Ports.Height(), Key: m.key, Version: m.cfg.Version,
+		Node: m.cfg.Node, Sequence: m.nextSequence(now), AtUs: now, Height: m.cfg.Ports.Height(), Key: m.key, Version: m.cfg.Version,
 	}
 	c := m.cfg.Ports.Capacity()
 	p.Idle, p.FreeCredits = c.Idle[:], c.FreeCredits
@@ -159,7 +159,7 @@ func (m *Mesh) PublishPresence(ctx context.Context) error {
 }
 
 // sequence ascends over restarts as long as the clock does.
-func (m *Mesh) sequence(now int64) uint64 {
+func (m *Mesh) nextSequence(now int64) uint64 {
 	for {
 		last := m.lastSequence.Load()
 		next := max(last+1, uint64(max(now, 1)))

@@ -31,7 +31,7 @@ type rogue struct {
 	seq atomic.Uint64
 }
 
-func stranger(t *testing.T, n int) host.Host {
+func newBareHost(t *testing.T, n int) host.Host {
 	t.Helper()
 	key, err := privateKey(keyOf(n))
 	if err != nil {
@@ -57,11 +57,11 @@ func infoOf(m *Mesh) peer.AddrInfo { return peer.AddrInfo{ID: m.self, Addrs: m.h
 // newRogue connects to a victim, subscribes, and waits until the victim speaks to it as well.
 func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 	t.Helper()
-	r := &rogue{t: t, h: stranger(t, n)}
+	r := &rogue{t: t, h: newBareHost(t, n)}
 	r.key = r.h.Peerstore().PrivKey(r.h.ID())
 	greeted := make(chan struct{}) // by then the victim keeps a score of the rogue
 	greet := sync.OnceFunc(func() { close(greeted) })
-	for _, id := range spoken {
+	for _, id := range gossipProtocols {
 		r.h.SetStreamHandler(id, func(s network.Stream) {
 			if _, err := s.Read(make([]byte, 1)); err == nil {
 				greet()
@@ -80,7 +80,7 @@ func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 	for _, topic := range []string{PresenceTopic, TransactionsTopic, AnnounceTopic} {
 		hello.Subscriptions = append(hello.Subscriptions, &pb.RPC_SubOpts{Topicid: new(topic), Subscribe: new(true)})
 	}
-	r.rpc(hello)
+	r.mustWrite(hello)
 	eventually(t, "the victim knows the rogue", func() bool {
 		for _, id := range victim.gossip.topics[PresenceTopic].ListPeers() {
 			if id == r.h.ID() {
@@ -91,13 +91,13 @@ func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 	})
 	select {
 	case <-greeted:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("the victim does not speak to the rogue")
 	}
 	return r
 }
 
-func (r *rogue) rpc(m *pb.RPC) {
+func (r *rogue) mustWrite(m *pb.RPC) {
 	r.t.Helper()
 	if err := r.write(m); err != nil {
 		r.t.Fatal(err)
@@ -131,16 +131,16 @@ func (r *rogue) message(topic string, data []byte, edits ...func(*pb.Message)) *
 	return m
 }
 
-func (r *rogue) say(topic string, data []byte, edits ...func(*pb.Message)) {
+func (r *rogue) publish(topic string, data []byte, edits ...func(*pb.Message)) {
 	r.t.Helper()
-	r.rpc(&pb.RPC{Publish: []*pb.Message{r.message(topic, data, edits...)}})
+	r.mustWrite(&pb.RPC{Publish: []*pb.Message{r.message(topic, data, edits...)}})
 }
 
 // TestRogueCanSpeak holds that what the other tests refuse is not refused for being badly sent.
-func TestRogueCanSpeak(t *testing.T) {
+func TestRogueCanPublish(t *testing.T) {
 	victim := open(t, 0)
 	r := newRogue(t, 90, victim.Mesh)
-	r.say(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
+	r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
 	eventually(t, "the transaction", func() bool { return len(victim.transactions()) == 1 })
 	if !bytes.Equal(victim.transactions()[0], transaction(t, 50, 1)) {
 		t.Fatal("another transaction came")

@@ -16,12 +16,12 @@ const (
 	publishThreshold  = -1_000
 	graylistThreshold = -2_500
 	invalidWeight     = -100
-	memberScore       = 100 // of a validator; it keeps a mesh of strangers from closing round this orchestrator
+	validatorScore    = 100 // of a validator; it keeps a mesh of strangers from closing round this orchestrator
 )
 
 // scoreParams are close to those of chains with as little traffic as ours. Penalties for too few deliveries are off: the
 // mesh is small and quiet, and silence would be punished.
-func scoreParams(perIP int, member func(peer.ID) bool) (*pubsub.PeerScoreParams, *pubsub.PeerScoreThresholds) {
+func scoreParams(perIP int, isValidator func(peer.ID) bool) (*pubsub.PeerScoreParams, *pubsub.PeerScoreThresholds) {
 	topics := map[string]*pubsub.TopicScoreParams{}
 	for _, name := range []string{PresenceTopic, TransactionsTopic, AnnounceTopic} {
 		topics[name] = &pubsub.TopicScoreParams{
@@ -40,8 +40,8 @@ func scoreParams(perIP int, member func(peer.ID) bool) (*pubsub.PeerScoreParams,
 		Topics:        topics,
 		TopicScoreCap: 100,
 		AppSpecificScore: func(id peer.ID) float64 {
-			if member(id) {
-				return memberScore
+			if isValidator(id) {
+				return validatorScore
 			}
 			return 0
 		},

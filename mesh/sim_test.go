@@ -21,25 +21,25 @@ import (
 
 // world is a network of orchestrators under virtual time. The hosts are simulated (QUIC over a simulated wire, since the
 // simulation has no TCP); everything above them is the product's own.
-type world struct {
-	t     *testing.T
-	net   *simnet.Simnet
-	nodes []*node
-	cut   atomic.Bool // packets between the two halves are lost
+type simNetwork struct {
+	t           *testing.T
+	net         *simnet.Simnet
+	nodes       []*node
+	partitioned atomic.Bool // packets between the two halves are lost
 }
 
 const latency = 25 * time.Millisecond
 
-func newWorld(t *testing.T, n int, edit func(i int, c *Config, hosts []host.Host)) *world {
+func newSimNetwork(t *testing.T, n int, edit func(i int, c *Config, hosts []host.Host)) *simNetwork {
 	t.Helper()
-	w := &world{t: t}
+	w := &simNetwork{t: t}
 	half := map[string]int{}
 	nowhere := &net.UDPAddr{IP: net.IPv4(192, 0, 2, 1), Port: 9}
 	link := simnet.LinkSettings{BitsPerSecond: 100 * simlibp2p.OneMbps}
 	nw, meta, err := simlibp2p.SimpleLibp2pNetwork(
 		[]simlibp2p.NodeLinkSettingsAndCount{{LinkSettings: simnet.NodeBiDiLinkSettings{Downlink: link, Uplink: link}, Count: n}},
 		func(p *simnet.Packet) time.Duration {
-			if w.cut.Load() && half[p.From.String()] != half[p.To.String()] {
+			if w.partitioned.Load() && half[p.From.String()] != half[p.To.String()] {
 				p.To = nowhere
 			}
 			return latency
@@ -67,7 +67,7 @@ func newWorld(t *testing.T, n int, edit func(i int, c *Config, hosts []host.Host
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &chain{set: setOf(1, 0, 1, 2, 3)} // who are not among the hosts
+		c := &fakeChain{set: setOf(1, 0, 1, 2, 3)} // who are not among the hosts
 		cfg := configOf(i, c)
 		cfg.Key, cfg.NoDHT = ed25519.PrivateKey(raw), true
 		cfg.PresenceEvery, cfg.PresenceExpiry, cfg.PingEvery = time.Minute, 10*time.Minute, time.Hour
@@ -89,7 +89,7 @@ func newWorld(t *testing.T, n int, edit func(i int, c *Config, hosts []host.Host
 	return w
 }
 
-func (w *world) close() {
+func (w *simNetwork) close() {
 	for _, n := range w.nodes {
 		if err := n.Close(); err != nil {
 			w.t.Errorf("close: %v", err)
@@ -127,7 +127,7 @@ func TestManyUnderVirtualTime(t *testing.T) {
 		n = 30
 	}
 	simulate(t, func(t *testing.T) {
-		w := newWorld(t, n, sparse(4))
+		w := newSimNetwork(t, n, sparse(4))
 		defer w.close()
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
@@ -184,7 +184,7 @@ func TestManyUnderVirtualTime(t *testing.T) {
 func TestPartitionAndHeal(t *testing.T) {
 	const n = 12
 	simulate(t, func(t *testing.T) {
-		w := newWorld(t, n, func(i int, c *Config, hosts []host.Host) {
+		w := newSimNetwork(t, n, func(i int, c *Config, hosts []host.Host) {
 			c.PresenceEvery, c.PresenceExpiry = 5*time.Second, 30*time.Second
 			for j := range i {
 				c.Bootstrap = append(c.Bootstrap, address(hosts[j]))
@@ -192,8 +192,8 @@ func TestPartitionAndHeal(t *testing.T) {
 		})
 		defer w.close()
 		time.Sleep(15 * time.Second)
-		w.alive(n - 1)
-		w.cut.Store(true)
+		w.expectAlive(n - 1)
+		w.partitioned.Store(true)
 		if err := w.nodes[0].Submit(transaction(t, 50, 1)); err != nil {
 			t.Fatal(err)
 		}
@@ -201,7 +201,7 @@ func TestPartitionAndHeal(t *testing.T) {
 			t.Fatal(err)
 		}
 		time.Sleep(time.Minute)
-		w.alive(n/2 - 1)
+		w.expectAlive(n/2 - 1)
 		for i, x := range w.nodes {
 			if got, want := len(x.transactions()), min(i/2, 1); got != want {
 				t.Errorf("cut: node %d has %d transactions, want %d", i, got, want)
@@ -212,9 +212,9 @@ func TestPartitionAndHeal(t *testing.T) {
 				}
 			}
 		}
-		w.cut.Store(false)
+		w.partitioned.Store(false)
 		time.Sleep(time.Minute)
-		w.alive(n - 1)
+		w.expectAlive(n - 1)
 		if err := w.nodes[0].Submit(transaction(t, 50, 3)); err != nil {
 			t.Fatal(err)
 		}
@@ -228,7 +228,7 @@ func TestPartitionAndHeal(t *testing.T) {
 	})
 }
 
-func (w *world) alive(want int) {
+func (w *simNetwork) expectAlive(want int) {
 	w.t.Helper()
 	synctest.Wait()
 	for i, x := range w.nodes {
@@ -238,7 +238,7 @@ func (w *world) alive(want int) {
 	}
 }
 
-func (w *world) index(id peer.ID) int {
+func (w *simNetwork) index(id peer.ID) int {
 	for i, x := range w.nodes {
 		if x.self == id {
 			return i

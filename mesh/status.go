@@ -68,11 +68,11 @@ type Bandwidth struct {
 func (m *Mesh) Status() Status {
 	s := Status{
 		Peer: m.PeerID(), Chain: m.cfg.Chain, Node: m.cfg.Node, Version: m.cfg.Version, Since: m.started,
-		Validator: m.members.has(m.self), Height: m.cfg.Ports.Height(), Listen: m.Bootstrap().Addresses,
+		Validator: m.validators.has(m.self), Height: m.cfg.Ports.Height(), Listen: m.Bootstrap().Addresses,
 		Peers: []PeerStatus{}, Topics: []TopicStatus{}, Orchestrators: len(m.Orchestrators()),
-		Book: m.book.size(), Refused: m.gate.refused.Load(), Cut: m.gossip.allowances.cut.Load(), Queued: len(m.outgoing),
+		Book: m.store.size(), Refused: m.gater.refused.Load(), Cut: m.gossip.limits.dropped.Load(), Queued: len(m.outgoing),
 	}
-	for _, id := range m.members.all() {
+	for _, id := range m.validators.all() {
 		s.Validators++
 		if m.connected(id) {
 			s.Reached++
@@ -91,7 +91,7 @@ func (m *Mesh) Status() Status {
 	slices.SortFunc(s.Peers, func(a, b PeerStatus) int { return cmp.Compare(a.Peer, b.Peer) })
 	for _, name := range []string{PresenceTopic, TransactionsTopic, AnnounceTopic} {
 		if t, ok := m.gossip.topics[name]; ok {
-			s.Topics = append(s.Topics, TopicStatus{Name: name, Peers: len(t.ListPeers()), Counts: m.gossip.traffic.of(name)})
+			s.Topics = append(s.Topics, TopicStatus{Name: name, Peers: len(t.ListPeers()), Counts: m.gossip.traffic.counts(name)})
 		}
 	}
 	return s
@@ -104,7 +104,7 @@ func (m *Mesh) peerStatus(id peer.ID) (PeerStatus, bool) {
 	}
 	oldest := slices.MinFunc(conns, func(a, b network.Conn) int { return a.Stat().Opened.Compare(b.Stat().Opened) })
 	p := PeerStatus{
-		Peer: id.String(), Validator: m.members.has(id), Score: m.gossip.score(id), Since: oldest.Stat().Opened,
+		Peer: id.String(), Validator: m.validators.has(id), Score: m.gossip.score(id), Since: oldest.Stat().Opened,
 		Latency: m.host.Peerstore().LatencyEWMA(id), Direction: "outbound",
 	}
 	if oldest.Stat().Direction == network.DirInbound {
@@ -113,15 +113,15 @@ func (m *Mesh) peerStatus(id peer.ID) (PeerStatus, bool) {
 	for _, c := range conns {
 		p.Addresses = append(p.Addresses, c.RemoteMultiaddr().String())
 	}
-	if o, ok := m.table.find(id); ok {
+	if o, ok := m.presences.find(id); ok {
 		p.Node, p.Height = o.Node, o.Height
 	}
 	if agent, err := m.host.Peerstore().Get(id, "AgentVersion"); err == nil {
-		p.Agent = shown(agent)
+		p.Agent = displayText(agent)
 	}
 	if list, err := m.host.Peerstore().GetProtocols(id); err == nil {
 		for _, name := range list {
-			p.Protocols = append(p.Protocols, shown(string(name)))
+			p.Protocols = append(p.Protocols, displayText(string(name)))
 		}
 		slices.Sort(p.Protocols)
 	}
@@ -131,7 +131,7 @@ func (m *Mesh) peerStatus(id peer.ID) (PeerStatus, bool) {
 }
 
 // shown is a peer's own text, if it can be shown to people.
-func shown(text any) string {
+func displayText(text any) string {
 	s, ok := text.(string)
 	if !ok || !printable(s, 4*maxName) {
 		return "?"

@@ -42,7 +42,7 @@ func newTraffic(self peer.ID, forget func(*pubsub.Message)) *traffic {
 	return t
 }
 
-func (t *traffic) edit(topic string, f func(*Counts)) {
+func (t *traffic) update(topic string, f func(*Counts)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if c, ok := t.topics[topic]; ok { // others' topics are not counted: their names are theirs to choose
@@ -50,7 +50,7 @@ func (t *traffic) edit(topic string, f func(*Counts)) {
 	}
 }
 
-func (t *traffic) of(topic string) Counts {
+func (t *traffic) counts(topic string) Counts {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	c := *t.topics[topic]
@@ -59,11 +59,11 @@ func (t *traffic) of(topic string) Counts {
 }
 
 func (t *traffic) published(topic string) {
-	t.edit(topic, func(c *Counts) { c.Out++ })
+	t.update(topic, func(c *Counts) { c.Out++ })
 }
 
 func (t *traffic) DeliverMessage(m *pubsub.Message) {
-	t.edit(m.GetTopic(), func(c *Counts) {
+	t.update(m.GetTopic(), func(c *Counts) {
 		if m.ReceivedFrom != t.self {
 			c.In++
 			c.Bytes += int64(len(m.GetData()))
@@ -72,16 +72,16 @@ func (t *traffic) DeliverMessage(m *pubsub.Message) {
 }
 
 var (
-	throttling = []string{pubsub.RejectValidationThrottled, pubsub.RejectValidationQueueFull}
-	innocent   = []string{pubsub.RejectValidationIgnored, pubsub.RejectSelfOrigin, pubsub.RejectBlacklstedPeer, pubsub.RejectBlacklistedSource}
+	throttledReasons = []string{pubsub.RejectValidationThrottled, pubsub.RejectValidationQueueFull}
+	ignoredReasons   = []string{pubsub.RejectValidationIgnored, pubsub.RejectSelfOrigin, pubsub.RejectBlacklstedPeer, pubsub.RejectBlacklistedSource}
 )
 
 func (t *traffic) RejectMessage(m *pubsub.Message, reason string) {
-	t.edit(m.GetTopic(), func(c *Counts) {
+	t.update(m.GetTopic(), func(c *Counts) {
 		switch {
-		case slices.Contains(throttling, reason):
+		case slices.Contains(throttledReasons, reason):
 			c.Throttled++
-		case slices.Contains(innocent, reason):
+		case slices.Contains(ignoredReasons, reason):
 			c.Ignored++
 		default:
 			c.Rejected++
@@ -91,20 +91,20 @@ func (t *traffic) RejectMessage(m *pubsub.Message, reason string) {
 }
 
 func (t *traffic) DuplicateMessage(m *pubsub.Message) {
-	t.edit(m.GetTopic(), func(c *Counts) { c.Duplicates++ })
+	t.update(m.GetTopic(), func(c *Counts) { c.Duplicates++ })
 }
 
 func (t *traffic) UndeliverableMessage(m *pubsub.Message) {
 	if m.ReceivedFrom == t.self {
 		return
 	}
-	t.edit(m.GetTopic(), func(c *Counts) { c.Overflowed++ })
+	t.update(m.GetTopic(), func(c *Counts) { c.Overflowed++ })
 	t.forget(m)
 }
 
 func (t *traffic) DropRPC(rpc *pubsub.RPC, _ peer.ID) {
 	for _, m := range rpc.GetPublish() {
-		t.edit(m.GetTopic(), func(c *Counts) { c.NotSent++ })
+		t.update(m.GetTopic(), func(c *Counts) { c.NotSent++ })
 	}
 }
 
