@@ -10,9 +10,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Submit checks a transaction and sends it to the other orchestrators, together with others that come within the linger.
-// One that has come by gossip or through Submit not long ago is not sent again. It does not wait: ErrBusy says that the
-// queue is full. Nothing of it reaches this orchestrator's own Transactions port. What is queued at Close is lost.
+// Submit checks a transaction and queues it for gossip. It is sent in one batch with other
+// transactions that arrive within Config.Linger. A transaction that was recently received or
+// submitted is not sent again.
+//
+// Submit does not block: it returns ErrBusy if the queue is full. The transaction is not delivered
+// to this orchestrator's own Ports.Transactions. Transactions that are still queued at Close are
+// lost.
 func (m *Mesh) Submit(tx []byte) error {
 	if m.cfg.Ports.CheckTransaction == nil {
 		return ErrOff
@@ -41,7 +45,7 @@ func (m *Mesh) Submit(tx []byte) error {
 	}
 }
 
-// PublishTransactions sends transactions now, MaxBatch to a message.
+// PublishTransactions gossips transactions immediately, with at most MaxBatch in each message.
 func (m *Mesh) PublishTransactions(ctx context.Context, txs [][]byte) error {
 	if m.cfg.Ports.CheckTransaction == nil {
 		return ErrOff
@@ -64,7 +68,8 @@ func (m *Mesh) PublishTransactions(ctx context.Context, txs [][]byte) error {
 	return nil
 }
 
-// batches sends what Submit has queued: when a message is full, or when the first in it has waited for the linger.
+// batchLoop publishes the transactions that Submit has queued. It sends a batch when the batch is
+// full or when its first transaction has waited for Config.Linger.
 func (m *Mesh) batchLoop(ctx context.Context) {
 	linger := time.NewTimer(0)
 	<-linger.C
@@ -94,12 +99,12 @@ func (m *Mesh) batchLoop(ctx context.Context) {
 			linger.Stop()
 		}
 		if err := m.PublishTransactions(ctx, txs); err != nil && ctx.Err() == nil {
-			m.cfg.Logger.Warn("transactions not published", "count", len(txs), "error", err)
+			m.cfg.Logger.Warn("failed to publish transactions", "count", len(txs), "error", err)
 		}
 	}
 }
 
-// PublishAnnounce tells others of a block that this orchestrator has committed to.
+// PublishAnnounce announces a block that this orchestrator has committed.
 func (m *Mesh) PublishAnnounce(ctx context.Context, header, certificate []byte) error {
 	if m.cfg.Ports.Validators == nil {
 		return ErrOff

@@ -15,9 +15,10 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 )
 
-// TestBatches submits many transactions at once: few messages carry all of them, each once.
+// TestBatches checks that transactions submitted together are sent in few messages, and each only
+// once.
 func TestBatches(t *testing.T) {
-	const n = 8 * MaxBatch // the last one, too, finds its message full: how fast they come does not matter
+	const n = 8 * MaxBatch // Every batch fills up, so the timing does not matter.
 	a := open(t, 0, func(c *Config) { c.Linger = 10 * time.Second })
 	b := open(t, 1, bootstrapFrom(a))
 	waitForTopics(t, a, b)
@@ -25,7 +26,7 @@ func TestBatches(t *testing.T) {
 	for i := range n {
 		tx := transaction(t, 50, i)
 		want[string(tx)] = true
-		for range 2 { // the second time it is on its way already
+		for range 2 { // The second call finds the transaction already queued.
 			if err := a.Submit(tx); err != nil {
 				t.Fatal(err)
 			}
@@ -34,7 +35,7 @@ func TestBatches(t *testing.T) {
 	eventually(t, "all transactions", func() bool { return len(b.transactions()) >= n })
 	for _, tx := range b.transactions() {
 		if !want[string(tx)] {
-			t.Fatal("a transaction twice, or one that nobody sent")
+			t.Fatal("received a duplicate transaction, or one that was not submitted")
 		}
 		delete(want, string(tx))
 	}
@@ -42,11 +43,11 @@ func TestBatches(t *testing.T) {
 		t.Errorf("%d transactions in %d messages", n, s.Out)
 	}
 	if len(a.transactions()) != 0 {
-		t.Error("own transactions came back")
+		t.Error("the sender received its own transactions")
 	}
 }
 
-// TestBigTransactions do not fit into one message together.
+// TestLargeTransactionsAreSplit publishes transactions that do not fit into one message.
 func TestLargeTransactionsAreSplit(t *testing.T) {
 	accept := func(c *Config) {
 		c.MaxMessage = 256 << 10
@@ -69,7 +70,7 @@ func TestLargeTransactionsAreSplit(t *testing.T) {
 	}
 }
 
-// TestQueueIsBounded fills the queue of a mesh that does not run.
+// TestQueueIsBounded fills the outgoing queue of a mesh that has not been started.
 func TestQueueIsBounded(t *testing.T) {
 	c, err := configOf(0, &fakeChain{}).withDefaults()
 	if err != nil {
@@ -85,9 +86,9 @@ func TestQueueIsBounded(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // a transaction that found no place is not taken for sent
+	for range 2 { // A refused transaction must not be marked as sent.
 		if err := m.Submit(transaction(t, 50, 9)); !errors.Is(err, ErrBusy) {
-			t.Fatalf("sixth: %v", err)
+			t.Fatalf("Submit to a full queue: got %v, want ErrBusy", err)
 		}
 	}
 	<-m.outgoing
@@ -96,7 +97,8 @@ func TestQueueIsBounded(t *testing.T) {
 	}
 }
 
-// TestSlowReader: what came while a port did not return is counted as lost, and may come again.
+// TestSlowReader checks that messages dropped while a callback blocks are counted and can be
+// received again.
 func TestSlowReader(t *testing.T) {
 	hold := make(chan struct{})
 	release := sync.OnceFunc(func() { close(hold) })
@@ -110,35 +112,36 @@ func TestSlowReader(t *testing.T) {
 			got = append(got, txs...)
 		}
 	})
-	t.Cleanup(release) // before Close, which waits for the port
+	t.Cleanup(release) // This runs before Close, which waits for the callback.
 	r := newRogue(t, 101, b.Mesh)
 	const n = readerQueue + 100
 	for i := range n {
 		r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i))))
-		if i%50 == 49 || i == n-1 { // one peer may not have too many wait
-			eventually(t, "they are checked", func() bool { return b.Status().Topics[1].In == int64(i+1) })
+		if i%50 == 49 || i == n-1 { // Stay below the per-peer limit of waiting messages.
+			eventually(t, "the messages are validated", func() bool { return b.Status().Topics[1].In == int64(i+1) })
 		}
 	}
-	eventually(t, "some have no reader", func() bool { return b.Status().Topics[1].Overflowed > 0 })
+	eventually(t, "the reader's queue overflows", func() bool { return b.Status().Topics[1].Overflowed > 0 })
 	r.publish(PresenceTopic, encoded(t, presenceOf(101, time.Now())))
-	eventually(t, "another topic goes on", func() bool { return len(b.Orchestrators()) == 1 })
+	eventually(t, "another topic still delivers", func() bool { return len(b.Orchestrators()) == 1 })
 	release()
 	count := func() int {
 		mu.Lock()
 		defer mu.Unlock()
 		return len(got)
 	}
-	eventually(t, "the others are read", func() bool { return count() == n-int(b.Status().Topics[1].Overflowed) })
-	for i := range n { // in messages that pubsub has not seen
+	eventually(t, "the queued messages are delivered", func() bool { return count() == n-int(b.Status().Topics[1].Overflowed) })
+	for i := range n { // Resend them in messages that pubsub has not seen.
 		r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, i), transaction(t, 51, i))))
 		if i%50 == 49 || i == n-1 {
-			eventually(t, "they are read", func() bool { return b.Status().Topics[1].In == int64(n+i+1) })
+			eventually(t, "the resent messages are validated", func() bool { return b.Status().Topics[1].In == int64(n+i+1) })
 		}
 	}
-	eventually(t, "the lost ones came again, the others did not", func() bool { return count() == 2*n })
+	eventually(t, "only the dropped transactions are delivered again", func() bool { return count() == 2*n })
 }
 
-// TestCloseUnderLoad closes an orchestrator while others use it. Nothing hangs, and nothing is left (TestMain).
+// TestCloseUnderLoad closes a mesh that is in use. No call may hang, and TestMain checks that no
+// goroutine leaks.
 func TestCloseUnderLoad(t *testing.T) {
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
@@ -158,7 +161,7 @@ func TestCloseUnderLoad(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "some arrive", func() bool { return len(a.transactions()) > 10 })
+	eventually(t, "some transactions arrive", func() bool { return len(a.transactions()) > 10 })
 	for range 2 {
 		if err := b.Close(); err != nil {
 			t.Fatal(err)
@@ -166,7 +169,7 @@ func TestCloseUnderLoad(t *testing.T) {
 	}
 	wg.Wait()
 	if err := b.PublishPresence(context.Background()); err == nil {
-		t.Error("a closed mesh says that it lives")
+		t.Error("PublishPresence succeeded after Close")
 	}
 }
 
@@ -183,11 +186,11 @@ func TestListenPortInUse(t *testing.T) {
 	c := configOf(0, &fakeChain{})
 	c.Listen = []string{"/ip4/127.0.0.1/tcp/" + port}
 	if m, err := New(c); err == nil {
-		t.Errorf("two listen on one port: %v", m.Close())
+		t.Errorf("New succeeded on a port that is in use (Close: %v)", m.Close())
 	}
 }
 
-// TestWhoLives is the table by itself: order, rate, bounds and expiry.
+// TestPresenceTable checks the table's ordering, rate limit, size limit and expiry.
 func TestPresenceTable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, err := Config{
@@ -212,7 +215,7 @@ func TestPresenceTable(t *testing.T) {
 			}
 		}
 		for name, err := range map[string]error{
-			"one too many": see(13, 1, 0), "the same again": see(10, 5, 0), "an older one": see(10, 4, 0),
+			"table full": see(13, 1, 0), "same sequence": see(10, 5, 0), "older sequence": see(10, 4, 0),
 			"from the past": see(10, 6, -2*time.Minute), "from the future": see(10, 6, 2*time.Minute),
 		} {
 			if !errors.Is(err, ErrNotNow) {
@@ -220,10 +223,10 @@ func TestPresenceTable(t *testing.T) {
 			}
 		}
 		if err := see(1, 1, 0); err != nil {
-			t.Errorf("a validator finds no place: %v", err)
+			t.Errorf("a full table refused a validator: %v", err)
 		}
 		if n := len(tab.list()); n != 4 {
-			t.Errorf("%d live", n)
+			t.Errorf("got %d live orchestrators, want 4", n)
 		}
 		taken := 0
 		for i := range 100 {
@@ -232,7 +235,7 @@ func TestPresenceTable(t *testing.T) {
 			}
 		}
 		if taken != 8 {
-			t.Errorf("%d presences of one moment taken", taken)
+			t.Errorf("accepted a burst of %d presence messages, want 8", taken)
 		}
 		time.Sleep(4 * time.Second)
 		if err := see(11, 9, 0); err != nil {
@@ -241,10 +244,10 @@ func TestPresenceTable(t *testing.T) {
 		time.Sleep(2 * time.Second)
 		living := tab.list()
 		if len(living) != 1 || living[0].Peer != storedPeer(11, time.Now(), 0).Peer {
-			t.Errorf("alive after all but one were silent: %v", living)
+			t.Errorf("live orchestrators after all but one expired: %v", living)
 		}
 		if err := see(13, 1, 0); err != nil {
-			t.Errorf("no place where others have gone: %v", err)
+			t.Errorf("expired entries were not replaced: %v", err)
 		}
 	})
 }

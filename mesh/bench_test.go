@@ -7,7 +7,8 @@ import (
 	pb "github.com/libp2p/go-libp2p-pubsub/pb"
 )
 
-// BenchmarkBatch is what a message of 32 transactions costs here beside their check: reading, remembering, a turn.
+// BenchmarkBatch measures the overhead for a message of 32 transactions, excluding
+// CheckTransaction: decoding, duplicate detection and queueing.
 func BenchmarkBatch(b *testing.B) {
 	c, err := configOf(0, &fakeChain{}).withDefaults()
 	if err != nil {

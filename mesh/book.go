@@ -17,39 +17,41 @@ import (
 	"github.com/shardy-network/orchestrator/events/durable"
 )
 
-// Limits of the book.
+// Limits of the peer store.
 const (
 	maxStoredPeers    = 1_024
 	maxPeerStoreBytes = 4 * mebibyte
 	maxStoredPeerAge  = 90 * 24 * time.Hour
 )
 
-// ErrBook is a file that is no peer book.
-var ErrBook = errors.New("mesh: broken peer book")
+// ErrBook reports that the peer store file (Config.Book) is corrupt.
+var ErrBook = errors.New("mesh: corrupt peer store file")
 
-// Met is a peer that was connected once.
+// Met is an entry of the peer store. It describes a peer that has been connected before.
 type Met struct {
 	Peer      string    `json:"peer"`
 	Addresses []string  `json:"addresses"`
 	Seen      time.Time `json:"seen"`
-	Score     float64   `json:"score"` // of gossip, when it was seen last
+	Score     float64   `json:"score"` // gossip score when the peer was last seen
 }
 
-// book remembers peers over restarts. A save replaces the file as a whole: after a crash it is the old one or the new one.
+// peerStore remembers peers across restarts. Saving replaces the file atomically, so a crash leaves
+// either the old or the new version.
 type peerStore struct {
-	file string // empty: none
+	file string // empty if the store is not persisted
 
 	mu    sync.Mutex
 	peers map[peer.ID]Met
 }
 
 type peerStoreFile struct {
-	Format int   `json:"format"` // 1
+	Format int   `json:"format"` // always 1
 	Peers  []Met `json:"peers"`
 }
 
-// openBook reads a book; there may be none yet. A broken one is set aside with .broken at the end of its name: the book is
-// an aid, and not worth a refusal to start. The error tells, the book is empty and works.
+// openPeerStore reads the peer store from file, which need not exist. It always returns a usable
+// store, even with an error, because the store is only an aid and must not prevent a start. A
+// corrupt file is renamed with the suffix ".broken", and the store starts empty.
 func openPeerStore(file string) (*peerStore, error) {
 	b := &peerStore{file: file, peers: map[peer.ID]Met{}}
 	if file == "" {
@@ -60,13 +62,13 @@ func openPeerStore(file string) (*peerStore, error) {
 		return b, nil
 	}
 	if err != nil {
-		return b, fmt.Errorf("mesh: peer book: %w", err)
+		return b, fmt.Errorf("mesh: read peer store: %w", err)
 	}
-	err = fmt.Errorf("%w: %d bytes", ErrBook, info.Size())
+	err = fmt.Errorf("%w: file is too large (%d bytes)", ErrBook, info.Size())
 	if info.Size() <= maxPeerStoreBytes {
 		var raw []byte
 		if raw, err = os.ReadFile(file); err != nil {
-			return b, fmt.Errorf("mesh: peer book: %w", err)
+			return b, fmt.Errorf("mesh: read peer store: %w", err)
 		}
 		var peers []Met
 		if peers, err = parsePeerStore(raw); err == nil {
@@ -79,21 +81,22 @@ func openPeerStore(file string) (*peerStore, error) {
 	return b, errors.Join(err, os.Rename(file, file+".broken"))
 }
 
-// parseBook reads the bytes of a book. Every entry of what it returns can be dialed as it is.
+// parsePeerStore decodes a peer store file. Every returned entry has a valid peer ID and valid
+// addresses.
 func parsePeerStore(raw []byte) ([]Met, error) {
 	var f peerStoreFile
 	if err := json.Unmarshal(raw, &f); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrBook, err)
 	}
 	if f.Format != 1 || len(f.Peers) > maxStoredPeers {
-		return nil, fmt.Errorf("%w: format %d, %d peers", ErrBook, f.Format, len(f.Peers))
+		return nil, fmt.Errorf("%w: unknown format or too many peers (format %d, %d peers)", ErrBook, f.Format, len(f.Peers))
 	}
 	for i, p := range f.Peers {
 		if _, err := peer.Decode(p.Peer); err != nil {
 			return nil, fmt.Errorf("%w: peer %d: %w", ErrBook, i, err)
 		}
 		if len(p.Addresses) > maxAddresses {
-			return nil, fmt.Errorf("%w: peer %d: %d addresses", ErrBook, i, len(p.Addresses))
+			return nil, fmt.Errorf("%w: peer %d has too many addresses (%d)", ErrBook, i, len(p.Addresses))
 		}
 		if _, err := multiaddrs(p.Addresses); err != nil {
 			return nil, fmt.Errorf("%w: peer %d: %w", ErrBook, i, err)
@@ -112,7 +115,8 @@ func (b *peerStore) put(p Met) {
 	b.peers[id] = p
 }
 
-// best returns peers in the order in which to try them: by good standing, then by when they were seen.
+// best returns up to n peers in the order in which to dial them. Peers with a negative score come
+// last; otherwise the most recently seen come first.
 func (b *peerStore) best(n int) []Met {
 	b.mu.Lock()
 	out := make([]Met, 0, len(b.peers))
@@ -139,7 +143,8 @@ func (b *peerStore) size() int {
 	return len(b.peers)
 }
 
-// save writes the book: those seen within its age, the best of them.
+// save keeps the best maxStoredPeers peers, drops those not seen within maxStoredPeerAge, and
+// writes the file.
 func (b *peerStore) save() error {
 	kept := b.best(maxStoredPeers)
 	kept = slices.DeleteFunc(kept, func(p Met) bool { return time.Since(p.Seen) > maxStoredPeerAge })
@@ -154,15 +159,15 @@ func (b *peerStore) save() error {
 	}
 	raw, err := json.MarshalIndent(peerStoreFile{Format: 1, Peers: kept}, "", " ")
 	if err != nil {
-		return fmt.Errorf("mesh: peer book: %w", err)
+		return fmt.Errorf("mesh: save peer store: %w", err)
 	}
 	if err := durable.Replace(b.file, raw); err != nil {
-		return fmt.Errorf("mesh: peer book: %w", err)
+		return fmt.Errorf("mesh: save peer store: %w", err)
 	}
 	return nil
 }
 
-// dialable are the addresses of a peer worth writing down.
+// dialable returns the addresses to store for a peer, within the limits on their number and length.
 func dialable(all []multiaddr.Multiaddr) []string {
 	var out []string
 	for _, a := range all {

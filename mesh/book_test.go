@@ -14,12 +14,13 @@ import (
 func storedPeer(n int, seen time.Time, score float64) Met {
 	id, err := PeerOf(public(keyOf(n)))
 	if err != nil {
-		panic(err) // a key made here
+		panic(err) // The key was generated above, so this cannot happen.
 	}
 	return Met{Peer: id.String(), Addresses: []string{fmt.Sprintf("/ip4/127.0.0.1/tcp/%d", n+1)}, Seen: seen.UTC().Truncate(time.Second), Score: score}
 }
 
-// TestBookSurvives restarts an orchestrator that knows nobody but by its book.
+// TestPeerStoreSurvivesRestart restarts an orchestrator that can find its peer only through the
+// peer store.
 func TestPeerStoreSurvivesRestart(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
 	noValidators := func(c *Config) { c.Ports.Validators = nil }
@@ -32,12 +33,13 @@ func TestPeerStoreSurvivesRestart(t *testing.T) {
 	}
 	restarted := open(t, 1, noValidators, func(c *Config) { c.Book = file })
 	if n := restarted.Status().Book; n != 1 {
-		t.Fatalf("%d peers in the book", n)
+		t.Fatalf("got %d stored peers, want 1", n)
 	}
-	eventually(t, "connected by the book", func() bool { return restarted.connected(a.self) })
+	eventually(t, "the stored peer is connected", func() bool { return restarted.connected(a.self) })
 }
 
-// TestTornBook cuts the file at every length: the book is either as it was, or empty with the torn file set aside.
+// TestTruncatedPeerStore truncates the file at every length. The store must open empty, and the
+// damaged file must be renamed.
 func TestTruncatedPeerStore(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
 	b, err := openPeerStore(file)
@@ -60,11 +62,11 @@ func TestTruncatedPeerStore(t *testing.T) {
 		}
 		b, err := openPeerStore(file)
 		if !errors.Is(err, ErrBook) || b.size() != 0 {
-			t.Fatalf("cut at %d: %d peers, %v", n, b.size(), err)
+			t.Fatalf("truncated at %d: %d peers, %v", n, b.size(), err)
 		}
 		aside, err := os.ReadFile(file + ".broken")
 		if err != nil || len(aside) != n {
-			t.Fatalf("cut at %d: %d bytes set aside, %v", n, len(aside), err)
+			t.Fatalf("truncated at %d: the .broken file has %d bytes, %v", n, len(aside), err)
 		}
 		b.put(storedPeer(9, time.Now(), 0))
 		if err := b.save(); err != nil {
@@ -72,15 +74,16 @@ func TestTruncatedPeerStore(t *testing.T) {
 		}
 	}
 	if b, err := openPeerStore(file); err != nil || b.size() != 1 {
-		t.Fatalf("after all: %d peers, %v", b.size(), err)
+		t.Fatalf("after the last save: %d peers, %v", b.size(), err)
 	}
 	left, err := filepath.Glob(filepath.Join(filepath.Dir(file), "*.part"))
 	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
+		t.Errorf("temporary files remain: %v, %v", left, err)
 	}
 }
 
-// TestBookIsBounded keeps the best: those of good standing that were seen last.
+// TestPeerStoreIsBounded checks that a full store keeps the most recently seen peers whose score is
+// not negative.
 func TestPeerStoreIsBounded(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "peers.json")
 	b, err := openPeerStore(file)
@@ -90,7 +93,7 @@ func TestPeerStoreIsBounded(t *testing.T) {
 	now := time.Now()
 	for i := range maxStoredPeers + 100 {
 		score := 0.0
-		if i < 50 { // seen last, but in bad standing
+		if i < 50 { // These were seen most recently, but have a negative score.
 			score = -5
 		}
 		b.put(storedPeer(i, now.Add(-time.Duration(i)*time.Minute), score))
@@ -120,10 +123,10 @@ func TestPeerStoreSaveFailure(t *testing.T) {
 	}
 	b.put(storedPeer(1, time.Now(), 0))
 	if err := b.save(); err == nil {
-		t.Error("saved nowhere")
+		t.Error("save succeeded in a missing directory")
 	}
 	if b.size() != 1 {
-		t.Error("a failed save forgets")
+		t.Error("a failed save lost the peers in memory")
 	}
 }
 
@@ -133,7 +136,7 @@ func FuzzBook(f *testing.F) {
 		met, err := parsePeerStore(raw)
 		if err != nil {
 			if !errors.Is(err, ErrBook) {
-				t.Fatalf("untyped: %v", err)
+				t.Fatalf("error does not wrap ErrBook: %v", err)
 			}
 			return
 		}

@@ -9,7 +9,7 @@ import (
 	"net/http"
 )
 
-// BootstrapPath is where the handler is to be mounted.
+// BootstrapPath is the HTTP path at which to mount BootstrapHandler.
 const BootstrapPath = "/api/libp2p/bootstrap"
 
 const (
@@ -17,25 +17,25 @@ const (
 	maxBootstrapPeers = 16
 )
 
-// ErrBootstrap is an answer of another orchestrator that cannot be used.
-var ErrBootstrap = errors.New("mesh: bad bootstrap answer")
+// ErrBootstrap reports an unusable bootstrap response from another orchestrator.
+var ErrBootstrap = errors.New("mesh: invalid bootstrap response")
 
-// Bootstrap is what BootstrapPath answers, as JSON.
+// Bootstrap is the JSON response served at BootstrapPath.
 type Bootstrap struct {
 	PeerID    string   `json:"peer_id"`
 	Chain     string   `json:"chain"`
-	Addresses []string `json:"addresses"` // multiaddrs with /p2p, of this orchestrator
-	Peers     []string `json:"peers"`     // likewise, of some others that it is connected to
+	Addresses []string `json:"addresses"` // this orchestrator's multiaddrs, with /p2p
+	Peers     []string `json:"peers"`     // multiaddrs of some connected peers, with /p2p
 }
 
-// Bootstrap says where this orchestrator, and some that it knows, can be met.
+// Bootstrap returns the addresses of this orchestrator and of some of its peers.
 func (m *Mesh) Bootstrap() Bootstrap {
 	b := Bootstrap{PeerID: m.PeerID(), Chain: m.cfg.Chain, Addresses: []string{}, Peers: []string{}}
 	for _, a := range m.host.Addrs() {
 		b.Addresses = append(b.Addresses, a.String()+"/p2p/"+b.PeerID)
 	}
 	for _, id := range m.host.Network().Peers() {
-		o, ok := m.presences.find(id) // only who says itself where it can be met
+		o, ok := m.presences.find(id) // List only peers that advertise their own address.
 		if ok && len(o.Addresses) > 0 && len(b.Peers) < maxBootstrapPeers {
 			b.Peers = append(b.Peers, o.Addresses[0]+"/p2p/"+o.Peer)
 		}
@@ -43,26 +43,27 @@ func (m *Mesh) Bootstrap() Bootstrap {
 	return b
 }
 
-// BootstrapHandler answers GET and HEAD.
+// BootstrapHandler returns a handler that serves Bootstrap as JSON for GET and HEAD requests.
 func (m *Mesh) BootstrapHandler() http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodGet && r.Method != http.MethodHead {
 			w.Header().Set("Allow", "GET, HEAD")
-			http.Error(w, "only GET", http.StatusMethodNotAllowed)
+			http.Error(w, "method not allowed; use GET or HEAD", http.StatusMethodNotAllowed)
 			return
 		}
 		b, err := json.Marshal(m.Bootstrap())
 		if err != nil {
-			http.Error(w, "not encodable", http.StatusInternalServerError)
+			http.Error(w, "cannot encode the response", http.StatusInternalServerError)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
 		w.Header().Set("Cache-Control", "no-store")
-		_, _ = w.Write(b) // the client has gone: nobody to tell
+		_, _ = w.Write(b) // A write error means that the client has disconnected.
 	})
 }
 
-// AskBootstrap fetches the addresses that an orchestrator hands out, for Config.Bootstrap. chain is the one expected.
+// AskBootstrap fetches addresses from the bootstrap endpoint at url, for use in Config.Bootstrap.
+// It fails if the orchestrator there is not on the given chain.
 func AskBootstrap(ctx context.Context, client *http.Client, url, chain string) ([]string, error) {
 	r, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {
@@ -83,7 +84,8 @@ func AskBootstrap(ctx context.Context, client *http.Client, url, chain string) (
 	return parseBootstrap(raw, chain)
 }
 
-// parseBootstrap returns addresses that can be dialed as they are.
+// parseBootstrap decodes a bootstrap response and returns its addresses, which are all valid
+// multiaddrs with /p2p.
 func parseBootstrap(raw []byte, chain string) ([]string, error) {
 	var b Bootstrap
 	if len(raw) > maxBootstrapBytes {
@@ -96,7 +98,7 @@ func parseBootstrap(raw []byte, chain string) ([]string, error) {
 		return nil, fmt.Errorf("%w: chain %q, want %q", ErrBootstrap, b.Chain, chain)
 	}
 	if len(b.Addresses) > 2*maxBootstrapPeers || len(b.Peers) > maxBootstrapPeers {
-		return nil, fmt.Errorf("%w: %d addresses, %d peers", ErrBootstrap, len(b.Addresses), len(b.Peers))
+		return nil, fmt.Errorf("%w: too many entries (%d addresses, %d peers)", ErrBootstrap, len(b.Addresses), len(b.Peers))
 	}
 	all := append(b.Addresses, b.Peers...)
 	if _, err := AddrInfos(all); err != nil {

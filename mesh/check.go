@@ -13,24 +13,30 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// announceDepth is how many blocks below the present height are still passed on: validators commit before observers do.
+// announceDepth is how many blocks an announcement may be below the local height and still be
+// forwarded. Old announcements are still useful because validators commit before observers do.
 const announceDepth = 16
 
-// maxRemembered bounds the ids of transactions and of blocks that are remembered.
+// These constants bound the number of transaction and block IDs that are remembered to detect
+// duplicates.
 const (
 	maxRememberedTransactions = 1 << 18
 	maxRememberedBlocks       = 1 << 12
 )
 
-// checks decide what becomes of a message. Accept: it is handed over and passed on. Reject: it is provably wrong, nobody
-// honest would have passed it on, and its sender loses score. Ignore: old, known, from the future, or not decidable here.
+// gossipChecks validates gossip messages. Each check has one of three results:
+//
+//   - Accept: the message is delivered and forwarded.
+//   - Reject: the message is provably invalid. No honest peer would have forwarded it, so its
+//     sender loses score.
+//   - Ignore: the message is old, a duplicate or from the future, or this node cannot judge it.
 type gossipChecks struct {
 	cfg       Config
 	self      peer.ID
 	queue     *fairQueue
 	presences *presenceTable
-	txs       *recentIDs // that were accepted
-	blocks    *recentIDs // likewise
+	txs       *recentIDs // IDs of accepted transactions
+	blocks    *recentIDs // hashes of accepted blocks
 }
 
 func newGossipChecks(c Config, self peer.ID, t *presenceTable) *gossipChecks {
@@ -40,7 +46,8 @@ func newGossipChecks(c Config, self peer.ID, t *presenceTable) *gossipChecks {
 	}
 }
 
-// form is the check of size and shape. It runs before any other and leaves what it has read at the message.
+// decode checks the size and format of a message and stores the decoded value in m.ValidatorData.
+// It runs before the topic's own check.
 func (c *gossipChecks) decode(_ context.Context, from peer.ID, m *pubsub.Message) (result pubsub.ValidationResult) {
 	defer c.recoverPanic(m, from, &result)
 	var err error
@@ -55,12 +62,12 @@ func (c *gossipChecks) decode(_ context.Context, from peer.ID, m *pubsub.Message
 		a.From = m.GetFrom().String()
 		m.ValidatorData = a
 	default:
-		err = malformed("topic %q", m.GetTopic())
+		err = malformed("unknown topic %q", m.GetTopic())
 	}
 	return c.classify(m, from, err)
 }
 
-// decide turns an error into what becomes of the message.
+// classify maps the error of a check to a validation result.
 func (c *gossipChecks) classify(m *pubsub.Message, from peer.ID, err error) pubsub.ValidationResult {
 	switch {
 	case err == nil:
@@ -68,12 +75,12 @@ func (c *gossipChecks) classify(m *pubsub.Message, from peer.ID, err error) pubs
 	case errors.Is(err, ErrNotNow):
 		return pubsub.ValidationIgnore
 	}
-	c.cfg.Logger.Debug("gossip rejected", "topic", m.GetTopic(), "from", from, "error", err)
+	c.cfg.Logger.Debug("rejected a gossip message", "topic", m.GetTopic(), "from", from, "error", err)
 	return pubsub.ValidationReject
 }
 
-// caught is deferred by checks. One that panics has met a message that nobody thought of: it is dropped, and not held
-// against its sender, for whom it may be as new.
+// recoverPanic is deferred by every check. A panic means that the check did not anticipate the
+// message. The message is dropped without a penalty, because its sender may be honest.
 func (c *gossipChecks) recoverPanic(m *pubsub.Message, from peer.ID, result *pubsub.ValidationResult) {
 	if p := recover(); p != nil {
 		c.cfg.Logger.Error("gossip check panicked", "topic", m.GetTopic(), "from", from, "panic", fmt.Sprint(p))
@@ -81,7 +88,7 @@ func (c *gossipChecks) recoverPanic(m *pubsub.Message, from peer.ID, result *pub
 	}
 }
 
-// guarded runs a check in its turn.
+// queued returns a validator that waits for a slot in the fair queue and then runs check.
 func (c *gossipChecks) queued(check func(context.Context, *pubsub.Message) error) pubsub.ValidatorEx {
 	return func(ctx context.Context, from peer.ID, m *pubsub.Message) (result pubsub.ValidationResult) {
 		defer c.recoverPanic(m, from, &result)
@@ -100,12 +107,13 @@ func (c *gossipChecks) checkPresence(_ context.Context, m *pubsub.Message) error
 		return fmt.Errorf("%w: %w", ErrMalformed, err)
 	}
 	if author != m.GetFrom() {
-		return malformed("presence of %s by %s", author, m.GetFrom())
+		return malformed("presence of %s was published by %s", author, m.GetFrom())
 	}
 	return c.presences.record(author, p)
 }
 
-// transactions checks what was not seen before, and leaves that at the message.
+// checkTransactions checks the transactions of a batch that were not seen before, and leaves only
+// the new, valid ones in m.ValidatorData.
 func (c *gossipChecks) checkTransactions(ctx context.Context, m *pubsub.Message) error {
 	b := m.ValidatorData.(batch)
 	var fresh batch
@@ -125,8 +133,8 @@ func (c *gossipChecks) checkTransactions(ctx context.Context, m *pubsub.Message)
 		}
 		fresh.txs, fresh.ids = append(fresh.txs, b.txs[i]), append(fresh.ids, id)
 	}
-	if len(fresh.txs) == 0 && m.ReceivedFrom != c.self { // one's own are not fresh: Submit has seen them
-		return fmt.Errorf("%w: nothing new", ErrNotNow)
+	if len(fresh.txs) == 0 && m.ReceivedFrom != c.self { // Submit has already marked local transactions as seen.
+		return fmt.Errorf("%w: batch has no new transactions", ErrNotNow)
 	}
 	for _, id := range fresh.ids {
 		c.txs.add(id)
@@ -138,25 +146,25 @@ func (c *gossipChecks) checkTransactions(ctx context.Context, m *pubsub.Message)
 func (c *gossipChecks) checkAnnouncement(_ context.Context, m *pubsub.Message) error {
 	a := m.ValidatorData.(Announcement)
 	if own := c.cfg.Ports.Height(); a.Header.Height+announceDepth < own {
-		return fmt.Errorf("%w: block %d, have %d", ErrNotNow, a.Header.Height, own)
+		return fmt.Errorf("%w: block %d is too far below the local height %d", ErrNotNow, a.Header.Height, own)
 	}
 	if c.blocks.has(a.Hash) && m.ReceivedFrom != c.self {
-		return fmt.Errorf("%w: known block", ErrNotNow)
+		return fmt.Errorf("%w: block was already announced", ErrNotNow)
 	}
 	set := c.cfg.Ports.Validators()
 	if set == nil || set.Version != a.Header.ValidatorsVersion {
-		return fmt.Errorf("%w: validators of version %d", ErrNotNow, a.Header.ValidatorsVersion)
+		return fmt.Errorf("%w: validator set version %d is not the current one", ErrNotNow, a.Header.ValidatorsVersion)
 	}
 	if err := light.VerifyCertificate(a.HeaderBytes, set, a.Certificate); err != nil {
 		return err
 	}
 	if !c.blocks.add(a.Hash) && m.ReceivedFrom != c.self {
-		return fmt.Errorf("%w: known block", ErrNotNow)
+		return fmt.Errorf("%w: block was already announced", ErrNotNow)
 	}
 	return nil
 }
 
-// forget takes back that a message was seen, since its reader never got it.
+// forget marks the contents of a message as unseen, because the message never reached its reader.
 func (c *gossipChecks) forget(m *pubsub.Message) {
 	switch d := m.ValidatorData.(type) {
 	case batch:

@@ -14,92 +14,107 @@ import (
 
 const mebibyte = 1 << 20
 
-// ErrConfig is what New and Validate wrap.
-var ErrConfig = errors.New("mesh: bad configuration")
+// ErrConfig is wrapped by the errors that New and Validate return for an invalid Config.
+var ErrConfig = errors.New("mesh: invalid configuration")
 
-// Config of a mesh. The zero value of a field means the default that is named with it; Key and Chain have none.
+// Config configures a Mesh. A field's zero value selects its documented default. Key and Chain are
+// required.
 type Config struct {
-	// Key is the orchestrator's ed25519 key: its peer id, its validator key and its receipts' are one. Required.
+	// Key is the orchestrator's ed25519 key. The same key defines its peer ID, signs its votes as a
+	// validator and signs its receipts. Required.
 	Key ed25519.PrivateKey
-	// Chain is the chain id, 1 to 32 of [a-z0-9-]. Required.
+	// Chain is the chain ID: 1 to 32 characters from [a-z0-9-]. Required.
 	Chain string
-	// Node and Version are what others see of this orchestrator, at most 64 printable characters. Default: empty.
+	// Node and Version are the name and software version shown to peers, each at most 64 printable
+	// characters. Default: empty.
 	Node, Version string
 
-	// Listen are the multiaddrs to listen on. Default /ip4/127.0.0.1/tcp/0: whoever serves others says so.
+	// Listen lists the multiaddrs to listen on. The default is /ip4/127.0.0.1/tcp/0, so serving
+	// other hosts requires an explicit address.
 	Listen []string
-	// Announce are the multiaddrs told to others in place of those listened on, without /p2p. Default: those listened on.
+	// Announce lists the multiaddrs, without /p2p, to advertise to peers. Default: the listen
+	// addresses.
 	Announce []string
-	// Bootstrap are multiaddrs with /p2p that are dialed again whenever they are lost.
+	// Bootstrap lists the multiaddrs, with /p2p, of peers that are redialled whenever they are
+	// disconnected.
 	Bootstrap []string
-	// Book is the file of peers met before. Default: none is kept.
+	// Book is the path of the peer store, a file that remembers peers across restarts. Default: no
+	// file is kept.
 	Book string
-	// MDNS finds orchestrators in the local network, for development.
+	// MDNS enables discovery of orchestrators on the local network. It is meant for development.
 	MDNS bool
-	// NoDHT leaves the Kademlia table out: peers are then found by bootstrap, book, presence and mDNS alone.
+	// NoDHT disables the Kademlia DHT. Peers are then found only through Bootstrap, the peer store,
+	// presence and mDNS.
 	NoDHT bool
 
 	// Private refuses peers that are neither validators nor in Allow.
 	Private bool
-	// Allow and Block are peer ids.
+	// Allow lists the peer IDs that a private mesh accepts besides validators. Block lists peer IDs
+	// that are always refused.
 	Allow, Block []string
-	// PublicOnly refuses to dial addresses of private networks and of this host, so that nobody can use this orchestrator
-	// to knock at doors inside its network.
+	// PublicOnly refuses to dial private and loopback addresses, so that peers cannot use this
+	// orchestrator to probe its internal network.
 	PublicOnly bool
 
-	// LowPeers and HighPeers are the water marks of the connection manager; validators and Bootstrap do not count.
-	// Default 96 and 192.
+	// LowPeers and HighPeers are the connection manager's watermarks. Validators and bootstrap
+	// peers do not count. Default 96 and 192.
 	LowPeers, HighPeers int
-	// MaxMemory bounds what libp2p reserves, in bytes. Default 256 MiB.
+	// MaxMemory bounds the memory that libp2p reserves, in bytes. Default 256 MiB.
 	MaxMemory int64
-	// MaxFiles bounds the descriptors of libp2p. Default 4,096.
+	// MaxFiles bounds the file descriptors that libp2p uses. Default 4,096.
 	MaxFiles int
-	// DialsPerIP and DialBurstPerIP: accepted connections per second and address (/32, /64 of IPv6); loopback is exempt.
-	// Default 4 and 8.
+	// DialsPerIP and DialBurstPerIP are the rate per second and the burst of inbound connections
+	// from one address (a /32 for IPv4, a /64 for IPv6). Loopback is exempt. Default 4 and 8.
 	DialsPerIP, DialBurstPerIP int
-	// PeersPerIP is how many peers of one address are usual: more lose score, twice as many connections are refused.
-	// Loopback is exempt. Default 5.
+	// PeersPerIP is the number of peers expected at one address. If there are more, they lose
+	// score, and connections beyond twice this number are refused. Loopback is exempt. Default 5.
 	PeersPerIP int
 	// DialTimeout bounds one dial. Default 10 s.
 	DialTimeout time.Duration
-	// RedialEvery is how often lost peers are looked after. Default 5 s.
+	// RedialEvery is how often disconnected peers are considered for redialling. Default 5 s.
 	RedialEvery time.Duration
-	// RedialCap is the longest wait between two dials of one peer. Default 1 min.
+	// RedialCap is the longest backoff between two dials of one peer. Default 1 min.
 	RedialCap time.Duration
-	// BookEvery is how often the book is saved. Default 1 min.
+	// BookEvery is how often the peer store is saved. Default 1 min.
 	BookEvery time.Duration
 	// PingEvery is how often latencies are measured. Default 30 s.
 	PingEvery time.Duration
 
-	// PresenceEvery is how often this orchestrator says that it lives. Default 5 s.
+	// PresenceEvery is how often this orchestrator publishes its presence (a heartbeat). Default 5
+	// s.
 	PresenceEvery time.Duration
-	// PresenceExpiry is when one that has said nothing is gone. Default four times PresenceEvery.
+	// PresenceExpiry is how long an orchestrator counts as alive after its last presence. Default
+	// four times PresenceEvery.
 	PresenceExpiry time.Duration
-	// PresenceSkew is how far another's clock may be off. Default 1 min.
+	// PresenceSkew is the largest accepted difference between a peer's clock and the local one.
+	// Default 1 min.
 	PresenceSkew time.Duration
-	// MaxOrchestrators bounds the table of the living; validators always have a place. Default 1,024.
+	// MaxOrchestrators bounds the table of live orchestrators. Validators are added even when it is
+	// full. Default 1,024.
 	MaxOrchestrators int
 
-	// Linger is how long a transaction waits for company. Default 20 ms.
+	// Linger is how long a transaction waits for others to fill its batch. Default 20 ms.
 	Linger time.Duration
 	// QueueTransactions bounds the transactions that wait to be sent. Default 8,192.
 	QueueTransactions int
 	// MaxMessage is the largest gossip message in bytes. Default 1 MiB.
 	MaxMessage int
-	// MessagesPerSecond and BytesPerSecond are what one peer may send by gossip, with two seconds' worth of burst.
-	// Default 1,000 and 16 MiB.
+	// MessagesPerSecond and BytesPerSecond limit the gossip from one peer, with a burst of two
+	// seconds' worth. Default 1,000 and 16 MiB.
 	MessagesPerSecond, BytesPerSecond int
-	// CheckTimeout bounds the wait for a check and the check. Default 5 s.
+	// CheckTimeout bounds the validation of a message, including its time in the queue. Default 5
+	// s.
 	CheckTimeout time.Duration
-	// Checks is how many messages are checked at once. Default: the number of processors.
+	// Checks is how many messages are validated concurrently. Default GOMAXPROCS.
 	Checks int
-	// MaxWaiting bounds the messages that wait for a check, of all peers; one peer may hold a quarter. Default
-	// 1,024.
+	// MaxWaiting bounds the total number of messages that wait for validation. One peer may use a
+	// quarter of it. Default 1,024.
 	MaxWaiting int
-	// Remember is how long transactions and blocks that came by gossip are remembered. Default 10 min.
+	// Remember is how long gossiped transactions and blocks are remembered to detect duplicates.
+	// Default 10 min.
 	Remember time.Duration
 
-	// Logger gets one line per failure. Default: slog.Default.
+	// Logger receives one record per failure. Default: slog.Default.
 	Logger *slog.Logger
 
 	Ports Ports
@@ -113,13 +128,13 @@ func (c Config) Validate() error {
 
 func (c Config) withDefaults() (Config, error) {
 	if len(c.Key) != ed25519.PrivateKeySize {
-		return c, fmt.Errorf("%w: key of %d bytes", ErrConfig, len(c.Key))
+		return c, fmt.Errorf("%w: key has %d bytes, want an ed25519 private key", ErrConfig, len(c.Key))
 	}
 	if !validChainID(c.Chain) {
-		return c, fmt.Errorf("%w: chain %q, want 1 to 32 of [a-z0-9-]", ErrConfig, c.Chain)
+		return c, fmt.Errorf("%w: chain %q, want 1 to 32 characters from [a-z0-9-]", ErrConfig, c.Chain)
 	}
 	if !printable(c.Node, maxName) || !printable(c.Version, maxName) {
-		return c, fmt.Errorf("%w: node %q or version %q: at most %d printable characters", ErrConfig, c.Node, c.Version, maxName)
+		return c, fmt.Errorf("%w: node %q and version %q must each be at most %d printable characters", ErrConfig, c.Node, c.Version, maxName)
 	}
 	if len(c.Listen) == 0 {
 		c.Listen = []string{"/ip4/127.0.0.1/tcp/0"}
@@ -168,18 +183,18 @@ func (c Config) inRange() error {
 		{"dial burst per ip", int64(c.DialBurstPerIP), 1, 10_000},
 		{"peers per ip", int64(c.PeersPerIP), 1, 10_000},
 		{"max orchestrators", int64(c.MaxOrchestrators), 1, 1 << 16},
-		{"queue of transactions", int64(c.QueueTransactions), MaxBatch, 1 << 20},
-		{"max message", int64(c.MaxMessage), 2 * maxTransaction, 16 * mebibyte},
+		{"transaction queue size", int64(c.QueueTransactions), MaxBatch, 1 << 20},
+		{"max message size", int64(c.MaxMessage), 2 * maxTransaction, 16 * mebibyte},
 		{"messages per second", int64(c.MessagesPerSecond), 1, 1 << 20},
 		{"bytes per second", int64(c.BytesPerSecond), int64(c.MaxMessage), 1 << 34},
 		{"checks", int64(c.Checks), 1, 1_024},
-		{"max waiting", int64(c.MaxWaiting), 8, 1 << 16},
+		{"max waiting messages", int64(c.MaxWaiting), 8, 1 << 16},
 		{"dial timeout", int64(c.DialTimeout), int64(10 * time.Millisecond), int64(10 * time.Minute)},
-		{"redial every", int64(c.RedialEvery), int64(10 * time.Millisecond), int64(time.Hour)},
+		{"redial interval", int64(c.RedialEvery), int64(10 * time.Millisecond), int64(time.Hour)},
 		{"redial cap", int64(c.RedialCap), int64(c.RedialEvery), int64(24 * time.Hour)},
-		{"book every", int64(c.BookEvery), int64(10 * time.Millisecond), int64(24 * time.Hour)},
-		{"ping every", int64(c.PingEvery), int64(100 * time.Millisecond), int64(time.Hour)},
-		{"presence every", int64(c.PresenceEvery), int64(50 * time.Millisecond), int64(time.Hour)},
+		{"peer store save interval", int64(c.BookEvery), int64(10 * time.Millisecond), int64(24 * time.Hour)},
+		{"ping interval", int64(c.PingEvery), int64(100 * time.Millisecond), int64(time.Hour)},
+		{"presence interval", int64(c.PresenceEvery), int64(50 * time.Millisecond), int64(time.Hour)},
 		{"presence expiry", int64(c.PresenceExpiry), int64(c.PresenceEvery), int64(24 * time.Hour)},
 		{"presence skew", int64(c.PresenceSkew), int64(time.Second), int64(time.Hour)},
 		{"linger", int64(c.Linger), int64(time.Millisecond), int64(10 * time.Second)},
@@ -237,7 +252,7 @@ func multiaddrs(list []string) ([]multiaddr.Multiaddr, error) {
 	return out, nil
 }
 
-// AddrInfos reads multiaddrs with /p2p, one peer an entry.
+// AddrInfos parses multiaddrs with /p2p and returns one entry per peer.
 func AddrInfos(list []string) ([]peer.AddrInfo, error) {
 	var all []multiaddr.Multiaddr
 	for _, s := range list {

@@ -13,17 +13,17 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The topics.
+// The gossip topics.
 const (
 	PresenceTopic     = "shardy.presence.v1"
 	TransactionsTopic = "shardy.blockchain.transactions.v1"
 	AnnounceTopic     = "shardy.block.announce.v1"
 )
 
-// MaxBatch is how many transactions a message may hold.
+// MaxBatch is the maximum number of transactions in one message.
 const MaxBatch = 64
 
-// Limits of what is decoded.
+// Limits on decoded messages.
 const (
 	maxTransaction = 64 << 10
 	maxPresence    = 4 << 10
@@ -33,7 +33,7 @@ const (
 	maxAddress     = 256
 )
 
-// batch is a message of transactions, with the ids of their bodies.
+// batch is a decoded message of TransactionsTopic. ids[i] is the ID of txs[i].
 type batch struct {
 	txs [][]byte
 	ids []seal.Hash
@@ -43,7 +43,7 @@ func malformed(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format, append([]any{ErrMalformed}, args...)...)
 }
 
-// parseBatch reads a message of TransactionsTopic. It does not verify.
+// parseBatch decodes a message of TransactionsTopic. It does not verify signatures.
 func parseBatch(b []byte) (batch, error) {
 	m := new(ledgerv1.TransactionBatch)
 	if err := proto.Unmarshal(b, m); err != nil {
@@ -60,7 +60,7 @@ func parseBatch(b []byte) (batch, error) {
 			return batch{}, fmt.Errorf("transaction %d: %w", i, err)
 		}
 		if seen[id] {
-			return batch{}, malformed("transaction %d is there twice", i)
+			return batch{}, malformed("transaction %d is a duplicate", i)
 		}
 		seen[id] = true
 		out.ids = append(out.ids, id)
@@ -77,12 +77,12 @@ func transactionID(tx []byte) (seal.Hash, error) {
 		return seal.Hash{}, malformed("transaction: %v", err)
 	}
 	if len(s.Body) == 0 || len(s.Signature) != ed25519.SignatureSize {
-		return seal.Hash{}, malformed("transaction of %d bytes with a signature of %d", len(s.Body), len(s.Signature))
+		return seal.Hash{}, malformed("transaction has a body of %d bytes and a signature of %d bytes", len(s.Body), len(s.Signature))
 	}
 	return seal.TransactionID(s.Body), nil
 }
 
-// parseAnnounce reads a message of AnnounceTopic. It does not verify.
+// parseAnnounce decodes a message of AnnounceTopic. It does not verify the certificate.
 func parseAnnounce(chain string, b []byte) (Announcement, error) {
 	if len(b) > maxAnnounce {
 		return Announcement{}, fmt.Errorf("%w: announcement of %d bytes", ErrTooLarge, len(b))
@@ -97,12 +97,12 @@ func parseAnnounce(chain string, b []byte) (Announcement, error) {
 	}
 	c := new(ledgerv1.Certificate)
 	if len(m.Certificate) > light.MaxCertificateBytes || proto.Unmarshal(m.Certificate, c) != nil {
-		return Announcement{}, malformed("certificate of %d bytes", len(m.Certificate))
+		return Announcement{}, malformed("certificate of %d bytes is too large or cannot be decoded", len(m.Certificate))
 	}
 	return Announcement{Hash: seal.HeaderHash(m.Header), Header: h, HeaderBytes: m.Header, Certificate: c}, nil
 }
 
-// parsePresence reads a message of PresenceTopic.
+// parsePresence decodes a message of PresenceTopic.
 func parsePresence(b []byte) (*ledgerv1.Presence, error) {
 	if len(b) > maxPresence {
 		return nil, fmt.Errorf("%w: presence of %d bytes", ErrTooLarge, len(b))
@@ -115,15 +115,15 @@ func parsePresence(b []byte) (*ledgerv1.Presence, error) {
 	case len(p.Key) != ed25519.PublicKeySize:
 		return nil, malformed("presence: key of %d bytes", len(p.Key))
 	case !printable(p.Node, maxName) || !printable(p.Version, maxName):
-		return nil, malformed("presence: node or version is not %d printable characters", maxName)
+		return nil, malformed("presence: node and version must each be at most %d printable characters", maxName)
 	case p.Sequence == 0 || p.AtUs <= 0:
-		return nil, malformed("presence: no sequence or time")
+		return nil, malformed("presence: sequence number or time is missing")
 	case len(p.Idle) > 3 || len(p.Addresses) > maxAddresses:
-		return nil, malformed("presence: %d tiers, %d addresses", len(p.Idle), len(p.Addresses))
+		return nil, malformed("presence: too many tiers (%d) or addresses (%d)", len(p.Idle), len(p.Addresses))
 	}
 	for _, a := range p.Addresses {
 		if len(a) > maxAddress {
-			return nil, malformed("presence: address of %d bytes", len(a))
+			return nil, malformed("presence: address is too long (%d bytes)", len(a))
 		}
 		if _, err := multiaddr.NewMultiaddr(a); err != nil {
 			return nil, malformed("presence: %v", err)
@@ -132,7 +132,7 @@ func parsePresence(b []byte) (*ledgerv1.Presence, error) {
 	return p, nil
 }
 
-// printable reports whether a name can be shown to people as it is.
+// printable reports whether s has at most limit characters and is safe to display unescaped.
 func printable(s string, limit int) bool {
 	n := 0
 	for _, r := range s {

@@ -20,7 +20,7 @@ func FuzzBatch(f *testing.F) {
 		b, err := parseBatch(raw)
 		if err != nil {
 			if !isDecodeError(err) {
-				t.Fatalf("untyped: %v", err)
+				t.Fatalf("unexpected error type: %v", err)
 			}
 			return
 		}
@@ -30,7 +30,7 @@ func FuzzBatch(f *testing.F) {
 		seen := map[seal.Hash]bool{}
 		for i, tx := range b.txs {
 			if len(tx) > maxTransaction || seen[b.ids[i]] {
-				t.Fatalf("transaction %d of %d bytes, twice %v", i, len(tx), seen[b.ids[i]])
+				t.Fatalf("transaction %d: %d bytes, duplicate: %v", i, len(tx), seen[b.ids[i]])
 			}
 			seen[b.ids[i]] = true
 		}
@@ -43,7 +43,7 @@ func FuzzAnnounce(f *testing.F) {
 		a, err := parseAnnounce("test-1", raw)
 		if err != nil {
 			if !isDecodeError(err) {
-				t.Fatalf("untyped: %v", err)
+				t.Fatalf("unexpected error type: %v", err)
 			}
 			return
 		}
@@ -59,7 +59,7 @@ func FuzzPresence(f *testing.F) {
 		p, err := parsePresence(raw)
 		if err != nil {
 			if !isDecodeError(err) {
-				t.Fatalf("untyped: %v", err)
+				t.Fatalf("unexpected error type: %v", err)
 			}
 			return
 		}
@@ -78,7 +78,7 @@ func FuzzBootstrap(f *testing.F) {
 		list, err := parseBootstrap(raw, "test-1")
 		if err != nil {
 			if !errors.Is(err, ErrBootstrap) {
-				t.Fatalf("untyped: %v", err)
+				t.Fatalf("unexpected error type: %v", err)
 			}
 			return
 		}
@@ -88,29 +88,31 @@ func FuzzBootstrap(f *testing.F) {
 	})
 }
 
-// TestMessageID: of a presence the author counts, else anybody could have it taken for seen by signing it first.
+// TestMessageID checks that the ID of a presence message depends on its author. Otherwise any peer
+// could suppress the message by signing the same data first.
 func TestMessageID(t *testing.T) {
 	id := func(topic, from, data string) string {
 		return messageID(&pb.Message{Topic: new(topic), From: []byte(from), Data: []byte(data)})
 	}
 	if id(PresenceTopic, "a", "x") == id(PresenceTopic, "b", "x") {
-		t.Error("two authors of one presence")
+		t.Error("presence messages of different authors have the same ID")
 	}
 	if id(TransactionsTopic, "a", "x") != id(TransactionsTopic, "b", "x") {
-		t.Error("transactions pass twice when two send them")
+		t.Error("the same transactions from different authors have different IDs")
 	}
 	if id(TransactionsTopic, "a", "x") == id(AnnounceTopic, "a", "x") || id(TransactionsTopic, "a", "x") == id(TransactionsTopic, "a", "y") {
-		t.Error("different messages, one id")
+		t.Error("different messages have the same ID")
 	}
 }
 
-// TestPresenceSignedByAnotherFirst: the rogue of TestMessageID for real.
+// TestPresenceSignedByAnotherFirst runs the scenario described at TestMessageID against a running
+// mesh.
 func TestPresenceSignedByAnotherFirst(t *testing.T) {
 	victim := open(t, 0)
 	author, thief := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
 	data := encoded(t, presenceOf(101, time.Now()))
 	thief.publish(PresenceTopic, data)
-	eventually(t, "the thief is caught", func() bool { return victim.Status().Topics[0].Rejected == 1 })
+	eventually(t, "the copied presence is rejected", func() bool { return victim.Status().Topics[0].Rejected == 1 })
 	author.publish(PresenceTopic, data)
-	eventually(t, "the author is heard", func() bool { return len(victim.Orchestrators()) == 1 })
+	eventually(t, "the author's presence is accepted", func() bool { return len(victim.Orchestrators()) == 1 })
 }

@@ -16,17 +16,17 @@ import (
 
 const (
 	parallelDials   = 16
-	storedPeerDials = 16   // peers of the book that one round may try
-	maxLearned      = 1024 // orchestrators whose addresses are remembered from presence
+	storedPeerDials = 16   // stored peers that one redial pass may try
+	maxLearned      = 1024 // peers whose addresses are remembered from presence
 	pingTimeout     = 10 * time.Second
 )
 
-// calls are the peers to be called again when they are lost, and when.
+// dialState holds the known addresses and the dial backoff of the peers to redial.
 type dialState struct {
 	bootstrap map[peer.ID][]multiaddr.Multiaddr // immutable
 
 	mu       sync.Mutex
-	learned  map[peer.ID][]multiaddr.Multiaddr // by presence: signed by the one who can be met there
+	learned  map[peer.ID][]multiaddr.Multiaddr // from presence messages, signed by the peer itself
 	backoffs map[peer.ID]backoff
 }
 
@@ -43,7 +43,7 @@ func newDialState(boot []peer.AddrInfo) *dialState {
 	return c
 }
 
-// learn keeps where an orchestrator says that it can be met.
+// learn records the addresses that an orchestrator advertises.
 func (c *dialState) learn(id peer.ID, addresses []string) {
 	list, err := multiaddrs(addresses)
 	if err != nil || len(list) == 0 {
@@ -52,7 +52,7 @@ func (c *dialState) learn(id peer.ID, addresses []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.learned[id]; !ok && len(c.learned) >= maxLearned {
-		for other := range c.learned { // any: they come again with their next presence
+		for other := range c.learned { // Evict any peer; its next presence adds it again.
 			delete(c.learned, other)
 			break
 		}
@@ -72,7 +72,8 @@ func (c *dialState) due(id peer.ID, now time.Time) bool {
 	return !now.Before(c.backoffs[id].until)
 }
 
-// tried notes how a dial went: the wait doubles with each failure in a row, up to the cap, with a fifth of jitter.
+// recordResult records the result of a dial. The backoff starts at step and doubles with each
+// consecutive failure, up to limit, with a jitter of ±10%.
 func (c *dialState) recordResult(id peer.ID, err error, step, limit time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -90,7 +91,7 @@ func (c *dialState) recordResult(id peer.ID, err error, step, limit time.Duratio
 	c.backoffs[id] = w
 }
 
-// keepCalling looks after lost peers until ctx ends.
+// redialLoop maintains the connections to peers until ctx is done.
 func (m *Mesh) redialLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.RedialEvery)
 	defer tick.Stop()
@@ -107,7 +108,8 @@ func (m *Mesh) redialLoop(ctx context.Context) {
 	}
 }
 
-// protect keeps the connection manager from closing connections to validators.
+// protectValidators keeps the connection manager from closing connections to current validators. It
+// updates protected, the set of peers protected so far.
 func (m *Mesh) protectValidators(protected map[peer.ID]bool) {
 	current := map[peer.ID]bool{}
 	for _, id := range m.validators.all() {
@@ -125,19 +127,21 @@ func (m *Mesh) protectValidators(protected map[peer.ID]bool) {
 	}
 }
 
-// showOut closes connections to those who would not be let in any more, as validators of yesterday in a private mesh.
+// disconnectDisallowed closes connections to peers that the gater would now refuse, such as former
+// validators in a private mesh.
 func (m *Mesh) disconnectDisallowed() {
 	for _, id := range m.host.Network().Peers() {
 		if m.gater.allows(id) {
 			continue
 		}
 		if err := m.host.Network().ClosePeer(id); err != nil {
-			m.cfg.Logger.Debug("connection not closed", "peer", id, "error", err)
+			m.cfg.Logger.Debug("failed to close connection", "peer", id, "error", err)
 		}
 	}
 }
 
-// callRound dials who is lost and due: bootstrap peers, validators, and while there are few peers those of the book.
+// redialOnce dials the disconnected peers whose backoff has expired: bootstrap peers, validators
+// and, while fewer than LowPeers peers are connected, peers from the peer store.
 func (m *Mesh) redialOnce(ctx context.Context) {
 	var g errgroup.Group
 	g.SetLimit(parallelDials)
@@ -162,12 +166,12 @@ func (m *Mesh) redialOnce(ctx context.Context) {
 	if len(m.host.Network().Peers()) < m.cfg.LowPeers {
 		for _, p := range m.store.best(storedPeerDials) {
 			if id, err := peer.Decode(p.Peer); err == nil {
-				more, _ := multiaddrs(p.Addresses) // checked when the book was read or written
+				more, _ := multiaddrs(p.Addresses) // The addresses were validated when they entered the store.
 				dial(id, more)
 			}
 		}
 	}
-	_ = g.Wait() // calls return nothing
+	_ = g.Wait() // The goroutines always return nil.
 }
 
 func (m *Mesh) dial(ctx context.Context, id peer.ID, addresses []multiaddr.Multiaddr) error {
@@ -181,7 +185,7 @@ func (m *Mesh) dial(ctx context.Context, id peer.ID, addresses []multiaddr.Multi
 		addresses = info.Addrs
 	}
 	if s, ok := m.host.Network().(*swarm.Swarm); ok {
-		s.Backoff().Clear(id) // the wait is ours
+		s.Backoff().Clear(id) // dialState applies its own backoff.
 	}
 	return m.host.Connect(ctx, peer.AddrInfo{ID: id, Addrs: addresses})
 }
@@ -199,16 +203,17 @@ func (m *Mesh) Connect(ctx context.Context, address string) error {
 	return m.dial(ctx, infos[0].ID, infos[0].Addrs)
 }
 
-// Block closes the door to a peer and its connections; zero means for good. Unblock opens the door again.
+// Block disconnects a peer and refuses its connections for d, or until Unblock is called if d is
+// zero.
 func (m *Mesh) Block(id peer.ID, d time.Duration) error {
 	m.gater.block(id, d)
 	return m.host.Network().ClosePeer(id)
 }
 
-// Unblock forgives.
+// Unblock allows a blocked peer to connect again.
 func (m *Mesh) Unblock(id peer.ID) { m.gater.unblock(id) }
 
-// meet dials peers that were found in the local network.
+// dialLocalPeers dials the peers that mDNS finds, until ctx is done.
 func (m *Mesh) dialLocalPeers(ctx context.Context) {
 	for {
 		select {
@@ -217,7 +222,7 @@ func (m *Mesh) dialLocalPeers(ctx context.Context) {
 				continue
 			}
 			if err := m.dial(ctx, info.ID, info.Addrs); err != nil {
-				m.cfg.Logger.Debug("local peer not reached", "peer", info.ID, "error", err)
+				m.cfg.Logger.Debug("failed to dial a peer on the local network", "peer", info.ID, "error", err)
 			}
 		case <-ctx.Done():
 			return
@@ -225,7 +230,8 @@ func (m *Mesh) dialLocalPeers(ctx context.Context) {
 	}
 }
 
-// HandlePeerFound implements mdns.Notifee. It does not block: the network repeats itself.
+// HandlePeerFound implements mdns.Notifee. It drops the notification instead of blocking, because
+// mDNS repeats it.
 func (m *Mesh) HandlePeerFound(info peer.AddrInfo) {
 	select {
 	case m.found <- info:
@@ -233,7 +239,8 @@ func (m *Mesh) HandlePeerFound(info peer.AddrInfo) {
 	}
 }
 
-// keepBook writes down who is connected, and saves it, until ctx ends.
+// peerStoreLoop periodically records the connected peers and saves the peer store, until ctx is
+// done.
 func (m *Mesh) peerStoreLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.BookEvery)
 	defer tick.Stop()
@@ -242,7 +249,7 @@ func (m *Mesh) peerStoreLoop(ctx context.Context) {
 		case <-tick.C:
 			m.recordConnectedPeers()
 			if err := m.store.save(); err != nil {
-				m.cfg.Logger.Warn("peer book not saved", "error", err)
+				m.cfg.Logger.Warn("failed to save the peer store", "error", err)
 			}
 		case <-ctx.Done():
 			return
@@ -258,7 +265,7 @@ func (m *Mesh) recordConnectedPeers() {
 	}
 }
 
-// keepPinging measures the way to every peer, one after the other, until ctx ends.
+// pingLoop periodically measures the latency to each peer in turn, until ctx is done.
 func (m *Mesh) pingLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.PingEvery)
 	defer tick.Stop()
@@ -274,7 +281,7 @@ func (m *Mesh) pingLoop(ctx context.Context) {
 	}
 }
 
-// pingOnce leaves what it measured in the peerstore.
+// pingOnce pings a peer. The ping protocol records the latency in libp2p's peerstore.
 func (m *Mesh) pingOnce(ctx context.Context, id peer.ID) {
 	ctx, cancel := context.WithTimeout(ctx, pingTimeout)
 	defer cancel()

@@ -10,8 +10,8 @@ import (
 
 const mdnsService = "_shardy._udp"
 
-// discover starts the Kademlia table and, where asked for, mDNS. The table finds peers and nothing else: it keeps no values
-// and no providers of others.
+// startDiscovery starts the Kademlia DHT and mDNS, if they are enabled. The DHT is used only to
+// find peers; it stores neither values nor provider records.
 func (m *Mesh) startDiscovery() error {
 	if !m.cfg.NoDHT {
 		routes, err := dht.New(
@@ -25,7 +25,8 @@ func (m *Mesh) startDiscovery() error {
 			return fmt.Errorf("mesh: routing table: %w", err)
 		}
 		m.routes = routes
-		if err := routes.Bootstrap(context.Background()); err != nil { // only asks its own goroutine to begin
+		// This does not block; it only triggers a background refresh.
+		if err := routes.Bootstrap(context.Background()); err != nil {
 			return fmt.Errorf("mesh: routing table: %w", err)
 		}
 	}

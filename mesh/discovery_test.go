@@ -14,12 +14,12 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// TestJoinByBootstrap asks an orchestrator's HTTP door where it is, and joins by the answer.
+// TestJoinByBootstrap joins the mesh with addresses from an orchestrator's HTTP bootstrap endpoint.
 func TestJoinByBootstrap(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
-	eventually(t, "a knows where b is", func() bool { return len(a.Bootstrap().Peers) == 1 })
+	eventually(t, "a has b's address", func() bool { return len(a.Bootstrap().Peers) == 1 })
 	server := httptest.NewServer(a.BootstrapHandler())
 	t.Cleanup(server.Close)
 	list, err := AskBootstrap(ctx, server.Client(), server.URL+BootstrapPath, "test-1")
@@ -30,7 +30,7 @@ func TestJoinByBootstrap(t *testing.T) {
 	waitForTopics(t, a, b, c)
 	for _, id := range []peer.ID{a.self, b.self} {
 		if !c.connected(id) {
-			t.Errorf("not connected to %s by %v", id, list)
+			t.Errorf("not connected to %s with bootstrap addresses %v", id, list)
 		}
 	}
 	if _, err := AskBootstrap(ctx, server.Client(), server.URL, "other"); !errors.Is(err, ErrBootstrap) {
@@ -49,11 +49,12 @@ func TestJoinByBootstrap(t *testing.T) {
 	}))
 	t.Cleanup(long.Close)
 	if _, err := AskBootstrap(ctx, long.Client(), long.URL, "test-1"); !errors.Is(err, ErrBootstrap) {
-		t.Errorf("an endless answer: %v", err)
+		t.Errorf("oversized response: %v", err)
 	}
 }
 
-// TestTable lets a dozen orchestrators know one of them only. By the Kademlia table each finds all.
+// TestDHTFindsAllPeers starts 12 orchestrators with a single bootstrap peer. Each must find all the
+// others through the DHT.
 func TestDHTFindsAllPeers(t *testing.T) {
 	dhtOnly := func(c *Config) { c.Ports, c.PresenceEvery, c.LowPeers = Ports{}, time.Minute, 1 }
 	first := open(t, 200, dhtOnly)
@@ -62,7 +63,7 @@ func TestDHTFindsAllPeers(t *testing.T) {
 		all = append(all, open(t, 201+i, dhtOnly, bootstrapFrom(first)))
 	}
 	for _, n := range all {
-		eventually(t, "the first one knows everybody", func() bool { return len(first.host.Network().Peers()) == 11 })
+		eventually(t, "the bootstrap peer is connected to all others", func() bool { return len(first.host.Network().Peers()) == 11 })
 		for _, other := range all {
 			if n == other {
 				continue
@@ -75,10 +76,11 @@ func TestDHTFindsAllPeers(t *testing.T) {
 			})
 		}
 	}
-	eventually(t, "all are in the first one's table", func() bool { return first.Status().Routes == 11 })
+	eventually(t, "all peers are in the bootstrap peer's routing table", func() bool { return first.Status().Routes == 11 })
 }
 
-// TestValidatorsFindEachOther: they know one of them, and end up connected to all.
+// TestValidatorsFindEachOther checks that validators with a single bootstrap peer become fully
+// connected.
 func TestValidatorsFindEachOther(t *testing.T) {
 	all := []*node{open(t, 0)}
 	for i := 1; i < 4; i++ {
@@ -89,7 +91,8 @@ func TestValidatorsFindEachOther(t *testing.T) {
 	}
 }
 
-// TestCalledAgain restarts an orchestrator at its old address: who knew it comes back by itself.
+// TestRedialAfterRestart restarts an orchestrator at its old address. Its peer must reconnect
+// automatically.
 func TestRedialAfterRestart(t *testing.T) {
 	a := open(t, 0)
 	addr := a.host.Addrs()[0].String()
@@ -104,8 +107,8 @@ func TestRedialAfterRestart(t *testing.T) {
 	if err := restarted.Submit(transaction(t, 50, 1)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "heard again", func() bool { return len(b.transactions()) == 1 })
-	eventually(t, "presence of the second life", func() bool {
+	eventually(t, "a transaction arrives after the restart", func() bool { return len(b.transactions()) == 1 })
+	eventually(t, "presence arrives after the restart", func() bool {
 		return len(b.Orchestrators()) == 1 && b.Orchestrators()[0].At.After(restarted.started)
 	})
 }
@@ -118,14 +121,14 @@ func TestConnect(t *testing.T) {
 	eventually(t, "connected", func() bool { return a.connected(b.self) })
 	other := strings.Replace(a.Bootstrap().Addresses[0], a.PeerID(), open(t, 61).PeerID(), 1)
 	if err := b.Connect(context.Background(), other); err == nil {
-		t.Error("another orchestrator was taken for the one that was meant")
+		t.Error("Connect succeeded although the address belongs to a different peer ID")
 	}
 }
 
-// TestLocalPeers is what mDNS does with those it finds.
+// TestLocalPeers checks that peers reported by mDNS are dialled.
 func TestLocalPeers(t *testing.T) {
 	a, b := open(t, 0), open(t, 60)
-	for range 200 { // more than are queued
+	for range 200 { // This is more than the channel can hold.
 		b.HandlePeerFound(infoOf(b.Mesh))
 	}
 	eventually(t, "connected", func() bool {
@@ -134,7 +137,7 @@ func TestLocalPeers(t *testing.T) {
 	})
 }
 
-// TestWaits: the wait for the next dial doubles up to its cap, and is gone after a success.
+// TestDialBackoff checks that the backoff doubles up to its cap and is reset by a successful dial.
 func TestDialBackoff(t *testing.T) { synctest.Test(t, testDialBackoff) }
 
 func testDialBackoff(t *testing.T) {
@@ -151,11 +154,11 @@ func testDialBackoff(t *testing.T) {
 		last = d
 	}
 	if c.due("p", time.Now()) || !c.due("p", time.Now().Add(last+time.Second)) || !c.due("q", time.Now()) {
-		t.Error("due too early or never")
+		t.Error("a dial is due during its backoff, or not due outside it")
 	}
 	c.recordResult("p", nil, time.Second, time.Minute)
 	if !c.due("p", time.Now()) {
-		t.Error("a success does not end the wait")
+		t.Error("a successful dial did not reset the backoff")
 	}
 	for i := range 2 * maxLearned {
 		id := peer.ID(fmt.Sprint(i))
@@ -166,6 +169,6 @@ func testDialBackoff(t *testing.T) {
 		t.Errorf("%d orchestrators' addresses are remembered", n)
 	}
 	if n := len(c.addresses(peer.ID(fmt.Sprint(2*maxLearned - 1)))); n != 1 {
-		t.Errorf("%d addresses of the last one", n)
+		t.Errorf("the last peer has %d addresses, want 1", n)
 	}
 }

@@ -1,17 +1,33 @@
-// Package mesh is where orchestrators meet. Those of different operators: libp2p host, gossip, discovery, presence, and
-// below it the streams of blocks and their ordering. The processes of one operator: room transport.
+// Package mesh connects the orchestrators of different operators. It provides the libp2p host,
+// gossip, peer discovery and presence (heartbeats). Its subpackages order and transfer blocks over
+// streams.
 //
-// It promises that a peer is known by the ed25519 key that its orchestrator signs with, that what gossip hands over was
-// checked and what is provably wrong costs its sender score, that one peer's flood takes only that peer's share of time
-// and memory, and that Close ends every goroutine it started. Limits: gossip is best effort, a message may be lost or come
-// late, twice or out of order, so whoever must have something asks for it on a stream; presence is what an orchestrator
-// says of itself; and nothing here orders anything. What must never live here: a job's path. Nothing that a job waits for
-// may wait for another operator.
+// The package guarantees that:
 //
-// The rooms: consensus orders transactions into blocks, chain keeps and executes them, blocksync fetches what is missing,
-// node puts these and the host together, settlement turns verdicts of the log into transactions. Apart from them transport
-// carries actor messages between the processes of one operator, which share a secret. Both build their hosts with endpoint.
+//   - a peer is identified by the ed25519 key that its orchestrator signs with;
+//   - every gossip message is validated before delivery, and a provably invalid one lowers its
+//     sender's score;
+//   - a flooding peer uses only its own share of time and memory;
+//   - Close stops every goroutine that the mesh started.
 //
-// The road of a message: RPC -> a peer's allowance (flood.go) -> signature of its author -> size and form (decode.go) ->
-// seen before? -> a fair turn (lanes.go) -> the check that its topic demands (check.go) -> one reader a topic -> the port.
+// Gossip is best effort. A message may be lost, delayed, duplicated or reordered, so a component
+// that needs particular data must request it on a stream. Presence is self-reported. This package
+// does not order messages. It must never be on a job's critical path, because a job must not wait
+// for another operator.
+//
+// Of the subpackages, consensus orders transactions into blocks, chain stores and executes them,
+// and blocksync fetches missing blocks. Package node combines these three with the host, and
+// settlement turns verdicts from the event log into transactions. Package transport is independent
+// of them: it carries actor messages between the processes of one operator, which share a secret.
+// Both mesh and transport build their hosts with package endpoint.
+//
+// An incoming gossip message passes through these steps:
+//
+//  1. The sending peer's rate limit is applied to the RPC (ratelimit.go).
+//  2. The author's signature is verified.
+//  3. The size and format are checked (decode.go).
+//  4. Messages that were seen before are dropped.
+//  5. The message waits in a queue that is fair between peers (fairqueue.go).
+//  6. The topic's own check runs (check.go).
+//  7. The topic's single reader passes the message to the callback in Ports.
 package mesh

@@ -10,14 +10,16 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// maxAllowances bounds the peers whose allowance is remembered; those that were silent longest are forgotten first.
+// maxRateLimitedPeers bounds the number of peers with a rate limiter. The peer that has been idle
+// longest is evicted first.
 const maxRateLimitedPeers = 4_096
 
-// allowances holds what each peer may send by gossip. It cuts what is too much off an RPC before anything of it is
-// decoded, verified or remembered, so that a message that came from a flooder too often can still come from another peer.
+// rateLimits limits the gossip that each peer may send. It removes excess messages from an RPC
+// before they are decoded, verified or marked as seen. A message that is dropped from a flooding
+// peer can therefore still arrive from another peer.
 type rateLimits struct {
-	messages, bytes int          // a second
-	dropped         atomic.Int64 // messages
+	messages, bytes int          // per second
+	dropped         atomic.Int64 // number of messages dropped
 
 	mu    sync.Mutex
 	peers map[peer.ID]*peerLimiter
@@ -32,7 +34,8 @@ func newRateLimits(messages, bytes int) *rateLimits {
 	return &rateLimits{messages: messages, bytes: bytes, peers: map[peer.ID]*peerLimiter{}}
 }
 
-// inspect is called by the one goroutine of pubsub that handles RPCs.
+// inspect removes the messages that exceed the sender's limit from rpc. It is called by pubsub's
+// single RPC goroutine.
 func (a *rateLimits) inspect(from peer.ID, rpc *pubsub.RPC) error {
 	if len(rpc.Publish) == 0 {
 		return nil
@@ -71,7 +74,7 @@ func (a *rateLimits) limiterFor(p peer.ID, now time.Time) *peerLimiter {
 	return limiter
 }
 
-// forget drops the peer that was silent longest.
+// evictOldest removes the limiter of the peer that has been idle longest. The caller must hold mu.
 func (a *rateLimits) evictOldest() {
 	var oldest peer.ID
 	var at time.Time

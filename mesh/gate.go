@@ -15,10 +15,10 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// maxDoors bounds the addresses whose rate of dials is remembered.
+// maxLimitedAddresses bounds the number of IP addresses with a connection rate limiter.
 const maxLimitedAddresses = 8_192
 
-// gate decides with whom connections are made. It is the connection gater of the host.
+// connGater is the host's connection gater. It decides which peers and addresses may connect.
 type connGater struct {
 	private, publicOnly bool
 	allow               map[peer.ID]bool // immutable
@@ -27,7 +27,7 @@ type connGater struct {
 	refused             atomic.Int64
 
 	mu       sync.Mutex
-	blocked  map[peer.ID]time.Time // until; zero: for good
+	blocked  map[peer.ID]time.Time // end of the block; zero means indefinite
 	limiters map[netip.Addr]*rate.Limiter
 }
 
@@ -45,7 +45,7 @@ func newConnGater(c Config, allow, block []peer.ID, isValidator func(peer.ID) bo
 	return g
 }
 
-// welcome reports whether a peer may be connected.
+// allows reports whether a peer may be connected.
 func (g *connGater) allows(id peer.ID) bool {
 	if g.isBlocked(id) {
 		return false
@@ -96,16 +96,17 @@ func (g *connGater) countRefusal(allow bool) bool {
 // InterceptPeerDial implements connmgr.ConnectionGater.
 func (g *connGater) InterceptPeerDial(id peer.ID) bool { return g.countRefusal(g.allows(id)) }
 
-// InterceptAddrDial keeps addresses of private networks out where the configuration says so.
+// InterceptAddrDial refuses non-public addresses if Config.PublicOnly is set.
 func (g *connGater) InterceptAddrDial(_ peer.ID, a multiaddr.Multiaddr) bool {
 	return g.countRefusal(!g.publicOnly || manet.IsPublicAddr(a))
 }
 
-// InterceptAccept bounds the rate of connections of one address, before anything is spent on a handshake.
+// InterceptAccept limits the rate of connections from one address, before any work is spent on a
+// handshake.
 func (g *connGater) InterceptAccept(c network.ConnMultiaddrs) bool {
 	ip, err := manet.ToIP(c.RemoteMultiaddr())
 	if err != nil {
-		return true // no address to bound; the resource limits hold
+		return true // There is no IP address to limit; the resource limits still apply.
 	}
 	addr, ok := netip.AddrFromSlice(ip)
 	if !ok {
@@ -136,7 +137,8 @@ func (g *connGater) allowAttempt(addr netip.Addr, now time.Time) bool {
 	return l.AllowN(now, 1)
 }
 
-// forget makes room for a quarter: addresses whose allowance is whole again go first, then any.
+// evictLimiters frees at least a quarter of the table. It removes all limiters whose bucket is
+// full, and then arbitrary ones. The caller must hold mu.
 func (g *connGater) evictLimiters(now time.Time) {
 	for a, l := range g.limiters {
 		if l.TokensAt(now) >= float64(g.burst) {
@@ -151,7 +153,7 @@ func (g *connGater) evictLimiters(now time.Time) {
 	}
 }
 
-// InterceptSecured decides when it is known who the other is.
+// InterceptSecured refuses disallowed peers once the handshake has established their identity.
 func (g *connGater) InterceptSecured(_ network.Direction, id peer.ID, _ network.ConnMultiaddrs) bool {
 	return g.countRefusal(g.allows(id))
 }

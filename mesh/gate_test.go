@@ -24,7 +24,8 @@ func newTestGater(t *testing.T, c Config) *connGater {
 	return newConnGater(c, nil, nil, func(peer.ID) bool { return false })
 }
 
-// TestDoor bounds how often one address may knock; loopback may always.
+// TestConnectionRateLimit checks the per-address limit on connection attempts, from which loopback
+// is exempt.
 func TestConnectionRateLimit(t *testing.T) {
 	g := newTestGater(t, Config{DialsPerIP: 2, DialBurstPerIP: 3})
 	now := time.Now()
@@ -42,7 +43,7 @@ func TestConnectionRateLimit(t *testing.T) {
 		want  int
 	}{
 		{"203.0.113.7", 0, 3},
-		{"203.0.113.8", 0, 3},           // another's knocking does not count
+		{"203.0.113.8", 0, 3},           // each address has its own limit
 		{"203.0.113.7", time.Second, 2}, // a second later
 		{"2001:db8::1", 0, 3},
 		{"2001:db8::ffff", 0, 0}, // the same /64
@@ -51,7 +52,7 @@ func TestConnectionRateLimit(t *testing.T) {
 		{"::1", 0, 50},
 	} {
 		if got := attempts(tt.addr, now.Add(tt.after), 50); got != tt.want {
-			t.Errorf("%s after %v: %d of 50 let in, want %d", tt.addr, tt.after, got, tt.want)
+			t.Errorf("%s after %v: %d of 50 attempts allowed, want %d", tt.addr, tt.after, got, tt.want)
 		}
 	}
 	for i := range 3 * maxLimitedAddresses {
@@ -75,7 +76,7 @@ func TestAddressesOfPrivateNetworks(t *testing.T) {
 	}
 }
 
-// TestBlocked closes a connection and the door, for good, for a while, and from the start.
+// TestBlocked blocks a peer indefinitely, temporarily and through Config.Block.
 func TestBlocked(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
@@ -91,7 +92,7 @@ func TestBlocked(t *testing.T) {
 		return !a.connected(h.ID()) && h.Network().Connectedness(a.self) != network.Connected
 	})
 	refused := a.Status().Refused
-	_ = h.Connect(ctx, infoOf(a.Mesh)) // may succeed for a moment: the refusal comes after the handshake
+	_ = h.Connect(ctx, infoOf(a.Mesh)) // This may succeed briefly, because the refusal follows the handshake.
 	eventually(t, "refused", func() bool {
 		return a.Status().Refused > refused && h.Network().Connectedness(a.self) != network.Connected
 	})
@@ -101,9 +102,9 @@ func TestBlocked(t *testing.T) {
 	if err := a.Block(h.ID(), time.Millisecond); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "over by itself", func() bool { return h.Connect(ctx, infoOf(a.Mesh)) == nil && a.connected(h.ID()) })
+	eventually(t, "the block expires", func() bool { return h.Connect(ctx, infoOf(a.Mesh)) == nil && a.connected(h.ID()) })
 	if len(a.gater.blockedPeers()) != 0 {
-		t.Error("a block that is over is still there")
+		t.Error("an expired block was not removed")
 	}
 
 	b := open(t, 1, func(c *Config) { c.Block = []string{h.ID().String()} })
@@ -112,7 +113,7 @@ func TestBlocked(t *testing.T) {
 	}
 }
 
-// TestPrivate lets validators and guests in, and nobody else.
+// TestPrivate checks that a private mesh accepts only validators and the peers in Config.Allow.
 func TestPrivate(t *testing.T) {
 	guest, outsider := newBareHost(t, 71), newBareHost(t, 72)
 	a := open(t, 0, func(c *Config) { c.Private, c.Allow = true, []string{guest.ID().String()} })
@@ -121,15 +122,15 @@ func TestPrivate(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = outsider.Connect(context.Background(), infoOf(a.Mesh))
-	eventually(t, "the stranger is sent away", func() bool {
+	eventually(t, "the unknown peer is refused", func() bool {
 		return a.Status().Refused > 0 && outsider.Network().Connectedness(a.self) != network.Connected
 	})
-	eventually(t, "validator and guest are in", func() bool { return a.connected(b.self) && a.connected(guest.ID()) })
+	eventually(t, "the validator and the allowed peer are connected", func() bool { return a.connected(b.self) && a.connected(guest.ID()) })
 	a.setValidators(setOf(2, 0, 2, 3, 4))
-	eventually(t, "who is no validator any more is shown out", func() bool { return !a.connected(b.self) && a.connected(guest.ID()) })
+	eventually(t, "the former validator is disconnected", func() bool { return !a.connected(b.self) && a.connected(guest.ID()) })
 }
 
-// TestForValidators resets a stranger's stream, and follows the set when it changes.
+// TestForValidators checks that a peer's streams are reset until it joins the validator set.
 func TestForValidators(t *testing.T) {
 	ctx := context.Background()
 	a := open(t, 0)
@@ -155,11 +156,11 @@ func TestForValidators(t *testing.T) {
 	_, err := ask()
 	var reset *network.StreamError
 	if !errors.As(err, &reset) || reset.ErrorCode != network.StreamGated {
-		t.Fatalf("a stranger: %v", err)
+		t.Fatalf("stream from a non-validator: got %v, want a reset", err)
 	}
 	a.setValidators(setOf(2, 0, 1, 2, 73))
 	if got, err := ask(); got != "in" || err != nil || !a.IsValidator(h.ID()) {
-		t.Fatalf("a validator: %q, %v", got, err)
+		t.Fatalf("stream from a validator: %q, %v", got, err)
 	}
 }
 
@@ -196,7 +197,8 @@ func TestStreamLimits(t *testing.T) {
 	}
 }
 
-// TestPeersOfOneAddress: how many connections an address may have, whoever they are of.
+// TestPeersOfOneAddress checks the limit on connections per address, which is independent of peer
+// IDs.
 func TestPeersOfOneAddress(t *testing.T) {
 	c, err := Config{Key: keyOf(0), Chain: "test-1", PeersPerIP: 3}.withDefaults()
 	if err != nil {
@@ -247,7 +249,7 @@ func TestIdentity(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := KeyOf(rsa); !errors.Is(err, ErrIdentity) {
-		t.Errorf("a hash of a key: %v", err)
+		t.Errorf("peer ID that is a hash of a key: %v", err)
 	}
 }
 
@@ -257,19 +259,19 @@ func TestConfig(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, edit := range map[string]func(*Config){
-		"no key":             func(c *Config) { c.Key = nil },
-		"no chain":           func(c *Config) { c.Chain = "" },
-		"a chain in capital": func(c *Config) { c.Chain = "Test" },
-		"a long chain":       func(c *Config) { c.Chain = fmt.Sprintf("%033d", 1) },
-		"a name with a bell": func(c *Config) { c.Node = "a\a" },
-		"nowhere to listen":  func(c *Config) { c.Listen = []string{"here"} },
-		"no peer to meet":    func(c *Config) { c.Bootstrap = []string{"/ip4/127.0.0.1/tcp/1"} },
-		"an odd guest":       func(c *Config) { c.Allow = []string{"me"} },
-		"marks crossed":      func(c *Config) { c.LowPeers, c.HighPeers = 50, 40 },
-		"a negative time":    func(c *Config) { c.Linger = -1 },
-		"a huge message":     func(c *Config) { c.MaxMessage = 1 << 30 },
-		"a slow allowance":   func(c *Config) { c.BytesPerSecond = 1_000 },
-		"expiry too short":   func(c *Config) { c.PresenceExpiry = time.Millisecond },
+		"no key":                    func(c *Config) { c.Key = nil },
+		"no chain":                  func(c *Config) { c.Chain = "" },
+		"upper-case chain":          func(c *Config) { c.Chain = "Test" },
+		"long chain":                func(c *Config) { c.Chain = fmt.Sprintf("%033d", 1) },
+		"control character in name": func(c *Config) { c.Node = "a\a" },
+		"invalid listen address":    func(c *Config) { c.Listen = []string{"here"} },
+		"bootstrap without peer ID": func(c *Config) { c.Bootstrap = []string{"/ip4/127.0.0.1/tcp/1"} },
+		"invalid allowed peer":      func(c *Config) { c.Allow = []string{"me"} },
+		"low watermark above high":  func(c *Config) { c.LowPeers, c.HighPeers = 50, 40 },
+		"negative duration":         func(c *Config) { c.Linger = -1 },
+		"message limit too high":    func(c *Config) { c.MaxMessage = 1 << 30 },
+		"byte rate too low":         func(c *Config) { c.BytesPerSecond = 1_000 },
+		"expiry too short":          func(c *Config) { c.PresenceExpiry = time.Millisecond },
 	} {
 		c := good
 		edit(&c)

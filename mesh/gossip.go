@@ -16,19 +16,19 @@ import (
 )
 
 const (
-	validateQueue = 1_024           // messages that wait for their author's signature to be verified
-	outboundQueue = 1_024           // RPCs to one peer
-	readerQueue   = 512             // messages that wait for a port
-	seenTTL       = 2 * time.Minute // message ids are remembered; transactions and blocks longer, see Config.Remember
-	maxControl    = 128 << 10       // bytes of control in an RPC
+	validateQueue = 1_024           // messages waiting for signature verification
+	outboundQueue = 1_024           // RPCs waiting to be sent to one peer
+	readerQueue   = 512             // messages waiting for a Ports callback
+	seenTTL       = 2 * time.Minute // for message IDs; see Config.Remember for transactions and blocks
+	maxControl    = 128 << 10       // bytes of control messages in an RPC
 	maxSubscribed = 16              // subscriptions in an RPC
 	scoresEvery   = time.Second
 )
 
-// spoken leaves out floodsub and the first gossipsub, which know no scores.
+// gossipProtocols omits floodsub and gossipsub 1.0, which have no peer scoring.
 var gossipProtocols = []protocol.ID{pubsub.GossipSubID_v13, pubsub.GossipSubID_v12, pubsub.GossipSubID_v11}
 
-// gossip is pubsub with the three topics.
+// gossip wraps pubsub and the three topics.
 type gossip struct {
 	ps      *pubsub.PubSub
 	topics  map[string]*pubsub.Topic // immutable
@@ -37,10 +37,11 @@ type gossip struct {
 	traffic *traffic
 
 	mu     sync.Mutex
-	scores map[peer.ID]float64 // as pubsub told them last
+	scores map[peer.ID]float64 // pubsub's latest snapshot
 }
 
-// newGossip joins the topics whose ports are plugged. It lives until ctx ends.
+// newGossip starts pubsub and joins the presence topic and each topic whose callback is set in
+// Ports. Pubsub runs until ctx is done.
 func newGossip(ctx context.Context, h host.Host, c Config, k *gossipChecks, isValidator func(peer.ID) bool) (*gossip, error) {
 	g := &gossip{
 		topics: map[string]*pubsub.Topic{}, subs: map[string]*pubsub.Subscription{},
@@ -90,8 +91,9 @@ func newGossip(ctx context.Context, h host.Host, c Config, k *gossipChecks, isVa
 	return g, nil
 }
 
-// messageID is the first 20 bytes of a hash of topic, data and, where the author matters, author: otherwise another could
-// sign the same data first and have the author's own message taken for seen.
+// messageID returns the first 20 bytes of a hash of the topic and the data. For presence, the hash
+// also covers the author. Otherwise another peer could sign the same data first, and the real
+// message would be dropped as a duplicate.
 func messageID(m *pb.Message) string {
 	h := sha256.New()
 	h.Write([]byte(m.GetTopic()))
@@ -150,7 +152,8 @@ func (g *gossip) publish(ctx context.Context, topic string, b []byte) error {
 	return fmt.Errorf("mesh: publish %s: %w", topic, err)
 }
 
-// read hands over the messages of a topic one after the other, those of this orchestrator excepted.
+// read calls handle sequentially for each message of a topic, except those that this orchestrator
+// published.
 func (g *gossip) read(ctx context.Context, self peer.ID, topic string, handle func(*pubsub.Message)) {
 	s, ok := g.subs[topic]
 	if !ok {
@@ -159,7 +162,7 @@ func (g *gossip) read(ctx context.Context, self peer.ID, topic string, handle fu
 	for {
 		m, err := s.Next(ctx)
 		if err != nil {
-			return // ctx has ended, or pubsub has
+			return // The context is done or pubsub has stopped.
 		}
 		if m.ReceivedFrom != self {
 			handle(m)
@@ -167,7 +170,7 @@ func (g *gossip) read(ctx context.Context, self peer.ID, topic string, handle fu
 	}
 }
 
-// joins wakes the heart whenever a peer joins the topic of presence.
+// watchJoins signals wake whenever a peer joins the presence topic.
 func (g *gossip) watchJoins(ctx context.Context, events *pubsub.TopicEventHandler, wake chan<- struct{}) {
 	defer events.Cancel()
 	for {
@@ -178,7 +181,7 @@ func (g *gossip) watchJoins(ctx context.Context, events *pubsub.TopicEventHandle
 		if e.Type == pubsub.PeerJoin {
 			select {
 			case wake <- struct{}{}:
-			default: // it is awake already
+			default: // A signal is already pending.
 			}
 		}
 	}

@@ -12,10 +12,11 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 )
 
-// userAgent is what identify tells others; the version is the product's own.
+// userAgent is the name sent by the identify protocol. Config.Version is appended to it.
 const userAgent = "shardy"
 
-// newHost makes the libp2p host: TCP, Noise and Yamux, by name and nothing else. No relay: others' traffic is not ours.
+// newHost creates the libp2p host with TCP, Noise and Yamux only. It does not relay traffic for
+// other peers.
 func newHost(c Config, g *connGater, bandwidth metrics.Reporter) (host.Host, error) {
 	key, err := privateKey(c.Key)
 	if err != nil {

@@ -36,7 +36,8 @@ func announceOf(header, certificate []byte) *ledgerv1.BlockAnnounce {
 	return &ledgerv1.BlockAnnounce{Header: header, Certificate: certificate}
 }
 
-// wrongs are messages of rogue n, and what becomes of it: some cost score, some do not.
+// invalidMessages returns messages that must not be delivered, by name. The data function builds
+// the message for rogue peer n, and penalised says whether it lowers the sender's score.
 func invalidMessages(t *testing.T) map[string]struct {
 	topic     string
 	data      func(n int) []byte
@@ -74,31 +75,31 @@ func invalidMessages(t *testing.T) map[string]struct {
 		edit      func(*pb.Message)
 		penalised bool
 	}{
-		"garbage for a presence":        {PresenceTopic, garbage, nil, true},
-		"garbage for transactions":      {TransactionsTopic, garbage, nil, true},
-		"garbage for a block":           {AnnounceTopic, garbage, nil, true},
-		"nothing":                       {TransactionsTopic, func(int) []byte { return nil }, nil, true},
-		"a fat presence":                {PresenceTopic, func(n int) []byte { return make([]byte, maxPresence+n) }, nil, true},
-		"another's presence":            {PresenceTopic, func(int) []byte { return encoded(t, presenceOf(1, time.Now())) }, nil, true},
-		"a presence without a key":      {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Key = nil }), nil, true},
-		"a presence with a bell":        {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Node = "a\a" }), nil, true},
-		"a presence at no address":      {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Addresses = []string{"here"} }), nil, true},
-		"too many transactions":         {TransactionsTopic, is(batchOf(many...)), nil, true},
-		"a transaction twice":           {TransactionsTopic, is(batchOf(many[0], many[0])), nil, true},
-		"a forged transaction":          {TransactionsTopic, is(batchOf(many[0], forged)), nil, true},
-		"a fat transaction":             {TransactionsTopic, is(batchOf(make([]byte, maxTransaction+1))), nil, true},
-		"an unsigned message":           {TransactionsTopic, is(batchOf(many[1])), func(m *pb.Message) { m.Signature = nil }, true},
-		"a message in another's name":   {TransactionsTopic, is(batchOf(many[2])), func(m *pb.Message) { m.From = []byte(mustPeer(t, 1)) }, true},
-		"a message changed on its way":  {TransactionsTopic, is(batchOf(many[3])), func(m *pb.Message) { m.Data = encoded(t, batchOf(many[4])) }, true},
-		"a block of too few":            {AnnounceTopic, block(20, 1, 0, 1), nil, true},
-		"a block of strangers":          {AnnounceTopic, block(21, 1, 60, 61, 62, 63), nil, true},
-		"a certificate of another":      {AnnounceTopic, is(announceOf(header, other)), nil, true},
-		"a block of another chain":      {AnnounceTopic, is(announceOf(encoded(t, foreign), other)), nil, true},
-		"a presence of yesterday":       {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.AtUs -= 86_400_000_000 }), nil, false},
-		"a presence of tomorrow":        {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.AtUs += 86_400_000_000 }), nil, false},
-		"a block of other validators":   {AnnounceTopic, block(22, 2, 0, 1, 2), nil, false},
-		"a block of long ago":           {AnnounceTopic, block(3, 1, 0, 1, 2), nil, false},
-		"a transaction that is too old": {TransactionsTopic, is(batchOf(expired(t))), nil, false},
+		"garbage presence":               {PresenceTopic, garbage, nil, true},
+		"garbage transactions":           {TransactionsTopic, garbage, nil, true},
+		"garbage block":                  {AnnounceTopic, garbage, nil, true},
+		"nothing":                        {TransactionsTopic, func(int) []byte { return nil }, nil, true},
+		"oversized presence":             {PresenceTopic, func(n int) []byte { return make([]byte, maxPresence+n) }, nil, true},
+		"presence of another peer":       {PresenceTopic, func(int) []byte { return encoded(t, presenceOf(1, time.Now())) }, nil, true},
+		"presence without a key":         {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Key = nil }), nil, true},
+		"control character in presence":  {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Node = "a\a" }), nil, true},
+		"invalid address in presence":    {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.Addresses = []string{"here"} }), nil, true},
+		"too many transactions":          {TransactionsTopic, is(batchOf(many...)), nil, true},
+		"duplicate transaction":          {TransactionsTopic, is(batchOf(many[0], many[0])), nil, true},
+		"forged transaction":             {TransactionsTopic, is(batchOf(many[0], forged)), nil, true},
+		"oversized transaction":          {TransactionsTopic, is(batchOf(make([]byte, maxTransaction+1))), nil, true},
+		"unsigned message":               {TransactionsTopic, is(batchOf(many[1])), func(m *pb.Message) { m.Signature = nil }, true},
+		"forged author":                  {TransactionsTopic, is(batchOf(many[2])), func(m *pb.Message) { m.From = []byte(mustPeer(t, 1)) }, true},
+		"message modified in transit":    {TransactionsTopic, is(batchOf(many[3])), func(m *pb.Message) { m.Data = encoded(t, batchOf(many[4])) }, true},
+		"block with too few signatures":  {AnnounceTopic, block(20, 1, 0, 1), nil, true},
+		"block signed by non-validators": {AnnounceTopic, block(21, 1, 60, 61, 62, 63), nil, true},
+		"certificate of another block":   {AnnounceTopic, is(announceOf(header, other)), nil, true},
+		"block of another chain":         {AnnounceTopic, is(announceOf(encoded(t, foreign), other)), nil, true},
+		"presence from yesterday":        {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.AtUs -= 86_400_000_000 }), nil, false},
+		"presence from tomorrow":         {PresenceTopic, presence(func(p *ledgerv1.Presence) { p.AtUs += 86_400_000_000 }), nil, false},
+		"block of another validator set": {AnnounceTopic, block(22, 2, 0, 1, 2), nil, false},
+		"old block":                      {AnnounceTopic, block(3, 1, 0, 1, 2), nil, false},
+		"expired transaction":            {TransactionsTopic, is(batchOf(expired(t))), nil, false},
 	}
 }
 
@@ -151,35 +152,36 @@ func TestInvalidMessages(t *testing.T) {
 		}
 		return n
 	}
-	eventually(t, "all are refused", func() bool {
+	eventually(t, "all messages are rejected or ignored", func() bool {
 		return sum(func(s TopicStatus) int64 { return s.Rejected }) == rejected && sum(func(s TopicStatus) int64 { return s.Ignored }) == ignored
 	})
 	for name, w := range all {
 		if w.penalised {
-			eventually(t, name+" costs score", func() bool { return victim.gossip.score(rogues[name].h.ID()) < 0 })
+			eventually(t, name+" lowers the score", func() bool { return victim.gossip.score(rogues[name].h.ID()) < 0 })
 			continue
 		}
 		if s := victim.gossip.score(rogues[name].h.ID()); s < 0 {
-			t.Errorf("%s costs score: %v", name, s)
+			t.Errorf("%s lowered the score to %v", name, s)
 		}
 	}
 	if txs, blocks, alive := victim.transactions(), victim.blocks(), victim.Orchestrators(); len(txs)+len(blocks)+len(alive) != 0 {
 		t.Errorf("%d transactions, %d blocks and %d orchestrators arrived", len(txs), len(blocks), len(alive))
 	}
-	repeated := rogues["garbage for a block"]
+	repeated := rogues["garbage block"]
 	for i := range 12 {
 		repeated.publish(AnnounceTopic, []byte{0xff, 0xff, byte(i)})
 	}
-	eventually(t, "who keeps on is not heard any more", func() bool { return victim.gossip.score(repeated.h.ID()) < graylistThreshold })
+	eventually(t, "the repeat offender is graylisted", func() bool { return victim.gossip.score(repeated.h.ID()) < graylistThreshold })
 	repeated.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 3))))
-	rogues["a block of long ago"].publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 4))))
-	eventually(t, "others are", func() bool { return len(victim.transactions()) > 0 })
+	rogues["old block"].publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 4))))
+	eventually(t, "another peer's transaction arrives", func() bool { return len(victim.transactions()) > 0 })
 	if got := victim.transactions(); !bytes.Equal(got[0], transaction(t, 50, 4)) {
-		t.Error("somebody on the grey list was heard")
+		t.Error("a message from a graylisted peer was delivered")
 	}
 }
 
-// TestReplays sends again what was valid: by the same peer, by another, in another wrapping, and late.
+// TestReplays resends valid messages: from the same peer, from another peer, with a different
+// encoding, and out of order.
 func TestReplays(t *testing.T) {
 	victim := open(t, 0)
 	a, b := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
@@ -196,20 +198,20 @@ func TestReplays(t *testing.T) {
 	} {
 		a.mustWrite(&pb.RPC{Publish: []*pb.Message{m}})
 	}
-	eventually(t, "one of each", func() bool {
+	eventually(t, "one message of each topic", func() bool {
 		return len(victim.transactions()) == 1 && len(victim.blocks()) == 1 && len(victim.Orchestrators()) == 1
 	})
 	for _, r := range []*rogue{a, b} {
 		r.mustWrite(&pb.RPC{Publish: []*pb.Message{latest, before}})
 		r.publish(TransactionsTopic, encoded(t, batchOf(tx)))
-		r.publish(TransactionsTopic, append(encoded(t, batchOf(tx)), 0x98, 0x06, 0x01)) // a field that nobody knows
+		r.publish(TransactionsTopic, append(encoded(t, batchOf(tx)), 0x98, 0x06, 0x01)) // an unknown field
 		r.publish(AnnounceTopic, encoded(t, announceOf(header, cert)))
 		r.publish(AnnounceTopic, encoded(t, announceOf(header, more)))
 	}
 	b.publish(TransactionsTopic, encoded(t, batchOf(tx, next)))
-	eventually(t, "the new one", func() bool { return len(victim.transactions()) == 2 })
+	eventually(t, "the new transaction", func() bool { return len(victim.transactions()) == 2 })
 	if txs := victim.transactions(); !bytes.Equal(txs[1], next) {
-		t.Error("an old transaction came again")
+		t.Error("an old transaction was delivered again")
 	}
 	if n := len(victim.blocks()); n != 1 {
 		t.Errorf("%d blocks", n)
@@ -219,27 +221,28 @@ func TestReplays(t *testing.T) {
 	}
 	for _, s := range victim.Status().Topics {
 		if s.Rejected > 0 {
-			t.Errorf("replays held against those who passed them on: %+v", s)
+			t.Errorf("replayed messages were rejected instead of ignored: %+v", s)
 		}
 	}
 }
 
-// TestGiant sends a message above the limit: the stream ends, the orchestrator goes on.
+// TestOversizedMessage sends a message above the size limit. The stream is reset and the
+// orchestrator keeps working.
 func TestOversizedMessage(t *testing.T) {
 	victim := open(t, 0, func(c *Config) { c.MaxMessage = 256 << 10 })
 	r, other := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
 	giant := &pb.RPC{Publish: []*pb.Message{r.message(TransactionsTopic, make([]byte, 300<<10))}}
 	eventually(t, "the stream is reset", func() bool { return r.write(giant) != nil })
 	other.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
-	eventually(t, "others are heard", func() bool { return len(victim.transactions()) == 1 })
+	eventually(t, "another peer's transaction arrives", func() bool { return len(victim.transactions()) == 1 })
 }
 
-// TestFlood has one peer send valid messages without pause. Others' messages arrive all the same, and what the flooder
-// sends beyond its allowance is not even looked at.
+// TestFlood has one peer send valid messages continuously. Other peers' messages must still arrive,
+// and messages beyond the flooder's rate limit are dropped without validation.
 func TestFlood(t *testing.T) {
 	var checked atomic.Int64
 	victim := open(t, 0, func(c *Config) {
-		c.MessagesPerSecond, c.Checks = 25, 1 // a slow machine floods slowly
+		c.MessagesPerSecond, c.Checks = 25, 1 // The limit is low so that a slow machine can exceed it.
 		check := c.Ports.CheckTransaction
 		c.Ports.CheckTransaction = func(tx []byte) error {
 			checked.Add(1)
@@ -264,7 +267,7 @@ func TestFlood(t *testing.T) {
 		}
 		done <- nil
 	}()
-	eventually(t, "the flood is cut", func() bool { return victim.Status().Cut > 500 })
+	eventually(t, "the flood is rate-limited", func() bool { return victim.Status().Cut > 500 })
 	from := map[string]bool{}
 	for i := range 40 {
 		tx := transaction(t, 52, i)
@@ -285,17 +288,17 @@ func TestFlood(t *testing.T) {
 		t.Fatal(err)
 	}
 	if s := victim.gossip.score(honest.h.ID()); s < 0 {
-		t.Errorf("the honest one has score %v", s)
+		t.Errorf("the honest peer has score %v", s)
 	}
 }
 
-// TestPanicInACheck drops the message and holds it against nobody.
+// TestPanicInACheck checks that a panicking check drops the message without penalising its sender.
 func TestPanicInACheck(t *testing.T) {
 	bad := transaction(t, 50, 1)
 	victim := open(t, 0, func(c *Config) {
 		c.Ports.CheckTransaction = func(tx []byte) error {
 			if bytes.Equal(tx, bad) {
-				panic("nobody thought of this")
+				panic("unexpected input")
 			}
 			return nil
 		}
@@ -304,7 +307,7 @@ func TestPanicInACheck(t *testing.T) {
 	r.publish(TransactionsTopic, encoded(t, batchOf(bad)))
 	r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 2))))
 	eventually(t, "the next message", func() bool { return len(victim.transactions()) == 1 })
-	eventually(t, "the dropped message is counted", func() bool { // messages are checked side by side
+	eventually(t, "the dropped message is counted", func() bool { // Messages are validated concurrently.
 		return victim.Status().Topics[1].Ignored == 1
 	})
 	if s := victim.Status().Topics[1]; s.Rejected != 0 {
@@ -312,7 +315,8 @@ func TestPanicInACheck(t *testing.T) {
 	}
 }
 
-// TestOwnMistakes: what this orchestrator itself must not publish is refused with a reason, and does not leave.
+// TestInvalidLocalMessagesAreRefused checks that publishing an invalid message fails with an error
+// that gives the reason.
 func TestInvalidLocalMessagesAreRefused(t *testing.T) {
 	m := open(t, 0)
 	forged := transaction(t, 50, 2)
@@ -324,15 +328,15 @@ func TestInvalidLocalMessagesAreRefused(t *testing.T) {
 		t.Errorf("garbage: %v", err)
 	}
 	if err := m.Submit(make([]byte, maxTransaction+1)); !errors.Is(err, ErrTooLarge) {
-		t.Errorf("giant: %v", err)
+		t.Errorf("oversized: %v", err)
 	}
 	header, cert := certified(t, 4, 1, 0, 1)
 	if err := m.PublishAnnounce(context.Background(), header, cert); !errors.Is(err, ErrMalformed) {
-		t.Errorf("block of too few: %v", err)
+		t.Errorf("block with too few signatures: %v", err)
 	}
 	header, cert = certified(t, 4, 9, 0, 1, 2)
 	if err := m.PublishAnnounce(context.Background(), header, cert); !errors.Is(err, ErrNotNow) {
-		t.Errorf("block of other validators: %v", err)
+		t.Errorf("block of another validator set: %v", err)
 	}
 	bare := open(t, 1, func(c *Config) { c.Ports = Ports{} })
 	if err := errors.Join(bare.Submit(forged), nil); !errors.Is(err, ErrOff) {

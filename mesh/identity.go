@@ -9,10 +9,10 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// ErrIdentity is a key or peer id that is no ed25519 key.
+// ErrIdentity reports a key or peer ID that is not based on ed25519.
 var ErrIdentity = errors.New("mesh: not an ed25519 identity")
 
-// PeerOf returns the peer id of an orchestrator's key.
+// PeerOf returns the peer ID for an orchestrator's public key.
 func PeerOf(key ed25519.PublicKey) (peer.ID, error) {
 	if len(key) != ed25519.PublicKeySize {
 		return "", fmt.Errorf("%w: key of %d bytes", ErrIdentity, len(key))
@@ -28,7 +28,7 @@ func PeerOf(key ed25519.PublicKey) (peer.ID, error) {
 	return id, nil
 }
 
-// KeyOf returns the key of an orchestrator's peer id: an ed25519 key is written into the id itself.
+// KeyOf returns the ed25519 public key that is embedded in an orchestrator's peer ID.
 func KeyOf(id peer.ID) (ed25519.PublicKey, error) {
 	k, err := id.ExtractPublicKey()
 	if err != nil {

@@ -7,22 +7,23 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// lanes lets a few work at once and gives waiting peers turns: one message a peer, round and round, so that whoever sends
-// much waits behind its own messages only.
+// fairQueue is a semaphore that serves waiting peers round-robin, one message per peer. A peer that
+// sends many messages therefore delays mainly its own.
 type fairQueue struct {
 	perPeer int
 
 	mu      sync.Mutex
 	free    int
-	waiting map[peer.ID][]chan struct{} // a turn is given by closing
-	order   []peer.ID                   // peers that wait, whose turn it is first
+	waiting map[peer.ID][]chan struct{} // closing a channel grants its waiter a slot
+	order   []peer.ID                   // waiting peers; the first is served next
 }
 
 func newFairQueue(width, perPeer int) *fairQueue {
 	return &fairQueue{perPeer: perPeer, free: width, waiting: map[peer.ID][]chan struct{}{}}
 }
 
-// enter waits for a turn. False: the peer has too much waiting already, or ctx is over; then leave must not be called.
+// acquire waits for a slot. It returns false if the peer already has perPeer waiters or ctx is
+// done. The caller must call release if and only if acquire returns true.
 func (l *fairQueue) acquire(ctx context.Context, p peer.ID) bool {
 	l.mu.Lock()
 	if l.free > 0 {
@@ -49,7 +50,8 @@ func (l *fairQueue) acquire(ctx context.Context, p peer.ID) bool {
 	}
 }
 
-// giveUp takes a turn out of its queue. It returns true when the turn was given in the same moment.
+// cancelWait removes a waiter from its queue. It returns true if the waiter was granted a slot in
+// the meantime.
 func (l *fairQueue) cancelWait(p peer.ID, turn chan struct{}) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -77,7 +79,7 @@ func (l *fairQueue) removePeer(p peer.ID) {
 	}
 }
 
-// leave hands the turn to the next peer.
+// release passes the slot to the next waiting peer, or frees it.
 func (l *fairQueue) release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()

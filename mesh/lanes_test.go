@@ -15,12 +15,13 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 )
 
-// TestTurns: a peer with much to do waits behind its own messages, another goes next.
+// TestFairQueueRoundRobin checks that a peer with many waiting messages does not delay other peers
+// by more than one turn.
 func TestFairQueueRoundRobin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newFairQueue(1, 50)
 		if !l.acquire(t.Context(), "first") {
-			t.Fatal("no lane at the start")
+			t.Fatal("acquire failed on an idle queue")
 		}
 		var mu sync.Mutex
 		var order []peer.ID
@@ -28,7 +29,7 @@ func TestFairQueueRoundRobin(t *testing.T) {
 		wait := func(p peer.ID) {
 			wg.Go(func() {
 				if !l.acquire(t.Context(), p) {
-					t.Errorf("%s has no turn", p)
+					t.Errorf("acquire failed for %s", p)
 					return
 				}
 				mu.Lock()
@@ -42,7 +43,7 @@ func TestFairQueueRoundRobin(t *testing.T) {
 			wait("greedy")
 		}
 		if l.acquire(t.Context(), "greedy") {
-			t.Error("one more than allowed waits")
+			t.Error("acquire succeeded beyond the per-peer limit")
 		}
 		wait("modest")
 		wait("shy")
@@ -52,13 +53,13 @@ func TestFairQueueRoundRobin(t *testing.T) {
 			t.Errorf("order %v", order)
 		}
 		if l.free != 1 || len(l.waiting) != 0 || len(l.order) != 0 {
-			t.Errorf("left behind: %d free, %v, %v", l.free, l.waiting, l.order)
+			t.Errorf("queue is not idle at the end: %d free, %v, %v", l.free, l.waiting, l.order)
 		}
 	})
 }
 
-// TestLanes holds for any mix of peers, times of work and impatience: never more at work than there are lanes, all
-// lanes free at the end, and nothing remembered.
+// TestFairQueueProperties uses random peers, work durations and timeouts. Concurrency must never
+// exceed the number of slots, and in the end all slots must be free and no waiter may remain.
 func TestFairQueueProperties(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		width := rapid.IntRange(1, 4).Draw(r, "width")
@@ -95,20 +96,21 @@ func TestFairQueueProperties(t *testing.T) {
 			}
 			wg.Wait()
 			if most > width || l.free != width || len(l.waiting) != 0 || len(l.order) != 0 {
-				r.Errorf("%d at work in %d lanes; %d free, %v, %v", most, width, l.free, l.waiting, l.order)
+				r.Errorf("peak concurrency %d with %d slots; %d free, %v, %v", most, width, l.free, l.waiting, l.order)
 			}
 		})
 	})
 }
 
-// TestRecent remembers at least half of the limit for half of the time, and never more than the limit.
+// TestRecentIDs checks that the set keeps at least half of its limit for half of the retention
+// time, and never exceeds the limit.
 func TestRecentIDs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRecentIDs(100, time.Minute)
 		id := func(n int) seal.Hash { return seal.Hash{byte(n), byte(n >> 8)} }
 		for i := range 1_000 {
 			if !r.add(id(i)) || r.add(id(i)) {
-				t.Fatalf("%d is not new, or new twice", i)
+				t.Fatalf("ID %d: add did not report it as new exactly once", i)
 			}
 			if i >= 49 && !r.has(id(i-49)) {
 				t.Fatalf("%d is forgotten after 49 others", i-49)
@@ -119,17 +121,17 @@ func TestRecentIDs(t *testing.T) {
 		}
 		r.forget(id(999))
 		if r.has(id(999)) || !r.add(id(999)) {
-			t.Error("not forgotten")
+			t.Error("forget did not remove the ID")
 		}
 		time.Sleep(29 * time.Second)
 		if !r.has(id(999)) {
-			t.Error("forgotten within half of the time")
+			t.Error("the ID expired within half of the retention time")
 		}
 		time.Sleep(32 * time.Second)
 		r.has(id(0))
 		time.Sleep(31 * time.Second)
 		if r.has(id(999)) {
-			t.Error("remembered after the time")
+			t.Error("the ID outlived the retention time")
 		}
 	})
 }

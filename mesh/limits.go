@@ -12,7 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/x/rate"
 )
 
-// The protocols of streams. Their handlers live in other rooms; their limits live here.
+// The stream protocols. Their handlers are in other packages, but their resource limits are set
+// here.
 const (
 	ConsensusProtocol protocol.ID = "/shardy/consensus/1.0.0"
 	BlockSyncProtocol protocol.ID = "/shardy/blocks/sync/1.0.0"
@@ -20,8 +21,8 @@ const (
 	kadProtocol       protocol.ID = "/shardy/kad/1.0.0"
 )
 
-// allowed is how many streams of a protocol may be open in each direction, in all and with one peer, and the memory that
-// its handlers may reserve for one peer.
+// protocolLimit holds the resource limits of one protocol: the number of open streams per
+// direction, in total and per peer, and the bytes that its handlers may reserve for one peer.
 type protocolLimit struct {
 	id             protocol.ID
 	total, perPeer int
@@ -29,13 +30,14 @@ type protocolLimit struct {
 }
 
 var protocolLimits = []protocolLimit{
-	// One long stream a direction and peer; room for the ones that a broken connection leaves behind.
+	// Consensus uses one long-lived stream per direction and peer. The limit allows for streams
+	// left over from broken connections.
 	{ConsensusProtocol, 1_024, 8, 8 * mebibyte},
-	// One request a stream: a joiner asks several at once.
+	// These use one stream per request, and a joining node sends several requests at once.
 	{BlockSyncProtocol, 256, 16, 64 * mebibyte},
 	{SnapshotProtocol, 64, 8, 16 * mebibyte},
 	{kadProtocol, 1_024, 64, 8 * mebibyte},
-	// libp2p's own.
+	// These are libp2p's own protocols.
 	{identify.ID, 256, 16, 4 * mebibyte},
 	{identify.IDPush, 256, 16, 4 * mebibyte},
 	{ping.ID, 128, 3, mebibyte},
@@ -44,7 +46,8 @@ var protocolLimits = []protocolLimit{
 	{pubsub.GossipSubID_v11, 2_048, 8, 16 * mebibyte},
 }
 
-// newResources makes the resource manager. A zero limit would mean the default, not nothing: all are named.
+// newResources creates the resource manager. A limit of zero would select libp2p's default instead
+// of allowing nothing, so the limits are set explicitly.
 func newResources(c Config) (network.ResourceManager, error) {
 	partial := rcmgr.PartialLimitConfig{
 		Protocol:     map[protocol.ID]rcmgr.ResourceLimits{},
@@ -62,8 +65,10 @@ func newResources(c Config) (network.ResourceManager, error) {
 			Streams: 2 * perPeer, StreamsInbound: perPeer, StreamsOutbound: perPeer, Memory: rcmgr.LimitVal64(l.memory),
 		}
 	}
-	// Connections of one address: how many is said here, how often by the gate and, for those we make, by the waits of
-	// redialing. libp2p's own rate of one in 5 s would hold for our dials as well, and four operators may share an address.
+	// These limits bound the number of connections per address. Their rate is bounded by connGater
+	// for inbound connections and by the redial backoff for outbound ones. libp2p's own rate limit
+	// (one connection per 5 s) is disabled, because it also applies to outbound dials and four
+	// operators may share an address.
 	v4 := []rcmgr.ConnLimitPerSubnet{{ConnCount: 2 * c.PeersPerIP, PrefixLength: 32}}
 	v6 := []rcmgr.ConnLimitPerSubnet{
 		{ConnCount: 2 * c.PeersPerIP, PrefixLength: 64},

@@ -9,17 +9,17 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// members are the validators of the present set, by peer id.
+// validatorPeers caches the peer IDs of the current validator set.
 type validatorPeers struct {
-	current func() *ledgerv1.ValidatorSet // nil: there are none
+	current func() *ledgerv1.ValidatorSet // nil if there are no validators
 
 	mu      sync.Mutex
-	set     *ledgerv1.ValidatorSet // that ids are of
+	set     *ledgerv1.ValidatorSet // the set from which ids and ordered were derived
 	ids     map[peer.ID]bool
 	ordered []peer.ID
 }
 
-// refresh must be called with the lock held.
+// refresh updates the cache if set has changed. The caller must hold mu.
 func (m *validatorPeers) refresh(set *ledgerv1.ValidatorSet) {
 	if set == m.set || set.GetVersion() == m.set.GetVersion() && len(set.GetValidators()) == len(m.ordered) {
 		return
@@ -55,10 +55,11 @@ func (m *validatorPeers) all() []peer.ID {
 	return m.ordered
 }
 
-// IsValidator reports whether a peer is in the present set.
+// IsValidator reports whether a peer is in the current validator set.
 func (m *Mesh) IsValidator(id peer.ID) bool { return m.validators.has(id) }
 
-// ForValidators is a handler that resets the streams of all others: for consensus.
+// ForValidators wraps a stream handler so that streams from peers that are not validators are
+// reset. It is meant for the consensus protocol.
 func (m *Mesh) ForValidators(handle network.StreamHandler) network.StreamHandler {
 	return func(s network.Stream) {
 		if !m.validators.has(s.Conn().RemotePeer()) {

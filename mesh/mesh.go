@@ -19,7 +19,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Mesh is this orchestrator among others. All methods are safe for concurrent use.
+// Mesh is an orchestrator's connection to the peer-to-peer network. All methods are safe for
+// concurrent use.
 type Mesh struct {
 	cfg        Config
 	self       peer.ID
@@ -34,23 +35,24 @@ type Mesh struct {
 	gossip     *gossip
 	store      *peerStore
 	dials      *dialState
-	routes     *dht.IpfsDHT // nil: off
-	mdns       mdns.Service // nil: off
+	routes     *dht.IpfsDHT // nil if disabled
+	mdns       mdns.Service // nil if disabled
 
-	outgoing     chan []byte   // transactions, from Submit to batches
-	joined       chan struct{} // wakes the heart
+	outgoing     chan []byte   // transactions from Submit to batchLoop
+	joined       chan struct{} // wakes presenceLoop when a peer joins
 	found        chan peer.AddrInfo
 	closing      chan struct{}
 	lastSequence atomic.Uint64
 
 	once       sync.Once
-	stop       context.CancelFunc // of the goroutines below
-	stopPubsub context.CancelFunc // of pubsub, after them
+	stop       context.CancelFunc // stops the goroutines in wg
+	stopPubsub context.CancelFunc // stops pubsub; called after they have exited
 	wg         sync.WaitGroup
-	closeErr   error // of Close
+	closeErr   error // result of Close
 }
 
-// New starts an orchestrator's side of the mesh. It returns when it listens; it has met nobody yet.
+// New starts a Mesh. It returns once the host is listening, without waiting for connections to
+// peers.
 func New(c Config) (*Mesh, error) {
 	c, err := c.withDefaults()
 	if err != nil {
@@ -69,7 +71,7 @@ func New(c Config) (*Mesh, error) {
 	return m, nil
 }
 
-// prepare makes all that needs no host.
+// prepare creates a Mesh with all the parts that do not need a host.
 func prepare(c Config) (*Mesh, error) {
 	if c.Ports.Height == nil {
 		c.Ports.Height = func() uint64 { return 0 }
@@ -99,12 +101,12 @@ func prepare(c Config) (*Mesh, error) {
 	m.presences = newPresenceTable(c, m.validators.has)
 	m.checks = newGossipChecks(c, m.self, m.presences)
 	if m.store, err = openPeerStore(c.Book); err != nil {
-		c.Logger.Warn("peer book unreadable, starting an empty one", "file", c.Book, "error", err)
+		c.Logger.Warn("cannot read the peer store; starting with an empty one", "file", c.Book, "error", err)
 	}
 	return m, nil
 }
 
-// start sets everything going on the host.
+// start starts gossip, discovery and the background goroutines on m.host.
 func (m *Mesh) start() error {
 	boot, err := AddrInfos(m.cfg.Bootstrap)
 	if err != nil {
@@ -141,7 +143,7 @@ func (m *Mesh) start() error {
 	return nil
 }
 
-// Close ends every goroutine and connection, and saves the book. It may be called twice.
+// Close stops all goroutines, saves the peer store and closes all connections. It is idempotent.
 func (m *Mesh) Close() error {
 	m.once.Do(func() {
 		close(m.closing)
@@ -165,13 +167,14 @@ func (m *Mesh) Close() error {
 	return m.closeErr
 }
 
-// Host is for the rooms that serve streams.
+// Host returns the libp2p host, for packages that open or serve streams.
 func (m *Mesh) Host() host.Host { return m.host }
 
-// PeerID is this orchestrator's.
+// PeerID returns this orchestrator's peer ID.
 func (m *Mesh) PeerID() string { return m.self.String() }
 
-// Orchestrators returns who lives, by what they say of themselves. This one is not among them.
+// Orchestrators returns the other live orchestrators, as they describe themselves in their presence
+// messages.
 func (m *Mesh) Orchestrators() []Orchestrator {
 	out := m.presences.list()
 	for i := range out {

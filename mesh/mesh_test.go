@@ -20,7 +20,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// patience is for a machine that does other things as well.
+// testTimeout is generous so that tests pass on a busy machine.
 const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
@@ -33,7 +33,8 @@ func keyOf(n int) ed25519.PrivateKey {
 
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
-// chain is a ledger as the mesh sees it: a set of validators, a height, and a check of transactions.
+// fakeChain stands in for the ledger. It supplies a validator set, a height and a transaction
+// check, and records the messages delivered to it.
 type fakeChain struct {
 	mu        sync.Mutex
 	set       *ledgerv1.ValidatorSet
@@ -87,7 +88,8 @@ func (c *fakeChain) ports() Ports {
 	}
 }
 
-// checkSigned is the part of a ledger's check that this package's tests need: the sender has signed.
+// checkSigned verifies the sender's signature, which is the only part of the ledger's check that
+// these tests need.
 func checkSigned(tx []byte) error {
 	s, body := new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
 	if err := proto.Unmarshal(tx, s); err != nil {
@@ -135,7 +137,7 @@ func open(t *testing.T, n int, edits ...func(*Config)) *node {
 	}
 	m, err := New(cfg)
 	for end := time.Now().Add(testTimeout); err != nil && len(cfg.Listen) > 0 && time.Now().Before(end); m, err = New(cfg) {
-		time.Sleep(10 * time.Millisecond) // another process was given the port that this one had before
+		time.Sleep(10 * time.Millisecond) // Another process may have taken the requested port temporarily.
 	}
 	if err != nil {
 		t.Fatal(err)
@@ -156,23 +158,23 @@ func bootstrapFrom(others ...*node) func(*Config) {
 	}
 }
 
-// eventually waits for something that other goroutines bring about.
+// eventually polls ok until it returns true, and fails the test after testTimeout.
 func eventually(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(testTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not within %v: %s", testTimeout, what)
+			t.Fatalf("timed out after %v waiting for: %s", testTimeout, what)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
-// gathered waits until all see each other in all topics.
+// waitForTopics waits until every node has all the others as peers in every topic.
 func waitForTopics(t *testing.T, nodes ...*node) {
 	t.Helper()
 	for _, n := range nodes {
-		eventually(t, n.cfg.Node+" has its topics' peers", func() bool {
+		eventually(t, n.cfg.Node+" has peers in all topics", func() bool {
 			for _, topic := range n.gossip.topics {
 				if len(topic.ListPeers()) < len(nodes)-1 {
 					return false
@@ -198,7 +200,8 @@ func transaction(t testing.TB, sender, salt int) []byte {
 	return b
 }
 
-// certified is a block of a height, signed by validators.
+// certified returns the header of a block at the given height and a certificate signed by the given
+// keys.
 func certified(t testing.TB, height, version uint64, signers ...int) (header, certificate []byte) {
 	t.Helper()
 	zero := make([]byte, 32)
@@ -227,7 +230,7 @@ func certified(t testing.TB, height, version uint64, signers ...int) (header, ce
 	return header, certificate
 }
 
-// TestTwoTellEachOther sends something over every topic in both directions.
+// TestGossipBetweenTwoPeers sends a message on every topic in both directions.
 func TestGossipBetweenTwoPeers(t *testing.T) {
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
@@ -258,7 +261,7 @@ func TestGossipBetweenTwoPeers(t *testing.T) {
 		sequence := o.Sequence
 		eventually(t, "another presence", func() bool { return n.Orchestrators()[0].Sequence > sequence })
 	}
-	eventually(t, "latency, name, bytes and score of the peer", func() bool { // measured once a second
+	eventually(t, "latency, name, bytes and score of the peer", func() bool { // These are updated once a second.
 		s := a.Status()
 		return len(s.Peers) == 1 && s.Peers[0].Latency > 0 && s.Peers[0].Node == "node-1" && s.Peers[0].In > 0 && s.Peers[0].Score > 0
 	})

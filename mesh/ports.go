@@ -6,49 +6,59 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The refusals of a mesh.
+// Errors returned by a Mesh.
 var (
 	ErrClosed    = errors.New("mesh: closed")
-	ErrBusy      = errors.New("mesh: too many transactions wait to be sent")
-	ErrOff       = errors.New("mesh: this topic is off: its port is not plugged")
+	ErrBusy      = errors.New("mesh: the queue of outgoing transactions is full")
+	ErrOff       = errors.New("mesh: topic is disabled because its callback in Ports is not set")
 	ErrMalformed = errors.New("mesh: malformed message")
 	ErrTooLarge  = errors.New("mesh: message too large")
-	// ErrNotNow is wrapped by CheckTransaction for what is not wrong but not wanted now, as an expired transaction: it is
-	// dropped, and its sender keeps its score.
-	ErrNotNow = errors.New("mesh: not wanted now")
+	// ErrNotNow marks a message that is not invalid but is not wanted at present. CheckTransaction
+	// wraps it for an expired transaction, for example. The message is dropped, and its sender
+	// keeps its score.
+	ErrNotNow = errors.New("mesh: message ignored")
 )
 
-// Ports is what a mesh asks of the rest of the process and tells it. All are called from several goroutines at once,
-// except the two that receive: each of these has one reader, in order of arrival. While one of them does not return,
-// messages of its topic queue, then are dropped and counted; other topics go on, but Close waits. The others MUST NOT wait
-// for anything: they are asked with locks of the network held.
+// Ports holds the callbacks that connect a Mesh to the rest of the process.
+//
+// Transactions and Announced are each called from one goroutine, in order of arrival. While one of
+// them blocks, messages of its topic are queued, and then dropped and counted. Other topics
+// continue, but Close waits.
+//
+// The other callbacks are called concurrently. They MUST NOT block, because they are called with
+// network locks held.
 type Ports struct {
-	// CheckTransaction checks an encoded SignedTransaction by itself. It MUST NOT depend on state that differs between
-	// honest orchestrators unless it wraps ErrNotNow: every other error costs the sender score. Nil: transactions are off.
+	// CheckTransaction validates an encoded SignedTransaction in isolation. An error that depends
+	// on state that may differ between honest orchestrators MUST wrap ErrNotNow, because every
+	// other error lowers the sender's score. If it is nil, the transactions topic is disabled.
 	CheckTransaction func(tx []byte) error
-	// Transactions receives checked transactions that were not received before. It may keep them.
+	// Transactions receives validated transactions that were not received before. It may retain
+	// them.
 	Transactions func(txs [][]byte)
-	// Validators returns the present set, nil when not known yet. Nil port: block announcements are off.
+	// Validators returns the current validator set, or nil if that is not yet known. If the field
+	// is nil, block announcements are disabled.
 	Validators func() *ledgerv1.ValidatorSet
-	// Announced receives announcements whose certificate the present set signed, once a block.
+	// Announced receives announcements whose certificate was signed by the current validator set,
+	// once per block.
 	Announced func(Announcement)
-	// Height returns the height of the last block. Nil: 0.
+	// Height returns the height of the last block. If it is nil, the height is 0.
 	Height func() uint64
-	// Capacity returns what presence tells others. Nil: nothing.
+	// Capacity returns the capacity to advertise in presence messages. If it is nil, the capacity
+	// is zero.
 	Capacity func() Capacity
 }
 
-// Capacity is what an orchestrator could take over from others.
+// Capacity describes how much work an orchestrator could take over from others.
 type Capacity struct {
-	Idle        [3]uint32 `json:"idle"`         // willing workers of tiers 1 to 3
-	FreeCredits uint64    `json:"free_credits"` // assignments that could start at once
+	Idle        [3]uint32 `json:"idle"`         // idle workers in tiers 1 to 3
+	FreeCredits uint64    `json:"free_credits"` // assignments that could start immediately
 }
 
-// Announcement is a block that a quorum has committed to.
+// Announcement describes a block that a quorum of validators has committed.
 type Announcement struct {
-	From        string // peer id of the one that published it
+	From        string // peer ID of the publisher
 	Hash        [32]byte
 	Header      *ledgerv1.Header
-	HeaderBytes []byte // as hashed
+	HeaderBytes []byte // the encoding that Hash covers
 	Certificate *ledgerv1.Certificate
 }

@@ -17,7 +17,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Orchestrator is what one that lives says of itself; Peer, Key and Validator are known for certain.
+// Orchestrator describes a live orchestrator. Peer, Key and Validator are verified and Seen is
+// measured locally. The other fields are self-reported.
 type Orchestrator struct {
 	Peer      string            `json:"peer"`
 	Key       ed25519.PublicKey `json:"key"`
@@ -28,11 +29,12 @@ type Orchestrator struct {
 	Capacity  Capacity          `json:"capacity"`
 	Addresses []string          `json:"addresses"`
 	Sequence  uint64            `json:"sequence"`
-	At        time.Time         `json:"at"`   // by its clock
-	Seen      time.Time         `json:"seen"` // by ours
+	At        time.Time         `json:"at"`   // send time, by the sender's clock
+	Seen      time.Time         `json:"seen"` // arrival time, by the local clock
 }
 
-// table is who lives. An orchestrator is dropped when it was silent for the expiry.
+// presenceTable holds the live orchestrators. An entry expires Config.PresenceExpiry after its last
+// presence message.
 type presenceTable struct {
 	cfg         Config
 	isValidator func(peer.ID) bool
@@ -50,12 +52,13 @@ func newPresenceTable(c Config, isValidator func(peer.ID) bool) *presenceTable {
 	return &presenceTable{cfg: c, isValidator: isValidator, entries: map[peer.ID]*presenceEntry{}}
 }
 
-// see takes a presence in. It refuses with ErrNotNow what is old, too early, too often, or one too many.
+// record stores a presence message. It returns ErrNotNow if the message is outdated, is from the
+// future or exceeds its author's rate limit, or if the table is full.
 func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 	now := time.Now()
 	at := time.UnixMicro(p.AtUs)
 	if d := now.Sub(at); d > t.cfg.PresenceSkew || d < -t.cfg.PresenceSkew {
-		return fmt.Errorf("%w: presence of %s, %v from now", ErrNotNow, author, d)
+		return fmt.Errorf("%w: presence of %s differs from the local clock by %v", ErrNotNow, author, d)
 	}
 	isValidator := t.isValidator(author)
 	t.mu.Lock()
@@ -63,12 +66,12 @@ func (t *presenceTable) record(author peer.ID, p *ledgerv1.Presence) error {
 	entry, ok := t.entries[author]
 	switch {
 	case ok && p.Sequence <= entry.o.Sequence:
-		return fmt.Errorf("%w: presence %d of %s, have %d", ErrNotNow, p.Sequence, author, entry.o.Sequence)
+		return fmt.Errorf("%w: presence %d of %s is not newer than %d", ErrNotNow, p.Sequence, author, entry.o.Sequence)
 	case ok && !entry.rate.AllowN(now, 1):
-		return fmt.Errorf("%w: %s says too often that it lives", ErrNotNow, author)
+		return fmt.Errorf("%w: %s publishes its presence too often", ErrNotNow, author)
 	case !ok && len(t.entries) >= t.cfg.MaxOrchestrators && !isValidator:
 		if t.prune(now); len(t.entries) >= t.cfg.MaxOrchestrators {
-			return fmt.Errorf("%w: no place for %s", ErrNotNow, author)
+			return fmt.Errorf("%w: presence table is full; cannot add %s", ErrNotNow, author)
 		}
 	}
 	if !ok {
@@ -91,7 +94,7 @@ func (t *presenceTable) prune(now time.Time) {
 	}
 }
 
-// living returns those alive in the order of their ids.
+// list returns the live orchestrators, sorted by peer ID.
 func (t *presenceTable) list() []Orchestrator {
 	t.mu.Lock()
 	t.prune(time.Now())
@@ -114,15 +117,16 @@ func (t *presenceTable) find(id peer.ID) (Orchestrator, bool) {
 	return entry.o, true
 }
 
-// beat says that this orchestrator lives: at once when somebody joins, and at every interval.
+// presenceLoop publishes this orchestrator's presence every Config.PresenceEvery, and also when a
+// peer joins the topic.
 func (m *Mesh) presenceLoop(ctx context.Context) {
 	tick := time.NewTicker(m.cfg.PresenceEvery)
 	defer tick.Stop()
 	for {
 		if err := m.PublishPresence(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) {
-			m.cfg.Logger.Warn("presence not published", "error", err)
+			m.cfg.Logger.Warn("failed to publish presence", "error", err)
 		}
-		gap := time.NewTimer(m.cfg.PresenceEvery / 4) // others take no more
+		gap := time.NewTimer(m.cfg.PresenceEvery / 4) // Peers accept presence no more often than this.
 		select {
 		case <-gap.C:
 		case <-ctx.Done():
@@ -138,7 +142,8 @@ func (m *Mesh) presenceLoop(ctx context.Context) {
 	}
 }
 
-// PublishPresence says now that this orchestrator lives. It does so by itself at every interval.
+// PublishPresence publishes this orchestrator's presence immediately. The Mesh also does so every
+// Config.PresenceEvery.
 func (m *Mesh) PublishPresence(ctx context.Context) error {
 	now := time.Now().UnixMicro()
 	p := &ledgerv1.Presence{
@@ -158,7 +163,8 @@ func (m *Mesh) PublishPresence(ctx context.Context) error {
 	return m.gossip.publish(ctx, PresenceTopic, b)
 }
 
-// sequence ascends over restarts as long as the clock does.
+// nextSequence returns the next presence sequence number. It is derived from the time, so it also
+// increases across restarts unless the clock goes back.
 func (m *Mesh) nextSequence(now int64) uint64 {
 	for {
 		last := m.lastSequence.Load()

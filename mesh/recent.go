@@ -7,8 +7,9 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 )
 
-// recent remembers ids for a while, in two generations: an id is remembered at least while half of the limit follows it,
-// or half of the time passes, and at most twice that.
+// recentIDs is a set of recently seen IDs, kept in two generations. An ID stays at least until half
+// of the limit has been added after it or half of the retention time has passed, and for about
+// twice that at most.
 type recentIDs struct {
 	limit int
 	keep  time.Duration
@@ -31,7 +32,7 @@ func (r *recentIDs) has(id seal.Hash) bool {
 	return a || b
 }
 
-// add reports whether the id is new.
+// add adds id and reports whether it was new.
 func (r *recentIDs) add(id seal.Hash) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

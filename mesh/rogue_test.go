@@ -22,7 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 )
 
-// rogue speaks gossip by hand, so that it can say anything.
+// rogue is a peer that writes gossip RPCs directly, so that it can send invalid messages.
 type rogue struct {
 	t   *testing.T
 	h   host.Host
@@ -54,12 +54,13 @@ func newBareHost(t *testing.T, n int) host.Host {
 
 func infoOf(m *Mesh) peer.AddrInfo { return peer.AddrInfo{ID: m.self, Addrs: m.host.Addrs()} }
 
-// newRogue connects to a victim, subscribes, and waits until the victim speaks to it as well.
+// newRogue connects to victim, subscribes to all topics, and waits until victim has opened its own
+// gossip stream.
 func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 	t.Helper()
 	r := &rogue{t: t, h: newBareHost(t, n)}
 	r.key = r.h.Peerstore().PrivKey(r.h.ID())
-	greeted := make(chan struct{}) // by then the victim keeps a score of the rogue
+	greeted := make(chan struct{}) // Once this is closed, victim tracks the rogue's score.
 	greet := sync.OnceFunc(func() { close(greeted) })
 	for _, id := range gossipProtocols {
 		r.h.SetStreamHandler(id, func(s network.Stream) {
@@ -81,7 +82,7 @@ func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 		hello.Subscriptions = append(hello.Subscriptions, &pb.RPC_SubOpts{Topicid: new(topic), Subscribe: new(true)})
 	}
 	r.mustWrite(hello)
-	eventually(t, "the victim knows the rogue", func() bool {
+	eventually(t, "the victim sees the rogue's subscription", func() bool {
 		for _, id := range victim.gossip.topics[PresenceTopic].ListPeers() {
 			if id == r.h.ID() {
 				return true
@@ -92,7 +93,7 @@ func newRogue(t *testing.T, n int, victim *Mesh) *rogue {
 	select {
 	case <-greeted:
 	case <-time.After(testTimeout):
-		t.Fatal("the victim does not speak to the rogue")
+		t.Fatal("the victim did not open a gossip stream to the rogue")
 	}
 	return r
 }
@@ -113,7 +114,8 @@ func (r *rogue) write(m *pb.RPC) error {
 	return err
 }
 
-// message is signed by the rogue, as any author must.
+// message returns a message that is correctly signed by the rogue. The edits are applied after
+// signing.
 func (r *rogue) message(topic string, data []byte, edits ...func(*pb.Message)) *pb.Message {
 	m := &pb.Message{
 		From: []byte(r.h.ID()), Data: data, Topic: new(topic), Seqno: binary.BigEndian.AppendUint64(nil, r.seq.Add(1)),
@@ -136,13 +138,14 @@ func (r *rogue) publish(topic string, data []byte, edits ...func(*pb.Message)) {
 	r.mustWrite(&pb.RPC{Publish: []*pb.Message{r.message(topic, data, edits...)}})
 }
 
-// TestRogueCanSpeak holds that what the other tests refuse is not refused for being badly sent.
+// TestRogueCanPublish checks that a rogue's valid message is delivered, so that refusals in other
+// tests are not caused by the test harness.
 func TestRogueCanPublish(t *testing.T) {
 	victim := open(t, 0)
 	r := newRogue(t, 90, victim.Mesh)
 	r.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
 	eventually(t, "the transaction", func() bool { return len(victim.transactions()) == 1 })
 	if !bytes.Equal(victim.transactions()[0], transaction(t, 50, 1)) {
-		t.Fatal("another transaction came")
+		t.Fatal("received a different transaction")
 	}
 }

@@ -9,24 +9,26 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// What scores lead to. A provably wrong message costs invalidWeight times the square of their number, fading within an
-// hour: the third silences gossip with the peer, the fourth publishing to it, the sixth makes it unheard.
+// Score thresholds and weights. The penalty for provably invalid messages is invalidWeight times
+// the square of their number, and decays within an hour. The third such message stops gossip with
+// the peer, the fourth stops publishing to it, and after the sixth its messages are ignored.
 const (
 	gossipThreshold   = -500
 	publishThreshold  = -1_000
 	graylistThreshold = -2_500
 	invalidWeight     = -100
-	validatorScore    = 100 // of a validator; it keeps a mesh of strangers from closing round this orchestrator
+	validatorScore    = 100 // bonus that keeps non-validators from eclipsing this node
 )
 
-// scoreParams are close to those of chains with as little traffic as ours. Penalties for too few deliveries are off: the
-// mesh is small and quiet, and silence would be punished.
+// scoreParams returns scoring parameters close to those of other low-traffic chains. Penalties for
+// too few deliveries are disabled, because the mesh is small and often idle, so honest peers would
+// be penalised.
 func scoreParams(perIP int, isValidator func(peer.ID) bool) (*pubsub.PeerScoreParams, *pubsub.PeerScoreThresholds) {
 	topics := map[string]*pubsub.TopicScoreParams{}
 	for _, name := range []string{PresenceTopic, TransactionsTopic, AnnounceTopic} {
 		topics[name] = &pubsub.TopicScoreParams{
 			TopicWeight:                    1,
-			TimeInMeshWeight:               0.0027, // at most 10 in an hour
+			TimeInMeshWeight:               0.0027, // at most 10 points, reached after an hour
 			TimeInMeshQuantum:              time.Second,
 			TimeInMeshCap:                  3_600,
 			FirstMessageDeliveriesWeight:   0.5,
@@ -54,13 +56,13 @@ func scoreParams(perIP int, isValidator func(peer.ID) bool) (*pubsub.PeerScorePa
 		BehaviourPenaltyDecay:       pubsub.ScoreParameterDecay(time.Hour),
 		DecayInterval:               pubsub.DefaultDecayInterval,
 		DecayToZero:                 pubsub.DefaultDecayToZero,
-		RetainScore:                 6 * time.Hour, // a new connection does not wash clean
+		RetainScore:                 6 * time.Hour, // Reconnecting does not reset a score.
 	}
 	return p, &pubsub.PeerScoreThresholds{
 		GossipThreshold:             gossipThreshold,
 		PublishThreshold:            publishThreshold,
 		GraylistThreshold:           graylistThreshold,
-		AcceptPXThreshold:           1_000_000, // peer exchange is off
+		AcceptPXThreshold:           1_000_000, // Peer exchange is disabled.
 		OpportunisticGraftThreshold: 3.5,
 	}
 }

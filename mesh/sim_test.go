@@ -19,13 +19,13 @@ import (
 	"github.com/marcopolo/simnet"
 )
 
-// world is a network of orchestrators under virtual time. The hosts are simulated (QUIC over a simulated wire, since the
-// simulation has no TCP); everything above them is the product's own.
+// simNetwork is a network of orchestrators that runs in virtual time. The hosts use QUIC over a
+// simulated wire, because the simulator has no TCP. Everything above the hosts is production code.
 type simNetwork struct {
 	t           *testing.T
 	net         *simnet.Simnet
 	nodes       []*node
-	partitioned atomic.Bool // packets between the two halves are lost
+	partitioned atomic.Bool // if set, packets between the two halves are lost
 }
 
 const latency = 25 * time.Millisecond
@@ -61,13 +61,13 @@ func newSimNetwork(t *testing.T, n int, edit func(i int, c *Config, hosts []host
 		half[fmt.Sprintf("%v:8000", simnet.IntToPublicIPv4(i))] = i % 2
 	}
 	nw.Start()
-	synctest.Wait() // these hosts tell nobody of protocols that were added before their identify service listens
+	synctest.Wait() // These hosts do not advertise protocols that are added before their identify service listens.
 	for i, h := range meta.Nodes {
 		raw, err := h.Peerstore().PrivKey(h.ID()).Raw()
 		if err != nil {
 			t.Fatal(err)
 		}
-		c := &fakeChain{set: setOf(1, 0, 1, 2, 3)} // who are not among the hosts
+		c := &fakeChain{set: setOf(1, 0, 1, 2, 3)} // None of the hosts is a validator.
 		cfg := configOf(i, c)
 		cfg.Key, cfg.NoDHT = ed25519.PrivateKey(raw), true
 		cfg.PresenceEvery, cfg.PresenceExpiry, cfg.PingEvery = time.Minute, 10*time.Minute, time.Hour
@@ -96,12 +96,13 @@ func (w *simNetwork) close() {
 		}
 	}
 	w.net.Close()
-	time.Sleep(time.Minute) // what QUIC still waits for
+	time.Sleep(time.Minute) // Let QUIC's remaining timers expire.
 }
 
 func address(h host.Host) string { return h.Addrs()[0].String() + "/p2p/" + h.ID().String() }
 
-// sparse has every orchestrator know a few of those that were there before it.
+// sparse gives each orchestrator up to degree bootstrap peers, chosen at random from those started
+// before it.
 func sparse(degree int) func(int, *Config, []host.Host) {
 	r := rand.New(rand.NewPCG(1, 2))
 	return func(i int, c *Config, hosts []host.Host) {
@@ -111,16 +112,17 @@ func sparse(degree int) func(int, *Config, []host.Host) {
 	}
 }
 
-// simulate runs a test under virtual time, and on one processor: a timer of such a time that fires on two at once breaks
-// the race detector (golang/go#78156), and here there are thousands.
+// simulate runs a test in virtual time on one CPU. A virtual timer that fires on two CPUs at once
+// breaks the race detector (golang/go#78156), and these tests have thousands of timers.
 func simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, test)
 }
 
-// TestManyUnderVirtualTime lets 100 orchestrators, each connected to a few, gossip over links of 25 ms. Everything arrives
-// everywhere, once; counts are exact, and times are the network's, not the machine's.
+// TestManyUnderVirtualTime runs up to 100 sparsely connected orchestrators over links with a
+// latency of 25 ms. Every message must arrive everywhere exactly once. The counts are exact, and
+// the timing does not depend on the machine.
 func TestManyUnderVirtualTime(t *testing.T) {
 	n, blocks := 100, 5
 	if testing.Short() {
@@ -131,7 +133,7 @@ func TestManyUnderVirtualTime(t *testing.T) {
 		defer w.close()
 		time.Sleep(20 * time.Second)
 		synctest.Wait()
-		for i := range blocks { // several announce each block
+		for i := range blocks { // Two nodes announce each block.
 			header, cert := certified(t, uint64(i+1), 1, 0, 1, 2)
 			_, another := certified(t, uint64(i+1), 1, 1, 2, 3)
 			if err := w.nodes[i].PublishAnnounce(t.Context(), header, cert); err != nil {
@@ -141,12 +143,12 @@ func TestManyUnderVirtualTime(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for i := range 20 { // from five orchestrators, in batches
+		for i := range 20 { // Five nodes submit transactions, which are batched.
 			if err := w.nodes[(i%5)*n/5].Submit(transaction(t, 50, i)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		time.Sleep(time.Second) // five hops are 125 ms; a lost message comes back with the next heartbeat
+		time.Sleep(time.Second) // Five hops take 125 ms, and the next gossip heartbeat recovers a lost message.
 		synctest.Wait()
 		missing := 0
 		for i, x := range w.nodes {
@@ -179,8 +181,8 @@ func TestManyUnderVirtualTime(t *testing.T) {
 	})
 }
 
-// TestPartitionAndHeal cuts the network in two halves for a minute. Each goes on by itself, says who of the other is
-// gone, and after the cut all hear each other again.
+// TestPartitionAndHeal splits the network into two halves for a minute. Each half must keep working
+// and report the other half as gone. After the partition heals, gossip must reach every node again.
 func TestPartitionAndHeal(t *testing.T) {
 	const n = 12
 	simulate(t, func(t *testing.T) {
@@ -204,11 +206,11 @@ func TestPartitionAndHeal(t *testing.T) {
 		w.expectAlive(n/2 - 1)
 		for i, x := range w.nodes {
 			if got, want := len(x.transactions()), min(i/2, 1); got != want {
-				t.Errorf("cut: node %d has %d transactions, want %d", i, got, want)
+				t.Errorf("during the partition: node %d has %d transactions, want %d", i, got, want)
 			}
 			for _, p := range x.host.Network().Peers() {
 				if w.index(p)%2 != i%2 {
-					t.Errorf("cut: node %d believes it is connected to node %d", i, w.index(p))
+					t.Errorf("during the partition: node %d still reports a connection to node %d", i, w.index(p))
 				}
 			}
 		}
@@ -222,7 +224,7 @@ func TestPartitionAndHeal(t *testing.T) {
 		for i, x := range w.nodes[1:] {
 			txs := x.transactions()
 			if len(txs) == 0 || string(txs[len(txs)-1]) != string(transaction(t, 50, 3)) {
-				t.Errorf("healed: node %d has not heard", i+1)
+				t.Errorf("after healing: node %d has not received the transaction", i+1)
 			}
 		}
 	})

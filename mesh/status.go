@@ -9,54 +9,54 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// Status is what people see of a mesh. Its JSON is what the command line and the dashboard read.
+// Status is a snapshot of a Mesh for display. The CLI and the dashboard read its JSON encoding.
 type Status struct {
 	Peer          string        `json:"peer"`
 	Chain         string        `json:"chain"`
 	Node          string        `json:"node"`
 	Version       string        `json:"version"`
 	Since         time.Time     `json:"since"`
-	Validator     bool          `json:"validator"` // this orchestrator is one
+	Validator     bool          `json:"validator"` // whether this orchestrator is a validator
 	Height        uint64        `json:"height"`
 	Listen        []string      `json:"listen"` // multiaddrs with /p2p
 	Peers         []PeerStatus  `json:"peers"`
 	Topics        []TopicStatus `json:"topics"`
 	Bandwidth     Bandwidth     `json:"bandwidth"`
-	Orchestrators int           `json:"orchestrators"` // that live, others than this
-	Validators    int           `json:"validators"`    // of the present set
-	Reached       int           `json:"reached"`       // of these, others that are connected
+	Orchestrators int           `json:"orchestrators"` // other live orchestrators
+	Validators    int           `json:"validators"`    // size of the current validator set
+	Reached       int           `json:"reached"`       // other validators that are connected
 	Routes        int           `json:"routes"`        // peers in the Kademlia table
-	Book          int           `json:"book"`          // peers in the book
-	Refused       int64         `json:"refused"`       // connections, dials and streams by the gate
-	Cut           int64         `json:"cut"`           // gossip messages beyond their sender's allowance
-	Queued        int           `json:"queued"`        // transactions that wait to be sent
+	Book          int           `json:"book"`          // peers in the peer store
+	Refused       int64         `json:"refused"`       // connections, dials and streams refused by the gater
+	Cut           int64         `json:"cut"`           // gossip messages dropped by the per-peer rate limit
+	Queued        int           `json:"queued"`        // transactions waiting to be sent
 }
 
-// PeerStatus is one connected peer.
+// PeerStatus describes one connected peer.
 type PeerStatus struct {
 	Peer      string        `json:"peer"`
-	Node      string        `json:"node"` // as it calls itself
+	Node      string        `json:"node"` // self-reported name
 	Validator bool          `json:"validator"`
-	Addresses []string      `json:"addresses"` // of its connections
-	Direction string        `json:"direction"` // inbound or outbound, of the oldest connection
+	Addresses []string      `json:"addresses"` // remote addresses of its connections
+	Direction string        `json:"direction"` // "inbound" or "outbound", for the oldest connection
 	Since     time.Time     `json:"since"`
-	Latency   time.Duration `json:"latency_ns"` // 0: not measured yet
+	Latency   time.Duration `json:"latency_ns"` // 0 if not yet measured
 	Score     float64       `json:"score"`
-	Height    uint64        `json:"height"` // as it says
+	Height    uint64        `json:"height"` // self-reported
 	Agent     string        `json:"agent"`
 	Protocols []string      `json:"protocols"`
 	In        int64         `json:"in_bytes"`
 	Out       int64         `json:"out_bytes"`
 }
 
-// TopicStatus is one topic and what happened to its messages since the start.
+// TopicStatus describes one topic and counts its messages since the Mesh started.
 type TopicStatus struct {
 	Name  string `json:"name"`
-	Peers int    `json:"peers"` // connected, that have subscribed
+	Peers int    `json:"peers"` // connected peers that subscribe to the topic
 	Counts
 }
 
-// Bandwidth is in bytes, and bytes per second.
+// Bandwidth holds traffic totals in bytes and rates in bytes per second.
 type Bandwidth struct {
 	In      int64   `json:"in"`
 	Out     int64   `json:"out"`
@@ -64,7 +64,7 @@ type Bandwidth struct {
 	OutRate float64 `json:"out_rate"`
 }
 
-// Status takes a picture.
+// Status returns a snapshot of the mesh's state.
 func (m *Mesh) Status() Status {
 	s := Status{
 		Peer: m.PeerID(), Chain: m.cfg.Chain, Node: m.cfg.Node, Version: m.cfg.Version, Since: m.started,
@@ -100,7 +100,7 @@ func (m *Mesh) Status() Status {
 func (m *Mesh) peerStatus(id peer.ID) (PeerStatus, bool) {
 	conns := m.host.Network().ConnsToPeer(id)
 	if len(conns) == 0 {
-		return PeerStatus{}, false // gone meanwhile
+		return PeerStatus{}, false // The peer has disconnected in the meantime.
 	}
 	oldest := slices.MinFunc(conns, func(a, b network.Conn) int { return a.Stat().Opened.Compare(b.Stat().Opened) })
 	p := PeerStatus{
@@ -130,7 +130,7 @@ func (m *Mesh) peerStatus(id peer.ID) (PeerStatus, bool) {
 	return p, true
 }
 
-// shown is a peer's own text, if it can be shown to people.
+// displayText returns text supplied by a peer if it is safe to display, and "?" otherwise.
 func displayText(text any) string {
 	s, ok := text.(string)
 	if !ok || !printable(s, 4*maxName) {

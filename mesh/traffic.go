@@ -11,26 +11,27 @@ import (
 	"github.com/libp2p/go-libp2p/core/protocol"
 )
 
-// traffic Counts what happens to messages. It is a tracer of pubsub: its methods must not block.
+// traffic counts messages by topic and outcome. It is a pubsub tracer, so its methods must not
+// block.
 type traffic struct {
 	self   peer.ID
-	forget func(*pubsub.Message) // of a message that its reader was too slow for
+	forget func(*pubsub.Message) // called for a message dropped because its reader was too slow
 
 	mu     sync.Mutex
 	topics map[string]*Counts
 }
 
-// Counts are of one topic, since the start.
+// Counts holds the message counts of one topic since the Mesh started.
 type Counts struct {
-	In         int64            `json:"in"`         // accepted, from others
+	In         int64            `json:"in"`         // accepted from other peers
 	Out        int64            `json:"out"`        // published by this orchestrator
-	Bytes      int64            `json:"bytes"`      // of those accepted
-	Duplicates int64            `json:"duplicates"` // came again
-	Rejected   int64            `json:"rejected"`   // provably wrong: cost the sender score
-	Ignored    int64            `json:"ignored"`    // old, known, not wanted
-	Throttled  int64            `json:"throttled"`  // too many at once
+	Bytes      int64            `json:"bytes"`      // total size of the messages counted by In
+	Duplicates int64            `json:"duplicates"` // received more than once
+	Rejected   int64            `json:"rejected"`   // provably invalid; lowered the sender's score
+	Ignored    int64            `json:"ignored"`    // old, already known or not wanted
+	Throttled  int64            `json:"throttled"`  // dropped because validation was overloaded
 	Overflowed int64            `json:"overflowed"` // accepted and forwarded, but the reader was too slow
-	NotSent    int64            `json:"not_sent"`   // to a peer whose queue was full
+	NotSent    int64            `json:"not_sent"`   // dropped because a peer's outbound queue was full
 	Reasons    map[string]int64 `json:"reasons,omitempty"`
 }
 
@@ -45,7 +46,7 @@ func newTraffic(self peer.ID, forget func(*pubsub.Message)) *traffic {
 func (t *traffic) update(topic string, f func(*Counts)) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if c, ok := t.topics[topic]; ok { // others' topics are not counted: their names are theirs to choose
+	if c, ok := t.topics[topic]; ok { // Unknown topics are not counted, because peers can invent any number of them.
 		f(c)
 	}
 }
