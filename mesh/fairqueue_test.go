@@ -63,11 +63,11 @@ func TestFairQueueRoundRobin(t *testing.T) {
 func TestFairQueueProperties(t *testing.T) {
 	rapid.Check(t, func(r *rapid.T) {
 		width := rapid.IntRange(1, 4).Draw(r, "width")
-		type visit struct{ peer, at, work, patience int }
+		type visit struct{ peer, at, work, timeout int }
 		visits := rapid.SliceOfN(rapid.Custom(func(r *rapid.T) visit {
 			return visit{
 				rapid.IntRange(0, 4).Draw(r, "peer"), rapid.IntRange(0, 30).Draw(r, "at"), rapid.IntRange(0, 9).Draw(r, "work"),
-				rapid.IntRange(0, 40).Draw(r, "patience"),
+				rapid.IntRange(0, 40).Draw(r, "timeout"),
 			}
 		}), 0, 40).Draw(r, "visits")
 		synctest.Test(t, func(t *testing.T) {
@@ -78,7 +78,7 @@ func TestFairQueueProperties(t *testing.T) {
 			for _, v := range visits {
 				wg.Go(func() {
 					time.Sleep(time.Duration(v.at) * time.Millisecond)
-					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(v.patience)*time.Millisecond)
+					ctx, cancel := context.WithTimeout(t.Context(), time.Duration(v.timeout)*time.Millisecond)
 					defer cancel()
 					if !l.acquire(ctx, peer.ID(fmt.Sprint(v.peer))) {
 						return

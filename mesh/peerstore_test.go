@@ -130,7 +130,7 @@ func TestPeerStoreSaveFailure(t *testing.T) {
 	}
 }
 
-func FuzzBook(f *testing.F) {
+func FuzzPeerStore(f *testing.F) {
 	f.Add([]byte(`{"format":1,"peers":[{"peer":"12D3KooWMm1c4pzeLPGkkCJMAgFbsfQ8xmVDusg272icWsaNHWzN","addresses":["/ip4/127.0.0.1/tcp/1"],"seen":"2026-01-01T00:00:00Z","score":1.5}]}`))
 	f.Fuzz(func(t *testing.T, raw []byte) {
 		met, err := parsePeerStore(raw)

@@ -40,38 +40,38 @@ func (a Allowance) withDefaults() Allowance {
 const maxPeers = 1024
 
 // allowances count what peers ask for.
-type allowances struct {
-	a Allowance
+type rateLimits struct {
+	limits Allowance
 
 	mu    sync.Mutex
-	peers map[peer.ID]*allowance
+	peers map[peer.ID]*peerLimiter
 	open  int
 }
 
-type allowance struct {
+type peerLimiter struct {
 	requests, bytes *rate.Limiter
 	streams         int
 }
 
-func newAllowances(a Allowance) *allowances {
-	return &allowances{a: a, peers: map[peer.ID]*allowance{}}
+func newRateLimits(a Allowance) *rateLimits {
+	return &rateLimits{limits: a, peers: map[peer.ID]*peerLimiter{}}
 }
 
 // enter counts a stream; nil when the peer, or all together, have too many of them or ask too often.
-func (a *allowances) enter(id peer.ID, now time.Time) *allowance {
+func (a *rateLimits) acquire(id peer.ID, now time.Time) *peerLimiter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.peers[id]
 	if p == nil {
-		a.makeRoom()
-		burst := max(int(a.a.Bytes), 2*MaxRangeBytes) // a whole answer fits
-		p = &allowance{
-			requests: rate.NewLimiter(rate.Limit(a.a.Requests), max(int(2*a.a.Requests), 1)),
-			bytes:    rate.NewLimiter(rate.Limit(a.a.Bytes), burst),
+		a.evictIdlePeer()
+		burst := max(int(a.limits.Bytes), 2*MaxRangeBytes) // a whole answer fits
+		p = &peerLimiter{
+			requests: rate.NewLimiter(rate.Limit(a.limits.Requests), max(int(2*a.limits.Requests), 1)),
+			bytes:    rate.NewLimiter(rate.Limit(a.limits.Bytes), burst),
 		}
 		a.peers[id] = p
 	}
-	if a.open >= a.a.Total || p.streams >= a.a.Streams || !p.requests.AllowN(now, 1) || p.bytes.TokensAt(now) <= 0 {
+	if a.open >= a.limits.Total || p.streams >= a.limits.Streams || !p.requests.AllowN(now, 1) || p.bytes.TokensAt(now) <= 0 {
 		return nil
 	}
 	a.open++
@@ -80,7 +80,7 @@ func (a *allowances) enter(id peer.ID, now time.Time) *allowance {
 }
 
 // makeRoom forgets somebody who asks for nothing now.
-func (a *allowances) makeRoom() {
+func (a *rateLimits) evictIdlePeer() {
 	if len(a.peers) < maxPeers {
 		return
 	}
@@ -93,9 +93,9 @@ func (a *allowances) makeRoom() {
 }
 
 // spend counts bytes that were sent. They may be more than are left: then the peer waits longer.
-func (p *allowance) spend(n int, now time.Time) { p.bytes.ReserveN(now, min(n, p.bytes.Burst())) }
+func (p *peerLimiter) spend(n int, now time.Time) { p.bytes.ReserveN(now, min(n, p.bytes.Burst())) }
 
-func (a *allowances) leave(p *allowance) {
+func (a *rateLimits) release(p *peerLimiter) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.open--

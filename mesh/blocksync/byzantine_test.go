@@ -27,12 +27,12 @@ func statusMessage(m *chaintest.Maker, height uint64) *ledgerv1.BlockResponse {
 	}}
 }
 
-func statusOf(m *chaintest.Maker, height uint64) network.StreamHandler {
-	return liarOf(m, height, nil)
+func statusHandler(m *chaintest.Maker, height uint64) network.StreamHandler {
+	return blockHandler(m, height, nil)
 }
 
 // liarOf says a height, and answers a range as a test says.
-func liarOf(m *chaintest.Maker, height uint64, blocks func(s network.Stream, w pbio.Writer, r *ledgerv1.RangeRequest)) network.StreamHandler {
+func blockHandler(m *chaintest.Maker, height uint64, blocks func(s network.Stream, w pbio.Writer, r *ledgerv1.RangeRequest)) network.StreamHandler {
 	return func(s network.Stream) {
 		defer s.Close()
 		var q ledgerv1.BlockRequest
@@ -57,24 +57,24 @@ func endMessage(code ledgerv1.SyncCode) *ledgerv1.BlockResponse {
 }
 
 // liars collects who was caught.
-type liars struct {
+type banRecorder struct {
 	mu     sync.Mutex
-	caught map[peer.ID]error
+	banned map[peer.ID]error
 }
 
-func (l *liars) note(id peer.ID, err error) {
+func (l *banRecorder) record(id peer.ID, err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.caught == nil {
-		l.caught = map[peer.ID]error{}
+	if l.banned == nil {
+		l.banned = map[peer.ID]error{}
 	}
-	l.caught[id] = err
+	l.banned[id] = err
 }
 
-func (l *liars) of(id peer.ID) error {
+func (l *banRecorder) of(id peer.ID) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return l.caught[id]
+	return l.banned[id]
 }
 
 // TestByzantineBlocks has one of four validators answer ranges in every wrong way. The joiner gets all blocks from the
@@ -96,7 +96,7 @@ func TestByzantineBlocks(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		answer func(network.Stream, pbio.Writer, *ledgerv1.RangeRequest)
-		liar   bool // provably
+		faulty bool // provably
 	}{
 		"changed transaction": {forged(func(b *ledgerv1.CertifiedBlock) { b.Block.Transactions[0][20] ^= 1 }), true},
 		"changed header":      {forged(func(b *ledgerv1.CertifiedBlock) { b.Block.Header[len(b.Block.Header)-1] ^= 1 }), true},
@@ -131,18 +131,18 @@ func TestByzantineBlocks(t *testing.T) {
 		"drips a prefix": {drip(m), false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			honest := serving(t, m, 0, chain.Config{}, Allowance{})
-			liar := hostile(t, 1, liarOf(m, 20, c.answer), nil)
-			var seen liars
-			client, joined := joiner(t, m, Config{Patience: patienceWith(name), OnLiar: seen.note}, liar, honest.host)
+			honest := newServingNode(t, m, 0, chain.Config{}, Allowance{})
+			faulty := newScriptedHost(t, 1, blockHandler(m, 20, c.answer), nil)
+			var seen banRecorder
+			client, joined := newJoiner(t, m, Config{Patience: timeoutsFor(name), OnLiar: seen.record}, faulty, honest.host)
 			// The liar is who is asked first.
 			client.ranks.failed(honest.host.ID(), time.Now())
-			if err := untilCaught(t.Context(), client, joined, 20); err != nil {
+			if err := catchUpWithRetries(t.Context(), client, joined, 20); err != nil {
 				t.Fatal(err)
 			}
-			agree(t, joined, m)
-			if got := seen.of(liar.ID()); (got != nil) != c.liar {
-				t.Errorf("liar caught: %v, want %v", got, c.liar)
+			checkSameState(t, joined, m)
+			if got := seen.of(faulty.ID()); (got != nil) != c.faulty {
+				t.Errorf("liar caught: %v, want %v", got, c.faulty)
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
 				t.Errorf("the honest one is a liar: %v", got)
@@ -152,7 +152,7 @@ func TestByzantineBlocks(t *testing.T) {
 }
 
 // untilCaught catches up. On a busy machine an honest peer may be late as well, so a few times.
-func untilCaught(ctx context.Context, c *Client, joined *chain.Chain, height uint64) error {
+func catchUpWithRetries(ctx context.Context, c *Client, joined *chain.Chain, height uint64) error {
 	var err error
 	for range 20 {
 		if _, err = c.CatchUp(ctx); err == nil && joined.Height() == height {
@@ -168,13 +168,13 @@ type untilReset struct{ s network.Stream }
 func (u untilReset) Read(b []byte) (int, error) {
 	n, err := u.s.Read(b)
 	if err == io.EOF { // the asker closed its side, as it should
-		<-closed(u.s)
+		<-waitUnwritable(u.s)
 	}
 	return n, err
 }
 
 // closed waits until the stream can no longer be written.
-func closed(s network.Stream) <-chan struct{} {
+func waitUnwritable(s network.Stream) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
@@ -211,8 +211,8 @@ func drip(m *chaintest.Maker) func(network.Stream, pbio.Writer, *ledgerv1.RangeR
 func TestByzantineSnapshots(t *testing.T) {
 	m := chaintest.New(t, 4, 3000)
 	m.Grow(20, 1)
-	honest := serving(t, m, 0, chain.Config{SnapshotBlocks: 20}, Allowance{})
-	snapshotted(t, honest.chain, 20)
+	honest := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 20}, Allowance{})
+	awaitSnapshot(t, honest.chain, 20)
 	manifest, err := honest.chain.Manifest(20)
 	if err != nil {
 		t.Fatal(err)
@@ -233,29 +233,29 @@ func TestByzantineSnapshots(t *testing.T) {
 	other := proto.CloneOf(manifest)
 	other.Chunks[0] = hashOf(t, rich)
 	for name, c := range map[string]struct {
-		list  func() *ledgerv1.SnapshotResponse
-		chunk func(n uint32) *ledgerv1.SnapshotResponse
-		liar  bool
+		list   func() *ledgerv1.SnapshotResponse
+		chunk  func(n uint32) *ledgerv1.SnapshotResponse
+		faulty bool
 	}{
 		"another state":      {manifestMessage(other), func(n uint32) *ledgerv1.SnapshotResponse { return chunkMessage(pick(n == 0, rich, chunk(n))) }, true},
 		"wrong chunk":        {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(rich) }, true},
 		"empty chunk":        {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(&ledgerv1.SnapshotChunk{}) }, true},
 		"no chunk":           {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return &ledgerv1.SnapshotResponse{} }, true},
-		"it is gone":         {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return gone() }, false},
+		"it is gone":         {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return notFound() }, false},
 		"not certified":      {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block.Certificate = nil })), nil, true},
 		"no block":           {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block = nil })), nil, true},
 		"no chunks":          {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = nil })), nil, true},
 		"larger than can be": {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = make([][]byte, 70_000) })), nil, true},
-		"none":               {func() *ledgerv1.SnapshotResponse { return gone() }, nil, false},
+		"none":               {func() *ledgerv1.SnapshotResponse { return notFound() }, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			liar := hostile(t, 1, statusOf(m, 20), func(s network.Stream) {
+			faulty := newScriptedHost(t, 1, statusHandler(m, 20), func(s network.Stream) {
 				defer s.Close()
 				var q ledgerv1.SnapshotRequest
 				if pbio.NewDelimitedReader(s, maxRequest).ReadMsg(&q) != nil {
 					return
 				}
-				answer := gone()
+				answer := notFound()
 				if q.GetList() != nil {
 					answer = c.list()
 				} else if c.chunk != nil {
@@ -263,20 +263,20 @@ func TestByzantineSnapshots(t *testing.T) {
 				}
 				_ = pbio.NewDelimitedWriter(s).WriteMsg(answer)
 			})
-			var seen liars
-			client, joined := joiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.note}, liar, honest.host)
+			var seen banRecorder
+			client, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.record}, faulty, honest.host)
 			client.ranks.failed(honest.host.ID(), time.Now()) // the liar is asked first
 			if h, err := client.CatchUp(t.Context()); err != nil || h != 20 {
 				t.Fatal(h, err)
 			}
-			agree(t, joined, m)
+			checkSameState(t, joined, m)
 			if joined.Status().Low != 21 {
 				t.Error("it did not go on from the snapshot")
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
 				t.Errorf("the honest one is a liar: %v", got)
 			}
-			if got := seen.of(liar.ID()); (got != nil) && !c.liar {
+			if got := seen.of(faulty.ID()); (got != nil) && !c.faulty {
 				t.Errorf("liar caught: %v", got)
 			}
 		})
@@ -290,7 +290,7 @@ func pick[T any](first bool, a, b T) T {
 	return b
 }
 
-func gone() *ledgerv1.SnapshotResponse {
+func notFound() *ledgerv1.SnapshotResponse {
 	return &ledgerv1.SnapshotResponse{Kind: &ledgerv1.SnapshotResponse_End{End: ledgerv1.SyncCode_SYNC_CODE_NOT_FOUND}}
 }
 
@@ -314,11 +314,11 @@ func changed(m *ledgerv1.SnapshotManifest, change func(*ledgerv1.SnapshotManifes
 func TestSlowReader(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	m.Grow(3, 1)
-	n := serving(t, m, 0, chain.Config{}, Allowance{Streams: 2})
+	n := newServingNode(t, m, 0, chain.Config{}, Allowance{Streams: 2})
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.server = Serve(n.host, n.chain, ServerConfig{Patience: impatient, Allowance: Allowance{Streams: 2}})
+	n.server = Serve(n.host, n.chain, ServerConfig{Patience: shortTimeouts, Allowance: Allowance{Streams: 2}})
 	defer n.server.Close()
 	var slow host.Host = newHost(t, 5005)
 	connect(t, slow, n.host)
@@ -331,9 +331,9 @@ func TestSlowReader(t *testing.T) {
 			t.Log(err)
 		}
 	}
-	c, joined := joiner(t, m, Config{}, n.host)
-	if err := untilCaught(t.Context(), c, joined, 3); err != nil {
+	c, joined := newJoiner(t, m, Config{}, n.host)
+	if err := catchUpWithRetries(t.Context(), c, joined, 3); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 }

@@ -27,21 +27,21 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 		if target <= height {
 			return height, nil
 		}
-		var refused error
+		var snapshotErr error
 		if c.wantsSnapshot(height, target, reports) {
-			if refused = c.joinBySnapshot(ctx); refused == nil {
+			if snapshotErr = c.joinBySnapshot(ctx); snapshotErr == nil {
 				continue // blocks have been made since
 			}
-			c.cfg.Log.Warn("no snapshot to go on from", "height", height, "error", refused)
+			c.cfg.Log.Warn("no snapshot to go on from", "height", height, "error", snapshotErr)
 		}
-		err := c.pullInto(ctx, target)
-		if errors.Is(err, ErrNobody) && refused == nil && c.cfg.Dir != "" { // whoever said to have the blocks has not
-			if refused = c.joinBySnapshot(ctx); refused == nil {
+		err := c.syncBlocks(ctx, target)
+		if errors.Is(err, ErrNobody) && snapshotErr == nil && c.cfg.Dir != "" { // whoever said to have the blocks has not
+			if snapshotErr = c.joinBySnapshot(ctx); snapshotErr == nil {
 				continue
 			}
 		}
 		if err != nil {
-			return c.chain.Height(), errors.Join(err, refused)
+			return c.chain.Height(), errors.Join(err, snapshotErr)
 		}
 		return c.chain.Height(), nil
 	}
@@ -49,13 +49,13 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 
 // targets asks validators, or everybody when too few of those answer: a joiner may know only validators of long ago. How
 // far is only how far to try; what is taken is certified.
-func (c *Client) targets(ctx context.Context) ([]report, uint64) {
+func (c *Client) targets(ctx context.Context) ([]statusReport, uint64) {
 	validators, faults := c.validators()
 	reports := c.statuses(ctx, c.ranks.sort(validators, time.Now()))
 	if len(reports) > faults {
 		return reports, reports[faults].status.Height
 	}
-	reports = c.statuses(ctx, c.ranks.sort(c.everybody(), time.Now()))
+	reports = c.statuses(ctx, c.ranks.sort(c.allPeers(), time.Now()))
 	if len(reports) == 0 {
 		return nil, 0
 	}
@@ -63,7 +63,7 @@ func (c *Client) targets(ctx context.Context) ([]report, uint64) {
 }
 
 // wantsSnapshot reports whether going on by blocks is impossible or would take long.
-func (c *Client) wantsSnapshot(height, target uint64, reports []report) bool {
+func (c *Client) wantsSnapshot(height, target uint64, reports []statusReport) bool {
 	if c.cfg.Dir == "" {
 		return false
 	}
@@ -76,15 +76,15 @@ func (c *Client) wantsSnapshot(height, target uint64, reports []report) bool {
 
 // pullInto fetches ranges and has the chain accept each as a whole: signatures are verified in parallel, and a range
 // costs one sync. While one is accepted, the next one is fetched.
-func (c *Client) pullInto(ctx context.Context, to uint64) error {
-	l := &link{c: c, next: c.chain.Height() + 1}
-	return c.walk(ctx, l, to, func(ctx context.Context, id peer.ID, l *link, to uint64) error {
-		return c.pipe(ctx, id, l, to)
+func (c *Client) syncBlocks(ctx context.Context, to uint64) error {
+	l := &blockCursor{c: c, next: c.chain.Height() + 1}
+	return c.tryPeers(ctx, l, to, func(ctx context.Context, id peer.ID, l *blockCursor, to uint64) error {
+		return c.pipeline(ctx, id, l, to)
 	})
 }
 
 // pipe fetches ranges from one peer and accepts them, until it fails or a height is reached.
-func (c *Client) pipe(ctx context.Context, id peer.ID, l *link, to uint64) error {
+func (c *Client) pipeline(ctx context.Context, id peer.ID, l *blockCursor, to uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	type fetched struct {

@@ -73,18 +73,18 @@ func NewClient(h host.Host, c *chain.Chain, cfg Config) *Client {
 }
 
 // liar keeps a peer from being asked for a while, and tells.
-func (c *Client) liar(id peer.ID, err error) {
+func (c *Client) ban(id peer.ID, err error) {
 	c.ranks.ban(id, time.Now().Add(c.cfg.Ban))
 	c.cfg.Log.Warn("peer lies", "peer", id, "error", err)
 	c.cfg.OnLiar(id, err)
 }
 
 // judge notes what an error says about a peer.
-func (c *Client) judge(ctx context.Context, id peer.ID, err error) {
+func (c *Client) recordError(ctx context.Context, id peer.ID, err error) {
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case errors.Is(err, ErrLiar):
-		c.liar(id, err)
+		c.ban(id, err)
 	case errors.Is(err, ErrNotThere) || errors.Is(err, chain.ErrTrust): // no fault
 	default:
 		c.ranks.failed(id, time.Now())
@@ -92,7 +92,7 @@ func (c *Client) judge(ctx context.Context, id peer.ID, err error) {
 }
 
 // rest gives a peer that has no time some, longer each time.
-func rest(ctx context.Context, err error, times int) {
+func backOffIfBusy(ctx context.Context, err error, times int) {
 	if !errors.Is(err, ErrBusy) {
 		return
 	}
@@ -127,7 +127,7 @@ func (c *Client) validators() (ids []peer.ID, faults int) {
 }
 
 // everybody is who may have blocks: validators, and all who are connected and speak the protocol.
-func (c *Client) everybody() []peer.ID {
+func (c *Client) allPeers() []peer.ID {
 	ids, _ := c.validators()
 	for _, id := range c.host.Network().Peers() {
 		if slices.Contains(ids, id) {
@@ -154,29 +154,29 @@ func (c *Client) Target(ctx context.Context) (uint64, error) {
 	return answers[faults].status.Height, nil
 }
 
-type report struct {
+type statusReport struct {
 	id     peer.ID
 	status *ledgerv1.ChainStatus
 }
 
 // statuses asks peers how far they are, all at once, and returns what they say, the highest first.
-func (c *Client) statuses(ctx context.Context, ids []peer.ID) []report {
+func (c *Client) statuses(ctx context.Context, ids []peer.ID) []statusReport {
 	ids = ids[:min(len(ids), light.MaxValidators+32)]
-	got := make(chan report, len(ids))
+	got := make(chan statusReport, len(ids))
 	for _, id := range ids {
 		go func() {
 			s, err := c.status(ctx, id)
-			c.judge(ctx, id, err)
-			got <- report{id, s}
+			c.recordError(ctx, id, err)
+			got <- statusReport{id, s}
 		}()
 	}
-	var reports []report
+	var reports []statusReport
 	for range ids {
 		if r := <-got; r.status != nil {
 			reports = append(reports, r)
 		}
 	}
-	slices.SortFunc(reports, func(a, b report) int {
+	slices.SortFunc(reports, func(a, b statusReport) int {
 		switch {
 		case a.status.Height > b.status.Height:
 			return -1
@@ -193,18 +193,18 @@ func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus,
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience.Status)
 	defer cancel()
 	q := &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Status{Status: &ledgerv1.StatusRequest{}}}
-	call, hang, err := ask(ctx, c.host, id, blocksProtocol, c.cfg.Patience, maxRequest, q)
+	call, done, err := sendRequest(ctx, c.host, id, blocksProtocol, c.cfg.Patience, maxRequest, q)
 	if err != nil {
 		return nil, err
 	}
-	defer hang()
+	defer done()
 	var r ledgerv1.BlockResponse
 	if err := call.next(&r); err != nil {
 		return nil, err
 	}
 	s := r.GetStatus()
 	if s == nil {
-		return nil, refusal(r.Kind, r.GetEnd())
+		return nil, responseError(r.Kind, r.GetEnd())
 	}
 	genesis := c.chain.Status().Genesis
 	if !bytes.Equal(s.Genesis, genesis[:]) {
@@ -214,7 +214,7 @@ func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus,
 }
 
 // refusal is what an end means where something else was asked for.
-func refusal(kind any, code ledgerv1.SyncCode) error {
+func responseError(kind any, code ledgerv1.SyncCode) error {
 	switch code {
 	case ledgerv1.SyncCode_SYNC_CODE_BUSY:
 		return ErrBusy

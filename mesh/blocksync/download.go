@@ -82,7 +82,7 @@ func beginDownload(dir string, m *ledgerv1.SnapshotManifest) (*download, error) 
 }
 
 // interrupted returns the manifest of a download that a restart has interrupted, or nil.
-func interrupted(dir string) *ledgerv1.SnapshotManifest {
+func interruptedManifest(dir string) *ledgerv1.SnapshotManifest {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil
@@ -94,7 +94,7 @@ func interrupted(dir string) *ledgerv1.SnapshotManifest {
 		}
 		b, err := os.ReadFile(filepath.Join(dir, e.Name(), manifestFile))
 		m := new(ledgerv1.SnapshotManifest)
-		if err != nil || proto.Unmarshal(b, m) != nil || wellFormed(m, int64(len(m.Chunks))*ledger.MaxChunkBytes) != nil {
+		if err != nil || proto.Unmarshal(b, m) != nil || checkChunkList(m, int64(len(m.Chunks))*ledger.MaxChunkBytes) != nil {
 			continue
 		}
 		if digest := digestOf(m); hex.EncodeToString(digest[:16]) == e.Name() {
@@ -123,7 +123,7 @@ func removeOthers(dir, name string) error {
 }
 
 // wellFormed refuses a manifest of what is no snapshot, or of a larger one than is taken.
-func wellFormed(m *ledgerv1.SnapshotManifest, limit int64) error {
+func checkChunkList(m *ledgerv1.SnapshotManifest, limit int64) error {
 	switch n := len(m.GetChunks()); {
 	case n == 0 || n > chain.MaxChunks || int64(n) > max(limit/ledger.MaxChunkBytes, 1):
 		return fmt.Errorf("%d chunks", n)
@@ -148,7 +148,7 @@ func (d *download) chunk(n uint32) ([]byte, error) {
 }
 
 // take returns a chunk that nobody fetches; false: there is none.
-func (d *download) take() (uint32, bool) {
+func (d *download) nextWanted() (uint32, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if len(d.wanted) == 0 {
@@ -160,7 +160,7 @@ func (d *download) take() (uint32, bool) {
 }
 
 // giveBack says that a chunk is still missing.
-func (d *download) giveBack(n uint32) {
+func (d *download) requeue(n uint32) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.wanted = append(d.wanted, n)

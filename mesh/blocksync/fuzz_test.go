@@ -65,7 +65,7 @@ func FuzzBlocks(f *testing.F) {
 	client := &Client{chain: c, cfg: Config{}.withDefaults(), ranks: newRanking()}
 	f.Fuzz(func(t *testing.T, data []byte) {
 		r := pbio.NewDelimitedReader(bytes.NewReader(data), maxResponse)
-		l := &link{c: client, next: 1}
+		l := &blockCursor{c: client, next: 1}
 		for {
 			var a ledgerv1.BlockResponse
 			if err := r.ReadMsg(&a); err != nil {
@@ -80,7 +80,7 @@ func FuzzBlocks(f *testing.F) {
 				}
 				continue
 			}
-			_ = refusal(a.Kind, a.GetEnd())
+			_ = responseError(a.Kind, a.GetEnd())
 		}
 	})
 }
@@ -100,8 +100,8 @@ func FuzzSnapshots(f *testing.F) {
 		if readMessage(bytes.NewReader(data), maxManifest, &a) != nil {
 			return
 		}
-		if mf := a.GetManifest(); mf != nil && wellFormed(mf, 1<<30) == nil {
-			if h, err := client.usable(mf, c.Road()); err == nil && h != 1 {
+		if mf := a.GetManifest(); mf != nil && checkChunkList(mf, 1<<30) == nil {
+			if h, err := client.checkManifest(mf, c.Road()); err == nil && h != 1 {
 				t.Fatal("a snapshot that nobody has signed")
 			}
 			digestOf(mf)

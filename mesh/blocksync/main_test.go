@@ -73,7 +73,7 @@ type node struct {
 	server *Server
 }
 
-func serving(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, allow Allowance) *node {
+func newServingNode(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, allow Allowance) *node {
 	t.Helper()
 	cfg.Genesis = m.Genesis
 	c := openChain(t, cfg)
@@ -83,40 +83,40 @@ func serving(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, allow Al
 		}
 	}
 	h := newHost(t, n)
-	s := Serve(h, c, ServerConfig{Allowance: allow, Patience: quick})
+	s := Serve(h, c, ServerConfig{Allowance: allow, Patience: generousTimeouts})
 	t.Cleanup(func() { _ = s.Close() })
 	return &node{h, c, s}
 }
 
 // quick is enough for a machine that does other things too.
-var quick = Timeouts{Open: time.Minute, Message: time.Minute, Total: 2 * time.Minute, Status: time.Minute}
+var generousTimeouts = Timeouts{Open: time.Minute, Message: time.Minute, Total: 2 * time.Minute, Status: time.Minute}
 
 // impatient is for peers that never answer.
-var impatient = Timeouts{Open: time.Minute, Message: 700 * time.Millisecond, Total: 2 * time.Second, Status: time.Minute}
+var shortTimeouts = Timeouts{Open: time.Minute, Message: 700 * time.Millisecond, Total: 2 * time.Second, Status: time.Minute}
 
 // patienceWith is for a joiner that meets a peer with this vice: who lies is caught however late it is, who stalls is not
 // waited for.
-func patienceWith(vice string) Timeouts {
-	switch vice {
+func timeoutsFor(fault string) Timeouts {
+	switch fault {
 	case "never answers", "drips a prefix", "drips":
-		return impatient
+		return shortTimeouts
 	}
-	return quick
+	return generousTimeouts
 }
 
 // joiner has nothing but the genesis.
-func joiner(t testing.TB, m *chaintest.Maker, cfg Config, to ...host.Host) (*Client, *chain.Chain) {
+func newJoiner(t testing.TB, m *chaintest.Maker, cfg Config, to ...host.Host) (*Client, *chain.Chain) {
 	t.Helper()
 	c := openChain(t, chain.Config{Genesis: m.Genesis})
 	h := newHost(t, 5000)
 	connect(t, h, to...)
 	if cfg.Patience == (Timeouts{}) {
-		cfg.Patience = quick
+		cfg.Patience = generousTimeouts
 	}
 	return NewClient(h, c, cfg), c
 }
 
-func agree(t testing.TB, c *chain.Chain, m *chaintest.Maker) {
+func checkSameState(t testing.TB, c *chain.Chain, m *chaintest.Maker) {
 	t.Helper()
 	if c.Height() != m.State.Height() || c.State().Root() != m.State.Root() {
 		t.Fatalf("height %d root %x, want %d %x", c.Height(), c.State().Root(), m.State.Height(), m.State.Root())
@@ -124,7 +124,7 @@ func agree(t testing.TB, c *chain.Chain, m *chaintest.Maker) {
 }
 
 // snapshotted waits until a chain has a snapshot.
-func snapshotted(t testing.TB, c *chain.Chain, height uint64) {
+func awaitSnapshot(t testing.TB, c *chain.Chain, height uint64) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); c.Status().Snapshot < height; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
@@ -134,7 +134,7 @@ func snapshotted(t testing.TB, c *chain.Chain, height uint64) {
 }
 
 // hostile answers a protocol as a test says.
-func hostile(t testing.TB, n int, blocks, snapshots network.StreamHandler) host.Host {
+func newScriptedHost(t testing.TB, n int, blocks, snapshots network.StreamHandler) host.Host {
 	t.Helper()
 	h := newHost(t, n)
 	if blocks != nil {

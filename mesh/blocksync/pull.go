@@ -17,7 +17,7 @@ import (
 )
 
 // triesOfOne is how often one peer may fail before a pull does without it.
-const triesOfOne = 3
+const maxPeerFailures = 3
 
 // errAccept wraps what whoever takes the blocks says: it is no fault of the peer.
 var errAccept = errors.New("block not taken")
@@ -29,7 +29,7 @@ func (c *Client) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv
 	if from == 0 || to < from {
 		return nil
 	}
-	return c.walk(ctx, &link{c: c, next: from}, to, func(ctx context.Context, id peer.ID, l *link, to uint64) error {
+	return c.tryPeers(ctx, &blockCursor{c: c, next: from}, to, func(ctx context.Context, id peer.ID, l *blockCursor, to uint64) error {
 		return c.fetch(ctx, id, l.next, min(MaxRange, to-l.next+1), func(b *ledgerv1.CertifiedBlock) error {
 			if err := l.check(b); err != nil {
 				return fmt.Errorf("%w: %w", ErrLiar, err)
@@ -37,21 +37,21 @@ func (c *Client) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv
 			if err := accept(b); err != nil {
 				return fmt.Errorf("%w: %w", errAccept, err)
 			}
-			l.take(b)
+			l.advance(b)
 			return nil
 		})
 	})
 }
 
 // walk asks one peer after the other, the best first, until link has reached a height.
-func (c *Client) walk(ctx context.Context, l *link, to uint64, step func(context.Context, peer.ID, *link, uint64) error) error {
+func (c *Client) tryPeers(ctx context.Context, l *blockCursor, to uint64, step func(context.Context, peer.ID, *blockCursor, uint64) error) error {
 	failures := map[peer.ID]int{}
 	var last error
 	for l.next <= to {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		id, ok := c.best(failures)
+		id, ok := c.bestPeer(failures)
 		if !ok {
 			return errors.Join(fmt.Errorf("%w: block %d", ErrNobody, l.next), last)
 		}
@@ -60,7 +60,7 @@ func (c *Client) walk(ctx context.Context, l *link, to uint64, step func(context
 		if errors.Is(err, errAccept) {
 			return err
 		}
-		c.judge(ctx, id, err)
+		c.recordError(ctx, id, err)
 		if err != nil {
 			last = fmt.Errorf("%s: %w", id, err)
 		}
@@ -70,37 +70,37 @@ func (c *Client) walk(ctx context.Context, l *link, to uint64, step func(context
 		}
 		failures[id]++
 		if errors.Is(err, ErrNotThere) {
-			failures[id] = triesOfOne
+			failures[id] = maxPeerFailures
 		}
-		rest(ctx, err, failures[id])
+		backOffIfBusy(ctx, err, failures[id])
 	}
 	return nil
 }
 
 // best returns whom to ask next.
-func (c *Client) best(failures map[peer.ID]int) (peer.ID, bool) {
+func (c *Client) bestPeer(failures map[peer.ID]int) (peer.ID, bool) {
 	var best peer.ID
-	least := triesOfOne
-	for _, id := range c.ranks.sort(c.everybody(), time.Now()) {
+	least := maxPeerFailures
+	for _, id := range c.ranks.sort(c.allPeers(), time.Now()) {
 		if failures[id] < least {
 			best, least = id, failures[id]
 		}
 	}
-	return best, least < triesOfOne
+	return best, least < maxPeerFailures
 }
 
 // fetch asks a peer for a range and hands over each block as it comes, until take fails. What was handed over before an
 // error counts.
-func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, take func(*ledgerv1.CertifiedBlock) error) error {
+func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, handle func(*ledgerv1.CertifiedBlock) error) error {
 	q := &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Range{
 		Range: &ledgerv1.RangeRequest{From: from, Count: uint32(count), MaxBytes: MaxRangeBytes},
 	}}
 	began := time.Now()
-	call, hang, err := ask(ctx, c.host, id, blocksProtocol, c.cfg.Patience, maxResponse, q)
+	call, done, err := sendRequest(ctx, c.host, id, blocksProtocol, c.cfg.Patience, maxResponse, q)
 	if err != nil {
 		return err
 	}
-	defer hang()
+	defer done()
 	size := 0
 	for got := uint64(0); ; got++ {
 		var r ledgerv1.BlockResponse
@@ -114,7 +114,7 @@ func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, take
 			if size += proto.Size(b); got == count || got > 0 && size > MaxRangeBytes {
 				return fmt.Errorf("%w: more than was asked for", ErrLiar)
 			}
-			if err := take(b); err != nil {
+			if err := handle(b); err != nil {
 				return err
 			}
 			continue
@@ -126,19 +126,19 @@ func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, take
 		if r.GetEnd() == ledgerv1.SyncCode_SYNC_CODE_OK {
 			return fmt.Errorf("%w: an empty range", ErrNotThere)
 		}
-		return refusal(r.Kind, r.GetEnd())
+		return responseError(r.Kind, r.GetEnd())
 	}
 }
 
 // link holds blocks against what is known before they are executed: their height, their parent, their certificate.
-type link struct {
+type blockCursor struct {
 	c      *Client
 	next   uint64
 	parent []byte // hash of the header before; nil: not known
 }
 
 // check refuses a block that cannot be the next one.
-func (l *link) check(b *ledgerv1.CertifiedBlock) error {
+func (l *blockCursor) check(b *ledgerv1.CertifiedBlock) error {
 	header := b.GetBlock().GetHeader()
 	h, err := light.ParseHeader(l.c.chain.ID(), header)
 	if err != nil {
@@ -162,7 +162,7 @@ func (l *link) check(b *ledgerv1.CertifiedBlock) error {
 	return nil
 }
 
-func (l *link) take(b *ledgerv1.CertifiedBlock) {
+func (l *blockCursor) advance(b *ledgerv1.CertifiedBlock) {
 	hash := seal.HeaderHash(b.Block.Header)
 	l.next++
 	l.parent = hash[:]

@@ -40,34 +40,34 @@ func TestRanking(t *testing.T) {
 	}
 }
 
-func TestAllowances(t *testing.T) {
+func TestRateLimits(t *testing.T) {
 	now := time.Unix(1000, 0)
-	a := newAllowances(Allowance{Requests: 1, Bytes: 1000, Streams: 2, Total: 3}.withDefaults())
-	first, second := a.enter("a", now), a.enter("a", now)
-	if first == nil || second == nil || a.enter("a", now.Add(time.Hour)) != nil {
+	a := newRateLimits(Allowance{Requests: 1, Bytes: 1000, Streams: 2, Total: 3}.withDefaults())
+	first, second := a.acquire("a", now), a.acquire("a", now)
+	if first == nil || second == nil || a.acquire("a", now.Add(time.Hour)) != nil {
 		t.Fatal("two streams at once are allowed")
 	}
-	if a.enter("b", now) == nil || a.enter("c", now) != nil {
+	if a.acquire("b", now) == nil || a.acquire("c", now) != nil {
 		t.Fatal("three streams of all peers are allowed")
 	}
-	a.leave(first)
-	if a.enter("a", now) != nil {
+	a.release(first)
+	if a.acquire("a", now) != nil {
 		t.Fatal("more requests than are allowed")
 	}
 	now = now.Add(time.Minute)
-	next := a.enter("a", now)
+	next := a.acquire("a", now)
 	if next == nil {
 		t.Fatal("the allowance does not come back")
 	}
 	next.spend(100<<20, now)
-	a.leave(next)
-	if a.enter("a", now) != nil {
+	a.release(next)
+	if a.acquire("a", now) != nil {
 		t.Fatal("more bytes than are allowed")
 	}
-	a.leave(second)
+	a.release(second)
 	for i := range 2 * maxPeers {
-		if p := a.enter(peer.ID(fmt.Sprint(i)), now); p != nil {
-			a.leave(p)
+		if p := a.acquire(peer.ID(fmt.Sprint(i)), now); p != nil {
+			a.release(p)
 		}
 	}
 	if len(a.peers) > maxPeers {

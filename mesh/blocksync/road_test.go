@@ -19,52 +19,52 @@ import (
 
 // replaced makes a chain whose validators were all replaced, in more changes than fit an answer, with a snapshot of its
 // last block. Its blocks cannot be had any more.
-func replaced(t testing.TB, changes int) (*chaintest.Maker, *node) {
+func chainWithReplacedValidators(t testing.TB, changes int) (*chaintest.Maker, *node) {
 	m := chaintest.New(t, 4, 50)
 	for i := range changes {
 		m.Swap(chaintest.Key(4 + i%2))
 	}
 	m.Grow(3, 1)
 	cfg := chain.Config{SnapshotBlocks: m.State.Height(), KeepBlocks: 1, SegmentBytes: 100}
-	n := serving(t, m, 0, cfg, Allowance{})
-	snapshotted(t, n.chain, m.State.Height())
+	n := newServingNode(t, m, 0, cfg, Allowance{})
+	awaitSnapshot(t, n.chain, m.State.Height())
 	return m, n
 }
 
 // TestJoinAfterChanges joins with nothing but genesis after the validators changed, and then lets another one join, who
 // meets nobody else.
 func TestJoinAfterChanges(t *testing.T) {
-	m, n := replaced(t, chain.MaxChanges+6)
-	c, joined := joiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1}, n.host)
+	m, n := chainWithReplacedValidators(t, chain.MaxChanges+6)
+	c, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1}, n.host)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != m.State.Height() {
 		t.Fatal(h, err)
 	}
-	agree(t, joined, m)
-	if joined.Status().Low != h(m)+1 {
+	checkSameState(t, joined, m)
+	if joined.Status().Low != heightOf(m)+1 {
 		t.Fatalf("%+v: it did not go on from the snapshot", joined.Status())
 	}
-	server := Serve(c.host, joined, ServerConfig{Patience: quick})
+	server := Serve(c.host, joined, ServerConfig{Patience: generousTimeouts})
 	defer server.Close()
 	second := openChain(t, chain.Config{Genesis: m.Genesis})
 	host := newHost(t, 5001)
 	connect(t, host, c.host)
-	if h, err := NewClient(host, second, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: quick}).CatchUp(t.Context()); err != nil || h != m.State.Height() {
+	if h, err := NewClient(host, second, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: generousTimeouts}).CatchUp(t.Context()); err != nil || h != m.State.Height() {
 		t.Fatal(h, err)
 	}
-	agree(t, second, m)
+	checkSameState(t, second, m)
 	m.Grow(2, 1)
-	if _, err := second.Accept(t.Context(), m.Blocks[h(m)-2:]); err != nil {
+	if _, err := second.Accept(t.Context(), m.Blocks[heightOf(m)-2:]); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func h(m *chaintest.Maker) uint64 { return m.State.Height() }
+func heightOf(m *chaintest.Maker) uint64 { return m.State.Height() }
 
 // TestJoinIsResumedAfterChanges has a download of later validators interrupted, and a restart forget the road.
 func TestJoinIsResumedAfterChanges(t *testing.T) {
-	m, n := replaced(t, 3)
+	m, n := chainWithReplacedValidators(t, 3)
 	dir := t.TempDir()
-	manifest, err := n.chain.Manifest(h(m))
+	manifest, err := n.chain.Manifest(heightOf(m))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -72,47 +72,47 @@ func TestJoinIsResumedAfterChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := n.chain.Chunk(h(m), 0)
+	b, err := n.chain.Chunk(heightOf(m), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if err := d.put(0, b); err != nil {
 		t.Fatal(err)
 	}
-	source := &counting{Source: n.chain, seen: map[uint32]int{}}
+	source := &countingSource{Source: n.chain, seen: map[uint32]int{}}
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.server = Serve(n.host, source, ServerConfig{Patience: quick})
+	n.server = Serve(n.host, source, ServerConfig{Patience: generousTimeouts})
 	defer n.server.Close()
-	c, joined := joiner(t, m, Config{Dir: dir, SnapshotBehind: 1}, n.host)
+	c, joined := newJoiner(t, m, Config{Dir: dir, SnapshotBehind: 1}, n.host)
 	if _, err := c.CatchUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 	if source.asked.Load() != 0 {
 		t.Fatal("the chunk was fetched again")
 	}
 }
 
 // forgetful has no changes of validators to show.
-type forgetful struct{ Source }
+type prunedChangesSource struct{ Source }
 
-func (forgetful) Changes(uint64, int) ([]*ledgerv1.ValidatorsProof, bool, error) {
+func (prunedChangesSource) Changes(uint64, int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	return nil, false, chain.ErrPruned
 }
 
 // TestNoRoad meets a peer that joined by a trusted block, and cannot say how it got there: that is no lie. A joiner that
 // trusts the block as well goes on from it.
-func TestNoRoad(t *testing.T) {
-	m, n := replaced(t, 3)
+func TestPeerWithoutValidatorChanges(t *testing.T) {
+	m, n := chainWithReplacedValidators(t, 3)
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.server = Serve(n.host, forgetful{n.chain}, ServerConfig{Patience: quick})
+	n.server = Serve(n.host, prunedChangesSource{n.chain}, ServerConfig{Patience: generousTimeouts})
 	defer n.server.Close()
-	var seen liars
-	c, _ := joiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.note}, n.host)
+	var seen banRecorder
+	c, _ := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.record}, n.host)
 	if _, err := c.CatchUp(t.Context()); !errors.Is(err, chain.ErrTrust) {
 		t.Fatal(err)
 	}
@@ -120,8 +120,8 @@ func TestNoRoad(t *testing.T) {
 		t.Fatal(err)
 	}
 	head := m.State.Head()
-	trusting := openChain(t, chain.Config{Genesis: m.Genesis, Trusted: chain.Trusted{Height: h(m), Hash: head[:]}})
-	if h, err := NewClient(c.host, trusting, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: quick}).CatchUp(t.Context()); err != nil || h != m.State.Height() {
+	trusting := openChain(t, chain.Config{Genesis: m.Genesis, Trusted: chain.Trusted{Height: heightOf(m), Hash: head[:]}})
+	if h, err := NewClient(c.host, trusting, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: generousTimeouts}).CatchUp(t.Context()); err != nil || h != m.State.Height() {
 		t.Fatal(h, err)
 	}
 }
@@ -133,8 +133,8 @@ func changesMessage(more bool, changes ...*ledgerv1.ValidatorsProof) *ledgerv1.B
 // TestByzantineChanges has a peer offer the right snapshot, and prove its validators in every wrong way. The joiner goes on
 // to the honest one.
 func TestByzantineChanges(t *testing.T) {
-	m, honest := replaced(t, 6)
-	manifest, err := honest.chain.Manifest(h(m))
+	m, honest := chainWithReplacedValidators(t, 6)
+	manifest, err := honest.chain.Manifest(heightOf(m))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -142,7 +142,7 @@ func TestByzantineChanges(t *testing.T) {
 	if err != nil || more || len(all) != 6 {
 		t.Fatal(all, more, err)
 	}
-	say := func(r *ledgerv1.BlockResponse) func(network.Stream, pbio.Writer, uint64) {
+	respond := func(r *ledgerv1.BlockResponse) func(network.Stream, pbio.Writer, uint64) {
 		return func(_ network.Stream, w pbio.Writer, _ uint64) { _ = w.WriteMsg(r) }
 	}
 	forged := proto.CloneOf(all[0])
@@ -152,30 +152,30 @@ func TestByzantineChanges(t *testing.T) {
 	stays := &ledgerv1.ValidatorsProof{Header: all[0].Header, Certificate: all[0].Certificate, Proof: all[0].Proof}
 	for name, c := range map[string]struct {
 		answer func(s network.Stream, w pbio.Writer, after uint64)
-		liar   bool // provably
+		faulty bool // provably
 	}{
-		"forged":    {say(changesMessage(false, forged)), true},
-		"unsigned":  {say(changesMessage(false, unsigned)), true},
-		"reordered": {say(changesMessage(false, all[1], all[0])), true},
-		"a gap":     {say(changesMessage(false, all[0], all[2], all[3])), true},
+		"forged":    {respond(changesMessage(false, forged)), true},
+		"unsigned":  {respond(changesMessage(false, unsigned)), true},
+		"reordered": {respond(changesMessage(false, all[1], all[0])), true},
+		"a gap":     {respond(changesMessage(false, all[0], all[2], all[3])), true},
 		"the same for ever": {func(_ network.Stream, w pbio.Writer, _ uint64) {
 			_ = w.WriteMsg(changesMessage(true, stays))
 		}, true},
-		"nothing, and more": {say(changesMessage(true)), true},
+		"nothing, and more": {respond(changesMessage(true)), true},
 		"too many": {func(_ network.Stream, w pbio.Writer, _ uint64) {
 			_ = w.WriteMsg(changesMessage(false, make([]*ledgerv1.ValidatorsProof, chain.MaxChanges+1)...))
 		}, true},
-		"empty ones": {say(changesMessage(false, &ledgerv1.ValidatorsProof{})), true},
+		"empty ones": {respond(changesMessage(false, &ledgerv1.ValidatorsProof{})), true},
 		"oversized": {func(s network.Stream, _ pbio.Writer, _ uint64) {
 			_, _ = s.Write(varint.ToUvarint(maxChanges + 1))
 			_, _ = s.Write(bytes.Repeat([]byte{0}, 1000))
 		}, true},
 		"garbage":     {func(s network.Stream, _ pbio.Writer, _ uint64) { _, _ = s.Write([]byte{4, 0x22, 0xff, 0xff, 0xff}) }, true},
-		"a status":    {say(statusMessage(m, h(m))), true},
-		"too few":     {say(changesMessage(false, all[0])), false},
-		"none":        {say(changesMessage(false)), false},
-		"has none":    {say(endMessage(ledgerv1.SyncCode_SYNC_CODE_PRUNED)), false},
-		"always busy": {say(endMessage(ledgerv1.SyncCode_SYNC_CODE_BUSY)), false},
+		"a status":    {respond(statusMessage(m, heightOf(m))), true},
+		"too few":     {respond(changesMessage(false, all[0])), false},
+		"none":        {respond(changesMessage(false)), false},
+		"has none":    {respond(endMessage(ledgerv1.SyncCode_SYNC_CODE_PRUNED)), false},
+		"always busy": {respond(endMessage(ledgerv1.SyncCode_SYNC_CODE_BUSY)), false},
 		"resets":      {func(s network.Stream, _ pbio.Writer, _ uint64) { _ = s.Reset() }, false},
 		"drips": {func(s network.Stream, _ pbio.Writer, _ uint64) {
 			_, err := s.Write(varint.ToUvarint(1000))
@@ -193,7 +193,7 @@ func TestByzantineChanges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			var asked atomic.Int64
-			liar := hostile(t, 1, func(s network.Stream) {
+			faulty := newScriptedHost(t, 1, func(s network.Stream) {
 				defer s.Close()
 				var q ledgerv1.BlockRequest
 				if pbio.NewDelimitedReader(s, maxRequest).ReadMsg(&q) != nil {
@@ -205,7 +205,7 @@ func TestByzantineChanges(t *testing.T) {
 					asked.Add(1)
 					c.answer(s, w, k.Changes.AfterVersion)
 				case *ledgerv1.BlockRequest_Status:
-					_ = w.WriteMsg(statusMessage(m, h(m)))
+					_ = w.WriteMsg(statusMessage(m, heightOf(m)))
 				default:
 					_ = w.WriteMsg(endMessage(ledgerv1.SyncCode_SYNC_CODE_PRUNED))
 				}
@@ -219,25 +219,25 @@ func TestByzantineChanges(t *testing.T) {
 					_ = pbio.NewDelimitedWriter(s).WriteMsg(manifestMessage(manifest)())
 					return
 				}
-				_ = pbio.NewDelimitedWriter(s).WriteMsg(gone())
+				_ = pbio.NewDelimitedWriter(s).WriteMsg(notFound())
 			})
-			var seen liars
-			client, joined := joiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: patienceWith(name), OnLiar: seen.note}, liar, honest.host)
+			var seen banRecorder
+			client, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: timeoutsFor(name), OnLiar: seen.record}, faulty, honest.host)
 			client.ranks.failed(honest.host.ID(), time.Now()) // the liar is who is asked first
 			for range 20 {
-				if _, err = client.CatchUp(t.Context()); err == nil && joined.Height() == h(m) {
+				if _, err = client.CatchUp(t.Context()); err == nil && joined.Height() == heightOf(m) {
 					break
 				}
 			}
 			if err != nil {
 				t.Fatal(err)
 			}
-			agree(t, joined, m)
+			checkSameState(t, joined, m)
 			if asked.Load() == 0 || asked.Load() > 10 {
 				t.Errorf("the liar was asked %d times", asked.Load())
 			}
-			if got := seen.of(liar.ID()); (got != nil) != c.liar {
-				t.Errorf("liar caught: %v, want %v", got, c.liar)
+			if got := seen.of(faulty.ID()); (got != nil) != c.faulty {
+				t.Errorf("liar caught: %v, want %v", got, c.faulty)
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
 				t.Errorf("the honest one is a liar: %v", got)
@@ -247,14 +247,14 @@ func TestByzantineChanges(t *testing.T) {
 }
 
 // TestContradictsItself offers a snapshot that the validators of its own road have not signed.
-func TestContradictsItself(t *testing.T) {
-	m, honest := replaced(t, 3)
-	lie := &lying{Source: honest.chain}
+func TestSnapshotContradictsValidatorChanges(t *testing.T) {
+	m, honest := chainWithReplacedValidators(t, 3)
+	lie := &badSignatureSource{Source: honest.chain}
 	h1 := newHost(t, 1)
-	server := Serve(h1, lie, ServerConfig{Patience: quick})
+	server := Serve(h1, lie, ServerConfig{Patience: generousTimeouts})
 	defer server.Close()
-	var seen liars
-	c, joined := joiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.note}, h1)
+	var seen banRecorder
+	c, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.record}, h1)
 	if _, err := c.CatchUp(t.Context()); err == nil {
 		t.Fatal("joined by a snapshot that nobody has signed")
 	}
@@ -265,12 +265,12 @@ func TestContradictsItself(t *testing.T) {
 	if _, err := c.CatchUp(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 }
 
-type lying struct{ Source }
+type badSignatureSource struct{ Source }
 
-func (l *lying) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
+func (l *badSignatureSource) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	m, err := l.Source.Manifest(height)
 	if err == nil {
 		m = proto.CloneOf(m)
@@ -281,10 +281,10 @@ func (l *lying) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 
 // TestChangesAllowance asks for changes more often than is allowed, and for those after versions that never were.
 func TestChangesAllowance(t *testing.T) {
-	m, n := replaced(t, 2)
-	c, _ := joiner(t, m, Config{}, n.host)
+	m, n := chainWithReplacedValidators(t, 2)
+	c, _ := newJoiner(t, m, Config{}, n.host)
 	for after, want := range map[uint64]int{0: 2, 1: 2, 2: 1, 3: 0, 1<<64 - 1: 0} {
-		got, err := c.changes(t.Context(), n.host.ID(), after)
+		got, err := c.fetchChanges(t.Context(), n.host.ID(), after)
 		if err != nil || len(got.Changes) != want || got.More {
 			t.Errorf("after %d: %v %v", after, got, err)
 		}
@@ -292,12 +292,12 @@ func TestChangesAllowance(t *testing.T) {
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.server = Serve(n.host, n.chain, ServerConfig{Patience: quick, Allowance: Allowance{Requests: 0.001, Bytes: 1}})
+	n.server = Serve(n.host, n.chain, ServerConfig{Patience: generousTimeouts, Allowance: Allowance{Requests: 0.001, Bytes: 1}})
 	defer n.server.Close()
-	if _, err := c.changes(t.Context(), n.host.ID(), 1); err != nil {
+	if _, err := c.fetchChanges(t.Context(), n.host.ID(), 1); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := c.changes(t.Context(), n.host.ID(), 1); !errors.Is(err, ErrBusy) {
+	if _, err := c.fetchChanges(t.Context(), n.host.ID(), 1); !errors.Is(err, ErrBusy) {
 		t.Fatal(err)
 	}
 }
@@ -326,7 +326,7 @@ func FuzzChanges(f *testing.F) {
 			return
 		}
 		road := c.Road()
-		err := follow(road, a.GetChanges(), 3)
+		err := applyChanges(road, a.GetChanges(), 3)
 		if (err == nil) != (road.Version() == 3 || a.GetChanges().More && err == nil) {
 			t.Fatalf("version %d: %v", road.Version(), err)
 		}

@@ -43,7 +43,7 @@ type Server struct {
 	host   host.Host
 	source Source
 	cfg    ServerConfig
-	peers  *allowances
+	peers  *rateLimits
 	reads  chan struct{} // a token for each read of the disk
 
 	mu      sync.Mutex
@@ -58,7 +58,7 @@ func Serve(h host.Host, source Source, cfg ServerConfig) *Server {
 		cfg.Log = slog.New(slog.DiscardHandler)
 	}
 	s := &Server{
-		host: h, source: source, cfg: cfg, peers: newAllowances(cfg.Allowance),
+		host: h, source: source, cfg: cfg, peers: newRateLimits(cfg.Allowance),
 		reads: make(chan struct{}, cfg.Allowance.Reads), streams: map[network.Stream]struct{}{},
 	}
 	h.SetStreamHandler(blocksProtocol, func(st network.Stream) { s.handle(st, "shardy.blocks", maxResponse, s.blocks) })
@@ -99,24 +99,24 @@ func (s *Server) finish(st network.Stream) {
 }
 
 // answer is one stream that is being answered.
-type answer struct {
+type response struct {
 	stream network.Stream
 	writer pbio.Writer
-	peer   *allowance // nil: it gets nothing but BUSY
+	peer   *peerLimiter // nil: it gets nothing but BUSY
 	s      *Server
 	end    time.Time
 }
 
 // handle frames what all answers have in common: limits, deadlines, and a reset when anything goes wrong.
-func (s *Server) handle(st network.Stream, service string, memory int, f func(*answer) error) {
+func (s *Server) handle(st network.Stream, service string, memory int, f func(*response) error) {
 	if !s.begin(st) {
 		_ = st.Reset()
 		return
 	}
 	defer s.finish(st)
-	a := &answer{stream: st, writer: pbio.NewDelimitedWriter(st), s: s, end: time.Now().Add(s.cfg.Patience.Total)}
-	if a.peer = s.peers.enter(st.Conn().RemotePeer(), time.Now()); a.peer != nil {
-		defer s.peers.leave(a.peer)
+	a := &response{stream: st, writer: pbio.NewDelimitedWriter(st), s: s, end: time.Now().Add(s.cfg.Patience.Total)}
+	if a.peer = s.peers.acquire(st.Conn().RemotePeer(), time.Now()); a.peer != nil {
+		defer s.peers.release(a.peer)
 	}
 	err := st.Scope().SetService(service)
 	if err == nil {
@@ -124,11 +124,11 @@ func (s *Server) handle(st network.Stream, service string, memory int, f func(*a
 	}
 	if err == nil {
 		defer st.Scope().ReleaseMemory(memory)
-		patience := s.cfg.Patience.Message
+		timeout := s.cfg.Patience.Message
 		if a.peer == nil {
-			patience /= 10
+			timeout /= 10
 		}
-		err = st.SetReadDeadline(time.Now().Add(patience))
+		err = st.SetReadDeadline(time.Now().Add(timeout))
 	}
 	if err == nil {
 		err = f(a)
@@ -142,7 +142,7 @@ func (s *Server) handle(st network.Stream, service string, memory int, f func(*a
 }
 
 // send writes one message. A peer that does not read is given up.
-func (a *answer) send(m proto.Message) error {
+func (a *response) send(m proto.Message) error {
 	deadline := time.Now().Add(a.s.cfg.Patience.Message)
 	if a.end.Before(deadline) {
 		deadline = a.end
@@ -156,7 +156,7 @@ func (a *answer) send(m proto.Message) error {
 	return a.writer.WriteMsg(m)
 }
 
-func (s *Server) blocks(a *answer) error {
+func (s *Server) blocks(a *response) error {
 	var q ledgerv1.BlockRequest
 	if err := readMessage(a.stream, maxRequest, &q); err != nil {
 		return err
@@ -178,12 +178,12 @@ func (s *Server) blocks(a *answer) error {
 	return a.endBlocks(ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST)
 }
 
-func (a *answer) endBlocks(code ledgerv1.SyncCode) error {
+func (a *response) endBlocks(code ledgerv1.SyncCode) error {
 	return a.send(&ledgerv1.BlockResponse{Kind: &ledgerv1.BlockResponse_End{End: code}})
 }
 
 // sendRange sends blocks in order, without a gap, as many as there are and as fit.
-func (a *answer) sendRange(r *ledgerv1.RangeRequest) error {
+func (a *response) sendRange(r *ledgerv1.RangeRequest) error {
 	if r.From == 0 || r.Count == 0 || r.Count > MaxRange || r.MaxBytes == 0 || r.MaxBytes > MaxRangeBytes || r.From > r.From+uint64(r.Count) {
 		return a.endBlocks(ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST)
 	}
@@ -210,7 +210,7 @@ func (a *answer) sendRange(r *ledgerv1.RangeRequest) error {
 }
 
 // sendChanges sends how the validators changed after a version, as much as fits a message.
-func (a *answer) sendChanges(after uint64) error {
+func (a *response) sendChanges(after uint64) error {
 	m, code, err := read(a.s, func() (m *ledgerv1.ValidatorChanges, err error) {
 		m = new(ledgerv1.ValidatorChanges)
 		m.Changes, m.More, err = a.s.source.Changes(after, chain.MaxChanges)
@@ -248,7 +248,7 @@ func read[T any](s *Server, f func() (T, error)) (T, ledgerv1.SyncCode, error) {
 	return none, ledgerv1.SyncCode_SYNC_CODE_UNSPECIFIED, fmt.Errorf("read the chain: %w", err)
 }
 
-func (s *Server) snapshot(a *answer) error {
+func (s *Server) snapshot(a *response) error {
 	var q ledgerv1.SnapshotRequest
 	if err := readMessage(a.stream, maxRequest, &q); err != nil {
 		return err
@@ -265,11 +265,11 @@ func (s *Server) snapshot(a *answer) error {
 	return a.endSnapshot(ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST)
 }
 
-func (a *answer) endSnapshot(code ledgerv1.SyncCode) error {
+func (a *response) endSnapshot(code ledgerv1.SyncCode) error {
 	return a.send(&ledgerv1.SnapshotResponse{Kind: &ledgerv1.SnapshotResponse_End{End: code}})
 }
 
-func (a *answer) sendManifest() error {
+func (a *response) sendManifest() error {
 	height := a.s.source.Status().Snapshot
 	if height == 0 {
 		return a.endSnapshot(ledgerv1.SyncCode_SYNC_CODE_NOT_FOUND)
@@ -284,7 +284,7 @@ func (a *answer) sendManifest() error {
 	return a.send(&ledgerv1.SnapshotResponse{Kind: &ledgerv1.SnapshotResponse_Manifest{Manifest: m}})
 }
 
-func (a *answer) sendChunk(r *ledgerv1.SnapshotChunkRequest) error {
+func (a *response) sendChunk(r *ledgerv1.SnapshotChunkRequest) error {
 	if r.Chunk >= chain.MaxChunks {
 		return a.endSnapshot(ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST)
 	}

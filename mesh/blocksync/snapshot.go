@@ -19,15 +19,15 @@ import (
 )
 
 // listAt is how many peers are asked for their snapshots: a manifest may have some MiB.
-const listAt = 16
+const maxManifestPeers = 16
 
 // offer is a snapshot and who has it.
 type offer struct {
 	manifest *ledgerv1.SnapshotManifest
 	height   uint64
 	peers    []peer.ID
-	begun    bool        // parts of it are on disk
-	road     *chain.Road // to its validators; nil: they are those of the chain
+	resumed  bool        // parts of it are on disk
+	path     *chain.Road // to its validators; nil: they are those of the chain
 }
 
 // joinBySnapshot goes on from the best snapshot that can be had. Whoever offered one that turns out to be none is a liar.
@@ -47,27 +47,27 @@ func (c *Client) joinBySnapshot(ctx context.Context) error {
 // offers asks peers for their newest snapshots and returns those that validators have signed and that lie behind the
 // chain: first what is on disk in parts, then what more than f peers offer alike, then the highest.
 func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
-	ids := c.ranks.sort(c.everybody(), time.Now())
-	ids = ids[:min(len(ids), listAt)]
+	ids := c.ranks.sort(c.allPeers(), time.Now())
+	ids = ids[:min(len(ids), maxManifestPeers)]
 	lists := make([]*offer, len(ids))
 	failed := make([]error, len(ids))
 	var all sync.WaitGroup
 	for i, id := range ids {
 		all.Go(func() {
-			m, err := c.list(ctx, id)
-			c.judge(ctx, id, err)
+			m, err := c.fetchManifest(ctx, id)
+			c.recordError(ctx, id, err)
 			if failed[i] = err; err == nil {
 				lists[i] = &offer{manifest: m, peers: []peer.ID{id}}
 			}
 		})
 	}
 	all.Wait()
-	if m := interrupted(c.cfg.Dir); m != nil {
-		ids = append(ids, "")                                                            // nobody knows any more who offered it
-		lists = append(lists, &offer{manifest: m, peers: ids[:len(ids)-1], begun: true}) // they may have it beside their newest one
+	if m := interruptedManifest(c.cfg.Dir); m != nil {
+		ids = append(ids, "")                                                              // nobody knows any more who offered it
+		lists = append(lists, &offer{manifest: m, peers: ids[:len(ids)-1], resumed: true}) // they may have it beside their newest one
 		failed = append(failed, nil)
 	}
-	c.accreditAll(ctx, lists, failed)
+	c.verifyOffers(ctx, lists, failed)
 	found := map[[32]byte]*offer{}
 	for i, o := range lists {
 		switch {
@@ -84,14 +84,14 @@ func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
 // merge counts who offers the same.
 func merge(found map[[32]byte]*offer, o *offer) {
 	digest := digestOf(o.manifest)
-	there := found[digest]
+	existing := found[digest]
 	switch {
-	case there == nil:
+	case existing == nil:
 		found[digest] = o
-	case o.begun:
-		there.begun = true
+	case o.resumed:
+		existing.resumed = true
 	default:
-		there.peers = append(there.peers, o.peers...)
+		existing.peers = append(existing.peers, o.peers...)
 	}
 }
 
@@ -102,7 +102,7 @@ func ranked(found map[[32]byte]*offer, faults int) []*offer {
 	}
 	rank := func(o *offer) int {
 		switch {
-		case o.begun:
+		case o.resumed:
 			return 0
 		case len(o.peers) > faults:
 			return 1
@@ -116,29 +116,29 @@ func ranked(found map[[32]byte]*offer, faults int) []*offer {
 }
 
 // list asks a peer for its newest snapshot.
-func (c *Client) list(ctx context.Context, id peer.ID) (*ledgerv1.SnapshotManifest, error) {
+func (c *Client) fetchManifest(ctx context.Context, id peer.ID) (*ledgerv1.SnapshotManifest, error) {
 	q := &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_List{List: &ledgerv1.SnapshotListRequest{}}}
-	call, hang, err := ask(ctx, c.host, id, snapshotProtocol, c.cfg.Patience, maxManifest, q)
+	call, done, err := sendRequest(ctx, c.host, id, snapshotProtocol, c.cfg.Patience, maxManifest, q)
 	if err != nil {
 		return nil, err
 	}
-	defer hang()
+	defer done()
 	var r ledgerv1.SnapshotResponse
 	if err := call.next(&r); err != nil {
 		return nil, err
 	}
 	m := r.GetManifest()
 	if m == nil {
-		return nil, refusal(r.Kind, r.GetEnd())
+		return nil, responseError(r.Kind, r.GetEnd())
 	}
-	if err := wellFormed(m, c.cfg.MaxSnapshot); err != nil {
+	if err := checkChunkList(m, c.cfg.MaxSnapshot); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrLiar, err)
 	}
 	return m, nil
 }
 
 // usable refuses a snapshot from which the chain must not go on, or need not.
-func (c *Client) usable(m *ledgerv1.SnapshotManifest, road *chain.Road) (uint64, error) {
+func (c *Client) checkManifest(m *ledgerv1.SnapshotManifest, road *chain.Road) (uint64, error) {
 	err := road.Trusts(m.GetBlock())
 	if errors.Is(err, chain.ErrTrust) {
 		return 0, err // not the peer's fault
@@ -162,17 +162,17 @@ func (c *Client) download(ctx context.Context, o *offer) error {
 	if err != nil {
 		return err
 	}
-	if err := c.fetchAll(ctx, o, d); err != nil {
+	if err := c.downloadChunks(ctx, o, d); err != nil {
 		return err
 	}
-	err = c.chain.Install(o.manifest, o.road, d.chunk)
+	err = c.chain.Install(o.manifest, o.path, d.chunk)
 	if err == nil || errors.Is(err, ledger.ErrSnapshot) || errors.Is(err, chain.ErrRefused) || errors.Is(err, chain.ErrGap) {
 		err = errors.Join(err, d.remove())
 	}
 	if errors.Is(err, ledger.ErrSnapshot) {
 		for _, id := range o.peers {
-			if !o.begun { // after a restart nobody knows who offered it
-				c.liar(id, fmt.Errorf("%w: %w", ErrLiar, err))
+			if !o.resumed { // after a restart nobody knows who offered it
+				c.ban(id, fmt.Errorf("%w: %w", ErrLiar, err))
 			}
 		}
 	}
@@ -180,19 +180,19 @@ func (c *Client) download(ctx context.Context, o *offer) error {
 }
 
 // fetchAll fetches chunks from those who have them, several at once, until all are there or nobody is left.
-func (c *Client) fetchAll(ctx context.Context, o *offer, d *download) error {
+func (c *Client) downloadChunks(ctx context.Context, o *offer, d *download) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	h := &holders{left: map[peer.ID]int{}}
+	h := &holders{triesLeft: map[peer.ID]int{}}
 	for _, id := range o.peers {
-		h.left[id] = triesOfOne
+		h.triesLeft[id] = maxPeerFailures
 	}
 	var workers sync.WaitGroup
 	for range c.cfg.Parallel {
 		workers.Go(func() {
-			for n, ok := d.take(); ok; n, ok = d.take() {
-				if err := c.fetchOne(ctx, o.height, n, d, h); err != nil {
-					d.giveBack(n)
+			for n, ok := d.nextWanted(); ok; n, ok = d.nextWanted() {
+				if err := c.downloadChunk(ctx, o.height, n, d, h); err != nil {
+					d.requeue(n)
 					cancel(err)
 					return
 				}
@@ -207,43 +207,43 @@ func (c *Client) fetchAll(ctx context.Context, o *offer, d *download) error {
 }
 
 // fetchOne asks one holder after the other for a chunk.
-func (c *Client) fetchOne(ctx context.Context, height uint64, n uint32, d *download, h *holders) error {
+func (c *Client) downloadChunk(ctx context.Context, height uint64, n uint32, d *download, h *holders) error {
 	var last error
 	for tries := 0; ctx.Err() == nil; tries++ {
 		id, ok := h.next(c)
 		if !ok {
 			return errors.Join(fmt.Errorf("%w: chunk %d of snapshot %d", ErrNobody, n, height), last)
 		}
-		b, err := c.chunk(ctx, id, height, n, d.manifest.Chunks[n])
-		c.judge(ctx, id, err)
+		b, err := c.fetchChunk(ctx, id, height, n, d.manifest.Chunks[n])
+		c.recordError(ctx, id, err)
 		if err == nil {
 			return d.put(n, b)
 		}
 		last = fmt.Errorf("%s: %w", id, err)
 		h.failed(id, err)
-		rest(ctx, err, tries)
+		backOffIfBusy(ctx, err, tries)
 	}
 	return context.Cause(ctx)
 }
 
 // chunk asks a peer for a chunk and verifies its hash.
-func (c *Client) chunk(ctx context.Context, id peer.ID, height uint64, n uint32, hash []byte) ([]byte, error) {
+func (c *Client) fetchChunk(ctx context.Context, id peer.ID, height uint64, n uint32, hash []byte) ([]byte, error) {
 	q := &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_Chunk{
 		Chunk: &ledgerv1.SnapshotChunkRequest{Height: height, Chunk: n},
 	}}
 	began := time.Now()
-	call, hang, err := ask(ctx, c.host, id, snapshotProtocol, c.cfg.Patience, maxChunk, q)
+	call, done, err := sendRequest(ctx, c.host, id, snapshotProtocol, c.cfg.Patience, maxChunk, q)
 	if err != nil {
 		return nil, err
 	}
-	defer hang()
+	defer done()
 	var r ledgerv1.SnapshotResponse
 	if err := call.next(&r); err != nil {
 		return nil, err
 	}
 	got := r.GetChunk()
 	if got == nil {
-		return nil, refusal(r.Kind, r.GetEnd())
+		return nil, responseError(r.Kind, r.GetEnd())
 	}
 	// What was sent lies within a message; a chunk has one encoding, which is hashed.
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(got)
@@ -259,9 +259,9 @@ func (c *Client) chunk(ctx context.Context, id peer.ID, height uint64, n uint32,
 
 // holders are those who have a snapshot, with how often each may fail yet.
 type holders struct {
-	mu   sync.Mutex
-	left map[peer.ID]int
-	turn int
+	mu        sync.Mutex
+	triesLeft map[peer.ID]int
+	turn      int
 }
 
 // next returns whom to ask: one after the other of those who are left, so that all carry a part.
@@ -269,7 +269,7 @@ func (h *holders) next(c *Client) (peer.ID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var ids []peer.ID
-	for id, left := range h.left {
+	for id, left := range h.triesLeft {
 		if left > 0 {
 			ids = append(ids, id)
 		}
@@ -287,8 +287,8 @@ func (h *holders) next(c *Client) (peer.ID, bool) {
 func (h *holders) failed(id peer.ID, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.left[id]--
+	h.triesLeft[id]--
 	if errors.Is(err, ErrNotThere) || errors.Is(err, ErrLiar) {
-		h.left[id] = 0
+		h.triesLeft[id] = 0
 	}
 }

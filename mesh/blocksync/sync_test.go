@@ -23,13 +23,13 @@ func TestCatchUpByBlocks(t *testing.T) {
 	m.Grow(20, 2)
 	var hosts []host.Host
 	for i := range 3 {
-		hosts = append(hosts, serving(t, m, i, chain.Config{}, Allowance{}).host)
+		hosts = append(hosts, newServingNode(t, m, i, chain.Config{}, Allowance{}).host)
 	}
-	c, joined := joiner(t, m, Config{}, hosts...)
+	c, joined := newJoiner(t, m, Config{}, hosts...)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != 171 {
 		t.Fatal(h, err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != 171 {
 		t.Fatalf("nothing to do: %d %v", h, err)
 	}
@@ -40,9 +40,9 @@ func TestPull(t *testing.T) {
 	m.Grow(140, 1)
 	var hosts []host.Host
 	for i := range 3 {
-		hosts = append(hosts, serving(t, m, i, chain.Config{}, Allowance{}).host)
+		hosts = append(hosts, newServingNode(t, m, i, chain.Config{}, Allowance{}).host)
 	}
-	c, joined := joiner(t, m, Config{}, hosts...)
+	c, joined := newJoiner(t, m, Config{}, hosts...)
 	target, err := c.Target(t.Context())
 	if err != nil || target != 140 {
 		t.Fatal(target, err)
@@ -67,7 +67,7 @@ func TestPull(t *testing.T) {
 	if err := c.Pull(t.Context(), 100, target, func(b *ledgerv1.CertifiedBlock) error { return joined.Commit(b.Block, b.Certificate) }); err != nil {
 		t.Fatal(err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 	if err := c.Pull(t.Context(), 141, 150, take); !errors.Is(err, ErrNobody) {
 		t.Fatalf("what nobody has: %v", err)
 	}
@@ -77,44 +77,44 @@ func TestPull(t *testing.T) {
 func TestTarget(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Grow(3, 1)
-	low := serving(t, m, 0, chain.Config{}, Allowance{})
+	low := newServingNode(t, m, 0, chain.Config{}, Allowance{})
 	m.Grow(4, 1)
-	high := serving(t, m, 1, chain.Config{}, Allowance{})
-	boast := hostile(t, 2, statusOf(m, 1<<60), nil)
-	c, _ := joiner(t, m, Config{}, low.host, high.host, boast)
+	high := newServingNode(t, m, 1, chain.Config{}, Allowance{})
+	inflated := newScriptedHost(t, 2, statusHandler(m, 1<<60), nil)
+	c, _ := newJoiner(t, m, Config{}, low.host, high.host, inflated)
 	if h, err := c.Target(t.Context()); err != nil || h != 7 {
 		t.Fatal(h, err)
 	}
-	alone, _ := joiner2(t, m, 5001, low.host)
+	alone, _ := newJoinerWithKey(t, m, 5001, low.host)
 	if h, err := alone.Target(t.Context()); err != nil || h != 0 {
 		t.Fatalf("one of four answers: %d %v", h, err)
 	}
 	other := chaintest.New(t, 1, 1)
-	foreign, _ := joiner2(t, other, 5002, low.host)
+	foreign, _ := newJoinerWithKey(t, other, 5002, low.host)
 	if h, err := foreign.Target(t.Context()); err != nil || h != 0 {
 		t.Fatalf("of another chain: %d %v", h, err)
 	}
-	nobody, _ := joiner2(t, m, 5003)
-	if _, err := nobody.CatchUp(t.Context()); !errors.Is(err, ErrNoTarget) {
+	unconnected, _ := newJoinerWithKey(t, m, 5003)
+	if _, err := unconnected.CatchUp(t.Context()); !errors.Is(err, ErrNoTarget) {
 		t.Fatal(err)
 	}
 }
 
-func joiner2(t testing.TB, m *chaintest.Maker, n int, to ...host.Host) (*Client, *chain.Chain) {
+func newJoinerWithKey(t testing.TB, m *chaintest.Maker, n int, to ...host.Host) (*Client, *chain.Chain) {
 	t.Helper()
 	c := openChain(t, chain.Config{Genesis: m.Genesis})
 	h := newHost(t, n)
 	connect(t, h, to...)
-	return NewClient(h, c, Config{Patience: quick}), c
+	return NewClient(h, c, Config{Patience: generousTimeouts}), c
 }
 
 func TestJoinBySnapshot(t *testing.T) {
 	m := chaintest.New(t, 4, 12_000) // more than a chunk
 	m.Grow(20, 2)
 	cfg := chain.Config{SnapshotBlocks: 20, KeepBlocks: 1, SegmentBytes: 100}
-	nodes := []*node{serving(t, m, 0, cfg, Allowance{}), serving(t, m, 1, cfg, Allowance{})}
+	nodes := []*node{newServingNode(t, m, 0, cfg, Allowance{}), newServingNode(t, m, 1, cfg, Allowance{})}
 	for _, n := range nodes {
-		snapshotted(t, n.chain, 20)
+		awaitSnapshot(t, n.chain, 20)
 	}
 	m.Grow(7, 1)
 	for _, n := range nodes {
@@ -122,11 +122,11 @@ func TestJoinBySnapshot(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	c, joined := joiner(t, m, Config{Dir: t.TempDir()}, nodes[0].host, nodes[1].host)
+	c, joined := newJoiner(t, m, Config{Dir: t.TempDir()}, nodes[0].host, nodes[1].host)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != 27 {
 		t.Fatal(h, err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 	if joined.Status().Low != 21 {
 		t.Fatalf("%+v: it did not go on from the snapshot", joined.Status())
 	}
@@ -136,14 +136,14 @@ func TestJoinBySnapshot(t *testing.T) {
 }
 
 // counting counts the chunks that are asked for and loses all after some.
-type counting struct {
+type countingSource struct {
 	Source
 	asked, limit atomic.Int64
 	mu           sync.Mutex
 	seen         map[uint32]int
 }
 
-func (s *counting) Chunk(height uint64, n uint32) ([]byte, error) {
+func (s *countingSource) Chunk(height uint64, n uint32) ([]byte, error) {
 	if s.asked.Add(1) > s.limit.Load() {
 		return nil, chain.ErrNotFound
 	}
@@ -156,17 +156,17 @@ func (s *counting) Chunk(height uint64, n uint32) ([]byte, error) {
 func TestSnapshotIsResumed(t *testing.T) {
 	m := chaintest.New(t, 1, 45_000) // some chunks
 	m.Grow(10, 1)
-	n := serving(t, m, 0, chain.Config{SnapshotBlocks: 10}, Allowance{})
-	snapshotted(t, n.chain, 10)
-	source := &counting{Source: n.chain, seen: map[uint32]int{}}
+	n := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 10}, Allowance{})
+	awaitSnapshot(t, n.chain, 10)
+	source := &countingSource{Source: n.chain, seen: map[uint32]int{}}
 	source.limit.Store(3)
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
 	}
-	n.server = Serve(n.host, source, ServerConfig{Patience: quick})
+	n.server = Serve(n.host, source, ServerConfig{Patience: generousTimeouts})
 	defer n.server.Close()
 	dir := t.TempDir()
-	c, joined := joiner(t, m, Config{Dir: dir, Parallel: 1, SnapshotBehind: 1}, n.host)
+	c, joined := newJoiner(t, m, Config{Dir: dir, Parallel: 1, SnapshotBehind: 1}, n.host)
 	var errs []error
 	offers := c.offers(t.Context(), &errs)
 	if len(offers) != 1 || len(offers[0].manifest.Chunks) < 4 {
@@ -176,18 +176,18 @@ func TestSnapshotIsResumed(t *testing.T) {
 		t.Fatalf("after three chunks: %v", err)
 	}
 	// A chunk rots while nobody looks.
-	rotten, err := filepath.Glob(filepath.Join(dir, "*", chunkFile(1)))
-	if err != nil || len(rotten) != 1 {
-		t.Fatal(rotten, err)
+	corrupt, err := filepath.Glob(filepath.Join(dir, "*", chunkFile(1)))
+	if err != nil || len(corrupt) != 1 {
+		t.Fatal(corrupt, err)
 	}
-	if err := os.WriteFile(rotten[0], []byte("rot"), 0o600); err != nil {
+	if err := os.WriteFile(corrupt[0], []byte("rot"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	source.limit.Store(1 << 30)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != 10 {
 		t.Fatal(h, err)
 	}
-	agree(t, joined, m)
+	checkSameState(t, joined, m)
 	for chunk, times := range source.seen {
 		want := 1
 		if chunk == 1 {
@@ -205,8 +205,8 @@ func TestSnapshotIsResumed(t *testing.T) {
 func TestAllowance(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	m.Grow(5, 1)
-	n := serving(t, m, 0, chain.Config{}, Allowance{Requests: 0.001, Bytes: 1})
-	c, _ := joiner(t, m, Config{}, n.host)
+	n := newServingNode(t, m, 0, chain.Config{}, Allowance{Requests: 0.001, Bytes: 1})
+	c, _ := newJoiner(t, m, Config{}, n.host)
 	if _, err := c.status(t.Context(), n.host.ID()); err != nil {
 		t.Fatal(err)
 	}
@@ -216,12 +216,12 @@ func TestAllowance(t *testing.T) {
 }
 
 // TestRequests sends what no Client sends.
-func TestRequests(t *testing.T) {
+func TestInvalidRequests(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	m.Grow(5, 1)
-	n := serving(t, m, 0, chain.Config{SnapshotBlocks: 5}, Allowance{})
-	snapshotted(t, n.chain, 5)
-	c, _ := joiner(t, m, Config{}, n.host)
+	n := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 5}, Allowance{})
+	awaitSnapshot(t, n.chain, 5)
+	c, _ := newJoiner(t, m, Config{}, n.host)
 	bad, missing := ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST, ledgerv1.SyncCode_SYNC_CODE_NOT_FOUND
 	for _, q := range []struct {
 		r    *ledgerv1.RangeRequest
@@ -234,7 +234,7 @@ func TestRequests(t *testing.T) {
 		{&ledgerv1.RangeRequest{From: 6, Count: 5, MaxBytes: 1}, missing},
 	} {
 		request := &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Range{Range: q.r}}
-		call, hang, err := ask(t.Context(), c.host, n.host.ID(), blocksProtocol, quick, maxResponse, request)
+		call, done, err := sendRequest(t.Context(), c.host, n.host.ID(), blocksProtocol, generousTimeouts, maxResponse, request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -242,7 +242,7 @@ func TestRequests(t *testing.T) {
 		if err := call.next(&r); err != nil || r.GetEnd() != q.code {
 			t.Errorf("%v: %v %v", q.r, r.Kind, err)
 		}
-		hang()
+		done()
 	}
 	for _, q := range []struct {
 		r    *ledgerv1.SnapshotChunkRequest
@@ -253,7 +253,7 @@ func TestRequests(t *testing.T) {
 		{&ledgerv1.SnapshotChunkRequest{Height: 4}, missing},
 	} {
 		request := &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_Chunk{Chunk: q.r}}
-		call, hang, err := ask(t.Context(), c.host, n.host.ID(), snapshotProtocol, quick, maxChunk, request)
+		call, done, err := sendRequest(t.Context(), c.host, n.host.ID(), snapshotProtocol, generousTimeouts, maxChunk, request)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -261,6 +261,6 @@ func TestRequests(t *testing.T) {
 		if err := call.next(&r); err != nil || r.GetEnd() != q.code {
 			t.Errorf("%v: %v %v", q.r, r.Kind, err)
 		}
-		hang()
+		done()
 	}
 }

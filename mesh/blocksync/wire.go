@@ -80,7 +80,7 @@ type call struct {
 }
 
 // ask opens a stream and sends the only request of it. The answer is given up when ctx ends; hang must be called.
-func ask(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeouts, limit int, request proto.Message) (*call, func(), error) {
+func sendRequest(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeouts, limit int, request proto.Message) (*call, func(), error) {
 	opening, cancel := context.WithTimeout(ctx, p.Open)
 	defer cancel()
 	s, err := h.NewStream(opening, to, id)
@@ -88,7 +88,7 @@ func ask(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeout
 		return nil, nil, fmt.Errorf("open stream to %s: %w", to, err)
 	}
 	stop := context.AfterFunc(ctx, func() { _ = s.Reset() })
-	hang := func() {
+	done := func() {
 		stop()
 		_ = s.Reset() // what was needed has been read
 	}
@@ -101,10 +101,10 @@ func ask(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeout
 		err = s.CloseWrite()
 	}
 	if err != nil {
-		hang()
+		done()
 		return nil, nil, fmt.Errorf("ask %s: %w", to, err)
 	}
-	return c, hang, nil
+	return c, done, nil
 }
 
 // next reads the next message of the answer. It must be there, whole, in the time for a message.

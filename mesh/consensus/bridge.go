@@ -23,9 +23,9 @@ import (
 // What the library asks of its surroundings, answered by an instance.
 
 var (
-	errProposal  = errors.New("bad proposal")
-	errSignature = errors.New("bad signature")
-	errDone      = errors.New("committed already")
+	errProposal         = errors.New("bad proposal")
+	errSignature        = errors.New("bad signature")
+	errAlreadyCommitted = errors.New("committed already")
 )
 
 // AssembleProposal makes the next block of a leader.
@@ -39,7 +39,7 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	txs = slices.DeleteFunc(txs, func(tx []byte) bool { // committed by a pull, or brought again by a slow peer
 		done := e.pending.isCommitted(sha256.Sum256(tx))
 		if done {
-			in.forget(tx)
+			in.removeFromPool(tx)
 		}
 		return done
 	})
@@ -51,7 +51,7 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	p := bft.Proposal{
 		Header: header, Payload: encodePayload(txs), Metadata: metadata, VerificationSequence: int64(m.set.Version),
 	}
-	in.own = p
+	in.lastProposed = p
 	return p
 }
 
@@ -72,15 +72,15 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	case len(p.Header) > light.MaxHeaderBytes:
 		return nil, fmt.Errorf("%w: header of %d bytes", errProposal, len(p.Header))
 	}
-	b, err := in.batch(p.Payload)
+	b, err := in.decodeBatch(p.Payload)
 	if err != nil {
 		return nil, err
 	}
-	if err := binds(e.cfg.Chain, p, b.txs); err != nil {
+	if err := checkHeaderMatches(e.cfg.Chain, p, b.txs); err != nil {
 		return nil, err
 	}
-	in.bound.Store(&p)
-	if same(in.own, p) { // the leader verifies what it has just made
+	in.lastMatched.Store(&p)
+	if sameProposal(in.lastProposed, p) { // the leader verifies what it has just made
 		return b.infos, nil
 	}
 	at := Place{Height: md.LatestSequence, Proposer: m.keys[m.leader(md.ViewId)], ValidatorsVersion: m.set.Version}
@@ -100,7 +100,7 @@ type batch struct {
 }
 
 // batch reads a payload, or remembers it: that of the block in flight is asked for at every step.
-func (in *instance) batch(payload []byte) (*batch, error) {
+func (in *instance) decodeBatch(payload []byte) (*batch, error) {
 	if last := in.lastBatch.Load(); last != nil && bytes.Equal(last.payload, payload) {
 		return last, nil
 	}
@@ -117,13 +117,13 @@ func (in *instance) batch(payload []byte) (*batch, error) {
 }
 
 // forget takes a transaction out of the library's pool. Of blocks that were pulled the library does not do it.
-func (in *instance) forget(tx []byte) {
+func (in *instance) removeFromPool(tx []byte) {
 	if in.ready.Load() {
 		_ = in.core.Pool.RemoveRequest(infoOf(sha256.Sum256(tx))) // it may not be there
 	}
 }
 
-func same(a, b bft.Proposal) bool {
+func sameProposal(a, b bft.Proposal) bool {
 	return a.VerificationSequence == b.VerificationSequence && bytes.Equal(a.Header, b.Header) &&
 		bytes.Equal(a.Metadata, b.Metadata) && bytes.Equal(a.Payload, b.Payload)
 }
@@ -134,15 +134,15 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 	e.chain.Lock()
 	defer e.chain.Unlock()
 	md := metadataOf(p.Metadata)
-	b, err := in.batch(p.Payload)
+	b, err := in.decodeBatch(p.Payload)
 	if md == nil || err != nil {
-		e.giveUp(fmt.Errorf("agreed on what is no block: %w", errors.Join(errProposal, err)))
+		e.failPermanently(fmt.Errorf("agreed on what is no block: %w", errors.Join(errProposal, err)))
 		runtime.Goexit()
 	}
 	if md.LatestSequence > e.height.Load() {
 		block := &ledgerv1.Block{Header: p.Header, Transactions: b.txs}
 		if err := e.commit(block, b.ids, certificateOf(p, md, signatures, e.members())); err != nil {
-			e.giveUp(err)
+			e.failPermanently(err)
 			runtime.Goexit()
 		}
 	}
@@ -151,7 +151,7 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 			_ = in.core.Pool.RemoveRequest(info) // it may not be there
 		}
 	}
-	return bft.Reconfig{InLatestDecision: in.follow(), CurrentNodes: e.members().nodes, CurrentConfig: in.config}
+	return bft.Reconfig{InLatestDecision: in.syncValidators(), CurrentNodes: e.members().nodes, CurrentConfig: in.config}
 }
 
 // certificateOf is what proves a block to others. Signers are in the order of their numbers.
@@ -187,7 +187,7 @@ func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	}
 	for _, s := range b.GetCertificate().GetSignatures() {
 		if k, ok := KeyOf(s.Validator); ok {
-			d.Signatures = append(d.Signatures, bft.Signature{ID: nodeOf(k), Value: s.Signature, Msg: noteOf(vote)})
+			d.Signatures = append(d.Signatures, bft.Signature{ID: nodeOf(k), Value: s.Signature, Msg: encodeVoteInfo(vote)})
 		}
 	}
 	return d, nil
@@ -197,18 +197,18 @@ func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 // where they are, and has begun again.
 func (in *instance) Sync() bft.SyncResponse {
 	e := in.engine
-	in.in.pausing(math.MaxInt32)
+	in.ingress.pausing(math.MaxInt32)
 	e.pull(in.ctx)
-	in.in.pausing(int(in.config.CollectTimeout/e.cfg.Tick) + 2)
+	in.ingress.pausing(int(in.config.CollectTimeout/e.cfg.Tick) + 2)
 	e.chain.Lock()
 	defer e.chain.Unlock()
 	r := bft.SyncResponse{Reconfig: bft.ReconfigSync{
-		InReplicatedDecisions: in.follow(), CurrentNodes: e.members().nodes, CurrentConfig: in.config,
+		InReplicatedDecisions: in.syncValidators(), CurrentNodes: e.members().nodes, CurrentConfig: in.config,
 	}}
 	if h := e.height.Load(); h > 0 {
 		d, err := e.decision(h)
 		if err != nil {
-			e.giveUp(err)
+			e.failPermanently(err)
 			runtime.Goexit()
 		}
 		r.Latest = d
@@ -219,7 +219,7 @@ func (in *instance) Sync() bft.SyncResponse {
 // VerifyRequest checks a transaction that a follower has forwarded.
 func (in *instance) VerifyRequest(tx []byte) (bft.RequestInfo, error) {
 	if in.engine.pending.isCommitted(sha256.Sum256(tx)) {
-		return bft.RequestInfo{}, errDone
+		return bft.RequestInfo{}, errAlreadyCommitted
 	}
 	if err := in.engine.cfg.Application.Check(tx); err != nil {
 		return bft.RequestInfo{}, err
@@ -236,14 +236,14 @@ func (in *instance) RequestID(tx []byte) bft.RequestInfo {
 }
 
 // offered is a transaction that is being offered. Nobody changes its bytes, and while it is here they are nobody else's.
-type offered struct {
+type offeredTx struct {
 	tx   []byte
 	info bft.RequestInfo
 }
 
 // RequestsFromProposal names the transactions of a block.
 func (in *instance) RequestsFromProposal(p bft.Proposal) []bft.RequestInfo {
-	b, err := in.batch(p.Payload)
+	b, err := in.decodeBatch(p.Payload)
 	if err != nil {
 		return nil
 	}
@@ -268,14 +268,14 @@ func (in *instance) SignProposal(p bft.Proposal, _ []byte) *bft.Signature {
 		in.fail(fmt.Errorf("%w: nothing to vote for", errProposal))
 		runtime.Goexit()
 	}
-	return &bft.Signature{ID: in.node, Value: seal.SignVote(in.engine.cfg.Chain, vote, in.engine.cfg.Key), Msg: noteOf(vote)}
+	return &bft.Signature{ID: in.node, Value: seal.SignVote(in.engine.cfg.Chain, vote, in.engine.cfg.Key), Msg: encodeVoteInfo(vote)}
 }
 
 // VerifyConsenterSig checks the vote of a validator for a block.
 func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte, error) {
 	vote, m := voteOf(p), in.engine.members()
 	key, known := m.keys[s.ID]
-	if !known || vote == nil || !in.bind(p) || !bytes.Equal(s.Msg, noteOf(vote)) || !seal.VerifyVote(in.engine.cfg.Chain, vote, key[:], s.Value) {
+	if !known || vote == nil || !in.matchesHeader(p) || !bytes.Equal(s.Msg, encodeVoteInfo(vote)) || !seal.VerifyVote(in.engine.cfg.Chain, vote, key[:], s.Value) {
 		return nil, errSignature
 	}
 	return nil, nil
@@ -283,20 +283,20 @@ func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte,
 
 // bind reports whether a proposal is what its header says. Votes are for headers, but the library takes blocks from
 // view changes for the votes alone.
-func (in *instance) bind(p bft.Proposal) bool {
-	if last := in.bound.Load(); last != nil && same(*last, p) {
+func (in *instance) matchesHeader(p bft.Proposal) bool {
+	if last := in.lastMatched.Load(); last != nil && sameProposal(*last, p) {
 		return true
 	}
-	b, err := in.batch(p.Payload)
-	if err != nil || binds(in.engine.cfg.Chain, p, b.txs) != nil {
+	b, err := in.decodeBatch(p.Payload)
+	if err != nil || checkHeaderMatches(in.engine.cfg.Chain, p, b.txs) != nil {
 		return false
 	}
-	in.bound.Store(&p)
+	in.lastMatched.Store(&p)
 	return true
 }
 
 // binds holds a header against what it is the header of.
-func binds(chain string, p bft.Proposal, txs [][]byte) error {
+func checkHeaderMatches(chain string, p bft.Proposal, txs [][]byte) error {
 	h, err := light.ParseHeader(chain, p.Header)
 	if err != nil {
 		return err
@@ -315,13 +315,13 @@ func binds(chain string, p bft.Proposal, txs [][]byte) error {
 
 // Sign signs what this validator states about a view.
 func (in *instance) Sign(raw []byte) []byte {
-	return ed25519.Sign(in.engine.cfg.Key, statementText(in.engine.cfg.Chain, raw))
+	return ed25519.Sign(in.engine.cfg.Key, viewDataText(in.engine.cfg.Chain, raw))
 }
 
 // VerifySignature checks what a validator states about a view.
 func (in *instance) VerifySignature(s bft.Signature) error {
 	key, known := in.engine.members().keys[s.ID]
-	if !known || !seal.Verify(key[:], statementText(in.engine.cfg.Chain, s.Msg), s.Value) {
+	if !known || !seal.Verify(key[:], viewDataText(in.engine.cfg.Chain, s.Msg), s.Value) {
 		return errSignature
 	}
 	return nil
@@ -347,7 +347,7 @@ const (
 
 // SendConsensus sends a message of the library. It is called once for each peer with the same message.
 func (in *instance) SendConsensus(node uint64, m *message) {
-	if in.dead.Load() {
+	if in.stopped.Load() {
 		return
 	}
 	last := in.lastSent.Load()
@@ -356,9 +356,9 @@ func (in *instance) SendConsensus(node uint64, m *message) {
 		if err != nil {
 			return // only text that is not UTF-8 can be the cause, and there is none
 		}
-		last = &encoded{m, b}
+		last = &encodedMessage{m, b}
 		in.lastSent.Store(last)
-		in.said.note(m, b)
+		in.sent.record(m, b)
 	}
 	in.send(node, last.frame)
 }
@@ -367,7 +367,7 @@ func frameOf(m *message) ([]byte, error) {
 	return proto.MarshalOptions{}.MarshalAppend([]byte{frameConsensus}, m)
 }
 
-type encoded struct {
+type encodedMessage struct {
 	m     *message
 	frame []byte
 }

@@ -114,7 +114,7 @@ func (c Config) Validate() error {
 
 // library is the configuration of SmartBFT. Leader rotation stays off: a follower one step behind drops the next leader's
 // proposal for good. It synchronizes before it starts, not while: then it could not hear the answers.
-func (c Config) library(self uint64) bft.Configuration {
+func (c Config) smartBFTConfig(self uint64) bft.Configuration {
 	return bft.Configuration{
 		SelfID:                        self,
 		RequestBatchMaxCount:          uint64(c.BatchCount),

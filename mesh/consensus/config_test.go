@@ -22,7 +22,7 @@ func TestConfig(t *testing.T) {
 	if err := goodConfig().Validate(); err != nil {
 		t.Fatal(err)
 	}
-	for name, spoil := range map[string]func(c *Config){
+	for name, edit := range map[string]func(c *Config){
 		"no chain":        func(c *Config) { c.Chain = "" },
 		"long chain":      func(c *Config) { c.Chain = "0123456789012345678901234567890123" },
 		"no key":          func(c *Config) { c.Key = nil },
@@ -42,7 +42,7 @@ func TestConfig(t *testing.T) {
 		"coarse tick":     func(c *Config) { c.Tick = time.Second },
 	} {
 		c := goodConfig()
-		spoil(&c)
+		edit(&c)
 		if err := c.Validate(); !errors.Is(err, ErrConfig) {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -63,7 +63,7 @@ func TestLibraryConfiguration(t *testing.T) {
 			t.Fatal(err)
 		}
 		c = c.withDefaults()
-		l := c.library(nodeOf(testID(1)))
+		l := c.smartBFTConfig(nodeOf(testID(1)))
 		if err := l.Validate(); err != nil {
 			t.Fatal(err)
 		}
@@ -76,7 +76,7 @@ func TestLibraryConfiguration(t *testing.T) {
 
 // TestVoteLogIsFrugal: the library makes a buffer for every record of its log, and files that are never smaller than they
 // may be.
-func TestVoteLogIsFrugal(t *testing.T) {
+func TestVoteLogResourceUse(t *testing.T) {
 	dir := t.TempDir()
 	w, _, err := openVoteLog(dir, &libraryLog{log: testLog(0)})
 	if err != nil {

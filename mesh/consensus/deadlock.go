@@ -10,8 +10,8 @@ import "errors"
 var errDeadlock = errors.New("smartbft does not go on from a block")
 
 // decides hears from the library that it has handed over a block that it had decided on, or goes on from one.
-func (in *instance) decides(begins bool) {
-	if begins {
+func (in *instance) setDeciding(delivered bool) {
+	if delivered {
 		in.deciding.Store(in.decisions.Add(1))
 	} else {
 		in.deciding.Store(0)
@@ -19,7 +19,7 @@ func (in *instance) decides(begins bool) {
 }
 
 // goesOn looks whether the library has gone on from the block that it was at when it was looked at last.
-func (in *instance) goesOn(last uint64) (now uint64) {
+func (in *instance) checkProgress(last uint64) (now uint64) {
 	now = in.deciding.Load()
 	if now != 0 && now == last {
 		in.fail(errDeadlock)

@@ -12,7 +12,7 @@ import (
 // when it does is held as well.
 func TestDeadlock(t *testing.T) {
 	t.Parallel()
-	net := newNetwork(t, 1, unhurried)
+	net := newNetwork(t, 1, longHeartbeat)
 	n := net.startAll()[0]
 	txs := toyTxs(0, 20)
 	net.submit([]*node{n}, txs...)
@@ -21,7 +21,7 @@ func TestDeadlock(t *testing.T) {
 	net.await("a library that says of every block that it has handed it over and goes on", func() bool {
 		return in.decisions.Load() == n.ledger.Height() && in.deciding.Load() == 0
 	})
-	in.decides(true)
+	in.setDeciding(true)
 	net.await("another instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
 	more := toyTxs(1000, 20)
 	net.submit([]*node{n}, more...)
@@ -32,16 +32,16 @@ func TestDeadlock(t *testing.T) {
 }
 
 // unhurried leaves the library a second between two looks at whether it goes on: a busy machine may stop it for a while.
-func unhurried(c *Config) { c.Heartbeat = 8 * time.Second }
+func longHeartbeat(c *Config) { c.Heartbeat = 8 * time.Second }
 
 // slow is an application whose disk takes its time.
-type slow struct {
+type slowApplication struct {
 	Application
-	takes time.Duration
+	delay time.Duration
 }
 
-func (s slow) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) error {
-	time.Sleep(s.takes) // the fault
+func (s slowApplication) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) error {
+	time.Sleep(s.delay) // the fault
 	return s.Application.Commit(b, c)
 }
 
@@ -49,8 +49,8 @@ func (s slow) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) error {
 func TestSlowDisk(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 1, func(c *Config) {
-		unhurried(c)
-		c.Application = slow{c.Application, 3 * c.feedEvery()}
+		longHeartbeat(c)
+		c.Application = slowApplication{c.Application, 3 * c.feedEvery()}
 	})
 	n := net.startAll()[0]
 	for i := range 3 {

@@ -54,11 +54,11 @@ type Status struct {
 
 // Engine orders transactions with other validators, or follows them.
 type Engine struct {
-	cfg     Config
-	self    Key
-	log     *slog.Logger
-	pending *pending
-	witness *witness
+	cfg      Config
+	self     Key
+	log      *slog.Logger
+	pending  *pendingPool
+	detector *equivocationDetector
 
 	// chain guards the Application's Propose, Verify, Commit and Validators, and writes to height and current.
 	chain   sync.Mutex
@@ -69,9 +69,9 @@ type Engine struct {
 	role    atomic.Value             // Role
 	failure atomic.Pointer[error]
 
-	hint     atomic.Uint64 // highest height heard of
-	dropped  atomic.Uint64
-	restarts atomic.Uint64
+	announced atomic.Uint64 // highest height heard of
+	dropped   atomic.Uint64
+	restarts  atomic.Uint64
 
 	cancel context.CancelFunc
 	ctx    context.Context // ends with Close; only for what has no context of its own
@@ -87,8 +87,8 @@ func Open(cfg Config) (*Engine, error) {
 	}
 	cfg = cfg.withDefaults()
 	e := &Engine{
-		cfg: cfg, self: Key(cfg.Key[len(cfg.Key)-len(Key{}):]), log: cfg.Log, pending: newPending(cfg.PoolSize),
-		witness: newWitness(cfg.Chain, cfg.OnEquivocation), wake: make(chan struct{}, 1), done: make(chan struct{}),
+		cfg: cfg, self: Key(cfg.Key[len(cfg.Key)-len(Key{}):]), log: cfg.Log, pending: newPendingPool(cfg.PoolSize),
+		detector: newEquivocationDetector(cfg.Chain, cfg.OnEquivocation), wake: make(chan struct{}, 1), done: make(chan struct{}),
 	}
 	e.role.Store(Starting)
 	if err := e.load(); err != nil {
@@ -96,7 +96,7 @@ func Open(cfg Config) (*Engine, error) {
 	}
 	e.ctx, e.cancel = context.WithCancel(context.Background())
 	cfg.Transport.Receive(e.receive)
-	e.meet()
+	e.updatePeers()
 	go e.run(e.ctx)
 	return e, nil
 }
@@ -140,7 +140,7 @@ func (e *Engine) reload() error {
 func (e *Engine) members() *members { return e.current.Load() }
 
 // meet tells the transport whom to talk to.
-func (e *Engine) meet() {
+func (e *Engine) updatePeers() {
 	m := e.members()
 	e.cfg.Transport.Peers(m.set.Validators, maxFrame(len(m.nodes)))
 }
@@ -169,7 +169,7 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	if err != nil || !fresh {
 		return err
 	}
-	if in := e.running.Load(); in != nil && in.leads() {
+	if in := e.running.Load(); in != nil && in.isLeader() {
 		in.offer(id, tx)
 	}
 	return nil
@@ -178,7 +178,7 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 // offer puts a transaction into the library's pool. What it cannot take now is offered again.
 func (in *instance) offer(id txID, tx []byte) {
 	if in.ready.Load() {
-		in.offered.Store(&offered{tx, infoOf(id)})
+		in.offered.Store(&offeredTx{tx, infoOf(id)})
 		_ = in.core.SubmitRequest(tx)
 	}
 }
@@ -194,16 +194,16 @@ func (e *Engine) Height() uint64 { return e.height.Load() }
 // Heard says that there is a block of this height. It MUST be known for certain: its certificate was verified.
 func (e *Engine) Heard(height uint64) {
 	for {
-		h := e.hint.Load()
+		h := e.announced.Load()
 		if height <= h {
 			return
 		}
-		if e.hint.CompareAndSwap(h, height) {
+		if e.announced.CompareAndSwap(h, height) {
 			break
 		}
 	}
 	if e.running.Load() == nil {
-		e.nudge()
+		e.wakeSupervisor()
 	}
 }
 
@@ -234,7 +234,7 @@ func (e *Engine) Close() error {
 	return err
 }
 
-func (e *Engine) nudge() {
+func (e *Engine) wakeSupervisor() {
 	select {
 	case e.wake <- struct{}{}:
 	default:
@@ -242,12 +242,12 @@ func (e *Engine) nudge() {
 }
 
 // giveUp is for what no new start heals: the disk does not take blocks, or a quorum has signed what is none.
-func (e *Engine) giveUp(err error) {
+func (e *Engine) failPermanently(err error) {
 	if !e.failure.CompareAndSwap(nil, &err) {
 		return
 	}
 	e.log.Error("engine has given up", "err", err)
-	e.nudge()
+	e.wakeSupervisor()
 	if e.cfg.OnFailure != nil {
 		go e.cfg.OnFailure(err)
 	}
@@ -263,7 +263,7 @@ func (e *Engine) receive(from Key, frame []byte) error {
 	if in == nil || !in.ready.Load() || !e.members().has(from) || from == e.self {
 		return nil
 	}
-	if in.paces.wait(in.ctx, from, len(frame)) != nil {
+	if in.limits.wait(in.ctx, from, len(frame)) != nil {
 		return nil
 	}
 	if tx != nil {
@@ -271,9 +271,9 @@ func (e *Engine) receive(from Key, frame []byte) error {
 		return nil
 	}
 	if c := m.GetCommit(); c != nil {
-		e.witness.saw(from, voteOfCommit(c), e.height.Load())
+		e.detector.observe(from, voteOfCommit(c), e.height.Load())
 	}
-	in.in.take(nodeOf(from), m, len(frame))
+	in.ingress.receive(nodeOf(from), m, len(frame))
 	return nil
 }
 
@@ -314,17 +314,17 @@ func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certifica
 	}
 	e.pending.committed(ids)
 	if in := e.running.Load(); in != nil {
-		in.in.moved()
+		in.ingress.committed()
 	}
-	e.witness.sawCertificate(c, version, c.Height)
+	e.detector.observeCertificate(c, version, c.Height)
 	if e.members().set.Version != version {
-		e.meet()
+		e.updatePeers()
 	}
 	return nil
 }
 
 // accept takes a block that a peer has: its certificate is all that is trusted.
-func (e *Engine) accept(b *ledgerv1.CertifiedBlock) error {
+func (e *Engine) acceptPulled(b *ledgerv1.CertifiedBlock) error {
 	e.chain.Lock()
 	defer e.chain.Unlock()
 	h, err := light.ParseHeader(e.cfg.Chain, b.GetBlock().GetHeader())
@@ -348,22 +348,22 @@ func (e *Engine) accept(b *ledgerv1.CertifiedBlock) error {
 	if _, err := decodePayload(d.Proposal.Payload); err != nil {
 		return fmt.Errorf("%w: %w", ErrBlock, err)
 	}
-	if err := binds(e.cfg.Chain, d.Proposal, b.Block.Transactions); err != nil {
+	if err := checkHeaderMatches(e.cfg.Chain, d.Proposal, b.Block.Transactions); err != nil {
 		return fmt.Errorf("%w: %w", ErrBlock, err)
 	}
-	if err := e.commit(b.Block, idsOf(b.Block.Transactions), e.trim(b.Certificate, m)); err != nil {
+	if err := e.commit(b.Block, idsOf(b.Block.Transactions), e.trimCertificate(b.Certificate, m)); err != nil {
 		return err
 	}
 	if in := e.running.Load(); in != nil {
 		for _, tx := range b.Block.Transactions {
-			in.forget(tx)
+			in.removeFromPool(tx)
 		}
 	}
 	return nil
 }
 
 // trim leaves only true votes in a certificate that has been verified: peers look at every one of them.
-func (e *Engine) trim(c *ledgerv1.Certificate, m *members) *ledgerv1.Certificate {
+func (e *Engine) trimCertificate(c *ledgerv1.Certificate, m *members) *ledgerv1.Certificate {
 	if len(c.Signatures) == m.quorum {
 		return c
 	}

@@ -17,14 +17,14 @@ func TestOneValidator(t *testing.T) {
 	txs := toyTxs(0, 2000)
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 
 	net.stop(nodes[0])
 	nodes = net.startAll()
 	more := toyTxs(10000, 100)
 	net.submit(nodes, more...)
 	net.awaitTxs(nodes, append(txs, more...))
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 func TestFourValidators(t *testing.T) {
@@ -33,7 +33,7 @@ func TestFourValidators(t *testing.T) {
 	txs := toyTxs(0, 5000)
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 	if len(net.evidence) > 0 {
 		t.Fatalf("honest validators are accused: %v", net.evidence)
 	}
@@ -57,16 +57,16 @@ func TestLeaderStopped(t *testing.T) {
 	t.Logf("blocks again %s after the leader's end began", time.Since(began))
 	txs = append(txs, backlog...)
 	net.awaitTxs(rest, txs)
-	net.agree(rest)
+	net.checkAgreement(rest)
 	for _, n := range rest { // the gate learns it from a line that the library logs
 		net.await(fmt.Sprintf("the gate of node %d has heard that a view has begun", n.index), func() bool {
 			running := n.engine.running.Load()
 			if running == nil {
 				return false
 			}
-			running.in.mu.Lock()
-			defer running.in.mu.Unlock()
-			return running.in.gate.view > 0 && running.in.gate.next == 0
+			running.ingress.mu.Lock()
+			defer running.ingress.mu.Unlock()
+			return running.ingress.gate.view > 0 && running.ingress.gate.next == 0
 		})
 	}
 
@@ -75,7 +75,7 @@ func TestLeaderStopped(t *testing.T) {
 	net.awaitRole(back, Validator)
 	net.submit(append(rest, back), more...)
 	net.awaitTxs(append(rest, back), append(txs, more...))
-	net.agree(append(rest, back))
+	net.checkAgreement(append(rest, back))
 }
 
 func TestSubmitRefuses(t *testing.T) {

@@ -22,7 +22,7 @@ func NewExchange() *Exchange {
 
 // Join connects an engine; a former one of the same key is left alone with what it has queued.
 func (x *Exchange) Join(self Key) Transport {
-	end := &exchangeEnd{x: x, self: self, boxes: map[Key]chan []byte{}, done: make(chan struct{})}
+	end := &exchangeEnd{x: x, self: self, inboxes: map[Key]chan []byte{}, done: make(chan struct{})}
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.ends[self] = end
@@ -60,11 +60,11 @@ type exchangeEnd struct {
 	done    chan struct{}
 	wg      sync.WaitGroup
 
-	mu     sync.Mutex
-	peers  map[Key]bool
-	boxes  map[Key]chan []byte // what arrived, by sender
-	limit  int
-	closed bool
+	mu      sync.Mutex
+	peers   map[Key]bool
+	inboxes map[Key]chan []byte // what arrived, by sender
+	limit   int
+	closed  bool
 }
 
 func (e *exchangeEnd) Receive(f func(Key, []byte) error) { e.receive = f }
@@ -106,10 +106,10 @@ func (e *exchangeEnd) put(from Key, frame []byte) bool {
 	if e.closed || !e.peers[from] || len(frame) > e.limit {
 		return false
 	}
-	box := e.boxes[from]
+	box := e.inboxes[from]
 	if box == nil {
 		box = make(chan []byte, 1024)
-		e.boxes[from] = box
+		e.inboxes[from] = box
 		e.wg.Go(func() { e.serve(from, box) })
 	}
 	select {

@@ -35,7 +35,7 @@ func TestLeaderFrozen(t *testing.T) {
 	last := toyTxs(30000, 200)
 	net.submit(rest, last...)
 	net.awaitTxs(nodes, append(append(append(txs, more...), own...), last...))
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestFollowerMissesOneBlock holds that on a quiet chain a node that lacks just the last block notices.
@@ -45,14 +45,14 @@ func TestFollowerMissesOneBlock(t *testing.T) {
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
-	away := without(nodes, net.leader())[0]
-	net.isolate(away, true)
-	rest := without(nodes, away)
+	isolated := without(nodes, net.leader())[0]
+	net.isolate(isolated, true)
+	rest := without(nodes, isolated)
 	net.submit(rest, toyTx(1))
 	net.awaitTxs(rest, toyTxs(1, 1))
-	net.isolate(away, false)
+	net.isolate(isolated, false)
 	net.awaitTxs(nodes, toyTxs(0, 2))
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestAllStopped holds that a chain whose validators all stopped goes on from their folders.
@@ -69,7 +69,7 @@ func TestAllStopped(t *testing.T) {
 	nodes = net.startAll()
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestVoteLogDamaged holds that a node survives what a crash may do to its log of votes.
@@ -134,7 +134,7 @@ func TestVoteLogDamaged(t *testing.T) {
 			more := toyTxs(1000, 100)
 			net.submit(append(rest, back), more...)
 			net.awaitTxs(append(rest, back), more)
-			net.agree(append(rest, back))
+			net.checkAgreement(append(rest, back))
 		})
 	}
 }
@@ -189,19 +189,19 @@ func TestVoteLogLost(t *testing.T) {
 			net.awaitRole(back, Validator)
 			net.awaitTxs(append(rest, back), more)
 			// its vote counts: with another one away, a quorum needs it
-			away := without(rest, net.leader())[0]
-			net.stop(away)
-			three := append(without(rest, away), back)
+			stopped := without(rest, net.leader())[0]
+			net.stop(stopped)
+			three := append(without(rest, stopped), back)
 			last := toyTxs(2000, 100)
 			net.submit(three, last...)
 			net.awaitTxs(three, last)
-			net.agree(three)
+			net.checkAgreement(three)
 		})
 	}
 }
 
 // TestFreshLogByWord holds that an operator's word replaces the wait.
-func TestFreshLogByWord(t *testing.T) {
+func TestFreshLogSkipsWait(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.FreshLog = true })
 	nodes := net.startAll()
@@ -247,7 +247,7 @@ func TestMembership(t *testing.T) {
 	net.submit(four, last...)
 	net.awaitTxs(four, last)
 	net.awaitTxs([]*node{leader}, last) // it still follows
-	net.agree(five)
+	net.checkAgreement(five)
 
 	// one of the four away: three of four are a quorum only if the evicted one is really out
 	net.stop(four[0])
@@ -255,7 +255,7 @@ func TestMembership(t *testing.T) {
 	end := toyTxs(9000, 100)
 	net.submit(three, end...)
 	net.awaitTxs(three, end)
-	net.agree(three)
+	net.checkAgreement(three)
 }
 
 // TestGrowFromOne holds that one validator can take in three more.
@@ -278,7 +278,7 @@ func TestGrowFromOne(t *testing.T) {
 	last := toyTxs(5000, 100)
 	net.submit(all[1:], last...)
 	net.awaitTxs(all[1:], last)
-	net.agree(all[1:])
+	net.checkAgreement(all[1:])
 }
 
 // TestThreeValidators is n = 3: one may crash, none may lie.
@@ -295,7 +295,7 @@ func TestThreeValidators(t *testing.T) {
 	more := toyTxs(1000, 500)
 	net.submit(rest, more...)
 	net.awaitTxs(rest, more)
-	net.agree(rest)
+	net.checkAgreement(rest)
 }
 
 // TestDiskFull holds that an engine whose blocks cannot be kept says so, and stops voting, while the others go on.
@@ -307,7 +307,7 @@ func TestDiskFull(t *testing.T) {
 	full := errors.New("no space left")
 	n := without(nodes, net.leader())[0]
 	n.ledger.mu.Lock()
-	n.ledger.full = full
+	n.ledger.commitErr = full
 	n.ledger.mu.Unlock()
 	txs := toyTxs(0, 100)
 	rest := without(nodes, n)
@@ -318,14 +318,14 @@ func TestDiskFull(t *testing.T) {
 		if !errors.Is(err, full) {
 			t.Fatalf("failed with %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nobody is told")
 	}
 	net.await("it refuses transactions", func() bool { return errors.Is(n.engine.Submit(t.Context(), toyTx(1)), ErrFailed) })
 	if s := n.engine.Status(); s.Role != Failed || !errors.Is(s.Err, full) {
 		t.Fatalf("status %+v", s)
 	}
-	net.agree(rest)
+	net.checkAgreement(rest)
 }
 
 // TestPoolFull holds that Submit waits for room only as long as it may, and that nothing accepted is lost.
@@ -354,18 +354,18 @@ func TestPoolFull(t *testing.T) {
 	if err := n.engine.Submit(t.Context(), toyTx(0)); err != nil {
 		t.Fatalf("one that is committed: %v", err)
 	}
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestLyingServer holds that blocks from a liar are refused and those of others taken.
-func TestLyingServer(t *testing.T) {
+func TestFaultyBlockServer(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
 	txs := toyTxs(0, 300)
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
-	lies := []func(b *ledgerv1.CertifiedBlock){
+	corruptions := []func(b *ledgerv1.CertifiedBlock){
 		func(b *ledgerv1.CertifiedBlock) { b.Block.Transactions[0] = toyTx(666) },
 		func(b *ledgerv1.CertifiedBlock) { b.Block.Transactions = append(b.Block.Transactions, toyTx(666)) },
 		func(b *ledgerv1.CertifiedBlock) { b.Block.Header = append(b.Block.Header, 0x18, 1) },
@@ -376,23 +376,23 @@ func TestLyingServer(t *testing.T) {
 		func(b *ledgerv1.CertifiedBlock) { b.Block = nil },
 	}
 	var served atomic.Int64 // a validator that lags behind asks as well
-	tell := func(b *ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock {
+	corrupt := func(b *ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock {
 		lie := new(ledgerv1.CertifiedBlock)
 		mustUnmarshal(marshal(b), lie)
-		lies[int(served.Add(1)-1)%len(lies)](lie)
+		corruptions[int(served.Add(1)-1)%len(corruptions)](lie)
 		return lie
 	}
-	nodes[0].lies.Store(&tell)
-	for range lies {
+	nodes[0].corruptBlock.Store(&corrupt)
+	for range corruptions {
 		joiner := net.start(4)
 		net.awaitTxs([]*node{joiner}, txs)
-		net.agree(append(nodes, joiner))
+		net.checkAgreement(append(nodes, joiner))
 		net.stop(joiner)
 		if err := os.RemoveAll(joiner.dir); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if n := int(served.Load()); n < len(lies) {
-		t.Fatalf("only %d of %d lies were told", n, len(lies))
+	if n := int(served.Load()); n < len(corruptions) {
+		t.Fatalf("only %d of %d lies were told", n, len(corruptions))
 	}
 }

@@ -23,15 +23,15 @@ const (
 // The library listens for so many blocks after the last one. What is for a later one waits at most so many ticks for its
 // turn: when no block comes meanwhile, the library had better learn how far the others are.
 const (
-	listened = 2
-	maxTurn  = 3
+	heightWindow       = 2
+	maxWindowWaitTicks = 3
 )
 
 // How long a message of a kind may be. A NewView is as long as a frame.
 const (
-	maxSmall     = 4 << 10
-	maxProposal  = MaxBatchBytes + MaxBatchCount*binary.MaxVarintLen32 + light.MaxHeaderBytes + light.MaxMetadataBytes + maxSmall
-	maxStatement = 2*maxProposal + 64<<10 // of the last block, with its votes, and the one in flight
+	maxSmallMessage = 4 << 10
+	maxProposal     = MaxBatchBytes + MaxBatchCount*binary.MaxVarintLen32 + light.MaxHeaderBytes + light.MaxMetadataBytes + maxSmallMessage
+	maxViewData     = 2*maxProposal + 64<<10 // of the last block, with its votes, and the one in flight
 )
 
 type message = smartbftprotos.Message
@@ -59,11 +59,11 @@ type admitted struct {
 //
 // What cannot come from an honest validator is dropped.
 type gate struct {
-	self    uint64
-	members *members
-	signed  func(*smartbftprotos.SignedViewData) bool // by its signer
-	tip     func() uint64                             // height of the last committed block
-	expire  int                                       // ticks that a message is held at most
+	self           uint64
+	members        *members
+	validSignature func(*smartbftprotos.SignedViewData) bool // by its signer
+	tip            func() uint64                             // height of the last committed block
+	maxHoldTicks   int                                       // ticks that a message is held at most
 
 	now      int
 	view     uint64 // that runs in the library
@@ -79,11 +79,11 @@ type gate struct {
 
 // gatePeer is what is remembered of one peer.
 type gatePeer struct {
-	asked    []uint64 // views that it asked for last, at most rememberedViews
-	viewData uint64   // newest view for which its ViewData was let in
-	newView  uint64   // newest view for which its NewView was looked at
-	held     int
-	bytes    int
+	requested []uint64 // views that it asked for last, at most rememberedViews
+	viewData  uint64   // newest view for which its ViewData was let in
+	newView   uint64   // newest view for which its NewView was looked at
+	held      int
+	bytes     int
 }
 
 type heldMessage struct {
@@ -93,7 +93,7 @@ type heldMessage struct {
 }
 
 func newGate(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *gate {
-	g := &gate{self: self, tip: tip, signed: signed, expire: expire, peers: map[uint64]*gatePeer{}}
+	g := &gate{self: self, tip: tip, validSignature: signed, maxHoldTicks: expire, peers: map[uint64]*gatePeer{}}
 	g.setMembers(m)
 	return g
 }
@@ -117,7 +117,7 @@ func (g *gate) setMembers(m *members) {
 // Admit takes a message of a peer and returns what the library gets now.
 func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	p := g.peers[from]
-	if p == nil || size > longest(m) {
+	if p == nil || size > maxMessageSize(m) {
 		return nil
 	}
 	switch c := m.GetContent().(type) {
@@ -125,12 +125,12 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 		if len(c.ViewChange.GetReason()) > maxReason || c.ViewChange.GetNextView() == 0 {
 			return nil
 		}
-		p.ask(c.ViewChange.GetNextView())
+		p.recordRequest(c.ViewChange.GetNextView())
 		return append([]admitted{{from, m, size}}, g.release()...)
 	case *smartbftprotos.Message_ViewData:
 		vd := viewDataOf(c.ViewData)
 		if vd == nil || vd.NextView <= max(g.view, p.viewData) || g.members.leader(vd.NextView) != g.self ||
-			c.ViewData.GetSigner() != from || !g.signed(c.ViewData) {
+			c.ViewData.GetSigner() != from || !g.validSignature(c.ViewData) {
 			return nil
 		}
 		g.hold(from, m, vd.NextView, size)
@@ -146,7 +146,7 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	if !g.plausible(from, m) {
 		return nil
 	}
-	if wait, turn := g.early(m); wait || turn {
+	if forNextView, beyondWindow := g.tooEarly(m); forNextView || beyondWindow {
 		g.hold(from, m, 0, size)
 		return nil
 	}
@@ -158,7 +158,7 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 func (g *gate) Pausing(ticks int) { g.pausing, g.pauseEnd = true, g.now+ticks }
 
 // Moved says that another block is final.
-func (g *gate) Moved() []admitted {
+func (g *gate) Committed() []admitted {
 	if len(g.held) == 0 {
 		return nil
 	}
@@ -166,7 +166,7 @@ func (g *gate) Moved() []admitted {
 }
 
 // Begun says that a view runs in the library now, after a change of the view or of the validators.
-func (g *gate) Begun(view uint64) []admitted {
+func (g *gate) ViewStarted(view uint64) []admitted {
 	g.view, g.changing, g.pausing = view, 0, false
 	if g.next <= view {
 		g.next = 0
@@ -187,23 +187,23 @@ func (g *gate) Tick() []admitted {
 	if g.now >= g.pauseEnd {
 		g.pausing = false
 	}
-	if g.next > 0 && g.now-g.nextAt >= g.expire {
+	if g.next > 0 && g.now-g.nextAt >= g.maxHoldTicks {
 		g.next = 0
 	}
 	return g.release()
 }
 
 // longest is how many bytes an honest validator needs for a message.
-func longest(m *message) int {
+func maxMessageSize(m *message) int {
 	switch m.GetContent().(type) {
 	case *smartbftprotos.Message_NewView:
 		return math.MaxInt // a frame is bounded
 	case *smartbftprotos.Message_ViewData:
-		return maxStatement
+		return maxViewData
 	case *smartbftprotos.Message_PrePrepare:
 		return maxProposal
 	}
-	return maxSmall
+	return maxSmallMessage
 }
 
 // plausible refuses what an honest validator never sends.
@@ -225,8 +225,8 @@ func (g *gate) plausible(from uint64, m *message) bool {
 
 // early reports whether a message belongs to what is about to begin, or to a block whose turn has not come: the library
 // listens for the block after the last one, and for the one after that.
-func (g *gate) early(m *message) (begin, turn bool) {
-	view, height, ok := placeOf(m)
+func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
+	view, height, ok := viewAndHeight(m)
 	if !ok {
 		return false, false
 	}
@@ -236,17 +236,17 @@ func (g *gate) early(m *message) (begin, turn bool) {
 	if m.GetHeartBeat() != nil || view < g.view {
 		return false, false
 	}
-	return g.pausing && height > g.tip(), view == g.view && height > g.tip()+listened
+	return g.pausing && height > g.tip(), view == g.view && height > g.tip()+heightWindow
 }
 
 // past reports whether a message that was held is of no use any more: the library takes one of an earlier view for a
 // fault of the leader that sent it before it led.
-func (g *gate) past(m *message) bool {
-	view, height, ok := placeOf(m)
+func (g *gate) obsolete(m *message) bool {
+	view, height, ok := viewAndHeight(m)
 	return ok && m.GetHeartBeat() == nil && (view < g.view || height <= g.tip())
 }
 
-func placeOf(m *message) (view, height uint64, ok bool) {
+func viewAndHeight(m *message) (view, height uint64, ok bool) {
 	switch c := m.GetContent().(type) {
 	case *smartbftprotos.Message_PrePrepare:
 		return c.PrePrepare.GetView(), c.PrePrepare.GetSeq(), true
@@ -299,17 +299,17 @@ func (g *gate) release() []admitted {
 	var out []admitted
 	kept := g.held[:0]
 	for _, h := range g.held {
-		if g.waits(h) {
+		if g.mustWait(h) {
 			kept = append(kept, h)
 			continue
 		}
 		if h.view == 0 {
 			g.peers[h.from].held--
 			g.peers[h.from].bytes -= h.size
-			if !g.past(h.m) {
+			if !g.obsolete(h.m) {
 				out = append(out, h.admitted)
 			}
-		} else if h.view > g.view && g.enter(h) {
+		} else if h.view > g.view && g.admitViewMessage(h) {
 			out = append(out, h.admitted)
 		}
 	}
@@ -319,20 +319,20 @@ func (g *gate) release() []admitted {
 }
 
 // waits reports whether a held message has to wait on.
-func (g *gate) waits(h heldMessage) bool {
+func (g *gate) mustWait(h heldMessage) bool {
 	age := g.now - h.at
-	if age >= g.expire {
+	if age >= g.maxHoldTicks {
 		return false
 	}
 	if h.view > 0 {
-		return h.view > g.view && g.asked(h.view) < g.members.quorum-1
+		return h.view > g.view && g.requestCount(h.view) < g.members.quorum-1
 	}
-	begin, turn := g.early(h.m)
-	return begin || turn && age < maxTurn
+	forNextView, beyondWindow := g.tooEarly(h.m)
+	return forNextView || beyondWindow && age < maxWindowWaitTicks
 }
 
 // enter reports whether a ViewData or NewView whose time has come is let in, and remembers it.
-func (g *gate) enter(h heldMessage) bool {
+func (g *gate) admitViewMessage(h heldMessage) bool {
 	p := g.peers[h.from]
 	if h.m.GetNewView() == nil {
 		if h.view <= p.viewData {
@@ -345,7 +345,7 @@ func (g *gate) enter(h heldMessage) bool {
 		return false
 	}
 	p.newView = h.view // an honest leader sends one, and it is sound: another one is not looked at
-	if !g.sound(h.m.GetNewView(), h.view) {
+	if !g.validNewView(h.m.GetNewView(), h.view) {
 		return false
 	}
 	g.next, g.nextAt = h.view, g.now
@@ -353,29 +353,29 @@ func (g *gate) enter(h heldMessage) bool {
 }
 
 // asked is how many peers have asked for a view.
-func (g *gate) asked(view uint64) int {
+func (g *gate) requestCount(view uint64) int {
 	n := 0
 	for _, p := range g.peers {
-		if slices.Contains(p.asked, view) {
+		if slices.Contains(p.requested, view) {
 			n++
 		}
 	}
 	return n
 }
 
-func (p *gatePeer) ask(view uint64) {
-	if slices.Contains(p.asked, view) {
+func (p *gatePeer) recordRequest(view uint64) {
+	if slices.Contains(p.requested, view) {
 		return
 	}
-	if len(p.asked) == rememberedViews {
-		p.asked = slices.Delete(p.asked, 0, 1)
+	if len(p.requested) == rememberedViews {
+		p.requested = slices.Delete(p.requested, 0, 1)
 	}
-	p.asked = append(p.asked, view)
+	p.requested = append(p.requested, view)
 }
 
 // sound verifies a NewView as far as the library does not: it counts statements of the past without their signatures,
 // looks at repeated ones, and panics when the block in flight is behind its own height.
-func (g *gate) sound(nv *smartbftprotos.NewView, view uint64) bool {
+func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	statements := nv.GetSignedViewData()
 	if len(statements) < g.members.quorum || len(statements) > len(g.members.nodes) {
 		return false
@@ -384,7 +384,7 @@ func (g *gate) sound(nv *smartbftprotos.NewView, view uint64) bool {
 	seen := map[uint64]bool{}
 	for _, s := range statements {
 		vd := viewDataOf(s)
-		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || g.members.keys[s.GetSigner()] == (Key{}) || !g.signed(s) {
+		if vd == nil || vd.NextView != view || seen[s.GetSigner()] || g.members.keys[s.GetSigner()] == (Key{}) || !g.validSignature(s) {
 			return false
 		}
 		seen[s.GetSigner()] = true

@@ -19,7 +19,7 @@ func viewChange(view uint64) *message {
 
 // statement is what a validator says about a view: it has decided seq, in an earlier view. In these tests the signature
 // is the signer's number.
-func statement(signer, view, seq uint64) *smartbftprotos.SignedViewData {
+func signedViewData(signer, view, seq uint64) *smartbftprotos.SignedViewData {
 	last := &smartbftprotos.Proposal{}
 	if seq > 0 {
 		last.Metadata = marshal(&smartbftprotos.ViewMetadata{ViewId: view - 1, LatestSequence: seq})
@@ -29,7 +29,7 @@ func statement(signer, view, seq uint64) *smartbftprotos.SignedViewData {
 	}
 }
 
-func falsely(s *smartbftprotos.SignedViewData) *smartbftprotos.SignedViewData {
+func withBadSignature(s *smartbftprotos.SignedViewData) *smartbftprotos.SignedViewData {
 	s.Signature = []byte("false")
 	return s
 }
@@ -74,19 +74,19 @@ func gateOfFour(self int) (*gate, []uint64, *uint64) {
 }
 
 // scene feeds messages and compares what comes out, by name.
-type scene struct {
+type gateTester struct {
 	t     *testing.T
 	g     *gate
 	nodes []uint64
 	names map[*message]string
 }
 
-func (s *scene) name(name string, m *message) *message {
+func (s *gateTester) name(name string, m *message) *message {
 	s.names[m] = name
 	return m
 }
 
-func (s *scene) expect(out []admitted, want ...string) {
+func (s *gateTester) expect(out []admitted, want ...string) {
 	s.t.Helper()
 	var got []string
 	for _, a := range out {
@@ -97,23 +97,23 @@ func (s *scene) expect(out []admitted, want ...string) {
 	}
 }
 
-func (s *scene) from(i int, m *message, want ...string) {
+func (s *gateTester) from(i int, m *message, want ...string) {
 	s.t.Helper()
 	s.expect(s.g.Admit(s.nodes[i], m, 100), want...)
 }
 
-func newScene(t *testing.T, self int) (*scene, *uint64) {
+func newGateTester(t *testing.T, self int) (*gateTester, *uint64) {
 	g, nodes, tip := gateOfFour(self)
-	return &scene{t, g, nodes, map[*message]string{}}, tip
+	return &gateTester{t, g, nodes, map[*message]string{}}, tip
 }
 
 // TestNewViewWaits: a NewView that is faster than the requests for its view waits for them, and what belongs to the view
 // waits until it has begun.
 func TestNewViewWaits(t *testing.T) {
-	s, tip := newScene(t, 3)
+	s, tip := newGateTester(t, 3)
 	*tip = 7
 	n := s.nodes
-	nv := s.name("new view", newView(statement(n[1], 1, 7), statement(n[2], 1, 7), statement(n[3], 1, 6)))
+	nv := s.name("new view", newView(signedViewData(n[1], 1, 7), signedViewData(n[2], 1, 7), signedViewData(n[3], 1, 6)))
 	s.from(1, nv)
 	s.from(1, s.name("ask 1", viewChange(1)), "ask 1")
 	s.from(2, s.name("ask 2", viewChange(1)), "ask 2", "new view")
@@ -122,30 +122,30 @@ func TestNewViewWaits(t *testing.T) {
 	s.from(2, s.name("prepare", prepare(1, 8)))
 	s.from(2, s.name("old commit", commitOf(n[2], 0, 7)), "old commit") // finishes what is in flight
 	s.from(1, s.name("commit", commitOf(n[1], 1, 8)))
-	s.expect(s.g.Begun(1), "proposal", "prepare", "commit")
+	s.expect(s.g.ViewStarted(1), "proposal", "prepare", "commit")
 	s.from(2, s.name("later", prepare(1, 9)), "later")
 	s.from(1, nv) // a replay
-	s.from(1, newView(statement(n[1], 1, 8), statement(n[2], 1, 8), statement(n[3], 1, 8)))
+	s.from(1, newView(signedViewData(n[1], 1, 8), signedViewData(n[2], 1, 8), signedViewData(n[3], 1, 8)))
 }
 
 // TestViewDataWaits: the next leader gets statements about its view when it has joined it.
 func TestViewDataWaits(t *testing.T) {
-	s, _ := newScene(t, 1)
+	s, _ := newGateTester(t, 1)
 	n := s.nodes
-	s.from(2, s.name("data 2", viewData(statement(n[2], 1, 0))))
-	s.from(3, s.name("data 3", viewData(statement(n[3], 1, 0))))
-	s.from(3, viewData(statement(n[3], 1, 0))) // again
+	s.from(2, s.name("data 2", viewData(signedViewData(n[2], 1, 0))))
+	s.from(3, s.name("data 3", viewData(signedViewData(n[3], 1, 0))))
+	s.from(3, viewData(signedViewData(n[3], 1, 0))) // again
 	s.from(2, s.name("ask 2", viewChange(1)), "ask 2")
 	s.from(2, s.name("ask 2 again", viewChange(1)), "ask 2 again")
 	s.from(3, s.name("ask 3", viewChange(1)), "ask 3", "data 2", "data 3")
-	s.from(3, viewData(statement(n[3], 1, 0)))
+	s.from(3, viewData(signedViewData(n[3], 1, 0)))
 }
 
 // TestHeldIsLetGo: nothing is held for ever.
-func TestHeldIsLetGo(t *testing.T) {
-	s, _ := newScene(t, 3)
+func TestHeldMessagesExpire(t *testing.T) {
+	s, _ := newGateTester(t, 3)
 	n := s.nodes
-	s.from(1, s.name("new view", newView(statement(n[1], 1, 0), statement(n[2], 1, 0), statement(n[3], 1, 0))))
+	s.from(1, s.name("new view", newView(signedViewData(n[1], 1, 0), signedViewData(n[2], 1, 0), signedViewData(n[3], 1, 0))))
 	for range 9 {
 		s.expect(s.g.Tick())
 	}
@@ -167,17 +167,17 @@ func TestForgedNewView(t *testing.T) {
 		s.RawViewData = marshal(vd)
 		return s
 	}
-	good := func(i int) *smartbftprotos.SignedViewData { return statement(n[i], 1, 7) }
+	good := func(i int) *smartbftprotos.SignedViewData { return signedViewData(n[i], 1, 7) }
 	for name, m := range map[string]*message{
 		"nothing":                   newView(),
 		"too few":                   newView(good(1), good(2)),
 		"one twice":                 newView(good(1), good(2), good(2)),
 		"one twice beside a quorum": newView(good(1), good(2), good(3), good(3)),
 		"too many":                  newView(good(0), good(1), good(2), good(3), good(3)),
-		"false signature":           newView(good(1), good(2), falsely(good(3))),
-		"a stranger's":              newView(good(1), good(2), statement(12345, 1, 7)),
-		"another view":              newView(good(1), good(2), statement(n[3], 5, 7)),
-		"of the past":               newView(statement(n[1], 1, 5), statement(n[2], 1, 5), statement(n[3], 1, 5)),
+		"false signature":           newView(good(1), good(2), withBadSignature(good(3))),
+		"a stranger's":              newView(good(1), good(2), signedViewData(12345, 1, 7)),
+		"another view":              newView(good(1), good(2), signedViewData(n[3], 5, 7)),
+		"of the past":               newView(signedViewData(n[1], 1, 5), signedViewData(n[2], 1, 5), signedViewData(n[3], 1, 5)),
 		"no statement": newView(good(1), good(2), &smartbftprotos.SignedViewData{
 			RawViewData: []byte{0xff}, Signer: n[3], Signature: fmt.Append(nil, n[3]),
 		}),
@@ -190,7 +190,7 @@ func TestForgedNewView(t *testing.T) {
 		})),
 	} {
 		t.Run(name, func(t *testing.T) {
-			s, tip := newScene(t, 3)
+			s, tip := newGateTester(t, 3)
 			*tip = 7
 			s.from(0, s.name("ask 0", viewChange(1)), "ask 0")
 			s.from(2, s.name("ask 2", viewChange(1)), "ask 2")
@@ -204,11 +204,11 @@ func TestForgedNewView(t *testing.T) {
 			// and a true one of the view that comes then is let in
 			s.from(0, s.name("ask 0 again", viewChange(2)), "ask 0 again")
 			s.from(1, s.name("ask 1", viewChange(2)), "ask 1")
-			s.from(2, s.name("true", newView(statement(n[1], 2, 7), statement(n[2], 2, 7), statement(n[3], 2, 7))), "true")
+			s.from(2, s.name("true", newView(signedViewData(n[1], 2, 7), signedViewData(n[2], 2, 7), signedViewData(n[3], 2, 7))), "true")
 		})
 	}
 	t.Run("not of the leader", func(t *testing.T) {
-		s, _ := newScene(t, 3)
+		s, _ := newGateTester(t, 3)
 		s.from(0, viewChange(1), "")
 		s.from(2, viewChange(1), "")
 		s.from(2, newView(good(1), good(2), good(3)))
@@ -217,7 +217,7 @@ func TestForgedNewView(t *testing.T) {
 
 // TestForgedMessages: what no honest validator sends.
 func TestForgedMessages(t *testing.T) {
-	s, _ := newScene(t, 1)
+	s, _ := newGateTester(t, 1)
 	n := s.nodes
 	long := viewChange(1)
 	long.GetViewChange().Reason = strings.Repeat("x", 1000)
@@ -232,8 +232,8 @@ func TestForgedMessages(t *testing.T) {
 	for name, m := range map[string]*message{
 		"reason": long, "view 0": viewChange(0), "proposal of a follower": prePrepare(0, 1), "digest": short,
 		"unsigned": unsigned, "signed by another": commitOf(n[3], 0, 1), "nothing": {},
-		"statement of another": viewData(statement(n[3], 1, 0)), "false statement": viewData(falsely(statement(n[2], 1, 0))),
-		"statement to another leader": viewData(statement(n[2], 2, 0)),
+		"statement of another": viewData(signedViewData(n[3], 1, 0)), "false statement": viewData(withBadSignature(signedViewData(n[2], 1, 0))),
+		"statement to another leader": viewData(signedViewData(n[2], 2, 0)),
 	} {
 		if out := s.g.Admit(n[2], m, 1); len(out) > 0 {
 			t.Errorf("%s is let in", name)
@@ -254,8 +254,8 @@ func TestForgedMessages(t *testing.T) {
 
 // TestChangingHolds: above a block that changes the validators everything waits for the new beginning, from the new
 // validators too, and those who left are forgotten.
-func TestChangingHolds(t *testing.T) {
-	s, tip := newScene(t, 3)
+func TestValidatorChangeHoldsMessages(t *testing.T) {
+	s, tip := newGateTester(t, 3)
 	*tip = 9
 	next, err := newMembers(testSet(2, 0, 1, 2, 3, 4))
 	if err != nil {
@@ -267,7 +267,7 @@ func TestChangingHolds(t *testing.T) {
 	five := nodeOf(testID(4))
 	s.expect(s.g.Admit(five, s.name("of the fifth", prepare(0, 11)), 1))
 	*tip = 10
-	s.expect(s.g.Begun(0), "prepare", "of the fifth")
+	s.expect(s.g.ViewStarted(0), "prepare", "of the fifth")
 	before, err := newMembers(testSet(3, 0, 1, 2, 3))
 	if err != nil {
 		t.Fatal(err)
@@ -278,8 +278,8 @@ func TestChangingHolds(t *testing.T) {
 
 // TestTurns: what is for a block that the library does not listen for yet waits for those before it, and for a while only:
 // when none comes, the library learns how far the others are.
-func TestTurns(t *testing.T) {
-	s, tip := newScene(t, 3)
+func TestMessagesBeyondWindowWait(t *testing.T) {
+	s, tip := newGateTester(t, 3)
 	*tip = 10
 	for h := uint64(11); h <= 14; h++ {
 		m := s.name(fmt.Sprint("proposal ", h), prePrepare(0, h))
@@ -290,25 +290,25 @@ func TestTurns(t *testing.T) {
 		}
 	}
 	s.from(1, s.name("commit 14", commitOf(s.nodes[1], 0, 14)))
-	s.expect(s.g.Moved())
+	s.expect(s.g.Committed())
 	*tip = 11
-	s.expect(s.g.Moved(), "proposal 13")
+	s.expect(s.g.Committed(), "proposal 13")
 	s.expect(s.g.Tick())
 	*tip = 12
-	s.expect(s.g.Moved(), "proposal 14", "commit 14")
+	s.expect(s.g.Committed(), "proposal 14", "commit 14")
 	s.from(1, s.name("commit 20", commitOf(s.nodes[1], 0, 20)))
 	s.expect(s.g.Tick())
 	s.expect(s.g.Tick())
 	s.expect(s.g.Tick(), "commit 20")
 	s.from(1, s.name("commit 15", commitOf(s.nodes[1], 0, 15)))
 	*tip = 15
-	s.expect(s.g.Moved()) // it came too late to be of use
+	s.expect(s.g.Committed()) // it came too late to be of use
 }
 
 // TestPausing: while the library synchronizes, what is about blocks after the last one waits until it has begun again, or
 // for as long as that can take. What was said in an earlier view is then of no use.
 func TestPausing(t *testing.T) {
-	s, tip := newScene(t, 3)
+	s, tip := newGateTester(t, 3)
 	*tip = 10
 	s.g.Pausing(1 << 20)
 	s.from(0, s.name("heartbeat", heartbeat(0, 12)), "heartbeat")
@@ -316,9 +316,9 @@ func TestPausing(t *testing.T) {
 	s.from(2, s.name("prepare 13", prepare(0, 13)))
 	s.from(1, s.name("of the next view", prepare(1, 13)))
 	*tip = 12
-	s.expect(s.g.Moved())
+	s.expect(s.g.Committed())
 	s.g.Pausing(5)
-	s.expect(s.g.Begun(0), "prepare 13", "of the next view")
+	s.expect(s.g.ViewStarted(0), "prepare 13", "of the next view")
 	s.from(2, s.name("prepare 14", prepare(0, 14)), "prepare 14")
 
 	s.g.Pausing(2)
@@ -328,7 +328,7 @@ func TestPausing(t *testing.T) {
 
 	s.g.Pausing(2)
 	s.from(1, prepare(0, 13))
-	s.expect(s.g.Begun(1))
+	s.expect(s.g.ViewStarted(1))
 }
 
 func heartbeat(view, seq uint64) *message {
@@ -337,17 +337,17 @@ func heartbeat(view, seq uint64) *message {
 
 // TestGateIsBounded floods a gate that waits.
 func TestGateIsBounded(t *testing.T) {
-	s, _ := newScene(t, 3)
+	s, _ := newGateTester(t, 3)
 	next := s.g.members
 	s.g.Changing(10, next)
 	for i := range uint64(10000) {
 		s.g.Admit(s.nodes[2], prepare(0, 11+i), 1000)
 		s.g.Admit(s.nodes[2], viewChange(i+1), 100)
-		s.g.Admit(s.nodes[i%3], newView(statement(s.nodes[1], i, 0)), 1000)
+		s.g.Admit(s.nodes[i%3], newView(signedViewData(s.nodes[1], i, 0)), 1000)
 	}
 	p := s.g.peers[s.nodes[2]]
-	if p.held > maxHeldMessages || p.bytes > maxHeldBytes || len(p.asked) > rememberedViews || len(s.g.held) > maxHeldMessages+2*4 {
-		t.Fatalf("held %d messages of %d bytes, %d views, %d in all", p.held, p.bytes, len(p.asked), len(s.g.held))
+	if p.held > maxHeldMessages || p.bytes > maxHeldBytes || len(p.requested) > rememberedViews || len(s.g.held) > maxHeldMessages+2*4 {
+		t.Fatalf("held %d messages of %d bytes, %d views, %d in all", p.held, p.bytes, len(p.requested), len(s.g.held))
 	}
 }
 
@@ -359,9 +359,9 @@ func TestMessagesAreBounded(t *testing.T) {
 		m     *message
 		limit int
 	}{
-		"prepare":     {prepare(0, 1), maxSmall},
-		"commit":      {commitOf(n[0], 0, 1), maxSmall},
-		"view change": {viewChange(1), maxSmall},
+		"prepare":     {prepare(0, 1), maxSmallMessage},
+		"commit":      {commitOf(n[0], 0, 1), maxSmallMessage},
+		"view change": {viewChange(1), maxSmallMessage},
 		"proposal":    {prePrepare(0, 1), maxProposal},
 	} {
 		if out := g.Admit(n[0], c.m, c.limit+1); len(out) > 0 {
@@ -371,7 +371,7 @@ func TestMessagesAreBounded(t *testing.T) {
 			t.Errorf("%s of %d bytes is not let in", name, c.limit)
 		}
 	}
-	if g.Admit(n[0], viewData(statement(n[0], 3, 0)), maxStatement+1); len(g.held) > 0 {
+	if g.Admit(n[0], viewData(signedViewData(n[0], 3, 0)), maxViewData+1); len(g.held) > 0 {
 		t.Error("a statement that is too long is held")
 	}
 	largest := &smartbftprotos.Proposal{
@@ -385,12 +385,12 @@ func TestMessagesAreBounded(t *testing.T) {
 
 	release, busy := make(chan struct{}), make(chan struct{}, 100)
 	in := newIngress(g, func(uint64, *message) { busy <- struct{}{}; <-release })
-	in.take(n[0], prePrepare(0, 1), maxProposal)
+	in.receive(n[0], prePrepare(0, 1), maxProposal)
 	<-busy // the library does not come back
 	took := make(chan int)
 	go func() {
 		for i := range 10 {
-			in.take(n[0], prePrepare(0, 1), maxProposal)
+			in.receive(n[0], prePrepare(0, 1), maxProposal)
 			took <- i
 		}
 		close(took)
@@ -399,7 +399,7 @@ func TestMessagesAreBounded(t *testing.T) {
 		<-took
 	}
 	in.mu.Lock()
-	if b := in.boxes[n[0]]; b.bytes != 3*maxProposal || !b.full() {
+	if b := in.inboxes[n[0]]; b.bytes != 3*maxProposal || !b.full() {
 		t.Errorf("%d bytes wait", b.bytes)
 	}
 	in.mu.Unlock()
@@ -408,23 +408,23 @@ func TestMessagesAreBounded(t *testing.T) {
 		t.Errorf("proposal %d is taken", i)
 	default:
 	}
-	in.take(n[1], prepare(0, 1), 100) // another one's do not wait
+	in.receive(n[1], prepare(0, 1), 100) // another one's do not wait
 	<-busy
 	close(release)
 	for range took {
 	}
-	in.shut()
+	in.close()
 	in.wait()
 }
 
 // TestGateLaws draws schedules of honest and forged messages: whatever comes, a NewView is let in at most once for each
 // view, in ascending order, soundly signed by a quorum; the messages of one peer about one block and view keep their order; and in the end nothing is
 // held.
-func TestGateLaws(t *testing.T) { rapid.Check(t, gateLaws) }
+func TestGateProperties(t *testing.T) { rapid.Check(t, checkGateProperties) }
 
-func FuzzGate(f *testing.F) { f.Fuzz(rapid.MakeFuzz(gateLaws)) }
+func FuzzGate(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkGateProperties)) }
 
-func gateLaws(t *rapid.T) {
+func checkGateProperties(t *rapid.T) {
 	g, n, tip := gateOfFour(rapid.IntRange(0, 3).Draw(t, "self"))
 	type stamp struct{ from, view, height uint64 }
 	order := map[stamp][]*message{}
@@ -462,9 +462,9 @@ func gateLaws(t *rapid.T) {
 	draw := func(label string) uint64 { return rapid.Uint64Range(0, 6).Draw(t, label) }
 	node := func(label string) uint64 { return n[rapid.IntRange(0, 3).Draw(t, label)] }
 	stated := func() *smartbftprotos.SignedViewData {
-		s := statement(node("signer"), draw("stated")+1, draw("decided"))
+		s := signedViewData(node("signer"), draw("stated")+1, draw("decided"))
 		if rapid.IntRange(0, 9).Draw(t, "forged") == 0 {
-			return falsely(s)
+			return withBadSignature(s)
 		}
 		return s
 	}
@@ -480,7 +480,7 @@ func gateLaws(t *rapid.T) {
 		case 3, 4: // mostly sound
 			view, seq := draw("new")+1, draw("decided")
 			from = g.members.leader(view)
-			m = newView(statement(n[0], view, seq), statement(n[1], view, seq), statement(n[2], view, seq))
+			m = newView(signedViewData(n[0], view, seq), signedViewData(n[1], view, seq), signedViewData(n[2], view, seq))
 		case 5:
 			m = newView(stated(), stated(), stated())
 		case 6:
@@ -490,7 +490,7 @@ func gateLaws(t *rapid.T) {
 				order[at] = append(order[at], m)
 			}
 		case 7:
-			admit(g.Begun(g.view + draw("begun")))
+			admit(g.ViewStarted(g.view + draw("begun")))
 			continue
 		case 8:
 			switch rapid.IntRange(0, 2).Draw(t, "time") {
@@ -498,7 +498,7 @@ func gateLaws(t *rapid.T) {
 				admit(g.Tick())
 			case 1:
 				*tip += draw("blocks")
-				admit(g.Moved())
+				admit(g.Committed())
 			case 2:
 				g.Pausing(int(draw("pause")))
 			}
@@ -515,7 +515,7 @@ func gateLaws(t *rapid.T) {
 		sent = append(sent, m)
 		admit(g.Admit(from, m, proto.Size(m)))
 	}
-	for range g.expire {
+	for range g.maxHoldTicks {
 		admit(g.Tick())
 	}
 	if len(g.held) > 0 {
@@ -531,8 +531,8 @@ func gateLaws(t *rapid.T) {
 // FuzzGateBytes brings arbitrary messages in; nothing may panic.
 func FuzzGateBytes(f *testing.F) {
 	_, n, _ := gateOfFour(3)
-	f.Add(marshal(newView(statement(n[1], 1, 7), statement(n[2], 1, 7), statement(n[3], 1, 7))), uint8(1))
-	f.Add(marshal(viewData(statement(n[1], 3, 7))), uint8(1))
+	f.Add(marshal(newView(signedViewData(n[1], 1, 7), signedViewData(n[2], 1, 7), signedViewData(n[3], 1, 7))), uint8(1))
+	f.Add(marshal(viewData(signedViewData(n[1], 3, 7))), uint8(1))
 	f.Add(marshal(commitOf(n[2], 0, 1)), uint8(2))
 	f.Fuzz(func(t *testing.T, b []byte, from uint8) {
 		g, n, _ := gateOfFour(3)
@@ -544,8 +544,8 @@ func FuzzGateBytes(f *testing.F) {
 		g.Admit(n[from%4], m, len(b))
 		g.Admit(n[0], viewChange(1), 1)
 		g.Admit(n[2], viewChange(1), 1)
-		g.Begun(1)
-		for range g.expire {
+		g.ViewStarted(1)
+		for range g.maxHoldTicks {
 			g.Tick()
 		}
 	})

@@ -10,35 +10,35 @@ import (
 // What one peer may send a second, and at once. An honest validator sends four messages a block, and now and then what
 // waits in its pool.
 const (
-	pace       = 5000
-	burst      = 2 * pace
-	paceBytes  = 64 << 20
-	burstBytes = paceBytes
+	messageRate  = 5000
+	messageBurst = 2 * messageRate
+	byteRate     = 64 << 20
+	byteBurst    = byteRate
 )
 
 // paces slows down peers that send too much: their streams wait, nobody else's.
-type paces struct {
-	mu sync.Mutex
-	of map[Key]*peerPace
+type rateLimits struct {
+	mu    sync.Mutex
+	peers map[Key]*peerLimiter
 }
 
-type peerPace struct{ messages, bytes *rate.Limiter }
+type peerLimiter struct{ messages, bytes *rate.Limiter }
 
-func (p *paces) wait(ctx context.Context, from Key, size int) error {
+func (p *rateLimits) wait(ctx context.Context, from Key, size int) error {
 	p.mu.Lock()
-	l := p.of[from]
+	l := p.peers[from]
 	if l == nil {
-		if p.of == nil {
-			p.of = map[Key]*peerPace{}
+		if p.peers == nil {
+			p.peers = map[Key]*peerLimiter{}
 		}
-		l = &peerPace{rate.NewLimiter(pace, burst), rate.NewLimiter(paceBytes, burstBytes)}
-		p.of[from] = l
+		l = &peerLimiter{rate.NewLimiter(messageRate, messageBurst), rate.NewLimiter(byteRate, byteBurst)}
+		p.peers[from] = l
 	}
 	p.mu.Unlock()
 	if err := l.messages.Wait(ctx); err != nil {
 		return err
 	}
-	return l.bytes.WaitN(ctx, min(size, burstBytes))
+	return l.bytes.WaitN(ctx, min(size, byteBurst))
 }
 
 // So many messages of one peer wait for the library, and so many bytes of them beside one, before its stream has to.
@@ -52,43 +52,43 @@ const (
 type ingress struct {
 	handle func(from uint64, m *message)
 
-	mu     sync.Mutex
-	gate   *gate
-	boxes  map[uint64]*inbox
-	closed bool
-	wg     sync.WaitGroup // of the goroutines of the boxes
+	mu      sync.Mutex
+	gate    *gate
+	inboxes map[uint64]*inbox
+	closed  bool
+	wg      sync.WaitGroup // of the goroutines of the boxes
 }
 
 // inbox is one peer's; guarded by ingress.mu.
 type inbox struct {
-	queue []admitted
-	bytes int
-	moved *sync.Cond // on ingress.mu: the queue became longer or shorter, or all is closed
+	queue   []admitted
+	bytes   int
+	changed *sync.Cond // on ingress.mu: the queue became longer or shorter, or all is closed
 }
 
 func (b *inbox) full() bool { return len(b.queue) >= maxInbox || b.bytes > maxInboxBytes }
 
 func newIngress(g *gate, handle func(uint64, *message)) *ingress {
-	return &ingress{gate: g, handle: handle, boxes: map[uint64]*inbox{}}
+	return &ingress{gate: g, handle: handle, inboxes: map[uint64]*inbox{}}
 }
 
 // take brings in a message; it waits while too many of the same peer wait.
-func (in *ingress) take(from uint64, m *message, size int) {
+func (in *ingress) receive(from uint64, m *message, size int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	if b := in.boxes[from]; b != nil {
+	if b := in.inboxes[from]; b != nil {
 		for b.full() && !in.closed {
-			b.moved.Wait()
+			b.changed.Wait()
 		}
 	}
 	in.put(in.gate.Admit(from, m, size))
 }
 
 // begun, changing, pausing, moved and tick pass on what the gate must know.
-func (in *ingress) begun(view uint64) {
+func (in *ingress) viewStarted(view uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.put(in.gate.Begun(view))
+	in.put(in.gate.ViewStarted(view))
 }
 
 func (in *ingress) changing(height uint64, m *members) {
@@ -103,10 +103,10 @@ func (in *ingress) pausing(ticks int) {
 	in.gate.Pausing(ticks)
 }
 
-func (in *ingress) moved() {
+func (in *ingress) committed() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
-	in.put(in.gate.Moved())
+	in.put(in.gate.Committed())
 }
 
 func (in *ingress) tick() {
@@ -120,15 +120,15 @@ func (in *ingress) put(messages []admitted) {
 		return
 	}
 	for _, a := range messages {
-		b := in.boxes[a.from]
+		b := in.inboxes[a.from]
 		if b == nil {
-			b = &inbox{moved: sync.NewCond(&in.mu)}
-			in.boxes[a.from] = b
+			b = &inbox{changed: sync.NewCond(&in.mu)}
+			in.inboxes[a.from] = b
 			in.wg.Go(func() { in.deliver(a.from, b) })
 		}
 		b.queue = append(b.queue, a)
 		b.bytes += a.size
-		b.moved.Broadcast()
+		b.changed.Broadcast()
 	}
 }
 
@@ -136,7 +136,7 @@ func (in *ingress) deliver(from uint64, b *inbox) {
 	for {
 		in.mu.Lock()
 		for len(b.queue) == 0 && !in.closed {
-			b.moved.Wait()
+			b.changed.Wait()
 		}
 		if in.closed {
 			in.mu.Unlock()
@@ -146,20 +146,20 @@ func (in *ingress) deliver(from uint64, b *inbox) {
 		b.queue[0] = admitted{}
 		b.queue = b.queue[1:]
 		b.bytes -= a.size
-		b.moved.Broadcast()
+		b.changed.Broadcast()
 		in.mu.Unlock()
 		in.handle(from, a.m)
 	}
 }
 
 // shut lets nothing more through. wait returns when nothing is handed over any more.
-func (in *ingress) shut() {
+func (in *ingress) close() {
 	in.mu.Lock()
 	defer in.mu.Unlock()
 	in.closed = true
-	for _, b := range in.boxes {
+	for _, b := range in.inboxes {
 		b.queue = nil
-		b.moved.Broadcast()
+		b.changed.Broadcast()
 	}
 }
 

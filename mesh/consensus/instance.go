@@ -17,33 +17,33 @@ import (
 // instance is one run of the library, from a start to a stop. The engine has one at most, and makes another when this
 // one has failed or lags behind.
 type instance struct {
-	engine   *Engine
-	node     uint64
-	config   bft.Configuration
-	core     *consensus.Consensus
-	votes    *wal.WriteAheadLogFile
-	in       *ingress
-	paces    paces
-	said     said
-	ctx      context.Context // of pulls while it runs
-	cancel   context.CancelFunc
-	ticks    [3]*time.Ticker
-	own      bft.Proposal                 // last one that was made here; guarded by engine.chain
-	bound    atomic.Pointer[bft.Proposal] // last one whose header was found to bind all of it
-	seen     uint64                       // version of the validators that the library knows; guarded by engine.chain
-	restored uint64                       // height of the proposal that was in the log of votes; 0: none
-	served   chan struct{}                // closed when the clock of the gate has stopped
-	fed      chan struct{}                // closed when nothing is put into the pool any more
-	changed  chan struct{}                // another view has begun
+	engine       *Engine
+	node         uint64
+	config       bft.Configuration
+	core         *consensus.Consensus
+	votes        *wal.WriteAheadLogFile
+	ingress      *ingress
+	limits       rateLimits
+	sent         sentMessages
+	ctx          context.Context // of pulls while it runs
+	cancel       context.CancelFunc
+	ticks        [3]*time.Ticker
+	lastProposed bft.Proposal                 // last one that was made here; guarded by engine.chain
+	lastMatched  atomic.Pointer[bft.Proposal] // last one whose header was found to bind all of it
+	setVersion   uint64                       // version of the validators that the library knows; guarded by engine.chain
+	restored     uint64                       // height of the proposal that was in the log of votes; 0: none
+	clockDone    chan struct{}                // closed when the clock of the gate has stopped
+	feedDone     chan struct{}                // closed when nothing is put into the pool any more
+	viewChanged  chan struct{}                // another view has begun
 
 	decisions atomic.Uint64 // how many blocks the library has decided on and handed over
 	deciding  atomic.Uint64 // number of the one of them that it has not gone on from; 0: none
-	lastSent  atomic.Pointer[encoded]
+	lastSent  atomic.Pointer[encodedMessage]
 	lastBatch atomic.Pointer[batch]
-	offered   atomic.Pointer[offered]
+	offered   atomic.Pointer[offeredTx]
 	view      atomic.Uint64 // that has begun last; the library cannot be asked while it takes over other validators
 	ready     atomic.Bool   // messages may be handed over
-	dead      atomic.Bool
+	stopped   atomic.Bool
 	evicted   atomic.Bool
 	failure   atomic.Pointer[error]
 }
@@ -51,19 +51,19 @@ type instance struct {
 // startInstance opens the log of votes and runs the library from the last committed block.
 func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	in := &instance{
-		engine: e, node: nodeOf(e.self), config: e.cfg.library(nodeOf(e.self)), served: make(chan struct{}),
-		fed: make(chan struct{}), changed: make(chan struct{}, 1),
+		engine: e, node: nodeOf(e.self), config: e.cfg.smartBFTConfig(nodeOf(e.self)), clockDone: make(chan struct{}),
+		feedDone: make(chan struct{}), viewChanged: make(chan struct{}, 1),
 	}
-	log := &libraryLog{log: e.log, fail: in.fail, begun: in.begun, decides: in.decides}
+	log := &libraryLog{log: e.log, fail: in.fail, viewStarted: in.viewStarted, setDeciding: in.setDeciding}
 
 	e.chain.Lock()
 	height, m := e.height.Load(), e.members()
-	in.seen = m.set.Version
+	in.setVersion = m.set.Version
 	e.chain.Unlock()
 	gate := newGate(in.node, m, int(2*e.cfg.Heartbeat/e.cfg.Tick), e.height.Load, func(s *smartbftprotos.SignedViewData) bool {
 		return in.VerifySignature(bft.Signature{ID: s.GetSigner(), Msg: s.GetRawViewData(), Value: s.GetSignature()}) == nil
 	})
-	in.in = newIngress(gate, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
+	in.ingress = newIngress(gate, func(from uint64, m *message) { in.core.HandleMessage(from, m) })
 
 	votes, entries, err := openVoteLog(e.cfg.Dir, log)
 	if err != nil {
@@ -73,7 +73,7 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	if entries, err = restorable(entries, height); err != nil {
 		return nil, errors.Join(err, votes.Close())
 	}
-	in.remember(entries)
+	in.restoreSent(entries)
 	in.core = &consensus.Consensus{
 		Config: in.config, Application: in, Assembler: in, WAL: votes, WALInitialContent: entries, Comm: in, Signer: in,
 		Verifier: in, MembershipNotifier: in, RequestInspector: in, Synchronizer: in, Logger: log,
@@ -103,8 +103,8 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 		return nil, errors.Join(err, votes.Close())
 	}
 	in.ready.Store(true)
-	go in.clock()
-	go in.feed()
+	go in.tickGate()
+	go in.feedLoop()
 	return in, nil
 }
 
@@ -131,14 +131,14 @@ func (in *instance) start() error {
 var errStart = errors.New("smartbft does not start")
 
 // clock ticks the gate.
-func (in *instance) clock() {
-	defer close(in.served)
+func (in *instance) tickGate() {
+	defer close(in.clockDone)
 	for {
 		select {
 		case <-in.ctx.Done():
 			return
 		case <-in.ticks[2].C:
-			in.in.tick()
+			in.ingress.tick()
 		}
 	}
 }
@@ -149,23 +149,23 @@ var errStuck = errors.New("smartbft does not stop")
 // stop ends the library and returns when nothing of it writes to the log of votes or hands messages over.
 func (in *instance) stop() error {
 	in.ready.Store(false)
-	in.dead.Store(true)
+	in.stopped.Store(true)
 	in.cancel()
-	in.in.shut()
+	in.ingress.close()
 	stopped := make(chan struct{})
 	go func() {
 		defer close(stopped)
 		in.core.Stop()
-		in.in.wait()
-		<-in.served
-		<-in.fed
+		in.ingress.wait()
+		<-in.clockDone
+		<-in.feedDone
 	}()
-	patience := time.NewTimer(max(10*time.Second, 4*in.engine.cfg.Heartbeat))
-	defer patience.Stop()
+	timeout := time.NewTimer(max(10*time.Second, 4*in.engine.cfg.Heartbeat))
+	defer timeout.Stop()
 	var err error
 	select {
 	case <-stopped:
-	case <-patience.C:
+	case <-timeout.C:
 		err = errStuck
 	}
 	for _, t := range in.ticks {
@@ -176,25 +176,25 @@ func (in *instance) stop() error {
 
 // fail marks the instance as one that cannot go on. The engine replaces it.
 func (in *instance) fail(err error) {
-	if !in.dead.Load() && in.failure.CompareAndSwap(nil, &err) {
+	if !in.stopped.Load() && in.failure.CompareAndSwap(nil, &err) {
 		in.engine.log.Warn("ordering stopped", "err", err)
-		in.engine.nudge()
+		in.engine.wakeSupervisor()
 	}
 	in.failure.CompareAndSwap(nil, &err)
 }
 
 // follow lets the instance know of a change of the validators, and reports whether there was one since it was asked last.
 // engine.chain is held.
-func (in *instance) follow() bool {
+func (in *instance) syncValidators() bool {
 	m := in.engine.members()
-	if m.set.Version == in.seen {
+	if m.set.Version == in.setVersion {
 		return false
 	}
-	in.seen = m.set.Version
-	in.in.changing(in.engine.height.Load(), m)
+	in.setVersion = m.set.Version
+	in.ingress.changing(in.engine.height.Load(), m)
 	if !m.has(in.engine.self) {
 		in.evicted.Store(true)
-		in.engine.nudge()
+		in.engine.wakeSupervisor()
 	}
 	return true
 }

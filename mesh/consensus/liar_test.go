@@ -17,9 +17,9 @@ import (
 )
 
 // alterOf lets a function change the messages that one validator sends.
-func (net *testNet) alterOf(liar Key, f func(to Key, m *message) []*message) {
+func (net *testNet) alterMessagesFrom(sender Key, f func(to Key, m *message) []*message) {
 	net.x.Alter(func(from, to Key, frame []byte) [][]byte {
-		if from != liar || frame[0] != frameConsensus {
+		if from != sender || frame[0] != frameConsensus {
 			return [][]byte{frame}
 		}
 		m, _, err := decodeFrame(frame, MaxTxBytes)
@@ -34,7 +34,7 @@ func (net *testNet) alterOf(liar Key, f func(to Key, m *message) []*message) {
 	})
 }
 
-func same1(m *message) []*message { return []*message{m} }
+func unchanged(m *message) []*message { return []*message{m} }
 
 // TestEquivocatingLeader: a leader that proposes different blocks to different validators gets none of them through, is
 // replaced, and its transactions are not lost.
@@ -44,29 +44,29 @@ func TestEquivocatingLeader(t *testing.T) {
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
-	liar := net.leader()
-	rest := without(nodes, liar)
+	faulty := net.leader()
+	rest := without(nodes, faulty)
 	before := int(rest[0].ledger.Height())
-	net.alterOf(liar.key, func(to Key, m *message) []*message {
+	net.alterMessagesFrom(faulty.key, func(to Key, m *message) []*message {
 		if pp := m.GetPrePrepare(); pp != nil {
 			h := new(ledgerv1.Header)
 			mustUnmarshal(pp.Proposal.Header, h)
 			h.TimeUs += int64(to[0]) + int64(to[1])<<8 // another block for each
 			pp.Proposal.Header = encodeHeader(h)
 		}
-		return same1(m)
+		return unchanged(m)
 	})
 	txs := toyTxs(10, 500)
 	net.submit(nodes, txs...)
 	net.awaitTxs(rest, txs)
 	rest[0].ledger.mu.Lock()
 	for _, h := range rest[0].ledger.headers[before:] { // it may have had its turn again, in vain
-		if Key(h.Proposer) == liar.key {
+		if Key(h.Proposer) == faulty.key {
 			t.Errorf("block %d is the liar's", h.Height)
 		}
 	}
 	rest[0].ledger.mu.Unlock()
-	net.agree(rest)
+	net.checkAgreement(rest)
 }
 
 // TestBadStateRoot: a leader that proposes a state that its transactions do not lead to is replaced at once.
@@ -76,15 +76,15 @@ func TestBadStateRoot(t *testing.T) {
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
-	liar := net.leader()
-	liar.ledger.mu.Lock()
-	liar.ledger.spoil = func(h *ledgerv1.Header) { h.State = make([]byte, 32) }
-	liar.ledger.mu.Unlock()
+	faulty := net.leader()
+	faulty.ledger.mu.Lock()
+	faulty.ledger.corruptHeader = func(h *ledgerv1.Header) { h.State = make([]byte, 32) }
+	faulty.ledger.mu.Unlock()
 	txs := toyTxs(10, 500)
 	net.submit(nodes, txs...)
-	rest := without(nodes, liar)
+	rest := without(nodes, faulty)
 	net.awaitTxs(rest, txs)
-	net.agree(rest)
+	net.checkAgreement(rest)
 }
 
 // TestCensoringLeader: a leader that proposes everything but one transaction, and takes it from nobody, is complained of
@@ -95,12 +95,12 @@ func TestCensoringLeader(t *testing.T) {
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
-	liar := net.leader()
-	rest := without(nodes, liar)
+	faulty := net.leader()
+	rest := without(nodes, faulty)
 	unwanted := toyTx(666)
 	var dropped atomic.Int64
 	net.x.Alter(func(_, to Key, frame []byte) [][]byte {
-		if to == liar.key && frame[0] == frameTransaction {
+		if to == faulty.key && frame[0] == frameTransaction {
 			dropped.Add(1)
 			return nil
 		}
@@ -119,12 +119,12 @@ func TestCensoringLeader(t *testing.T) {
 	if dropped.Load() == 0 {
 		t.Error("nobody took it to the leader")
 	}
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestNewLeaderHasAll: what waits at the validators while there is no leader is in the first blocks of the next one, which
 // has it from nobody but itself.
-func TestNewLeaderHasAll(t *testing.T) {
+func TestNewLeaderProposesItsBacklog(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
 	nodes := net.startAll()
@@ -142,7 +142,7 @@ func TestNewLeaderHasAll(t *testing.T) {
 	txs := toyTxs(100, 300)
 	net.submit(rest, txs...)
 	net.awaitTxs(rest, txs)
-	net.agree(rest)
+	net.checkAgreement(rest)
 }
 
 // TestNoisyValidator: one that repeats all it has ever heard and said in any order, sends garbage of every kind and
@@ -153,22 +153,22 @@ func TestNoisyValidator(t *testing.T) {
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	leader := net.leader()
-	liar := without(nodes, leader)[0]
-	honest := without(nodes, liar)
+	faulty := without(nodes, leader)[0]
+	honest := without(nodes, faulty)
 
 	// all that goes to the liar is said again by the liar, with everything of its own
 	var mu sync.Mutex
-	var heard [][]byte
+	var recorded [][]byte
 	changing := make(chan struct{})
 	var asked sync.Once
 	net.x.Alter(func(from, to Key, frame []byte) [][]byte {
-		if m, _, err := decodeFrame(frame, MaxTxBytes); err == nil && m.GetViewChange() != nil && from != liar.key {
+		if m, _, err := decodeFrame(frame, MaxTxBytes); err == nil && m.GetViewChange() != nil && from != faulty.key {
 			asked.Do(func() { close(changing) })
 		}
-		if from == liar.key || to == liar.key {
+		if from == faulty.key || to == faulty.key {
 			mu.Lock()
-			if len(heard) < 20000 {
-				heard = append(heard, frame)
+			if len(recorded) < 20000 {
+				recorded = append(recorded, frame)
 			}
 			mu.Unlock()
 		}
@@ -184,14 +184,14 @@ func TestNoisyValidator(t *testing.T) {
 			for _, to := range honest {
 				mu.Lock()
 				var frame []byte
-				if len(heard) > 0 {
-					frame = slices.Clone(heard[r.IntN(len(heard))])
+				if len(recorded) > 0 {
+					frame = slices.Clone(recorded[r.IntN(len(recorded))])
 				}
 				mu.Unlock()
 				if len(frame) > 2 && r.IntN(4) == 0 {
 					frame[1+r.IntN(len(frame)-1)] ^= byte(1 << r.IntN(8))
 				}
-				net.x.Inject(liar.key, to.key, frame)
+				net.x.Inject(faulty.key, to.key, frame)
 			}
 			if r.IntN(50) == 0 { // leave a little of the machine to the others
 				select {
@@ -212,7 +212,7 @@ func TestNoisyValidator(t *testing.T) {
 	net.submit(honest, more...)
 	select {
 	case <-changing:
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("nobody misses the leader")
 	}
 	net.isolate(leader, false)
@@ -220,7 +220,7 @@ func TestNoisyValidator(t *testing.T) {
 	net.submit(nodes, last...)
 	net.awaitTxs(honest, slices.Concat(txs, more, last))
 	stop()
-	net.agree(honest)
+	net.checkAgreement(honest)
 }
 
 // TestReplayedNewView: after a change of the leader, the new one's NewView comes again and again, in the middle of the
@@ -269,7 +269,7 @@ func TestReplayedNewView(t *testing.T) {
 	more := toyTxs(20000, 100)
 	net.submit(nodes, more...)
 	net.awaitTxs(nodes, more)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestWrongPayloadInViewChange: a validator that states a true last block with other transactions (they are not under
@@ -281,15 +281,15 @@ func TestWrongPayloadInViewChange(t *testing.T) {
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	leader := net.leader()
-	liar := without(nodes, leader)[0]
-	net.alterOf(liar.key, func(_ Key, m *message) []*message {
+	faulty := without(nodes, leader)[0]
+	net.alterMessagesFrom(faulty.key, func(_ Key, m *message) []*message {
 		if vd := m.GetViewData(); vd != nil {
 			v := viewDataOf(vd)
 			v.LastDecision.Payload = encodePayload(toyTxs(666, 2))
 			vd.RawViewData = marshal(v)
-			vd.Signature = (&instance{engine: liar.engine}).Sign(vd.RawViewData)
+			vd.Signature = (&instance{engine: faulty.engine}).Sign(vd.RawViewData)
 		}
-		return same1(m)
+		return unchanged(m)
 	})
 	net.submit(nodes, toyTxs(10, 500)...)
 	net.awaitHeight(leader, 3)
@@ -297,10 +297,10 @@ func TestWrongPayloadInViewChange(t *testing.T) {
 	rest := without(nodes, leader)
 	back := net.start(leader.index)
 	txs := toyTxs(10000, 300)
-	honest := append(without(rest, liar), back)
+	honest := append(without(rest, faulty), back)
 	net.submit(honest, txs...)
 	net.awaitTxs(honest, txs)
-	net.agree(honest)
+	net.checkAgreement(honest)
 }
 
 // TestEvidence: two votes of one validator for different blocks of one height and view are reported once, and only what
@@ -309,18 +309,18 @@ func TestEvidence(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
-	liar := without(nodes, net.leader())[0]
-	net.alterOf(liar.key, func(_ Key, m *message) []*message {
+	faulty := without(nodes, net.leader())[0]
+	net.alterMessagesFrom(faulty.key, func(_ Key, m *message) []*message {
 		c := m.GetCommit()
 		if c == nil || c.Assist {
-			return same1(m)
+			return unchanged(m)
 		}
 		other := proto.Clone(m).(*message)
 		v := voteOfCommit(c)
 		block := sha256.Sum256([]byte("another block"))
 		v.Block = block[:]
 		o := other.GetCommit()
-		o.Signature.Msg, o.Signature.Value = noteOf(v), seal.SignVote(toyChain, v, testKey(liar.index))
+		o.Signature.Msg, o.Signature.Value = encodeVoteInfo(v), seal.SignVote(toyChain, v, testKey(faulty.index))
 		unsigned := proto.Clone(other).(*message)
 		unsigned.GetCommit().Signature.Value = make([]byte, 64)
 		return []*message{unsigned, m, unsigned, other, other}
@@ -341,7 +341,7 @@ func TestEvidence(t *testing.T) {
 	seen := map[uint64]int{}
 	for _, p := range pairs() {
 		a, b := p.First, p.Second
-		if Key(p.Validator) != liar.key || a.Height != b.Height || a.View != b.View || slices.Equal(a.Block, b.Block) ||
+		if Key(p.Validator) != faulty.key || a.Height != b.Height || a.View != b.View || slices.Equal(a.Block, b.Block) ||
 			!seal.VerifyVote(toyChain, a, p.Validator, a.Signature) || !seal.VerifyVote(toyChain, b, p.Validator, b.Signature) {
 			t.Fatalf("no evidence: %v", p)
 		}
@@ -349,15 +349,15 @@ func TestEvidence(t *testing.T) {
 			t.Fatalf("height %d is reported %d times by three validators", a.Height, seen[a.Height])
 		}
 	}
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // TestWitnessAgainstCertificates: who tells one validator one thing and the certificate's signers another is caught by the
 // certificate.
-func TestWitnessAgainstCertificates(t *testing.T) {
+func TestEquivocationDetectedFromCertificate(t *testing.T) {
 	t.Parallel()
 	var got []*ledgerv1.VotePair
-	w := newWitness(toyChain, func(p *ledgerv1.VotePair) { got = append(got, p) })
+	w := newEquivocationDetector(toyChain, func(p *ledgerv1.VotePair) { got = append(got, p) })
 	vote := func(height uint64, block string, key int) *ledgerv1.Vote {
 		b, md := sha256.Sum256([]byte(block)), sha256.Sum256([]byte("md"))
 		v := &ledgerv1.Vote{Height: height, View: 1, Block: b[:], Metadata: md[:], ValidatorsVersion: 1}
@@ -373,25 +373,25 @@ func TestWitnessAgainstCertificates(t *testing.T) {
 		}
 		return c
 	}
-	w.saw(testID(1), vote(5, "other", 1), 5)
-	w.saw(testID(2), vote(5, "block", 2), 5)
-	w.sawCertificate(certificate(5, "block"), 1, 5)
+	w.observe(testID(1), vote(5, "other", 1), 5)
+	w.observe(testID(2), vote(5, "block", 2), 5)
+	w.observeCertificate(certificate(5, "block"), 1, 5)
 	if len(got) != 1 || Key(got[0].Validator) != testID(1) {
 		t.Fatalf("evidence %v", got)
 	}
 	for h := uint64(6); h < 2000; h++ {
-		w.saw(testID(1), vote(h, "block", 1), h)
-		w.saw(testID(1), vote(h+5000, "far", 1), h)
+		w.observe(testID(1), vote(h, "block", 1), h)
+		w.observe(testID(1), vote(h+5000, "far", 1), h)
 	}
-	if len(got) != 1 || len(w.votes) > 3*rememberedHeights || len(w.done) > 1 {
-		t.Fatalf("%d reports, %d votes, %d done", len(got), len(w.votes), len(w.done))
+	if len(got) != 1 || len(w.votes) > 3*rememberedHeights || len(w.reported) > 1 {
+		t.Fatalf("%d reports, %d votes, %d done", len(got), len(w.votes), len(w.reported))
 	}
 }
 
 // TestLibraryGivesUp: what the library panics for ends its instance, and another one goes on from the log.
-func TestLibraryGivesUp(t *testing.T) {
+func TestLibraryPanicRestartsInstance(t *testing.T) {
 	t.Parallel()
-	net := newNetwork(t, 4, unhurried)
+	net := newNetwork(t, 4, longHeartbeat)
 	nodes := net.startAll()
 	txs := toyTxs(0, 200)
 	net.submit(nodes, txs...)
@@ -403,7 +403,7 @@ func TestLibraryGivesUp(t *testing.T) {
 	more := toyTxs(1000, 200)
 	net.submit(nodes, more...)
 	net.awaitTxs(nodes, more)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 	if s := n.engine.Status(); s.Restarts != 1 {
 		t.Fatalf("status %+v", s)
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 // patience is how long a test waits for what must come: the machine may be busy with much else.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 func testKey(i int) ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
@@ -44,12 +44,12 @@ func testSet(version uint64, nodes ...int) *ledgerv1.ValidatorSet {
 
 // node is one validator of a test, with its folder.
 type node struct {
-	index  int
-	key    Key
-	dir    string
-	ledger *toy
-	engine *Engine
-	lies   atomic.Pointer[func(*ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock] // as a server of blocks
+	index        int
+	key          Key
+	dir          string
+	ledger       *toy
+	engine       *Engine
+	corruptBlock atomic.Pointer[func(*ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock] // as a server of blocks
 }
 
 // testNet is a chain with its nodes, in memory.
@@ -209,7 +209,7 @@ func (net *testNet) isolate(n *node, cut bool) {
 // submit gives transactions to some nodes, as gossip would.
 func (net *testNet) submit(nodes []*node, txs ...[]byte) {
 	net.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for _, tx := range txs {
 		for _, n := range nodes {
@@ -231,7 +231,7 @@ func toyTxs(from, n int) [][]byte {
 // awaitTxs waits until all nodes have committed all transactions.
 func (net *testNet) awaitTxs(nodes []*node, txs [][]byte) {
 	net.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	for _, n := range nodes {
 		next := 0
@@ -251,7 +251,7 @@ func (net *testNet) awaitTxs(nodes []*node, txs [][]byte) {
 
 func (net *testNet) awaitHeight(n *node, h uint64) {
 	net.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := n.ledger.await(ctx, func() bool { return uint64(len(n.ledger.blocks)) >= h }); err != nil {
 		net.t.Fatalf("node %d (%+v) does not reach height %d: %v", n.index, n.engine.Status(), h, err)
@@ -261,7 +261,7 @@ func (net *testNet) awaitHeight(n *node, h uint64) {
 // await polls what has no event.
 func (net *testNet) await(what string, ok func() bool) {
 	net.t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	poll := time.NewTicker(5 * time.Millisecond)
 	defer poll.Stop()
 	for !ok() {
@@ -303,7 +303,7 @@ func without(nodes []*node, n *node) []*node {
 
 // agree holds that all nodes have the same blocks as far as they have any, each with a certificate that a light client
 // takes, and that no transaction was executed twice.
-func (net *testNet) agree(nodes []*node) {
+func (net *testNet) checkAgreement(nodes []*node) {
 	net.t.Helper()
 	for _, n := range nodes {
 		for h := uint64(1); h <= n.ledger.Height(); h++ {

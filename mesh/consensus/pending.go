@@ -15,17 +15,17 @@ const rememberedTxs = 1 << 16
 
 // pending are the transactions that were accepted here and are in no block yet, and those that were committed lately. The
 // library has its own pool, but that ends with its instance and forgets what waits for long.
-type pending struct {
+type pendingPool struct {
 	limit int
 
-	mu     sync.Mutex
-	order  *list.List // of pendingTx, oldest first
-	byID   map[txID]*list.Element
-	room   chan struct{} // closed and replaced when there is room again
-	recent map[txID]struct{}
-	ring   []txID
-	at     int
-	count  uint64 // of what was ever added
+	mu      sync.Mutex
+	order   *list.List // of pendingTx, oldest first
+	byID    map[txID]*list.Element
+	notFull chan struct{} // closed and replaced when there is room again
+	recent  map[txID]struct{}
+	ring    []txID
+	ringPos int
+	count   uint64 // of what was ever added
 }
 
 type pendingTx struct {
@@ -34,19 +34,19 @@ type pendingTx struct {
 	number uint64 // ascending from 1 on
 }
 
-func newPending(limit int) *pending {
-	return &pending{
-		limit: limit, order: list.New(), byID: map[txID]*list.Element{}, room: make(chan struct{}),
+func newPendingPool(limit int) *pendingPool {
+	return &pendingPool{
+		limit: limit, order: list.New(), byID: map[txID]*list.Element{}, notFull: make(chan struct{}),
 		recent: map[txID]struct{}{},
 	}
 }
 
 // add keeps a transaction. It waits for room as long as ctx allows, and reports false for one that is known already.
-func (p *pending) add(ctx context.Context, id txID, tx []byte) (bool, error) {
+func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error) {
 	for {
 		p.mu.Lock()
 		_, done := p.recent[id]
-		if _, waits := p.byID[id]; waits || done {
+		if _, waiting := p.byID[id]; waiting || done {
 			p.mu.Unlock()
 			return false, nil
 		}
@@ -56,17 +56,17 @@ func (p *pending) add(ctx context.Context, id txID, tx []byte) (bool, error) {
 			p.mu.Unlock()
 			return true, nil
 		}
-		room := p.room
+		notFull := p.notFull
 		p.mu.Unlock()
 		select {
-		case <-room:
+		case <-notFull:
 		case <-ctx.Done():
 			return false, ErrFull
 		}
 	}
 }
 
-func (p *pending) committed(ids []txID) {
+func (p *pendingPool) committed(ids []txID) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	full := len(p.byID) >= p.limit
@@ -83,26 +83,26 @@ func (p *pending) committed(ids []txID) {
 			p.ring = append(p.ring, id)
 			continue
 		}
-		delete(p.recent, p.ring[p.at])
-		p.ring[p.at] = id
-		p.at = (p.at + 1) % rememberedTxs
+		delete(p.recent, p.ring[p.ringPos])
+		p.ring[p.ringPos] = id
+		p.ringPos = (p.ringPos + 1) % rememberedTxs
 	}
 	if full && len(p.byID) < p.limit {
-		close(p.room)
-		p.room = make(chan struct{})
+		close(p.notFull)
+		p.notFull = make(chan struct{})
 	}
 }
 
 // known reports whether a transaction waits or was committed lately.
-func (p *pending) known(id txID) bool {
+func (p *pendingPool) known(id txID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, done := p.recent[id]
-	_, waits := p.byID[id]
-	return done || waits
+	_, waiting := p.byID[id]
+	return done || waiting
 }
 
-func (p *pending) isCommitted(id txID) bool {
+func (p *pendingPool) isCommitted(id txID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	_, ok := p.recent[id]
@@ -110,14 +110,14 @@ func (p *pending) isCommitted(id txID) bool {
 }
 
 // last is the number of what was added last.
-func (p *pending) last() uint64 {
+func (p *pendingPool) last() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.count
 }
 
 // between returns what waits with a number above one and not above another, in order.
-func (p *pending) between(above, to uint64) []pendingTx {
+func (p *pendingPool) between(above, to uint64) []pendingTx {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	var txs []pendingTx
@@ -134,7 +134,7 @@ func (p *pending) between(above, to uint64) []pendingTx {
 	return txs
 }
 
-func (p *pending) size() int {
+func (p *pendingPool) size() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return len(p.byID)

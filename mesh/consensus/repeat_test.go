@@ -19,12 +19,12 @@ func TestProposalRestored(t *testing.T) {
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	leader := net.leader()
 	proposed := make(chan struct{}, 64)
-	net.alterOf(leader.key, func(_ Key, m *message) []*message {
+	net.alterMessagesFrom(leader.key, func(_ Key, m *message) []*message {
 		if m.GetPrePrepare() != nil { // it is in the log before it is sent
 			proposed <- struct{}{}
 			return nil
 		}
-		return same1(m)
+		return unchanged(m)
 	})
 	view := leader.certificate(t).View
 	net.submit(nodes, toyTx(1))
@@ -40,7 +40,7 @@ func TestProposalRestored(t *testing.T) {
 			t.Errorf("block %d came in view %d, the one before it in %d", c.Height, c.View, view)
 		}
 	}
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }
 
 // certificate is of a node's last block.
@@ -61,12 +61,12 @@ func TestLossyLinks(t *testing.T) {
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	view := nodes[0].certificate(t).View
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	var mu sync.Mutex
 	net.x.Alter(func(_, _ Key, frame []byte) [][]byte {
 		mu.Lock()
 		defer mu.Unlock()
-		if dice.IntN(5) == 0 {
+		if rng.IntN(5) == 0 {
 			return nil
 		}
 		return [][]byte{frame}
@@ -79,5 +79,5 @@ func TestLossyLinks(t *testing.T) {
 	if c := nodes[0].certificate(t); c.View != view {
 		t.Errorf("block %d came in view %d, the first one in %d", c.Height, c.View, view)
 	}
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 }

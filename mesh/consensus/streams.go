@@ -28,12 +28,12 @@ const Protocol protocol.ID = "/shardy/consensus/1.0.0"
 
 // Patience and bounds of streams.
 const (
-	streamOpen    = 5 * time.Second
-	streamWrite   = 10 * time.Second
-	streamRetry   = 50 * time.Millisecond // doubled up to streamRetryAt
-	streamRetryAt = time.Second
-	streamPenalty = 5 * time.Second // after a peer has broken the protocol
-	streamQueue   = 4096            // frames to one peer
+	streamOpenTimeout  = 5 * time.Second
+	streamWriteTimeout = 10 * time.Second
+	streamRetry        = 50 * time.Millisecond // doubled up to streamRetryAt
+	maxStreamRetry     = time.Second
+	streamPenalty      = 5 * time.Second // after a peer has broken the protocol
+	streamQueue        = 4096            // frames to one peer
 )
 
 // Streams is a Transport over libp2p: to each validator one stream that is only written, from each one that is only
@@ -43,11 +43,11 @@ type Streams struct {
 	host host.Host
 	log  *slog.Logger
 
-	receive func(Key, []byte) error
-	ctx     context.Context // ends with Close
-	cancel  context.CancelFunc
-	wg      sync.WaitGroup
-	meeting network.Notifiee
+	receive  func(Key, []byte) error
+	ctx      context.Context // ends with Close
+	cancel   context.CancelFunc
+	wg       sync.WaitGroup
+	notifiee network.Notifiee
 
 	mu      sync.Mutex
 	limit   int
@@ -60,10 +60,10 @@ type Streams struct {
 
 // streamSender writes to one peer; it ends when its context does.
 type streamSender struct {
-	peer   peer.ID
-	queue  chan []byte
-	met    chan struct{} // a connection to the peer was made; holds one
-	cancel context.CancelFunc
+	peer      peer.ID
+	queue     chan []byte
+	connected chan struct{} // a connection to the peer was made; holds one
+	cancel    context.CancelFunc
 
 	mu     sync.Mutex
 	queued int // bytes
@@ -86,8 +86,8 @@ func NewStreams(h host.Host, log *slog.Logger) *Streams {
 func (s *Streams) Receive(f func(Key, []byte) error) {
 	s.receive = f
 	s.host.SetStreamHandler(Protocol, s.handle)
-	s.meeting = &network.NotifyBundle{ConnectedF: func(_ network.Network, c network.Conn) { s.connected(c.RemotePeer()) }}
-	s.host.Network().Notify(s.meeting)
+	s.notifiee = &network.NotifyBundle{ConnectedF: func(_ network.Network, c network.Conn) { s.connected(c.RemotePeer()) }}
+	s.host.Network().Notify(s.notifiee)
 }
 
 // connected lets the sender to a peer try at once.
@@ -96,7 +96,7 @@ func (s *Streams) connected(id peer.ID) {
 	defer s.mu.Unlock()
 	if q := s.senders[s.keys[id]]; q != nil {
 		select {
-		case q.met <- struct{}{}:
+		case q.connected <- struct{}{}:
 		default:
 		}
 	}
@@ -168,9 +168,9 @@ func (s *Streams) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 			continue
 		}
 		ctx, cancel := context.WithCancel(s.ctx)
-		sender := &streamSender{peer: id, queue: make(chan []byte, streamQueue), met: make(chan struct{}, 1), cancel: cancel}
+		sender := &streamSender{peer: id, queue: make(chan []byte, streamQueue), connected: make(chan struct{}, 1), cancel: cancel}
 		s.senders[key] = sender
-		s.wg.Go(func() { s.send(ctx, sender) })
+		s.wg.Go(func() { s.sendLoop(ctx, sender) })
 	}
 }
 
@@ -197,7 +197,7 @@ func (q *streamSender) put(frame []byte, limit int) bool {
 	}
 }
 
-func (q *streamSender) took(frame []byte) {
+func (q *streamSender) dequeued(frame []byte) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	q.queued -= len(frame)
@@ -208,7 +208,7 @@ func (q *streamSender) drain() {
 	for {
 		select {
 		case f := <-q.queue:
-			q.took(f)
+			q.dequeued(f)
 		default:
 			return
 		}
@@ -216,22 +216,22 @@ func (q *streamSender) drain() {
 }
 
 // send keeps a stream to a peer and writes what is queued.
-func (s *Streams) send(ctx context.Context, q *streamSender) {
+func (s *Streams) sendLoop(ctx context.Context, q *streamSender) {
 	retry := streamRetry
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := s.stream(ctx, q); err != nil && ctx.Err() == nil {
 			s.log.Debug("stream to validator", "peer", q.peer, "err", err)
 		}
-		if time.Since(began) > 10*streamRetryAt {
+		if time.Since(began) > 10*maxStreamRetry {
 			retry = streamRetry
 		}
 		select {
 		case <-ctx.Done():
-		case <-q.met:
+		case <-q.connected:
 			retry = streamRetry
 		case <-time.After(retry):
-			retry = min(2*retry, streamRetryAt)
+			retry = min(2*retry, maxStreamRetry)
 		}
 		q.drain()
 	}
@@ -239,7 +239,7 @@ func (s *Streams) send(ctx context.Context, q *streamSender) {
 
 // stream opens one stream and writes until it breaks.
 func (s *Streams) stream(ctx context.Context, q *streamSender) error {
-	open, cancel := context.WithTimeout(ctx, streamOpen)
+	open, cancel := context.WithTimeout(ctx, streamOpenTimeout)
 	st, err := s.host.NewStream(open, q.peer, Protocol)
 	cancel()
 	if err != nil {
@@ -282,9 +282,9 @@ func (s *Streams) stream(ctx context.Context, q *streamSender) error {
 // write writes a frame and all that are queued behind it.
 func (s *Streams) write(st network.Stream, w *bufio.Writer, q *streamSender, f []byte) error {
 	for n := len(q.queue); ; n-- {
-		q.took(f)
+		q.dequeued(f)
 		var size [binary.MaxVarintLen64]byte
-		if err := st.SetWriteDeadline(time.Now().Add(streamWrite)); err != nil {
+		if err := st.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil {
 			return err
 		}
 		if _, err := w.Write(size[:binary.PutUvarint(size[:], uint64(len(f)))]); err != nil {
@@ -301,7 +301,7 @@ func (s *Streams) write(st network.Stream, w *bufio.Writer, q *streamSender, f [
 }
 
 func flush(st network.Stream, w *bufio.Writer) error {
-	if err := st.SetWriteDeadline(time.Now().Add(streamWrite)); err != nil {
+	if err := st.SetWriteDeadline(time.Now().Add(streamWriteTimeout)); err != nil {
 		return err
 	}
 	return w.Flush()
@@ -383,8 +383,8 @@ func readFrame(r *bufio.Reader, limit int) ([]byte, error) {
 // Close ends all streams. The host goes on.
 func (s *Streams) Close() error {
 	s.host.RemoveStreamHandler(Protocol)
-	if s.meeting != nil {
-		s.host.Network().StopNotify(s.meeting)
+	if s.notifiee != nil {
+		s.host.Network().StopNotify(s.notifiee)
 	}
 	s.cancel()
 	s.mu.Lock()

@@ -71,7 +71,7 @@ func TestOverLibp2p(t *testing.T) {
 	txs := toyTxs(0, 3000)
 	net.submit(nodes, txs...)
 	net.awaitTxs(nodes, txs)
-	net.agree(nodes)
+	net.checkAgreement(nodes)
 
 	leader := net.leader()
 	net.stop(leader)
@@ -85,11 +85,11 @@ func TestOverLibp2p(t *testing.T) {
 	all := append(rest, back)
 	net.submit(all, last...)
 	net.awaitTxs(all, last)
-	net.agree(all)
+	net.checkAgreement(all)
 }
 
 // transports is what every Transport must do; both run through it.
-func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorSet) {
+func testTransportContract(t *testing.T, newTransport func(i int) Transport, set *ledgerv1.ValidatorSet) {
 	type got struct {
 		from  Key
 		frame string
@@ -100,7 +100,7 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 	gate := make(chan struct{})
 	for i := range 3 {
 		in[i] = make(chan got, 100000)
-		ends = append(ends, of(i))
+		ends = append(ends, newTransport(i))
 		ends[i].Receive(func(from Key, frame []byte) error {
 			if string(frame) == "wait" {
 				<-gate
@@ -120,7 +120,7 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 	})
 	expect := func(at, from int, frame string) {
 		t.Helper()
-		deadline := time.After(patience)
+		deadline := time.After(testTimeout)
 		for {
 			select {
 			case g := <-in[at]:
@@ -137,8 +137,8 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 		}
 	}
 	// frames may be lost until the streams are there
-	meet := func(from, to int) {
-		deadline := time.After(patience)
+	awaitLink := func(from, to int) {
+		deadline := time.After(testTimeout)
 		for {
 			ends[from].Send(testID(to), []byte("hello"))
 			select {
@@ -152,9 +152,9 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 			}
 		}
 	}
-	meet(0, 1)
-	meet(2, 1)
-	meet(1, 0)
+	awaitLink(0, 1)
+	awaitLink(2, 1)
+	awaitLink(1, 0)
 
 	for i := range 500 {
 		if !ends[0].Send(testID(1), binary.BigEndian.AppendUint32(nil, uint32(i))) {
@@ -180,7 +180,7 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 	if !dropped {
 		t.Error("5,000 MiB are queued")
 	}
-	meet(2, 1)
+	awaitLink(2, 1)
 	once.Do(func() { close(gate) })
 	for g := range in[1] { // behind it or, if its stream was given up meanwhile, before it may come what was queued
 		if g == (got{testID(0), "wait"}) {
@@ -198,17 +198,17 @@ func transports(t *testing.T, of func(i int) Transport, set *ledgerv1.ValidatorS
 func TestTransports(t *testing.T) {
 	t.Run("exchange", func(t *testing.T) {
 		x := NewExchange()
-		transports(t, func(i int) Transport { return x.Join(testID(i)) }, testSet(1, 0, 1, 2))
+		testTransportContract(t, func(i int) Transport { return x.Join(testID(i)) }, testSet(1, 0, 1, 2))
 	})
 	t.Run("streams", func(t *testing.T) {
 		set := testSet(1, 0, 1, 2)
 		hosts := testHosts(t, set, 3)
-		transports(t, func(i int) Transport { return NewStreams(hosts[i], nil) }, set)
+		testTransportContract(t, func(i int) Transport { return NewStreams(hosts[i], nil) }, set)
 	})
 }
 
 // TestObserverIsSilent holds that who is no validator opens no stream, until it is one.
-func TestObserverIsSilent(t *testing.T) {
+func TestObserverOpensNoStreams(t *testing.T) {
 	hosts := testHosts(t, testSet(1, 0, 1, 2), 3)
 	s := NewStreams(hosts[2], nil)
 	s.Receive(func(Key, []byte) error { return nil })
@@ -224,13 +224,13 @@ func TestObserverIsSilent(t *testing.T) {
 }
 
 // TestStranger holds that nobody but a validator is listened to, and that a validator that sends garbage loses its stream.
-func TestStranger(t *testing.T) {
+func TestStreamsRefuseUnknownAndMisbehavingPeers(t *testing.T) {
 	set := testSet(1, 0, 1)
 	hosts := testHosts(t, set, 3)
 	s := NewStreams(hosts[0], nil)
-	heard := make(chan string, 10)
+	received := make(chan string, 10)
 	s.Receive(func(_ Key, frame []byte) error {
-		heard <- string(frame)
+		received <- string(frame)
 		if string(frame) == "garbage" {
 			return ErrFrame
 		}
@@ -238,8 +238,8 @@ func TestStranger(t *testing.T) {
 	})
 	s.Peers(set.Validators, 100)
 	defer s.Close()
-	speak := func(from int, bytes []byte) error {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+	send := func(from int, bytes []byte) error {
+		ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 		defer cancel()
 		hosts[from].Peerstore().AddAddrs(hosts[0].ID(), hosts[0].Addrs(), time.Hour)
 		st, err := hosts[from].NewStream(ctx, hosts[0].ID(), Protocol)
@@ -250,31 +250,31 @@ func TestStranger(t *testing.T) {
 		if _, err := st.Write(bytes); err != nil {
 			return err
 		}
-		if err := st.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := st.SetReadDeadline(time.Now().Add(testTimeout)); err != nil {
 			return err
 		}
 		_, err = st.Read(make([]byte, 1))
 		return err
 	}
-	if err := speak(2, append([]byte{5}, "hello"...)); err == nil {
+	if err := send(2, append([]byte{5}, "hello"...)); err == nil {
 		t.Error("a stranger is answered")
 	}
-	if err := speak(1, append([]byte{7}, "garbage"...)); err == nil {
+	if err := send(1, append([]byte{7}, "garbage"...)); err == nil {
 		t.Error("garbage keeps its stream")
 	}
-	if f := <-heard; f != "garbage" {
+	if f := <-received; f != "garbage" {
 		t.Errorf("heard %q", f)
 	}
 	s.mu.Lock()
 	for key, until := range s.penalty {
-		s.penalty[key] = until.Add(patience) // a machine may stall for longer than the few seconds that it lasts
+		s.penalty[key] = until.Add(testTimeout) // a machine may stall for longer than the few seconds that it lasts
 	}
 	s.mu.Unlock()
-	if err := speak(1, append([]byte{5}, "hello"...)); err == nil {
+	if err := send(1, append([]byte{5}, "hello"...)); err == nil {
 		t.Error("a peer that broke the protocol is back at once")
 	}
 	select {
-	case f := <-heard:
+	case f := <-received:
 		t.Errorf("heard %q", f)
 	default:
 	}

@@ -54,8 +54,8 @@ type toy struct {
 	checked map[txID]struct{} // signed transactions that passed
 	changed chan struct{}     // closed and replaced at each commit
 
-	spoil func(h *ledgerv1.Header) // a liar's change of what it proposes
-	full  error                    // what the disk says
+	corruptHeader func(h *ledgerv1.Header) // a liar's change of what it proposes
+	commitErr     error                    // what the disk says
 }
 
 type toyState struct {
@@ -85,7 +85,7 @@ func openToy(dir string, self Key, genesis *ledgerv1.ValidatorSet) (*toy, error)
 		if err := proto.Unmarshal(all[4:4+n], b); err != nil {
 			return nil, err
 		}
-		if err := t.take(b); err != nil {
+		if err := t.apply(b); err != nil {
 			return nil, err
 		}
 		all = all[4+n:]
@@ -166,8 +166,8 @@ func (t *toy) Propose(at Place, txs [][]byte, now time.Time) ([]byte, error) {
 		return nil, fmt.Errorf("toy: propose %d after %d", at.Height, len(t.blocks))
 	}
 	h := t.header(at, txs, now.UnixMicro())
-	if t.spoil != nil {
-		t.spoil(h)
+	if t.corruptHeader != nil {
+		t.corruptHeader(h)
 	}
 	return encodeHeader(h), nil
 }
@@ -190,7 +190,7 @@ func (t *toy) Verify(at Place, b *ledgerv1.Block) error {
 	return nil
 }
 
-func (t *toy) take(b *ledgerv1.CertifiedBlock) error {
+func (t *toy) apply(b *ledgerv1.CertifiedBlock) error {
 	h := new(ledgerv1.Header)
 	if err := proto.Unmarshal(b.Block.Header, h); err != nil {
 		return err
@@ -209,14 +209,14 @@ func (t *toy) take(b *ledgerv1.CertifiedBlock) error {
 func (t *toy) Commit(block *ledgerv1.Block, c *ledgerv1.Certificate) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.full != nil {
-		return t.full
+	if t.commitErr != nil {
+		return t.commitErr
 	}
 	if c.Height <= uint64(len(t.blocks)) {
 		return nil
 	}
 	b := &ledgerv1.CertifiedBlock{Block: block, Certificate: c}
-	if err := t.take(b); err != nil {
+	if err := t.apply(b); err != nil {
 		return err
 	}
 	raw, err := proto.Marshal(b)
@@ -296,7 +296,7 @@ func (p *toyPuller) Pull(ctx context.Context, from, to uint64, accept func(*ledg
 			if err != nil {
 				break
 			}
-			if lie := n.lies.Load(); lie != nil {
+			if lie := n.corruptBlock.Load(); lie != nil {
 				b = (*lie)(b)
 			}
 			if err := accept(b); err != nil {

@@ -17,7 +17,7 @@ import (
 
 // A commit of the library carries a signature and a note. The signature is of the Vote; the note says what of the Vote
 // the commit itself does not, so that two commits are evidence without the blocks: block (32), metadata (32), version (8).
-const noteLength = 2*sha256.Size + 8
+const voteInfoLength = 2*sha256.Size + 8
 
 // voteOf is the vote for a proposal; nil when its metadata is none.
 func voteOf(p bft.Proposal) *ledgerv1.Vote {
@@ -32,24 +32,24 @@ func voteOf(p bft.Proposal) *ledgerv1.Vote {
 	}
 }
 
-func noteOf(v *ledgerv1.Vote) []byte {
+func encodeVoteInfo(v *ledgerv1.Vote) []byte {
 	return binary.BigEndian.AppendUint64(slices.Concat(v.Block, v.Metadata), v.ValidatorsVersion)
 }
 
 // voteOfCommit is the vote that a commit says it is; nil for one that says nothing.
 func voteOfCommit(c *smartbftprotos.Commit) *ledgerv1.Vote {
-	note := c.GetSignature().GetMsg()
-	if len(note) != noteLength || len(c.Signature.Value) != ed25519.SignatureSize {
+	info := c.GetSignature().GetMsg()
+	if len(info) != voteInfoLength || len(c.Signature.Value) != ed25519.SignatureSize {
 		return nil
 	}
 	return &ledgerv1.Vote{
-		Height: c.Seq, View: c.View, Block: note[:32], Metadata: note[32:64],
-		ValidatorsVersion: binary.BigEndian.Uint64(note[64:]), Signature: c.Signature.Value,
+		Height: c.Seq, View: c.View, Block: info[:32], Metadata: info[32:64],
+		ValidatorsVersion: binary.BigEndian.Uint64(info[64:]), Signature: c.Signature.Value,
 	}
 }
 
 // statementText is what a validator signs about a view. No other text of the house begins like it.
-func statementText(chain string, raw []byte) []byte {
+func viewDataText(chain string, raw []byte) []byte {
 	b := append([]byte("shardy/view/v1\x00"), byte(len(chain)))
 	return append(append(b, chain...), raw...)
 }
@@ -62,18 +62,18 @@ const (
 
 // witness remembers who voted for what, to catch those who vote twice. Signatures are verified only when two votes
 // contradict each other: honest validators cost it nothing.
-type witness struct {
+type equivocationDetector struct {
 	chain  string
 	report func(*ledgerv1.VotePair)
 
-	mu    sync.Mutex
-	votes map[voterAt][]*ledgerv1.Vote
-	done  map[voterAt]bool // reported
-	swept uint64           // height
+	mu       sync.Mutex
+	votes    map[voterAt][]*ledgerv1.Vote
+	reported map[voterAt]bool // reported
+	swept    uint64           // height
 }
 
-func newWitness(chain string, report func(*ledgerv1.VotePair)) *witness {
-	return &witness{chain: chain, report: report, votes: map[voterAt][]*ledgerv1.Vote{}, done: map[voterAt]bool{}}
+func newEquivocationDetector(chain string, report func(*ledgerv1.VotePair)) *equivocationDetector {
+	return &equivocationDetector{chain: chain, report: report, votes: map[voterAt][]*ledgerv1.Vote{}, reported: map[voterAt]bool{}}
 }
 
 type voterAt struct {
@@ -83,17 +83,17 @@ type voterAt struct {
 
 // saw notes a vote and reports it when it contradicts an earlier one of the same height and view. A false vote (nobody
 // signed it) is forgotten as soon as a true one comes.
-func (w *witness) saw(validator Key, v *ledgerv1.Vote, tip uint64) {
+func (w *equivocationDetector) observe(validator Key, v *ledgerv1.Vote, tip uint64) {
 	if w.report == nil || v == nil || v.Height > tip+rememberedHeights || v.Height+rememberedHeights < tip {
 		return
 	}
 	at := voterAt{validator, v.Height}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.done[at] {
+	if w.reported[at] {
 		return
 	}
-	w.forget(tip)
+	w.prune(tip)
 	for i, other := range w.votes[at] {
 		if other.View != v.View || other.ValidatorsVersion != v.ValidatorsVersion {
 			continue
@@ -111,7 +111,7 @@ func (w *witness) saw(validator Key, v *ledgerv1.Vote, tip uint64) {
 		if bytes.Equal(other.Block, v.Block) {
 			return
 		}
-		w.done[at] = true
+		w.reported[at] = true
 		delete(w.votes, at)
 		w.report(&ledgerv1.VotePair{Validator: validator[:], First: other, Second: v})
 		return
@@ -122,7 +122,7 @@ func (w *witness) saw(validator Key, v *ledgerv1.Vote, tip uint64) {
 }
 
 // forget drops what is old, now and then.
-func (w *witness) forget(tip uint64) {
+func (w *equivocationDetector) prune(tip uint64) {
 	if tip < w.swept+rememberedHeights {
 		return
 	}
@@ -132,15 +132,15 @@ func (w *witness) forget(tip uint64) {
 			delete(w.votes, at)
 		}
 	}
-	for at := range w.done {
+	for at := range w.reported {
 		if at.height+rememberedHeights < tip {
-			delete(w.done, at)
+			delete(w.reported, at)
 		}
 	}
 }
 
 // sawCertificate notes the votes that a certificate is made of.
-func (w *witness) sawCertificate(c *ledgerv1.Certificate, version, tip uint64) {
+func (w *equivocationDetector) observeCertificate(c *ledgerv1.Certificate, version, tip uint64) {
 	if w.report == nil {
 		return
 	}
@@ -148,7 +148,7 @@ func (w *witness) sawCertificate(c *ledgerv1.Certificate, version, tip uint64) {
 		v := seal.VoteOf(c, version)
 		v.Signature = s.Signature
 		if k, ok := KeyOf(s.Validator); ok {
-			w.saw(k, v, tip)
+			w.observe(k, v, tip)
 		}
 	}
 }

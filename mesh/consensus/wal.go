@@ -30,7 +30,7 @@ func openVoteLog(dir string, log api.Logger) (*wal.WriteAheadLogFile, [][]byte, 
 	options := wal.DefaultOptions()
 	options.BufferSizeBytes = 64 << 10 // allocated for every record
 	options.FileSizeBytes = 8 << 20
-	if err := cutTorn(voteLogDir(dir)); err != nil {
+	if err := truncateTornRecord(voteLogDir(dir)); err != nil {
 		return nil, nil, fmt.Errorf("log of votes: %w", err)
 	}
 	w, entries, err := wal.InitializeAndReadAll(log, voteLogDir(dir), options)
@@ -42,7 +42,7 @@ func openVoteLog(dir string, log api.Logger) (*wal.WriteAheadLogFile, [][]byte, 
 
 // cutTorn ends the last file where a record begins that its file does not hold. The library does the same, but first
 // allocates what the record's header promises: up to 4 GiB, when a crash has left garbage there.
-func cutTorn(dir string) error {
+func truncateTornRecord(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(names) == 0 {
 		return err
@@ -64,7 +64,7 @@ func cutTorn(dir string) error {
 }
 
 // setAside keeps an unreadable log for people to look at, and makes room for a new one.
-func setAside(dir string) error {
+func moveVoteLogAside(dir string) error {
 	for i := 1; i < 1000; i++ {
 		bad := fmt.Sprintf("%s.bad%d", voteLogDir(dir), i)
 		if _, err := os.Lstat(bad); errors.Is(err, os.ErrNotExist) {

@@ -11,7 +11,7 @@ import (
 )
 
 // TestGarbageBehindTheVotes: a header that promises 4 GiB costs neither votes nor memory.
-func TestGarbageBehindTheVotes(t *testing.T) {
+func TestGarbageAfterVoteLog(t *testing.T) {
 	dir, log := t.TempDir(), &libraryLog{log: testLog(0)}
 	w, _, err := openVoteLog(dir, log)
 	if err != nil {

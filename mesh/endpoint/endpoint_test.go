@@ -59,9 +59,9 @@ func TestPing(t *testing.T) {
 }
 
 func TestAnnounce(t *testing.T) {
-	said := multiaddr.StringCast("/dns4/orchestrator.example/tcp/7430")
-	h := newHost(t, endpoint.Config{Announce: []multiaddr.Multiaddr{said}})
-	if got := h.Addrs(); len(got) != 1 || !got[0].Equal(said) {
+	announced := multiaddr.StringCast("/dns4/orchestrator.example/tcp/7430")
+	h := newHost(t, endpoint.Config{Announce: []multiaddr.Multiaddr{announced}})
+	if got := h.Addrs(); len(got) != 1 || !got[0].Equal(announced) {
 		t.Errorf("announces %v", got)
 	}
 }
@@ -78,17 +78,17 @@ func TestListen(t *testing.T) {
 func TestNetwork(t *testing.T) {
 	one, other := [32]byte{1}, [32]byte{2}
 	a := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})
-	friend := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})
-	if err := friend.Connect(t.Context(), peer.AddrInfo{ID: a.ID(), Addrs: a.Addrs()}); err != nil {
+	member := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})
+	if err := member.Connect(t.Context(), peer.AddrInfo{ID: a.ID(), Addrs: a.Addrs()}); err != nil {
 		t.Fatal(err)
 	}
-	s := friend.Network().ConnsToPeer(a.ID())[0].ConnState()
+	s := member.Network().ConnsToPeer(a.ID())[0].ConnState()
 	if s.Transport != "tcp" || s.Security != "/noise" || s.StreamMultiplexer != "/yamux/1.0.0" {
 		t.Errorf("%+v", s)
 	}
 	for _, key := range []*[32]byte{&other, nil} {
-		stranger := newHost(t, endpoint.Config{Network: key, DialTimeout: 2 * time.Second}) // nobody answers it
-		if err := stranger.Connect(t.Context(), peer.AddrInfo{ID: a.ID(), Addrs: a.Addrs()}); err == nil {
+		outsider := newHost(t, endpoint.Config{Network: key, DialTimeout: 2 * time.Second}) // nobody answers it
+		if err := outsider.Connect(t.Context(), peer.AddrInfo{ID: a.ID(), Addrs: a.Addrs()}); err == nil {
 			t.Errorf("a host with the key %v could connect", key)
 		}
 	}
@@ -109,7 +109,7 @@ type connections struct {
 func (c *connections) Close() error { c.closed = true; return nil }
 
 // TestOwned holds that what a host was given is closed with it.
-func TestOwned(t *testing.T) {
+func TestCloseClosesManagers(t *testing.T) {
 	r, c := &resources{}, &connections{}
 	h, err := endpoint.New(endpoint.Config{Key: newKey(t), Resources: r, Connections: c})
 	if err != nil {

@@ -30,10 +30,10 @@ func BenchmarkOrders(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	flying := make(chan struct{}, 1000)
+	inFlight := make(chan struct{}, 1000)
 	asker := one.system.Root.Spawn(actor.PropsFromFunc(func(c actor.Context) {
 		if _, ok := c.Message().(*clusterv1.Answer); ok {
-			<-flying
+			<-inFlight
 		}
 	}))
 	order := &clusterv1.Order{
@@ -42,12 +42,12 @@ func BenchmarkOrders(b *testing.B) {
 	shard := actor.NewPID(two.ID(), "shard-1")
 	before, began, n := cpu(b), time.Now(), 0
 	for b.Loop() {
-		flying <- struct{}{}
+		inFlight <- struct{}{}
 		one.system.Root.RequestWithCustomSender(shard, order, asker)
 		n += 2
 	}
-	for range cap(flying) {
-		flying <- struct{}{}
+	for range cap(inFlight) {
+		inFlight <- struct{}{}
 	}
 	b.ReportMetric(float64(n)/time.Since(began).Seconds(), "messages/s")
 	b.ReportMetric(float64((cpu(b)-before).Microseconds())/float64(n), "cpu-us/message")

@@ -23,7 +23,7 @@ func rogue(t *testing.T, to *process) func() network.Stream {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h, err := endpoint.New(endpoint.Config{Key: key, Network: &network32})
+	h, err := endpoint.New(endpoint.Config{Key: key, Network: &testNetworkKey})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,7 +32,7 @@ func rogue(t *testing.T, to *process) func() network.Stream {
 		t.Fatal(err)
 	}
 	return func() network.Stream {
-		s, err := h.NewStream(t.Context(), to.host.ID(), parcels)
+		s, err := h.NewStream(t.Context(), to.host.ID(), clusterProtocol)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -73,9 +73,9 @@ func TestGarbage(t *testing.T) {
 
 // TestSpeaksForItself holds that a parcel's sender is an actor of the process that sent it, and that an end is only heard of
 // what is watched there.
-func TestSpeaksForItself(t *testing.T) {
+func TestSenderCannotBeForged(t *testing.T) {
 	a := open(t, Config{})
-	_, told := a.listen(t, "inbox")
+	_, inbox := a.listen(t, "inbox")
 	s := rogue(t, a)()
 	for _, p := range []*clusterv1.Parcel{
 		{To: "inbox", From: "x", Message: &clusterv1.Parcel_Terminated{Terminated: &clusterv1.Terminated{}}},
@@ -85,7 +85,7 @@ func TestSpeaksForItself(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if m, sender := next[*clusterv1.Order](t, told); m.Id != "j1" || sender.Address != s.Conn().LocalPeer().String() {
+	if m, sender := next[*clusterv1.Order](t, inbox); m.Id != "j1" || sender.Address != s.Conn().LocalPeer().String() {
 		t.Errorf("%v from %v", m, sender)
 	}
 }

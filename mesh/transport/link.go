@@ -15,44 +15,44 @@ import (
 )
 
 const (
-	rest      = 100 * time.Millisecond // between two links, where it is needed
-	young     = time.Second            // until then a link may be one of two that end each other
-	keepBytes = 1 << 20                // a larger buffer is not kept for the next write
-	reserve   = 1 << 20                // beyond the bound, for who watches whom
+	relinkDelay   = 100 * time.Millisecond // between two links, where it is needed
+	youngLinkAge  = time.Second            // until then a link may be one of two that end each other
+	maxKeptBuffer = 1 << 20                // a larger buffer is not kept for the next write
+	watchReserve  = 1 << 20                // beyond the bound, for who watches whom
 )
 
 // Why a link ends, or does not take a message.
 var (
-	errClosed = errors.New("transport: closed")
-	errEnded  = errors.New("link has ended")
-	errFull   = errors.New("too much waits for the process")
-	errAnew   = errors.New("the process has begun a new link")
-	errLeft   = errors.New("the process has ended the link")
-	errDial   = errors.New("the process cannot be reached")
+	errClosed       = errors.New("transport: closed")
+	errEnded        = errors.New("link has ended")
+	errFull         = errors.New("too much waits for the process")
+	errReplaced     = errors.New("the process has begun a new link")
+	errClosedByPeer = errors.New("the process has ended the link")
+	errDial         = errors.New("the process cannot be reached")
 )
 
 // link is what this process has with another one: a stream that it writes, one that it reads, and who watches whom over
 // them. They end together, once: then the watchers are told, and the next message makes a new link.
 type link struct {
-	t       *Transport
-	peer    peer.ID
-	address string
-	before  <-chan struct{} // closed when the goroutines of the link before are done: it has let go of our actors
-	done    chan struct{}   // closed when those of this one are
-	wake    chan struct{}   // holds one: something waits
-	wg      sync.WaitGroup  // who reads; grows under mu, and never after the end
+	t        *Transport
+	peer     peer.ID
+	address  string
+	prevDone <-chan struct{} // closed when the goroutines of the link before are done: it has let go of our actors
+	done     chan struct{}   // closed when those of this one are
+	wake     chan struct{}   // holds one: something waits
+	wg       sync.WaitGroup  // who reads; grows under mu, and never after the end
 
 	ctx    context.Context // ends with the link, under mu
 	cancel context.CancelFunc
 
-	mu       sync.Mutex
-	waiting  []byte // parcels, each behind its length
-	messages int    // in waiting
-	writing  int    // bytes that the stream is taking
-	full     bool   // and that was logged
-	in       network.Stream
-	ours     map[watch]struct{} // our actors watch theirs
-	theirs   map[watch]struct{} // their actors watch ours
+	mu            sync.Mutex
+	queued        []byte // parcels, each behind its length
+	messages      int    // in waiting
+	writing       int    // bytes that the stream is taking
+	full          bool   // and that was logged
+	in            network.Stream
+	localWatches  map[watch]struct{} // our actors watch theirs
+	remoteWatches map[watch]struct{} // their actors watch ours
 }
 
 // unreachable is a process of which the log says that it cannot be reached.
@@ -62,7 +62,7 @@ type unreachable string
 type watch struct{ watched, watcher string }
 
 // over is a closed channel.
-var over = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
+var closedChan = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
 // current is the link to a process; nil: there is none.
 func (t *Transport) current(address string) *link {
@@ -88,7 +88,7 @@ func (t *Transport) link(address string) (*link, error) {
 	if t.closed {
 		return nil, errClosed
 	}
-	before := over
+	before := closedChan
 	if l := t.links[address]; l != nil {
 		if l.ctx.Err() == nil {
 			return l, nil
@@ -96,8 +96,8 @@ func (t *Transport) link(address string) (*link, error) {
 		before = l.done
 	}
 	l := &link{
-		t: t, peer: id, address: address, before: before, done: make(chan struct{}), wake: make(chan struct{}, 1),
-		ours: map[watch]struct{}{}, theirs: map[watch]struct{}{},
+		t: t, peer: id, address: address, prevDone: before, done: make(chan struct{}), wake: make(chan struct{}, 1),
+		localWatches: map[watch]struct{}{}, remoteWatches: map[watch]struct{}{},
 	}
 	l.ctx, l.cancel = context.WithCancel(context.Background()) // not of t.ctx: a link ends under its lock
 	t.links[address] = l
@@ -107,7 +107,7 @@ func (t *Transport) link(address string) (*link, error) {
 
 // run writes until the link ends, and stays until nothing of it is left.
 func (l *link) run() {
-	<-l.before
+	<-l.prevDone
 	began := time.Now()
 	out, err := l.dial()
 	if err == nil {
@@ -118,9 +118,9 @@ func (l *link) run() {
 	// Whoever sends again and again to a process that is gone dials ten times a second. And when both sides begin anew at
 	// once, each may take a stream of the other's old link for one of the new: then one of them waits, or they would end each
 	// other's links for as long as both have something to say.
-	if errors.Is(err, errDial) || l.t.id > l.address && time.Since(began) < young {
+	if errors.Is(err, errDial) || l.t.id > l.address && time.Since(began) < youngLinkAge {
 		select {
-		case <-time.After(rest):
+		case <-time.After(relinkDelay):
 		case <-l.t.ctx.Done():
 		}
 	}
@@ -139,18 +139,18 @@ func (l *link) dial() (network.Stream, error) {
 	case <-l.ctx.Done():
 		return nil, errEnded
 	}
-	ctx, cancel := context.WithTimeout(l.ctx, l.t.dial)
+	ctx, cancel := context.WithTimeout(l.ctx, l.t.dialTimeout)
 	defer cancel()
 	// "Direct" also means: at once, however often it failed before.
-	out, err := l.t.host.NewStream(network.WithForceDirectDial(ctx, "a message waits"), l.peer, parcels)
+	out, err := l.t.host.NewStream(network.WithForceDirectDial(ctx, "a message waits"), l.peer, clusterProtocol)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
-	l.t.said.Delete(unreachable(l.address))
+	l.t.logged.Delete(unreachable(l.address))
 	l.resetAtEnd(out)
 	l.wg.Go(func() { // nothing is ever read here but the end
 		_, err := out.Read(make([]byte, 1))
-		l.end(errors.Join(errLeft, err))
+		l.end(errors.Join(errClosedByPeer, err))
 	})
 	return out, nil
 }
@@ -166,7 +166,7 @@ func (l *link) resetAtEnd(s network.Stream) {
 func (l *link) write(out network.Stream) error {
 	var b []byte
 	for {
-		if b = l.take(b); len(b) > 0 {
+		if b = l.swapBuffer(b); len(b) > 0 {
 			if _, err := out.Write(b); err != nil {
 				return err
 			}
@@ -181,14 +181,14 @@ func (l *link) write(out network.Stream) error {
 }
 
 // take gives all that waits, and what was written before back to be filled.
-func (l *link) take(written []byte) []byte {
-	if cap(written) > keepBytes {
+func (l *link) swapBuffer(written []byte) []byte {
+	if cap(written) > maxKeptBuffer {
 		written = nil
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	b := l.waiting
-	l.waiting, l.messages, l.writing = written[:0], 0, len(b)
+	b := l.queued
+	l.queued, l.messages, l.writing = written[:0], 0, len(b)
 	return b
 }
 
@@ -196,29 +196,29 @@ func (l *link) take(written []byte) []byte {
 func (l *link) send(p *clusterv1.Parcel, size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	err := l.put(p, size, l.t.buffer)
+	err := l.enqueue(p, size, l.t.buffer)
 	if errors.Is(err, errFull) && !l.full {
 		l.full = true
-		l.t.log.Warn("messages to a process are dropped", "process", l.address, "waiting_bytes", len(l.waiting)+l.writing)
+		l.t.log.Warn("messages to a process are dropped", "process", l.address, "waiting_bytes", len(l.queued)+l.writing)
 	}
 	return err
 }
 
 // put writes a parcel down; mu is held.
-func (l *link) put(p *clusterv1.Parcel, size, room int) error {
+func (l *link) enqueue(p *clusterv1.Parcel, size, limit int) error {
 	switch {
 	case l.ctx.Err() != nil:
 		return errEnded
 	case size > maxMessage:
 		return errTooLarge
-	case len(l.waiting)+l.writing+size > room:
+	case len(l.queued)+l.writing+size > limit:
 		return errFull
 	}
-	b, err := appendParcel(l.waiting, p, size)
+	b, err := appendParcel(l.queued, p, size)
 	if err != nil {
 		return err
 	}
-	l.waiting = b
+	l.queued = b
 	l.messages++
 	select {
 	case l.wake <- struct{}{}:
@@ -228,7 +228,7 @@ func (l *link) put(p *clusterv1.Parcel, size, room int) error {
 }
 
 // say is put for who watches whom. One such word that is lost would never be noticed, so the link ends instead.
-func (l *link) say(change func() bool, p *clusterv1.Parcel) error {
+func (l *link) sendWatchMessage(change func() bool, p *clusterv1.Parcel) error {
 	l.mu.Lock()
 	if l.ctx.Err() != nil {
 		l.mu.Unlock()
@@ -236,7 +236,7 @@ func (l *link) say(change func() bool, p *clusterv1.Parcel) error {
 	}
 	var err error
 	if change() {
-		err = l.put(p, proto.Size(p), l.t.buffer+reserve)
+		err = l.enqueue(p, proto.Size(p), l.t.buffer+watchReserve)
 	}
 	l.mu.Unlock()
 	if err != nil {
@@ -246,25 +246,25 @@ func (l *link) say(change func() bool, p *clusterv1.Parcel) error {
 }
 
 // end ends the link, if it has not ended yet, and tells our watchers.
-func (l *link) end(why error) {
+func (l *link) end(cause error) {
 	l.mu.Lock()
 	if l.ctx.Err() != nil {
 		l.mu.Unlock()
 		return
 	}
 	l.cancel()
-	ours, lost := l.ours, l.messages
-	l.ours, l.waiting, l.messages = nil, nil, 0
+	ours, lost := l.localWatches, l.messages
+	l.localWatches, l.queued, l.messages = nil, nil, 0
 	l.mu.Unlock()
 	l.t.dropped.Add(uint64(lost))
 	switch {
-	case errors.Is(why, errClosed):
-	case errors.Is(why, errDial):
-		if _, said := l.t.said.LoadOrStore(unreachable(l.address), true); !said { // every message tries again
-			l.t.log.Warn("a process cannot be reached", "process", l.address, "err", why)
+	case errors.Is(cause, errClosed):
+	case errors.Is(cause, errDial):
+		if _, logged := l.t.logged.LoadOrStore(unreachable(l.address), true); !logged { // every message tries again
+			l.t.log.Warn("a process cannot be reached", "process", l.address, "err", cause)
 		}
 	default:
-		l.t.log.Info("link to a process ended", "process", l.address, "err", why, "unsent", lost, "watched", len(ours))
+		l.t.log.Info("link to a process ended", "process", l.address, "err", cause, "unsent", lost, "watched", len(ours))
 	}
-	l.tellAll(ours)
+	l.notifyWatchers(ours)
 }

@@ -18,19 +18,19 @@ const maxMessage = 8 << 20
 
 // Why a message does not travel.
 var (
-	errForeign  = errors.New("no message of the cluster")
-	errTooLarge = fmt.Errorf("more than %d bytes", maxMessage)
-	errEmpty    = errors.New("parcel without a message")
+	errNotClusterMessage = errors.New("no message of the cluster")
+	errTooLarge          = fmt.Errorf("more than %d bytes", maxMessage)
+	errEmpty             = errors.New("parcel without a message")
 )
 
 // content is the oneof of a parcel: it lists all that may travel.
-var content = (*clusterv1.Parcel)(nil).ProtoReflect().Descriptor().Oneofs().ByName("message")
+var messageOneof = (*clusterv1.Parcel)(nil).ProtoReflect().Descriptor().Oneofs().ByName("message")
 
 // fields are those of the messages that actors send. Who watches whom is said by this package alone.
-var fields = func() map[protoreflect.FullName]protoreflect.FieldDescriptor {
+var messageFields = func() map[protoreflect.FullName]protoreflect.FieldDescriptor {
 	m := map[protoreflect.FullName]protoreflect.FieldDescriptor{}
-	for i := range content.Fields().Len() {
-		f := content.Fields().Get(i)
+	for i := range messageOneof.Fields().Len() {
+		f := messageOneof.Fields().Get(i)
 		m[f.Message().FullName()] = f
 	}
 	for _, own := range []proto.Message{&clusterv1.Watch{}, &clusterv1.Unwatch{}, &clusterv1.Terminated{}} {
@@ -43,12 +43,12 @@ var fields = func() map[protoreflect.FullName]protoreflect.FieldDescriptor {
 func pack(to, from string, message any) (*clusterv1.Parcel, error) {
 	m, ok := message.(proto.Message)
 	if !ok {
-		return nil, errForeign
+		return nil, errNotClusterMessage
 	}
 	r := m.ProtoReflect()
-	field := fields[r.Descriptor().FullName()]
+	field := messageFields[r.Descriptor().FullName()]
 	if field == nil || !r.IsValid() {
-		return nil, errForeign
+		return nil, errNotClusterMessage
 	}
 	p := &clusterv1.Parcel{To: to, From: from}
 	p.ProtoReflect().Set(field, protoreflect.ValueOfMessage(r))
@@ -58,7 +58,7 @@ func pack(to, from string, message any) (*clusterv1.Parcel, error) {
 // unpack is the message in a parcel; nil: a newer release has put it in.
 func unpack(p *clusterv1.Parcel) proto.Message {
 	r := p.ProtoReflect()
-	field := r.WhichOneof(content)
+	field := r.WhichOneof(messageOneof)
 	if field == nil {
 		return nil
 	}

@@ -20,8 +20,8 @@ func (t *Transport) serve(s network.Stream) {
 	}
 	defer l.wg.Done()
 	l.resetAtEnd(s)
-	<-l.before
-	l.end(errors.Join(errLeft, l.read(s)))
+	<-l.prevDone
+	l.end(errors.Join(errClosedByPeer, l.read(s)))
 	l.releaseAll()
 }
 
@@ -38,7 +38,7 @@ func (t *Transport) attach(s network.Stream) *link {
 			l.mu.Unlock()
 		case l.in != nil: // it is over for the other side, and we have not heard that yet
 			l.mu.Unlock()
-			l.end(errAnew)
+			l.end(errReplaced)
 		default:
 			l.in = s
 			l.wg.Add(1)
@@ -49,19 +49,19 @@ func (t *Transport) attach(s network.Stream) *link {
 }
 
 // source remembers whether it was the stream that failed, not what came over it.
-type source struct {
+type errorTrackingReader struct {
 	io.Reader
 	failed bool
 }
 
-func (s *source) Read(b []byte) (int, error) {
+func (s *errorTrackingReader) Read(b []byte) (int, error) {
 	n, err := s.Reader.Read(b)
 	s.failed = s.failed || err != nil
 	return n, err
 }
 
 func (l *link) read(s network.Stream) error {
-	from := &source{Reader: s}
+	from := &errorTrackingReader{Reader: s}
 	r := bufio.NewReaderSize(from, 64<<10)
 	for {
 		p, err := readParcel(r)
@@ -74,7 +74,7 @@ func (l *link) read(s network.Stream) error {
 		if from.failed {
 			return err
 		}
-		if _, said := l.t.said.LoadOrStore(l.address, true); !said {
+		if _, logged := l.t.logged.LoadOrStore(l.address, true); !logged {
 			l.t.log.Warn("a process sends what no process sends", "process", l.address, "err", err)
 		}
 		return err
@@ -86,12 +86,12 @@ func (l *link) deliver(p *clusterv1.Parcel) error {
 	t := l.t
 	switch m := p.Message.(type) {
 	case *clusterv1.Parcel_Watch:
-		return l.watched(watch{watched: p.To, watcher: p.From})
+		return l.handleWatch(watch{watched: p.To, watcher: p.From})
 	case *clusterv1.Parcel_Unwatch:
-		l.unwatched(watch{watched: p.To, watcher: p.From})
+		l.handleUnwatch(watch{watched: p.To, watcher: p.From})
 		return nil
 	case *clusterv1.Parcel_Terminated:
-		l.heardEnd(watch{watched: p.From, watcher: p.To}, m.Terminated.GetUnknown())
+		l.handleTerminated(watch{watched: p.From, watcher: p.To}, m.Terminated.GetUnknown())
 		return nil
 	}
 	m := unpack(p)
@@ -113,9 +113,9 @@ func (l *link) deliver(p *clusterv1.Parcel) error {
 }
 
 // heardEnd tells our watcher, if it still watches.
-func (l *link) heardEnd(w watch, unknown bool) {
+func (l *link) handleTerminated(w watch, unknown bool) {
 	l.mu.Lock()
-	watching := take(l.ours, w)
+	watching := removeWatch(l.localWatches, w)
 	l.mu.Unlock()
 	if !watching {
 		return
@@ -124,5 +124,5 @@ func (l *link) heardEnd(w watch, unknown bool) {
 	if unknown {
 		why = actor.TerminatedReason_NotFound
 	}
-	l.t.tell(l.address, w, why)
+	l.t.notifyWatcher(l.address, w, why)
 }

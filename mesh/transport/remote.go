@@ -27,14 +27,14 @@ func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	from := ""
 	if sender != nil {
 		if !t.isLocal(sender) {
-			t.refuse(m, errSender)
+			t.logUnsendable(m, errSender)
 			return
 		}
 		from = sender.Id
 	}
 	p, err := pack(pid.Id, from, m)
 	if err != nil {
-		t.refuse(m, err)
+		t.logUnsendable(m, err)
 		return
 	}
 	switch err := t.send(pid.Address, p); {
@@ -42,12 +42,12 @@ func (r remote) SendUserMessage(pid *actor.PID, message any) {
 		t.sent.Add(1)
 	case errors.Is(err, errFull), errors.Is(err, errClosed), errors.Is(err, ErrID), errors.Is(err, errTooLarge):
 		if errors.Is(err, errTooLarge) {
-			t.refuse(m, err)
+			t.logUnsendable(m, err)
 		}
 		t.dropped.Add(1)
 		t.system.DeadLetter.SendUserMessage(pid, message)
 	default: // it cannot be encoded
-		t.refuse(m, err)
+		t.logUnsendable(m, err)
 	}
 }
 
@@ -75,20 +75,20 @@ func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 		}
 	case *actor.Terminated:
 		if l := r.t.current(pid.Address); l != nil { // else the watcher knows that we cannot be heard
-			l.terminated(watch{watched: m.Who.Id, watcher: pid.Id}, m.Why == actor.TerminatedReason_NotFound)
+			l.sendTerminated(watch{watched: m.Who.Id, watcher: pid.Id}, m.Why == actor.TerminatedReason_NotFound)
 		}
 	default:
-		r.t.refuse(message, errForeign)
+		r.t.logUnsendable(message, errNotClusterMessage)
 	}
 }
 
 // Stop does nothing: an actor is stopped by its own process.
-func (r remote) Stop(*actor.PID) { r.t.refuse(&actor.Stop{}, errForeign) }
+func (r remote) Stop(*actor.PID) { r.t.logUnsendable(&actor.Stop{}, errNotClusterMessage) }
 
 // refuse says once for each type that a message does not travel: that is a mistake in the program.
-func (t *Transport) refuse(message any, why error) {
+func (t *Transport) logUnsendable(message any, why error) {
 	kind := reflect.TypeOf(message)
-	if _, said := t.said.LoadOrStore(kind, true); !said {
+	if _, logged := t.logged.LoadOrStore(kind, true); !logged {
 		t.log.Error("message cannot go to another process", "type", fmt.Sprint(kind), "err", why)
 	}
 }
@@ -107,7 +107,7 @@ func (t *Transport) local(name string) (actor.Process, bool) {
 }
 
 // tell gives a watcher the end of what it watched.
-func (t *Transport) tell(address string, w watch, why actor.TerminatedReason) {
+func (t *Transport) notifyWatcher(address string, w watch, why actor.TerminatedReason) {
 	if p, ok := t.local(w.watcher); ok {
 		p.SendSystemMessage(actor.NewPID(t.id, w.watcher), &actor.Terminated{Who: actor.NewPID(address, w.watched), Why: why})
 	}

@@ -33,9 +33,9 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 )
 
-const parcels protocol.ID = "/shardy/cluster/1.0.0"
+const clusterProtocol protocol.ID = "/shardy/cluster/1.0.0"
 
-const mostAddresses = 64 // of one process
+const maxAddresses = 64 // of one process
 
 // Errors of Open and Know.
 var (
@@ -58,13 +58,13 @@ type Config struct {
 
 // Transport connects an actor system with those of other processes.
 type Transport struct {
-	system *actor.ActorSystem
-	host   host.Host
-	id     string
-	buffer int
-	dial   time.Duration
-	log    *slog.Logger
-	said   sync.Map // what is logged once: types of messages, ids of processes
+	system      *actor.ActorSystem
+	host        host.Host
+	id          string
+	buffer      int
+	dialTimeout time.Duration
+	log         *slog.Logger
+	logged      sync.Map // what is logged once: types of messages, ids of processes
 
 	sent, received, dropped atomic.Uint64
 
@@ -127,13 +127,13 @@ func Open(cfg Config) (*Transport, error) {
 		return nil, errors.Join(fmt.Errorf("transport: %w", err), h.Close())
 	}
 	t := &Transport{
-		system: cfg.System, host: h, id: h.ID().String(), buffer: cfg.Buffer, dial: cfg.Dial, log: cfg.Logger, links: map[string]*link{},
+		system: cfg.System, host: h, id: h.ID().String(), buffer: cfg.Buffer, dialTimeout: cfg.Dial, log: cfg.Logger, links: map[string]*link{},
 	}
 	t.ctx, t.stop = context.WithCancel(context.Background())
-	t.close = sync.OnceValue(t.shut)
+	t.close = sync.OnceValue(t.shutdown)
 	cfg.System.ProcessRegistry.Address = t.id
 	cfg.System.ProcessRegistry.RegisterAddressResolver(func(*actor.PID) (actor.Process, bool) { return remote{t}, true })
-	h.SetStreamHandler(parcels, t.serve)
+	h.SetStreamHandler(clusterProtocol, t.serve)
 	return t, nil
 }
 
@@ -168,20 +168,20 @@ func (t *Transport) Know(id string, addresses []string) error {
 	if err != nil {
 		return err
 	}
-	book := t.host.Peerstore()
-	before := book.Addrs(p)
-	book.AddAddrs(p, known, peerstore.PermanentAddrTTL) // first: the process is never without an address
+	store := t.host.Peerstore()
+	before := store.Addrs(p)
+	store.AddAddrs(p, known, peerstore.PermanentAddrTTL) // first: the process is never without an address
 	for _, a := range before {
 		if !slices.ContainsFunc(known, a.Equal) {
-			book.SetAddr(p, a, 0)
+			store.SetAddr(p, a, 0)
 		}
 	}
 	return nil
 }
 
 func parseAddresses(all []string) ([]multiaddr.Multiaddr, error) {
-	if len(all) > mostAddresses {
-		return nil, fmt.Errorf("%w: %d of them, at most %d", ErrAddress, len(all), mostAddresses)
+	if len(all) > maxAddresses {
+		return nil, fmt.Errorf("%w: %d of them, at most %d", ErrAddress, len(all), maxAddresses)
 	}
 	var out []multiaddr.Multiaddr
 	for _, text := range all {
@@ -200,8 +200,8 @@ func parseAddresses(all []string) ([]multiaddr.Multiaddr, error) {
 // Close ends all links, tells the watchers, and waits for what it started.
 func (t *Transport) Close() error { return t.close() }
 
-func (t *Transport) shut() error {
-	t.host.RemoveStreamHandler(parcels)
+func (t *Transport) shutdown() error {
+	t.host.RemoveStreamHandler(clusterProtocol)
 	t.mu.Lock()
 	t.closed = true
 	links := t.links

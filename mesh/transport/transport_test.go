@@ -27,29 +27,29 @@ func TestMain(m *testing.M) {
 const loopback = "/ip4/127.0.0.1/tcp/0"
 
 // patience is for a machine that does other things too.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
-var network32 = [32]byte{1, 2, 3}
+var testNetworkKey = [32]byte{1, 2, 3}
 
 type process struct {
 	*Transport
 	system *actor.ActorSystem
-	logged *lines
+	logged *logBuffer
 }
 
 // lines is a log that a test reads.
-type lines struct {
+type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.b.Write(b)
 }
 
-func (l *lines) count(text string) int {
+func (l *logBuffer) count(text string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return strings.Count(l.b.String(), text)
@@ -63,13 +63,13 @@ func quietSystem() *actor.ActorSystem {
 
 func open(t testing.TB, cfg Config) *process {
 	t.Helper()
-	p := &process{system: quietSystem(), logged: &lines{}}
+	p := &process{system: quietSystem(), logged: &logBuffer{}}
 	cfg.System, cfg.Listen, cfg.Logger = p.system, []string{loopback}, slog.New(slog.NewTextHandler(p.logged, nil))
 	if cfg.Network == [32]byte{} {
-		cfg.Network = network32
+		cfg.Network = testNetworkKey
 	}
 	if cfg.Dial == 0 {
-		cfg.Dial = patience
+		cfg.Dial = testTimeout
 	}
 	var err error
 	if p.Transport, err = Open(cfg); err != nil {
@@ -99,15 +99,15 @@ func (p *process) know(t testing.TB, other *process) {
 }
 
 // heard is a message and who sent it.
-type heard struct {
+type delivery struct {
 	message any
 	sender  *actor.PID
 }
 
 // listen starts an actor that passes on what it hears.
-func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan heard) {
+func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan delivery) {
 	t.Helper()
-	out := make(chan heard, 1<<16)
+	out := make(chan delivery, 1<<16)
 	pid, err := p.system.Root.SpawnNamed(actor.PropsFromFunc(func(c actor.Context) {
 		switch m := c.Message().(type) {
 		case *actor.Started, *actor.Stopping, *actor.Stopped:
@@ -116,7 +116,7 @@ func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan heard) {
 		case stopWatching:
 			c.Unwatch(m.who)
 		default:
-			out <- heard{m, c.Sender()}
+			out <- delivery{m, c.Sender()}
 		}
 	}), name)
 	if err != nil {
@@ -127,7 +127,7 @@ func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan heard) {
 
 type stopWatching struct{ who *actor.PID }
 
-func next[T any](t testing.TB, c <-chan heard) (T, *actor.PID) {
+func next[T any](t testing.TB, c <-chan delivery) (T, *actor.PID) {
 	t.Helper()
 	select {
 	case h := <-c:
@@ -136,7 +136,7 @@ func next[T any](t testing.TB, c <-chan heard) (T, *actor.PID) {
 			t.Fatalf("heard %T %v", h.message, h.message)
 		}
 		return m, h.sender
-	case <-time.After(patience):
+	case <-time.After(testTimeout):
 		t.Fatal("heard nothing")
 	}
 	panic("unreachable")
@@ -144,14 +144,14 @@ func next[T any](t testing.TB, c <-chan heard) (T, *actor.PID) {
 
 func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	for end := time.Now().Add(patience); !ok(); time.Sleep(time.Millisecond) {
+	for end := time.Now().Add(testTimeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %s: %s", patience, what)
+			t.Fatalf("not within %s: %s", testTimeout, what)
 		}
 	}
 }
 
-func TestAnswer(t *testing.T) {
+func TestRequestAndReply(t *testing.T) {
 	a, b := pair(t)
 	_, shard := b.listen(t, "shard-17")
 	asker, answers := a.listen(t, "asker")
@@ -168,7 +168,7 @@ func TestAnswer(t *testing.T) {
 	}
 }
 
-func TestOrder(t *testing.T) {
+func TestMessagesArriveInOrder(t *testing.T) {
 	a, b := pair(t)
 	_, all := b.listen(t, "all")
 	const n = 30_000
@@ -199,7 +199,7 @@ func TestUnknownActor(t *testing.T) {
 			if m, ok := d.Message.(*clusterv1.Order); !ok || m.Id != name || d.PID.Id != name {
 				t.Errorf("%s: %v", name, d)
 			}
-		case <-time.After(patience):
+		case <-time.After(testTimeout):
 			t.Fatalf("%s: no dead letter", name)
 		}
 	}
@@ -240,8 +240,8 @@ func TestFullBuffer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer silent.Close()
-	const room = 1 << 20
-	a, b := open(t, Config{Buffer: room}), open(t, Config{})
+	const limit = 1 << 20
+	a, b := open(t, Config{Buffer: limit}), open(t, Config{})
 	address := strings.Replace(loopback, "tcp/0", "tcp/"+strings.Split(silent.Addr().String(), ":")[1], 1)
 	if err := a.Know(b.ID(), []string{address}); err != nil {
 		t.Fatal(err)
@@ -252,10 +252,10 @@ func TestFullBuffer(t *testing.T) {
 		a.system.Root.Send(actor.NewPID(b.ID(), "shard-1"), &clusterv1.Order{CommandId: make([]byte, 10_000)})
 	}
 	took := time.Since(began)
-	if took >= patience {
+	if took >= testTimeout {
 		t.Errorf("sending took %s", took)
 	}
-	if n := len(dead); n < 300-room/10_000 || n > 300-room/11_000 {
+	if n := len(dead); n < 300-limit/10_000 || n > 300-limit/11_000 {
 		t.Errorf("%d of 300 are dead letters", n)
 	}
 	if n := a.logged.count("messages to a process are dropped"); n != 1 {
@@ -269,7 +269,7 @@ func TestFullBuffer(t *testing.T) {
 
 // TestRefused holds that only messages of the cluster travel, that each type is named once in the log, and that nobody
 // stops an actor from afar.
-func TestRefused(t *testing.T) {
+func TestUnsendableMessages(t *testing.T) {
 	a, b := pair(t)
 	_, shard := b.listen(t, "shard-1")
 	to := actor.NewPID(b.ID(), "shard-1")
@@ -299,11 +299,11 @@ func TestOtherNetwork(t *testing.T) {
 	a, b := open(t, Config{Dial: 2 * time.Second}), open(t, Config{Network: [32]byte{9}})
 	a.know(t, b)
 	_, shard := b.listen(t, "shard-1")
-	watcher, told := a.listen(t, "watcher")
+	watcher, inbox := a.listen(t, "watcher")
 	to := actor.NewPID(b.ID(), "shard-1")
 	a.system.Root.Send(to, &clusterv1.Order{})
 	a.system.Root.Send(watcher, to)
-	if m, _ := next[*actor.Terminated](t, told); m.Why != actor.TerminatedReason_AddressTerminated {
+	if m, _ := next[*actor.Terminated](t, inbox); m.Why != actor.TerminatedReason_AddressTerminated {
 		t.Error(m)
 	}
 	if len(shard) > 0 || b.Stats().Received != 0 {
@@ -338,13 +338,13 @@ func TestCloseUnderLoad(t *testing.T) {
 	}
 	close(stop)
 	senders.Wait()
-	watcher, told := a.listen(t, "watcher") // nobody waits for who cannot come
+	watcher, inbox := a.listen(t, "watcher") // nobody waits for who cannot come
 	a.system.Root.Send(watcher, actor.NewPID(b.ID(), "sink"))
-	next[*actor.Terminated](t, told)
+	next[*actor.Terminated](t, inbox)
 }
 
 func TestBadConfig(t *testing.T) {
-	good := Config{System: quietSystem(), Network: network32, Listen: []string{loopback}}
+	good := Config{System: quietSystem(), Network: testNetworkKey, Listen: []string{loopback}}
 	for want, change := range map[error]func(*Config){
 		ErrSystem:  func(c *Config) { c.System = nil },
 		ErrNetwork: func(c *Config) { c.Network = [32]byte{} },

@@ -9,9 +9,9 @@ import (
 )
 
 // mostWatches is how many actors here the actors of one other process may watch.
-const mostWatches = 1 << 16
+const maxWatches = 1 << 16
 
-var errWatches = errors.New("the process watches too many actors")
+var errTooManyWatches = errors.New("the process watches too many actors")
 
 // watch asks another process to say when an actor ends.
 func (t *Transport) watch(pid, watcher *actor.PID) {
@@ -20,10 +20,10 @@ func (t *Transport) watch(pid, watcher *actor.PID) {
 	for {
 		l, err := t.link(pid.Address)
 		if err != nil {
-			t.tell(pid.Address, w, actor.TerminatedReason_AddressTerminated)
+			t.notifyWatcher(pid.Address, w, actor.TerminatedReason_AddressTerminated)
 			return
 		}
-		if l.say(func() bool { l.ours[w] = struct{}{}; return true }, p) == nil {
+		if l.sendWatchMessage(func() bool { l.localWatches[w] = struct{}{}; return true }, p) == nil {
 			return
 		}
 	}
@@ -31,51 +31,51 @@ func (t *Transport) watch(pid, watcher *actor.PID) {
 
 func (l *link) unwatch(w watch) {
 	p := &clusterv1.Parcel{To: w.watched, From: w.watcher, Message: &clusterv1.Parcel_Unwatch{Unwatch: &clusterv1.Unwatch{}}}
-	_ = l.say(func() bool { return take(l.ours, w) }, p) // an ended link has forgotten it
+	_ = l.sendWatchMessage(func() bool { return removeWatch(l.localWatches, w) }, p) // an ended link has forgotten it
 }
 
 // terminated tells the other process that an actor here has ended, if somebody there watches it.
-func (l *link) terminated(w watch, unknown bool) {
+func (l *link) sendTerminated(w watch, unknown bool) {
 	p := &clusterv1.Parcel{
 		To: w.watcher, From: w.watched, Message: &clusterv1.Parcel_Terminated{Terminated: &clusterv1.Terminated{Unknown: unknown}},
 	}
-	_ = l.say(func() bool { return take(l.theirs, w) }, p) // when a link ends its watchers are told
+	_ = l.sendWatchMessage(func() bool { return removeWatch(l.remoteWatches, w) }, p) // when a link ends its watchers are told
 }
 
-func take(m map[watch]struct{}, w watch) bool {
+func removeWatch(m map[watch]struct{}, w watch) bool {
 	_, ok := m[w]
 	delete(m, w)
 	return ok
 }
 
 // tellAll tells our watchers that the process cannot be heard any more.
-func (l *link) tellAll(ours map[watch]struct{}) {
+func (l *link) notifyWatchers(ours map[watch]struct{}) {
 	for w := range ours {
-		l.t.tell(l.address, w, actor.TerminatedReason_AddressTerminated)
+		l.t.notifyWatcher(l.address, w, actor.TerminatedReason_AddressTerminated)
 	}
 }
 
 // watched begins a watch of the other process. Only the link's reader calls it.
-func (l *link) watched(w watch) error {
+func (l *link) handleWatch(w watch) error {
 	l.mu.Lock()
-	l.theirs[w] = struct{}{}
-	n := len(l.theirs)
+	l.remoteWatches[w] = struct{}{}
+	n := len(l.remoteWatches)
 	l.mu.Unlock()
-	if n > mostWatches {
-		return errWatches
+	if n > maxWatches {
+		return errTooManyWatches
 	}
 	if p, ok := l.t.local(w.watched); ok {
 		p.SendSystemMessage(actor.NewPID(l.t.id, w.watched), &actor.Watch{Watcher: actor.NewPID(l.address, w.watcher)})
 		return nil
 	}
-	l.terminated(w, true)
+	l.sendTerminated(w, true)
 	return nil
 }
 
 // unwatched ends it.
-func (l *link) unwatched(w watch) {
+func (l *link) handleUnwatch(w watch) {
 	l.mu.Lock()
-	known := take(l.theirs, w)
+	known := removeWatch(l.remoteWatches, w)
 	l.mu.Unlock()
 	if known {
 		l.release(w)
@@ -91,8 +91,8 @@ func (l *link) release(w watch) {
 // releaseAll lets our actors forget the watchers of a link that has ended. Its reader calls it last.
 func (l *link) releaseAll() {
 	l.mu.Lock()
-	theirs := l.theirs
-	l.theirs = map[watch]struct{}{}
+	theirs := l.remoteWatches
+	l.remoteWatches = map[watch]struct{}{}
 	l.mu.Unlock()
 	for w := range theirs {
 		l.release(w)

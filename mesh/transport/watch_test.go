@@ -17,14 +17,14 @@ import (
 )
 
 // watching is a process of which an actor watches "shard-1" of another.
-func watching(t *testing.T) (a, b *process, shard *actor.PID, watcher *actor.PID, told <-chan heard) {
+func newWatchedPair(t *testing.T) (a, b *process, shard *actor.PID, watcher *actor.PID, inbox <-chan delivery) {
 	t.Helper()
 	a, b = pair(t)
 	shard, _ = b.listen(t, "shard-1")
-	watcher, told = a.listen(t, "watcher")
+	watcher, inbox = a.listen(t, "watcher")
 	a.system.Root.Send(watcher, actor.NewPID(b.ID(), "shard-1")) // a PID remembers its system: each has its own
 	await(t, "the watch is known over there", func() bool { return watchers(b, a) == 1 })
-	return a, b, shard, watcher, told
+	return a, b, shard, watcher, inbox
 }
 
 // watchers counts who of another process watches actors of p.
@@ -35,28 +35,28 @@ func watchers(p, other *process) int {
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return len(l.theirs)
+	return len(l.remoteWatches)
 }
 
-func expect(t *testing.T, told <-chan heard, who *actor.PID, why actor.TerminatedReason) {
+func expectTerminated(t *testing.T, inbox <-chan delivery, who *actor.PID, why actor.TerminatedReason) {
 	t.Helper()
-	if m, _ := next[*actor.Terminated](t, told); !m.Who.Equal(who) || m.Why != why {
+	if m, _ := next[*actor.Terminated](t, inbox); !m.Who.Equal(who) || m.Why != why {
 		t.Errorf("told %v, want %v %v", m, who, why)
 	}
 }
 
-func TestWatchedEnds(t *testing.T) {
-	_, b, shard, _, told := watching(t)
+func TestWatchedActorStops(t *testing.T) {
+	_, b, shard, _, inbox := newWatchedPair(t)
 	b.system.Root.Stop(shard)
-	expect(t, told, shard, actor.TerminatedReason_Stopped)
+	expectTerminated(t, inbox, shard, actor.TerminatedReason_Stopped)
 }
 
-func TestWatchNobody(t *testing.T) {
+func TestWatchUnknownActor(t *testing.T) {
 	a, b := pair(t)
-	watcher, told := a.listen(t, "watcher")
+	watcher, inbox := a.listen(t, "watcher")
 	for _, name := range []string{"nobody", "guardian$1"} {
 		a.system.Root.Send(watcher, actor.NewPID(b.ID(), name))
-		expect(t, told, actor.NewPID(b.ID(), name), actor.TerminatedReason_NotFound)
+		expectTerminated(t, inbox, actor.NewPID(b.ID(), name), actor.TerminatedReason_NotFound)
 	}
 }
 
@@ -65,29 +65,29 @@ func TestWatchUnreachable(t *testing.T) {
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
 	}
-	watcher, told := a.listen(t, "watcher")
+	watcher, inbox := a.listen(t, "watcher")
 	for _, pid := range []*actor.PID{actor.NewPID(b.ID(), "shard-1"), actor.NewPID("no id", "shard-1")} {
 		for range 2 { // the second one dials anew
 			a.system.Root.Send(watcher, pid)
-			expect(t, told, pid, actor.TerminatedReason_AddressTerminated)
+			expectTerminated(t, inbox, pid, actor.TerminatedReason_AddressTerminated)
 		}
 	}
 }
 
 func TestUnwatch(t *testing.T) {
-	a, b, shard, watcher, told := watching(t)
+	a, b, shard, watcher, inbox := newWatchedPair(t)
 	a.system.Root.Send(watcher, stopWatching{actor.NewPID(b.ID(), "shard-1")})
 	await(t, "the watcher is forgotten", func() bool { return watchers(b, a) == 0 })
 	b.system.Root.Stop(shard)
 	b.system.Root.Send(actor.NewPID(a.ID(), "watcher"), &clusterv1.Released{}) // by the same road, behind what must not come
-	next[*clusterv1.Released](t, told)
+	next[*clusterv1.Released](t, inbox)
 }
 
 // TestLinkBreaks holds that a broken link is told to watchers, lets the watched actor forget them, and is made anew.
 func TestLinkBreaks(t *testing.T) {
 	for _, side := range []string{"watcher", "watched"} {
 		t.Run(side, func(t *testing.T) {
-			a, b, shard, watcher, told := watching(t)
+			a, b, shard, watcher, inbox := newWatchedPair(t)
 			old := b.current(a.ID())
 			breaks, other := b, a
 			if side == "watcher" {
@@ -96,22 +96,22 @@ func TestLinkBreaks(t *testing.T) {
 			if err := breaks.host.Network().ClosePeer(other.host.ID()); err != nil {
 				t.Fatal(err)
 			}
-			expect(t, told, shard, actor.TerminatedReason_AddressTerminated)
+			expectTerminated(t, inbox, shard, actor.TerminatedReason_AddressTerminated)
 			<-old.done
-			if len(old.theirs) > 0 {
+			if len(old.remoteWatches) > 0 {
 				t.Error("the watcher is not forgotten")
 			}
 			a.system.Root.Send(watcher, actor.NewPID(b.ID(), "shard-1"))
 			await(t, "a new link", func() bool { return watchers(b, a) == 1 })
 			b.system.Root.Stop(shard)
-			expect(t, told, shard, actor.TerminatedReason_Stopped)
+			expectTerminated(t, inbox, shard, actor.TerminatedReason_Stopped)
 		})
 	}
 }
 
 // TestSettles holds that two processes which both always have something to say come to one link again, however often and
 // whenever one of them ends it.
-func TestSettles(t *testing.T) {
+func TestLinksStabilise(t *testing.T) {
 	a, b := pair(t)
 	b.know(t, a)
 	stop := make(chan struct{})
@@ -166,7 +166,7 @@ func runChild() bool {
 		return false
 	}
 	system := quietSystem()
-	c, err := Open(Config{System: system, Network: network32, Listen: []string{loopback}})
+	c, err := Open(Config{System: system, Network: testNetworkKey, Listen: []string{loopback}})
 	if err != nil {
 		panic(err)
 	}
@@ -190,7 +190,7 @@ func TestKilled(t *testing.T) {
 		t.Run(opens, func(t *testing.T) {
 			a := open(t, Config{})
 			_, inbox := a.listen(t, "inbox")
-			watcher, told := a.listen(t, "watcher")
+			watcher, notifications := a.listen(t, "watcher")
 			child := exec.Command(os.Args[0])
 			peer := ""
 			if opens == "child" {
@@ -223,7 +223,7 @@ func TestKilled(t *testing.T) {
 				}
 				a.system.Root.Send(watcher, actor.NewPID(id, "shard-1"))
 				a.system.Root.Send(watcher, actor.NewPID(id, "nobody")) // its end says that the watch before it has arrived
-				expect(t, told, actor.NewPID(id, "nobody"), actor.TerminatedReason_NotFound)
+				expectTerminated(t, notifications, actor.NewPID(id, "nobody"), actor.TerminatedReason_NotFound)
 			}
 			l := a.current(id)
 			began := time.Now()
@@ -231,7 +231,7 @@ func TestKilled(t *testing.T) {
 				t.Fatal(err)
 			}
 			if opens == "parent" {
-				expect(t, told, actor.NewPID(id, "shard-1"), actor.TerminatedReason_AddressTerminated)
+				expectTerminated(t, notifications, actor.NewPID(id, "shard-1"), actor.TerminatedReason_AddressTerminated)
 			}
 			<-l.ctx.Done()
 			took := time.Since(began)

@@ -31,47 +31,47 @@ func pause(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-func junk(n int) []byte {
+func randomBytes(n int) []byte {
 	b := make([]byte, n)
 	_, _ = rand.Read(b) // never fails
 	return b
 }
 
 // troubled are the validators that are troubled.
-func (w *wire) troubled() []consensus.Key {
+func (w *faultyTransport) targets() []consensus.Key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([]consensus.Key(nil), w.others...)
 }
 
 // any returns a frame of those that are kept: a NewView every third time.
-func (w *wire) any() (frame []byte, isNewView bool) {
+func (w *faultyTransport) randomFrame() (frame []byte, isNewView bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.newViews) > 0 && mathrand.IntN(3) == 0 {
 		return w.newViews[mathrand.IntN(len(w.newViews))], true
 	}
-	if len(w.kept) == 0 {
+	if len(w.recorded) == 0 {
 		return nil, false
 	}
-	return w.kept[mathrand.IntN(len(w.kept))], false
+	return w.recorded[mathrand.IntN(len(w.recorded))], false
 }
 
 // repeat says what was said before, in its own name.
-func (r *Rogue) repeat(ctx context.Context) {
+func (r *Rogue) replayLoop(ctx context.Context) {
 	for pause(ctx, 5*time.Millisecond) {
-		if !r.has(Repeat) {
+		if !r.enabled(Repeat) {
 			continue
 		}
-		for _, to := range r.wire.troubled() {
+		for _, to := range r.transport.targets() {
 			for range 8 {
-				frame, isNewView := r.wire.any()
-				if frame == nil || !r.wire.Transport.Send(to, frame) {
+				frame, isNewView := r.transport.randomFrame()
+				if frame == nil || !r.transport.Transport.Send(to, frame) {
 					continue
 				}
-				r.did(repeated)
+				r.count(repeated)
 				if isNewView {
-					r.did(newViews)
+					r.count(newViews)
 				}
 			}
 		}
@@ -79,67 +79,67 @@ func (r *Rogue) repeat(ctx context.Context) {
 }
 
 // garbage says what is no message on the streams of the ordering, and what nearly is one.
-func (r *Rogue) garbage(ctx context.Context) {
+func (r *Rogue) garbageLoop(ctx context.Context) {
 	for pause(ctx, 10*time.Millisecond) {
-		if !r.has(Flood) {
+		if !r.enabled(Flood) {
 			continue
 		}
-		for _, to := range r.wire.troubled() {
+		for _, to := range r.transport.targets() {
 			var frame []byte
-			switch old, _ := r.wire.any(); {
+			switch old, _ := r.transport.randomFrame(); {
 			case old != nil && mathrand.IntN(2) == 0:
 				frame = append([]byte(nil), old...)
 				frame[1+mathrand.IntN(len(frame)-1)] ^= byte(1 << mathrand.IntN(8))
 			case mathrand.IntN(2) == 0:
-				frame = append([]byte{2}, junk(60_000)...)
+				frame = append([]byte{2}, randomBytes(60_000)...)
 			default:
-				frame = append([]byte{byte(mathrand.IntN(5))}, junk(1+mathrand.IntN(2000))...)
+				frame = append([]byte{byte(mathrand.IntN(5))}, randomBytes(1+mathrand.IntN(2000))...)
 			}
-			if r.wire.Transport.Send(to, frame) {
-				r.did(frames)
+			if r.transport.Transport.Send(to, frame) {
+				r.count(garbageFrames)
 			}
 		}
 	}
 }
 
 // victims are all who are connected.
-func (r *Rogue) victims() []peer.ID { return r.mesh.Host().Network().Peers() }
+func (r *Rogue) connectedPeers() []peer.ID { return r.mesh.Host().Network().Peers() }
 
 // streams opens streams of every protocol, says nonsense and leaves them.
-func (r *Rogue) streams(ctx context.Context) {
-	var left []network.Stream
-	leave := func(most int) {
-		for len(left) > most {
-			_ = left[0].Reset()
-			left = left[1:]
+func (r *Rogue) streamFloodLoop(ctx context.Context) {
+	var open []network.Stream
+	closeExcess := func(most int) {
+		for len(open) > most {
+			_ = open[0].Reset()
+			open = open[1:]
 		}
 	}
-	defer leave(0)
+	defer closeExcess(0)
 	for pause(ctx, 20*time.Millisecond) {
-		if !r.has(Flood) {
-			leave(0) // its own limits would keep it from the streams that it needs
+		if !r.enabled(Flood) {
+			closeExcess(0) // its own limits would keep it from the streams that it needs
 			continue
 		}
-		for _, id := range r.victims() {
+		for _, id := range r.connectedPeers() {
 			for _, p := range []protocol.ID{mesh.ConsensusProtocol, mesh.BlockSyncProtocol, mesh.SnapshotProtocol} {
-				s := r.stream(ctx, id, p)
+				s := r.openStream(ctx, id, p)
 				if s == nil {
 					continue
 				}
-				r.did(streamsOpened)
+				r.count(streamsOpened)
 				if p == mesh.ConsensusProtocol { // a length beyond all bounds
 					_, _ = s.Write(binary.AppendUvarint(nil, 1<<40))
 				} else {
-					_, _ = s.Write(junk(3))
+					_, _ = s.Write(randomBytes(3))
 				}
-				left = append(left, s)
+				open = append(open, s)
 			}
 		}
-		leave(100)
+		closeExcess(100)
 	}
 }
 
-func (r *Rogue) stream(ctx context.Context, id peer.ID, p protocol.ID) network.Stream {
+func (r *Rogue) openStream(ctx context.Context, id peer.ID, p protocol.ID) network.Stream {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	s, err := r.mesh.Host().NewStream(ctx, id, p)
@@ -151,13 +151,13 @@ func (r *Rogue) stream(ctx context.Context, id peer.ID, p protocol.ID) network.S
 }
 
 // requests asks for as many blocks as may be asked for, and reads nothing.
-func (r *Rogue) requests(ctx context.Context) {
+func (r *Rogue) requestFloodLoop(ctx context.Context) {
 	for pause(ctx, 10*time.Millisecond) {
-		if !r.has(Flood) {
+		if !r.enabled(Flood) {
 			continue
 		}
-		for _, id := range r.victims() {
-			s := r.stream(ctx, id, mesh.BlockSyncProtocol)
+		for _, id := range r.connectedPeers() {
+			s := r.openStream(ctx, id, mesh.BlockSyncProtocol)
 			if s == nil {
 				continue
 			}
@@ -165,7 +165,7 @@ func (r *Rogue) requests(ctx context.Context) {
 				Range: &ledgerv1.RangeRequest{From: 1, Count: 128, MaxBytes: 4 << 20},
 			}})
 			_ = s.CloseWrite()
-			r.did(asked)
+			r.count(blockRequests)
 			if mathrand.IntN(2) == 0 {
 				_ = s.Reset()
 			}
@@ -174,17 +174,17 @@ func (r *Rogue) requests(ctx context.Context) {
 }
 
 // gossip says transactions that are forged, of another chain or expired, and blocks that nobody has agreed on.
-func (r *Rogue) gossip(ctx context.Context) {
+func (r *Rogue) gossipFloodLoop(ctx context.Context) {
 	for n := uint64(0); pause(ctx, 5*time.Millisecond); n++ {
-		if !r.has(Flood) {
+		if !r.enabled(Flood) {
 			continue
 		}
 		var txs [][]byte
 		for range mesh.MaxBatch {
-			txs = append(txs, r.wrong())
+			txs = append(txs, r.invalidTransaction())
 		}
 		if r.mesh.PublishTransactions(ctx, txs) == nil {
-			r.did(said)
+			r.count(gossipMessages)
 		}
 		if n%10 == 0 && r.mesh.Host().Network() != nil {
 			_ = r.mesh.PublishPresence(ctx)
@@ -193,10 +193,10 @@ func (r *Rogue) gossip(ctx context.Context) {
 }
 
 // wrong is a transaction that nobody should take.
-func (r *Rogue) wrong() []byte {
+func (r *Rogue) invalidTransaction() []byte {
 	t := &ledgerv1.Transaction{
-		ChainId: r.chain.ID(), Sender: r.cfg.Key[32:], Salt: junk(16), ValidUntil: r.chain.Height() + 10,
-		Actions: []*ledgerv1.Action{{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: junk(32), Amount: 1}}}},
+		ChainId: r.chain.ID(), Sender: r.cfg.Key[32:], Salt: randomBytes(16), ValidUntil: r.chain.Height() + 10,
+		Actions: []*ledgerv1.Action{{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: randomBytes(32), Amount: 1}}}},
 	}
 	switch mathrand.IntN(4) {
 	case 0:

@@ -48,19 +48,19 @@ type Config struct {
 
 // Rogue is one that runs.
 type Rogue struct {
-	cfg    Config
-	log    *slog.Logger
-	chain  *chain.Chain
-	mesh   *mesh.Mesh
-	server *blocksync.Server
-	engine *consensus.Engine
-	wire   *wire
+	cfg       Config
+	log       *slog.Logger
+	chain     *chain.Chain
+	mesh      *mesh.Mesh
+	server    *blocksync.Server
+	engine    *consensus.Engine
+	transport *faultyTransport
 
 	on     map[Vice]*atomic.Bool
 	counts map[string]*atomic.Int64 // of what was done; the keys do not change
 
 	cancel context.CancelFunc
-	work   sync.WaitGroup
+	wg     sync.WaitGroup
 }
 
 // Open starts a validator without vices.
@@ -72,7 +72,7 @@ func Open(cfg Config) (_ *Rogue, err error) {
 	for _, v := range vices {
 		r.on[v] = new(atomic.Bool)
 	}
-	for _, name := range deeds {
+	for _, name := range counterNames {
 		r.counts[name] = new(atomic.Int64)
 	}
 	if err := r.open(); err != nil {
@@ -94,7 +94,7 @@ func (r *Rogue) open() (err error) {
 			Validators:       r.chain.Validators, Height: r.chain.Height,
 			Transactions: func(txs [][]byte) {
 				if e := engine.Load(); e != nil {
-					r.pass(e, txs)
+					r.submit(e, txs)
 				}
 			},
 			Announced: func(a mesh.Announcement) {
@@ -107,12 +107,12 @@ func (r *Rogue) open() (err error) {
 	if err != nil {
 		return err
 	}
-	r.server = blocksync.Serve(r.mesh.Host(), source{r.chain, r}, blocksync.ServerConfig{Log: r.log})
+	r.server = blocksync.Serve(r.mesh.Host(), faultySource{r.chain, r}, blocksync.ServerConfig{Log: r.log})
 	client := blocksync.NewClient(r.mesh.Host(), r.chain, blocksync.Config{Log: r.log})
-	r.wire = newWire(r, consensus.NewStreams(r.mesh.Host(), r.log))
+	r.transport = newFaultyTransport(r, consensus.NewStreams(r.mesh.Host(), r.log))
 	r.engine, err = consensus.Open(consensus.Config{
 		Chain: r.chain.ID(), Key: r.cfg.Key, Dir: filepath.Join(r.cfg.Dir, "votes"), Heartbeat: r.cfg.Heartbeat, FreshLog: true,
-		Application: ordered.Application{Chain: r.chain}, Transport: r.wire, Puller: client, Log: r.log,
+		Application: ordered.Application{Chain: r.chain}, Transport: r.transport, Puller: client, Log: r.log,
 	})
 	if err != nil {
 		return err
@@ -120,14 +120,14 @@ func (r *Rogue) open() (err error) {
 	engine.Store(r.engine)
 	ctx, cancel := context.WithCancel(context.Background())
 	r.cancel = cancel
-	for _, f := range []func(context.Context){r.repeat, r.garbage, r.streams, r.requests, r.gossip} {
-		r.work.Go(func() { f(ctx) })
+	for _, f := range []func(context.Context){r.replayLoop, r.garbageLoop, r.streamFloodLoop, r.requestFloodLoop, r.gossipFloodLoop} {
+		r.wg.Go(func() { f(ctx) })
 	}
 	return nil
 }
 
 // pass takes transactions of others as an honest validator does.
-func (r *Rogue) pass(e *consensus.Engine, txs [][]byte) {
+func (r *Rogue) submit(e *consensus.Engine, txs [][]byte) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	for _, tx := range txs {
@@ -148,26 +148,26 @@ func (r *Rogue) Set(v Vice, on bool) error {
 	return nil
 }
 
-func (r *Rogue) has(v Vice) bool { return r.on[v].Load() }
+func (r *Rogue) enabled(v Vice) bool { return r.on[v].Load() }
 
 // The deeds that are counted.
 const (
-	proposals     = "proposals"      // changed
-	votes         = "votes"          // second ones
-	repeated      = "repeated"       // messages
-	newViews      = "new_views"      // of these
-	frames        = "frames"         // of garbage
-	streamsOpened = "streams_opened" // that nothing useful was said on
-	asked         = "asked"          // requests
-	said          = "said"           // messages of gossip
-	boasts        = "boasts"         // statuses
-	badBlocks     = "bad_blocks"
-	badSnapshots  = "bad_snapshots"
+	proposals      = "proposals"      // changed
+	votes          = "votes"          // second ones
+	repeated       = "repeated"       // messages
+	newViews       = "new_views"      // of these
+	garbageFrames  = "frames"         // of garbage
+	streamsOpened  = "streams_opened" // that nothing useful was said on
+	blockRequests  = "asked"          // requests
+	gossipMessages = "said"           // messages of gossip
+	falseStatuses  = "boasts"         // statuses
+	badBlocks      = "bad_blocks"
+	badSnapshots   = "bad_snapshots"
 )
 
-var deeds = []string{proposals, votes, repeated, newViews, frames, streamsOpened, asked, said, boasts, badBlocks, badSnapshots}
+var counterNames = []string{proposals, votes, repeated, newViews, garbageFrames, streamsOpened, blockRequests, gossipMessages, falseStatuses, badBlocks, badSnapshots}
 
-func (r *Rogue) did(what string) { r.counts[what].Add(1) }
+func (r *Rogue) count(name string) { r.counts[name].Add(1) }
 
 // Counts are of what was done since the start.
 func (r *Rogue) Counts() map[string]int64 {
@@ -190,12 +190,12 @@ func (r *Rogue) Status() consensus.Status { return r.engine.Status() }
 // Close ends it.
 func (r *Rogue) Close() error {
 	r.cancel()
-	r.work.Wait()
+	r.wg.Wait()
 	var errs []error
 	if r.engine != nil {
 		errs = append(errs, r.engine.Close())
-	} else if r.wire != nil {
-		errs = append(errs, r.wire.Close())
+	} else if r.transport != nil {
+		errs = append(errs, r.transport.Close())
 	}
 	if r.server != nil {
 		errs = append(errs, r.server.Close())

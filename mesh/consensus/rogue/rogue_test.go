@@ -19,19 +19,19 @@ import (
 )
 
 const (
-	heartbeat = time.Second
-	patience  = 3 * time.Minute
+	heartbeat   = time.Second
+	testTimeout = 3 * time.Minute
 )
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
 // scene is three honest validators, and a rogue that leads.
-type scene struct {
+type testNetwork struct {
 	*testing.T
 	maker  *chaintest.Maker
 	rogue  *Rogue
 	honest []*node.Node
-	who    []int    // their keys
+	keys   []int    // their keys
 	dirs   []string // and folders
 	paid   int
 }
@@ -43,8 +43,8 @@ func testLog(name string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(io.Discard, nil))
 }
 
-func open(t *testing.T) *scene {
-	s := &scene{T: t, maker: chaintest.New(t, 4, 10)}
+func open(t *testing.T) *testNetwork {
+	s := &testNetwork{T: t, maker: chaintest.New(t, 4, 10)}
 	var keys []ed25519.PublicKey
 	for i := range 4 {
 		keys = append(keys, chaintest.Public(chaintest.Key(i)))
@@ -60,14 +60,14 @@ func open(t *testing.T) *scene {
 	for i := range 4 {
 		if i != lead {
 			dir := t.TempDir()
-			s.honest, s.who, s.dirs = append(s.honest, s.node(i, dir, s.addresses()...)), append(s.who, i), append(s.dirs, dir)
+			s.honest, s.keys, s.dirs = append(s.honest, s.node(i, dir, s.addresses()...)), append(s.keys, i), append(s.dirs, dir)
 		}
 	}
-	s.ready()
+	s.awaitReady()
 	return s
 }
 
-func (s *scene) ready() {
+func (s *testNetwork) awaitReady() {
 	s.Helper()
 	s.await("four that vote", func() bool {
 		for _, n := range s.honest {
@@ -80,7 +80,7 @@ func (s *scene) ready() {
 }
 
 // leads makes the rogue lead: whoever leads instead goes away for a while, until it is the rogue's turn.
-func (s *scene) leads() {
+func (s *testNetwork) makeRogueLeader() {
 	s.Helper()
 	for range 12 {
 		var leader consensus.Key
@@ -95,14 +95,14 @@ func (s *scene) leads() {
 			s.must(n.Close())
 			s.honest[i] = s.honest[(i+1)%3]
 			s.pay(1)
-			s.honest[i] = s.node(s.who[i], s.dirs[i], s.addresses()...)
-			s.ready()
+			s.honest[i] = s.node(s.keys[i], s.dirs[i], s.addresses()...)
+			s.awaitReady()
 		}
 	}
 	s.Fatal("the rogue never leads")
 }
 
-func (s *scene) addresses() []string {
+func (s *testNetwork) addresses() []string {
 	all := s.rogue.Mesh().Bootstrap().Addresses
 	for _, n := range s.honest {
 		all = append(all, n.Mesh().Bootstrap().Addresses...)
@@ -110,12 +110,12 @@ func (s *scene) addresses() []string {
 	return all
 }
 
-func (s *scene) node(i int, dir string, bootstrap ...string) *node.Node {
-	return s.shut(i, dir, nil, bootstrap...)
+func (s *testNetwork) node(i int, dir string, bootstrap ...string) *node.Node {
+	return s.nodeBlocking(i, dir, nil, bootstrap...)
 }
 
 // shut opens a node whose door is shut to some.
-func (s *scene) shut(i int, dir string, block []string, bootstrap ...string) *node.Node {
+func (s *testNetwork) nodeBlocking(i int, dir string, block []string, bootstrap ...string) *node.Node {
 	s.Helper()
 	n, err := node.Open(s.Context(), node.Config{
 		Key: chaintest.Key(i), Genesis: s.maker.Genesis, Dir: dir, Heartbeat: heartbeat, Meet: time.Second,
@@ -127,16 +127,16 @@ func (s *scene) shut(i int, dir string, block []string, bootstrap ...string) *no
 	return n
 }
 
-func (s *scene) must(err error) {
+func (s *testNetwork) must(err error) {
 	s.Helper()
 	if err != nil {
 		s.Fatal(err)
 	}
 }
 
-func (s *scene) await(what string, done func() bool) {
+func (s *testNetwork) await(what string, done func() bool) {
 	s.Helper()
-	for end := time.Now().Add(patience); !done(); {
+	for end := time.Now().Add(testTimeout); !done(); {
 		if time.Now().After(end) {
 			s.Fatalf("timed out waiting for %s; rogue %+v %v", what, s.rogue.Status(), s.rogue.Counts())
 		}
@@ -145,9 +145,9 @@ func (s *scene) await(what string, done func() bool) {
 }
 
 // pay has every honest validator take transfers, and waits until all of them have them in blocks.
-func (s *scene) pay(times int) {
+func (s *testNetwork) pay(times int) {
 	s.Helper()
-	ctx, cancel := context.WithTimeout(s.Context(), patience)
+	ctx, cancel := context.WithTimeout(s.Context(), testTimeout)
 	defer cancel()
 	for range times {
 		n := s.honest[s.paid%len(s.honest)]
@@ -163,7 +163,7 @@ func (s *scene) pay(times int) {
 	}
 }
 
-func (s *scene) agree(all ...*node.Node) {
+func (s *testNetwork) checkAgreement(all ...*node.Node) {
 	s.Helper()
 	s.await("one height", func() bool {
 		for _, n := range all {
@@ -186,7 +186,7 @@ func (s *scene) agree(all ...*node.Node) {
 }
 
 // did waits until the rogue has done something so often, while the chain goes on.
-func (s *scene) did(what string, times int64) {
+func (s *testNetwork) awaitCount(what string, times int64) {
 	s.Helper()
 	s.await(what, func() bool {
 		if s.rogue.Counts()[what] >= times {
@@ -199,15 +199,15 @@ func (s *scene) did(what string, times int64) {
 
 // TestEveryVice has the leader break the protocol in every way, one after the other. The honest three go on, agree, and
 // in the end it is punished by the ledger.
-func TestEveryVice(t *testing.T) {
+func TestEveryFault(t *testing.T) {
 	s := open(t)
 	s.pay(3)
 	key := s.rogue.cfg.Key[32:]
 
-	s.leads()
+	s.makeRogueLeader()
 	s.must(s.rogue.Set(Propose, true))
 	s.pay(3)
-	s.did(proposals, 1)
+	s.awaitCount(proposals, 1)
 	s.await("another leader", func() bool { // when the machine stalls, the rogue may have its turn again, which ends with a block
 		s.pay(1)
 		for _, n := range s.honest {
@@ -221,14 +221,14 @@ func TestEveryVice(t *testing.T) {
 
 	s.must(s.rogue.Set(Repeat, true))
 	s.pay(5)
-	s.did(newViews, 10)
+	s.awaitCount(newViews, 10)
 	s.must(s.rogue.Set(Repeat, false))
 	t.Log("repeated", s.rogue.Counts())
 
 	s.must(s.rogue.Set(Flood, true))
 	s.pay(20)
-	s.did(frames, 20)
-	s.did(said, 10)
+	s.awaitCount(garbageFrames, 20)
+	s.awaitCount(gossipMessages, 10)
 	s.must(s.rogue.Set(Flood, false))
 	t.Log("flooded", s.rogue.Counts())
 
@@ -238,7 +238,7 @@ func TestEveryVice(t *testing.T) {
 	for _, n := range s.honest {
 		others = append(others, n.Mesh().PeerID())
 	}
-	alone := s.shut(7, dir, others, s.rogue.Mesh().Bootstrap().Addresses...)
+	alone := s.nodeBlocking(7, dir, others, s.rogue.Mesh().Bootstrap().Addresses...)
 	s.await("a lie that is told", func() bool { c := s.rogue.Counts(); return c[badBlocks]+c[badSnapshots] > 0 })
 	first := s.honest[0].Chain()
 	if h := alone.Chain().Height(); h > 0 {
@@ -251,7 +251,7 @@ func TestEveryVice(t *testing.T) {
 	s.must(alone.Close())
 	joined := s.node(7, dir, s.addresses()...)
 	s.pay(2)
-	s.agree(append(s.honest, joined)...)
+	s.checkAgreement(append(s.honest, joined)...)
 	t.Log("served", s.rogue.Counts())
 
 	s.must(s.rogue.Set(Vote, true)) // without garbage: nobody listens for a while to who talks that
@@ -266,6 +266,6 @@ func TestEveryVice(t *testing.T) {
 	})
 	s.must(s.rogue.Set(Flood, true))
 	s.pay(5)
-	s.agree(append(s.honest, joined)...)
+	s.checkAgreement(append(s.honest, joined)...)
 	t.Log("at the end", s.rogue.Counts())
 }

@@ -8,17 +8,17 @@ import (
 )
 
 // source hands out what is in the chain, or what is not.
-type source struct {
+type faultySource struct {
 	*chain.Chain
 	r *Rogue
 }
 
 // Status claims to have blocks that nobody has.
-func (s source) Status() chain.Status {
+func (s faultySource) Status() chain.Status {
 	st := s.Chain.Status()
-	if s.r.has(Serve) {
-		s.r.did(boasts)
-		if st.Height += 50; s.r.counts[boasts].Load()%2 == 0 { // so far that only a snapshot leads there
+	if s.r.enabled(Serve) {
+		s.r.count(falseStatuses)
+		if st.Height += 50; s.r.counts[falseStatuses].Load()%2 == 0 { // so far that only a snapshot leads there
 			st.Height += 1 << 20
 		}
 		st.Hash[0] ^= 1
@@ -27,8 +27,8 @@ func (s source) Status() chain.Status {
 }
 
 // Block changes a block in one of many ways.
-func (s source) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
-	if !s.r.has(Serve) {
+func (s faultySource) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
+	if !s.r.enabled(Serve) {
 		return s.Chain.Block(height)
 	}
 	b, err := s.Chain.Block(min(height, s.Chain.Height()))
@@ -36,7 +36,7 @@ func (s source) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 		return b, err
 	}
 	b = proto.CloneOf(b)
-	s.r.did(badBlocks)
+	s.r.count(badBlocks)
 	switch s.r.counts[badBlocks].Load() % 6 {
 	case 0:
 		b.Certificate.Signatures = b.Certificate.Signatures[:1]
@@ -45,7 +45,7 @@ func (s source) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 	case 2:
 		b.Block.Header[len(b.Block.Header)-1] ^= 1
 	case 3:
-		b.Block.Transactions = append(b.Block.Transactions, s.r.wrong())
+		b.Block.Transactions = append(b.Block.Transactions, s.r.invalidTransaction())
 	case 4:
 		b.Block.Transactions = nil
 	case 5:
@@ -55,24 +55,24 @@ func (s source) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 }
 
 // Manifest names chunks that are none of the state's.
-func (s source) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
+func (s faultySource) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	m, err := s.Chain.Manifest(height)
-	if err != nil || !s.r.has(Serve) {
+	if err != nil || !s.r.enabled(Serve) {
 		return m, err
 	}
 	m = proto.CloneOf(m)
-	s.r.did(badSnapshots)
+	s.r.count(badSnapshots)
 	m.Chunks[0][0] ^= 1
 	return m, nil
 }
 
 // Chunk changes what is in a chunk.
-func (s source) Chunk(height uint64, n uint32) ([]byte, error) {
+func (s faultySource) Chunk(height uint64, n uint32) ([]byte, error) {
 	b, err := s.Chain.Chunk(height, n)
-	if err != nil || !s.r.has(Serve) {
+	if err != nil || !s.r.enabled(Serve) {
 		return b, err
 	}
-	s.r.did(badSnapshots)
+	s.r.count(badSnapshots)
 	c := new(ledgerv1.SnapshotChunk)
 	if err := proto.Unmarshal(b, c); err != nil {
 		return nil, err
@@ -84,12 +84,12 @@ func (s source) Chunk(height uint64, n uint32) ([]byte, error) {
 }
 
 // Changes proves changes of the validators that there were not.
-func (s source) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
+func (s faultySource) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	list, more, err := s.Chain.Changes(after, limit)
-	if err != nil || !s.r.has(Serve) || len(list) == 0 {
+	if err != nil || !s.r.enabled(Serve) || len(list) == 0 {
 		return list, more, err
 	}
-	s.r.did(badSnapshots)
+	s.r.count(badSnapshots)
 	p := proto.CloneOf(list[0])
 	p.Header[len(p.Header)-1] ^= 1
 	return []*ledgerv1.ValidatorsProof{p}, true, nil

@@ -17,35 +17,37 @@ import (
 )
 
 // maxKept bounds what is remembered to be repeated.
-const maxKept = 4096
+const maxRecorded = 4096
 
 // frameConsensus is the first byte of a frame that holds a message of the ordering.
 const frameConsensus = 1
 
 // wire is a transport that changes what passes.
-type wire struct {
+type faultyTransport struct {
 	consensus.Transport
 	r *Rogue
 
 	mu       sync.Mutex
 	others   []consensus.Key
-	kept     [][]byte // frames that were sent or heard
+	recorded [][]byte // frames that were sent or heard
 	newViews [][]byte // of these
 	next     int      // of kept, when it is full
 }
 
-func newWire(r *Rogue, t consensus.Transport) *wire { return &wire{Transport: t, r: r} }
+func newFaultyTransport(r *Rogue, t consensus.Transport) *faultyTransport {
+	return &faultyTransport{Transport: t, r: r}
+}
 
 // Receive keeps what others say.
-func (w *wire) Receive(f func(consensus.Key, []byte) error) {
+func (w *faultyTransport) Receive(f func(consensus.Key, []byte) error) {
 	w.Transport.Receive(func(from consensus.Key, frame []byte) error {
-		w.keep(frame)
+		w.record(frame)
 		return f(from, frame)
 	})
 }
 
 // Peers notes whom to trouble.
-func (w *wire) Peers(validators []*ledgerv1.Validator, maxFrame int) {
+func (w *faultyTransport) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 	w.mu.Lock()
 	w.others = nil
 	for _, v := range validators {
@@ -58,9 +60,9 @@ func (w *wire) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 }
 
 // Send changes what is said, where a vice is on.
-func (w *wire) Send(to consensus.Key, frame []byte) bool {
-	w.keep(frame)
-	if len(frame) < 2 || frame[0] != frameConsensus || !w.r.has(Propose) && !w.r.has(Vote) {
+func (w *faultyTransport) Send(to consensus.Key, frame []byte) bool {
+	w.record(frame)
+	if len(frame) < 2 || frame[0] != frameConsensus || !w.r.enabled(Propose) && !w.r.enabled(Vote) {
 		return w.Transport.Send(to, frame)
 	}
 	m := new(smartbftprotos.Message)
@@ -68,7 +70,7 @@ func (w *wire) Send(to consensus.Key, frame []byte) bool {
 		return w.Transport.Send(to, frame)
 	}
 	done := true
-	for _, m := range w.changed(to, m) {
+	for _, m := range w.tamper(to, m) {
 		b, err := proto.Marshal(m)
 		done = err == nil && w.Transport.Send(to, append([]byte{frameConsensus}, b...)) && done
 	}
@@ -76,14 +78,14 @@ func (w *wire) Send(to consensus.Key, frame []byte) bool {
 }
 
 // changed are the messages that are said in place of one.
-func (w *wire) changed(to consensus.Key, m *smartbftprotos.Message) []*smartbftprotos.Message {
-	if p := m.GetPrePrepare().GetProposal(); p != nil && w.r.has(Propose) {
-		w.spoil(to, p)
-		w.r.did(proposals)
+func (w *faultyTransport) tamper(to consensus.Key, m *smartbftprotos.Message) []*smartbftprotos.Message {
+	if p := m.GetPrePrepare().GetProposal(); p != nil && w.r.enabled(Propose) {
+		w.corruptProposal(to, p)
+		w.r.count(proposals)
 	}
-	if c := m.GetCommit(); c != nil && !c.Assist && w.r.has(Vote) {
-		if second := w.second(m); second != nil {
-			w.r.did(votes)
+	if c := m.GetCommit(); c != nil && !c.Assist && w.r.enabled(Vote) {
+		if second := w.conflictingVote(m); second != nil {
+			w.r.count(votes)
 			return []*smartbftprotos.Message{m, second}
 		}
 	}
@@ -91,7 +93,7 @@ func (w *wire) changed(to consensus.Key, m *smartbftprotos.Message) []*smartbftp
 }
 
 // spoil makes another block of a proposal for each validator: of a wrong state for half of them.
-func (w *wire) spoil(to consensus.Key, p *smartbftprotos.Proposal) {
+func (w *faultyTransport) corruptProposal(to consensus.Key, p *smartbftprotos.Proposal) {
 	h, err := light.ParseHeader("", p.Header)
 	if err != nil {
 		return
@@ -108,7 +110,7 @@ func (w *wire) spoil(to consensus.Key, p *smartbftprotos.Proposal) {
 }
 
 // second is a vote for a block that there is not, at the place of one that there is.
-func (w *wire) second(m *smartbftprotos.Message) *smartbftprotos.Message {
+func (w *faultyTransport) conflictingVote(m *smartbftprotos.Message) *smartbftprotos.Message {
 	other := proto.CloneOf(m)
 	c := other.GetCommit()
 	note := c.GetSignature().GetMsg()
@@ -124,7 +126,7 @@ func (w *wire) second(m *smartbftprotos.Message) *smartbftprotos.Message {
 	return other
 }
 
-func (w *wire) keep(frame []byte) {
+func (w *faultyTransport) record(frame []byte) {
 	if len(frame) < 2 || frame[0] != frameConsensus || len(frame) > 64<<10 {
 		return
 	}
@@ -135,10 +137,10 @@ func (w *wire) keep(frame []byte) {
 	if isNewView && len(w.newViews) < 64 {
 		w.newViews = append(w.newViews, frame)
 	}
-	if len(w.kept) < maxKept {
-		w.kept = append(w.kept, frame)
+	if len(w.recorded) < maxRecorded {
+		w.recorded = append(w.recorded, frame)
 		return
 	}
-	w.kept[w.next] = frame
-	w.next = (w.next + 1) % maxKept
+	w.recorded[w.next] = frame
+	w.next = (w.next + 1) % maxRecorded
 }
