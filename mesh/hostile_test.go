@@ -113,7 +113,8 @@ func mustPeer(t *testing.T, n int) string {
 
 func expired(t *testing.T) []byte { return transaction(t, 59, 0) }
 
-// TestWrongMessages sends each by a rogue of its own. Nothing of it arrives, and only the penalised lose score.
+// TestInvalidMessages sends each invalid message from a separate rogue peer. None may be delivered,
+// and only the senders of provably invalid messages may lose score.
 func TestInvalidMessages(t *testing.T) {
 	old := expired(t)
 	victim := open(t, 0, func(c *Config) {

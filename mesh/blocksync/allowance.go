@@ -8,13 +8,14 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Allowance is what one peer may ask for. Zero numbers mean their defaults.
+// Allowance holds the rate and concurrency limits of a Server. A field that is zero selects its
+// default.
 type Allowance struct {
-	Requests float64 // a second, 50; twice as many at once
-	Bytes    float64 // a second, 32 MiB; as many at once
-	Streams  int     // at once, 8
-	Total    int     // streams of all peers at once, 64
-	Reads    int     // of the disk at once, 4
+	Requests float64 // per peer and second; default 50, with a burst of twice that
+	Bytes    float64 // per peer and second; default 32 MiB, with an equal burst (at least 8 MiB)
+	Streams  int     // concurrent streams per peer; default 8
+	Total    int     // concurrent streams of all peers; default 64
+	Reads    int     // concurrent disk reads; default 4
 }
 
 func (a Allowance) withDefaults() Allowance {
@@ -36,10 +37,11 @@ func (a Allowance) withDefaults() Allowance {
 	return a
 }
 
-// maxPeers is how many peers are remembered. Who is forgotten has a full bucket again, and the streams of all are counted.
+// maxPeers bounds the per-peer state of the rate limits and of the ranking. An evicted peer starts
+// again with full token buckets, but Allowance.Total still applies.
 const maxPeers = 1024
 
-// allowances count what peers ask for.
+// rateLimits enforces an Allowance.
 type rateLimits struct {
 	limits Allowance
 
@@ -57,14 +59,15 @@ func newRateLimits(a Allowance) *rateLimits {
 	return &rateLimits{limits: a, peers: map[peer.ID]*peerLimiter{}}
 }
 
-// enter counts a stream; nil when the peer, or all together, have too many of them or ask too often.
+// acquire registers a stream and returns its peer's limiter. It returns nil if a limit on streams,
+// requests or bytes is exceeded.
 func (a *rateLimits) acquire(id peer.ID, now time.Time) *peerLimiter {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	p := a.peers[id]
 	if p == nil {
 		a.evictIdlePeer()
-		burst := max(int(a.limits.Bytes), 2*MaxRangeBytes) // a whole answer fits
+		burst := max(int(a.limits.Bytes), 2*MaxRangeBytes) // A whole response must fit into the burst.
 		p = &peerLimiter{
 			requests: rate.NewLimiter(rate.Limit(a.limits.Requests), max(int(2*a.limits.Requests), 1)),
 			bytes:    rate.NewLimiter(rate.Limit(a.limits.Bytes), burst),
@@ -79,7 +82,8 @@ func (a *rateLimits) acquire(id peer.ID, now time.Time) *peerLimiter {
 	return p
 }
 
-// makeRoom forgets somebody who asks for nothing now.
+// evictIdlePeer removes one peer without open streams if the table is full. The caller must hold
+// mu.
 func (a *rateLimits) evictIdlePeer() {
 	if len(a.peers) < maxPeers {
 		return
@@ -92,7 +96,8 @@ func (a *rateLimits) evictIdlePeer() {
 	}
 }
 
-// spend counts bytes that were sent. They may be more than are left: then the peer waits longer.
+// spend charges for n bytes sent. The bucket may go into debt, in which case the peer has to wait
+// longer.
 func (p *peerLimiter) spend(n int, now time.Time) { p.bytes.ReserveN(now, min(n, p.bytes.Burst())) }
 
 func (a *rateLimits) release(p *peerLimiter) {

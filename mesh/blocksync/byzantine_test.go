@@ -31,7 +31,8 @@ func statusHandler(m *chaintest.Maker, height uint64) network.StreamHandler {
 	return blockHandler(m, height, nil)
 }
 
-// liarOf says a height, and answers a range as a test says.
+// blockHandler returns a handler that reports the given height and answers range requests by
+// calling blocks.
 func blockHandler(m *chaintest.Maker, height uint64, blocks func(s network.Stream, w pbio.Writer, r *ledgerv1.RangeRequest)) network.StreamHandler {
 	return func(s network.Stream) {
 		defer s.Close()
@@ -56,7 +57,7 @@ func endMessage(code ledgerv1.SyncCode) *ledgerv1.BlockResponse {
 	return &ledgerv1.BlockResponse{Kind: &ledgerv1.BlockResponse_End{End: code}}
 }
 
-// liars collects who was caught.
+// banRecorder records the calls to Config.OnLiar.
 type banRecorder struct {
 	mu     sync.Mutex
 	banned map[peer.ID]error
@@ -77,8 +78,8 @@ func (l *banRecorder) of(id peer.ID) error {
 	return l.banned[id]
 }
 
-// TestByzantineBlocks has one of four validators answer ranges in every wrong way. The joiner gets all blocks from the
-// honest one, and none that is wrong.
+// TestByzantineBlocks has one of four validators answer range requests incorrectly in many ways.
+// The joining node must get all blocks from the honest validator and accept no invalid one.
 func TestByzantineBlocks(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Grow(20, 2)
@@ -96,7 +97,7 @@ func TestByzantineBlocks(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		answer func(network.Stream, pbio.Writer, *ledgerv1.RangeRequest)
-		faulty bool // provably
+		faulty bool // whether the fault is provable
 	}{
 		"changed transaction": {forged(func(b *ledgerv1.CertifiedBlock) { b.Block.Transactions[0][20] ^= 1 }), true},
 		"changed header":      {forged(func(b *ledgerv1.CertifiedBlock) { b.Block.Header[len(b.Block.Header)-1] ^= 1 }), true},
@@ -117,10 +118,10 @@ func TestByzantineBlocks(t *testing.T) {
 			_, _ = s.Write(varint.ToUvarint(1 << 40))
 		}, true},
 		"a status": {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) { _ = w.WriteMsg(statusMessage(m, 20)) }, true},
-		"nothing of it": {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) {
+		"empty message": {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) {
 			_ = w.WriteMsg(&ledgerv1.BlockResponse{})
 		}, true},
-		"strange code": {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) { _ = w.WriteMsg(endMessage(77)) }, true},
+		"unknown code": {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) { _ = w.WriteMsg(endMessage(77)) }, true},
 		"empty":        {func(_ network.Stream, w pbio.Writer, _ *ledgerv1.RangeRequest) { _ = w.WriteMsg(endMessage(1)) }, false},
 		"hangs up":     {func(network.Stream, pbio.Writer, *ledgerv1.RangeRequest) {}, false},
 		"resets":       {func(s network.Stream, _ pbio.Writer, _ *ledgerv1.RangeRequest) { _ = s.Reset() }, false},
@@ -135,23 +136,24 @@ func TestByzantineBlocks(t *testing.T) {
 			faulty := newScriptedHost(t, 1, blockHandler(m, 20, c.answer), nil)
 			var seen banRecorder
 			client, joined := newJoiner(t, m, Config{Patience: timeoutsFor(name), OnLiar: seen.record}, faulty, honest.host)
-			// The liar is who is asked first.
+			// Make the client try the faulty peer first.
 			client.ranks.failed(honest.host.ID(), time.Now())
 			if err := catchUpWithRetries(t.Context(), client, joined, 20); err != nil {
 				t.Fatal(err)
 			}
 			checkSameState(t, joined, m)
 			if got := seen.of(faulty.ID()); (got != nil) != c.faulty {
-				t.Errorf("liar caught: %v, want %v", got, c.faulty)
+				t.Errorf("reason for banning the faulty peer: %v; want banned: %v", got, c.faulty)
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
-				t.Errorf("the honest one is a liar: %v", got)
+				t.Errorf("the honest peer was banned: %v", got)
 			}
 		})
 	}
 }
 
-// untilCaught catches up. On a busy machine an honest peer may be late as well, so a few times.
+// catchUpWithRetries calls CatchUp until the chain has the given height. It retries because even an
+// honest peer may time out on a busy machine.
 func catchUpWithRetries(ctx context.Context, c *Client, joined *chain.Chain, height uint64) error {
 	var err error
 	for range 20 {
@@ -162,18 +164,18 @@ func catchUpWithRetries(ctx context.Context, c *Client, joined *chain.Chain, hei
 	return errors.Join(errors.New("not caught up"), err)
 }
 
-// untilReset reads until the other side gives the stream up.
+// untilReset is a reader that blocks at EOF until the peer resets the stream.
 type untilReset struct{ s network.Stream }
 
 func (u untilReset) Read(b []byte) (int, error) {
 	n, err := u.s.Read(b)
-	if err == io.EOF { // the asker closed its side, as it should
+	if err == io.EOF { // The client has closed its side, as the protocol requires.
 		<-waitUnwritable(u.s)
 	}
 	return n, err
 }
 
-// closed waits until the stream can no longer be written.
+// waitUnwritable returns a channel that is closed when the stream can no longer be written.
 func waitUnwritable(s network.Stream) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
@@ -190,7 +192,7 @@ func waitUnwritable(s network.Stream) <-chan struct{} {
 	return done
 }
 
-// drip sends two blocks, then a byte now and then of a third.
+// drip sends two blocks, and then a third message one byte at a time.
 func drip(m *chaintest.Maker) func(network.Stream, pbio.Writer, *ledgerv1.RangeRequest) {
 	return func(s network.Stream, w pbio.Writer, r *ledgerv1.RangeRequest) {
 		for h := r.From; h < r.From+2 && h <= 20; h++ {
@@ -207,7 +209,7 @@ func drip(m *chaintest.Maker) func(network.Stream, pbio.Writer, *ledgerv1.RangeR
 	}
 }
 
-// TestByzantineSnapshots has a validator offer snapshots that are none.
+// TestByzantineSnapshots has a validator offer invalid snapshots.
 func TestByzantineSnapshots(t *testing.T) {
 	m := chaintest.New(t, 4, 3000)
 	m.Grow(20, 1)
@@ -228,7 +230,7 @@ func TestByzantineSnapshots(t *testing.T) {
 		}
 		return c
 	}
-	rich := chunk(0) // of a state where one account has more
+	rich := chunk(0) // This becomes a chunk of a state with one modified entry.
 	rich.Entries[0].Value = append(rich.Entries[0].Value, 0x48, 0x01)
 	other := proto.CloneOf(manifest)
 	other.Chunks[0] = hashOf(t, rich)
@@ -237,16 +239,16 @@ func TestByzantineSnapshots(t *testing.T) {
 		chunk  func(n uint32) *ledgerv1.SnapshotResponse
 		faulty bool
 	}{
-		"another state":      {manifestMessage(other), func(n uint32) *ledgerv1.SnapshotResponse { return chunkMessage(pick(n == 0, rich, chunk(n))) }, true},
-		"wrong chunk":        {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(rich) }, true},
-		"empty chunk":        {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(&ledgerv1.SnapshotChunk{}) }, true},
-		"no chunk":           {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return &ledgerv1.SnapshotResponse{} }, true},
-		"it is gone":         {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return notFound() }, false},
-		"not certified":      {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block.Certificate = nil })), nil, true},
-		"no block":           {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block = nil })), nil, true},
-		"no chunks":          {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = nil })), nil, true},
-		"larger than can be": {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = make([][]byte, 70_000) })), nil, true},
-		"none":               {func() *ledgerv1.SnapshotResponse { return notFound() }, nil, false},
+		"another state":    {manifestMessage(other), func(n uint32) *ledgerv1.SnapshotResponse { return chunkMessage(pick(n == 0, rich, chunk(n))) }, true},
+		"wrong chunk":      {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(rich) }, true},
+		"empty chunk":      {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(&ledgerv1.SnapshotChunk{}) }, true},
+		"no chunk":         {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return &ledgerv1.SnapshotResponse{} }, true},
+		"chunks not found": {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return notFound() }, false},
+		"not certified":    {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block.Certificate = nil })), nil, true},
+		"no block":         {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Block = nil })), nil, true},
+		"no chunks":        {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = nil })), nil, true},
+		"too many chunks":  {manifestMessage(changed(manifest, func(m *ledgerv1.SnapshotManifest) { m.Chunks = make([][]byte, 70_000) })), nil, true},
+		"none":             {func() *ledgerv1.SnapshotResponse { return notFound() }, nil, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			faulty := newScriptedHost(t, 1, statusHandler(m, 20), func(s network.Stream) {
@@ -265,19 +267,19 @@ func TestByzantineSnapshots(t *testing.T) {
 			})
 			var seen banRecorder
 			client, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.record}, faulty, honest.host)
-			client.ranks.failed(honest.host.ID(), time.Now()) // the liar is asked first
+			client.ranks.failed(honest.host.ID(), time.Now()) // Make the client try the faulty peer first.
 			if h, err := client.CatchUp(t.Context()); err != nil || h != 20 {
 				t.Fatal(h, err)
 			}
 			checkSameState(t, joined, m)
 			if joined.Status().Low != 21 {
-				t.Error("it did not go on from the snapshot")
+				t.Error("the chain did not start from the snapshot")
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
-				t.Errorf("the honest one is a liar: %v", got)
+				t.Errorf("the honest peer was banned: %v", got)
 			}
 			if got := seen.of(faulty.ID()); (got != nil) && !c.faulty {
-				t.Errorf("liar caught: %v", got)
+				t.Errorf("the peer was banned without a provable fault: %v", got)
 			}
 		})
 	}
@@ -310,7 +312,8 @@ func changed(m *ledgerv1.SnapshotManifest, change func(*ledgerv1.SnapshotManifes
 	return m
 }
 
-// TestSlowReader has a peer that asks for much and reads nothing: the server gives up on it and closes in time.
+// TestSlowReader has a peer open many streams and stall on them. The server must still serve
+// another peer, and close in time.
 func TestSlowReader(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	m.Grow(3, 1)
@@ -322,7 +325,7 @@ func TestSlowReader(t *testing.T) {
 	defer n.server.Close()
 	var slow host.Host = newHost(t, 5005)
 	connect(t, slow, n.host)
-	for range 10 { // none of them ever sends its request
+	for range 10 { // None of these streams completes its request.
 		s, err := slow.NewStream(t.Context(), n.host.ID(), blocksProtocol)
 		if err != nil {
 			t.Fatal(err)

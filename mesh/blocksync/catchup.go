@@ -12,8 +12,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// CatchUp brings the chain to where the others are and returns its height then. It goes on from a snapshot when nobody has
-// the blocks any more, or when it is very far behind; else by blocks. ErrNoTarget: nobody could be asked.
+// CatchUp brings the chain up to the height of its peers and returns the new height. It installs a
+// snapshot if the missing blocks are no longer available or the chain is very far behind, and
+// otherwise fetches blocks. It returns ErrNoTarget if no peer reports a height.
 func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 	for {
 		reports, target := c.targets(ctx)
@@ -30,12 +31,13 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 		var snapshotErr error
 		if c.wantsSnapshot(height, target, reports) {
 			if snapshotErr = c.joinBySnapshot(ctx); snapshotErr == nil {
-				continue // blocks have been made since
+				continue // Fetch the blocks that follow the snapshot.
 			}
-			c.cfg.Log.Warn("no snapshot to go on from", "height", height, "error", snapshotErr)
+			c.cfg.Log.Warn("cannot sync from a snapshot", "height", height, "error", snapshotErr)
 		}
 		err := c.syncBlocks(ctx, target)
-		if errors.Is(err, ErrNobody) && snapshotErr == nil && c.cfg.Dir != "" { // whoever said to have the blocks has not
+		// The peers that claimed to have the blocks did not serve them.
+		if errors.Is(err, ErrNobody) && snapshotErr == nil && c.cfg.Dir != "" {
 			if snapshotErr = c.joinBySnapshot(ctx); snapshotErr == nil {
 				continue
 			}
@@ -47,8 +49,9 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 	}
 }
 
-// targets asks validators, or everybody when too few of those answer: a joiner may know only validators of long ago. How
-// far is only how far to try; what is taken is certified.
+// targets returns the peers' status reports and the height to sync to. It asks the validators, or
+// all peers if too few validators respond, because a joining node may know only an outdated
+// validator set. A false height is harmless, because only certified blocks are accepted.
 func (c *Client) targets(ctx context.Context) ([]statusReport, uint64) {
 	validators, faults := c.validators()
 	reports := c.statuses(ctx, c.ranks.sort(validators, time.Now()))
@@ -62,7 +65,7 @@ func (c *Client) targets(ctx context.Context) ([]statusReport, uint64) {
 	return reports, reports[min(faults, len(reports)-1)].status.Height
 }
 
-// wantsSnapshot reports whether going on by blocks is impossible or would take long.
+// wantsSnapshot reports whether syncing by blocks is impossible or would take too long.
 func (c *Client) wantsSnapshot(height, target uint64, reports []statusReport) bool {
 	if c.cfg.Dir == "" {
 		return false
@@ -74,8 +77,8 @@ func (c *Client) wantsSnapshot(height, target uint64, reports []statusReport) bo
 	return !byBlocks || target-height >= c.cfg.SnapshotBehind
 }
 
-// pullInto fetches ranges and has the chain accept each as a whole: signatures are verified in parallel, and a range
-// costs one sync. While one is accepted, the next one is fetched.
+// syncBlocks fetches ranges of blocks up to height to. The chain accepts each range as a whole, so
+// signatures are verified in parallel and a range costs one fsync.
 func (c *Client) syncBlocks(ctx context.Context, to uint64) error {
 	l := &blockCursor{c: c, next: c.chain.Height() + 1}
 	return c.tryPeers(ctx, l, to, func(ctx context.Context, id peer.ID, l *blockCursor, to uint64) error {
@@ -83,7 +86,8 @@ func (c *Client) syncBlocks(ctx context.Context, to uint64) error {
 	})
 }
 
-// pipe fetches ranges from one peer and accepts them, until it fails or a height is reached.
+// pipeline syncs from one peer until it fails or height to is reached. It fetches the next range
+// while the chain accepts the current one.
 func (c *Client) pipeline(ctx context.Context, id peer.ID, l *blockCursor, to uint64) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -113,7 +117,7 @@ func (c *Client) pipeline(ctx context.Context, id peer.ID, l *blockCursor, to ui
 	}()
 	defer func() {
 		cancel()
-		for range ranges { // until the goroutine has ended
+		for range ranges { // Wait for the goroutine to exit.
 		}
 	}()
 	for f := range ranges {

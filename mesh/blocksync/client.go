@@ -18,21 +18,23 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Config says how a Client behaves. Zero numbers mean their defaults.
+// Config configures a Client. A numeric field that is zero selects its default.
 type Config struct {
-	Dir string // for what is downloaded of snapshots; empty: no snapshots are taken
+	Dir string // directory for snapshot downloads; if empty, snapshots are not used
 
 	Patience Timeouts
-	Ban      time.Duration // how long a liar is not asked, 10 min
-	// SnapshotBehind is how many blocks a chain must be behind to go on from a snapshot although the blocks can be had,
-	// 10,000. A snapshot is trusted because validators signed its root; blocks are executed.
+	Ban      time.Duration // how long a peer that sent invalid data is avoided; default 10 min
+	// SnapshotBehind is the lag, in blocks, from which a snapshot is used even though the blocks
+	// are available. The default is 10,000. Blocks are executed locally, whereas a snapshot is
+	// trusted because validators signed its state root.
 	SnapshotBehind uint64
-	MaxSnapshot    int64 // bytes of a snapshot, 4 GiB
-	Parallel       int   // chunks at once, 4
+	MaxSnapshot    int64 // largest accepted snapshot in bytes; default 4 GiB
+	Parallel       int   // concurrent chunk downloads; default 4
 
-	// OnLiar is told who was caught and how; it must not block. Nil: nobody.
+	// OnLiar, if not nil, is called with the reason when a peer is banned for sending provably
+	// invalid data. It must not block.
 	OnLiar func(peer.ID, error)
-	Log    *slog.Logger // nil: nothing
+	Log    *slog.Logger // nil discards log output
 }
 
 func (c Config) withDefaults() Config {
@@ -58,8 +60,9 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Client asks others for what its chain lacks. It has no goroutine of its own: all that a call starts ends with it. Target
-// and Pull may be called at any time; CatchUp by one goroutine at a time.
+// Client fetches missing blocks and snapshots from peers. It has no background goroutines: those
+// that a call starts end before it returns. Target and Pull may be called concurrently. CatchUp
+// must be called by one goroutine at a time.
 type Client struct {
 	host  host.Host
 	chain *chain.Chain
@@ -67,31 +70,31 @@ type Client struct {
 	ranks *ranking
 }
 
-// NewClient makes a client of a host that is connected to others, for a chain.
+// NewClient returns a Client that syncs c from the peers of h.
 func NewClient(h host.Host, c *chain.Chain, cfg Config) *Client {
 	return &Client{host: h, chain: c, cfg: cfg.withDefaults(), ranks: newRanking()}
 }
 
-// liar keeps a peer from being asked for a while, and tells.
+// ban bans a peer for Config.Ban, logs the reason and calls Config.OnLiar.
 func (c *Client) ban(id peer.ID, err error) {
 	c.ranks.ban(id, time.Now().Add(c.cfg.Ban))
-	c.cfg.Log.Warn("peer lies", "peer", id, "error", err)
+	c.cfg.Log.Warn("banned a peer that sent invalid data", "peer", id, "error", err)
 	c.cfg.OnLiar(id, err)
 }
 
-// judge notes what an error says about a peer.
+// recordError updates a peer's rank after an error, and bans the peer if the error wraps ErrLiar.
 func (c *Client) recordError(ctx context.Context, id peer.ID, err error) {
 	switch {
 	case err == nil || ctx.Err() != nil:
 	case errors.Is(err, ErrLiar):
 		c.ban(id, err)
-	case errors.Is(err, ErrNotThere) || errors.Is(err, chain.ErrTrust): // no fault
+	case errors.Is(err, ErrNotThere) || errors.Is(err, chain.ErrTrust): // This is not the peer's fault.
 	default:
 		c.ranks.failed(id, time.Now())
 	}
 }
 
-// rest gives a peer that has no time some, longer each time.
+// backOffIfBusy sleeps if err is ErrBusy. The delay doubles with each attempt, up to 3.2 s.
 func backOffIfBusy(ctx context.Context, err error, times int) {
 	if !errors.Is(err, ErrBusy) {
 		return
@@ -104,7 +107,8 @@ func backOffIfBusy(ctx context.Context, err error, times int) {
 	}
 }
 
-// PeerOf returns where a validator is reached: its own peer id if it names one, else that of its key.
+// PeerOf returns a validator's peer ID: the one in its entry if there is one, and otherwise the one
+// derived from its key.
 func PeerOf(v *ledgerv1.Validator) (peer.ID, error) {
 	if len(v.GetPeer()) == 0 {
 		return mesh.PeerOf(v.GetKey())
@@ -115,7 +119,8 @@ func PeerOf(v *ledgerv1.Validator) (peer.ID, error) {
 	return peer.Decode(string(v.Peer))
 }
 
-// validators are the peers of the present validators, without the own one, and how many of all validators may lie.
+// validators returns the peer IDs of the other current validators, and the number of faulty
+// validators that the set tolerates.
 func (c *Client) validators() (ids []peer.ID, faults int) {
 	set := c.chain.Validators().GetValidators()
 	for _, v := range set {
@@ -126,7 +131,8 @@ func (c *Client) validators() (ids []peer.ID, faults int) {
 	return ids, light.Faults(len(set))
 }
 
-// everybody is who may have blocks: validators, and all who are connected and speak the protocol.
+// allPeers returns the peers that may have blocks: the validators, and all connected peers that
+// support the protocol.
 func (c *Client) allPeers() []peer.ID {
 	ids, _ := c.validators()
 	for _, id := range c.host.Network().Peers() {
@@ -140,8 +146,8 @@ func (c *Client) allPeers() []peer.ID {
 	return ids
 }
 
-// Target is a height that the chain has reached by the word of at least one honest validator, if no more lie than may: the
-// (f+1)-th highest of what they report. 0 when too few answer.
+// Target returns the (f+1)-th highest height that the validators report. If at most f are faulty,
+// at least one honest validator has reached it. Target returns 0 if too few respond.
 func (c *Client) Target(ctx context.Context) (uint64, error) {
 	ids, faults := c.validators()
 	answers := c.statuses(ctx, c.ranks.sort(ids, time.Now()))
@@ -159,7 +165,8 @@ type statusReport struct {
 	status *ledgerv1.ChainStatus
 }
 
-// statuses asks peers how far they are, all at once, and returns what they say, the highest first.
+// statuses requests the status of peers concurrently and returns the responses, highest height
+// first.
 func (c *Client) statuses(ctx context.Context, ids []peer.ID) []statusReport {
 	ids = ids[:min(len(ids), light.MaxValidators+32)]
 	got := make(chan statusReport, len(ids))
@@ -188,7 +195,7 @@ func (c *Client) statuses(ctx context.Context, ids []peer.ID) []statusReport {
 	return reports
 }
 
-// status asks one peer how far it is.
+// status requests the chain status of one peer.
 func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience.Status)
 	defer cancel()
@@ -208,12 +215,12 @@ func (c *Client) status(ctx context.Context, id peer.ID) (*ledgerv1.ChainStatus,
 	}
 	genesis := c.chain.Status().Genesis
 	if !bytes.Equal(s.Genesis, genesis[:]) {
-		return nil, fmt.Errorf("%w: it is of the chain %x", ErrLiar, s.Genesis)
+		return nil, fmt.Errorf("%w: peer is on a different chain, with genesis %x", ErrLiar, s.Genesis)
 	}
 	return s, nil
 }
 
-// refusal is what an end means where something else was asked for.
+// responseError returns the error for a response that is not of the requested kind.
 func responseError(kind any, code ledgerv1.SyncCode) error {
 	switch code {
 	case ledgerv1.SyncCode_SYNC_CODE_BUSY:
@@ -221,5 +228,5 @@ func responseError(kind any, code ledgerv1.SyncCode) error {
 	case ledgerv1.SyncCode_SYNC_CODE_NOT_FOUND, ledgerv1.SyncCode_SYNC_CODE_PRUNED:
 		return fmt.Errorf("%w: %s", ErrNotThere, code)
 	}
-	return fmt.Errorf("%w: %T where it does not belong, code %s", ErrLiar, kind, code)
+	return fmt.Errorf("%w: unexpected response %T with code %s", ErrLiar, kind, code)
 }

@@ -1,20 +1,29 @@
-// Package blocksync moves blocks and snapshots between orchestrators: a Server hands out what its chain holds, a Client
-// brings a chain up to where the others are, from genesis, from its last block, or from a snapshot.
+// Package blocksync transfers blocks and snapshots between orchestrators. A Server serves the
+// contents of its chain. A Client brings a chain up to date, starting from genesis, from its last
+// block or from a snapshot.
 //
-// It promises that nothing a peer sends gets into the chain but what validators have certified and the chain has executed
-// itself (package chain), that no answer makes it allocate more than the protocol's limits, that a peer which lies, stalls
-// or drips is left for another one, and that what was downloaded of a snapshot is not downloaded again after a restart.
-// Limits: it cannot know that there is a newer block when the validators that it reaches do not tell. And a snapshot of
-// validators that changed is taken on the word of those before them, change by change: whoever has the keys of a quorum
-// that left long ago can lead a joiner that knows only genesis to another history (weak subjectivity). A block that the
-// operator trusts (chain.Trusted) stands against that.
+// The package guarantees that:
 //
-// Both protocols are uvarint-delimited protobuf (shardy.ledger.v1, sync.proto) and take one request a stream: the asker
-// closes its side after it, the answer ends with an end or is a single message.
+//   - data from a peer enters the chain only if validators have certified it and package chain has
+//     verified it;
+//   - no response causes an allocation beyond the protocol's limits;
+//   - a peer that sends invalid data, stalls or sends too slowly is abandoned for another one;
+//   - snapshot chunks are not downloaded again after a restart.
+//
+// A Client cannot learn of a newer block if the validators that it reaches withhold it. If the
+// validator set has changed, a snapshot is trusted through a sequence of changes, each certified by
+// the preceding set. An attacker who holds the keys of a long-retired quorum can therefore lead a
+// node that knows only genesis onto a different history (weak subjectivity). A block that the
+// operator trusts (chain.Trusted) prevents this.
+//
+// Both protocols use uvarint-delimited protobuf messages (shardy.ledger.v1, sync.proto) and carry
+// one request per stream. The client closes its side after the request. The response is either a
+// single message or a sequence that closes with an end message.
 //
 //	/shardy/blocks/sync/1.0.0      status -> status; range -> block* end; changes -> changes | end
 //	/shardy/state/snapshot/1.0.0   list -> manifest | end; chunk -> chunk | end
 //
-// How far to go is the (f+1)-th highest height that validators report, so that at least one honest one has been there.
-// Whom to ask is decided by speed and failures. Whoever sends what is provably wrong is not asked again for a while.
+// The target height is the (f+1)-th highest that validators report, so at least one honest
+// validator has reached it. Peers are ranked by failures and speed. A peer that sends provably
+// invalid data is banned for a while.
 package blocksync

@@ -19,7 +19,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// digestOf names a snapshot: its block without the certificate, which differs from peer to peer, and its chunks.
+// digestOf returns a hash that identifies a snapshot. It covers the block header, the entry count
+// and the chunk hashes. It omits the certificate, which differs between peers.
 func digestOf(m *ledgerv1.SnapshotManifest) [sha256.Size]byte {
 	h := sha256.New()
 	h.Write([]byte("shardy/snapshot/v1\x00"))
@@ -32,14 +33,15 @@ func digestOf(m *ledgerv1.SnapshotManifest) [sha256.Size]byte {
 	return [sha256.Size]byte(h.Sum(nil))
 }
 
-// download is a folder with what there is of one snapshot: manifest, chunks, and a bitmap of the chunks. Nothing in it is
-// trusted after a restart before its hash has been looked at, so nothing in it is synced.
+// download is a directory that holds a partly downloaded snapshot: its manifest, its chunks and a
+// bitmap of the chunks present. The files are not fsynced, because their hashes are verified after
+// a restart.
 type download struct {
 	dir      string
 	manifest *ledgerv1.SnapshotManifest
 
 	mu     sync.Mutex
-	have   []byte // bitmap of the chunks
+	have   []byte // bitmap of the downloaded chunks
 	wanted []uint32
 }
 
@@ -50,8 +52,8 @@ const (
 
 func chunkFile(n uint32) string { return fmt.Sprintf("chunk-%05d", n) }
 
-// beginDownload goes on with a folder of this snapshot, or begins one. Folders of other snapshots are removed: one is
-// downloaded at a time.
+// beginDownload creates or resumes the download of a snapshot. It removes the directories of other
+// snapshots, because only one is downloaded at a time.
 func beginDownload(dir string, m *ledgerv1.SnapshotManifest) (*download, error) {
 	digest := digestOf(m)
 	name := hex.EncodeToString(digest[:16])
@@ -81,7 +83,7 @@ func beginDownload(dir string, m *ledgerv1.SnapshotManifest) (*download, error) 
 	return d, os.WriteFile(filepath.Join(d.dir, manifestFile), encoded, 0o600)
 }
 
-// interrupted returns the manifest of a download that a restart has interrupted, or nil.
+// interruptedManifest returns the manifest of an unfinished download in dir, or nil.
 func interruptedManifest(dir string) *ledgerv1.SnapshotManifest {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
@@ -122,32 +124,32 @@ func removeOthers(dir, name string) error {
 	return nil
 }
 
-// wellFormed refuses a manifest of what is no snapshot, or of a larger one than is taken.
+// checkChunkList rejects a manifest whose chunk list is malformed or implies more than limit bytes.
 func checkChunkList(m *ledgerv1.SnapshotManifest, limit int64) error {
 	switch n := len(m.GetChunks()); {
 	case n == 0 || n > chain.MaxChunks || int64(n) > max(limit/ledger.MaxChunkBytes, 1):
-		return fmt.Errorf("%d chunks", n)
+		return fmt.Errorf("manifest has %d chunks, which is none or too many", n)
 	case slices.ContainsFunc(m.Chunks, func(h []byte) bool { return len(h) != sha256.Size }):
-		return errors.New("a hash of a chunk is none")
+		return errors.New("manifest has a chunk hash of the wrong length")
 	}
 	return nil
 }
 
 func (d *download) marked(n uint32) bool { return d.have[n/8]>>(n%8)&1 == 1 }
 
-// chunk reads a chunk that is there and holds it against its hash.
+// chunk reads a downloaded chunk and verifies its hash.
 func (d *download) chunk(n uint32) ([]byte, error) {
 	b, err := os.ReadFile(filepath.Join(d.dir, chunkFile(n)))
 	if err != nil {
 		return nil, err
 	}
 	if sum := sha256.Sum256(b); !bytes.Equal(sum[:], d.manifest.Chunks[n]) {
-		return nil, fmt.Errorf("chunk %d has changed on disk", n)
+		return nil, fmt.Errorf("chunk %d on disk does not match its hash", n)
 	}
 	return b, nil
 }
 
-// take returns a chunk that nobody fetches; false: there is none.
+// nextWanted claims a missing chunk that is not being fetched. It returns false if there is none.
 func (d *download) nextWanted() (uint32, bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -159,14 +161,14 @@ func (d *download) nextWanted() (uint32, bool) {
 	return n, true
 }
 
-// giveBack says that a chunk is still missing.
+// requeue returns a claimed chunk to the queue after a failed fetch.
 func (d *download) requeue(n uint32) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.wanted = append(d.wanted, n)
 }
 
-// put keeps a chunk, whose hash was verified, and notes it in the bitmap.
+// put stores a chunk whose hash has been verified, and marks it in the bitmap.
 func (d *download) put(n uint32, b []byte) error {
 	if err := os.WriteFile(filepath.Join(d.dir, chunkFile(n)), b, 0o600); err != nil {
 		return err
@@ -177,7 +179,7 @@ func (d *download) put(n uint32, b []byte) error {
 	return os.WriteFile(filepath.Join(d.dir, bitmapFile), d.have, 0o600)
 }
 
-// missing counts the chunks that are not there.
+// missing returns the number of chunks that have not been downloaded.
 func (d *download) missing() int {
 	d.mu.Lock()
 	defer d.mu.Unlock()

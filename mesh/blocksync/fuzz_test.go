@@ -24,7 +24,8 @@ func framed(t testing.TB, m proto.Message) []byte {
 	return b.Bytes()
 }
 
-// TestLimitBeforeAllocation declares messages that are too long; hardly anything is allocated for them.
+// TestLimitBeforeAllocation checks that a message with an oversized length prefix causes almost no
+// allocation.
 func TestLimitBeforeAllocation(t *testing.T) {
 	long := []byte{0xff, 0xff, 0xff, 0xff, 0x0f}
 	var q ledgerv1.BlockRequest
@@ -37,11 +38,11 @@ func TestLimitBeforeAllocation(t *testing.T) {
 		}
 	})
 	if got.AllocedBytesPerOp() > 16<<10 {
-		t.Fatalf("%d bytes are allocated for a message that is refused", got.AllocedBytesPerOp())
+		t.Fatalf("%d bytes allocated for a rejected message", got.AllocedBytesPerOp())
 	}
 }
 
-// FuzzRequests reads what askers send.
+// FuzzRequests fuzzes the decoding of requests.
 func FuzzRequests(f *testing.F) {
 	f.Add(framed(f, &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Range{Range: &ledgerv1.RangeRequest{From: 1, Count: 2, MaxBytes: 3}}}))
 	f.Add(framed(f, &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_Chunk{Chunk: &ledgerv1.SnapshotChunkRequest{Height: 9}}}))
@@ -49,13 +50,13 @@ func FuzzRequests(f *testing.F) {
 		for _, q := range []proto.Message{new(ledgerv1.BlockRequest), new(ledgerv1.SnapshotRequest)} {
 			r := bytes.NewReader(data)
 			if err := readMessage(r, maxRequest, q); err == nil && proto.Size(q) > maxRequest {
-				t.Fatalf("%d bytes were taken", proto.Size(q))
+				t.Fatalf("accepted a request of %d bytes", proto.Size(q))
 			}
 		}
 	})
 }
 
-// FuzzBlocks reads answers to a range and holds the blocks against a chain.
+// FuzzBlocks fuzzes range responses and checks their blocks against a chain.
 func FuzzBlocks(f *testing.F) {
 	m := chaintest.New(f, 1, 2)
 	m.Grow(1, 1)
@@ -76,7 +77,7 @@ func FuzzBlocks(f *testing.F) {
 			}
 			if b := a.GetBlock(); b != nil {
 				if l.check(b) == nil && !bytes.Equal(b.Block.Header, m.Blocks[0].Block.Header) {
-					t.Fatal("a block that nobody has made")
+					t.Fatal("accepted a forged block")
 				}
 				continue
 			}
@@ -85,7 +86,7 @@ func FuzzBlocks(f *testing.F) {
 	})
 }
 
-// FuzzSnapshots reads what is answered about snapshots.
+// FuzzSnapshots fuzzes snapshot responses.
 func FuzzSnapshots(f *testing.F) {
 	m := chaintest.New(f, 1, 2)
 	m.Grow(1, 1)
@@ -102,7 +103,7 @@ func FuzzSnapshots(f *testing.F) {
 		}
 		if mf := a.GetManifest(); mf != nil && checkChunkList(mf, 1<<30) == nil {
 			if h, err := client.checkManifest(mf, c.Road()); err == nil && h != 1 {
-				t.Fatal("a snapshot that nobody has signed")
+				t.Fatal("accepted an uncertified snapshot")
 			}
 			digestOf(mf)
 		}
@@ -113,7 +114,7 @@ func FuzzSnapshots(f *testing.F) {
 			}
 			if in.Add(chunk) == nil {
 				if _, err := in.Finish(); err == nil {
-					t.Fatal("a state of one made-up chunk")
+					t.Fatal("imported a state from a forged chunk")
 				}
 			}
 		}

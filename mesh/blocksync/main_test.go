@@ -18,7 +18,7 @@ import (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// newHost makes a host whose peer id is that of the n-th key.
+// newHost returns a host whose peer ID is derived from the n-th test key.
 func newHost(t testing.TB, n int) host.Host {
 	t.Helper()
 	key, err := crypto.UnmarshalEd25519PrivateKey(chaintest.Key(n))
@@ -66,7 +66,7 @@ func openChain(t testing.TB, cfg chain.Config) *chain.Chain {
 	return c
 }
 
-// node is the n-th validator, with the blocks that were made so far.
+// node is a validator that serves the blocks made so far.
 type node struct {
 	host   host.Host
 	chain  *chain.Chain
@@ -77,7 +77,7 @@ func newServingNode(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, a
 	t.Helper()
 	cfg.Genesis = m.Genesis
 	c := openChain(t, cfg)
-	for i := range m.Blocks { // each a write of its own, so that segments can be short
+	for i := range m.Blocks { // Write the blocks separately, so that segments can be short.
 		if _, err := c.Accept(t.Context(), m.Blocks[i:i+1]); err != nil {
 			t.Fatal(err)
 		}
@@ -88,14 +88,14 @@ func newServingNode(t testing.TB, m *chaintest.Maker, n int, cfg chain.Config, a
 	return &node{h, c, s}
 }
 
-// quick is enough for a machine that does other things too.
+// generousTimeouts is long enough for a busy machine.
 var generousTimeouts = Timeouts{Open: time.Minute, Message: time.Minute, Total: 2 * time.Minute, Status: time.Minute}
 
-// impatient is for peers that never answer.
+// shortTimeouts is for peers that never respond.
 var shortTimeouts = Timeouts{Open: time.Minute, Message: 700 * time.Millisecond, Total: 2 * time.Second, Status: time.Minute}
 
-// patienceWith is for a joiner that meets a peer with this vice: who lies is caught however late it is, who stalls is not
-// waited for.
+// timeoutsFor returns the client's timeouts for a test case. They are short if the peer stalls, and
+// otherwise generous, so that invalid data is detected however late it arrives.
 func timeoutsFor(fault string) Timeouts {
 	switch fault {
 	case "never answers", "drips a prefix", "drips":
@@ -104,7 +104,7 @@ func timeoutsFor(fault string) Timeouts {
 	return generousTimeouts
 }
 
-// joiner has nothing but the genesis.
+// newJoiner returns a client whose chain has only the genesis block.
 func newJoiner(t testing.TB, m *chaintest.Maker, cfg Config, to ...host.Host) (*Client, *chain.Chain) {
 	t.Helper()
 	c := openChain(t, chain.Config{Genesis: m.Genesis})
@@ -123,17 +123,17 @@ func checkSameState(t testing.TB, c *chain.Chain, m *chaintest.Maker) {
 	}
 }
 
-// snapshotted waits until a chain has a snapshot.
+// awaitSnapshot waits until the chain has a snapshot at the given height.
 func awaitSnapshot(t testing.TB, c *chain.Chain, height uint64) {
 	t.Helper()
 	for end := time.Now().Add(2 * time.Minute); c.Status().Snapshot < height; time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("no snapshot of %d", height)
+			t.Fatalf("no snapshot at height %d", height)
 		}
 	}
 }
 
-// hostile answers a protocol as a test says.
+// newScriptedHost returns a host that serves the protocols with the given handlers.
 func newScriptedHost(t testing.TB, n int, blocks, snapshots network.StreamHandler) host.Host {
 	t.Helper()
 	h := newHost(t, n)

@@ -16,15 +16,19 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// triesOfOne is how often one peer may fail before a pull does without it.
+// maxPeerFailures is the number of failures after which a pull or download stops using a peer.
 const maxPeerFailures = 3
 
-// errAccept wraps what whoever takes the blocks says: it is no fault of the peer.
-var errAccept = errors.New("block not taken")
+// errAccept wraps an error from the consumer of the blocks, for which the peer is not to blame.
+var errAccept = errors.New("block not accepted")
 
-// Pull fetches the blocks from..to and hands them over in order, each once, until accept refuses one. Blocks that do not
-// follow each other, or whose certificate is not one when the chain is at the block before them, are not handed over, and
-// their sender is left for another one. ErrNobody: nobody has the next block.
+// Pull fetches the blocks from..to, inclusive, and passes each to accept once, in order, until
+// accept returns an error.
+//
+// A block is not passed on if it does not follow the previous one or if its certificate is invalid;
+// Pull then switches to another peer. The certificate is verified only if the local chain is at the
+// preceding block or has the same validator set version. Pull returns ErrNobody if no peer has the
+// next block.
 func (c *Client) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv1.CertifiedBlock) error) error {
 	if from == 0 || to < from {
 		return nil
@@ -43,7 +47,8 @@ func (c *Client) Pull(ctx context.Context, from, to uint64, accept func(*ledgerv
 	})
 }
 
-// walk asks one peer after the other, the best first, until link has reached a height.
+// tryPeers calls step with the best available peer, repeatedly, until the cursor has passed height
+// to.
 func (c *Client) tryPeers(ctx context.Context, l *blockCursor, to uint64, step func(context.Context, peer.ID, *blockCursor, uint64) error) error {
 	failures := map[peer.ID]int{}
 	var last error
@@ -77,7 +82,8 @@ func (c *Client) tryPeers(ctx context.Context, l *blockCursor, to uint64, step f
 	return nil
 }
 
-// best returns whom to ask next.
+// bestPeer returns the peer with the fewest failures in this pull, using the ranking to break ties.
+// It returns false if no peer is left.
 func (c *Client) bestPeer(failures map[peer.ID]int) (peer.ID, bool) {
 	var best peer.ID
 	least := maxPeerFailures
@@ -89,8 +95,8 @@ func (c *Client) bestPeer(failures map[peer.ID]int) (peer.ID, bool) {
 	return best, least < maxPeerFailures
 }
 
-// fetch asks a peer for a range and hands over each block as it comes, until take fails. What was handed over before an
-// error counts.
+// fetch requests a range from a peer and passes each block to handle as it arrives, until handle
+// fails. Blocks that were handled before an error remain valid.
 func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, handle func(*ledgerv1.CertifiedBlock) error) error {
 	q := &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Range{
 		Range: &ledgerv1.RangeRequest{From: from, Count: uint32(count), MaxBytes: MaxRangeBytes},
@@ -106,13 +112,13 @@ func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, hand
 		var r ledgerv1.BlockResponse
 		if err := call.next(&r); err != nil {
 			if got > 0 && errors.Is(err, io.EOF) {
-				return fmt.Errorf("answer without an end: %w", err)
+				return fmt.Errorf("response has no end message: %w", err)
 			}
 			return err
 		}
 		if b := r.GetBlock(); b != nil {
 			if size += proto.Size(b); got == count || got > 0 && size > MaxRangeBytes {
-				return fmt.Errorf("%w: more than was asked for", ErrLiar)
+				return fmt.Errorf("%w: response exceeds the requested range or size", ErrLiar)
 			}
 			if err := handle(b); err != nil {
 				return err
@@ -124,20 +130,21 @@ func (c *Client) fetch(ctx context.Context, id peer.ID, from, count uint64, hand
 			return nil
 		}
 		if r.GetEnd() == ledgerv1.SyncCode_SYNC_CODE_OK {
-			return fmt.Errorf("%w: an empty range", ErrNotThere)
+			return fmt.Errorf("%w: empty range", ErrNotThere)
 		}
 		return responseError(r.Kind, r.GetEnd())
 	}
 }
 
-// link holds blocks against what is known before they are executed: their height, their parent, their certificate.
+// blockCursor tracks the next expected block, and checks its height, parent and certificate before
+// it is executed.
 type blockCursor struct {
 	c      *Client
 	next   uint64
-	parent []byte // hash of the header before; nil: not known
+	parent []byte // hash of the previous header; nil if unknown
 }
 
-// check refuses a block that cannot be the next one.
+// check returns an error if b cannot be the next block.
 func (l *blockCursor) check(b *ledgerv1.CertifiedBlock) error {
 	header := b.GetBlock().GetHeader()
 	h, err := light.ParseHeader(l.c.chain.ID(), header)
@@ -151,10 +158,10 @@ func (l *blockCursor) check(b *ledgerv1.CertifiedBlock) error {
 		parent = head[:]
 	}
 	if h.Height != l.next || parent != nil && !bytes.Equal(h.Parent, parent) {
-		return fmt.Errorf("block %d with parent %x, want %d after %x", h.Height, h.Parent, l.next, parent)
+		return fmt.Errorf("got block %d with parent %x, want block %d with parent %x", h.Height, h.Parent, l.next, parent)
 	}
 	if root := seal.Root(b.Block.Transactions); !bytes.Equal(root[:], h.Transactions) {
-		return fmt.Errorf("block %d does not hold the transactions of its header", h.Height)
+		return fmt.Errorf("transactions of block %d do not match its header", h.Height)
 	}
 	if s.Height()+1 == l.next || s.Validators().GetVersion() == h.ValidatorsVersion {
 		return light.VerifyCertificate(header, s.Validators(), b.Certificate)

@@ -9,22 +9,22 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 )
 
-// ranking knows how peers have answered: who is asked first, and who is not asked at all for a while.
+// ranking orders peers by their past responses and tracks temporary bans.
 type ranking struct {
 	mu    sync.Mutex
 	peers map[peer.ID]*peerRecord
 }
 
 type peerRecord struct {
-	failures    int     // halved by every answer
-	speed       float64 // bytes a second, moving average
+	failures    int     // halved by every successful response
+	speed       float64 // bytes per second, moving average
 	lastRequest time.Time
-	bannedUntil time.Time // until
+	bannedUntil time.Time // zero if never banned
 }
 
 func newRanking() *ranking { return &ranking{peers: map[peer.ID]*peerRecord{}} }
 
-// of must be called with the lock held.
+// recordFor returns the peer's record, creating it if necessary. The caller must hold mu.
 func (r *ranking) recordFor(id peer.ID) *peerRecord {
 	p := r.peers[id]
 	if p != nil {
@@ -38,7 +38,8 @@ func (r *ranking) recordFor(id peer.ID) *peerRecord {
 	return p
 }
 
-// forget makes room: of those who are not banned, the one that was asked longest ago; else the ban that ends first.
+// evict removes one record: that of the least recently used peer that was never banned or, if there
+// is none, the one whose ban ends first.
 func (r *ranking) evict() {
 	var oldest peer.ID
 	var least *peerRecord
@@ -50,7 +51,7 @@ func (r *ranking) evict() {
 	delete(r.peers, oldest)
 }
 
-// answered notes how many bytes came in which time.
+// answered records a successful response of the given size and duration.
 func (r *ranking) answered(id peer.ID, bytes int, d time.Duration, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -66,7 +67,7 @@ func (r *ranking) answered(id peer.ID, bytes int, d time.Duration, now time.Time
 	}
 }
 
-// failed notes that nothing useful came.
+// failed records a failed request.
 func (r *ranking) failed(id peer.ID, now time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -75,15 +76,15 @@ func (r *ranking) failed(id peer.ID, now time.Time) {
 	p.lastRequest = now
 }
 
-// ban keeps a peer from being asked.
+// ban excludes a peer from sort's results until the given time.
 func (r *ranking) ban(id peer.ID, until time.Time) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.recordFor(id).bannedUntil = until
 }
 
-// sort returns those who may be asked, the best first: fewest failures, then fastest. Whoever was never asked counts as
-// fast, so that everybody gets a chance.
+// sort returns the peers that are not banned, ordered by fewest failures and then by speed. A peer
+// whose speed is unknown counts as the fastest, so that every peer gets tried.
 func (r *ranking) sort(ids []peer.ID, now time.Time) []peer.ID {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -27,7 +27,7 @@ func TestRanking(t *testing.T) {
 		r.answered("failing", 1e6, time.Second, now)
 	}
 	if got := r.sort([]peer.ID{"fast", "failing"}, now); got[0] != "failing" {
-		t.Fatal("a failure is never forgiven")
+		t.Fatal("successful responses did not outweigh an earlier failure")
 	}
 	for i := range 2 * maxPeers {
 		r.failed(peer.ID(fmt.Sprint(i)), now)
@@ -36,7 +36,7 @@ func TestRanking(t *testing.T) {
 		t.Fatalf("%d peers are remembered", len(r.peers))
 	}
 	if slices.Contains(r.sort([]peer.ID{"liar"}, now), "liar") {
-		t.Fatal("a crowd has made the ban of a liar forgotten")
+		t.Fatal("a ban was evicted by many new peers")
 	}
 }
 
@@ -45,24 +45,24 @@ func TestRateLimits(t *testing.T) {
 	a := newRateLimits(Allowance{Requests: 1, Bytes: 1000, Streams: 2, Total: 3}.withDefaults())
 	first, second := a.acquire("a", now), a.acquire("a", now)
 	if first == nil || second == nil || a.acquire("a", now.Add(time.Hour)) != nil {
-		t.Fatal("two streams at once are allowed")
+		t.Fatal("want exactly two concurrent streams per peer")
 	}
 	if a.acquire("b", now) == nil || a.acquire("c", now) != nil {
-		t.Fatal("three streams of all peers are allowed")
+		t.Fatal("want exactly three concurrent streams in total")
 	}
 	a.release(first)
 	if a.acquire("a", now) != nil {
-		t.Fatal("more requests than are allowed")
+		t.Fatal("the request limit was not enforced")
 	}
 	now = now.Add(time.Minute)
 	next := a.acquire("a", now)
 	if next == nil {
-		t.Fatal("the allowance does not come back")
+		t.Fatal("the request limit did not recover")
 	}
 	next.spend(100<<20, now)
 	a.release(next)
 	if a.acquire("a", now) != nil {
-		t.Fatal("more bytes than are allowed")
+		t.Fatal("the byte limit was not enforced")
 	}
 	a.release(second)
 	for i := range 2 * maxPeers {

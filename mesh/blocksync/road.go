@@ -15,10 +15,12 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// roadsAtOnce is how many peers are asked at once for changes of validators: one that drips keeps few others waiting.
+// maxParallelPaths is how many peers are asked for validator changes concurrently, so that one slow
+// peer delays few others.
 const maxParallelPaths = 4
 
-// roads are those that led to the validators of an offer. They are only read.
+// validatorPaths holds the verified sequences of validator changes (chain.Road) that led to the
+// validators of an offer. A sequence is not modified after it is added.
 type validatorPaths struct {
 	mu  sync.Mutex
 	all []*chain.Road
@@ -36,7 +38,9 @@ func (r *validatorPaths) list() []*chain.Road {
 	return slices.Clone(r.all)
 }
 
-// accreditAll is accredit of every offer that was made, the first one first: it mostly leads to all others.
+// verifyOffers calls verifyOffer for each offer that has no error yet, and stores the results in
+// failed. It verifies the first offer alone, because its validator changes usually cover the others
+// too.
 func (c *Client) verifyOffers(ctx context.Context, offers []*offer, failed []error) {
 	var known validatorPaths
 	var all errgroup.Group
@@ -54,11 +58,12 @@ func (c *Client) verifyOffers(ctx context.Context, offers []*offer, failed []err
 			})
 		}
 	}
-	_ = all.Wait() // each has its own error
+	_ = all.Wait() // The errors are in failed.
 }
 
-// accredit finds out whether an offer is of validators that are known, or that a road leads to: one that was found before,
-// or one of those who make the offer. A peer whose own road contradicts its own offer lies.
+// verifyOffer checks that an offered snapshot is certified by the current validators, or by a set
+// that a verified sequence of changes leads to. It tries the known sequences first, and then
+// fetches one from the offering peers. A peer whose changes contradict its own offer is banned.
 func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPaths) (err error) {
 	o.height, err = c.checkManifest(o.manifest, c.chain.Road())
 	header, problem := light.ParseHeader(c.chain.ID(), o.manifest.GetBlock().GetBlock().GetHeader())
@@ -70,7 +75,7 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 	case err == nil && header.ValidatorsVersion == localVersion:
 		return nil
 	case header.ValidatorsVersion < localVersion || header.Height <= c.chain.Height():
-		return fmt.Errorf("%w: its snapshot of %d is older than the chain", ErrNotThere, header.Height)
+		return fmt.Errorf("%w: its snapshot at height %d is older than the local chain", ErrNotThere, header.Height)
 	}
 	for _, r := range known.list() {
 		if h, problem := c.checkManifest(o.manifest, r); problem == nil {
@@ -78,7 +83,9 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 			return nil
 		}
 	}
-	trusted := err == nil // by the operator: a road is only kept for others
+	// The operator trusts this block. The changes are then fetched only to serve them to other
+	// peers.
+	trusted := err == nil
 	for _, id := range o.peers {
 		road, problem := c.fetchValidatorPath(ctx, id, header.ValidatorsVersion)
 		if problem == nil {
@@ -89,7 +96,8 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 				return nil
 			}
 		}
-		if o.resumed && errors.Is(problem, ErrLiar) && road != nil { // what is on disk is nobody's word
+		// No peer vouches for a manifest that was read from disk.
+		if o.resumed && errors.Is(problem, ErrLiar) && road != nil {
 			problem = nil
 		}
 		c.recordError(ctx, id, problem)
@@ -101,9 +109,9 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 	return err
 }
 
-// judgeOffer notes what an error says about those who make an offer.
+// recordOfferError records an error against each peer that made the offer.
 func (c *Client) recordOfferError(ctx context.Context, o *offer, err error) {
-	if o.resumed { // after a restart nobody knows who
+	if o.resumed { // After a restart, the source of the offer is unknown.
 		return
 	}
 	for _, id := range o.peers {
@@ -111,9 +119,11 @@ func (c *Client) recordOfferError(ctx context.Context, o *offer, err error) {
 	}
 }
 
-// road follows what a peer proves of how the validators changed, from those of the chain to those of a version.
+// fetchValidatorPath fetches and verifies a peer's proofs of the validator changes from the local
+// set to the given version.
 func (c *Client) fetchValidatorPath(ctx context.Context, id peer.ID, version uint64) (*chain.Road, error) {
-	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience.Total) // however many changes there are, and however slowly they come
+	// One timeout covers all requests, however many changes there are.
+	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience.Total)
 	defer cancel()
 	road := c.chain.Road()
 	for busy := 0; road.Version() < version; {
@@ -127,16 +137,16 @@ func (c *Client) fetchValidatorPath(ctx context.Context, id peer.ID, version uin
 			err = applyChanges(road, m, version)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("changes of validators after version %d: %w", road.Version(), err)
+			return nil, fmt.Errorf("validator changes after version %d: %w", road.Version(), err)
 		}
 	}
 	return road, nil
 }
 
-// follow goes on by the changes of one answer, as far as is needed.
+// applyChanges adds the changes in one response to road, until it reaches the given version.
 func applyChanges(road *chain.Road, m *ledgerv1.ValidatorChanges, version uint64) error {
 	if n := len(m.Changes); n > chain.MaxChanges || n == 0 && m.More {
-		return fmt.Errorf("%w: %d changes in an answer that is not the last", ErrLiar, n)
+		return fmt.Errorf("%w: response has %d changes, which is too many, or none although more follow", ErrLiar, n)
 	}
 	for _, p := range m.Changes {
 		if road.Version() >= version {
@@ -150,12 +160,12 @@ func applyChanges(road *chain.Road, m *ledgerv1.ValidatorChanges, version uint64
 		}
 	}
 	if road.Version() < version && !m.More {
-		return fmt.Errorf("%w: they end before version %d", ErrNotThere, version)
+		return fmt.Errorf("%w: changes end before version %d", ErrNotThere, version)
 	}
 	return nil
 }
 
-// changes asks a peer for some changes of the validators after a version.
+// fetchChanges requests one page of the validator changes that follow a version.
 func (c *Client) fetchChanges(ctx context.Context, id peer.ID, after uint64) (*ledgerv1.ValidatorChanges, error) {
 	q := &ledgerv1.BlockRequest{Kind: &ledgerv1.BlockRequest_Changes{Changes: &ledgerv1.ChangesRequest{AfterVersion: after}}}
 	call, done, err := sendRequest(ctx, c.host, id, blocksProtocol, c.cfg.Patience, maxChanges, q)

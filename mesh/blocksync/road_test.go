@@ -17,8 +17,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// replaced makes a chain whose validators were all replaced, in more changes than fit an answer, with a snapshot of its
-// last block. Its blocks cannot be had any more.
+// chainWithReplacedValidators builds a chain with the given number of validator changes, and a node
+// that serves a snapshot of its last block. The node has pruned the earlier blocks.
 func chainWithReplacedValidators(t testing.TB, changes int) (*chaintest.Maker, *node) {
 	m := chaintest.New(t, 4, 50)
 	for i := range changes {
@@ -31,8 +31,8 @@ func chainWithReplacedValidators(t testing.TB, changes int) (*chaintest.Maker, *
 	return m, n
 }
 
-// TestJoinAfterChanges joins with nothing but genesis after the validators changed, and then lets another one join, who
-// meets nobody else.
+// TestJoinAfterChanges joins from genesis after more validator changes than fit into one response.
+// A second node then joins with the first as its only peer.
 func TestJoinAfterChanges(t *testing.T) {
 	m, n := chainWithReplacedValidators(t, chain.MaxChanges+6)
 	c, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1}, n.host)
@@ -41,7 +41,7 @@ func TestJoinAfterChanges(t *testing.T) {
 	}
 	checkSameState(t, joined, m)
 	if joined.Status().Low != heightOf(m)+1 {
-		t.Fatalf("%+v: it did not go on from the snapshot", joined.Status())
+		t.Fatalf("%+v: the chain did not start from the snapshot", joined.Status())
 	}
 	server := Serve(c.host, joined, ServerConfig{Patience: generousTimeouts})
 	defer server.Close()
@@ -60,7 +60,8 @@ func TestJoinAfterChanges(t *testing.T) {
 
 func heightOf(m *chaintest.Maker) uint64 { return m.State.Height() }
 
-// TestJoinIsResumedAfterChanges has a download of later validators interrupted, and a restart forget the road.
+// TestJoinIsResumedAfterChanges resumes an interrupted download of a snapshot with later
+// validators. The validator changes were lost in the restart and must be fetched again.
 func TestJoinIsResumedAfterChanges(t *testing.T) {
 	m, n := chainWithReplacedValidators(t, 3)
 	dir := t.TempDir()
@@ -95,15 +96,15 @@ func TestJoinIsResumedAfterChanges(t *testing.T) {
 	}
 }
 
-// forgetful has no changes of validators to show.
+// prunedChangesSource has no proofs of validator changes.
 type prunedChangesSource struct{ Source }
 
 func (prunedChangesSource) Changes(uint64, int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	return nil, false, chain.ErrPruned
 }
 
-// TestNoRoad meets a peer that joined by a trusted block, and cannot say how it got there: that is no lie. A joiner that
-// trusts the block as well goes on from it.
+// TestPeerWithoutValidatorChanges uses a peer that joined from a trusted block and cannot prove the
+// validator changes. It must not be banned, and a node that trusts the same block can join from it.
 func TestPeerWithoutValidatorChanges(t *testing.T) {
 	m, n := chainWithReplacedValidators(t, 3)
 	if err := n.server.Close(); err != nil {
@@ -130,8 +131,8 @@ func changesMessage(more bool, changes ...*ledgerv1.ValidatorsProof) *ledgerv1.B
 	return &ledgerv1.BlockResponse{Kind: &ledgerv1.BlockResponse_Changes{Changes: &ledgerv1.ValidatorChanges{Changes: changes, More: more}}}
 }
 
-// TestByzantineChanges has a peer offer the right snapshot, and prove its validators in every wrong way. The joiner goes on
-// to the honest one.
+// TestByzantineChanges has a peer offer a valid snapshot but send invalid validator changes in many
+// ways. The joining node must switch to the honest peer.
 func TestByzantineChanges(t *testing.T) {
 	m, honest := chainWithReplacedValidators(t, 6)
 	manifest, err := honest.chain.Manifest(heightOf(m))
@@ -152,16 +153,16 @@ func TestByzantineChanges(t *testing.T) {
 	stays := &ledgerv1.ValidatorsProof{Header: all[0].Header, Certificate: all[0].Certificate, Proof: all[0].Proof}
 	for name, c := range map[string]struct {
 		answer func(s network.Stream, w pbio.Writer, after uint64)
-		faulty bool // provably
+		faulty bool // whether the fault is provable
 	}{
 		"forged":    {respond(changesMessage(false, forged)), true},
 		"unsigned":  {respond(changesMessage(false, unsigned)), true},
 		"reordered": {respond(changesMessage(false, all[1], all[0])), true},
 		"a gap":     {respond(changesMessage(false, all[0], all[2], all[3])), true},
-		"the same for ever": {func(_ network.Stream, w pbio.Writer, _ uint64) {
+		"same change forever": {func(_ network.Stream, w pbio.Writer, _ uint64) {
 			_ = w.WriteMsg(changesMessage(true, stays))
 		}, true},
-		"nothing, and more": {respond(changesMessage(true)), true},
+		"empty with more set": {respond(changesMessage(true)), true},
 		"too many": {func(_ network.Stream, w pbio.Writer, _ uint64) {
 			_ = w.WriteMsg(changesMessage(false, make([]*ledgerv1.ValidatorsProof, chain.MaxChanges+1)...))
 		}, true},
@@ -187,7 +188,7 @@ func TestByzantineChanges(t *testing.T) {
 				_, err = s.Write([]byte{0})
 			}
 		}, false},
-		"one at a time": {func(_ network.Stream, w pbio.Writer, after uint64) { // which is no fault
+		"one at a time": {func(_ network.Stream, w pbio.Writer, after uint64) { // This is slow but valid.
 			_ = w.WriteMsg(changesMessage(after < 6, all[after-1]))
 		}, false},
 	} {
@@ -223,7 +224,7 @@ func TestByzantineChanges(t *testing.T) {
 			})
 			var seen banRecorder
 			client, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, Patience: timeoutsFor(name), OnLiar: seen.record}, faulty, honest.host)
-			client.ranks.failed(honest.host.ID(), time.Now()) // the liar is who is asked first
+			client.ranks.failed(honest.host.ID(), time.Now()) // Make the client try the faulty peer first.
 			for range 20 {
 				if _, err = client.CatchUp(t.Context()); err == nil && joined.Height() == heightOf(m) {
 					break
@@ -234,19 +235,20 @@ func TestByzantineChanges(t *testing.T) {
 			}
 			checkSameState(t, joined, m)
 			if asked.Load() == 0 || asked.Load() > 10 {
-				t.Errorf("the liar was asked %d times", asked.Load())
+				t.Errorf("the faulty peer was asked %d times, want 1 to 10", asked.Load())
 			}
 			if got := seen.of(faulty.ID()); (got != nil) != c.faulty {
-				t.Errorf("liar caught: %v, want %v", got, c.faulty)
+				t.Errorf("reason for banning the faulty peer: %v; want banned: %v", got, c.faulty)
 			}
 			if got := seen.of(honest.host.ID()); got != nil {
-				t.Errorf("the honest one is a liar: %v", got)
+				t.Errorf("the honest peer was banned: %v", got)
 			}
 		})
 	}
 }
 
-// TestContradictsItself offers a snapshot that the validators of its own road have not signed.
+// TestSnapshotContradictsValidatorChanges has a peer offer a snapshot that is not signed by the
+// validators to which its own changes lead.
 func TestSnapshotContradictsValidatorChanges(t *testing.T) {
 	m, honest := chainWithReplacedValidators(t, 3)
 	lie := &badSignatureSource{Source: honest.chain}
@@ -256,10 +258,10 @@ func TestSnapshotContradictsValidatorChanges(t *testing.T) {
 	var seen banRecorder
 	c, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1, OnLiar: seen.record}, h1)
 	if _, err := c.CatchUp(t.Context()); err == nil {
-		t.Fatal("joined by a snapshot that nobody has signed")
+		t.Fatal("joined from an uncertified snapshot")
 	}
 	if seen.of(h1.ID()) == nil || joined.Height() != 0 {
-		t.Fatal("not caught")
+		t.Fatal("the peer was not banned, or the chain advanced")
 	}
 	connect(t, c.host, honest.host)
 	if _, err := c.CatchUp(t.Context()); err != nil {
@@ -279,7 +281,8 @@ func (l *badSignatureSource) Manifest(height uint64) (*ledgerv1.SnapshotManifest
 	return m, err
 }
 
-// TestChangesAllowance asks for changes more often than is allowed, and for those after versions that never were.
+// TestChangesAllowance requests the changes after existing and nonexistent versions, and then
+// exceeds the rate limit.
 func TestChangesAllowance(t *testing.T) {
 	m, n := chainWithReplacedValidators(t, 2)
 	c, _ := newJoiner(t, m, Config{}, n.host)
@@ -302,7 +305,8 @@ func TestChangesAllowance(t *testing.T) {
 	}
 }
 
-// FuzzChanges reads answers about changes and follows them. They lead to no validators that nobody agreed on.
+// FuzzChanges fuzzes responses with validator changes. They must never lead to a validator set that
+// was not agreed on.
 func FuzzChanges(f *testing.F) {
 	m := chaintest.New(f, 4, 2)
 	m.Swap(chaintest.Key(5))
@@ -331,7 +335,7 @@ func FuzzChanges(f *testing.F) {
 			t.Fatalf("version %d: %v", road.Version(), err)
 		}
 		if road.Version() == 3 && road.Trusts(last) != nil {
-			t.Fatal("to other validators")
+			t.Fatal("the changes led to a different validator set")
 		}
 	})
 }

@@ -18,40 +18,43 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Source is what a Server hands out. It MUST be safe for concurrent use, and what it returns MUST NOT change any more.
+// Source provides the data that a Server serves. It MUST be safe for concurrent use, and MUST NOT
+// modify the values that it has returned.
 type Source interface {
 	Status() chain.Status
-	// Block returns chain.ErrNotFound above the last block and chain.ErrPruned below the first one that is kept.
+	// Block returns chain.ErrNotFound above the last block, and chain.ErrPruned below the first
+	// retained one.
 	Block(height uint64) (*ledgerv1.CertifiedBlock, error)
-	// Manifest and Chunk return chain.ErrNotFound for what is not there (any more).
+	// Manifest and Chunk return chain.ErrNotFound if the data does not exist or no longer exists.
 	Manifest(height uint64) (*ledgerv1.SnapshotManifest, error)
 	Chunk(height uint64, n uint32) ([]byte, error)
-	// Changes returns at most limit proofs of how validators changed after a version, and whether others follow;
-	// chain.ErrPruned: it is not known what became of that version.
+	// Changes returns at most limit proofs of the validator changes after a version, and whether
+	// more follow. It returns chain.ErrPruned if the changes that follow that version are not
+	// known.
 	Changes(after uint64, limit int) (changes []*ledgerv1.ValidatorsProof, more bool, err error)
 }
 
-// ServerConfig bounds what a Server gives away.
+// ServerConfig holds the limits and timeouts of a Server.
 type ServerConfig struct {
 	Allowance Allowance
 	Patience  Timeouts
-	Log       *slog.Logger // nil: nothing
+	Log       *slog.Logger // nil discards log output
 }
 
-// Server answers both protocols until it is closed.
+// Server serves the block and snapshot protocols until it is closed.
 type Server struct {
 	host   host.Host
 	source Source
 	cfg    ServerConfig
 	peers  *rateLimits
-	reads  chan struct{} // a token for each read of the disk
+	reads  chan struct{} // semaphore for disk reads
 
 	mu      sync.Mutex
-	streams map[network.Stream]struct{} // nil: closed
+	streams map[network.Stream]struct{} // nil after Close
 	done    sync.WaitGroup
 }
 
-// Serve begins to answer.
+// Serve registers the handlers of both protocols on h and returns the running Server.
 func Serve(h host.Host, source Source, cfg ServerConfig) *Server {
 	cfg.Allowance, cfg.Patience = cfg.Allowance.withDefaults(), cfg.Patience.withDefaults()
 	if cfg.Log == nil {
@@ -66,7 +69,7 @@ func Serve(h host.Host, source Source, cfg ServerConfig) *Server {
 	return s
 }
 
-// Close ends all answers and returns when no handler runs any more.
+// Close resets all streams and waits for their handlers to return.
 func (s *Server) Close() error {
 	s.host.RemoveStreamHandler(blocksProtocol)
 	s.host.RemoveStreamHandler(snapshotProtocol)
@@ -98,16 +101,17 @@ func (s *Server) finish(st network.Stream) {
 	s.done.Done()
 }
 
-// answer is one stream that is being answered.
+// response is the state of one stream that is being served.
 type response struct {
 	stream network.Stream
 	writer pbio.Writer
-	peer   *peerLimiter // nil: it gets nothing but BUSY
+	peer   *peerLimiter // nil if a limit is exceeded; the response is then BUSY
 	s      *Server
 	end    time.Time
 }
 
-// handle frames what all answers have in common: limits, deadlines, and a reset when anything goes wrong.
+// handle runs f for one stream. It applies the limits and deadlines, and resets the stream on any
+// error.
 func (s *Server) handle(st network.Stream, service string, memory int, f func(*response) error) {
 	if !s.begin(st) {
 		_ = st.Reset()
@@ -134,14 +138,14 @@ func (s *Server) handle(st network.Stream, service string, memory int, f func(*r
 		err = f(a)
 	}
 	if err != nil {
-		s.cfg.Log.Debug("stream not answered", "protocol", st.Protocol(), "peer", st.Conn().RemotePeer(), "error", err)
+		s.cfg.Log.Debug("failed to serve a sync request", "protocol", st.Protocol(), "peer", st.Conn().RemotePeer(), "error", err)
 		_ = st.Reset()
 		return
 	}
-	_ = st.Close() // all was written
+	_ = st.Close() // The response has been written completely.
 }
 
-// send writes one message. A peer that does not read is given up.
+// send writes one message. It times out if the peer does not read.
 func (a *response) send(m proto.Message) error {
 	deadline := time.Now().Add(a.s.cfg.Patience.Message)
 	if a.end.Before(deadline) {
@@ -182,7 +186,7 @@ func (a *response) endBlocks(code ledgerv1.SyncCode) error {
 	return a.send(&ledgerv1.BlockResponse{Kind: &ledgerv1.BlockResponse_End{End: code}})
 }
 
-// sendRange sends blocks in order, without a gap, as many as there are and as fit.
+// sendRange sends consecutive blocks, as many as exist and fit within the request's limits.
 func (a *response) sendRange(r *ledgerv1.RangeRequest) error {
 	if r.From == 0 || r.Count == 0 || r.Count > MaxRange || r.MaxBytes == 0 || r.MaxBytes > MaxRangeBytes || r.From > r.From+uint64(r.Count) {
 		return a.endBlocks(ledgerv1.SyncCode_SYNC_CODE_BAD_REQUEST)
@@ -209,7 +213,7 @@ func (a *response) sendRange(r *ledgerv1.RangeRequest) error {
 	return a.endBlocks(ledgerv1.SyncCode_SYNC_CODE_OK)
 }
 
-// sendChanges sends how the validators changed after a version, as much as fits a message.
+// sendChanges sends as many of the validator changes after a version as fit into one message.
 func (a *response) sendChanges(after uint64) error {
 	m, code, err := read(a.s, func() (m *ledgerv1.ValidatorChanges, err error) {
 		m = new(ledgerv1.ValidatorChanges)
@@ -225,7 +229,8 @@ func (a *response) sendChanges(after uint64) error {
 	return a.send(&ledgerv1.BlockResponse{Kind: &ledgerv1.BlockResponse_Changes{Changes: m}})
 }
 
-// read reads from the source when it is its turn. What is not there is a code, all else an error.
+// read calls f once a disk read slot is free. Missing data and a timeout while waiting are reported
+// as a SyncCode, and any other failure as an error.
 func read[T any](s *Server, f func() (T, error)) (T, ledgerv1.SyncCode, error) {
 	var none T
 	ctx, cancel := context.WithTimeout(context.Background(), s.cfg.Patience.Status)

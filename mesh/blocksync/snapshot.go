@@ -18,19 +18,21 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// listAt is how many peers are asked for their snapshots: a manifest may have some MiB.
+// maxManifestPeers bounds how many peers are asked for their snapshots, because a manifest may be
+// several MiB.
 const maxManifestPeers = 16
 
-// offer is a snapshot and who has it.
+// offer is a snapshot together with the peers that have it.
 type offer struct {
 	manifest *ledgerv1.SnapshotManifest
 	height   uint64
 	peers    []peer.ID
-	resumed  bool        // parts of it are on disk
-	path     *chain.Road // to its validators; nil: they are those of the chain
+	resumed  bool        // whether a partial download is on disk
+	path     *chain.Road // validator changes up to the snapshot's set; nil if none are needed
 }
 
-// joinBySnapshot goes on from the best snapshot that can be had. Whoever offered one that turns out to be none is a liar.
+// joinBySnapshot installs the best available snapshot. Peers that offered a snapshot that turns out
+// to be invalid are banned.
 func (c *Client) joinBySnapshot(ctx context.Context) error {
 	var errs []error
 	offers := c.offers(ctx, &errs)
@@ -39,13 +41,14 @@ func (c *Client) joinBySnapshot(ctx context.Context) error {
 		if err == nil || ctx.Err() != nil {
 			return err
 		}
-		errs = append(errs, fmt.Errorf("snapshot of %d: %w", o.height, err))
+		errs = append(errs, fmt.Errorf("snapshot at height %d: %w", o.height, err))
 	}
-	return errors.Join(append([]error{fmt.Errorf("%w: a snapshot", ErrNobody)}, errs...)...)
+	return errors.Join(append([]error{fmt.Errorf("%w: no usable snapshot", ErrNobody)}, errs...)...)
 }
 
-// offers asks peers for their newest snapshots and returns those that validators have signed and that lie behind the
-// chain: first what is on disk in parts, then what more than f peers offer alike, then the highest.
+// offers asks peers for their newest snapshots, and returns those that are certified and ahead of
+// the local chain. A partial download comes first, followed by snapshots that more than f peers
+// offer. Within each group, higher snapshots come first.
 func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
 	ids := c.ranks.sort(c.allPeers(), time.Now())
 	ids = ids[:min(len(ids), maxManifestPeers)]
@@ -63,8 +66,10 @@ func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
 	}
 	all.Wait()
 	if m := interruptedManifest(c.cfg.Dir); m != nil {
-		ids = append(ids, "")                                                              // nobody knows any more who offered it
-		lists = append(lists, &offer{manifest: m, peers: ids[:len(ids)-1], resumed: true}) // they may have it beside their newest one
+		// The original source is unknown.
+		ids = append(ids, "")
+		// Any peer may still have it besides its newest snapshot.
+		lists = append(lists, &offer{manifest: m, peers: ids[:len(ids)-1], resumed: true})
 		failed = append(failed, nil)
 	}
 	c.verifyOffers(ctx, lists, failed)
@@ -81,7 +86,7 @@ func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
 	return ranked(found, faults)
 }
 
-// merge counts who offers the same.
+// merge adds o to found, combining offers of the same snapshot.
 func merge(found map[[32]byte]*offer, o *offer) {
 	digest := digestOf(o.manifest)
 	existing := found[digest]
@@ -115,7 +120,7 @@ func ranked(found map[[32]byte]*offer, faults int) []*offer {
 	return offers
 }
 
-// list asks a peer for its newest snapshot.
+// fetchManifest requests the manifest of a peer's newest snapshot.
 func (c *Client) fetchManifest(ctx context.Context, id peer.ID) (*ledgerv1.SnapshotManifest, error) {
 	q := &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_List{List: &ledgerv1.SnapshotListRequest{}}}
 	call, done, err := sendRequest(ctx, c.host, id, snapshotProtocol, c.cfg.Patience, maxManifest, q)
@@ -137,11 +142,12 @@ func (c *Client) fetchManifest(ctx context.Context, id peer.ID) (*ledgerv1.Snaps
 	return m, nil
 }
 
-// usable refuses a snapshot from which the chain must not go on, or need not.
+// checkManifest returns the height of a snapshot. It returns an error if the snapshot is not
+// trusted or is not ahead of the local chain.
 func (c *Client) checkManifest(m *ledgerv1.SnapshotManifest, road *chain.Road) (uint64, error) {
 	err := road.Trusts(m.GetBlock())
 	if errors.Is(err, chain.ErrTrust) {
-		return 0, err // not the peer's fault
+		return 0, err // This is not the peer's fault.
 	}
 	if err != nil {
 		return 0, fmt.Errorf("%w: %w", ErrLiar, err)
@@ -151,12 +157,12 @@ func (c *Client) checkManifest(m *ledgerv1.SnapshotManifest, road *chain.Road) (
 		return 0, fmt.Errorf("%w: %w", ErrLiar, err)
 	}
 	if h.Height <= c.chain.Height() {
-		return 0, fmt.Errorf("%w: its snapshot of %d is older than the chain", ErrNotThere, h.Height)
+		return 0, fmt.Errorf("%w: its snapshot at height %d is older than the local chain", ErrNotThere, h.Height)
 	}
 	return h.Height, nil
 }
 
-// download fetches all chunks of a snapshot that are not there yet and installs it.
+// download fetches the missing chunks of a snapshot and installs it.
 func (c *Client) download(ctx context.Context, o *offer) error {
 	d, err := beginDownload(c.cfg.Dir, o.manifest)
 	if err != nil {
@@ -171,7 +177,7 @@ func (c *Client) download(ctx context.Context, o *offer) error {
 	}
 	if errors.Is(err, ledger.ErrSnapshot) {
 		for _, id := range o.peers {
-			if !o.resumed { // after a restart nobody knows who offered it
+			if !o.resumed { // After a restart, the source of the offer is unknown.
 				c.ban(id, fmt.Errorf("%w: %w", ErrLiar, err))
 			}
 		}
@@ -179,7 +185,8 @@ func (c *Client) download(ctx context.Context, o *offer) error {
 	return err
 }
 
-// fetchAll fetches chunks from those who have them, several at once, until all are there or nobody is left.
+// downloadChunks fetches chunks concurrently from the offering peers, until all are downloaded or
+// no peer is left.
 func (c *Client) downloadChunks(ctx context.Context, o *offer, d *download) error {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
@@ -206,7 +213,7 @@ func (c *Client) downloadChunks(ctx context.Context, o *offer, d *download) erro
 	return context.Cause(ctx)
 }
 
-// fetchOne asks one holder after the other for a chunk.
+// downloadChunk tries the holders in turn until one returns chunk n, and stores it.
 func (c *Client) downloadChunk(ctx context.Context, height uint64, n uint32, d *download, h *holders) error {
 	var last error
 	for tries := 0; ctx.Err() == nil; tries++ {
@@ -226,7 +233,7 @@ func (c *Client) downloadChunk(ctx context.Context, height uint64, n uint32, d *
 	return context.Cause(ctx)
 }
 
-// chunk asks a peer for a chunk and verifies its hash.
+// fetchChunk requests a chunk from a peer and verifies its hash.
 func (c *Client) fetchChunk(ctx context.Context, id peer.ID, height uint64, n uint32, hash []byte) ([]byte, error) {
 	q := &ledgerv1.SnapshotRequest{Kind: &ledgerv1.SnapshotRequest_Chunk{
 		Chunk: &ledgerv1.SnapshotChunkRequest{Height: height, Chunk: n},
@@ -245,7 +252,8 @@ func (c *Client) fetchChunk(ctx context.Context, id peer.ID, height uint64, n ui
 	if got == nil {
 		return nil, responseError(r.Kind, r.GetEnd())
 	}
-	// What was sent lies within a message; a chunk has one encoding, which is hashed.
+	// The chunk arrived embedded in a response. Its hash covers its canonical encoding, so encode
+	// it again.
 	b, err := proto.MarshalOptions{Deterministic: true}.Marshal(got)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrLiar, err)
@@ -257,14 +265,14 @@ func (c *Client) fetchChunk(ctx context.Context, id peer.ID, height uint64, n ui
 	return b, nil
 }
 
-// holders are those who have a snapshot, with how often each may fail yet.
+// holders tracks the peers that have a snapshot, and how many more failures each is allowed.
 type holders struct {
 	mu        sync.Mutex
 	triesLeft map[peer.ID]int
 	turn      int
 }
 
-// next returns whom to ask: one after the other of those who are left, so that all carry a part.
+// next returns the remaining peers in rotation, to spread the load.
 func (h *holders) next(c *Client) (peer.ID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -283,7 +291,7 @@ func (h *holders) next(c *Client) (peer.ID, bool) {
 	return ids[h.turn%len(ids)], true
 }
 
-// failed counts a failure. Who does not have it, or lies, is not asked again.
+// failed counts a failure. A peer that lacks the data or sends invalid data is not used again.
 func (h *holders) failed(id peer.ID, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

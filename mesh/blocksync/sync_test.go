@@ -31,7 +31,7 @@ func TestCatchUpByBlocks(t *testing.T) {
 	}
 	checkSameState(t, joined, m)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != 171 {
-		t.Fatalf("nothing to do: %d %v", h, err)
+		t.Fatalf("CatchUp on an up-to-date chain: %d %v", h, err)
 	}
 }
 
@@ -47,7 +47,7 @@ func TestPull(t *testing.T) {
 	if err != nil || target != 140 {
 		t.Fatal(target, err)
 	}
-	// As an engine does it: verify and commit one by one, and stop at will.
+	// Like the consensus engine, commit the blocks one by one and stop partway.
 	enough := errors.New("enough")
 	next := uint64(1)
 	take := func(b *ledgerv1.CertifiedBlock) error {
@@ -69,11 +69,12 @@ func TestPull(t *testing.T) {
 	}
 	checkSameState(t, joined, m)
 	if err := c.Pull(t.Context(), 141, 150, take); !errors.Is(err, ErrNobody) {
-		t.Fatalf("what nobody has: %v", err)
+		t.Fatalf("Pull of nonexistent blocks: got %v, want ErrNobody", err)
 	}
 }
 
-// TestTarget reports heights of which f+1 lie.
+// TestTarget checks that one faulty validator cannot inflate the target, and that there is no
+// target without enough valid reports.
 func TestTarget(t *testing.T) {
 	m := chaintest.New(t, 4, 2)
 	m.Grow(3, 1)
@@ -87,12 +88,12 @@ func TestTarget(t *testing.T) {
 	}
 	alone, _ := newJoinerWithKey(t, m, 5001, low.host)
 	if h, err := alone.Target(t.Context()); err != nil || h != 0 {
-		t.Fatalf("one of four answers: %d %v", h, err)
+		t.Fatalf("with one of four validators responding: %d %v", h, err)
 	}
 	other := chaintest.New(t, 1, 1)
 	foreign, _ := newJoinerWithKey(t, other, 5002, low.host)
 	if h, err := foreign.Target(t.Context()); err != nil || h != 0 {
-		t.Fatalf("of another chain: %d %v", h, err)
+		t.Fatalf("with a peer on another chain: %d %v", h, err)
 	}
 	unconnected, _ := newJoinerWithKey(t, m, 5003)
 	if _, err := unconnected.CatchUp(t.Context()); !errors.Is(err, ErrNoTarget) {
@@ -109,7 +110,7 @@ func newJoinerWithKey(t testing.TB, m *chaintest.Maker, n int, to ...host.Host) 
 }
 
 func TestJoinBySnapshot(t *testing.T) {
-	m := chaintest.New(t, 4, 12_000) // more than a chunk
+	m := chaintest.New(t, 4, 12_000) // enough accounts for more than one chunk
 	m.Grow(20, 2)
 	cfg := chain.Config{SnapshotBlocks: 20, KeepBlocks: 1, SegmentBytes: 100}
 	nodes := []*node{newServingNode(t, m, 0, cfg, Allowance{}), newServingNode(t, m, 1, cfg, Allowance{})}
@@ -128,14 +129,14 @@ func TestJoinBySnapshot(t *testing.T) {
 	}
 	checkSameState(t, joined, m)
 	if joined.Status().Low != 21 {
-		t.Fatalf("%+v: it did not go on from the snapshot", joined.Status())
+		t.Fatalf("%+v: the chain did not start from the snapshot", joined.Status())
 	}
 	if left, err := os.ReadDir(c.cfg.Dir); err != nil || len(left) != 0 {
-		t.Fatal("the download is still there", err)
+		t.Fatal("the download directory was not cleaned up", err)
 	}
 }
 
-// counting counts the chunks that are asked for and loses all after some.
+// countingSource counts chunk requests, and reports every chunk as missing once limit is exceeded.
 type countingSource struct {
 	Source
 	asked, limit atomic.Int64
@@ -154,7 +155,7 @@ func (s *countingSource) Chunk(height uint64, n uint32) ([]byte, error) {
 }
 
 func TestSnapshotIsResumed(t *testing.T) {
-	m := chaintest.New(t, 1, 45_000) // some chunks
+	m := chaintest.New(t, 1, 45_000) // enough accounts for several chunks
 	m.Grow(10, 1)
 	n := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 10}, Allowance{})
 	awaitSnapshot(t, n.chain, 10)
@@ -175,7 +176,7 @@ func TestSnapshotIsResumed(t *testing.T) {
 	if err := c.download(t.Context(), offers[0]); !errors.Is(err, ErrNobody) {
 		t.Fatalf("after three chunks: %v", err)
 	}
-	// A chunk rots while nobody looks.
+	// Corrupt a downloaded chunk before resuming.
 	corrupt, err := filepath.Glob(filepath.Join(dir, "*", chunkFile(1)))
 	if err != nil || len(corrupt) != 1 {
 		t.Fatal(corrupt, err)
@@ -198,7 +199,7 @@ func TestSnapshotIsResumed(t *testing.T) {
 		}
 	}
 	if joined.Status().Low != 11 {
-		t.Fatal("it did not go on from the snapshot")
+		t.Fatal("the chain did not start from the snapshot")
 	}
 }
 
@@ -211,11 +212,11 @@ func TestAllowance(t *testing.T) {
 		t.Fatal(err)
 	}
 	if _, err := c.status(t.Context(), n.host.ID()); !errors.Is(err, ErrBusy) {
-		t.Fatalf("a second request within the hour: %v", err)
+		t.Fatalf("second request: got %v, want ErrBusy", err)
 	}
 }
 
-// TestRequests sends what no Client sends.
+// TestInvalidRequests sends requests that a Client would never send.
 func TestInvalidRequests(t *testing.T) {
 	m := chaintest.New(t, 1, 2)
 	m.Grow(5, 1)

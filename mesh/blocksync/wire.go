@@ -19,10 +19,10 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/chain"
 )
 
-// Limits of the protocols.
+// Protocol limits.
 const (
-	MaxRange      = 128     // blocks of an answer
-	MaxRangeBytes = 4 << 20 // of blocks in an answer; the first block always fits
+	MaxRange      = 128     // blocks per response
+	MaxRangeBytes = 4 << 20 // bytes of blocks per response; the first block is always sent
 
 	maxRequest  = 1 << 10
 	maxResponse = chain.MaxBlockBytes + 16
@@ -31,22 +31,22 @@ const (
 	maxChanges  = chain.MaxChangesBytes + 16
 )
 
-// The refusals of a peer.
+// Errors returned by a Client.
 var (
-	ErrLiar      = errors.New("blocksync: a peer sent what is provably wrong")
-	ErrBusy      = errors.New("blocksync: the peer has no time")
-	ErrNotThere  = errors.New("blocksync: the peer does not have it")
-	ErrNobody    = errors.New("blocksync: no peer has what is missing")
-	ErrNoTarget  = errors.New("blocksync: too few peers say how far the chain is")
+	ErrLiar      = errors.New("blocksync: peer sent provably invalid data")
+	ErrBusy      = errors.New("blocksync: peer is busy")
+	ErrNotThere  = errors.New("blocksync: peer does not have the requested data")
+	ErrNobody    = errors.New("blocksync: no peer has the missing data")
+	ErrNoTarget  = errors.New("blocksync: too few peers report the chain height")
 	errMalformed = errors.New("malformed message")
 )
 
-// Patience is how long a peer is waited for. Zero durations mean their defaults.
+// Timeouts bounds the time spent waiting for a peer. A field that is zero selects its default.
 type Timeouts struct {
-	Open    time.Duration // until a stream is open, 5 s
-	Message time.Duration // for one whole message, 10 s
-	Total   time.Duration // for a whole answer, 60 s
-	Status  time.Duration // for a status, 3 s
+	Open    time.Duration // for opening a stream; default 5 s
+	Message time.Duration // for one whole message; default 10 s
+	Total   time.Duration // for a whole response; default 60 s
+	Status  time.Duration // for a status request, and for a server's wait to read the disk; default 3 s
 }
 
 func (p Timeouts) withDefaults() Timeouts {
@@ -62,7 +62,8 @@ func (p Timeouts) withDefaults() Timeouts {
 	return p
 }
 
-// readMessage reads one message that must not be longer than limit. It allocates nothing for a longer one.
+// readMessage reads one message of at most limit bytes. It rejects a longer message without
+// allocating memory for it.
 func readMessage(r io.Reader, limit int, m proto.Message) error {
 	err := pbio.NewDelimitedReader(r, limit).ReadMsg(m)
 	if errors.Is(err, io.ErrShortBuffer) || errors.Is(err, proto.Error) {
@@ -71,7 +72,7 @@ func readMessage(r io.Reader, limit int, m proto.Message) error {
 	return err
 }
 
-// call is one request and what is heard of the answer.
+// call is a request whose response is being read.
 type call struct {
 	stream  network.Stream
 	reader  pbio.Reader
@@ -79,7 +80,8 @@ type call struct {
 	end     time.Time
 }
 
-// ask opens a stream and sends the only request of it. The answer is given up when ctx ends; hang must be called.
+// sendRequest opens a stream and sends its only request. The stream is reset when ctx is done. The
+// caller must call the returned function to release the stream.
 func sendRequest(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p Timeouts, limit int, request proto.Message) (*call, func(), error) {
 	opening, cancel := context.WithTimeout(ctx, p.Open)
 	defer cancel()
@@ -90,7 +92,7 @@ func sendRequest(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p
 	stop := context.AfterFunc(ctx, func() { _ = s.Reset() })
 	done := func() {
 		stop()
-		_ = s.Reset() // what was needed has been read
+		_ = s.Reset() // The caller has read all that it needs.
 	}
 	c := &call{stream: s, reader: pbio.NewDelimitedReader(s, limit), message: p.Message, end: time.Now().Add(p.Total)}
 	err = s.SetWriteDeadline(time.Now().Add(p.Message))
@@ -102,12 +104,13 @@ func sendRequest(ctx context.Context, h host.Host, to peer.ID, id protocol.ID, p
 	}
 	if err != nil {
 		done()
-		return nil, nil, fmt.Errorf("ask %s: %w", to, err)
+		return nil, nil, fmt.Errorf("send request to %s: %w", to, err)
 	}
 	return c, done, nil
 }
 
-// next reads the next message of the answer. It must be there, whole, in the time for a message.
+// next reads the next message of the response, which must arrive completely within
+// Timeouts.Message.
 func (c *call) next(m proto.Message) error {
 	deadline := time.Now().Add(c.message)
 	if c.end.Before(deadline) {
@@ -123,7 +126,7 @@ func (c *call) next(m proto.Message) error {
 	return err
 }
 
-// The protocols.
+// The protocol IDs.
 const (
 	blocksProtocol   = mesh.BlockSyncProtocol
 	snapshotProtocol = mesh.SnapshotProtocol

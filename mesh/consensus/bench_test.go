@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// BenchmarkFourValidators is what ordering costs: signed transactions of 105 bytes, given to every validator (as gossip
-// does), agreed on by four in one process, in memory, blocks on disk. Reported is processor time per transaction and
-// validator, making the transactions left out.
+// BenchmarkFourValidators measures the cost of ordering. Signed transactions of 105 bytes are
+// submitted to every validator, as gossip would do. The four validators run in one process,
+// communicate in memory and write blocks to disk. It reports CPU time per transaction and
+// validator, excluding the creation of the transactions.
 func BenchmarkFourValidators(b *testing.B) { benchmark(b, 4, signed) }
 
-// BenchmarkOneValidator is the same without anybody to agree with.
+// BenchmarkOneValidator is like BenchmarkFourValidators with a single validator.
 func BenchmarkOneValidator(b *testing.B) { benchmark(b, 1, signed) }
 
-// BenchmarkFourValidatorsUnsigned leaves out the signatures of transactions, which are most of it.
+// BenchmarkFourValidatorsUnsigned skips the verification of transaction signatures, which is most
+// of the cost.
 func BenchmarkFourValidatorsUnsigned(b *testing.B) { benchmark(b, 4, unsigned) }
 
 var benchmarkKey = testKey(100)

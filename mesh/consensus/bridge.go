@@ -20,15 +20,15 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// What the library asks of its surroundings, answered by an instance.
+// This file implements SmartBFT's dependency interfaces on instance.
 
 var (
-	errProposal         = errors.New("bad proposal")
-	errSignature        = errors.New("bad signature")
-	errAlreadyCommitted = errors.New("committed already")
+	errProposal         = errors.New("invalid proposal")
+	errSignature        = errors.New("invalid signature")
+	errAlreadyCommitted = errors.New("transaction is already committed")
 )
 
-// AssembleProposal makes the next block of a leader.
+// AssembleProposal builds the leader's next block.
 func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal {
 	md := metadataOf(metadata)
 	e := in.engine
@@ -36,7 +36,9 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	defer e.chain.Unlock()
 	m := e.members()
 	at := Place{Height: md.GetLatestSequence(), Proposer: m.keys[m.leader(md.GetViewId())], ValidatorsVersion: m.set.Version}
-	txs = slices.DeleteFunc(txs, func(tx []byte) bool { // committed by a pull, or brought again by a slow peer
+	// The pool may hold transactions that were committed in a pulled block or forwarded late by a
+	// slow peer.
+	txs = slices.DeleteFunc(txs, func(tx []byte) bool {
 		done := e.pending.isCommitted(sha256.Sum256(tx))
 		if done {
 			in.removeFromPool(tx)
@@ -55,7 +57,7 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	return p
 }
 
-// VerifyProposal checks all of a proposed block before it is voted for.
+// VerifyProposal fully validates a proposed block before this validator votes for it.
 func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	e := in.engine
 	e.chain.Lock()
@@ -64,13 +66,13 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 	md := metadataOf(p.Metadata)
 	switch {
 	case md == nil || len(p.Metadata) > light.MaxMetadataBytes || len(md.BlackList) > 0 || len(md.PrevCommitSignatureDigest) > 0:
-		return nil, fmt.Errorf("%w: metadata", errProposal)
+		return nil, fmt.Errorf("%w: invalid metadata", errProposal)
 	case md.LatestSequence != e.height.Load()+1:
-		return nil, fmt.Errorf("%w: height %d after %d", errProposal, md.LatestSequence, e.height.Load())
+		return nil, fmt.Errorf("%w: height %d does not follow height %d", errProposal, md.LatestSequence, e.height.Load())
 	case uint64(p.VerificationSequence) != m.set.Version:
-		return nil, fmt.Errorf("%w: validators of version %d, want %d", errProposal, p.VerificationSequence, m.set.Version)
+		return nil, fmt.Errorf("%w: validator set version %d, want %d", errProposal, p.VerificationSequence, m.set.Version)
 	case len(p.Header) > light.MaxHeaderBytes:
-		return nil, fmt.Errorf("%w: header of %d bytes", errProposal, len(p.Header))
+		return nil, fmt.Errorf("%w: header is too large (%d bytes)", errProposal, len(p.Header))
 	}
 	b, err := in.decodeBatch(p.Payload)
 	if err != nil {
@@ -80,26 +82,27 @@ func (in *instance) VerifyProposal(p bft.Proposal) ([]bft.RequestInfo, error) {
 		return nil, err
 	}
 	in.lastMatched.Store(&p)
-	if sameProposal(in.lastProposed, p) { // the leader verifies what it has just made
+	if sameProposal(in.lastProposed, p) { // The leader need not re-execute the block that it has just built.
 		return b.infos, nil
 	}
 	at := Place{Height: md.LatestSequence, Proposer: m.keys[m.leader(md.ViewId)], ValidatorsVersion: m.set.Version}
 	if err := e.cfg.Application.Verify(at, &ledgerv1.Block{Header: p.Header, Transactions: b.txs}); err != nil {
-		e.log.Warn("block refused", "height", at.Height, "proposer", at.Proposer, "err", err)
+		e.log.Warn("rejected a proposed block", "height", at.Height, "proposer", at.Proposer, "err", err)
 		return nil, fmt.Errorf("%w: %w", errProposal, err)
 	}
 	return b.infos, nil
 }
 
-// batch is a payload as it was read.
+// batch is a decoded proposal payload.
 type batch struct {
 	payload []byte
 	txs     [][]byte
 	ids     []txID
-	infos   []bft.RequestInfo // must not be changed
+	infos   []bft.RequestInfo // read-only
 }
 
-// batch reads a payload, or remembers it: that of the block in flight is asked for at every step.
+// decodeBatch decodes a payload. It caches the last result, because every protocol step needs the
+// payload of the block in flight.
 func (in *instance) decodeBatch(payload []byte) (*batch, error) {
 	if last := in.lastBatch.Load(); last != nil && bytes.Equal(last.payload, payload) {
 		return last, nil
@@ -116,10 +119,11 @@ func (in *instance) decodeBatch(payload []byte) (*batch, error) {
 	return b, nil
 }
 
-// forget takes a transaction out of the library's pool. Of blocks that were pulled the library does not do it.
+// removeFromPool removes a transaction from the library's pool. The library does not do this itself
+// for pulled blocks.
 func (in *instance) removeFromPool(tx []byte) {
 	if in.ready.Load() {
-		_ = in.core.Pool.RemoveRequest(infoOf(sha256.Sum256(tx))) // it may not be there
+		_ = in.core.Pool.RemoveRequest(infoOf(sha256.Sum256(tx))) // The transaction may not be in the pool.
 	}
 }
 
@@ -128,7 +132,7 @@ func sameProposal(a, b bft.Proposal) bool {
 		bytes.Equal(a.Metadata, b.Metadata) && bytes.Equal(a.Payload, b.Payload)
 }
 
-// Deliver commits a block.
+// Deliver commits a block that the validators have agreed on.
 func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reconfig {
 	e := in.engine
 	e.chain.Lock()
@@ -136,7 +140,7 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 	md := metadataOf(p.Metadata)
 	b, err := in.decodeBatch(p.Payload)
 	if md == nil || err != nil {
-		e.failPermanently(fmt.Errorf("agreed on what is no block: %w", errors.Join(errProposal, err)))
+		e.failPermanently(fmt.Errorf("validators agreed on a malformed block: %w", errors.Join(errProposal, err)))
 		runtime.Goexit()
 	}
 	if md.LatestSequence > e.height.Load() {
@@ -146,15 +150,18 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 			runtime.Goexit()
 		}
 	}
-	if md.LatestSequence == in.restored { // the library does not know what is in it, and would propose it again
+	// The library does not track the transactions of a proposal restored from the vote log, and
+	// would propose them again.
+	if md.LatestSequence == in.restored {
 		for _, info := range b.infos {
-			_ = in.core.Pool.RemoveRequest(info) // it may not be there
+			_ = in.core.Pool.RemoveRequest(info) // The transaction may not be in the pool.
 		}
 	}
 	return bft.Reconfig{InLatestDecision: in.syncValidators(), CurrentNodes: e.members().nodes, CurrentConfig: in.config}
 }
 
-// certificateOf is what proves a block to others. Signers are in the order of their numbers.
+// certificateOf builds the certificate that proves a block final. The signatures are sorted by node
+// ID.
 func certificateOf(p bft.Proposal, md *smartbftprotos.ViewMetadata, signatures []bft.Signature, m *members) *ledgerv1.Certificate {
 	hash := seal.HeaderHash(p.Header)
 	c := &ledgerv1.Certificate{Height: md.LatestSequence, Block: hash[:], View: md.ViewId, Metadata: p.Metadata}
@@ -171,7 +178,7 @@ func certificateOf(p bft.Proposal, md *smartbftprotos.ViewMetadata, signatures [
 	return c
 }
 
-// decisionOf is a committed block as the library knows it.
+// decisionOf converts a committed block to the library's representation.
 func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	h, err := light.ParseHeader("", b.GetBlock().GetHeader())
 	if err != nil {
@@ -183,7 +190,7 @@ func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	}}
 	vote := voteOf(d.Proposal)
 	if vote == nil || vote.Height != h.Height {
-		return bft.Decision{}, fmt.Errorf("%w: metadata of height %d", errProposal, h.Height)
+		return bft.Decision{}, fmt.Errorf("%w: metadata does not match height %d", errProposal, h.Height)
 	}
 	for _, s := range b.GetCertificate().GetSignatures() {
 		if k, ok := KeyOf(s.Validator); ok {
@@ -193,8 +200,8 @@ func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	return d, nil
 }
 
-// Sync pulls what others have and this one has not. What arrives meanwhile waits until the library has asked the others
-// where they are, and has begun again.
+// Sync pulls missing blocks from peers. Messages that arrive meanwhile are held until the library
+// has collected the state of the other validators and restarted its view.
 func (in *instance) Sync() bft.SyncResponse {
 	e := in.engine
 	in.ingress.pausing(math.MaxInt32)
@@ -227,7 +234,8 @@ func (in *instance) VerifyRequest(tx []byte) (bft.RequestInfo, error) {
 	return infoOf(sha256.Sum256(tx)), nil
 }
 
-// RequestID names a transaction. The one that is being offered it names often.
+// RequestID returns the ID of a transaction. The library asks repeatedly for the ID of the
+// transaction being offered, so that one is cached.
 func (in *instance) RequestID(tx []byte) bft.RequestInfo {
 	if o := in.offered.Load(); o != nil && len(tx) == len(o.tx) && len(tx) > 0 && &tx[0] == &o.tx[0] {
 		return o.info
@@ -235,13 +243,15 @@ func (in *instance) RequestID(tx []byte) bft.RequestInfo {
 	return infoOf(sha256.Sum256(tx))
 }
 
-// offered is a transaction that is being offered. Nobody changes its bytes, and while it is here they are nobody else's.
+// offeredTx caches the ID of the transaction being offered. The address of its first byte
+// identifies it, because the bytes are never modified and this reference keeps their memory from
+// being reused.
 type offeredTx struct {
 	tx   []byte
 	info bft.RequestInfo
 }
 
-// RequestsFromProposal names the transactions of a block.
+// RequestsFromProposal returns the IDs of the transactions in a proposal.
 func (in *instance) RequestsFromProposal(p bft.Proposal) []bft.RequestInfo {
 	b, err := in.decodeBatch(p.Payload)
 	if err != nil {
@@ -250,7 +260,7 @@ func (in *instance) RequestsFromProposal(p bft.Proposal) []bft.RequestInfo {
 	return b.infos
 }
 
-// infoOf is a name as the library wants it: it compares names and logs them.
+// infoOf converts a transaction ID to the library's form. The library only compares and logs IDs.
 func infoOf(id txID) bft.RequestInfo { return bft.RequestInfo{ID: string(id[:])} }
 
 func idsOf(txs [][]byte) []txID {
@@ -261,17 +271,18 @@ func idsOf(txs [][]byte) []txID {
 	return ids
 }
 
-// SignProposal votes for a block. The second argument serves leader rotation, which is off.
+// SignProposal signs a vote for a block. The second argument is for leader rotation, which is
+// disabled.
 func (in *instance) SignProposal(p bft.Proposal, _ []byte) *bft.Signature {
 	vote := voteOf(p)
 	if vote == nil {
-		in.fail(fmt.Errorf("%w: nothing to vote for", errProposal))
+		in.fail(fmt.Errorf("%w: cannot vote because the metadata is malformed", errProposal))
 		runtime.Goexit()
 	}
 	return &bft.Signature{ID: in.node, Value: seal.SignVote(in.engine.cfg.Chain, vote, in.engine.cfg.Key), Msg: encodeVoteInfo(vote)}
 }
 
-// VerifyConsenterSig checks the vote of a validator for a block.
+// VerifyConsenterSig verifies a validator's vote for a block.
 func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte, error) {
 	vote, m := voteOf(p), in.engine.members()
 	key, known := m.keys[s.ID]
@@ -281,8 +292,9 @@ func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte,
 	return nil, nil
 }
 
-// bind reports whether a proposal is what its header says. Votes are for headers, but the library takes blocks from
-// view changes for the votes alone.
+// matchesHeader reports whether the payload and metadata of a proposal match its header. Votes do
+// not cover the payload directly, yet the library accepts a block from a view change on its votes
+// alone.
 func (in *instance) matchesHeader(p bft.Proposal) bool {
 	if last := in.lastMatched.Load(); last != nil && sameProposal(*last, p) {
 		return true
@@ -295,7 +307,8 @@ func (in *instance) matchesHeader(p bft.Proposal) bool {
 	return true
 }
 
-// binds holds a header against what it is the header of.
+// checkHeaderMatches compares a proposal's header with its metadata, validator set version and
+// transactions.
 func checkHeaderMatches(chain string, p bft.Proposal, txs [][]byte) error {
 	h, err := light.ParseHeader(chain, p.Header)
 	if err != nil {
@@ -304,21 +317,21 @@ func checkHeaderMatches(chain string, p bft.Proposal, txs [][]byte) error {
 	md, root := metadataOf(p.Metadata), seal.Root(txs)
 	switch {
 	case md == nil || md.LatestSequence != h.Height || len(p.Metadata) > light.MaxMetadataBytes:
-		return fmt.Errorf("%w: metadata of another height", errProposal)
+		return fmt.Errorf("%w: metadata is invalid or for another height", errProposal)
 	case h.ValidatorsVersion != uint64(p.VerificationSequence):
-		return fmt.Errorf("%w: header of other validators", errProposal)
+		return fmt.Errorf("%w: header names another validator set version", errProposal)
 	case !bytes.Equal(h.Transactions, root[:]):
-		return fmt.Errorf("%w: other transactions than the header's", errProposal)
+		return fmt.Errorf("%w: transactions do not match the header", errProposal)
 	}
 	return nil
 }
 
-// Sign signs what this validator states about a view.
+// Sign signs this validator's ViewData for a view change.
 func (in *instance) Sign(raw []byte) []byte {
 	return ed25519.Sign(in.engine.cfg.Key, viewDataText(in.engine.cfg.Chain, raw))
 }
 
-// VerifySignature checks what a validator states about a view.
+// VerifySignature verifies a validator's signature of its ViewData.
 func (in *instance) VerifySignature(s bft.Signature) error {
 	key, known := in.engine.members().keys[s.ID]
 	if !known || !seal.Verify(key[:], viewDataText(in.engine.cfg.Chain, s.Msg), s.Value) {
@@ -327,25 +340,26 @@ func (in *instance) VerifySignature(s bft.Signature) error {
 	return nil
 }
 
-// VerificationSequence is the version of the validators.
+// VerificationSequence returns the version of the validator set.
 func (in *instance) VerificationSequence() uint64 { return in.engine.members().set.Version }
 
-// AuxiliaryData serves leader rotation, which is off.
+// AuxiliaryData is used only for leader rotation, which is disabled.
 func (in *instance) AuxiliaryData([]byte) []byte { return nil }
 
-// MembershipChange serves leader rotation, which is off.
+// MembershipChange is used only for leader rotation, which is disabled.
 func (in *instance) MembershipChange() bool { return false }
 
-// Nodes are the validators.
+// Nodes returns the node IDs of the validators.
 func (in *instance) Nodes() []uint64 { return in.engine.members().nodes }
 
-// The kinds of frames between validators.
+// The first byte of a frame between validators gives its kind.
 const (
 	frameConsensus byte = iota + 1
 	frameTransaction
 )
 
-// SendConsensus sends a message of the library. It is called once for each peer with the same message.
+// SendConsensus sends a protocol message to one validator. For a broadcast, the library calls it
+// once per peer with the same message, so the encoding is cached.
 func (in *instance) SendConsensus(node uint64, m *message) {
 	if in.stopped.Load() {
 		return
@@ -354,7 +368,7 @@ func (in *instance) SendConsensus(node uint64, m *message) {
 	if last == nil || last.m != m {
 		b, err := frameOf(m)
 		if err != nil {
-			return // only text that is not UTF-8 can be the cause, and there is none
+			return // Marshalling fails only for invalid UTF-8, which these messages do not contain.
 		}
 		last = &encodedMessage{m, b}
 		in.lastSent.Store(last)

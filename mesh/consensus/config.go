@@ -12,48 +12,53 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// What no block may exceed, whoever proposes it. Operators may configure less.
+// Protocol limits that apply to every block, regardless of its proposer. Operators may configure
+// lower ones.
 const (
 	MaxBatchCount = 2048
 	MaxBatchBytes = 2 << 20
 	MaxTxBytes    = 64 << 10
 )
 
-// ErrConfig says that a Config cannot be run.
-var ErrConfig = errors.New("bad configuration")
+// ErrConfig reports an invalid Config.
+var ErrConfig = errors.New("invalid configuration")
 
-// Config is what an engine needs. Zero numbers mean their defaults.
+// Config configures an Engine. A numeric field that is zero selects its default.
 type Config struct {
-	Chain string             // id of the chain, 1 to 32 characters
-	Key   ed25519.PrivateKey // votes; whether it is a validator's is decided by the chain
-	Dir   string             // folder of the log of votes; must survive with the key
+	Chain string             // chain ID, 1 to 32 characters
+	Key   ed25519.PrivateKey // signs votes; the chain decides whether it is a validator's
+	Dir   string             // directory of the vote log; keep it for as long as the key
 
 	Application Application
-	Transport   Transport // closed by Close
+	Transport   Transport // closed by Engine.Close
 	Puller      Puller
 
-	BatchCount    int           // transactions of a block, 500; at most MaxBatchCount
-	BatchBytes    int           // bytes of a block's transactions, 512 KiB; at most MaxBatchBytes
-	BatchInterval time.Duration // how long a leader waits for a full block, 50 ms
-	TxBytes       int           // longest transaction, 64 KiB
-	PoolSize      int           // transactions that wait, 20,000
+	BatchCount    int           // transactions per block; default 500, at most MaxBatchCount
+	BatchBytes    int           // transaction bytes per block; default 512 KiB, at most MaxBatchBytes
+	BatchInterval time.Duration // how long the leader waits to fill a block; default 50 ms
+	TxBytes       int           // largest transaction in bytes; default 64 KiB
+	PoolSize      int           // limit on pending transactions; default 20,000
 
-	// Heartbeat is how long a silent leader is waited for, and with it the time of recovery: 3 s. 2 s suits hosts of their
-	// own in one place, 5 s and more shared or distant ones. All other patience is a multiple of it.
+	// Heartbeat is how long followers wait for a silent leader, and therefore about how long
+	// recovery takes. The default is 3 s. Use 2 s for dedicated hosts at one site, and 5 s or more
+	// for shared or distant hosts. The other protocol timeouts are derived from it.
 	Heartbeat time.Duration
-	// Tick is the grain of timers, 100 ms; at most a tenth of Heartbeat.
+	// Tick is the resolution of timers. The default is 100 ms, and it may be at most a tenth of
+	// Heartbeat.
 	Tick time.Duration
 
-	// FreshLog says, by the operator's word, that this key has never voted at the chain's present height although the log
-	// of its votes is not here. Without it such a validator watches until one more block is final.
+	// FreshLog is the operator's assurance that this key has not voted at the chain's current
+	// height, although its vote log is missing. Without it, such a validator only observes until
+	// one more block is final.
 	FreshLog bool
 
-	// OnEquivocation gets two votes of one validator that contradict each other; once for each validator and height. It
-	// must not block.
+	// OnEquivocation receives two conflicting votes of one validator, once per validator and
+	// height. It must not block.
 	OnEquivocation func(*ledgerv1.VotePair)
-	// OnFailure is called once, when the engine gives up: it neither votes nor follows any more.
+	// OnFailure is called once if the engine fails permanently. The engine then neither votes nor
+	// follows the chain.
 	OnFailure func(error)
-	// Log gets what an operator should know. Nil: nothing.
+	// Log receives messages for the operator. If it is nil, they are discarded.
 	Log *slog.Logger
 }
 
@@ -82,28 +87,28 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate reports what of a configuration is out of bounds.
+// Validate reports the first value that is missing or out of range.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
 	case len(c.Chain) == 0 || len(c.Chain) > 32:
 		return fmt.Errorf("%w: chain id of %d characters, want 1 to 32", ErrConfig, len(c.Chain))
 	case len(c.Key) != ed25519.PrivateKeySize:
-		return fmt.Errorf("%w: no key", ErrConfig)
+		return fmt.Errorf("%w: Key must be an ed25519 private key", ErrConfig)
 	case c.Dir == "":
-		return fmt.Errorf("%w: no folder", ErrConfig)
+		return fmt.Errorf("%w: Dir, the directory of the vote log, is required", ErrConfig)
 	case c.Application == nil || c.Transport == nil || c.Puller == nil:
-		return fmt.Errorf("%w: application, transport and puller must be there", ErrConfig)
+		return fmt.Errorf("%w: Application, Transport and Puller are required", ErrConfig)
 	case c.BatchCount < 1 || c.BatchCount > MaxBatchCount:
-		return fmt.Errorf("%w: %d transactions a block, want 1 to %d", ErrConfig, c.BatchCount, MaxBatchCount)
+		return fmt.Errorf("%w: %d transactions per block, want 1 to %d", ErrConfig, c.BatchCount, MaxBatchCount)
 	case c.TxBytes < 1 || c.TxBytes > MaxTxBytes:
-		return fmt.Errorf("%w: transactions of %d bytes, want 1 to %d", ErrConfig, c.TxBytes, MaxTxBytes)
+		return fmt.Errorf("%w: transaction size limit of %d bytes, want 1 to %d", ErrConfig, c.TxBytes, MaxTxBytes)
 	case c.BatchBytes < c.TxBytes || c.BatchBytes < c.BatchCount || c.BatchBytes > MaxBatchBytes:
-		return fmt.Errorf("%w: %d bytes a block, want at least a transaction, and %d at most", ErrConfig, c.BatchBytes, MaxBatchBytes)
+		return fmt.Errorf("%w: %d bytes per block, want enough for one transaction and at most %d", ErrConfig, c.BatchBytes, MaxBatchBytes)
 	case c.BatchInterval < time.Millisecond || c.BatchInterval > c.Heartbeat/2:
-		return fmt.Errorf("%w: a block every %s, want 1 ms to half a heartbeat", ErrConfig, c.BatchInterval)
+		return fmt.Errorf("%w: block interval of %s, want 1 ms to half the heartbeat", ErrConfig, c.BatchInterval)
 	case c.PoolSize < c.BatchCount || c.PoolSize > 1<<20:
-		return fmt.Errorf("%w: %d transactions wait, want a block's at least, and %d at most", ErrConfig, c.PoolSize, 1<<20)
+		return fmt.Errorf("%w: pool of %d transactions, want enough for one block and at most %d", ErrConfig, c.PoolSize, 1<<20)
 	case c.Heartbeat < 100*time.Millisecond || c.Heartbeat > time.Minute:
 		return fmt.Errorf("%w: heartbeat of %s, want 100 ms to 1 min", ErrConfig, c.Heartbeat)
 	case c.Tick < time.Millisecond || c.Tick > c.Heartbeat/10:
@@ -112,16 +117,19 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// library is the configuration of SmartBFT. Leader rotation stays off: a follower one step behind drops the next leader's
-// proposal for good. It synchronizes before it starts, not while: then it could not hear the answers.
+// smartBFTConfig returns the library's configuration. Leader rotation is disabled, because a
+// follower that is one step behind would permanently drop the next leader's proposal. SyncOnStart
+// is disabled, because the library cannot receive replies while it starts; the supervisor catches
+// up beforehand instead.
 func (c Config) smartBFTConfig(self uint64) bft.Configuration {
 	return bft.Configuration{
-		SelfID:                        self,
-		RequestBatchMaxCount:          uint64(c.BatchCount),
-		RequestBatchMaxBytes:          uint64(c.BatchBytes),
-		RequestBatchMaxInterval:       c.BatchInterval,
-		IncomingMessageBufferSize:     256,
-		RequestPoolSize:               2 * uint64(c.PoolSize), // the other half is for what followers forward
+		SelfID:                    self,
+		RequestBatchMaxCount:      uint64(c.BatchCount),
+		RequestBatchMaxBytes:      uint64(c.BatchBytes),
+		RequestBatchMaxInterval:   c.BatchInterval,
+		IncomingMessageBufferSize: 256,
+		// The second half is for transactions that followers forward.
+		RequestPoolSize:               2 * uint64(c.PoolSize),
 		RequestMaxBytes:               uint64(c.TxBytes),
 		RequestPoolSubmitTimeout:      c.Heartbeat / 3,
 		RequestForwardTimeout:         2 * c.Heartbeat / 3,
@@ -136,8 +144,8 @@ func (c Config) smartBFTConfig(self uint64) bft.Configuration {
 	}
 }
 
-// maxFrame bounds what a validator of a set of n may send: the longest is a new view, which quotes from each of a quorum
-// the last block and the one in flight.
+// maxFrame returns the largest frame, in bytes, for a set of n validators. The largest message is a
+// NewView, which contains the last block and the block in flight from each member of a quorum.
 func maxFrame(n int) int {
 	return n*(2*(MaxBatchBytes+MaxBatchCount*4)+64<<10) + 1<<20
 }

@@ -17,29 +17,29 @@ func goodConfig() Config {
 	}
 }
 
-// TestConfig spoils one thing at a time.
+// TestConfig checks that Validate rejects each invalid field.
 func TestConfig(t *testing.T) {
 	if err := goodConfig().Validate(); err != nil {
 		t.Fatal(err)
 	}
 	for name, edit := range map[string]func(c *Config){
-		"no chain":        func(c *Config) { c.Chain = "" },
-		"long chain":      func(c *Config) { c.Chain = "0123456789012345678901234567890123" },
-		"no key":          func(c *Config) { c.Key = nil },
-		"no folder":       func(c *Config) { c.Dir = "" },
-		"no application":  func(c *Config) { c.Application = nil },
-		"no transport":    func(c *Config) { c.Transport = nil },
-		"no puller":       func(c *Config) { c.Puller = nil },
-		"many at once":    func(c *Config) { c.BatchCount = MaxBatchCount + 1 },
-		"long ones":       func(c *Config) { c.TxBytes = MaxTxBytes + 1 },
-		"large blocks":    func(c *Config) { c.BatchBytes = MaxBatchBytes + 1 },
-		"small blocks":    func(c *Config) { c.BatchBytes = 1000 },
-		"slow blocks":     func(c *Config) { c.BatchInterval = 2 * time.Second },
-		"small pool":      func(c *Config) { c.PoolSize = 10 },
-		"large pool":      func(c *Config) { c.PoolSize = 1<<20 + 1 },
-		"hasty heartbeat": func(c *Config) { c.Heartbeat = 10 * time.Millisecond },
-		"slow heartbeat":  func(c *Config) { c.Heartbeat = time.Hour },
-		"coarse tick":     func(c *Config) { c.Tick = time.Second },
+		"no chain":         func(c *Config) { c.Chain = "" },
+		"long chain":       func(c *Config) { c.Chain = "0123456789012345678901234567890123" },
+		"no key":           func(c *Config) { c.Key = nil },
+		"no directory":     func(c *Config) { c.Dir = "" },
+		"no application":   func(c *Config) { c.Application = nil },
+		"no transport":     func(c *Config) { c.Transport = nil },
+		"no puller":        func(c *Config) { c.Puller = nil },
+		"high batch count": func(c *Config) { c.BatchCount = MaxBatchCount + 1 },
+		"large tx limit":   func(c *Config) { c.TxBytes = MaxTxBytes + 1 },
+		"large blocks":     func(c *Config) { c.BatchBytes = MaxBatchBytes + 1 },
+		"small blocks":     func(c *Config) { c.BatchBytes = 1000 },
+		"slow blocks":      func(c *Config) { c.BatchInterval = 2 * time.Second },
+		"small pool":       func(c *Config) { c.PoolSize = 10 },
+		"large pool":       func(c *Config) { c.PoolSize = 1<<20 + 1 },
+		"short heartbeat":  func(c *Config) { c.Heartbeat = 10 * time.Millisecond },
+		"slow heartbeat":   func(c *Config) { c.Heartbeat = time.Hour },
+		"coarse tick":      func(c *Config) { c.Tick = time.Second },
 	} {
 		c := goodConfig()
 		edit(&c)
@@ -49,9 +49,10 @@ func TestConfig(t *testing.T) {
 	}
 }
 
-// TestLibraryConfiguration: whatever may be configured, the library takes it; the leader does not rotate (followers one
-// step behind would stall the chain), nothing is synchronized while it starts (it could not hear the answers), and timers
-// are fine enough for a change of the view, which waits for two ticks.
+// TestLibraryConfiguration checks that the library accepts every valid Config. Leader rotation must
+// be off, because followers one step behind would stall the chain. SyncOnStart must be off, because
+// the library cannot receive replies while it starts. The tick must be short enough for a view
+// change, which waits for two ticks.
 func TestLibraryConfiguration(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := goodConfig()
@@ -74,8 +75,8 @@ func TestLibraryConfiguration(t *testing.T) {
 	})
 }
 
-// TestVoteLogIsFrugal: the library makes a buffer for every record of its log, and files that are never smaller than they
-// may be.
+// TestVoteLogResourceUse bounds the vote log's memory and disk use. The library allocates a buffer
+// for every record, and its files always reach the configured size.
 func TestVoteLogResourceUse(t *testing.T) {
 	dir := t.TempDir()
 	w, _, err := openVoteLog(dir, &libraryLog{log: testLog(0)})
@@ -92,7 +93,7 @@ func TestVoteLogResourceUse(t *testing.T) {
 		}
 	})
 	if got.AllocedBytesPerOp() > 128<<10 {
-		t.Errorf("%d bytes are allocated for a vote", got.AllocedBytesPerOp())
+		t.Errorf("%d bytes allocated per vote", got.AllocedBytesPerOp())
 	}
 	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
 	if err != nil {
@@ -107,6 +108,6 @@ func TestVoteLogResourceUse(t *testing.T) {
 		size += info.Size()
 	}
 	if size > 64<<20 {
-		t.Errorf("a log of votes of %d bytes in %d files", size, len(names))
+		t.Errorf("vote log uses %d bytes in %d files", size, len(names))
 	}
 }

@@ -2,14 +2,16 @@ package consensus
 
 import "errors"
 
-// When the library stops a view (it complains of the leader) in the moment in which that view has decided, it commits the
-// block and then waits for the view to take note, for ever: it neither votes nor leads any more, and cannot be stopped once
-// two more changes of the view have come. Under a steady stream of blocks this is no rare moment. So an instance that does
-// not go on from a block is replaced.
+// SmartBFT can deadlock if it aborts a view (by complaining about the leader) just as that view has
+// decided. It commits the block and then waits forever for the view to acknowledge the decision.
+// From then on it neither votes nor leads, and after two more view changes it can no longer be
+// stopped. Under a steady stream of blocks this race is common, so an instance that does not
+// proceed after delivering a block is replaced.
 
-var errDeadlock = errors.New("smartbft does not go on from a block")
+var errDeadlock = errors.New("smartbft is deadlocked after delivering a block")
 
-// decides hears from the library that it has handed over a block that it had decided on, or goes on from one.
+// setDeciding records that the library has delivered a decided block (true) or has proceeded past
+// it (false).
 func (in *instance) setDeciding(delivered bool) {
 	if delivered {
 		in.deciding.Store(in.decisions.Add(1))
@@ -18,7 +20,8 @@ func (in *instance) setDeciding(delivered bool) {
 	}
 }
 
-// goesOn looks whether the library has gone on from the block that it was at when it was looked at last.
+// checkProgress fails the instance if the library is still at the same decision as at the previous
+// check. It takes the previous call's result as last.
 func (in *instance) checkProgress(last uint64) (now uint64) {
 	now = in.deciding.Load()
 	if now != 0 && now == last {

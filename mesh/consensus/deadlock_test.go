@@ -8,8 +8,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestDeadlock: an instance that does not go on from a block is replaced, one that does is not. That the library still says
-// when it does is held as well.
+// TestDeadlock checks that an instance is replaced only if it does not proceed after delivering a
+// block. It also checks that the library still logs the messages on which this detection relies.
 func TestDeadlock(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 1, longHeartbeat)
@@ -18,11 +18,11 @@ func TestDeadlock(t *testing.T) {
 	net.submit([]*node{n}, txs...)
 	net.awaitTxs([]*node{n}, txs)
 	in := n.engine.running.Load()
-	net.await("a library that says of every block that it has handed it over and goes on", func() bool {
+	net.await("the library logs that it has delivered and proceeded past every block", func() bool {
 		return in.decisions.Load() == n.ledger.Height() && in.deciding.Load() == 0
 	})
 	in.setDeciding(true)
-	net.await("another instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
+	net.await("a new instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
 	more := toyTxs(1000, 20)
 	net.submit([]*node{n}, more...)
 	net.awaitTxs([]*node{n}, more)
@@ -31,21 +31,22 @@ func TestDeadlock(t *testing.T) {
 	}
 }
 
-// unhurried leaves the library a second between two looks at whether it goes on: a busy machine may stop it for a while.
+// longHeartbeat leaves a second between two deadlock checks, because a busy machine may pause the
+// library for a while.
 func longHeartbeat(c *Config) { c.Heartbeat = 8 * time.Second }
 
-// slow is an application whose disk takes its time.
+// slowApplication delays every Commit.
 type slowApplication struct {
 	Application
 	delay time.Duration
 }
 
 func (s slowApplication) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) error {
-	time.Sleep(s.delay) // the fault
+	time.Sleep(s.delay) // Simulate a slow disk.
 	return s.Application.Commit(b, c)
 }
 
-// TestSlowDisk: a library that waits for the disk is not taken for one that does not go on.
+// TestSlowDisk checks that waiting for the disk is not mistaken for a deadlock.
 func TestSlowDisk(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 1, func(c *Config) {

@@ -1,22 +1,35 @@
-// Package consensus orders transactions into blocks on which a quorum of validators agrees that distrust each other.
+// Package consensus orders transactions into blocks, on which a quorum of mutually distrusting
+// validators agrees.
 //
-// It promises that, as long as at most f = (n-1)/3 of n validators lie, no two honest ones commit different blocks at one
-// height, that every block comes out once and in order with a certificate that actors/ledger/light verifies alone, and
-// that a transaction which an honest validator accepted is in a block in the end. Limits: one key has one vote, n = 3
-// stands one crash but no liar, with more than f liars nothing is promised, and what a transaction means is not known
-// here: the Application does.
+// As long as at most f = (n-1)/3 of the n validators are Byzantine, it guarantees that:
 //
-// The engine behind it is SmartBFT with one leader until it fails. Around it stands what it lacks:
+//   - no two honest validators commit different blocks at the same height;
+//   - every block is delivered once and in order, with a certificate that actors/ledger/light can
+//     verify on its own;
+//   - a transaction that an honest validator accepted is eventually included in a block.
 //
-//   - gate: what may reach it, and when: a view change, and blocks while it catches up; nothing that a liar sends gets it
-//     to panic or to forget;
-//   - repeat: what was said about a block is said again until it is final, as messages may be lost;
-//   - feed: what waits is offered to the library by who leads; by the others only when it waits long;
-//   - votes: commits are signed as seal.SignVote says, two of them that contradict are evidence;
-//   - supervise: catches up before it starts, restarts it when it lags or gives up, makes an observer of who may not vote.
+// Each key has one vote. With n = 3, one crash is tolerated but no Byzantine validator. With more
+// than f Byzantine validators, nothing is guaranteed. Transactions are opaque here; the Application
+// interprets them.
 //
-// What the library refuses to go on with (its own panics) ends the goroutine and the instance, never the process; the
-// instance is started again from its log, and after a few failures without a block the engine gives up and says so
-// (Config.OnFailure). A runtime error inside the library's goroutines cannot be caught: it ends the process, and the
-// folder holds all that is needed to go on. So run it under a supervisor of processes.
+// The protocol is implemented by SmartBFT ("the library"), with one leader that stays until it
+// fails. This package adds the parts that the library lacks:
+//
+//   - gate.go filters and delays incoming messages. The library must not lose messages that arrive
+//     early during a view change or while it catches up, and a faulty validator must not be able to
+//     make it panic.
+//   - retransmit.go resends the messages about a block until the block is final, because messages
+//     may be lost.
+//   - feed.go offers pending transactions to the library: immediately on the leader, and after a
+//     delay on followers.
+//   - votes.go defines the votes in commit messages, which are signed with seal.SignVote, and
+//     reports two conflicting votes as evidence.
+//   - supervise.go catches up before starting the library, restarts it when it lags or fails, and
+//     runs as an observer when the node may not vote.
+//
+// A deliberate panic of the library ends only the calling goroutine and the current instance of the
+// library, not the process. A new instance starts from the vote log. After several failures without
+// a new block, the engine stops permanently and calls Config.OnFailure. A runtime error in one of
+// the library's goroutines cannot be recovered and ends the process. The data directory holds all
+// the state needed to resume, so run the process under a supervisor that restarts it.
 package consensus

@@ -18,41 +18,42 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The refusals of an engine.
+// Errors returned by an Engine.
 var (
 	ErrRefused = errors.New("transaction refused")
 	ErrTooBig  = errors.New("transaction too big")
-	ErrFull    = errors.New("too many transactions wait")
+	ErrFull    = errors.New("too many pending transactions")
 	ErrClosed  = errors.New("engine is closed")
-	ErrFailed  = errors.New("engine has given up")
-	ErrLibrary = errors.New("smartbft gave up")
+	ErrFailed  = errors.New("consensus engine has failed permanently")
+	ErrLibrary = errors.New("smartbft panicked")
 	ErrBlock   = errors.New("block refused")
-	ErrFork    = errors.New("two certified blocks of one height")
+	ErrFork    = errors.New("two certified blocks at the same height")
 )
 
-// Role is what an engine does at present.
+// Role is an engine's current part in consensus.
 type Role string
 
-// The roles.
+// The roles of an engine.
 const (
-	Starting  Role = "starting"  // catches up, will vote
-	Validator Role = "validator" // votes
-	Observer  Role = "observer"  // follows: it is no validator, or must not vote yet
+	Starting  Role = "starting"  // catching up before it votes
+	Validator Role = "validator" // voting
+	Observer  Role = "observer"  // following only: not a validator, or not yet allowed to vote
 	Failed    Role = "failed"
 )
 
-// Status is a look at an engine.
+// Status is a snapshot of an engine's state.
 type Status struct {
 	Role     Role
 	Height   uint64
-	Leader   Key    // zero when this one does not vote
-	Pending  int    // transactions accepted here that are in no block yet
-	Dropped  uint64 // messages that no queue had room for
-	Restarts uint64 // of the ordering, since Open
-	Err      error  // why it has failed
+	Leader   Key    // zero if this engine is not voting
+	Pending  int    // transactions accepted here and not yet in a block
+	Dropped  uint64 // outgoing frames that the transport refused, usually for a full queue
+	Restarts uint64 // restarts of SmartBFT since Open
+	Err      error  // cause of the failure, if Role is Failed
 }
 
-// Engine orders transactions with other validators, or follows them.
+// Engine orders transactions together with the other validators, or follows their chain as an
+// observer.
 type Engine struct {
 	cfg      Config
 	self     Key
@@ -60,27 +61,29 @@ type Engine struct {
 	pending  *pendingPool
 	detector *equivocationDetector
 
-	// chain guards the Application's Propose, Verify, Commit and Validators, and writes to height and current.
+	// chain serialises calls to the Application's Propose, Verify, Commit and Validators, and
+	// guards writes to height and current.
 	chain   sync.Mutex
-	height  atomic.Uint64 // of the last committed block
+	height  atomic.Uint64 // height of the last committed block
 	current atomic.Pointer[members]
 
-	running atomic.Pointer[instance] // nil: does not vote
-	role    atomic.Value             // Role
+	running atomic.Pointer[instance] // nil while not voting
+	role    atomic.Value             // holds a Role
 	failure atomic.Pointer[error]
 
-	announced atomic.Uint64 // highest height heard of
+	announced atomic.Uint64 // highest height passed to Heard
 	dropped   atomic.Uint64
 	restarts  atomic.Uint64
 
 	cancel context.CancelFunc
-	ctx    context.Context // ends with Close; only for what has no context of its own
+	ctx    context.Context // cancelled by Close; for work that has no context of its own
 	wake   chan struct{}
 	done   chan struct{}
 	once   sync.Once
 }
 
-// Open starts an engine at the height of its Application. It returns at once: the engine catches up by itself.
+// Open starts an engine at the height of its Application. It returns immediately, and the engine
+// catches up in the background.
 func Open(cfg Config) (*Engine, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -101,7 +104,8 @@ func Open(cfg Config) (*Engine, error) {
 	return e, nil
 }
 
-// load reads where the chain is.
+// load reads the chain's height and validators, and marks the transactions of the last 64 blocks as
+// committed.
 func (e *Engine) load() error {
 	e.chain.Lock()
 	defer e.chain.Unlock()
@@ -112,14 +116,14 @@ func (e *Engine) load() error {
 	for i := h - min(h, 64) + 1; i <= h; i++ {
 		b, err := e.cfg.Application.Block(i)
 		if err != nil {
-			continue // a snapshot has no blocks before it
+			continue // A chain started from a snapshot lacks the earlier blocks.
 		}
 		e.pending.committed(idsOf(b.GetBlock().GetTransactions()))
 	}
 	return nil
 }
 
-// reload takes over height and validators; chain is held.
+// reload reads the height and the validator set from the Application. The caller must hold e.chain.
 func (e *Engine) reload() error {
 	set, err := e.cfg.Application.Validators()
 	if err != nil {
@@ -139,18 +143,21 @@ func (e *Engine) reload() error {
 
 func (e *Engine) members() *members { return e.current.Load() }
 
-// meet tells the transport whom to talk to.
+// updatePeers passes the current validator set to the transport.
 func (e *Engine) updatePeers() {
 	m := e.members()
 	e.cfg.Transport.Peers(m.set.Validators, maxFrame(len(m.nodes)))
 }
 
-// Submit accepts a transaction: while this process lives, it is offered until it is in a block. It waits for room while
-// ctx allows. A transaction that is known already is accepted again without effect. An observer accepts, too, for the
-// time when it votes; who submits to it spreads the transaction by other ways (gossip) as well.
+// Submit accepts a transaction and, for as long as this process runs, keeps offering it until it is
+// in a block. If the pool is full, Submit waits until ctx is done and then returns ErrFull.
+// Submitting a known transaction succeeds and has no effect.
+//
+// An observer also accepts transactions, but offers them only once it votes. Callers should
+// therefore also spread the transaction by other means, such as gossip.
 func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	if len(tx) == 0 || len(tx) > e.cfg.TxBytes {
-		return fmt.Errorf("%w: %d bytes, at most %d", ErrTooBig, len(tx), e.cfg.TxBytes)
+		return fmt.Errorf("%w: %d bytes, want 1 to %d", ErrTooBig, len(tx), e.cfg.TxBytes)
 	}
 	switch {
 	case e.failure.Load() != nil:
@@ -175,7 +182,8 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	return nil
 }
 
-// offer puts a transaction into the library's pool. What it cannot take now is offered again.
+// offer puts a transaction into the library's pool. Errors are ignored, because feedLoop offers the
+// transaction again.
 func (in *instance) offer(id txID, tx []byte) {
 	if in.ready.Load() {
 		in.offered.Store(&offeredTx{tx, infoOf(id)})
@@ -183,15 +191,16 @@ func (in *instance) offer(id txID, tx []byte) {
 	}
 }
 
-// Validators are those who agree on the next block.
+// Validators returns the validator set that agrees on the next block.
 func (e *Engine) Validators() *ledgerv1.ValidatorSet {
 	return proto.Clone(e.members().set).(*ledgerv1.ValidatorSet)
 }
 
-// Height is of the last committed block.
+// Height returns the height of the last committed block.
 func (e *Engine) Height() uint64 { return e.height.Load() }
 
-// Heard says that there is a block of this height. It MUST be known for certain: its certificate was verified.
+// Heard notifies the engine that a block exists at the given height. The caller MUST have verified
+// that block's certificate.
 func (e *Engine) Heard(height uint64) {
 	for {
 		h := e.announced.Load()
@@ -207,7 +216,7 @@ func (e *Engine) Heard(height uint64) {
 	}
 }
 
-// Status looks at the engine.
+// Status returns a snapshot of the engine's state.
 func (e *Engine) Status() Status {
 	s := Status{
 		Role: e.role.Load().(Role), Height: e.height.Load(), Pending: e.pending.size(), Dropped: e.dropped.Load(),
@@ -223,7 +232,7 @@ func (e *Engine) Status() Status {
 	return s
 }
 
-// Close stops voting and following and returns when all of it has ended.
+// Close stops the engine, waits for it to finish and closes the transport.
 func (e *Engine) Close() error {
 	var err error
 	e.once.Do(func() {
@@ -241,19 +250,20 @@ func (e *Engine) wakeSupervisor() {
 	}
 }
 
-// giveUp is for what no new start heals: the disk does not take blocks, or a quorum has signed what is none.
+// failPermanently stops the engine after an error that a restart cannot fix, such as a disk that
+// cannot store blocks or a malformed block signed by a quorum.
 func (e *Engine) failPermanently(err error) {
 	if !e.failure.CompareAndSwap(nil, &err) {
 		return
 	}
-	e.log.Error("engine has given up", "err", err)
+	e.log.Error("consensus engine failed permanently", "err", err)
 	e.wakeSupervisor()
 	if e.cfg.OnFailure != nil {
 		go e.cfg.OnFailure(err)
 	}
 }
 
-// receive takes a frame of a peer.
+// receive handles a frame from a peer.
 func (e *Engine) receive(from Key, frame []byte) error {
 	m, tx, err := decodeFrame(frame, e.cfg.TxBytes)
 	if err != nil {
@@ -277,7 +287,7 @@ func (e *Engine) receive(from Key, frame []byte) error {
 	return nil
 }
 
-// ErrFrame says that a peer sent what is no message.
+// ErrFrame reports that a peer sent a frame that is not a valid message.
 var ErrFrame = errors.New("malformed frame")
 
 func decodeFrame(frame []byte, maxTx int) (m *message, tx []byte, err error) {
@@ -288,19 +298,20 @@ func decodeFrame(frame []byte, maxTx int) (m *message, tx []byte, err error) {
 	case frameConsensus:
 		m := new(message)
 		if err := proto.Unmarshal(frame[1:], m); err != nil || m.GetContent() == nil {
-			return nil, nil, fmt.Errorf("%w: consensus", ErrFrame)
+			return nil, nil, fmt.Errorf("%w: invalid consensus message", ErrFrame)
 		}
 		return m, nil, nil
 	case frameTransaction:
 		if len(frame)-1 > maxTx {
-			return nil, nil, fmt.Errorf("%w: transaction of %d bytes", ErrFrame, len(frame)-1)
+			return nil, nil, fmt.Errorf("%w: transaction is too large (%d bytes)", ErrFrame, len(frame)-1)
 		}
 		return nil, frame[1:], nil
 	}
-	return nil, nil, fmt.Errorf("%w: kind %d", ErrFrame, frame[0])
+	return nil, nil, fmt.Errorf("%w: unknown kind %d", ErrFrame, frame[0])
 }
 
-// commit hands a certified block to the application and moves on; chain is held.
+// commit passes a certified block to the Application and advances the engine's state. The caller
+// must hold e.chain.
 func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certificate) error {
 	version := e.members().set.Version
 	if err := e.cfg.Application.Commit(block, c); err != nil {
@@ -310,7 +321,7 @@ func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certifica
 		return err
 	}
 	if h := e.height.Load(); h != c.Height {
-		return fmt.Errorf("commit height %d: the application is at %d", c.Height, h)
+		return fmt.Errorf("commit height %d: the application reports height %d", c.Height, h)
 	}
 	e.pending.committed(ids)
 	if in := e.running.Load(); in != nil {
@@ -323,7 +334,8 @@ func (e *Engine) commit(block *ledgerv1.Block, ids []txID, c *ledgerv1.Certifica
 	return nil
 }
 
-// accept takes a block that a peer has: its certificate is all that is trusted.
+// acceptPulled verifies and commits a block pulled from a peer. It trusts only the certificate, not
+// the peer.
 func (e *Engine) acceptPulled(b *ledgerv1.CertifiedBlock) error {
 	e.chain.Lock()
 	defer e.chain.Unlock()
@@ -335,7 +347,7 @@ func (e *Engine) acceptPulled(b *ledgerv1.CertifiedBlock) error {
 	case h.Height <= tip:
 		return nil
 	case h.Height > tip+1:
-		return fmt.Errorf("%w: height %d after %d", ErrBlock, h.Height, tip)
+		return fmt.Errorf("%w: height %d does not follow height %d", ErrBlock, h.Height, tip)
 	}
 	m := e.members()
 	if err := light.VerifyCertificate(b.Block.Header, m.set, b.GetCertificate()); err != nil {
@@ -362,7 +374,8 @@ func (e *Engine) acceptPulled(b *ledgerv1.CertifiedBlock) error {
 	return nil
 }
 
-// trim leaves only true votes in a certificate that has been verified: peers look at every one of them.
+// trimCertificate removes invalid and duplicate votes from a verified certificate, because peers
+// verify every vote in it.
 func (e *Engine) trimCertificate(c *ledgerv1.Certificate, m *members) *ledgerv1.Certificate {
 	if len(c.Signatures) == m.quorum {
 		return c

@@ -35,11 +35,12 @@ func TestFourValidators(t *testing.T) {
 	net.awaitTxs(nodes, txs)
 	net.checkAgreement(nodes)
 	if len(net.evidence) > 0 {
-		t.Fatalf("honest validators are accused: %v", net.evidence)
+		t.Fatalf("evidence was reported against honest validators: %v", net.evidence)
 	}
 }
 
-// TestLeaderStopped holds that the others go on after about a heartbeat, with a backlog that fills more than one block.
+// TestLeaderStopped checks that the other validators resume after about one heartbeat, with a
+// backlog of more than one block.
 func TestLeaderStopped(t *testing.T) {
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
 	nodes := net.startAll()
@@ -50,16 +51,16 @@ func TestLeaderStopped(t *testing.T) {
 	began := time.Now()
 	net.stop(leader)
 	rest := without(nodes, leader)
-	backlog := toyTxs(50000, 200) // the leader may have ordered all the others
+	backlog := toyTxs(50000, 200) // The leader may already have ordered all earlier transactions.
 	net.submit(rest, backlog...)
 	h := rest[0].ledger.Height()
 	net.awaitHeight(rest[0], h+2)
-	t.Logf("blocks again %s after the leader's end began", time.Since(began))
+	t.Logf("blocks resumed %s after the leader began to stop", time.Since(began))
 	txs = append(txs, backlog...)
 	net.awaitTxs(rest, txs)
 	net.checkAgreement(rest)
-	for _, n := range rest { // the gate learns it from a line that the library logs
-		net.await(fmt.Sprintf("the gate of node %d has heard that a view has begun", n.index), func() bool {
+	for _, n := range rest { // The gate learns of the new view from a message that the library logs.
+		net.await(fmt.Sprintf("the gate of node %d records the new view", n.index), func() bool {
 			running := n.engine.running.Load()
 			if running == nil {
 				return false
@@ -83,12 +84,12 @@ func TestSubmitRefuses(t *testing.T) {
 	n := net.startAll()[0]
 	ctx := t.Context()
 	if err := n.engine.Submit(ctx, []byte("x")); !errors.Is(err, ErrRefused) {
-		t.Errorf("nonsense: %v", err)
+		t.Errorf("invalid transaction: %v", err)
 	}
 	if err := n.engine.Submit(ctx, make([]byte, MaxTxBytes+1)); !errors.Is(err, ErrTooBig) {
 		t.Errorf("too big: %v", err)
 	}
 	if err := n.engine.Submit(ctx, nil); !errors.Is(err, ErrTooBig) {
-		t.Errorf("nothing: %v", err)
+		t.Errorf("empty transaction: %v", err)
 	}
 }

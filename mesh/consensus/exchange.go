@@ -6,8 +6,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Exchange connects engines within one process, for tests and simulations. It keeps what Transport demands; links can be
-// cut, and what passes can be looked at and changed.
+// Exchange is an in-memory network that connects engines within one process, for tests and
+// simulations. Its endpoints implement Transport. Links can be cut, and frames can be inspected and
+// modified.
 type Exchange struct {
 	mu    sync.RWMutex
 	ends  map[Key]*exchangeEnd
@@ -15,12 +16,13 @@ type Exchange struct {
 	alter func(from, to Key, frame []byte) [][]byte
 }
 
-// NewExchange returns one with nobody connected.
+// NewExchange returns an Exchange with no endpoints.
 func NewExchange() *Exchange {
 	return &Exchange{ends: map[Key]*exchangeEnd{}, cuts: map[[2]Key]bool{}}
 }
 
-// Join connects an engine; a former one of the same key is left alone with what it has queued.
+// Join returns a Transport for the given key. An earlier Transport with the same key keeps its
+// queued frames but receives no new ones.
 func (x *Exchange) Join(self Key) Transport {
 	end := &exchangeEnd{x: x, self: self, inboxes: map[Key]chan []byte{}, done: make(chan struct{})}
 	x.mu.Lock()
@@ -29,21 +31,22 @@ func (x *Exchange) Join(self Key) Transport {
 	return end
 }
 
-// Cut stops what one sends to the other, or lets it pass again.
+// Cut blocks or unblocks the frames sent in one direction between two keys.
 func (x *Exchange) Cut(from, to Key, cut bool) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.cuts[[2]Key{from, to}] = cut
 }
 
-// Alter replaces every frame that is sent by those that the function returns. It must be safe for concurrent use.
+// Alter replaces each sent frame with the frames that f returns. f must be safe for concurrent use.
 func (x *Exchange) Alter(f func(from, to Key, frame []byte) [][]byte) {
 	x.mu.Lock()
 	defer x.mu.Unlock()
 	x.alter = f
 }
 
-// Inject sends a frame in the name of a validator, as if its host were a liar's.
+// Inject sends an arbitrary frame as validator from, which simulates a faulty validator. It reports
+// whether the frame was queued.
 func (x *Exchange) Inject(from, to Key, frame []byte) bool {
 	x.mu.RLock()
 	end := x.ends[to]
@@ -52,7 +55,7 @@ func (x *Exchange) Inject(from, to Key, frame []byte) bool {
 	return end != nil && !cut && end.put(from, frame)
 }
 
-// exchangeEnd is one engine's.
+// exchangeEnd is one engine's endpoint of an Exchange.
 type exchangeEnd struct {
 	x       *Exchange
 	self    Key
@@ -62,7 +65,7 @@ type exchangeEnd struct {
 
 	mu      sync.Mutex
 	peers   map[Key]bool
-	inboxes map[Key]chan []byte // what arrived, by sender
+	inboxes map[Key]chan []byte // received frames, by sender
 	limit   int
 	closed  bool
 }
@@ -126,7 +129,7 @@ func (e *exchangeEnd) serve(from Key, box chan []byte) {
 		case <-e.done:
 			return
 		case frame := <-box:
-			_ = e.receive(from, frame) // a broken protocol costs the frame
+			_ = e.receive(from, frame) // A protocol violation only drops the frame.
 		}
 	}
 }

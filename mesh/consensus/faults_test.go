@@ -13,7 +13,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestLeaderFrozen holds that a leader that is away for a while and comes back does no harm and catches up.
+// TestLeaderFrozen checks that a leader that is temporarily unreachable does no harm when it
+// returns, and catches up.
 func TestLeaderFrozen(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
@@ -26,7 +27,7 @@ func TestLeaderFrozen(t *testing.T) {
 	rest := without(nodes, leader)
 	more := toyTxs(10000, 1000)
 	net.submit(rest, more...)
-	// what only the frozen one was told is not lost either
+	// Transactions submitted only to the isolated leader must not be lost either.
 	own := toyTxs(20000, 10)
 	net.submit([]*node{leader}, own...)
 	net.awaitTxs(rest, append(txs, more...))
@@ -38,7 +39,8 @@ func TestLeaderFrozen(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestFollowerMissesOneBlock holds that on a quiet chain a node that lacks just the last block notices.
+// TestFollowerMissesOneBlock checks that a node catches up when it lacks only the last block of an
+// idle chain.
 func TestFollowerMissesOneBlock(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -55,7 +57,8 @@ func TestFollowerMissesOneBlock(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestAllStopped holds that a chain whose validators all stopped goes on from their folders.
+// TestAllStopped checks that the chain resumes from the data directories after all validators have
+// stopped.
 func TestAllStopped(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -72,18 +75,19 @@ func TestAllStopped(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestVoteLogDamaged holds that a node survives what a crash may do to its log of votes.
+// TestVoteLogDamaged checks that a node recovers from the damage that a crash can do to its vote
+// log.
 func TestVoteLogDamaged(t *testing.T) {
 	t.Parallel()
 	last := func(t *testing.T, dir string) string {
 		names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
 		if err != nil || len(names) == 0 {
-			t.Fatalf("no log of votes: %v", err)
+			t.Fatalf("no vote log: %v", err)
 		}
 		return names[len(names)-1]
 	}
 	for name, damage := range map[string]func(t *testing.T, dir string){
-		"garbage behind": func(t *testing.T, dir string) {
+		"trailing garbage": func(t *testing.T, dir string) {
 			f, err := os.OpenFile(last(t, dir), os.O_APPEND|os.O_WRONLY, 0)
 			if err != nil {
 				t.Fatal(err)
@@ -107,7 +111,7 @@ func TestVoteLogDamaged(t *testing.T) {
 				t.Fatal(err)
 			}
 		},
-		"zeros behind": func(t *testing.T, dir string) {
+		"trailing zeros": func(t *testing.T, dir string) {
 			f := last(t, dir)
 			st, err := os.Stat(f)
 			if err != nil {
@@ -139,8 +143,8 @@ func TestVoteLogDamaged(t *testing.T) {
 	}
 }
 
-// TestVoteLogLost holds that a validator without its log watches until a block is final that it cannot have voted for,
-// and votes then.
+// TestVoteLogLost checks that a validator without its vote log only observes until a block that it
+// cannot have voted for is final, and then votes again.
 func TestVoteLogLost(t *testing.T) {
 	t.Parallel()
 	for name, lose := range map[string]func(t *testing.T, dir string){
@@ -182,13 +186,13 @@ func TestVoteLogLost(t *testing.T) {
 			net.awaitRole(back, Observer)
 			net.awaitTxs([]*node{back}, txs)
 			if r := back.engine.Status().Role; r != Observer {
-				t.Fatalf("without its log and without a new block it is %s", r)
+				t.Fatalf("role without a vote log and before a new block is %s, want observer", r)
 			}
 			more := toyTxs(1000, 100)
 			net.submit(rest, more...)
 			net.awaitRole(back, Validator)
 			net.awaitTxs(append(rest, back), more)
-			// its vote counts: with another one away, a quorum needs it
+			// With another validator stopped, a quorum needs this one's vote.
 			stopped := without(rest, net.leader())[0]
 			net.stop(stopped)
 			three := append(without(rest, stopped), back)
@@ -200,7 +204,8 @@ func TestVoteLogLost(t *testing.T) {
 	}
 }
 
-// TestFreshLogByWord holds that an operator's word replaces the wait.
+// TestFreshLogSkipsWait checks that a validator with Config.FreshLog votes immediately although its
+// vote log is missing.
 func TestFreshLogSkipsWait(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.FreshLog = true })
@@ -214,7 +219,8 @@ func TestFreshLogSkipsWait(t *testing.T) {
 	net.awaitRole(net.start(0), Validator)
 }
 
-// TestMembership goes from four validators to five and back to four, in transactions, under load.
+// TestMembership uses transactions to grow the validator set from four to five and shrink it back
+// to four, under load.
 func TestMembership(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -246,10 +252,11 @@ func TestMembership(t *testing.T) {
 	last := toyTxs(5000, 1000)
 	net.submit(four, last...)
 	net.awaitTxs(four, last)
-	net.awaitTxs([]*node{leader}, last) // it still follows
+	net.awaitTxs([]*node{leader}, last) // The removed validator still follows the chain.
 	net.checkAgreement(five)
 
-	// one of the four away: three of four are a quorum only if the evicted one is really out
+	// Stop one of the four. The other three are a quorum only if the removed validator no longer
+	// counts.
 	net.stop(four[0])
 	three := four[1:]
 	end := toyTxs(9000, 100)
@@ -258,7 +265,7 @@ func TestMembership(t *testing.T) {
 	net.checkAgreement(three)
 }
 
-// TestGrowFromOne holds that one validator can take in three more.
+// TestGrowFromOne checks that a single validator can add three more.
 func TestGrowFromOne(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 1, nil)
@@ -281,7 +288,8 @@ func TestGrowFromOne(t *testing.T) {
 	net.checkAgreement(all[1:])
 }
 
-// TestThreeValidators is n = 3: one may crash, none may lie.
+// TestThreeValidators checks that three validators tolerate one crash. They tolerate no Byzantine
+// validator.
 func TestThreeValidators(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 3, nil)
@@ -298,7 +306,8 @@ func TestThreeValidators(t *testing.T) {
 	net.checkAgreement(rest)
 }
 
-// TestDiskFull holds that an engine whose blocks cannot be kept says so, and stops voting, while the others go on.
+// TestDiskFull checks that an engine that cannot store blocks reports the failure and stops voting,
+// while the others continue.
 func TestDiskFull(t *testing.T) {
 	t.Parallel()
 	failures := make(chan error, 4)
@@ -319,16 +328,17 @@ func TestDiskFull(t *testing.T) {
 			t.Fatalf("failed with %v", err)
 		}
 	case <-time.After(testTimeout):
-		t.Fatal("nobody is told")
+		t.Fatal("OnFailure was not called")
 	}
-	net.await("it refuses transactions", func() bool { return errors.Is(n.engine.Submit(t.Context(), toyTx(1)), ErrFailed) })
+	net.await("Submit returns ErrFailed", func() bool { return errors.Is(n.engine.Submit(t.Context(), toyTx(1)), ErrFailed) })
 	if s := n.engine.Status(); s.Role != Failed || !errors.Is(s.Err, full) {
 		t.Fatalf("status %+v", s)
 	}
 	net.checkAgreement(rest)
 }
 
-// TestPoolFull holds that Submit waits for room only as long as it may, and that nothing accepted is lost.
+// TestPoolFull checks that Submit on a full pool waits only until its context is done, and that no
+// accepted transaction is lost.
 func TestPoolFull(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount, c.PoolSize = 10, 20 })
@@ -342,22 +352,23 @@ func TestPoolFull(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 50*time.Millisecond)
 	defer cancel()
 	if err := n.engine.Submit(ctx, toyTx(99)); !errors.Is(err, ErrFull) {
-		t.Fatalf("the 21st of 20: %v", err)
+		t.Fatalf("Submit to a full pool: got %v, want ErrFull", err)
 	}
 	if err := n.engine.Submit(ctx, toyTx(0)); err != nil {
-		t.Fatalf("one that waits already: %v", err)
+		t.Fatalf("Submit of a pending transaction: %v", err)
 	}
 	for _, o := range nodes[1:] {
 		net.isolate(o, false)
 	}
 	net.awaitTxs(nodes, accepted)
 	if err := n.engine.Submit(t.Context(), toyTx(0)); err != nil {
-		t.Fatalf("one that is committed: %v", err)
+		t.Fatalf("Submit of a committed transaction: %v", err)
 	}
 	net.checkAgreement(nodes)
 }
 
-// TestLyingServer holds that blocks from a liar are refused and those of others taken.
+// TestFaultyBlockServer checks that a joining node rejects corrupt blocks from one peer and gets
+// correct ones from the others.
 func TestFaultyBlockServer(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -375,7 +386,7 @@ func TestFaultyBlockServer(t *testing.T) {
 		func(b *ledgerv1.CertifiedBlock) { b.Certificate = nil },
 		func(b *ledgerv1.CertifiedBlock) { b.Block = nil },
 	}
-	var served atomic.Int64 // a validator that lags behind asks as well
+	var served atomic.Int64 // A lagging validator may request blocks concurrently.
 	corrupt := func(b *ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock {
 		lie := new(ledgerv1.CertifiedBlock)
 		mustUnmarshal(marshal(b), lie)
@@ -393,6 +404,6 @@ func TestFaultyBlockServer(t *testing.T) {
 		}
 	}
 	if n := int(served.Load()); n < len(corruptions) {
-		t.Fatalf("only %d of %d lies were told", n, len(corruptions))
+		t.Fatalf("only %d of %d corruptions were served", n, len(corruptions))
 	}
 }

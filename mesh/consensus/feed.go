@@ -2,19 +2,23 @@ package consensus
 
 import "time"
 
-// A transaction costs a validator as much in the library's pool as all else of its ordering, and only the leader needs it
-// there at once. So a follower puts in only what is still in no block after a while: the library then forwards it, and at
-// last complains of the leader. A validator that begins to lead puts in all that waits.
+// Keeping a transaction in the library's pool costs a validator as much as the rest of ordering it,
+// and only the leader needs it there immediately. A follower therefore offers only transactions
+// that are still uncommitted after a delay. The library then forwards them to the leader, and
+// eventually complains about the leader. A validator that becomes the leader offers all its pending
+// transactions.
 
-// feedEvery is how often a follower looks for what waits. What it finds was accepted before the last look.
+// feedEvery returns the interval of feedLoop. At each tick, a follower offers the pending
+// transactions that it accepted before the previous tick.
 func (c Config) feedEvery() time.Duration { return max(c.Heartbeat/8, 2*c.BatchInterval) }
 
-// leads reports whether this validator leads, as far as it knows.
+// isLeader reports whether this validator leads the last view that it knows to have started.
 func (in *instance) isLeader() bool {
 	return in.engine.members().leader(in.view.Load()) == in.node
 }
 
-// begun hears that a view runs. It is called by the library, which must not be called back.
+// viewStarted records that a view has started. The library calls it, so it must not call back into
+// the library.
 func (in *instance) viewStarted(view uint64) {
 	in.view.Store(view)
 	in.deciding.Store(0)
@@ -26,9 +30,11 @@ func (in *instance) viewStarted(view uint64) {
 	}
 }
 
-// feed is the goroutine that looks after the library: it puts into its pool what Submit has not, repeats what nobody may
-// have heard, and sees that it goes on. What was accepted up to a number waits since the last look at least; what is above
-// it may still be on its way into a block.
+// feedLoop does the instance's periodic work. It offers the transactions that Submit has not
+// offered, retransmits messages that may have been lost, and checks for a deadlock.
+//
+// Transactions numbered up to cutoff have been pending at least since the previous tick. Later ones
+// may still be on their way into a block.
 func (in *instance) feedLoop() {
 	defer close(in.feedDone)
 	ticker := time.NewTicker(in.engine.cfg.feedEvery())
@@ -53,17 +59,18 @@ func (in *instance) feedLoop() {
 	}
 }
 
-// offeredAgain bounds what is offered a second time at one look.
+// maxReoffered bounds the number of transactions that are offered again per tick.
 const maxReoffered = 256
 
-// offerAgain offers the oldest of what was offered before and still waits: the library may not have been ready for it, or
-// had no room. What it has already it does not take twice.
+// offerAgain offers the oldest transactions that were offered before and are still pending, because
+// the library may not have been ready or its pool may have been full. The library ignores
+// duplicates.
 func (in *instance) offerAgain(offeredUpTo uint64) {
 	waiting := in.engine.pending.between(0, offeredUpTo)
 	in.offerAll(waiting[:min(len(waiting), maxReoffered)])
 }
 
-// offerAll offers transactions until the instance ends.
+// offerAll offers txs, and returns early if the instance stops.
 func (in *instance) offerAll(txs []pendingTx) {
 	for _, tx := range txs {
 		if in.ctx.Err() != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 )
 
-// Bounds of what one peer may make the gate hold.
+// Limits on the data that one peer can make the gate hold.
 const (
 	maxHeldMessages = 64
 	maxHeldBytes    = 3 * MaxBatchBytes
@@ -20,76 +20,80 @@ const (
 	maxReason       = 256
 )
 
-// The library listens for so many blocks after the last one. What is for a later one waits at most so many ticks for its
-// turn: when no block comes meanwhile, the library had better learn how far the others are.
+// The library accepts messages for heightWindow blocks after the last committed one. A message for
+// a later block is held for at most maxWindowWaitTicks. If no block is committed in that time, the
+// message is delivered so that the library notices that it is behind.
 const (
 	heightWindow       = 2
 	maxWindowWaitTicks = 3
 )
 
-// How long a message of a kind may be. A NewView is as long as a frame.
+// Size limits for each kind of message, in bytes. A NewView is limited only by the frame size.
 const (
 	maxSmallMessage = 4 << 10
 	maxProposal     = MaxBatchBytes + MaxBatchCount*binary.MaxVarintLen32 + light.MaxHeaderBytes + light.MaxMetadataBytes + maxSmallMessage
-	maxViewData     = 2*maxProposal + 64<<10 // of the last block, with its votes, and the one in flight
+	maxViewData     = 2*maxProposal + 64<<10 // the last block with its votes, and the block in flight
 )
 
 type message = smartbftprotos.Message
 
-// admitted is a message that the library may have now.
+// admitted is a message that may now be delivered to the library.
 type admitted struct {
 	from uint64
 	m    *message
 	size int
 }
 
-// gate decides which messages of peers reach the library, and when. It is pure: no clock, lock or goroutine; time is the
-// number of calls of Tick.
+// gate decides which messages from peers reach the library, and when. It is pure: it has no clock,
+// lock or goroutine, and measures time in calls to Tick.
 //
-// The library forgets what comes early, and it gives up on a new view that it gets twice or late. So
+// The library discards messages that arrive early, and it abandons a new view if the NewView
+// arrives twice or late. The gate therefore applies these rules:
 //
-//   - a ViewData or NewView waits until quorum-1 validators have asked for that view here;
-//   - what belongs to a view that is about to begin waits until it has begun;
-//   - everything above a block that changes the validators waits until the library has begun anew;
-//   - while the library synchronizes, everything above the last block waits until it has begun again, and at other times
-//     what is for none of the two blocks that it listens for waits a little: a validator that is behind would else chase
-//     the others from block to block;
-//   - a NewView passes once for its leader and view, in ascending order, when every statement in it is signed by another
-//     validator and none is so old that the library would go backwards.
+//   - A ViewData or NewView is held until quorum-1 peers have requested that view.
+//   - Messages of a view that is about to start are held until it has started.
+//   - Messages above a block that changes the validator set are held until the library has
+//     restarted its view.
+//   - While the library synchronises, messages above the last committed block are held until it has
+//     restarted its view. At other times, messages beyond heightWindow are held briefly. Otherwise
+//     a lagging validator would stay behind the others, block after block.
+//   - A NewView is admitted once per leader and view, in ascending order of views. Every ViewData
+//     in it must be signed by a different validator, and it must not be so old that the library
+//     would move backwards.
 //
-// What cannot come from an honest validator is dropped.
+// Messages that an honest validator would never send are dropped.
 type gate struct {
 	self           uint64
 	members        *members
-	validSignature func(*smartbftprotos.SignedViewData) bool // by its signer
+	validSignature func(*smartbftprotos.SignedViewData) bool // verifies the signer's signature
 	tip            func() uint64                             // height of the last committed block
-	maxHoldTicks   int                                       // ticks that a message is held at most
+	maxHoldTicks   int                                       // longest time a message is held
 
 	now      int
-	view     uint64 // that runs in the library
-	next     uint64 // its NewView was let in and it has not begun; 0: none
-	nextAt   int    // tick
-	changing uint64 // height of the block after which the validators change; 0: none
-	pausing  bool   // the library synchronizes
-	pauseEnd int    // tick at which it has begun again at the latest
+	view     uint64 // view that the library is running
+	next     uint64 // view whose NewView was admitted but that has not started; 0 if none
+	nextAt   int    // tick at which next was set
+	changing uint64 // height of the block after which the validator set changes; 0 if none
+	pausing  bool   // whether the library is synchronising
+	pauseEnd int    // tick at which the pause ends at the latest
 
 	peers map[uint64]*gatePeer
 	held  []heldMessage // in order of arrival
 }
 
-// gatePeer is what is remembered of one peer.
+// gatePeer is the gate's state for one peer.
 type gatePeer struct {
-	requested []uint64 // views that it asked for last, at most rememberedViews
-	viewData  uint64   // newest view for which its ViewData was let in
-	newView   uint64   // newest view for which its NewView was looked at
+	requested []uint64 // views most recently requested, at most rememberedViews
+	viewData  uint64   // newest view for which its ViewData was admitted
+	newView   uint64   // newest view for which its NewView was examined
 	held      int
 	bytes     int
 }
 
 type heldMessage struct {
 	admitted
-	view uint64 // of a ViewData or NewView: waits for quorum-1 requests
-	at   int    // tick
+	view uint64 // nonzero for a ViewData or NewView, which waits for quorum-1 requests
+	at   int    // tick of arrival
 }
 
 func newGate(self uint64, m *members, expire int, tip func() uint64, signed func(*smartbftprotos.SignedViewData) bool) *gate {
@@ -98,7 +102,7 @@ func newGate(self uint64, m *members, expire int, tip func() uint64, signed func
 	return g
 }
 
-// setMembers makes another set of validators the present one.
+// setMembers switches to another validator set and forgets the validators that have left.
 func (g *gate) setMembers(m *members) {
 	g.members = m
 	for node := range g.peers {
@@ -114,7 +118,7 @@ func (g *gate) setMembers(m *members) {
 	g.held = slices.DeleteFunc(g.held, func(h heldMessage) bool { return g.peers[h.from] == nil })
 }
 
-// Admit takes a message of a peer and returns what the library gets now.
+// Admit processes a message from a peer and returns the messages to deliver to the library now.
 func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	p := g.peers[from]
 	if p == nil || size > maxMessageSize(m) {
@@ -153,11 +157,11 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	return []admitted{{from, m, size}}
 }
 
-// Pausing says that the library synchronizes. It begins again, or Tick ends the pause after so many ticks: not every
-// synchronization ends with a view that begins.
+// Pausing records that the library is synchronising. The pause ends when a view starts, or after
+// the given number of ticks, because not every synchronisation ends by starting a view.
 func (g *gate) Pausing(ticks int) { g.pausing, g.pauseEnd = true, g.now+ticks }
 
-// Moved says that another block is final.
+// Committed records that another block is final, and returns the messages that this releases.
 func (g *gate) Committed() []admitted {
 	if len(g.held) == 0 {
 		return nil
@@ -165,7 +169,8 @@ func (g *gate) Committed() []admitted {
 	return g.release()
 }
 
-// Begun says that a view runs in the library now, after a change of the view or of the validators.
+// ViewStarted records that the library has started a view, after a view change or a change of the
+// validator set. It returns the messages that this releases.
 func (g *gate) ViewStarted(view uint64) []admitted {
 	g.view, g.changing, g.pausing = view, 0, false
 	if g.next <= view {
@@ -174,14 +179,15 @@ func (g *gate) ViewStarted(view uint64) []admitted {
 	return g.release()
 }
 
-// Changing says that the block at this height changes the validators: no message about a later one is of use until the
-// library has begun anew.
+// Changing records that the block at the given height changes the validator set to m. Messages
+// about later blocks are held until the library has restarted its view.
 func (g *gate) Changing(height uint64, m *members) {
 	g.changing = height
 	g.setMembers(m)
 }
 
-// Tick passes time. What was held for too long is let go: the library cannot use it, but may learn from it that it lags.
+// Tick advances time and returns the messages that have been held too long. The library cannot use
+// them, but they may show it that it is behind.
 func (g *gate) Tick() []admitted {
 	g.now++
 	if g.now >= g.pauseEnd {
@@ -193,11 +199,12 @@ func (g *gate) Tick() []admitted {
 	return g.release()
 }
 
-// longest is how many bytes an honest validator needs for a message.
+// maxMessageSize returns the largest size, in bytes, that an honest validator needs for this kind
+// of message.
 func maxMessageSize(m *message) int {
 	switch m.GetContent().(type) {
 	case *smartbftprotos.Message_NewView:
-		return math.MaxInt // a frame is bounded
+		return math.MaxInt // The transport limits the frame size.
 	case *smartbftprotos.Message_ViewData:
 		return maxViewData
 	case *smartbftprotos.Message_PrePrepare:
@@ -206,7 +213,7 @@ func maxMessageSize(m *message) int {
 	return maxSmallMessage
 }
 
-// plausible refuses what an honest validator never sends.
+// plausible reports whether an honest validator could have sent the message.
 func (g *gate) plausible(from uint64, m *message) bool {
 	switch c := m.GetContent().(type) {
 	case *smartbftprotos.Message_PrePrepare:
@@ -223,8 +230,9 @@ func (g *gate) plausible(from uint64, m *message) bool {
 	return false
 }
 
-// early reports whether a message belongs to what is about to begin, or to a block whose turn has not come: the library
-// listens for the block after the last one, and for the one after that.
+// tooEarly reports whether a message must be held. forNextView is true if it has to wait until the
+// library starts or restarts a view. beyondWindow is true if its height is more than heightWindow
+// above the last committed block.
 func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
 	view, height, ok := viewAndHeight(m)
 	if !ok {
@@ -239,8 +247,9 @@ func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
 	return g.pausing && height > g.tip(), view == g.view && height > g.tip()+heightWindow
 }
 
-// past reports whether a message that was held is of no use any more: the library takes one of an earlier view for a
-// fault of the leader that sent it before it led.
+// obsolete reports whether a held message is for an earlier view or a committed block. It must then
+// be dropped: the library treats a message of an earlier view as a fault of the current leader,
+// even if that validator sent it before it became the leader.
 func (g *gate) obsolete(m *message) bool {
 	view, height, ok := viewAndHeight(m)
 	return ok && m.GetHeartBeat() == nil && (view < g.view || height <= g.tip())
@@ -260,7 +269,8 @@ func viewAndHeight(m *message) (view, height uint64, ok bool) {
 	return 0, 0, false
 }
 
-// hold keeps a message. Of a peer's statements about views only the newest of each kind is kept.
+// hold stores a message for later. It keeps only the newest ViewData and the newest NewView of each
+// peer, and drops other messages beyond the peer's limits.
 func (g *gate) hold(from uint64, m *message, view uint64, size int) {
 	p := g.peers[from]
 	if view > 0 {
@@ -280,7 +290,7 @@ func (g *gate) hold(from uint64, m *message, view uint64, size int) {
 	g.held = append(g.held, heldMessage{admitted{from, m, size}, view, g.now})
 }
 
-// drop forgets held messages.
+// drop removes the held messages that match.
 func (g *gate) drop(which func(heldMessage) bool) {
 	g.held = slices.DeleteFunc(g.held, func(h heldMessage) bool {
 		if !which(h) {
@@ -294,7 +304,7 @@ func (g *gate) drop(which func(heldMessage) bool) {
 	})
 }
 
-// release returns what need not wait any longer, in order of arrival.
+// release returns the held messages that may now be delivered, in order of arrival.
 func (g *gate) release() []admitted {
 	var out []admitted
 	kept := g.held[:0]
@@ -318,7 +328,7 @@ func (g *gate) release() []admitted {
 	return out
 }
 
-// waits reports whether a held message has to wait on.
+// mustWait reports whether a held message must stay held.
 func (g *gate) mustWait(h heldMessage) bool {
 	age := g.now - h.at
 	if age >= g.maxHoldTicks {
@@ -331,7 +341,8 @@ func (g *gate) mustWait(h heldMessage) bool {
 	return forNextView || beyondWindow && age < maxWindowWaitTicks
 }
 
-// enter reports whether a ViewData or NewView whose time has come is let in, and remembers it.
+// admitViewMessage reports whether a ViewData or NewView that has finished waiting is admitted, and
+// records its view.
 func (g *gate) admitViewMessage(h heldMessage) bool {
 	p := g.peers[h.from]
 	if h.m.GetNewView() == nil {
@@ -344,7 +355,7 @@ func (g *gate) admitViewMessage(h heldMessage) bool {
 	if h.view <= p.newView {
 		return false
 	}
-	p.newView = h.view // an honest leader sends one, and it is sound: another one is not looked at
+	p.newView = h.view // An honest leader sends exactly one valid NewView, so a second one is not examined.
 	if !g.validNewView(h.m.GetNewView(), h.view) {
 		return false
 	}
@@ -352,7 +363,7 @@ func (g *gate) admitViewMessage(h heldMessage) bool {
 	return true
 }
 
-// asked is how many peers have asked for a view.
+// requestCount returns the number of peers that have requested a view.
 func (g *gate) requestCount(view uint64) int {
 	n := 0
 	for _, p := range g.peers {
@@ -373,8 +384,9 @@ func (p *gatePeer) recordRequest(view uint64) {
 	p.requested = append(p.requested, view)
 }
 
-// sound verifies a NewView as far as the library does not: it counts statements of the past without their signatures,
-// looks at repeated ones, and panics when the block in flight is behind its own height.
+// validNewView performs the checks that the library omits. The library counts old ViewData without
+// verifying the signatures, processes duplicates, and panics if the block in flight is below its
+// own height.
 func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	statements := nv.GetSignedViewData()
 	if len(statements) < g.members.quorum || len(statements) > len(g.members.nodes) {
@@ -393,7 +405,8 @@ func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	return newest+1 >= g.tip()
 }
 
-// viewDataOf reads what a validator states about a view; nil for what the library would stumble over.
+// viewDataOf decodes a validator's ViewData. It returns nil for malformed data that the library
+// could not handle.
 func viewDataOf(s *smartbftprotos.SignedViewData) *smartbftprotos.ViewData {
 	vd := new(smartbftprotos.ViewData)
 	if proto.Unmarshal(s.GetRawViewData(), vd) != nil || vd.NextView == 0 || vd.LastDecision == nil ||
@@ -406,7 +419,7 @@ func viewDataOf(s *smartbftprotos.SignedViewData) *smartbftprotos.ViewData {
 	return vd
 }
 
-// newViewOf is the view that a NewView is for; 0 for none.
+// newViewOf returns the view that a NewView starts, or 0 if it is malformed.
 func newViewOf(nv *smartbftprotos.NewView) uint64 {
 	if len(nv.GetSignedViewData()) == 0 {
 		return 0

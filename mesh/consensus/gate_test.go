@@ -17,8 +17,8 @@ func viewChange(view uint64) *message {
 	return &message{Content: &smartbftprotos.Message_ViewChange{ViewChange: &smartbftprotos.ViewChange{NextView: view}}}
 }
 
-// statement is what a validator says about a view: it has decided seq, in an earlier view. In these tests the signature
-// is the signer's number.
+// signedViewData returns the signer's ViewData for a view, stating that it decided seq in an
+// earlier view. In these tests, the signature is the signer's node ID.
 func signedViewData(signer, view, seq uint64) *smartbftprotos.SignedViewData {
 	last := &smartbftprotos.Proposal{}
 	if seq > 0 {
@@ -60,7 +60,8 @@ func commitOf(signer, view, seq uint64) *message {
 	}}}
 }
 
-// gateOfFour is the gate of validator a of four; nodes are in the order of their numbers, view v is led by nodes[v%4].
+// gateOfFour returns the gate of nodes[self] in a set of four, the sorted node IDs, and a pointer
+// to the chain height. The leader of view v is nodes[v%4].
 func gateOfFour(self int) (*gate, []uint64, *uint64) {
 	m, err := newMembers(testSet(1, 0, 1, 2, 3))
 	if err != nil {
@@ -73,7 +74,7 @@ func gateOfFour(self int) (*gate, []uint64, *uint64) {
 	return g, m.nodes, tip
 }
 
-// scene feeds messages and compares what comes out, by name.
+// gateTester feeds messages to a gate and compares the admitted messages by name.
 type gateTester struct {
 	t     *testing.T
 	g     *gate
@@ -93,7 +94,7 @@ func (s *gateTester) expect(out []admitted, want ...string) {
 		got = append(got, s.names[a.m])
 	}
 	if !slices.Equal(got, want) {
-		s.t.Fatalf("the library gets %q, want %q", got, want)
+		s.t.Fatalf("admitted %q, want %q", got, want)
 	}
 }
 
@@ -107,8 +108,8 @@ func newGateTester(t *testing.T, self int) (*gateTester, *uint64) {
 	return &gateTester{t, g, nodes, map[*message]string{}}, tip
 }
 
-// TestNewViewWaits: a NewView that is faster than the requests for its view waits for them, and what belongs to the view
-// waits until it has begun.
+// TestNewViewWaits checks that a NewView is held until the requests for its view arrive, and that
+// the view's messages are held until it has started.
 func TestNewViewWaits(t *testing.T) {
 	s, tip := newGateTester(t, 3)
 	*tip = 7
@@ -120,7 +121,7 @@ func TestNewViewWaits(t *testing.T) {
 
 	s.from(1, s.name("proposal", prePrepare(1, 8)))
 	s.from(2, s.name("prepare", prepare(1, 8)))
-	s.from(2, s.name("old commit", commitOf(n[2], 0, 7)), "old commit") // finishes what is in flight
+	s.from(2, s.name("old commit", commitOf(n[2], 0, 7)), "old commit") // This completes the block in flight.
 	s.from(1, s.name("commit", commitOf(n[1], 1, 8)))
 	s.expect(s.g.ViewStarted(1), "proposal", "prepare", "commit")
 	s.from(2, s.name("later", prepare(1, 9)), "later")
@@ -128,20 +129,21 @@ func TestNewViewWaits(t *testing.T) {
 	s.from(1, newView(signedViewData(n[1], 1, 8), signedViewData(n[2], 1, 8), signedViewData(n[3], 1, 8)))
 }
 
-// TestViewDataWaits: the next leader gets statements about its view when it has joined it.
+// TestViewDataWaits checks that the next leader receives ViewData only once enough peers have
+// requested its view.
 func TestViewDataWaits(t *testing.T) {
 	s, _ := newGateTester(t, 1)
 	n := s.nodes
 	s.from(2, s.name("data 2", viewData(signedViewData(n[2], 1, 0))))
 	s.from(3, s.name("data 3", viewData(signedViewData(n[3], 1, 0))))
-	s.from(3, viewData(signedViewData(n[3], 1, 0))) // again
+	s.from(3, viewData(signedViewData(n[3], 1, 0))) // a duplicate
 	s.from(2, s.name("ask 2", viewChange(1)), "ask 2")
 	s.from(2, s.name("ask 2 again", viewChange(1)), "ask 2 again")
 	s.from(3, s.name("ask 3", viewChange(1)), "ask 3", "data 2", "data 3")
 	s.from(3, viewData(signedViewData(n[3], 1, 0)))
 }
 
-// TestHeldIsLetGo: nothing is held for ever.
+// TestHeldMessagesExpire checks that no message is held forever.
 func TestHeldMessagesExpire(t *testing.T) {
 	s, _ := newGateTester(t, 3)
 	n := s.nodes
@@ -157,7 +159,8 @@ func TestHeldMessagesExpire(t *testing.T) {
 	s.expect(s.g.Tick(), "prepare")
 }
 
-// TestForgedNewView: what would make the library panic, go back or believe a liar stays outside.
+// TestForgedNewView checks that the gate drops a NewView that would make the library panic, move
+// backwards or trust forged data.
 func TestForgedNewView(t *testing.T) {
 	_, n, _ := gateOfFour(3)
 	inFlight := func(s *smartbftprotos.SignedViewData, p *smartbftprotos.Proposal) *smartbftprotos.SignedViewData {
@@ -169,16 +172,16 @@ func TestForgedNewView(t *testing.T) {
 	}
 	good := func(i int) *smartbftprotos.SignedViewData { return signedViewData(n[i], 1, 7) }
 	for name, m := range map[string]*message{
-		"nothing":                   newView(),
-		"too few":                   newView(good(1), good(2)),
-		"one twice":                 newView(good(1), good(2), good(2)),
-		"one twice beside a quorum": newView(good(1), good(2), good(3), good(3)),
-		"too many":                  newView(good(0), good(1), good(2), good(3), good(3)),
-		"false signature":           newView(good(1), good(2), withBadSignature(good(3))),
-		"a stranger's":              newView(good(1), good(2), signedViewData(12345, 1, 7)),
-		"another view":              newView(good(1), good(2), signedViewData(n[3], 5, 7)),
-		"of the past":               newView(signedViewData(n[1], 1, 5), signedViewData(n[2], 1, 5), signedViewData(n[3], 1, 5)),
-		"no statement": newView(good(1), good(2), &smartbftprotos.SignedViewData{
+		"nothing":                 newView(),
+		"too few":                 newView(good(1), good(2)),
+		"duplicate signer":        newView(good(1), good(2), good(2)),
+		"quorum plus a duplicate": newView(good(1), good(2), good(3), good(3)),
+		"too many":                newView(good(0), good(1), good(2), good(3), good(3)),
+		"bad signature":           newView(good(1), good(2), withBadSignature(good(3))),
+		"unknown signer":          newView(good(1), good(2), signedViewData(12345, 1, 7)),
+		"another view":            newView(good(1), good(2), signedViewData(n[3], 5, 7)),
+		"outdated":                newView(signedViewData(n[1], 1, 5), signedViewData(n[2], 1, 5), signedViewData(n[3], 1, 5)),
+		"malformed view data": newView(good(1), good(2), &smartbftprotos.SignedViewData{
 			RawViewData: []byte{0xff}, Signer: n[3], Signature: fmt.Append(nil, n[3]),
 		}),
 		"no last decision": newView(good(1), good(2), &smartbftprotos.SignedViewData{
@@ -195,19 +198,20 @@ func TestForgedNewView(t *testing.T) {
 			s.from(0, s.name("ask 0", viewChange(1)), "ask 0")
 			s.from(2, s.name("ask 2", viewChange(1)), "ask 2")
 			s.from(1, m)
-			// another one of the same view is not looked at: a liar would have signatures verified for ever
+			// A second NewView for the same view is not examined. Otherwise a faulty leader could
+			// cause unlimited signature checks.
 			if late := s.name("late", newView(good(1), good(2), good(3))); name == "nothing" {
 				s.from(1, late, "late")
 			} else {
 				s.from(1, late)
 			}
-			// and a true one of the view that comes then is let in
+			// A valid NewView for the next view is admitted.
 			s.from(0, s.name("ask 0 again", viewChange(2)), "ask 0 again")
 			s.from(1, s.name("ask 1", viewChange(2)), "ask 1")
 			s.from(2, s.name("true", newView(signedViewData(n[1], 2, 7), signedViewData(n[2], 2, 7), signedViewData(n[3], 2, 7))), "true")
 		})
 	}
-	t.Run("not of the leader", func(t *testing.T) {
+	t.Run("not from the leader", func(t *testing.T) {
 		s, _ := newGateTester(t, 3)
 		s.from(0, viewChange(1), "")
 		s.from(2, viewChange(1), "")
@@ -215,7 +219,7 @@ func TestForgedNewView(t *testing.T) {
 	})
 }
 
-// TestForgedMessages: what no honest validator sends.
+// TestForgedMessages checks that the gate drops messages that an honest validator never sends.
 func TestForgedMessages(t *testing.T) {
 	s, _ := newGateTester(t, 1)
 	n := s.nodes
@@ -230,30 +234,31 @@ func TestForgedMessages(t *testing.T) {
 	unsigned := commitOf(n[2], 0, 1)
 	unsigned.GetCommit().Signature = nil
 	for name, m := range map[string]*message{
-		"reason": long, "view 0": viewChange(0), "proposal of a follower": prePrepare(0, 1), "digest": short,
+		"reason": long, "view 0": viewChange(0), "proposal from a follower": prePrepare(0, 1), "digest": short,
 		"unsigned": unsigned, "signed by another": commitOf(n[3], 0, 1), "nothing": {},
-		"statement of another": viewData(signedViewData(n[3], 1, 0)), "false statement": viewData(withBadSignature(signedViewData(n[2], 1, 0))),
-		"statement to another leader": viewData(signedViewData(n[2], 2, 0)),
+		"view data of another": viewData(signedViewData(n[3], 1, 0)), "forged view data": viewData(withBadSignature(signedViewData(n[2], 1, 0))),
+		"view data for another leader": viewData(signedViewData(n[2], 2, 0)),
 	} {
 		if out := s.g.Admit(n[2], m, 1); len(out) > 0 {
-			t.Errorf("%s is let in", name)
+			t.Errorf("%s was admitted", name)
 		}
 	}
 	for name, m := range map[string]*message{"previous commits": proof, "no proposal": empty} {
 		if out := s.g.Admit(n[0], m, 1); len(out) > 0 {
-			t.Errorf("%s is let in", name)
+			t.Errorf("%s was admitted", name)
 		}
 	}
 	if out := s.g.Admit(4711, prepare(0, 1), 1); len(out) > 0 {
-		t.Error("a stranger is let in")
+		t.Error("a message from a non-validator was admitted")
 	}
 	if out := s.g.Admit(n[1], prepare(0, 1), 1); len(out) > 0 {
-		t.Error("one comes in the own name")
+		t.Error("a message with this node's own ID was admitted")
 	}
 }
 
-// TestChangingHolds: above a block that changes the validators everything waits for the new beginning, from the new
-// validators too, and those who left are forgotten.
+// TestValidatorChangeHoldsMessages checks that messages above a block that changes the validator
+// set are held until the view restarts, including those from new validators. Messages from removed
+// validators are dropped.
 func TestValidatorChangeHoldsMessages(t *testing.T) {
 	s, tip := newGateTester(t, 3)
 	*tip = 9
@@ -265,9 +270,9 @@ func TestValidatorChangeHoldsMessages(t *testing.T) {
 	s.from(0, s.name("commit", commitOf(s.nodes[0], 0, 10)), "commit")
 	s.from(0, s.name("prepare", prepare(0, 11)))
 	five := nodeOf(testID(4))
-	s.expect(s.g.Admit(five, s.name("of the fifth", prepare(0, 11)), 1))
+	s.expect(s.g.Admit(five, s.name("from the fifth", prepare(0, 11)), 1))
 	*tip = 10
-	s.expect(s.g.ViewStarted(0), "prepare", "of the fifth")
+	s.expect(s.g.ViewStarted(0), "prepare", "from the fifth")
 	before, err := newMembers(testSet(3, 0, 1, 2, 3))
 	if err != nil {
 		t.Fatal(err)
@@ -276,8 +281,9 @@ func TestValidatorChangeHoldsMessages(t *testing.T) {
 	s.expect(s.g.Admit(five, prepare(0, 12), 1))
 }
 
-// TestTurns: what is for a block that the library does not listen for yet waits for those before it, and for a while only:
-// when none comes, the library learns how far the others are.
+// TestMessagesBeyondWindowWait checks that a message beyond heightWindow is held until the earlier
+// blocks are committed. If none is committed for a while, it is delivered so that the library
+// notices that it is behind.
 func TestMessagesBeyondWindowWait(t *testing.T) {
 	s, tip := newGateTester(t, 3)
 	*tip = 10
@@ -302,11 +308,11 @@ func TestMessagesBeyondWindowWait(t *testing.T) {
 	s.expect(s.g.Tick(), "commit 20")
 	s.from(1, s.name("commit 15", commitOf(s.nodes[1], 0, 15)))
 	*tip = 15
-	s.expect(s.g.Committed()) // it came too late to be of use
+	s.expect(s.g.Committed()) // The message is obsolete by now.
 }
 
-// TestPausing: while the library synchronizes, what is about blocks after the last one waits until it has begun again, or
-// for as long as that can take. What was said in an earlier view is then of no use.
+// TestPausing checks that, while the library synchronises, messages above the last block are held
+// until the view restarts or the pause times out. Messages of an earlier view are then dropped.
 func TestPausing(t *testing.T) {
 	s, tip := newGateTester(t, 3)
 	*tip = 10
@@ -335,7 +341,7 @@ func heartbeat(view, seq uint64) *message {
 	return &message{Content: &smartbftprotos.Message_HeartBeat{HeartBeat: &smartbftprotos.HeartBeat{View: view, Seq: seq}}}
 }
 
-// TestGateIsBounded floods a gate that waits.
+// TestGateIsBounded floods a gate that is holding messages, and checks its memory limits.
 func TestGateIsBounded(t *testing.T) {
 	s, _ := newGateTester(t, 3)
 	next := s.g.members
@@ -347,12 +353,12 @@ func TestGateIsBounded(t *testing.T) {
 	}
 	p := s.g.peers[s.nodes[2]]
 	if p.held > maxHeldMessages || p.bytes > maxHeldBytes || len(p.requested) > rememberedViews || len(s.g.held) > maxHeldMessages+2*4 {
-		t.Fatalf("held %d messages of %d bytes, %d views, %d in all", p.held, p.bytes, len(p.requested), len(s.g.held))
+		t.Fatalf("holding %d messages of %d bytes and %d views for the peer, and %d messages in total", p.held, p.bytes, len(p.requested), len(s.g.held))
 	}
 }
 
-// TestMessagesAreBounded: a message longer than its kind needs is none of an honest validator's, and what waits for a slow
-// library is bounded in bytes.
+// TestMessagesAreBounded checks that a message that is too large for its kind is dropped, and that
+// the bytes queued for a slow library are bounded.
 func TestMessagesAreBounded(t *testing.T) {
 	g, n, _ := gateOfFour(3)
 	for name, c := range map[string]struct {
@@ -365,14 +371,14 @@ func TestMessagesAreBounded(t *testing.T) {
 		"proposal":    {prePrepare(0, 1), maxProposal},
 	} {
 		if out := g.Admit(n[0], c.m, c.limit+1); len(out) > 0 {
-			t.Errorf("%s of %d bytes is let in", name, c.limit+1)
+			t.Errorf("%s of %d bytes was admitted", name, c.limit+1)
 		}
 		if out := g.Admit(n[0], c.m, c.limit); len(out) != 1 {
-			t.Errorf("%s of %d bytes is not let in", name, c.limit)
+			t.Errorf("%s of %d bytes was not admitted", name, c.limit)
 		}
 	}
 	if g.Admit(n[0], viewData(signedViewData(n[0], 3, 0)), maxViewData+1); len(g.held) > 0 {
-		t.Error("a statement that is too long is held")
+		t.Error("an oversized ViewData is being held")
 	}
 	largest := &smartbftprotos.Proposal{
 		Payload: make([]byte, MaxBatchBytes+MaxBatchCount*3), Header: make([]byte, light.MaxHeaderBytes), Metadata: make([]byte, light.MaxMetadataBytes),
@@ -380,13 +386,13 @@ func TestMessagesAreBounded(t *testing.T) {
 	m := prePrepare(0, 1)
 	m.GetPrePrepare().Proposal = largest
 	if proto.Size(m)+1 > maxProposal {
-		t.Errorf("a proposal may have %d bytes", proto.Size(m)+1)
+		t.Errorf("the largest proposal has %d bytes, which exceeds maxProposal", proto.Size(m)+1)
 	}
 
 	release, busy := make(chan struct{}), make(chan struct{}, 100)
 	in := newIngress(g, func(uint64, *message) { busy <- struct{}{}; <-release })
 	in.receive(n[0], prePrepare(0, 1), maxProposal)
-	<-busy // the library does not come back
+	<-busy // The library is now blocked.
 	took := make(chan int)
 	go func() {
 		for i := range 10 {
@@ -400,15 +406,15 @@ func TestMessagesAreBounded(t *testing.T) {
 	}
 	in.mu.Lock()
 	if b := in.inboxes[n[0]]; b.bytes != 3*maxProposal || !b.full() {
-		t.Errorf("%d bytes wait", b.bytes)
+		t.Errorf("%d bytes are queued, want a full inbox of three proposals", b.bytes)
 	}
 	in.mu.Unlock()
 	select {
 	case i := <-took:
-		t.Errorf("proposal %d is taken", i)
+		t.Errorf("proposal %d was accepted into a full inbox", i)
 	default:
 	}
-	in.receive(n[1], prepare(0, 1), 100) // another one's do not wait
+	in.receive(n[1], prepare(0, 1), 100) // Another peer's messages are not blocked.
 	<-busy
 	close(release)
 	for range took {
@@ -417,9 +423,10 @@ func TestMessagesAreBounded(t *testing.T) {
 	in.wait()
 }
 
-// TestGateLaws draws schedules of honest and forged messages: whatever comes, a NewView is let in at most once for each
-// view, in ascending order, soundly signed by a quorum; the messages of one peer about one block and view keep their order; and in the end nothing is
-// held.
+// TestGateProperties runs random schedules of honest and forged messages. A NewView must be
+// admitted at most once per view, in ascending order, and only with valid signatures from a quorum.
+// One peer's messages about one block and view must keep their order. In the end, no message may
+// still be held.
 func TestGateProperties(t *testing.T) { rapid.Check(t, checkGateProperties) }
 
 func FuzzGate(f *testing.F) { f.Fuzz(rapid.MakeFuzz(checkGateProperties)) }
@@ -434,17 +441,17 @@ func checkGateProperties(t *rapid.T) {
 			if nv := a.m.GetNewView(); nv != nil {
 				view := newViewOf(nv)
 				if view <= g.view || g.members.leader(view) != a.from {
-					t.Fatalf("a NewView of view %d is let in while %d runs", view, g.view)
+					t.Fatalf("a NewView for view %d was admitted during view %d", view, g.view)
 				}
 				seen := map[uint64]bool{}
 				for _, s := range nv.SignedViewData {
 					if string(s.Signature) != fmt.Sprint(s.Signer) || seen[s.Signer] || !slices.Contains(n, s.Signer) {
-						t.Fatal("an unsound NewView is let in")
+						t.Fatal("a NewView with an invalid signature or signer was admitted")
 					}
 					seen[s.Signer] = true
 				}
 				if len(seen) < 3 {
-					t.Fatal("a NewView of no quorum is let in")
+					t.Fatal("a NewView without a quorum was admitted")
 				}
 				newest = max(newest, view)
 			}
@@ -453,7 +460,7 @@ func checkGateProperties(t *rapid.T) {
 				sent := order[at]
 				i := slices.Index(sent, a.m)
 				if i < 0 {
-					t.Fatal("a message is let in twice or out of order")
+					t.Fatal("a message was admitted twice or out of order")
 				}
 				order[at] = sent[i+1:]
 			}
@@ -477,7 +484,7 @@ func checkGateProperties(t *rapid.T) {
 			m = viewChange(draw("asked"))
 		case 2:
 			m = viewData(stated())
-		case 3, 4: // mostly sound
+		case 3, 4: // usually valid
 			view, seq := draw("new")+1, draw("decided")
 			from = g.members.leader(view)
 			m = newView(signedViewData(n[0], view, seq), signedViewData(n[1], view, seq), signedViewData(n[2], view, seq))
@@ -519,16 +526,16 @@ func checkGateProperties(t *rapid.T) {
 		admit(g.Tick())
 	}
 	if len(g.held) > 0 {
-		t.Fatalf("%d messages are held for ever", len(g.held))
+		t.Fatalf("%d messages are still held after the timeout", len(g.held))
 	}
 	for node, p := range g.peers {
 		if p.held != 0 || p.bytes != 0 {
-			t.Fatalf("%d messages of %d bytes of %d are counted but not held", p.held, p.bytes, node)
+			t.Fatalf("%d messages of %d bytes from node %d are counted but not held", p.held, p.bytes, node)
 		}
 	}
 }
 
-// FuzzGateBytes brings arbitrary messages in; nothing may panic.
+// FuzzGateBytes checks that arbitrary messages do not make the gate panic.
 func FuzzGateBytes(f *testing.F) {
 	_, n, _ := gateOfFour(3)
 	f.Add(marshal(newView(signedViewData(n[1], 1, 7), signedViewData(n[2], 1, 7), signedViewData(n[3], 1, 7))), uint8(1))

@@ -7,8 +7,8 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// What one peer may send a second, and at once. An honest validator sends four messages a block, and now and then what
-// waits in its pool.
+// Per-peer rate limits (per second) and bursts. An honest validator sends four messages per block,
+// and occasionally forwards the transactions in its pool.
 const (
 	messageRate  = 5000
 	messageBurst = 2 * messageRate
@@ -16,7 +16,7 @@ const (
 	byteBurst    = byteRate
 )
 
-// paces slows down peers that send too much: their streams wait, nobody else's.
+// rateLimits throttles peers that send too much. It blocks only the stream of the peer concerned.
 type rateLimits struct {
 	mu    sync.Mutex
 	peers map[Key]*peerLimiter
@@ -41,14 +41,15 @@ func (p *rateLimits) wait(ctx context.Context, from Key, size int) error {
 	return l.bytes.WaitN(ctx, min(size, byteBurst))
 }
 
-// So many messages of one peer wait for the library, and so many bytes of them beside one, before its stream has to.
+// A peer's stream is blocked once maxInbox of its messages, or more than maxInboxBytes, are waiting
+// for the library.
 const (
 	maxInbox      = 256
 	maxInboxBytes = 2 * maxProposal
 )
 
-// ingress brings the messages of peers through the gate to one instance of the library. Each peer has a goroutine of its
-// own that hands them over: one that the library lets wait keeps no other waiting.
+// ingress passes messages from peers through the gate to one instance of the library. Each peer has
+// its own delivery goroutine, so the library can block on one peer without delaying the others.
 type ingress struct {
 	handle func(from uint64, m *message)
 
@@ -56,14 +57,14 @@ type ingress struct {
 	gate    *gate
 	inboxes map[uint64]*inbox
 	closed  bool
-	wg      sync.WaitGroup // of the goroutines of the boxes
+	wg      sync.WaitGroup // delivery goroutines
 }
 
-// inbox is one peer's; guarded by ingress.mu.
+// inbox is the delivery queue of one peer. It is guarded by ingress.mu.
 type inbox struct {
 	queue   []admitted
 	bytes   int
-	changed *sync.Cond // on ingress.mu: the queue became longer or shorter, or all is closed
+	changed *sync.Cond // on ingress.mu; signalled when the queue changes or the ingress closes
 }
 
 func (b *inbox) full() bool { return len(b.queue) >= maxInbox || b.bytes > maxInboxBytes }
@@ -72,7 +73,7 @@ func newIngress(g *gate, handle func(uint64, *message)) *ingress {
 	return &ingress{gate: g, handle: handle, inboxes: map[uint64]*inbox{}}
 }
 
-// take brings in a message; it waits while too many of the same peer wait.
+// receive passes a message to the gate. It blocks while the peer's inbox is full.
 func (in *ingress) receive(from uint64, m *message, size int) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -84,7 +85,8 @@ func (in *ingress) receive(from uint64, m *message, size int) {
 	in.put(in.gate.Admit(from, m, size))
 }
 
-// begun, changing, pausing, moved and tick pass on what the gate must know.
+// viewStarted, changing, pausing, committed and tick forward events to the gate and queue the
+// messages that it releases.
 func (in *ingress) viewStarted(view uint64) {
 	in.mu.Lock()
 	defer in.mu.Unlock()
@@ -152,7 +154,7 @@ func (in *ingress) deliver(from uint64, b *inbox) {
 	}
 }
 
-// shut lets nothing more through. wait returns when nothing is handed over any more.
+// close discards all queued and future messages. Call wait to wait for deliveries in progress.
 func (in *ingress) close() {
 	in.mu.Lock()
 	defer in.mu.Unlock()

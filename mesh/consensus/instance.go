@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// instance is one run of the library, from a start to a stop. The engine has one at most, and makes another when this
-// one has failed or lags behind.
+// instance is one run of the library, from start to stop. An engine has at most one, and replaces
+// it when it fails or falls behind.
 type instance struct {
 	engine       *Engine
 	node         uint64
@@ -25,30 +25,30 @@ type instance struct {
 	ingress      *ingress
 	limits       rateLimits
 	sent         sentMessages
-	ctx          context.Context // of pulls while it runs
+	ctx          context.Context // cancelled by stop; used for pulls and background work
 	cancel       context.CancelFunc
 	ticks        [3]*time.Ticker
-	lastProposed bft.Proposal                 // last one that was made here; guarded by engine.chain
-	lastMatched  atomic.Pointer[bft.Proposal] // last one whose header was found to bind all of it
-	setVersion   uint64                       // version of the validators that the library knows; guarded by engine.chain
-	restored     uint64                       // height of the proposal that was in the log of votes; 0: none
-	clockDone    chan struct{}                // closed when the clock of the gate has stopped
-	feedDone     chan struct{}                // closed when nothing is put into the pool any more
-	viewChanged  chan struct{}                // another view has begun
+	lastProposed bft.Proposal                 // last proposal built here; guarded by engine.chain
+	lastMatched  atomic.Pointer[bft.Proposal] // last proposal found to match its header
+	setVersion   uint64                       // validator set version known to the library; guarded by engine.chain
+	restored     uint64                       // height of the proposal restored from the vote log; 0 if none
+	clockDone    chan struct{}                // closed when tickGate has returned
+	feedDone     chan struct{}                // closed when feedLoop has returned
+	viewChanged  chan struct{}                // signals that a view has started
 
-	decisions atomic.Uint64 // how many blocks the library has decided on and handed over
-	deciding  atomic.Uint64 // number of the one of them that it has not gone on from; 0: none
+	decisions atomic.Uint64 // number of blocks that the library has delivered
+	deciding  atomic.Uint64 // number of the delivery that it has not yet proceeded past; 0 if none
 	lastSent  atomic.Pointer[encodedMessage]
 	lastBatch atomic.Pointer[batch]
 	offered   atomic.Pointer[offeredTx]
-	view      atomic.Uint64 // that has begun last; the library cannot be asked while it takes over other validators
-	ready     atomic.Bool   // messages may be handed over
+	view      atomic.Uint64 // last view started; the library cannot be queried while it reconfigures
+	ready     atomic.Bool   // whether the library accepts messages
 	stopped   atomic.Bool
 	evicted   atomic.Bool
 	failure   atomic.Pointer[error]
 }
 
-// startInstance opens the log of votes and runs the library from the last committed block.
+// startInstance opens the vote log and starts the library at the last committed block.
 func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	in := &instance{
 		engine: e, node: nodeOf(e.self), config: e.cfg.smartBFTConfig(nodeOf(e.self)), clockDone: make(chan struct{}),
@@ -108,14 +108,15 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	return in, nil
 }
 
-// start runs the library's Start on a goroutine of its own, which may end before it returns (libraryLog.Panicf).
+// start calls the library's Start on a separate goroutine, because libraryLog.Panicf may exit that
+// goroutine before Start returns.
 func (in *instance) start() error {
 	result := make(chan error, 1)
 	go func() {
 		returned := false
 		defer func() {
 			if !returned {
-				result <- fmt.Errorf("%w: did not start: %w", errStart, *in.failure.Load())
+				result <- fmt.Errorf("%w: aborted during start: %w", errStart, *in.failure.Load())
 			}
 		}()
 		err := in.core.Start()
@@ -128,9 +129,9 @@ func (in *instance) start() error {
 	return <-result
 }
 
-var errStart = errors.New("smartbft does not start")
+var errStart = errors.New("smartbft failed to start")
 
-// clock ticks the gate.
+// tickGate advances the gate's clock until the instance stops.
 func (in *instance) tickGate() {
 	defer close(in.clockDone)
 	for {
@@ -143,10 +144,12 @@ func (in *instance) tickGate() {
 	}
 }
 
-// errStuck says that the library did not end. Its goroutines are left behind; they can neither send nor vote.
-var errStuck = errors.New("smartbft does not stop")
+// errStuck reports that the library did not stop in time. Its goroutines leak, but they can neither
+// send nor vote.
+var errStuck = errors.New("smartbft did not stop in time")
 
-// stop ends the library and returns when nothing of it writes to the log of votes or hands messages over.
+// stop stops the library. After it returns, the instance no longer writes to the vote log or
+// delivers messages.
 func (in *instance) stop() error {
 	in.ready.Store(false)
 	in.stopped.Store(true)
@@ -174,17 +177,17 @@ func (in *instance) stop() error {
 	return errors.Join(err, in.votes.Close())
 }
 
-// fail marks the instance as one that cannot go on. The engine replaces it.
+// fail marks the instance as failed, so that the supervisor replaces it.
 func (in *instance) fail(err error) {
 	if !in.stopped.Load() && in.failure.CompareAndSwap(nil, &err) {
-		in.engine.log.Warn("ordering stopped", "err", err)
+		in.engine.log.Warn("consensus instance failed", "err", err)
 		in.engine.wakeSupervisor()
 	}
 	in.failure.CompareAndSwap(nil, &err)
 }
 
-// follow lets the instance know of a change of the validators, and reports whether there was one since it was asked last.
-// engine.chain is held.
+// syncValidators applies a change of the validator set to the instance, and reports whether there
+// was one since the last call. The caller must hold engine.chain.
 func (in *instance) syncValidators() bool {
 	m := in.engine.members()
 	if m.set.Version == in.setVersion {

@@ -16,7 +16,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// alterOf lets a function change the messages that one validator sends.
+// alterMessagesFrom replaces each consensus message of one sender with the messages that f returns.
 func (net *testNet) alterMessagesFrom(sender Key, f func(to Key, m *message) []*message) {
 	net.x.Alter(func(from, to Key, frame []byte) [][]byte {
 		if from != sender || frame[0] != frameConsensus {
@@ -36,8 +36,8 @@ func (net *testNet) alterMessagesFrom(sender Key, f func(to Key, m *message) []*
 
 func unchanged(m *message) []*message { return []*message{m} }
 
-// TestEquivocatingLeader: a leader that proposes different blocks to different validators gets none of them through, is
-// replaced, and its transactions are not lost.
+// TestEquivocatingLeader has the leader propose a different block to each validator. None of these
+// blocks may be committed, the leader must be replaced, and no transaction may be lost.
 func TestEquivocatingLeader(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -51,7 +51,7 @@ func TestEquivocatingLeader(t *testing.T) {
 		if pp := m.GetPrePrepare(); pp != nil {
 			h := new(ledgerv1.Header)
 			mustUnmarshal(pp.Proposal.Header, h)
-			h.TimeUs += int64(to[0]) + int64(to[1])<<8 // another block for each
+			h.TimeUs += int64(to[0]) + int64(to[1])<<8 // a different block for each recipient
 			pp.Proposal.Header = encodeHeader(h)
 		}
 		return unchanged(m)
@@ -60,16 +60,17 @@ func TestEquivocatingLeader(t *testing.T) {
 	net.submit(nodes, txs...)
 	net.awaitTxs(rest, txs)
 	rest[0].ledger.mu.Lock()
-	for _, h := range rest[0].ledger.headers[before:] { // it may have had its turn again, in vain
+	// The faulty validator may have become the leader again, but must not have committed a block.
+	for _, h := range rest[0].ledger.headers[before:] {
 		if Key(h.Proposer) == faulty.key {
-			t.Errorf("block %d is the liar's", h.Height)
+			t.Errorf("block %d was proposed by the faulty leader", h.Height)
 		}
 	}
 	rest[0].ledger.mu.Unlock()
 	net.checkAgreement(rest)
 }
 
-// TestBadStateRoot: a leader that proposes a state that its transactions do not lead to is replaced at once.
+// TestBadStateRoot checks that a leader that proposes a wrong state root is replaced immediately.
 func TestBadStateRoot(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -87,8 +88,8 @@ func TestBadStateRoot(t *testing.T) {
 	net.checkAgreement(rest)
 }
 
-// TestCensoringLeader: a leader that proposes everything but one transaction, and takes it from nobody, is complained of
-// and replaced, although it is never silent.
+// TestCensoringLeader has the leader omit one transaction and ignore it when it is forwarded. The
+// leader must be replaced although it keeps producing blocks.
 func TestCensoringLeader(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -107,7 +108,7 @@ func TestCensoringLeader(t *testing.T) {
 		return [][]byte{frame}
 	})
 	net.submit(rest, unwanted)
-	for i, done := 1000, false; !done; i++ { // the chain goes on meanwhile
+	for i, done := 1000, false; !done; i++ { // Keep the chain busy in the meantime.
 		tx := toyTxs(i, 1)
 		net.submit(nodes, tx...)
 		net.awaitTxs(rest, tx)
@@ -117,13 +118,13 @@ func TestCensoringLeader(t *testing.T) {
 	}
 	net.awaitTxs(nodes, [][]byte{unwanted})
 	if dropped.Load() == 0 {
-		t.Error("nobody took it to the leader")
+		t.Error("no follower forwarded the transaction to the leader")
 	}
 	net.checkAgreement(nodes)
 }
 
-// TestNewLeaderHasAll: what waits at the validators while there is no leader is in the first blocks of the next one, which
-// has it from nobody but itself.
+// TestNewLeaderProposesItsBacklog checks that a new leader proposes the transactions that it
+// accepted while there was no leader, without any being forwarded to it.
 func TestNewLeaderProposesItsBacklog(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
@@ -132,7 +133,7 @@ func TestNewLeaderProposesItsBacklog(t *testing.T) {
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	first := net.leader()
 	rest := without(nodes, first)
-	net.x.Alter(func(_, _ Key, frame []byte) [][]byte { // nothing is forwarded
+	net.x.Alter(func(_, _ Key, frame []byte) [][]byte { // Drop all forwarded transactions.
 		if frame[0] == frameTransaction {
 			return nil
 		}
@@ -145,8 +146,8 @@ func TestNewLeaderProposesItsBacklog(t *testing.T) {
 	net.checkAgreement(rest)
 }
 
-// TestNoisyValidator: one that repeats all it has ever heard and said in any order, sends garbage of every kind and
-// floods the others does not stop them, nor does it when they change the leader in its midst.
+// TestNoisyValidator has one validator flood the others with replayed and corrupted frames in
+// random order. The others must keep committing, even across a leader change.
 func TestNoisyValidator(t *testing.T) {
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
 	nodes := net.startAll()
@@ -156,7 +157,7 @@ func TestNoisyValidator(t *testing.T) {
 	faulty := without(nodes, leader)[0]
 	honest := without(nodes, faulty)
 
-	// all that goes to the liar is said again by the liar, with everything of its own
+	// Record all frames to and from the faulty validator, which then replays them.
 	var mu sync.Mutex
 	var recorded [][]byte
 	changing := make(chan struct{})
@@ -193,7 +194,7 @@ func TestNoisyValidator(t *testing.T) {
 				}
 				net.x.Inject(faulty.key, to.key, frame)
 			}
-			if r.IntN(50) == 0 { // leave a little of the machine to the others
+			if r.IntN(50) == 0 { // Check for the end of the test only occasionally.
 				select {
 				case <-end:
 					return
@@ -206,14 +207,15 @@ func TestNoisyValidator(t *testing.T) {
 	txs := toyTxs(10, 1000)
 	net.submit(honest, txs...)
 	net.awaitTxs(honest, txs)
-	// A leader that is away is a second fault, more than four stand: nothing is promised until it is back.
+	// An isolated leader is a second fault, which is more than four validators tolerate. Progress
+	// is not guaranteed until it returns.
 	net.isolate(leader, true)
 	more := toyTxs(10000, 300)
 	net.submit(honest, more...)
 	select {
 	case <-changing:
 	case <-time.After(testTimeout):
-		t.Fatal("nobody misses the leader")
+		t.Fatal("no validator requested a view change")
 	}
 	net.isolate(leader, false)
 	last := toyTxs(20000, 300)
@@ -223,8 +225,9 @@ func TestNoisyValidator(t *testing.T) {
 	net.checkAgreement(honest)
 }
 
-// TestReplayedNewView: after a change of the leader, the new one's NewView comes again and again, in the middle of the
-// blocks that follow (the library would panic, or leave a log that it panics at).
+// TestReplayedNewView replays the new leader's NewView repeatedly during the blocks that follow a
+// view change. Without the gate, the library would panic, or write a vote log on which it panics
+// later.
 func TestReplayedNewView(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
@@ -260,9 +263,9 @@ func TestReplayedNewView(t *testing.T) {
 	replays := len(replay)
 	mu.Unlock()
 	if replays == 0 {
-		t.Fatal("nobody sent a NewView")
+		t.Fatal("no NewView was sent")
 	}
-	for _, n := range nodes { // and their logs can be started from
+	for _, n := range nodes { // The validators must also be able to restart from their vote logs.
 		net.stop(n)
 	}
 	nodes = net.startAll()
@@ -272,8 +275,9 @@ func TestReplayedNewView(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestWrongPayloadInViewChange: a validator that states a true last block with other transactions (they are not under
-// the votes) when the view changes does not get them committed.
+// TestWrongPayloadInViewChange has a validator report its real last block with different
+// transactions during a view change. The votes do not cover the payload directly, but these
+// transactions must not be committed.
 func TestWrongPayloadInViewChange(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
@@ -303,8 +307,8 @@ func TestWrongPayloadInViewChange(t *testing.T) {
 	net.checkAgreement(honest)
 }
 
-// TestEvidence: two votes of one validator for different blocks of one height and view are reported once, and only what
-// it has signed.
+// TestEvidence checks that two votes of one validator for different blocks at the same height and
+// view are reported once, and that votes with invalid signatures are not reported.
 func TestEvidence(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -331,7 +335,8 @@ func TestEvidence(t *testing.T) {
 		return slices.Clone(net.evidence)
 	}
 	next := 0
-	net.await("evidence", func() bool { // the liar votes for none of the blocks that it pulls because it was late
+	// Repeat, because the faulty validator does not vote for blocks that it pulls when it lags.
+	net.await("evidence", func() bool {
 		txs := toyTxs(next, 100)
 		next += 100
 		net.submit(nodes, txs...)
@@ -343,7 +348,7 @@ func TestEvidence(t *testing.T) {
 		a, b := p.First, p.Second
 		if Key(p.Validator) != faulty.key || a.Height != b.Height || a.View != b.View || slices.Equal(a.Block, b.Block) ||
 			!seal.VerifyVote(toyChain, a, p.Validator, a.Signature) || !seal.VerifyVote(toyChain, b, p.Validator, b.Signature) {
-			t.Fatalf("no evidence: %v", p)
+			t.Fatalf("invalid evidence: %v", p)
 		}
 		if seen[a.Height]++; seen[a.Height] > 3 {
 			t.Fatalf("height %d is reported %d times by three validators", a.Height, seen[a.Height])
@@ -352,8 +357,8 @@ func TestEvidence(t *testing.T) {
 	net.checkAgreement(nodes)
 }
 
-// TestWitnessAgainstCertificates: who tells one validator one thing and the certificate's signers another is caught by the
-// certificate.
+// TestEquivocationDetectedFromCertificate checks that a vote sent to this validator is compared
+// with the same signer's vote in the certificate.
 func TestEquivocationDetectedFromCertificate(t *testing.T) {
 	t.Parallel()
 	var got []*ledgerv1.VotePair
@@ -388,7 +393,8 @@ func TestEquivocationDetectedFromCertificate(t *testing.T) {
 	}
 }
 
-// TestLibraryGivesUp: what the library panics for ends its instance, and another one goes on from the log.
+// TestLibraryPanicRestartsInstance checks that a panic of the library ends its instance, and that a
+// new instance resumes from the vote log.
 func TestLibraryPanicRestartsInstance(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, longHeartbeat)
@@ -398,8 +404,8 @@ func TestLibraryPanicRestartsInstance(t *testing.T) {
 	net.awaitTxs(nodes, txs)
 	n := without(nodes, net.leader())[0]
 	in := n.engine.running.Load()
-	go (&libraryLog{log: n.engine.log, fail: in.fail}).Panicf("node %d is lost", n.index)
-	net.await("another instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
+	go (&libraryLog{log: n.engine.log, fail: in.fail}).Panicf("simulated panic on node %d", n.index)
+	net.await("a new instance", func() bool { o := n.engine.running.Load(); return o != nil && o != in })
 	more := toyTxs(1000, 200)
 	net.submit(nodes, more...)
 	net.awaitTxs(nodes, more)
@@ -409,7 +415,7 @@ func TestLibraryPanicRestartsInstance(t *testing.T) {
 	}
 }
 
-// TestRestorable: what a log may end with, and what is started from.
+// TestRestorable checks which entries are restored for each way in which a vote log can end.
 func TestRestorable(t *testing.T) {
 	t.Parallel()
 	proposal := func(seq uint64) []byte {
@@ -442,7 +448,8 @@ func TestRestorable(t *testing.T) {
 	}
 }
 
-// TestDecisionOfBlock: a block that was pulled is, for the library, byte by byte the one that was agreed on.
+// TestDecisionOfBlock checks that a stored block converts to exactly the decision that the
+// validators agreed on.
 func TestDecisionOfBlock(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
@@ -464,11 +471,11 @@ func TestDecisionOfBlock(t *testing.T) {
 			t.Errorf("signature of %d: %v", s.ID, err)
 		}
 		if _, err := in.VerifyConsenterSig(bft.Signature{ID: s.ID, Value: s.Value, Msg: append(s.Msg, 0)}, d.Proposal); err == nil {
-			t.Error("a longer note is taken")
+			t.Error("a signature with overlong vote information was accepted")
 		}
 	}
 	d.Proposal.Payload = encodePayload(toyTxs(5, 10))
 	if _, err := in.VerifyConsenterSig(d.Signatures[0], d.Proposal); err == nil {
-		t.Error("votes are taken for other transactions")
+		t.Error("a vote was accepted for different transactions")
 	}
 }

@@ -7,16 +7,19 @@ import (
 	"runtime"
 )
 
-// What the library logs right after a view has begun to listen, when it has handed a block over, and when it goes on from it.
-// It gives no other sign of these; a test holds that they still come.
+// These are the format strings that SmartBFT logs when a view starts accepting messages, when it
+// has delivered a block, and when it proceeds past that block. It offers no other signal for these
+// events, so the strings must match its source exactly. TestLeaderStopped and TestDeadlock check
+// that they still do.
 const (
 	logViewStarted = "Starting view with number %d, sequence %d, and decisions %d"
 	logDelivered   = "Node %d delivered proposal"
 	logDecided     = "view(%d) + (decisionsInView(%d) / decisionsPerLeader(%d)), N(%d), blacklist(%v)"
 )
 
-// libraryLog is the library's logger. What the library would panic for ends the goroutine (its locks and wait groups are
-// released by defers) and its instance.
+// libraryLog is the logger given to the library. Instead of panicking, its Panicf fails the
+// instance and exits the goroutine, whose deferred calls release the library's locks and wait
+// groups.
 type libraryLog struct {
 	log         *slog.Logger
 	viewStarted func(view uint64)

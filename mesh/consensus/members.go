@@ -11,10 +11,10 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// ErrValidators says that no engine can run with a set of validators.
-var ErrValidators = errors.New("unusable set of validators")
+// ErrValidators reports a validator set with which no engine can run.
+var ErrValidators = errors.New("invalid validator set")
 
-// members is a set of validators as the library sees it: by number. It does not change.
+// members is an immutable validator set, indexed by the numeric node IDs that the library uses.
 type members struct {
 	set    *ledgerv1.ValidatorSet
 	nodes  []uint64 // ascending; the leader of view v is nodes[v % n]
@@ -22,7 +22,8 @@ type members struct {
 	quorum int
 }
 
-// nodeOf is the number of a validator, the same whatever the set. Two keys with one number take 2^64 tries to find.
+// nodeOf returns a validator's node ID, which does not depend on the set. Finding another key with
+// the same ID takes about 2^64 attempts.
 func nodeOf(k Key) uint64 {
 	h := sha256.Sum256(append([]byte("shardy/node/v1\x00"), k[:]...))
 	return max(binary.BigEndian.Uint64(h[:]), 1)
@@ -41,7 +42,7 @@ func newMembers(set *ledgerv1.ValidatorSet) (*members, error) {
 		}
 		node := nodeOf(k)
 		if _, taken := m.keys[node]; taken {
-			return nil, fmt.Errorf("%w: twice %s", ErrValidators, k)
+			return nil, fmt.Errorf("%w: duplicate validator %s", ErrValidators, k)
 		}
 		m.keys[node] = k
 		m.nodes = append(m.nodes, node)

@@ -21,7 +21,7 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// patience is how long a test waits for what must come: the machine may be busy with much else.
+// testTimeout is generous so that tests pass on a busy machine.
 const testTimeout = 2 * time.Minute
 
 func testKey(i int) ed25519.PrivateKey {
@@ -42,17 +42,18 @@ func testSet(version uint64, nodes ...int) *ledgerv1.ValidatorSet {
 	return s
 }
 
-// node is one validator of a test, with its folder.
+// node is one validator in a test, with its data directory.
 type node struct {
-	index        int
-	key          Key
-	dir          string
-	ledger       *toy
-	engine       *Engine
-	corruptBlock atomic.Pointer[func(*ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock] // as a server of blocks
+	index  int
+	key    Key
+	dir    string
+	ledger *toy
+	engine *Engine
+	// if set, modifies the blocks that this node serves
+	corruptBlock atomic.Pointer[func(*ledgerv1.CertifiedBlock) *ledgerv1.CertifiedBlock]
 }
 
-// testNet is a chain with its nodes, in memory.
+// testNet is a chain whose nodes communicate in memory.
 type testNet struct {
 	t       testing.TB
 	genesis *ledgerv1.ValidatorSet
@@ -62,7 +63,7 @@ type testNet struct {
 
 	mu       sync.Mutex
 	nodes    map[int]*node
-	severed  map[Key]bool // cannot pull
+	severed  map[Key]bool // nodes that cannot pull blocks
 	evidence []*ledgerv1.VotePair
 }
 
@@ -105,13 +106,14 @@ func (net *testNet) start(i int) *node {
 	return n
 }
 
-// open runs an engine over the ledger of a node.
+// open starts an engine on a node's ledger.
 func (net *testNet) open(n *node) {
 	net.t.Helper()
 	cfg := Config{
 		Chain: toyChain, Key: testKey(n.index), Dir: n.dir, Application: n.ledger, Transport: net.x.Join(n.key),
 		Puller: &toyPuller{net, n.key}, Tick: 50 * time.Millisecond, BatchInterval: 20 * time.Millisecond,
-		// As Config advises for a shared machine: sooner, validators complain of a leader that only waits for a processor.
+		// This is the heartbeat that Config recommends for a shared machine. With a shorter one,
+		// validators complain about a leader that is only waiting for a CPU.
 		Heartbeat: 5 * time.Second,
 		Log:       testLog(n.index),
 		OnEquivocation: func(p *ledgerv1.VotePair) {
@@ -144,7 +146,7 @@ func (net *testNet) startAll() []*node {
 	return out
 }
 
-// stop ends a node and forgets it.
+// stop closes a node and removes it from the network.
 func (net *testNet) stop(n *node) {
 	net.t.Helper()
 	net.mu.Lock()
@@ -195,7 +197,7 @@ func nthHighest(heights []uint64, n int) uint64 {
 	return heights[n]
 }
 
-// isolate cuts a node off from all others, or connects it again.
+// isolate disconnects a node from all others, or reconnects it.
 func (net *testNet) isolate(n *node, cut bool) {
 	for i := range 8 {
 		net.x.Cut(n.key, testID(i), cut)
@@ -206,7 +208,7 @@ func (net *testNet) isolate(n *node, cut bool) {
 	net.severed[n.key] = cut
 }
 
-// submit gives transactions to some nodes, as gossip would.
+// submit submits transactions to each of the nodes, as gossip would.
 func (net *testNet) submit(nodes []*node, txs ...[]byte) {
 	net.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
@@ -254,11 +256,11 @@ func (net *testNet) awaitHeight(n *node, h uint64) {
 	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	defer cancel()
 	if err := n.ledger.await(ctx, func() bool { return uint64(len(n.ledger.blocks)) >= h }); err != nil {
-		net.t.Fatalf("node %d (%+v) does not reach height %d: %v", n.index, n.engine.Status(), h, err)
+		net.t.Fatalf("node %d (%+v) did not reach height %d: %v", n.index, n.engine.Status(), h, err)
 	}
 }
 
-// await polls what has no event.
+// await polls ok until it returns true, and fails the test after testTimeout.
 func (net *testNet) await(what string, ok func() bool) {
 	net.t.Helper()
 	deadline := time.After(testTimeout)
@@ -271,7 +273,7 @@ func (net *testNet) await(what string, ok func() bool) {
 			for _, o := range net.all() {
 				net.t.Logf("node %d: %+v", o.index, o.engine.Status())
 			}
-			net.t.Fatalf("did not come: %s", what)
+			net.t.Fatalf("timed out waiting for: %s", what)
 		}
 	}
 }
@@ -281,7 +283,7 @@ func (net *testNet) awaitRole(n *node, r Role) {
 	net.await(fmt.Sprintf("node %d is %s", n.index, r), func() bool { return n.engine.Status().Role == r })
 }
 
-// leader is the node that leads by the word of the others.
+// leader waits for a node that reports itself as the leader, and returns it.
 func (net *testNet) leader() *node {
 	net.t.Helper()
 	var found *node
@@ -301,8 +303,8 @@ func without(nodes []*node, n *node) []*node {
 	return slices.DeleteFunc(slices.Clone(nodes), func(o *node) bool { return o == n })
 }
 
-// agree holds that all nodes have the same blocks as far as they have any, each with a certificate that a light client
-// takes, and that no transaction was executed twice.
+// checkAgreement checks that the nodes have the same block at every height that they share, that a
+// light client accepts every certificate, and that no transaction was executed twice.
 func (net *testNet) checkAgreement(nodes []*node) {
 	net.t.Helper()
 	for _, n := range nodes {

@@ -5,11 +5,11 @@ import (
 	"errors"
 )
 
-// ErrPayload says that bytes are no list of transactions.
-var ErrPayload = errors.New("malformed payload of a proposal")
+// ErrPayload reports a proposal payload that is not a valid list of transactions.
+var ErrPayload = errors.New("malformed proposal payload")
 
-// encodePayload writes transactions one after the other, each behind its length (uvarint). There is exactly one encoding
-// of a list: blocks that came by synchronization compare equal, byte by byte, with those that were agreed on here.
+// encodePayload concatenates transactions, each prefixed with its length as a uvarint. The encoding
+// is canonical, so a pulled block has exactly the same payload as the one that was agreed on.
 func encodePayload(txs [][]byte) []byte {
 	size := 0
 	for _, tx := range txs {
@@ -23,7 +23,8 @@ func encodePayload(txs [][]byte) []byte {
 	return b
 }
 
-// decodePayload reads what encodePayload wrote and nothing else. The transactions are parts of b.
+// decodePayload decodes a payload and rejects any non-canonical encoding. The returned transactions
+// alias b.
 func decodePayload(b []byte) ([][]byte, error) {
 	if len(b) > MaxBatchBytes+MaxBatchCount*binary.MaxVarintLen32 {
 		return nil, ErrPayload

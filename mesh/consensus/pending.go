@@ -10,28 +10,29 @@ import (
 
 type txID = [sha256.Size]byte
 
-// rememberedTxs is how many committed transactions are known as such.
+// rememberedTxs is the number of committed transactions that are remembered to detect duplicates.
 const rememberedTxs = 1 << 16
 
-// pending are the transactions that were accepted here and are in no block yet, and those that were committed lately. The
-// library has its own pool, but that ends with its instance and forgets what waits for long.
+// pendingPool holds the transactions that were accepted here and are not yet in a block, and the
+// IDs of recently committed ones. The library has its own pool, but that is lost with its instance
+// and drops transactions that wait too long.
 type pendingPool struct {
 	limit int
 
 	mu      sync.Mutex
 	order   *list.List // of pendingTx, oldest first
 	byID    map[txID]*list.Element
-	notFull chan struct{} // closed and replaced when there is room again
+	notFull chan struct{} // closed and replaced when the pool stops being full
 	recent  map[txID]struct{}
 	ring    []txID
 	ringPos int
-	count   uint64 // of what was ever added
+	count   uint64 // transactions ever added
 }
 
 type pendingTx struct {
 	id     txID
 	tx     []byte
-	number uint64 // ascending from 1 on
+	number uint64 // sequence number, starting at 1
 }
 
 func newPendingPool(limit int) *pendingPool {
@@ -41,7 +42,8 @@ func newPendingPool(limit int) *pendingPool {
 	}
 }
 
-// add keeps a transaction. It waits for room as long as ctx allows, and reports false for one that is known already.
+// add adds a transaction and reports whether it was new. If the pool is full, it waits until ctx is
+// done and then returns ErrFull.
 func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error) {
 	for {
 		p.mu.Lock()
@@ -93,7 +95,7 @@ func (p *pendingPool) committed(ids []txID) {
 	}
 }
 
-// known reports whether a transaction waits or was committed lately.
+// known reports whether a transaction is pending or was recently committed.
 func (p *pendingPool) known(id txID) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -109,14 +111,14 @@ func (p *pendingPool) isCommitted(id txID) bool {
 	return ok
 }
 
-// last is the number of what was added last.
+// last returns the number of the most recently added transaction.
 func (p *pendingPool) last() uint64 {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.count
 }
 
-// between returns what waits with a number above one and not above another, in order.
+// between returns the pending transactions with above < number <= to, oldest first.
 func (p *pendingPool) between(above, to uint64) []pendingTx {
 	p.mu.Lock()
 	defer p.mu.Unlock()

@@ -9,13 +9,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Key names a validator: its ed25519 public key.
+// Key is a validator's ed25519 public key, which identifies it.
 type Key [ed25519.PublicKeySize]byte
 
-// String is the beginning of the key, for logs.
+// String returns the first four bytes of the key in hex, for logs.
 func (k Key) String() string { return hex.EncodeToString(k[:4]) }
 
-// KeyOf reads a key; false for what is none.
+// KeyOf converts b to a Key. It returns false if b has the wrong length.
 func KeyOf(b []byte) (Key, bool) {
 	if len(b) != len(Key{}) {
 		return Key{}, false
@@ -23,58 +23,67 @@ func KeyOf(b []byte) (Key, bool) {
 	return Key(b), true
 }
 
-// Place is where a proposed block belongs: what the engine knows of it beside its bytes. A header MUST agree with it.
+// Place is the position of a proposed block in the chain, as the engine knows it independently of
+// the block's bytes. The block's header MUST match it.
 type Place struct {
 	Height            uint64
-	Proposer          Key    // who led when it was proposed
-	ValidatorsVersion uint64 // of the set that agrees on it
+	Proposer          Key    // leader at the time of the proposal
+	ValidatorsVersion uint64 // version of the validator set that agrees on the block
 }
 
-// Application is what blocks are made for. Propose, Verify, Commit and Validators are never called at once; Check, Height
-// and Block may be called at any time, from many goroutines.
+// Application is the replicated state machine that builds and executes blocks. Propose, Verify,
+// Commit and Validators are never called concurrently. Check, Height and Block may be called at any
+// time, from many goroutines.
 type Application interface {
-	// Check refuses what can be in no block. It MUST depend on the bytes alone: what depends on the state is decided when
-	// the block is executed, where a failed transaction is recorded and harms nothing. It is called more than once for
-	// the same bytes and SHOULD remember.
+	// Check rejects a transaction that cannot be valid in any block. It MUST depend only on the
+	// bytes. Checks that depend on state belong to execution, where a failed transaction is
+	// recorded and does no harm. Check is called repeatedly for the same bytes and SHOULD cache its
+	// result.
 	Check(tx []byte) error
-	// Propose makes the header of the block at this place after the last committed one, with the state root that these
-	// transactions lead to. All have passed Check.
+	// Propose builds the header of the block that follows the last committed one, including the
+	// state root that results from txs. All of txs have passed Check.
 	Propose(at Place, txs [][]byte, now time.Time) (header []byte, err error)
-	// Verify recomputes a proposed block on a state that it throws away, Check of each transaction included, and refuses
-	// every header that differs in a byte from what Propose of an honest leader could have made.
+	// Verify checks each transaction of a proposed block and executes the block on a temporary
+	// state. It rejects a header that is not byte for byte one that an honest leader's Propose
+	// could have built.
 	Verify(at Place, block *ledgerv1.Block) error
-	// Commit executes a block and MUST have it on disk before it returns. It may be one that was never verified here:
-	// the certificate says that a quorum did. A height that is committed already is left as it is, without an error.
+	// Commit executes a block and MUST make it durable before returning. Verify may not have been
+	// called for the block, because the certificate proves that a quorum verified it. Committing a
+	// height again has no effect and returns nil.
 	Commit(block *ledgerv1.Block, certificate *ledgerv1.Certificate) error
-	// Height is of the last committed block; genesis has 0.
+	// Height returns the height of the last committed block. Genesis has height 0.
 	Height() uint64
 	// Block returns a committed block with its certificate.
 	Block(height uint64) (*ledgerv1.CertifiedBlock, error)
-	// Validators are those who agree on block Height()+1.
+	// Validators returns the validator set that agrees on block Height()+1.
 	Validators() (*ledgerv1.ValidatorSet, error)
 }
 
-// Puller fetches blocks from peers. What it returns needs no trust: the engine verifies every certificate.
+// Puller fetches blocks from peers. The blocks need not be trustworthy, because the engine verifies
+// every certificate.
 type Puller interface {
-	// Target is a height that the chain has reached by the word of enough peers that one of them is honest: the
-	// (f+1)-th highest of what validators report. 0 when too few answer.
+	// Target returns the (f+1)-th highest height that validators report, which at least one honest
+	// validator has therefore reached. It returns 0 if too few respond.
 	Target(ctx context.Context) (uint64, error)
-	// Pull fetches the blocks from..to and hands them over in order, until accept refuses one or it has no more.
+	// Pull fetches the blocks from..to, inclusive, and passes them to accept in order. It stops
+	// when accept rejects a block or no more are available.
 	Pull(ctx context.Context, from, to uint64, accept func(*ledgerv1.CertifiedBlock) error) error
 }
 
-// Transport carries frames between validators. The sender of a frame MUST be authenticated, frames of one sender MUST
-// arrive in the order they were sent; they may be lost.
+// Transport carries frames between validators. It MUST authenticate the sender of each frame, and
+// MUST deliver the frames of one sender in order. It may lose frames.
 type Transport interface {
-	// Receive names who gets the frames of peers. It is called once, before Peers. The callback may block: only frames
-	// of the same peer wait. After an error the peer has broken the protocol.
+	// Receive sets the callback for incoming frames. It is called once, before Peers. The callback
+	// may block, which delays only frames from the same peer. If it returns an error, the peer has
+	// violated the protocol.
 	Receive(func(from Key, frame []byte) error)
-	// Peers replaces the set of who is spoken to and listened to, and how long a frame may be. The own key is left out; an
-	// owner that is not among them SHOULD speak to nobody, for nobody listens to it.
+	// Peers sets the validators with which to exchange frames, and the maximum frame size in bytes.
+	// The transport skips its own key. If its own key is not in the list, it SHOULD send nothing,
+	// because the validators would ignore it.
 	Peers(validators []*ledgerv1.Validator, maxFrame int)
-	// Send queues a frame and MUST NOT block: false when the queue is full or the peer unknown. The frame must not be
-	// changed afterwards.
+	// Send queues a frame and MUST NOT block. It returns false if the queue is full or the peer is
+	// unknown. The caller must not modify the frame afterwards.
 	Send(to Key, frame []byte) bool
-	// Close ends all streams and returns when no callback runs any more.
+	// Close closes all streams and waits for running callbacks to return.
 	Close() error
 }

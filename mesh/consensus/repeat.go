@@ -7,23 +7,27 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The library sends what it has to say about a block once. A peer whose stream was just breaking, or that was just
-// starting, never hears it, and a leader that comes back with a proposal in its log of votes never proposes it again:
-// blocks then stand still until the leader is complained of. So what was said last is repeated for as long as its block is
-// not final. To say the same again is always safe, and a peer that is a block further answers with what is missing here.
+// The library sends each message about a block only once. A peer that is starting, or whose stream
+// is breaking, never receives it. Likewise, a leader that restarts with a proposal in its vote log
+// never proposes it again. In both cases the chain stalls until validators complain about the
+// leader. The latest messages are therefore retransmitted until their block is final.
+// Retransmission is always safe, and a peer that is one block ahead replies with the votes that
+// this validator lacks.
 
-// maxRests is how many looks lie between two repetitions at most.
+// maxRetransmitGap is the largest number of feedLoop ticks between two retransmissions.
 const maxRetransmitGap = 8
 
-// said is what this validator has said last about a block: the proposal, if it leads, and its votes.
+// sentMessages holds the latest messages that this validator sent about a block: its votes and, if
+// it is the leader, the proposal.
 type sentMessages struct {
-	mu           sync.Mutex // held while frames are repeated, so that nothing later is overtaken
+	mu           sync.Mutex // held during retransmission, to keep it in order with newer messages
 	view, height uint64
 	frames       [3][]byte // proposal, prepare, commit
-	ticks, next  int       // at this height; the look at which it is repeated next
+	ticks, next  int       // ticks at this height, and the tick of the next retransmission
 }
 
-// note remembers a message that is about to be sent. What was said in a view counts no more when another one is asked for.
+// record stores a message that is about to be sent. A view-change message discards the stored
+// messages, which belong to the old view.
 func (s *sentMessages) record(m *message, frame []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -43,7 +47,7 @@ func (s *sentMessages) record(m *message, frame []byte) {
 	}
 }
 
-// keep must be called with the lock held.
+// store saves a frame, and discards those of any other view or height. The caller must hold mu.
 func (s *sentMessages) store(view, height uint64, kind int, frame []byte) {
 	if s.view != view || s.height != height {
 		s.reset()
@@ -52,12 +56,12 @@ func (s *sentMessages) store(view, height uint64, kind int, frame []byte) {
 	s.frames[kind] = frame
 }
 
-// forget must be called with the lock held.
+// reset discards the stored frames. The caller must hold mu.
 func (s *sentMessages) reset() {
 	s.view, s.height, s.frames, s.ticks, s.next = 0, 0, [3][]byte{}, 0, 2
 }
 
-// begun forgets what was said in an earlier view than the one that runs.
+// viewStarted discards the stored frames if they belong to an earlier view.
 func (s *sentMessages) viewStarted(view uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -66,8 +70,8 @@ func (s *sentMessages) viewStarted(view uint64) {
 	}
 }
 
-// again is called at every look, and says what is to be repeated: after the second look that saw the same block in
-// flight, and then ever less often.
+// retransmit is called at every tick and passes the stored frames to send when they are due. That
+// is first at the second tick with the same block in flight, and then at growing intervals.
 func (s *sentMessages) retransmit(tip uint64, send func(frame []byte)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -85,12 +89,12 @@ func (s *sentMessages) retransmit(tip uint64, send func(frame []byte)) {
 	}
 }
 
-// remember notes what a log of votes says was said about the block after the last one. The library repeats the last of
-// it, and only that.
+// restoreSent records the proposal and prepare found in the vote log for retransmission. After a
+// restart, the library itself resends only its last message about the block in flight.
 func (in *instance) restoreSent(entries [][]byte) {
 	for _, e := range entries {
 		saved := new(smartbftprotos.SavedMessage)
-		if proto.Unmarshal(e, saved) != nil { // it was read before
+		if proto.Unmarshal(e, saved) != nil { // restorable has already decoded this entry.
 			continue
 		}
 		p := saved.GetProposedRecord()
@@ -111,7 +115,7 @@ func (in *instance) recordSent(m *message) {
 	}
 }
 
-// repeat is one look at what was said.
+// retransmit sends the stored messages to all other validators if they are due.
 func (in *instance) retransmit() {
 	in.sent.retransmit(in.engine.height.Load(), func(frame []byte) {
 		for _, node := range in.engine.members().nodes {

@@ -9,18 +9,20 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// TestProposalRestored stops all validators when the leader alone has a proposal in its log of votes. After the start it
-// proposes it again, and the block comes in the same view: nobody had to complain.
+// TestProposalRestored stops all validators when only the leader has a proposal in its vote log.
+// After the restart, the leader must propose it again, so that the block is committed without a
+// view change.
 func TestProposalRestored(t *testing.T) {
 	t.Parallel()
-	net := newNetwork(t, 4, func(c *Config) { c.Heartbeat = 20 * time.Second }) // long before anybody complains
+	// Make a view change by timeout unlikely.
+	net := newNetwork(t, 4, func(c *Config) { c.Heartbeat = 20 * time.Second })
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
 	net.awaitTxs(nodes, toyTxs(0, 1))
 	leader := net.leader()
 	proposed := make(chan struct{}, 64)
 	net.alterMessagesFrom(leader.key, func(_ Key, m *message) []*message {
-		if m.GetPrePrepare() != nil { // it is in the log before it is sent
+		if m.GetPrePrepare() != nil { // A proposal is logged before it is sent.
 			proposed <- struct{}{}
 			return nil
 		}
@@ -37,13 +39,13 @@ func TestProposalRestored(t *testing.T) {
 	net.awaitTxs(nodes, toyTxs(1, 1))
 	for _, n := range nodes {
 		if c := n.certificate(t); c.View != view {
-			t.Errorf("block %d came in view %d, the one before it in %d", c.Height, c.View, view)
+			t.Errorf("block %d was committed in view %d, but the previous one in view %d", c.Height, c.View, view)
 		}
 	}
 	net.checkAgreement(nodes)
 }
 
-// certificate is of a node's last block.
+// certificate returns the certificate of the node's last block.
 func (n *node) certificate(t *testing.T) *ledgerv1.Certificate {
 	t.Helper()
 	b, err := n.ledger.Block(n.ledger.Height())
@@ -53,7 +55,7 @@ func (n *node) certificate(t *testing.T) *ledgerv1.Certificate {
 	return b.Certificate
 }
 
-// TestLossyLinks loses a fifth of what validators say to each other. All goes on without anybody being complained of.
+// TestLossyLinks drops a fifth of all frames. The chain must advance without a view change.
 func TestLossyLinks(t *testing.T) {
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.Heartbeat = 10 * time.Second })
@@ -77,7 +79,7 @@ func TestLossyLinks(t *testing.T) {
 		net.awaitTxs(nodes, txs)
 	}
 	if c := nodes[0].certificate(t); c.View != view {
-		t.Errorf("block %d came in view %d, the first one in %d", c.Height, c.View, view)
+		t.Errorf("block %d was committed in view %d, but the first one in view %d", c.Height, c.View, view)
 	}
 	net.checkAgreement(nodes)
 }

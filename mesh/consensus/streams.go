@@ -23,28 +23,29 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Protocol is the libp2p protocol of the streams between validators: frames, each behind its length (uvarint).
+// Protocol is the libp2p protocol ID of the streams between validators. A stream carries frames,
+// each prefixed with its length as a uvarint.
 const Protocol protocol.ID = "/shardy/consensus/1.0.0"
 
-// Patience and bounds of streams.
+// Timeouts and limits of streams.
 const (
 	streamOpenTimeout  = 5 * time.Second
 	streamWriteTimeout = 10 * time.Second
-	streamRetry        = 50 * time.Millisecond // doubled up to streamRetryAt
+	streamRetry        = 50 * time.Millisecond // initial backoff; doubles up to maxStreamRetry
 	maxStreamRetry     = time.Second
-	streamPenalty      = 5 * time.Second // after a peer has broken the protocol
-	streamQueue        = 4096            // frames to one peer
+	streamPenalty      = 5 * time.Second // ban after a protocol violation
+	streamQueue        = 4096            // frames queued for one peer
 )
 
-// Streams is a Transport over libp2p: to each validator one stream that is only written, from each one that is only
-// read. The host has authenticated the peer; the validators' set says which key it votes with (no peer id there: the
-// key's own).
+// Streams is a Transport over libp2p. It uses one write-only stream to each validator and one
+// read-only stream from each. The host authenticates the peer, and the validator set maps the peer
+// ID to a voting key. If a validator's entry has no peer ID, the ID is derived from its key.
 type Streams struct {
 	host host.Host
 	log  *slog.Logger
 
 	receive  func(Key, []byte) error
-	ctx      context.Context // ends with Close
+	ctx      context.Context // cancelled by Close
 	cancel   context.CancelFunc
 	wg       sync.WaitGroup
 	notifiee network.Notifiee
@@ -54,22 +55,22 @@ type Streams struct {
 	senders map[Key]*streamSender
 	keys    map[peer.ID]Key
 	inbound map[Key]network.Stream
-	penalty map[Key]time.Time // no stream before
+	penalty map[Key]time.Time // time until which the peer's streams are refused
 	closed  bool
 }
 
-// streamSender writes to one peer; it ends when its context does.
+// streamSender is the send queue for one peer. Its goroutine runs until cancel is called.
 type streamSender struct {
 	peer      peer.ID
 	queue     chan []byte
-	connected chan struct{} // a connection to the peer was made; holds one
+	connected chan struct{} // signals a new connection to the peer; capacity 1
 	cancel    context.CancelFunc
 
 	mu     sync.Mutex
-	queued int // bytes
+	queued int // in bytes
 }
 
-// NewStreams makes a transport of a host. The host stays its maker's.
+// NewStreams returns a Transport that uses h. The caller remains responsible for closing h.
 func NewStreams(h host.Host, log *slog.Logger) *Streams {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
@@ -82,7 +83,7 @@ func NewStreams(h host.Host, log *slog.Logger) *Streams {
 	return s
 }
 
-// Receive begins to take streams.
+// Receive sets the callback for incoming frames and starts accepting streams.
 func (s *Streams) Receive(f func(Key, []byte) error) {
 	s.receive = f
 	s.host.SetStreamHandler(Protocol, s.handle)
@@ -90,7 +91,7 @@ func (s *Streams) Receive(f func(Key, []byte) error) {
 	s.host.Network().Notify(s.notifiee)
 }
 
-// connected lets the sender to a peer try at once.
+// connected ends the backoff of the sender to a newly connected peer.
 func (s *Streams) connected(id peer.ID) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -102,7 +103,7 @@ func (s *Streams) connected(id peer.ID) {
 	}
 }
 
-// peerOf is the peer of a validator.
+// peerOf returns a validator's peer ID.
 func peerOf(v *ledgerv1.Validator) (peer.ID, error) {
 	if len(v.GetPeer()) > 0 {
 		if id, err := peer.IDFromBytes(v.Peer); err == nil {
@@ -117,8 +118,8 @@ func peerOf(v *ledgerv1.Validator) (peer.ID, error) {
 	return peer.IDFromPublicKey(k)
 }
 
-// Peers opens streams to whom there is none yet and ends those of who is gone. Validators listen to each other alone, so a
-// host that is none of them opens no stream.
+// Peers opens streams to new validators and closes the streams of removed ones. Validators accept
+// streams only from each other, so a host that is not a validator opens none.
 func (s *Streams) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -133,7 +134,7 @@ func (s *Streams) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 		key, ok := KeyOf(v.GetKey())
 		id, err := peerOf(v)
 		if !ok || err != nil {
-			s.log.Warn("validator without a usable peer id", "validator", key, "err", err)
+			s.log.Warn("validator has no usable peer ID", "validator", key, "err", err)
 			continue
 		}
 		if id == s.host.ID() {
@@ -203,7 +204,7 @@ func (q *streamSender) dequeued(frame []byte) {
 	q.queued -= len(frame)
 }
 
-// drain drops what waits: old messages are worth nothing when a stream could not be had.
+// drain discards the queued frames, which are stale after the stream has failed.
 func (q *streamSender) drain() {
 	for {
 		select {
@@ -215,13 +216,13 @@ func (q *streamSender) drain() {
 	}
 }
 
-// send keeps a stream to a peer and writes what is queued.
+// sendLoop writes queued frames to a peer, and reopens the stream with backoff, until ctx is done.
 func (s *Streams) sendLoop(ctx context.Context, q *streamSender) {
 	retry := streamRetry
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := s.stream(ctx, q); err != nil && ctx.Err() == nil {
-			s.log.Debug("stream to validator", "peer", q.peer, "err", err)
+			s.log.Debug("stream to validator failed", "peer", q.peer, "err", err)
 		}
 		if time.Since(began) > 10*maxStreamRetry {
 			retry = streamRetry
@@ -237,7 +238,7 @@ func (s *Streams) sendLoop(ctx context.Context, q *streamSender) {
 	}
 }
 
-// stream opens one stream and writes until it breaks.
+// stream opens one stream and writes queued frames until it fails.
 func (s *Streams) stream(ctx context.Context, q *streamSender) error {
 	open, cancel := context.WithTimeout(ctx, streamOpenTimeout)
 	st, err := s.host.NewStream(open, q.peer, Protocol)
@@ -249,17 +250,18 @@ func (s *Streams) stream(ctx context.Context, q *streamSender) error {
 	if err := st.Scope().SetService(string(Protocol)); err != nil {
 		return err
 	}
-	// The other side never writes: a read returns when it has ended the stream.
+	// The peer never writes, so the read returns only when the stream has ended.
 	ended := make(chan error, 1)
 	go func() {
 		_, err := st.Read(make([]byte, 1))
-		ended <- fmt.Errorf("ended by the peer: %w", errors.Join(err, io.EOF))
+		ended <- fmt.Errorf("closed by the peer: %w", errors.Join(err, io.EOF))
 	}()
 	defer func() {
 		_ = st.Reset()
 		<-ended
 	}()
-	// What is written first also finishes the negotiation of the protocol: the peer knows the stream before it matters.
+	// The first write also completes protocol negotiation, so that the peer knows of the stream
+	// before it is needed.
 	w := bufio.NewWriterSize(st, 64<<10)
 	if err := flush(st, w); err != nil {
 		return err
@@ -279,7 +281,7 @@ func (s *Streams) stream(ctx context.Context, q *streamSender) error {
 	}
 }
 
-// write writes a frame and all that are queued behind it.
+// write writes f and all frames that are currently queued, and then flushes.
 func (s *Streams) write(st network.Stream, w *bufio.Writer, q *streamSender, f []byte) error {
 	for n := len(q.queue); ; n-- {
 		q.dequeued(f)
@@ -296,7 +298,7 @@ func (s *Streams) write(st network.Stream, w *bufio.Writer, q *streamSender, f [
 		if n == 0 {
 			return flush(st, w)
 		}
-		f = <-q.queue // there are n: this goroutine is the only one that takes
+		f = <-q.queue // This cannot block: n frames are queued and there is no other consumer.
 	}
 }
 
@@ -307,7 +309,8 @@ func flush(st network.Stream, w *bufio.Writer) error {
 	return w.Flush()
 }
 
-// handle reads a stream of a peer until it breaks. A newer stream of the same peer ends an older one.
+// handle reads an inbound stream until it fails. A newer stream from the same peer replaces an
+// older one.
 func (s *Streams) handle(st network.Stream) {
 	key, ok := s.admit(st)
 	if !ok {
@@ -320,9 +323,9 @@ func (s *Streams) handle(st network.Stream) {
 	if s.inbound[key] == st {
 		delete(s.inbound, key)
 	}
-	if errors.Is(err, ErrFrame) { // before the peer can know and come again
+	if errors.Is(err, ErrFrame) { // Set the ban before the reset, so that the peer cannot reconnect first.
 		s.penalty[key] = time.Now().Add(streamPenalty)
-		s.log.Warn("validator broke the protocol", "validator", key, "err", err)
+		s.log.Warn("validator violated the protocol", "validator", key, "err", err)
 	}
 	s.mu.Unlock()
 	_ = st.Reset()
@@ -359,14 +362,15 @@ func (s *Streams) read(key Key, st network.Stream) error {
 	}
 }
 
-// readFrame reads one frame of at most limit bytes. Memory grows with what arrives, not with what is announced.
+// readFrame reads one frame of at most limit bytes. For a large frame, it allocates memory as data
+// arrives instead of trusting the length prefix.
 func readFrame(r *bufio.Reader, limit int) ([]byte, error) {
 	size, err := binary.ReadUvarint(r)
 	if err != nil {
 		return nil, err
 	}
 	if size == 0 || size > uint64(limit) {
-		return nil, fmt.Errorf("%w: %d bytes, at most %d", ErrFrame, size, limit)
+		return nil, fmt.Errorf("%w: %d bytes, want 1 to %d", ErrFrame, size, limit)
 	}
 	if size <= 64<<10 {
 		b := make([]byte, size)
@@ -380,7 +384,7 @@ func readFrame(r *bufio.Reader, limit int) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Close ends all streams. The host goes on.
+// Close closes all streams. It does not close the host.
 func (s *Streams) Close() error {
 	s.host.RemoveStreamHandler(Protocol)
 	if s.notifiee != nil {

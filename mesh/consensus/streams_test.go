@@ -39,7 +39,7 @@ func testHost(t *testing.T, i int) host.Host {
 	return h
 }
 
-// testHosts are hosts of n validators, whose addresses are in the set.
+// testHosts creates hosts for n validators and adds their addresses to set.
 func testHosts(t *testing.T, set *ledgerv1.ValidatorSet, n int) []host.Host {
 	t.Helper()
 	var hosts []host.Host
@@ -88,7 +88,7 @@ func TestOverLibp2p(t *testing.T) {
 	net.checkAgreement(all)
 }
 
-// transports is what every Transport must do; both run through it.
+// testTransportContract checks the behaviour that every Transport must have.
 func testTransportContract(t *testing.T, newTransport func(i int) Transport, set *ledgerv1.ValidatorSet) {
 	type got struct {
 		from  Key
@@ -128,15 +128,15 @@ func testTransportContract(t *testing.T, newTransport func(i int) Transport, set
 					continue
 				}
 				if g.from != testID(from) || g.frame != frame {
-					t.Fatalf("%d got %q of %s, want %q of %d", at, g.frame, g.from, frame, from)
+					t.Fatalf("node %d got %q from %s, want %q from node %d", at, g.frame, g.from, frame, from)
 				}
 				return
 			case <-deadline:
-				t.Fatalf("%d did not get %q of %d", at, frame, from)
+				t.Fatalf("node %d did not get %q from node %d", at, frame, from)
 			}
 		}
 	}
-	// frames may be lost until the streams are there
+	// Frames may be lost until the streams are open.
 	awaitLink := func(from, to int) {
 		deadline := time.After(testTimeout)
 		for {
@@ -148,7 +148,7 @@ func testTransportContract(t *testing.T, newTransport func(i int) Transport, set
 				}
 			case <-time.After(20 * time.Millisecond):
 			case <-deadline:
-				t.Fatalf("%d never heard of %d", to, from)
+				t.Fatalf("node %d received nothing from node %d", to, from)
 			}
 		}
 	}
@@ -158,7 +158,7 @@ func testTransportContract(t *testing.T, newTransport func(i int) Transport, set
 
 	for i := range 500 {
 		if !ends[0].Send(testID(1), binary.BigEndian.AppendUint32(nil, uint32(i))) {
-			t.Fatal("a short queue has no room")
+			t.Fatal("Send failed although the queue is short")
 		}
 	}
 	for i := range 500 {
@@ -169,29 +169,32 @@ func testTransportContract(t *testing.T, newTransport func(i int) Transport, set
 	expect(1, 0, string(big))
 
 	if ends[0].Send(testID(7), []byte("who")) {
-		t.Error("a stranger is spoken to")
+		t.Error("Send to an unknown peer succeeded")
 	}
-	// one peer that is not listened to keeps no other waiting, and its queue drops in the end
+	// A blocked callback for one peer does not delay other peers, and that peer's queue eventually
+	// drops frames.
 	ends[0].Send(testID(1), []byte("wait"))
 	dropped := false
 	for range 5000 {
 		dropped = !ends[0].Send(testID(1), big) || dropped
 	}
 	if !dropped {
-		t.Error("5,000 MiB are queued")
+		t.Error("5,000 MiB were queued without a drop")
 	}
 	awaitLink(2, 1)
 	once.Do(func() { close(gate) })
-	for g := range in[1] { // behind it or, if its stream was given up meanwhile, before it may come what was queued
+	// Queued frames may arrive after "wait", or before it if its stream was reopened in the
+	// meantime.
+	for g := range in[1] {
 		if g == (got{testID(0), "wait"}) {
 			break
 		}
 	}
 
-	// who is removed is neither heard nor spoken to
+	// A removed validator is no longer a valid destination.
 	ends[1].Peers(testSet(2, 1, 2).Validators, 1<<20)
 	if ends[1].Send(testID(0), []byte("gone")) {
-		t.Error("a removed validator is spoken to")
+		t.Error("Send to a removed validator succeeded")
 	}
 }
 
@@ -207,7 +210,7 @@ func TestTransports(t *testing.T) {
 	})
 }
 
-// TestObserverIsSilent holds that who is no validator opens no stream, until it is one.
+// TestObserverOpensNoStreams checks that a host opens no stream until it is a validator.
 func TestObserverOpensNoStreams(t *testing.T) {
 	hosts := testHosts(t, testSet(1, 0, 1, 2), 3)
 	s := NewStreams(hosts[2], nil)
@@ -215,15 +218,16 @@ func TestObserverOpensNoStreams(t *testing.T) {
 	defer s.Close()
 	s.Peers(testSet(1, 0, 1).Validators, 100)
 	if s.Send(testID(0), []byte("hello")) || len(s.senders) > 0 {
-		t.Error("an observer speaks to a validator")
+		t.Error("an observer sends to a validator")
 	}
 	s.Peers(testSet(2, 0, 1, 2).Validators, 100)
 	if !s.Send(testID(0), []byte("hello")) {
-		t.Error("a new validator stays silent")
+		t.Error("a new validator cannot send")
 	}
 }
 
-// TestStranger holds that nobody but a validator is listened to, and that a validator that sends garbage loses its stream.
+// TestStreamsRefuseUnknownAndMisbehavingPeers checks that only validators' streams are accepted,
+// and that a validator that sends garbage loses its stream and is banned for a while.
 func TestStreamsRefuseUnknownAndMisbehavingPeers(t *testing.T) {
 	set := testSet(1, 0, 1)
 	hosts := testHosts(t, set, 3)
@@ -257,25 +261,26 @@ func TestStreamsRefuseUnknownAndMisbehavingPeers(t *testing.T) {
 		return err
 	}
 	if err := send(2, append([]byte{5}, "hello"...)); err == nil {
-		t.Error("a stranger is answered")
+		t.Error("a non-validator's stream was not reset")
 	}
 	if err := send(1, append([]byte{7}, "garbage"...)); err == nil {
-		t.Error("garbage keeps its stream")
+		t.Error("the stream was not reset after garbage")
 	}
 	if f := <-received; f != "garbage" {
-		t.Errorf("heard %q", f)
+		t.Errorf("received %q", f)
 	}
 	s.mu.Lock()
 	for key, until := range s.penalty {
-		s.penalty[key] = until.Add(testTimeout) // a machine may stall for longer than the few seconds that it lasts
+		// Extend the ban, because the machine may stall for longer than it lasts.
+		s.penalty[key] = until.Add(testTimeout)
 	}
 	s.mu.Unlock()
 	if err := send(1, append([]byte{5}, "hello"...)); err == nil {
-		t.Error("a peer that broke the protocol is back at once")
+		t.Error("a banned peer's stream was not reset")
 	}
 	select {
 	case f := <-received:
-		t.Errorf("heard %q", f)
+		t.Errorf("received %q", f)
 	default:
 	}
 }

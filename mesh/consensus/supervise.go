@@ -9,26 +9,27 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// Failures of the ordering in a row, without a block between them, after which the engine gives up.
+// maxFailures is the number of consecutive instance failures at one height that the engine
+// tolerates before it fails permanently.
 const maxFailures = 5
 
-// supervisor decides when this validator votes. It is the only one that starts and stops instances; its fields belong to
-// the engine's goroutine.
+// supervisor decides when this validator votes. It alone starts and stops instances. Its fields are
+// owned by the engine's goroutine.
 type supervisor struct {
 	e  *Engine
 	in *instance
 
-	voteLogChecked bool   // at the log of votes, when the engine began
-	minHeight      uint64 // there was none: no vote before this height is final
-	lastHeight     uint64 // height at the last look
-	behind         int    // looks in a row that saw the chain ahead and this one standing still
+	voteLogChecked bool   // whether checkVoteLog has run
+	minHeight      uint64 // after losing the vote log, do not vote until this height is final
+	lastHeight     uint64 // height at the previous lag check
+	behind         int    // consecutive checks in which the chain was ahead and this node made no progress
 	startedAt      time.Time
 	failures       int
-	failedAt       uint64 // height
+	failedAt       uint64 // height of the last failure
 	offeredAt      time.Time
 }
 
-// run is the engine's goroutine.
+// run is the engine's goroutine. It supervises instances until ctx is done.
 func (e *Engine) run(ctx context.Context) {
 	defer close(e.done)
 	s := &supervisor{e: e}
@@ -51,14 +52,16 @@ func (e *Engine) run(ctx context.Context) {
 	}
 }
 
-// An instance is looked at once a heartbeat, and more often while it is fresh: it may have missed the last blocks that
-// came before the leader died, and a next leader does not count who is behind.
+// An instance is checked once per heartbeat, and checksPerHeartbeat times as often while it is new.
+// A new instance may have missed the last blocks before the leader failed, and the next leader does
+// not count validators that are behind.
 const (
 	checksPerHeartbeat = 4
-	freshFor           = 3 // heartbeats
+	freshFor           = 3 // heartbeats for which an instance counts as new
 )
 
-// mend stops an instance that cannot go on and starts what should run.
+// reconcile stops an instance that has failed or left the validator set, and tries to start one if
+// none is running.
 func (s *supervisor) reconcile(ctx context.Context) {
 	if s.e.failure.Load() != nil {
 		s.stop()
@@ -71,7 +74,7 @@ func (s *supervisor) reconcile(ctx context.Context) {
 			s.stop()
 			s.recordFailure(*err)
 		case s.in.evicted.Load():
-			s.e.log.Info("no validator any more")
+			s.e.log.Info("this node is no longer a validator")
 			s.stop()
 		}
 	}
@@ -80,17 +83,18 @@ func (s *supervisor) reconcile(ctx context.Context) {
 	}
 }
 
-// failed counts failures without progress.
+// recordFailure counts consecutive failures at the same height, and fails the engine after too
+// many.
 func (s *supervisor) recordFailure(err error) {
 	if h := s.e.height.Load(); h != s.failedAt {
 		s.failures, s.failedAt = 0, h
 	}
 	if s.failures++; s.failures > maxFailures {
-		s.e.failPermanently(fmt.Errorf("%d failures at height %d, the last: %w", s.failures, s.failedAt, err))
+		s.e.failPermanently(fmt.Errorf("%d failures at height %d; last error: %w", s.failures, s.failedAt, err))
 	}
 }
 
-// begin catches up and then votes, if this is a validator and may.
+// start catches up, and then starts an instance if this node is a validator and may vote.
 func (s *supervisor) start(ctx context.Context) {
 	e := s.e
 	if e.failure.Load() != nil {
@@ -108,7 +112,7 @@ func (s *supervisor) start(ctx context.Context) {
 	}
 	in, err := e.startInstance(ctx)
 	switch {
-	case errors.Is(err, errAhead): // its blocks must come first
+	case errors.Is(err, errAhead): // The missing blocks must be pulled first.
 		e.role.Store(Observer)
 		return
 	case errors.Is(err, errStart):
@@ -125,9 +129,10 @@ func (s *supervisor) start(ctx context.Context) {
 	s.offer(in)
 }
 
-// look decides once, when the engine begins, what a missing log of votes means: either this key has never voted, or its
-// last votes are forgotten and it might contradict them. Both are safe as soon as a block is final that was not there
-// yet. Who becomes a validator while the engine runs need not wait.
+// checkVoteLog handles a missing vote log, once, when the engine starts. Either this key has never
+// voted, or its last votes are lost and it might contradict them. In both cases, voting is safe
+// once a block beyond the current height is final. A node that becomes a validator while the engine
+// runs need not wait.
 func (s *supervisor) checkVoteLog(target uint64) {
 	if s.voteLogChecked {
 		return
@@ -138,10 +143,10 @@ func (s *supervisor) checkVoteLog(target uint64) {
 		return
 	}
 	s.minHeight = h + 1
-	s.e.log.Warn("no log of votes: no vote before another block is final", "height", s.minHeight)
+	s.e.log.Warn("vote log is missing; not voting until another block is final", "height", s.minHeight)
 }
 
-// unreadable treats a log of votes that cannot be read as a lost one.
+// discardVoteLog moves an unreadable vote log aside and treats it as lost.
 func (s *supervisor) discardVoteLog(err error) {
 	e := s.e
 	e.role.Store(Observer)
@@ -149,7 +154,7 @@ func (s *supervisor) discardVoteLog(err error) {
 		e.failPermanently(errors.Join(err, aside))
 		return
 	}
-	e.log.Error("the log of votes cannot be read and was set aside", "err", err)
+	e.log.Error("vote log is unreadable and was moved aside", "err", err)
 	s.minHeight = max(e.height.Load(), e.announced.Load()) + 1
 }
 
@@ -168,14 +173,15 @@ func (s *supervisor) stop() {
 	}
 }
 
-// offer submits again what was accepted and is in no block.
+// offer offers all pending transactions to the instance.
 func (s *supervisor) offer(in *instance) {
 	s.offeredAt = time.Now()
 	in.offerAll(s.e.pending.between(0, s.e.pending.last()))
 }
 
-// watch looks whether the chain moves without this validator. The library notices most of it, but not that exactly one
-// block was missed on a quiet chain, nor all of what a frozen process has slept through.
+// checkLag restarts the instance if the chain advances without it. The library detects most such
+// cases. It misses a gap of exactly one block on an idle chain, and some gaps that arise while the
+// process is paused.
 func (s *supervisor) checkLag(ctx context.Context, fresh bool) {
 	e := s.e
 	if s.in == nil {
@@ -196,24 +202,23 @@ func (s *supervisor) checkLag(ctx context.Context, fresh bool) {
 	if s.behind++; s.behind < 2 && !fresh {
 		return
 	}
-	e.log.Info("behind the chain: starting again", "height", h)
+	e.log.Info("behind the chain; restarting consensus", "height", h)
 	s.stop()
 	s.start(ctx)
 }
 
-// target is the height that the chain is known to have.
+// knownHeight returns the highest height that the chain is known to have reached.
 func (e *Engine) knownHeight(ctx context.Context) uint64 {
 	ctx, cancel := context.WithTimeout(ctx, e.cfg.Heartbeat)
 	defer cancel()
 	t, err := e.cfg.Puller.Target(ctx)
 	if err != nil {
-		e.log.Debug("no peer says how high the chain is", "err", err)
+		e.log.Debug("cannot get the chain height from peers", "err", err)
 	}
 	return max(t, e.announced.Load())
 }
 
-// pull fetches and commits the blocks that the chain has and this engine has not. It returns what the chain is known to
-// have.
+// pull fetches and commits the blocks that this engine lacks. It returns the chain's known height.
 func (e *Engine) pull(ctx context.Context) uint64 {
 	target := e.knownHeight(ctx)
 	from := e.height.Load() + 1
@@ -222,7 +227,7 @@ func (e *Engine) pull(ctx context.Context) uint64 {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	idleTimer := time.AfterFunc(4*e.cfg.Heartbeat, cancel) // without a block
+	idleTimer := time.AfterFunc(4*e.cfg.Heartbeat, cancel) // Give up if no block arrives for this long.
 	defer idleTimer.Stop()
 	var fatal error
 	err := e.cfg.Puller.Pull(ctx, from, target, func(b *ledgerv1.CertifiedBlock) error {
@@ -237,7 +242,7 @@ func (e *Engine) pull(ctx context.Context) uint64 {
 		e.failPermanently(fatal)
 	}
 	if err != nil {
-		e.log.Debug("blocks not pulled", "from", from, "to", target, "err", err)
+		e.log.Debug("failed to pull blocks", "from", from, "to", target, "err", err)
 	}
 	return target
 }

@@ -22,8 +22,9 @@ import (
 
 const toyChain = "toy"
 
-// A toy transaction is "t" and anything, "s" and a signed body (key, signature, body), or "v" and an encoded set of
-// validators that replaces the present one. The state is a hash over all that was executed.
+// A toy transaction has one of three forms: "t" followed by any bytes; "s" followed by a key, a
+// signature and the signed body; or "v" followed by an encoded validator set, which replaces the
+// current one. The state is a hash of all executed transactions.
 
 func toyTx(i int) []byte { return fmt.Appendf(nil, "t%08d-of-the-toy-ledger", i) }
 
@@ -41,21 +42,21 @@ func validatorsTx(set *ledgerv1.ValidatorSet) []byte {
 	return append([]byte("v"), b...)
 }
 
-// toy is a ledger in a file.
+// toy is a minimal Application that stores its blocks in a file.
 type toy struct {
 	self Key
 
 	mu      sync.Mutex
 	file    *os.File
-	blocks  []*ledgerv1.CertifiedBlock // of heights 1 and on
+	blocks  []*ledgerv1.CertifiedBlock // blocks[0] has height 1
 	headers []*ledgerv1.Header
-	states  []toyState        // after block i; [0] is genesis
-	count   map[string]int    // how often a transaction was committed
-	checked map[txID]struct{} // signed transactions that passed
+	states  []toyState        // state after block i; states[0] is genesis
+	count   map[string]int    // times each transaction was committed
+	checked map[txID]struct{} // signed transactions that passed Check
 	changed chan struct{}     // closed and replaced at each commit
 
-	corruptHeader func(h *ledgerv1.Header) // a liar's change of what it proposes
-	commitErr     error                    // what the disk says
+	corruptHeader func(h *ledgerv1.Header) // if set, modifies proposed headers
+	commitErr     error                    // if set, returned by Commit
 }
 
 type toyState struct {
@@ -113,7 +114,7 @@ func (t *toy) Check(tx []byte) error {
 		t.mu.Unlock()
 		return nil
 	}
-	return errors.New("toy: no transaction")
+	return errors.New("toy: invalid transaction")
 }
 
 func (s toyState) execute(txs [][]byte) toyState {
@@ -185,7 +186,7 @@ func (t *toy) Verify(at Place, b *ledgerv1.Block) error {
 		return err
 	}
 	if at.Height != uint64(len(t.blocks))+1 || !bytes.Equal(encodeHeader(t.header(at, b.Transactions, h.TimeUs)), b.Header) {
-		return fmt.Errorf("toy: header of height %d is not what it leads to", at.Height)
+		return fmt.Errorf("toy: header at height %d does not match the executed block", at.Height)
 	}
 	return nil
 }
@@ -197,7 +198,7 @@ func (t *toy) apply(b *ledgerv1.CertifiedBlock) error {
 	}
 	s := t.states[len(t.states)-1].execute(b.Block.Transactions)
 	if h.Height != uint64(len(t.blocks))+1 || !bytes.Equal(h.Parent, t.tipHash()) || !bytes.Equal(h.State, s.root[:]) {
-		return fmt.Errorf("toy: block %d does not lead on from %d", h.Height, len(t.blocks))
+		return fmt.Errorf("toy: block %d does not follow block %d", h.Height, len(t.blocks))
 	}
 	t.blocks, t.headers, t.states = append(t.blocks, b), append(t.headers, h), append(t.states, s)
 	for _, tx := range b.Block.Transactions {
@@ -258,7 +259,7 @@ func (t *toy) setBefore(h uint64) *ledgerv1.ValidatorSet {
 	return t.states[h-1].set
 }
 
-// await returns when a condition holds, which is looked at after every commit.
+// await waits until ok returns true. It calls ok with mu held, initially and after every commit.
 func (t *toy) await(ctx context.Context, ok func() bool) error {
 	for {
 		t.mu.Lock()
@@ -275,7 +276,7 @@ func (t *toy) await(ctx context.Context, ok func() bool) error {
 	}
 }
 
-// toyPuller reads from the ledgers of other nodes of the test.
+// toyPuller reads blocks directly from the ledgers of the other nodes.
 type toyPuller struct {
 	net  *testNet
 	self Key

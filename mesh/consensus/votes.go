@@ -15,11 +15,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// A commit of the library carries a signature and a note. The signature is of the Vote; the note says what of the Vote
-// the commit itself does not, so that two commits are evidence without the blocks: block (32), metadata (32), version (8).
+// A commit message carries the signature of a Vote and, in Signature.Msg, the fields of that Vote
+// that the commit itself lacks. Two commits are therefore evidence even without their blocks. The
+// fields are the block hash (32 bytes), the metadata hash (32 bytes) and the validator set version
+// (8 bytes).
 const voteInfoLength = 2*sha256.Size + 8
 
-// voteOf is the vote for a proposal; nil when its metadata is none.
+// voteOf returns the unsigned vote for a proposal, or nil if its metadata is malformed.
 func voteOf(p bft.Proposal) *ledgerv1.Vote {
 	md := metadataOf(p.Metadata)
 	if md == nil {
@@ -36,7 +38,7 @@ func encodeVoteInfo(v *ledgerv1.Vote) []byte {
 	return binary.BigEndian.AppendUint64(slices.Concat(v.Block, v.Metadata), v.ValidatorsVersion)
 }
 
-// voteOfCommit is the vote that a commit says it is; nil for one that says nothing.
+// voteOfCommit returns the unverified vote in a commit message, or nil if the message is malformed.
 func voteOfCommit(c *smartbftprotos.Commit) *ledgerv1.Vote {
 	info := c.GetSignature().GetMsg()
 	if len(info) != voteInfoLength || len(c.Signature.Value) != ed25519.SignatureSize {
@@ -48,28 +50,30 @@ func voteOfCommit(c *smartbftprotos.Commit) *ledgerv1.Vote {
 	}
 }
 
-// statementText is what a validator signs about a view. No other text of the house begins like it.
+// viewDataText returns the bytes that a validator signs for its ViewData. The prefix separates them
+// from every other signed text in Shardy.
 func viewDataText(chain string, raw []byte) []byte {
 	b := append([]byte("shardy/view/v1\x00"), byte(len(chain)))
 	return append(append(b, chain...), raw...)
 }
 
-// Votes of so many heights are remembered, and of so many views of each.
+// The detector remembers votes within rememberedHeights of the tip, and votesPerHeight views for
+// each validator and height.
 const (
 	rememberedHeights = 128
 	votesPerHeight    = 4
 )
 
-// witness remembers who voted for what, to catch those who vote twice. Signatures are verified only when two votes
-// contradict each other: honest validators cost it nothing.
+// equivocationDetector records votes to detect validators that vote for two blocks. It verifies
+// signatures only when two votes conflict, so honest validators cost it no verification.
 type equivocationDetector struct {
 	chain  string
 	report func(*ledgerv1.VotePair)
 
 	mu       sync.Mutex
 	votes    map[voterAt][]*ledgerv1.Vote
-	reported map[voterAt]bool // reported
-	swept    uint64           // height
+	reported map[voterAt]bool // already reported
+	swept    uint64           // height at the last prune
 }
 
 func newEquivocationDetector(chain string, report func(*ledgerv1.VotePair)) *equivocationDetector {
@@ -81,8 +85,8 @@ type voterAt struct {
 	height    uint64
 }
 
-// saw notes a vote and reports it when it contradicts an earlier one of the same height and view. A false vote (nobody
-// signed it) is forgotten as soon as a true one comes.
+// observe records a vote, and reports it if it conflicts with an earlier vote at the same height
+// and view. A recorded vote with an invalid signature is replaced as soon as a valid one arrives.
 func (w *equivocationDetector) observe(validator Key, v *ledgerv1.Vote, tip uint64) {
 	if w.report == nil || v == nil || v.Height > tip+rememberedHeights || v.Height+rememberedHeights < tip {
 		return
@@ -121,7 +125,7 @@ func (w *equivocationDetector) observe(validator Key, v *ledgerv1.Vote, tip uint
 	}
 }
 
-// forget drops what is old, now and then.
+// prune drops old entries, once every rememberedHeights blocks.
 func (w *equivocationDetector) prune(tip uint64) {
 	if tip < w.swept+rememberedHeights {
 		return
@@ -139,7 +143,7 @@ func (w *equivocationDetector) prune(tip uint64) {
 	}
 }
 
-// sawCertificate notes the votes that a certificate is made of.
+// observeCertificate records the votes in a certificate.
 func (w *equivocationDetector) observeCertificate(c *ledgerv1.Certificate, version, tip uint64) {
 	if w.report == nil {
 		return

@@ -13,49 +13,51 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The log of votes: what this validator has signed last. Without it, it might sign the contrary after a restart.
+// The vote log records the latest messages that this validator has signed, so that it does not sign
+// conflicting ones after a restart.
 
-// voteLogDir is where the log lies in the engine's folder.
+// voteLogDir returns the directory of the vote log within the engine's directory.
 func voteLogDir(dir string) string { return filepath.Join(dir, "votes") }
 
-// hasVoteLog reports whether there is a log that was written once.
+// hasVoteLog reports whether dir contains a vote log.
 func hasVoteLog(dir string) bool {
 	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
 	return err == nil && len(names) > 0
 }
 
-// openVoteLog opens or creates the log and returns what it holds since its last truncation. A record torn by a crash was
-// never answered for and is dropped.
+// openVoteLog opens or creates the vote log and returns its entries since the last truncation. A
+// record that was torn by a crash is dropped, which is safe because it was never acknowledged.
 func openVoteLog(dir string, log api.Logger) (*wal.WriteAheadLogFile, [][]byte, error) {
 	options := wal.DefaultOptions()
 	options.BufferSizeBytes = 64 << 10 // allocated for every record
 	options.FileSizeBytes = 8 << 20
 	if err := truncateTornRecord(voteLogDir(dir)); err != nil {
-		return nil, nil, fmt.Errorf("log of votes: %w", err)
+		return nil, nil, fmt.Errorf("vote log: %w", err)
 	}
 	w, entries, err := wal.InitializeAndReadAll(log, voteLogDir(dir), options)
 	if err != nil {
-		return nil, nil, fmt.Errorf("log of votes: %w", err)
+		return nil, nil, fmt.Errorf("vote log: %w", err)
 	}
 	return w, entries, nil
 }
 
-// cutTorn ends the last file where a record begins that its file does not hold. The library does the same, but first
-// allocates what the record's header promises: up to 4 GiB, when a crash has left garbage there.
+// truncateTornRecord truncates the last file at the first record that extends beyond the end of the
+// file. The library does the same, but it first allocates the length given in the record's header,
+// which can be up to 4 GiB if a crash left garbage there.
 func truncateTornRecord(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil || len(names) == 0 {
 		return err
 	}
-	last := names[len(names)-1] // their names are numbers of one length
+	last := names[len(names)-1] // The names are fixed-width numbers, so they sort correctly.
 	b, err := os.ReadFile(last)
 	if err != nil {
 		return err
 	}
-	const header = 8 // the length, and a checksum; what follows is filled up to a multiple of 8
+	const header = 8 // length and checksum; the data is padded to a multiple of 8 bytes
 	for at := 0; at+header <= len(b); {
 		next := at + header + (int(binary.LittleEndian.Uint32(b[at:]))+7)&^7
-		if next > len(b) && at > 0 { // a file without a first record is the library's to judge
+		if next > len(b) && at > 0 { // A file without a complete first record is left to the library.
 			return os.Truncate(last, int64(at))
 		}
 		at = next
@@ -63,7 +65,8 @@ func truncateTornRecord(dir string) error {
 	return nil
 }
 
-// setAside keeps an unreadable log for people to look at, and makes room for a new one.
+// moveVoteLogAside renames an unreadable vote log, so that it can be inspected and a new one can be
+// created.
 func moveVoteLogAside(dir string) error {
 	for i := 1; i < 1000; i++ {
 		bad := fmt.Sprintf("%s.bad%d", voteLogDir(dir), i)
@@ -71,21 +74,24 @@ func moveVoteLogAside(dir string) error {
 			return os.Rename(voteLogDir(dir), bad)
 		}
 	}
-	return errors.New("too many unreadable logs of votes")
+	return errors.New("too many unreadable vote logs (votes.bad*) have been moved aside")
 }
 
-// restorable is what of a log's entries the library starts from without giving up, for a chain of this height. It looks
-// at the last entry alone, or at the last two when the last is a commit, and takes any other order for corruption. But a
-// view change may have been recorded between a proposal and the commit to it: then the commit counts, as it may have been
-// sent. And a proposal whose height is final is no longer in flight, however the block came here.
+// restorable selects the vote log entries from which the library can restart on a chain of the
+// given height.
+//
+// The library reads only the last entry, or the last two if the last is a commit, and treats any
+// other order as corruption. However, a view change may be recorded between a proposal and its
+// commit. The commit must then be kept, because it may have been sent. A proposal whose height is
+// final is dropped, whether the block was agreed on here or pulled.
 func restorable(entries [][]byte, height uint64) ([][]byte, error) {
-	var proposed, committed []byte // the newest proposal, and the commit to it
+	var proposed, committed []byte // the newest proposal and its commit
 	var at uint64
-	last := false // the last entry is one of these
+	last := false // whether the last entry is one of these
 	for i, e := range entries {
 		m := new(smartbftprotos.SavedMessage)
 		if err := proto.Unmarshal(e, m); err != nil || m.GetContent() == nil {
-			return nil, fmt.Errorf("log of votes: entry %d: %w", i, errUnreadable)
+			return nil, fmt.Errorf("vote log: entry %d: %w", i, errUnreadable)
 		}
 		last = false
 		if p := m.GetProposedRecord(); p != nil {
@@ -97,11 +103,11 @@ func restorable(entries [][]byte, height uint64) ([][]byte, error) {
 	}
 	switch {
 	case proposed != nil && at > height+1:
-		return nil, fmt.Errorf("log of votes is at height %d, the chain at %d: %w", at, height, errAhead)
+		return nil, fmt.Errorf("vote log is at height %d but the chain is at %d: %w", at, height, errAhead)
 	case !last:
 		return entries, nil
 	case proposed == nil:
-		return nil, fmt.Errorf("log of votes: a commit to no proposal: %w", errUnreadable)
+		return nil, fmt.Errorf("vote log: commit without a proposal: %w", errUnreadable)
 	case at <= height:
 		return nil, nil
 	case committed != nil:

@@ -10,7 +10,8 @@ import (
 	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
 )
 
-// TestGarbageBehindTheVotes: a header that promises 4 GiB costs neither votes nor memory.
+// TestGarbageAfterVoteLog checks that a trailing record header with a length of 4 GiB causes
+// neither lost votes nor a large allocation.
 func TestGarbageAfterVoteLog(t *testing.T) {
 	dir, log := t.TempDir(), &libraryLog{log: testLog(0)}
 	w, _, err := openVoteLog(dir, log)

@@ -1,8 +1,9 @@
-// Package endpoint makes libp2p hosts that speak TCP, Noise and Yamux, and nothing else.
+// Package endpoint creates libp2p hosts that use only TCP, Noise and Yamux.
 //
-// It puts libp2p's own parts together as libp2p's constructor does. That one also brings QUIC, WebRTC and WebTransport
-// into every build: a hundred packages that are never switched on. A host listens nowhere until it is told to; it offers
-// identify and ping, and neither relays for others nor asks them where it is.
+// It assembles libp2p's components as libp2p's own constructor does. That constructor is avoided
+// because it links QUIC, WebRTC and WebTransport, about a hundred packages that would never be
+// enabled. A host does not listen until Listen is called. It supports the identify and ping
+// protocols. It does not relay traffic, and does not ask peers to determine its public address.
 package endpoint
 
 import (
@@ -32,25 +33,28 @@ import (
 	"github.com/multiformats/go-multiaddr"
 )
 
-// Config of a host. Only Key is required.
+// Config configures a host. Only Key is required.
 type Config struct {
 	Key       crypto.PrivKey
 	UserAgent string
-	// Network is the key of a private network: who does not know it cannot connect. Nil: everybody can.
+	// Network is the pre-shared key of a private network. Peers without it cannot connect. If it is
+	// nil, any peer can connect.
 	Network *[32]byte
-	// Gater refuses connections. Nil: all are welcome.
+	// Gater filters connections. If it is nil, all are allowed.
 	Gater connmgr.ConnectionGater
-	// Connections and Resources are closed with the host, also when New fails. Nil: no limits.
+	// Connections and Resources are closed with the host, or by New if it fails. If they are nil,
+	// there are no limits.
 	Connections connmgr.ConnManager
 	Resources   network.ResourceManager
-	// Bandwidth counts bytes; may be nil.
+	// Bandwidth, if not nil, counts the bytes sent and received.
 	Bandwidth   metrics.Reporter
-	DialTimeout time.Duration // 0: libp2p's
-	// Announce replaces the addresses that others are told; nil: those that the host listens on.
+	DialTimeout time.Duration // 0 selects libp2p's default
+	// Announce lists the addresses to advertise to peers. If it is empty, the listen addresses are
+	// advertised.
 	Announce []multiaddr.Multiaddr
 }
 
-// New makes a host that listens nowhere yet.
+// New creates a host that is not yet listening.
 func New(c Config) (h host.Host, err error) {
 	if c.Resources == nil {
 		c.Resources = &network.NullResourceManager{}
@@ -127,7 +131,9 @@ func addTCP(net *swarm.Swarm, c Config) error {
 	var options []upgrader.Option
 	if c.Network != nil {
 		key = bytes.Clone(c.Network[:])
-		if c.DialTimeout > 0 { // strangers may be silent: they hold a place among those who are greeted, and friends wait
+		// A silent peer without the key occupies one of the limited handshake slots and delays
+		// legitimate peers.
+		if c.DialTimeout > 0 {
 			options = append(options, upgrader.WithAcceptTimeout(c.DialTimeout))
 		}
 	}
@@ -142,9 +148,11 @@ func addTCP(net *swarm.Swarm, c Config) error {
 	return net.AddTransport(transport)
 }
 
-// Listen makes the host reachable at the addresses: all of them, or it fails. The host stays open then.
+// Listen listens on all the addresses, and fails if any of them fails. It does not close the host
+// on failure.
 func Listen(h host.Host, addresses ...multiaddr.Multiaddr) error {
-	for _, a := range addresses { // one by one: together, one that succeeds would hide one that does not
+	// Listen on each separately, because libp2p reports success if any one address succeeds.
+	for _, a := range addresses {
 		if err := h.Network().Listen(a); err != nil {
 			return fmt.Errorf("listen on %s: %w", a, err)
 		}

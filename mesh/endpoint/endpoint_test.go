@@ -66,15 +66,16 @@ func TestAnnounce(t *testing.T) {
 	}
 }
 
-// TestListen holds that one address that fails is not hidden by one that does not.
+// TestListen checks that a failing address is reported even if another one succeeds.
 func TestListen(t *testing.T) {
-	elsewhere := multiaddr.StringCast("/ip4/192.0.2.1/tcp/0") // an address for documentation: no machine has it
+	elsewhere := multiaddr.StringCast("/ip4/192.0.2.1/tcp/0") // reserved for documentation, so no machine has it
 	if err := endpoint.Listen(newHost(t, endpoint.Config{}), loopback, elsewhere); err == nil {
 		t.Errorf("could listen on %s", elsewhere)
 	}
 }
 
-// TestNetwork holds that only hosts of one private network connect, and how they speak then.
+// TestNetwork checks that only hosts with the same pre-shared key can connect, and that they use
+// TCP, Noise and Yamux.
 func TestNetwork(t *testing.T) {
 	one, other := [32]byte{1}, [32]byte{2}
 	a := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})
@@ -87,7 +88,8 @@ func TestNetwork(t *testing.T) {
 		t.Errorf("%+v", s)
 	}
 	for _, key := range []*[32]byte{&other, nil} {
-		outsider := newHost(t, endpoint.Config{Network: key, DialTimeout: 2 * time.Second}) // nobody answers it
+		// The handshake fails or times out.
+		outsider := newHost(t, endpoint.Config{Network: key, DialTimeout: 2 * time.Second})
 		if err := outsider.Connect(t.Context(), peer.AddrInfo{ID: a.ID(), Addrs: a.Addrs()}); err == nil {
 			t.Errorf("a host with the key %v could connect", key)
 		}
@@ -108,7 +110,7 @@ type connections struct {
 
 func (c *connections) Close() error { c.closed = true; return nil }
 
-// TestOwned holds that what a host was given is closed with it.
+// TestCloseClosesManagers checks that closing a host closes its resource and connection managers.
 func TestCloseClosesManagers(t *testing.T) {
 	r, c := &resources{}, &connections{}
 	h, err := endpoint.New(endpoint.Config{Key: newKey(t), Resources: r, Connections: c})

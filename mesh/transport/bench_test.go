@@ -19,7 +19,8 @@ func cpu(b *testing.B) time.Duration {
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }
 
-// BenchmarkOrders sends orders and waits for their answers, with a thousand on their way. Both ends are in this process.
+// BenchmarkOrders sends requests and waits for their replies, with 1,000 in flight. Both ends are
+// in this process.
 func BenchmarkOrders(b *testing.B) {
 	one, two := pair(b)
 	_, err := two.system.Root.SpawnNamed(actor.PropsFromFunc(func(c actor.Context) {

@@ -16,7 +16,8 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// rogue knows the network's key and opens streams of its own.
+// rogue connects a bare host that has the network key, and returns a function that opens raw
+// streams from it.
 func rogue(t *testing.T, to *process) func() network.Stream {
 	t.Helper()
 	key, _, err := crypto.GenerateEd25519Key(rand.Reader)
@@ -66,13 +67,13 @@ func TestGarbage(t *testing.T) {
 			t.Errorf("%q: the stream was not reset", bad)
 		}
 	}
-	if n := a.logged.count("sends what no process sends"); n != 1 {
-		t.Errorf("said %d times", n)
+	if n := a.logged.count("a process sent invalid data"); n != 1 {
+		t.Errorf("logged %d times, want once", n)
 	}
 }
 
-// TestSpeaksForItself holds that a parcel's sender is an actor of the process that sent it, and that an end is only heard of
-// what is watched there.
+// TestSenderCannotBeForged checks that a parcel's sender always has the address of the sending
+// process, and that Terminated is ignored for an actor that is not watched.
 func TestSenderCannotBeForged(t *testing.T) {
 	a := open(t, Config{})
 	_, inbox := a.listen(t, "inbox")
@@ -90,7 +91,7 @@ func TestSenderCannotBeForged(t *testing.T) {
 	}
 }
 
-// FuzzParcel holds that whatever comes is an error or a parcel that would travel on unchanged.
+// FuzzParcel checks that any input yields either an error or a parcel that survives a round trip.
 func FuzzParcel(f *testing.F) {
 	f.Add(frame(f, &clusterv1.Parcel{To: "shard-1", From: "asker", Message: &clusterv1.Parcel_Order{
 		Order: &clusterv1.Order{Room: "job", Id: "j1", CommandId: make([]byte, 16)},

@@ -15,56 +15,57 @@ import (
 )
 
 const (
-	relinkDelay   = 100 * time.Millisecond // between two links, where it is needed
-	youngLinkAge  = time.Second            // until then a link may be one of two that end each other
-	maxKeptBuffer = 1 << 20                // a larger buffer is not kept for the next write
-	watchReserve  = 1 << 20                // beyond the bound, for who watches whom
+	relinkDelay   = 100 * time.Millisecond // pause before the next link, after a failed dial or a short-lived link
+	youngLinkAge  = time.Second            // a link that ends sooner may have collided with the peer's
+	maxKeptBuffer = 1 << 20                // a larger write buffer is not reused
+	watchReserve  = 1 << 20                // extra buffer bytes for watch messages
 )
 
-// Why a link ends, or does not take a message.
+// Reasons why a link ends or refuses a message.
 var (
 	errClosed       = errors.New("transport: closed")
 	errEnded        = errors.New("link has ended")
-	errFull         = errors.New("too much waits for the process")
-	errReplaced     = errors.New("the process has begun a new link")
-	errClosedByPeer = errors.New("the process has ended the link")
+	errFull         = errors.New("send buffer for the process is full")
+	errReplaced     = errors.New("the process has opened a new link")
+	errClosedByPeer = errors.New("the process has closed the link")
 	errDial         = errors.New("the process cannot be reached")
 )
 
-// link is what this process has with another one: a stream that it writes, one that it reads, and who watches whom over
-// them. They end together, once: then the watchers are told, and the next message makes a new link.
+// link is the connection to another process. It consists of an outbound stream, an inbound stream
+// and the watches in both directions, which all end together. When a link ends, local watchers are
+// notified, and the next message creates a new link.
 type link struct {
 	t        *Transport
 	peer     peer.ID
 	address  string
-	prevDone <-chan struct{} // closed when the goroutines of the link before are done: it has let go of our actors
-	done     chan struct{}   // closed when those of this one are
-	wake     chan struct{}   // holds one: something waits
-	wg       sync.WaitGroup  // who reads; grows under mu, and never after the end
+	prevDone <-chan struct{} // closed when the previous link has stopped and released its watches
+	done     chan struct{}   // closed when this link's goroutines have exited
+	wake     chan struct{}   // signals queued data; capacity 1
+	wg       sync.WaitGroup  // stream readers; added to under mu, and never after the link ends
 
-	ctx    context.Context // ends with the link, under mu
+	ctx    context.Context // cancelled, under mu, when the link ends
 	cancel context.CancelFunc
 
 	mu            sync.Mutex
-	queued        []byte // parcels, each behind its length
-	messages      int    // in waiting
-	writing       int    // bytes that the stream is taking
-	full          bool   // and that was logged
+	queued        []byte // length-prefixed parcels to send
+	messages      int    // number of parcels in queued
+	writing       int    // bytes in the write that is in progress
+	full          bool   // whether a full buffer has been logged
 	in            network.Stream
-	localWatches  map[watch]struct{} // our actors watch theirs
-	remoteWatches map[watch]struct{} // their actors watch ours
+	localWatches  map[watch]struct{} // local actors watching remote ones
+	remoteWatches map[watch]struct{} // remote actors watching local ones
 }
 
-// unreachable is a process of which the log says that it cannot be reached.
+// unreachable is the key in Transport.logged for a process that has been logged as unreachable.
 type unreachable string
 
-// watch names two actors of two processes.
+// watch holds the names of a watched actor and of its watcher in the other process.
 type watch struct{ watched, watcher string }
 
-// over is a closed channel.
+// closedChan is a channel that is always closed.
 var closedChan = func() <-chan struct{} { c := make(chan struct{}); close(c); return c }()
 
-// current is the link to a process; nil: there is none.
+// current returns the live link to a process, or nil.
 func (t *Transport) current(address string) *link {
 	t.mu.RLock()
 	defer t.mu.RUnlock()
@@ -74,7 +75,8 @@ func (t *Transport) current(address string) *link {
 	return nil
 }
 
-// link is the link to a process, a new one if need be. It is dialled when there is something to write.
+// link returns the link to a process, creating it if necessary. A link dials only when it has data
+// to write.
 func (t *Transport) link(address string) (*link, error) {
 	if l := t.current(address); l != nil {
 		return l, nil
@@ -99,13 +101,14 @@ func (t *Transport) link(address string) (*link, error) {
 		t: t, peer: id, address: address, prevDone: before, done: make(chan struct{}), wake: make(chan struct{}, 1),
 		localWatches: map[watch]struct{}{}, remoteWatches: map[watch]struct{}{},
 	}
-	l.ctx, l.cancel = context.WithCancel(context.Background()) // not of t.ctx: a link ends under its lock
+	// This is not derived from t.ctx, because a link must be cancelled under its own lock.
+	l.ctx, l.cancel = context.WithCancel(context.Background())
 	t.links[address] = l
 	t.wg.Go(l.run)
 	return l, nil
 }
 
-// run writes until the link ends, and stays until nothing of it is left.
+// run writes until the link ends, and then waits for its readers and removes it.
 func (l *link) run() {
 	<-l.prevDone
 	began := time.Now()
@@ -115,9 +118,10 @@ func (l *link) run() {
 	}
 	l.end(err)
 	l.wg.Wait()
-	// Whoever sends again and again to a process that is gone dials ten times a second. And when both sides begin anew at
-	// once, each may take a stream of the other's old link for one of the new: then one of them waits, or they would end each
-	// other's links for as long as both have something to say.
+	// Pause before the next link in two cases. After a failed dial, this limits the dials to a dead
+	// process to ten per second. And when both sides reconnect at once, each may mistake a stream
+	// of the other's old link for a new one. The side with the greater ID then waits; otherwise
+	// they would keep ending each other's links for as long as both have messages to send.
 	if errors.Is(err, errDial) || l.t.id > l.address && time.Since(began) < youngLinkAge {
 		select {
 		case <-time.After(relinkDelay):
@@ -132,7 +136,7 @@ func (l *link) run() {
 	close(l.done)
 }
 
-// dial opens the stream when there is something to write.
+// dial waits until there is data to write, and then opens the outbound stream.
 func (l *link) dial() (network.Stream, error) {
 	select {
 	case <-l.wake:
@@ -141,21 +145,22 @@ func (l *link) dial() (network.Stream, error) {
 	}
 	ctx, cancel := context.WithTimeout(l.ctx, l.t.dialTimeout)
 	defer cancel()
-	// "Direct" also means: at once, however often it failed before.
-	out, err := l.t.host.NewStream(network.WithForceDirectDial(ctx, "a message waits"), l.peer, clusterProtocol)
+	// A forced direct dial also bypasses libp2p's dial backoff.
+	out, err := l.t.host.NewStream(network.WithForceDirectDial(ctx, "a message is queued"), l.peer, clusterProtocol)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", errDial, err)
 	}
 	l.t.logged.Delete(unreachable(l.address))
 	l.resetAtEnd(out)
-	l.wg.Go(func() { // nothing is ever read here but the end
+	l.wg.Go(func() { // The peer never writes here, so the read only detects the end of the stream.
 		_, err := out.Read(make([]byte, 1))
 		l.end(errors.Join(errClosedByPeer, err))
 	})
 	return out, nil
 }
 
-// resetAtEnd wakes whoever reads or writes the stream when the link ends. The caller is counted by the transport's group.
+// resetAtEnd resets s when the link ends, which unblocks its reader or writer. The caller must be
+// covered by Transport.wg.
 func (l *link) resetAtEnd(s network.Stream) {
 	l.t.wg.Go(func() {
 		<-l.ctx.Done()
@@ -180,7 +185,7 @@ func (l *link) write(out network.Stream) error {
 	}
 }
 
-// take gives all that waits, and what was written before back to be filled.
+// swapBuffer returns the queued bytes, and reuses the written buffer for the next ones.
 func (l *link) swapBuffer(written []byte) []byte {
 	if cap(written) > maxKeptBuffer {
 		written = nil
@@ -192,19 +197,20 @@ func (l *link) swapBuffer(written []byte) []byte {
 	return b
 }
 
-// send takes a message, or says why not.
+// send queues a parcel, or returns the reason why it cannot.
 func (l *link) send(p *clusterv1.Parcel, size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	err := l.enqueue(p, size, l.t.buffer)
 	if errors.Is(err, errFull) && !l.full {
 		l.full = true
-		l.t.log.Warn("messages to a process are dropped", "process", l.address, "waiting_bytes", len(l.queued)+l.writing)
+		l.t.log.Warn("send buffer is full; dropping messages to a process", "process", l.address, "waiting_bytes", len(l.queued)+l.writing)
 	}
 	return err
 }
 
-// put writes a parcel down; mu is held.
+// enqueue encodes a parcel into the send buffer, unless that would exceed limit bytes. The caller
+// must hold mu.
 func (l *link) enqueue(p *clusterv1.Parcel, size, limit int) error {
 	switch {
 	case l.ctx.Err() != nil:
@@ -227,7 +233,8 @@ func (l *link) enqueue(p *clusterv1.Parcel, size, limit int) error {
 	return nil
 }
 
-// say is put for who watches whom. One such word that is lost would never be noticed, so the link ends instead.
+// sendWatchMessage calls change under mu, and queues p if it returns true. The loss of a watch
+// message would go unnoticed, so the link is ended if p cannot be queued.
 func (l *link) sendWatchMessage(change func() bool, p *clusterv1.Parcel) error {
 	l.mu.Lock()
 	if l.ctx.Err() != nil {
@@ -245,7 +252,7 @@ func (l *link) sendWatchMessage(change func() bool, p *clusterv1.Parcel) error {
 	return nil
 }
 
-// end ends the link, if it has not ended yet, and tells our watchers.
+// end ends the link, unless it has already ended, and notifies the local watchers.
 func (l *link) end(cause error) {
 	l.mu.Lock()
 	if l.ctx.Err() != nil {
@@ -260,8 +267,9 @@ func (l *link) end(cause error) {
 	switch {
 	case errors.Is(cause, errClosed):
 	case errors.Is(cause, errDial):
-		if _, logged := l.t.logged.LoadOrStore(unreachable(l.address), true); !logged { // every message tries again
-			l.t.log.Warn("a process cannot be reached", "process", l.address, "err", cause)
+		// Every message redials, so log only once.
+		if _, logged := l.t.logged.LoadOrStore(unreachable(l.address), true); !logged {
+			l.t.log.Warn("cannot reach a process", "process", l.address, "err", cause)
 		}
 	default:
 		l.t.log.Info("link to a process ended", "process", l.address, "err", cause, "unsent", lost, "watched", len(ours))

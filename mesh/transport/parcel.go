@@ -13,20 +13,22 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// maxMessage is how large a parcel may be, in bytes.
+// maxMessage is the maximum size of a parcel in bytes. A parcel is the envelope of one actor
+// message.
 const maxMessage = 8 << 20
 
-// Why a message does not travel.
+// Reasons why a message cannot be sent or received.
 var (
-	errNotClusterMessage = errors.New("no message of the cluster")
-	errTooLarge          = fmt.Errorf("more than %d bytes", maxMessage)
+	errNotClusterMessage = errors.New("type is not a cluster message")
+	errTooLarge          = fmt.Errorf("message is larger than %d bytes", maxMessage)
 	errEmpty             = errors.New("parcel without a message")
 )
 
-// content is the oneof of a parcel: it lists all that may travel.
+// messageOneof is the oneof of Parcel, which lists all message types that may be sent.
 var messageOneof = (*clusterv1.Parcel)(nil).ProtoReflect().Descriptor().Oneofs().ByName("message")
 
-// fields are those of the messages that actors send. Who watches whom is said by this package alone.
+// messageFields maps each message type that actors may send to its field in Parcel. It omits the
+// watch messages, which only this package sends.
 var messageFields = func() map[protoreflect.FullName]protoreflect.FieldDescriptor {
 	m := map[protoreflect.FullName]protoreflect.FieldDescriptor{}
 	for i := range messageOneof.Fields().Len() {
@@ -39,7 +41,7 @@ var messageFields = func() map[protoreflect.FullName]protoreflect.FieldDescripto
 	return m
 }()
 
-// pack puts what an actor sends into a parcel.
+// pack wraps an actor's message in a parcel.
 func pack(to, from string, message any) (*clusterv1.Parcel, error) {
 	m, ok := message.(proto.Message)
 	if !ok {
@@ -55,7 +57,7 @@ func pack(to, from string, message any) (*clusterv1.Parcel, error) {
 	return p, nil
 }
 
-// unpack is the message in a parcel; nil: a newer release has put it in.
+// unpack returns the message in a parcel, or nil if its type is from a newer release.
 func unpack(p *clusterv1.Parcel) proto.Message {
 	r := p.ProtoReflect()
 	field := r.WhichOneof(messageOneof)
@@ -65,18 +67,19 @@ func unpack(p *clusterv1.Parcel) proto.Message {
 	return r.Get(field).Message().Interface()
 }
 
-// appendParcel appends a parcel behind its length. size is what proto.Size has just said.
+// appendParcel appends a length-prefixed parcel to b. size must be the result of a preceding call
+// to proto.Size.
 func appendParcel(b []byte, p *clusterv1.Parcel, size int) ([]byte, error) {
 	b = binary.AppendUvarint(b, uint64(size))
 	start := len(b)
 	b, err := proto.MarshalOptions{UseCachedSize: true}.MarshalAppend(b, p)
-	if err == nil && len(b)-start != size { // everything behind it would be garbage
-		err = errors.New("changed while it was sent")
+	if err == nil && len(b)-start != size { // A wrong length prefix would corrupt the rest of the stream.
+		err = errors.New("message was modified while it was being encoded")
 	}
 	return b, err
 }
 
-// readParcel reads the next parcel.
+// readParcel reads the next length-prefixed parcel.
 func readParcel(r *bufio.Reader) (*clusterv1.Parcel, error) {
 	p := &clusterv1.Parcel{}
 	if err := (protodelim.UnmarshalOptions{MaxSize: maxMessage}).UnmarshalFrom(r, p); err != nil {

@@ -11,7 +11,7 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// serve reads a stream of another process until it ends.
+// serve reads an inbound stream from another process until it ends.
 func (t *Transport) serve(s network.Stream) {
 	l := t.attach(s)
 	if l == nil {
@@ -25,7 +25,8 @@ func (t *Transport) serve(s network.Stream) {
 	l.releaseAll()
 }
 
-// attach makes a stream the one that a link reads.
+// attach makes s the inbound stream of the link to its peer. It returns nil if the transport is
+// closed.
 func (t *Transport) attach(s network.Stream) *link {
 	for {
 		l, err := t.link(s.Conn().RemotePeer().String())
@@ -36,7 +37,7 @@ func (t *Transport) attach(s network.Stream) *link {
 		switch {
 		case l.ctx.Err() != nil:
 			l.mu.Unlock()
-		case l.in != nil: // it is over for the other side, and we have not heard that yet
+		case l.in != nil: // The peer has already abandoned this link, but this side has not noticed yet.
 			l.mu.Unlock()
 			l.end(errReplaced)
 		default:
@@ -48,7 +49,8 @@ func (t *Transport) attach(s network.Stream) *link {
 	}
 }
 
-// source remembers whether it was the stream that failed, not what came over it.
+// errorTrackingReader records whether the stream itself failed, to distinguish that from invalid
+// data.
 type errorTrackingReader struct {
 	io.Reader
 	failed bool
@@ -75,13 +77,14 @@ func (l *link) read(s network.Stream) error {
 			return err
 		}
 		if _, logged := l.t.logged.LoadOrStore(l.address, true); !logged {
-			l.t.log.Warn("a process sends what no process sends", "process", l.address, "err", err)
+			l.t.log.Warn("a process sent invalid data", "process", l.address, "err", err)
 		}
 		return err
 	}
 }
 
-// deliver hands a message to the actor it is for. Whatever the parcel says, it comes from the process at the other end.
+// deliver passes a message to its target actor. The sender's address is always that of the link's
+// peer, regardless of the parcel's contents.
 func (l *link) deliver(p *clusterv1.Parcel) error {
 	t := l.t
 	switch m := p.Message.(type) {
@@ -96,7 +99,7 @@ func (l *link) deliver(p *clusterv1.Parcel) error {
 	}
 	m := unpack(p)
 	if m == nil {
-		return nil // of a newer release, which asks again in another way or does without
+		return nil // The type is from a newer release, which falls back to another message or does without.
 	}
 	t.received.Add(1)
 	var message any = m
@@ -112,7 +115,7 @@ func (l *link) deliver(p *clusterv1.Parcel) error {
 	return nil
 }
 
-// heardEnd tells our watcher, if it still watches.
+// handleTerminated notifies the local watcher, if it is still watching.
 func (l *link) handleTerminated(w watch, unknown bool) {
 	l.mu.Lock()
 	watching := removeWatch(l.localWatches, w)

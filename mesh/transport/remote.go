@@ -12,16 +12,17 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// remote is every actor of every other process: a PID says which one is meant.
+// remote is the actor.Process for all actors in other processes. The PID argument selects the
+// actor.
 type remote struct{ t *Transport }
 
-var errSender = errors.New("its sender is an actor of another process, which has to speak for itself")
+var errSender = errors.New("sender is an actor of another process; messages cannot be relayed on its behalf")
 
-// SendUserMessage is called by whoever sends. The message is written down before it returns.
+// SendUserMessage runs on the sender's goroutine. It encodes the message before it returns.
 func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	t := r.t
 	_, m, sender := actor.UnwrapEnvelope(message)
-	if _, ok := m.(*actor.DeadLetterResponse); ok { // who asks across processes watches
+	if _, ok := m.(*actor.DeadLetterResponse); ok { // Remote requesters use watches instead of dead-letter responses.
 		return
 	}
 	from := ""
@@ -46,7 +47,7 @@ func (r remote) SendUserMessage(pid *actor.PID, message any) {
 		}
 		t.dropped.Add(1)
 		t.system.DeadLetter.SendUserMessage(pid, message)
-	default: // it cannot be encoded
+	default: // The message cannot be encoded.
 		t.logUnsendable(m, err)
 	}
 }
@@ -64,7 +65,8 @@ func (t *Transport) send(address string, p *clusterv1.Parcel) error {
 	}
 }
 
-// SendSystemMessage lets actors watch each other. Nothing else that the system says to an actor leaves the process.
+// SendSystemMessage forwards Watch, Unwatch and Terminated. No other system message leaves the
+// process.
 func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 	switch m := message.(type) {
 	case *actor.Watch:
@@ -74,7 +76,8 @@ func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 			l.unwatch(watch{watched: pid.Id, watcher: m.Watcher.Id})
 		}
 	case *actor.Terminated:
-		if l := r.t.current(pid.Address); l != nil { // else the watcher knows that we cannot be heard
+		// Without a link, the watcher has already been notified that this process is unreachable.
+		if l := r.t.current(pid.Address); l != nil {
 			l.sendTerminated(watch{watched: m.Who.Id, watcher: pid.Id}, m.Why == actor.TerminatedReason_NotFound)
 		}
 	default:
@@ -82,23 +85,24 @@ func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 	}
 }
 
-// Stop does nothing: an actor is stopped by its own process.
+// Stop only logs an error, because an actor can be stopped only by its own process.
 func (r remote) Stop(*actor.PID) { r.t.logUnsendable(&actor.Stop{}, errNotClusterMessage) }
 
-// refuse says once for each type that a message does not travel: that is a mistake in the program.
+// logUnsendable logs, once per type, that a message cannot be sent. This indicates a programming
+// error.
 func (t *Transport) logUnsendable(message any, why error) {
 	kind := reflect.TypeOf(message)
 	if _, logged := t.logged.LoadOrStore(kind, true); !logged {
-		t.log.Error("message cannot go to another process", "type", fmt.Sprint(kind), "err", why)
+		t.log.Error("cannot send a message to another process", "type", fmt.Sprint(kind), "err", why)
 	}
 }
 
 func (t *Transport) isLocal(pid *actor.PID) bool {
-	return pid.Address == t.id || pid.Address == "nonhost" // the latter: made before Open
+	return pid.Address == t.id || pid.Address == "nonhost" // PIDs created before Open have the address "nonhost".
 }
 
-// local finds the actor of a name. Those that the system has for itself are nobody's business: one of them panics when it
-// gets a message.
+// local looks up a local actor by name. It hides the actor system's internal processes, one of
+// which panics when it receives a message.
 func (t *Transport) local(name string) (actor.Process, bool) {
 	if name == "deadletter" || name == "eventstream" || strings.HasPrefix(name, "guardian$") {
 		return nil, false
@@ -106,7 +110,7 @@ func (t *Transport) local(name string) (actor.Process, bool) {
 	return t.system.ProcessRegistry.GetLocal(name)
 }
 
-// tell gives a watcher the end of what it watched.
+// notifyWatcher sends Terminated to a local watcher.
 func (t *Transport) notifyWatcher(address string, w watch, why actor.TerminatedReason) {
 	if p, ok := t.local(w.watcher); ok {
 		p.SendSystemMessage(actor.NewPID(t.id, w.watcher), &actor.Terminated{Who: actor.NewPID(address, w.watched), Why: why})

@@ -1,14 +1,25 @@
-// Package transport is the road on which actors of one orchestrator process reach those of another one of its cluster.
+// Package transport carries actor messages between the orchestrator processes of one cluster.
 //
-// It promises that messages from one process to another arrive in the order in which they were sent, that a watcher is
-// told when the actor it watches has ended or can no longer be heard, that a sender is who it says, and that sending never
-// blocks an actor. Limits: a message may be lost, with a link that breaks or because too many wait, so whoever needs an
-// answer watches the other and asks again; what waits when a transport is closed is not sent; a mailbox takes what comes,
-// so the receiver has to say when it is too much; an actor hears of an end before it comes to the messages that wait in its
-// mailbox, as everywhere in an actor system; and a process that stands still, with its connections open, is not noticed here.
+// It guarantees that:
 //
-// The road of a message: Send -> remote (is it one that may travel?) -> the link's buffer -> one write for all that wait ->
-// the other's stream -> the mailbox of the actor of that name.
+//   - messages from one process to another arrive in the order in which they were sent;
+//   - a watcher is notified when the watched actor stops or becomes unreachable;
+//   - the sending process is authenticated;
+//   - sending never blocks an actor.
+//
+// It has these limits:
+//
+//   - Messages are lost when a link breaks or its buffer is full. An actor that needs a reply must
+//     watch the recipient and retry.
+//   - Messages that are still queued at Close are not sent.
+//   - Mailboxes are unbounded, so the receiver must provide its own backpressure.
+//   - As within one actor system, a Terminated message overtakes the messages that are waiting in
+//     the mailbox.
+//   - A paused process whose connections stay open is not detected.
+//
+// A sent message goes to remote, which checks that its type may be sent, and is encoded into the
+// link's buffer. One write sends all buffered messages. The other process reads them from its
+// stream and puts each into the mailbox of the named actor.
 package transport
 
 import (
@@ -35,23 +46,23 @@ import (
 
 const clusterProtocol protocol.ID = "/shardy/cluster/1.0.0"
 
-const maxAddresses = 64 // of one process
+const maxAddresses = 64 // per process
 
-// Errors of Open and Know.
+// Errors returned by Open and Know.
 var (
-	ErrNetwork = errors.New("transport: the network's key is all zeros, which everybody knows")
-	ErrSystem  = errors.New("transport: no actor system")
-	ErrID      = errors.New("transport: not the id of a process")
-	ErrAddress = errors.New("transport: not an address of a process")
+	ErrNetwork = errors.New("transport: the network key is all zeros; use a secret key")
+	ErrSystem  = errors.New("transport: Config.System is required")
+	ErrID      = errors.New("transport: invalid process ID")
+	ErrAddress = errors.New("transport: invalid process address")
 )
 
-// Config of a transport. System, Network and Listen are required.
+// Config configures a Transport. System, Network and Listen are required.
 type Config struct {
-	System   *actor.ActorSystem // none of its actors runs yet: Open gives it its address
-	Network  [32]byte           // whoever does not know this key cannot connect; the same in the whole cluster
-	Listen   []string           // multiaddrs, TCP
-	Announce []string           // what others are told; default: where it listens
-	Buffer   int                // bytes that may wait for one process; default 32 MiB
+	System   *actor.ActorSystem // must have no running actors, because Open sets its address
+	Network  [32]byte           // pre-shared key, the same across the cluster; required to connect
+	Listen   []string           // TCP multiaddrs
+	Announce []string           // addresses to advertise; default: the listen addresses
+	Buffer   int                // bytes that may be queued for one process; default 32 MiB
 	Dial     time.Duration      // how long messages wait for a connection before they are dropped; default 2 s
 	Logger   *slog.Logger
 }
@@ -64,28 +75,28 @@ type Transport struct {
 	buffer      int
 	dialTimeout time.Duration
 	log         *slog.Logger
-	logged      sync.Map // what is logged once: types of messages, ids of processes
+	logged      sync.Map // keys of messages that are logged only once: message types and process IDs
 
 	sent, received, dropped atomic.Uint64
 
-	ctx   context.Context // ends with Close
+	ctx   context.Context // cancelled by Close
 	stop  context.CancelFunc
 	close func() error
-	wg    sync.WaitGroup // grows under mu, or from a goroutine that it counts
+	wg    sync.WaitGroup // added to under mu, or by a goroutine that it already counts
 
 	mu     sync.RWMutex
 	closed bool
-	links  map[string]*link // by id; an ended one stays until its goroutines are done
+	links  map[string]*link // by process ID; an ended link stays until its goroutines exit
 }
 
-// Stats counts messages since Open.
+// Stats holds the message counts since Open.
 type Stats struct {
-	Sent     uint64 // taken for another process
+	Sent     uint64 // queued for another process
 	Received uint64
-	Dropped  uint64 // did not fit, or waited when their link broke
+	Dropped  uint64 // refused, or still queued when their link broke
 }
 
-// Open listens and gives the actor system the address of this process, a new one each time.
+// Open starts listening and sets the actor system's address to a newly generated process ID.
 func Open(cfg Config) (*Transport, error) {
 	if cfg.System == nil {
 		return nil, ErrSystem
@@ -104,7 +115,7 @@ func Open(cfg Config) (*Transport, error) {
 	}
 	listen, err := parseAddresses(cfg.Listen)
 	if err == nil && len(listen) == 0 {
-		err = fmt.Errorf("%w: none to listen on", ErrAddress)
+		err = fmt.Errorf("%w: no listen address was given", ErrAddress)
 	}
 	if err != nil {
 		return nil, err
@@ -137,13 +148,13 @@ func Open(cfg Config) (*Transport, error) {
 	return t, nil
 }
 
-// ID is the address of this process's PIDs.
+// ID returns the process ID, which is the address in this process's PIDs.
 func (t *Transport) ID() string { return t.id }
 
-// System is the actor system whose messages travel.
+// System returns the actor system whose messages the transport carries.
 func (t *Transport) System() *actor.ActorSystem { return t.system }
 
-// Addresses are the multiaddrs where others reach this process.
+// Addresses returns the multiaddrs at which other processes can reach this one.
 func (t *Transport) Addresses() []string {
 	var out []string
 	for _, a := range t.host.Addrs() {
@@ -152,13 +163,13 @@ func (t *Transport) Addresses() []string {
 	return out
 }
 
-// Stats says how many messages went which way.
+// Stats returns the numbers of messages sent, received and dropped.
 func (t *Transport) Stats() Stats {
 	return Stats{Sent: t.sent.Load(), Received: t.received.Load(), Dropped: t.dropped.Load()}
 }
 
-// Know tells where a process is reached, in place of what was known. The error is ErrID or ErrAddress; nothing has changed
-// then.
+// Know sets the addresses of a process, replacing any earlier ones. On invalid input, it returns
+// ErrID or ErrAddress and changes nothing.
 func (t *Transport) Know(id string, addresses []string) error {
 	p, err := peer.Decode(id)
 	if err != nil {
@@ -170,7 +181,7 @@ func (t *Transport) Know(id string, addresses []string) error {
 	}
 	store := t.host.Peerstore()
 	before := store.Addrs(p)
-	store.AddAddrs(p, known, peerstore.PermanentAddrTTL) // first: the process is never without an address
+	store.AddAddrs(p, known, peerstore.PermanentAddrTTL) // Add first, so that the process always has an address.
 	for _, a := range before {
 		if !slices.ContainsFunc(known, a.Equal) {
 			store.SetAddr(p, a, 0)
@@ -181,7 +192,7 @@ func (t *Transport) Know(id string, addresses []string) error {
 
 func parseAddresses(all []string) ([]multiaddr.Multiaddr, error) {
 	if len(all) > maxAddresses {
-		return nil, fmt.Errorf("%w: %d of them, at most %d", ErrAddress, len(all), maxAddresses)
+		return nil, fmt.Errorf("%w: %d addresses, want at most %d", ErrAddress, len(all), maxAddresses)
 	}
 	var out []multiaddr.Multiaddr
 	for _, text := range all {
@@ -197,7 +208,7 @@ func parseAddresses(all []string) ([]multiaddr.Multiaddr, error) {
 	return out, nil
 }
 
-// Close ends all links, tells the watchers, and waits for what it started.
+// Close ends all links, notifies the local watchers and waits for the transport's goroutines.
 func (t *Transport) Close() error { return t.close() }
 
 func (t *Transport) shutdown() error {

@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 
 const loopback = "/ip4/127.0.0.1/tcp/0"
 
-// patience is for a machine that does other things too.
+// testTimeout is generous so that tests pass on a busy machine.
 const testTimeout = 2 * time.Minute
 
 var testNetworkKey = [32]byte{1, 2, 3}
@@ -37,7 +37,7 @@ type process struct {
 	logged *logBuffer
 }
 
-// lines is a log that a test reads.
+// logBuffer collects log output for a test to inspect.
 type logBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
@@ -83,7 +83,7 @@ func open(t testing.TB, cfg Config) *process {
 	return p
 }
 
-// pair is two processes of which the first knows where the second is.
+// pair returns two processes. Only the first knows the address of the other.
 func pair(t testing.TB) (a, b *process) {
 	t.Helper()
 	a, b = open(t, Config{}), open(t, Config{})
@@ -98,20 +98,20 @@ func (p *process) know(t testing.TB, other *process) {
 	}
 }
 
-// heard is a message and who sent it.
+// delivery is a received message and its sender.
 type delivery struct {
 	message any
 	sender  *actor.PID
 }
 
-// listen starts an actor that passes on what it hears.
+// listen starts an actor that forwards the messages it receives to the returned channel.
 func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan delivery) {
 	t.Helper()
 	out := make(chan delivery, 1<<16)
 	pid, err := p.system.Root.SpawnNamed(actor.PropsFromFunc(func(c actor.Context) {
 		switch m := c.Message().(type) {
 		case *actor.Started, *actor.Stopping, *actor.Stopped:
-		case *actor.PID: // a test tells it to watch
+		case *actor.PID: // A PID is the test's request to watch it.
 			c.Watch(m)
 		case stopWatching:
 			c.Unwatch(m.who)
@@ -133,11 +133,11 @@ func next[T any](t testing.TB, c <-chan delivery) (T, *actor.PID) {
 	case h := <-c:
 		m, ok := h.message.(T)
 		if !ok {
-			t.Fatalf("heard %T %v", h.message, h.message)
+			t.Fatalf("received unexpected %T %v", h.message, h.message)
 		}
 		return m, h.sender
 	case <-time.After(testTimeout):
-		t.Fatal("heard nothing")
+		t.Fatal("timed out waiting for a message")
 	}
 	panic("unreachable")
 }
@@ -146,7 +146,7 @@ func await(t testing.TB, what string, ok func() bool) {
 	t.Helper()
 	for end := time.Now().Add(testTimeout); !ok(); time.Sleep(time.Millisecond) {
 		if time.Now().After(end) {
-			t.Fatalf("not within %s: %s", testTimeout, what)
+			t.Fatalf("timed out after %s waiting for: %s", testTimeout, what)
 		}
 	}
 }
@@ -179,7 +179,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	}()
 	for i := range n {
 		if m, _ := next[*clusterv1.Beat](t, all); m.LogAwayMs != uint64(i) {
-			t.Fatalf("message %d came as number %d", m.LogAwayMs, i)
+			t.Fatalf("message %d arrived at position %d", m.LogAwayMs, i)
 		}
 	}
 	if s := a.Stats(); s.Sent != n || s.Dropped != 0 {
@@ -187,7 +187,8 @@ func TestMessagesArriveInOrder(t *testing.T) {
 	}
 }
 
-// TestUnknownActor holds that a message for nobody is a dead letter where it arrives, and that the asker is not answered.
+// TestUnknownActor checks that a message for an unknown or internal actor becomes a dead letter in
+// the receiving process.
 func TestUnknownActor(t *testing.T) {
 	a, b := pair(t)
 	dead := b.deadLetters()
@@ -233,9 +234,10 @@ func TestTooLarge(t *testing.T) {
 	}
 }
 
-// TestFullBuffer holds that a process that does not read costs its messages, not the sender's time.
+// TestFullBuffer checks that messages to an unresponsive process are dropped instead of blocking
+// the sender.
 func TestFullBuffer(t *testing.T) {
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // accepts connections but never responds
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -258,17 +260,17 @@ func TestFullBuffer(t *testing.T) {
 	if n := len(dead); n < 300-limit/10_000 || n > 300-limit/11_000 {
 		t.Errorf("%d of 300 are dead letters", n)
 	}
-	if n := a.logged.count("messages to a process are dropped"); n != 1 {
-		t.Errorf("said %d times", n)
+	if n := a.logged.count("send buffer is full; dropping messages to a process"); n != 1 {
+		t.Errorf("logged %d times, want once", n)
 	}
-	if err := silent.Close(); err != nil { // which ends the connections that it took
+	if err := silent.Close(); err != nil { // This also closes its pending connections.
 		t.Fatal(err)
 	}
-	await(t, "what waited is counted when the dial has failed", func() bool { return a.Stats().Dropped == 300 })
+	await(t, "queued messages are counted as dropped after the dial fails", func() bool { return a.Stats().Dropped == 300 })
 }
 
-// TestRefused holds that only messages of the cluster travel, that each type is named once in the log, and that nobody
-// stops an actor from afar.
+// TestUnsendableMessages checks that only cluster messages are sent, that each refused type is
+// logged once, and that an actor cannot be stopped remotely.
 func TestUnsendableMessages(t *testing.T) {
 	a, b := pair(t)
 	_, shard := b.listen(t, "shard-1")
@@ -281,13 +283,13 @@ func TestUnsendableMessages(t *testing.T) {
 		a.system.Root.Send(to, nil)
 		a.system.Root.Send(to, &clusterv1.Watch{})
 		a.system.Root.Send(to, (*clusterv1.Order)(nil))
-		a.system.Root.Send(to, &clusterv1.Refusal{Text: "not by itself"})
-		a.system.Root.Send(to, &clusterv1.Recall{Reason: "no text: \xff"})
+		a.system.Root.Send(to, &clusterv1.Refusal{Text: "valid only inside another message"})
+		a.system.Root.Send(to, &clusterv1.Recall{Reason: "invalid UTF-8: \xff"})
 		a.system.Root.RequestWithCustomSender(to, &clusterv1.Lend{}, stranger)
 	}
 	a.system.Root.Send(to, &clusterv1.Released{Shards: []uint32{1}})
 	next[*clusterv1.Released](t, shard)
-	if n := a.logged.count("message cannot go to another process"); n != 9 {
+	if n := a.logged.count("cannot send a message to another process"); n != 9 {
 		t.Errorf("%d lines for 9 types", n)
 	}
 	if s := a.Stats(); s.Sent != 1 {
@@ -307,7 +309,7 @@ func TestOtherNetwork(t *testing.T) {
 		t.Error(m)
 	}
 	if len(shard) > 0 || b.Stats().Received != 0 {
-		t.Error("a message crossed")
+		t.Error("a message crossed between different networks")
 	}
 }
 
@@ -338,7 +340,7 @@ func TestCloseUnderLoad(t *testing.T) {
 	}
 	close(stop)
 	senders.Wait()
-	watcher, inbox := a.listen(t, "watcher") // nobody waits for who cannot come
+	watcher, inbox := a.listen(t, "watcher") // A watch after Close must be answered immediately.
 	a.system.Root.Send(watcher, actor.NewPID(b.ID(), "sink"))
 	next[*actor.Terminated](t, inbox)
 }
@@ -357,7 +359,7 @@ func TestBadConfig(t *testing.T) {
 		}
 	}
 	if good.System.Address() != "nonhost" {
-		t.Error("a transport that did not open left its address")
+		t.Error("a failed Open changed the actor system's address")
 	}
 }
 
@@ -379,7 +381,7 @@ func TestKnow(t *testing.T) {
 			t.Fatal(err)
 		}
 		if got := a.host.Peerstore().Addrs(b.host.ID()); len(got) != 1 || !got[0].Equal(multiaddr.StringCast(known)) {
-			t.Errorf("knows %v, was told %s", got, known)
+			t.Errorf("stored addresses are %v, want only %s", got, known)
 		}
 	}
 }

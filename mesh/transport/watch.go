@@ -8,12 +8,12 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// mostWatches is how many actors here the actors of one other process may watch.
+// maxWatches bounds the watches that one other process may hold on local actors.
 const maxWatches = 1 << 16
 
 var errTooManyWatches = errors.New("the process watches too many actors")
 
-// watch asks another process to say when an actor ends.
+// watch asks another process to report when one of its actors stops.
 func (t *Transport) watch(pid, watcher *actor.PID) {
 	w := watch{watched: pid.Id, watcher: watcher.Id}
 	p := &clusterv1.Parcel{To: w.watched, From: w.watcher, Message: &clusterv1.Parcel_Watch{Watch: &clusterv1.Watch{}}}
@@ -31,15 +31,18 @@ func (t *Transport) watch(pid, watcher *actor.PID) {
 
 func (l *link) unwatch(w watch) {
 	p := &clusterv1.Parcel{To: w.watched, From: w.watcher, Message: &clusterv1.Parcel_Unwatch{Unwatch: &clusterv1.Unwatch{}}}
-	_ = l.sendWatchMessage(func() bool { return removeWatch(l.localWatches, w) }, p) // an ended link has forgotten it
+	// An ended link has already dropped the watch.
+	_ = l.sendWatchMessage(func() bool { return removeWatch(l.localWatches, w) }, p)
 }
 
-// terminated tells the other process that an actor here has ended, if somebody there watches it.
+// sendTerminated reports to the other process that a local actor has stopped, if the watch still
+// exists.
 func (l *link) sendTerminated(w watch, unknown bool) {
 	p := &clusterv1.Parcel{
 		To: w.watcher, From: w.watched, Message: &clusterv1.Parcel_Terminated{Terminated: &clusterv1.Terminated{Unknown: unknown}},
 	}
-	_ = l.sendWatchMessage(func() bool { return removeWatch(l.remoteWatches, w) }, p) // when a link ends its watchers are told
+	// If the link has ended, the other process notifies its watchers itself.
+	_ = l.sendWatchMessage(func() bool { return removeWatch(l.remoteWatches, w) }, p)
 }
 
 func removeWatch(m map[watch]struct{}, w watch) bool {
@@ -48,14 +51,14 @@ func removeWatch(m map[watch]struct{}, w watch) bool {
 	return ok
 }
 
-// tellAll tells our watchers that the process cannot be heard any more.
+// notifyWatchers notifies local watchers that the other process is unreachable.
 func (l *link) notifyWatchers(ours map[watch]struct{}) {
 	for w := range ours {
 		l.t.notifyWatcher(l.address, w, actor.TerminatedReason_AddressTerminated)
 	}
 }
 
-// watched begins a watch of the other process. Only the link's reader calls it.
+// handleWatch registers a watch from the other process. Only the link's reader calls it.
 func (l *link) handleWatch(w watch) error {
 	l.mu.Lock()
 	l.remoteWatches[w] = struct{}{}
@@ -72,7 +75,7 @@ func (l *link) handleWatch(w watch) error {
 	return nil
 }
 
-// unwatched ends it.
+// handleUnwatch removes a watch of the other process.
 func (l *link) handleUnwatch(w watch) {
 	l.mu.Lock()
 	known := removeWatch(l.remoteWatches, w)
@@ -88,7 +91,8 @@ func (l *link) release(w watch) {
 	}
 }
 
-// releaseAll lets our actors forget the watchers of a link that has ended. Its reader calls it last.
+// releaseAll removes the remote watchers of an ended link from the local actors. The link's reader
+// calls it before it exits.
 func (l *link) releaseAll() {
 	l.mu.Lock()
 	theirs := l.remoteWatches

@@ -16,18 +16,19 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// watching is a process of which an actor watches "shard-1" of another.
+// newWatchedPair returns two processes, with an actor of a watching "shard-1" of b.
 func newWatchedPair(t *testing.T) (a, b *process, shard *actor.PID, watcher *actor.PID, inbox <-chan delivery) {
 	t.Helper()
 	a, b = pair(t)
 	shard, _ = b.listen(t, "shard-1")
 	watcher, inbox = a.listen(t, "watcher")
-	a.system.Root.Send(watcher, actor.NewPID(b.ID(), "shard-1")) // a PID remembers its system: each has its own
-	await(t, "the watch is known over there", func() bool { return watchers(b, a) == 1 })
+	// A PID caches its actor system, so each system needs its own.
+	a.system.Root.Send(watcher, actor.NewPID(b.ID(), "shard-1"))
+	await(t, "the watch is registered in the other process", func() bool { return watchers(b, a) == 1 })
 	return a, b, shard, watcher, inbox
 }
 
-// watchers counts who of another process watches actors of p.
+// watchers returns the number of watches that other holds on actors of p.
 func watchers(p, other *process) int {
 	l := p.current(other.ID())
 	if l == nil {
@@ -41,7 +42,7 @@ func watchers(p, other *process) int {
 func expectTerminated(t *testing.T, inbox <-chan delivery, who *actor.PID, why actor.TerminatedReason) {
 	t.Helper()
 	if m, _ := next[*actor.Terminated](t, inbox); !m.Who.Equal(who) || m.Why != why {
-		t.Errorf("told %v, want %v %v", m, who, why)
+		t.Errorf("got %v, want %v %v", m, who, why)
 	}
 }
 
@@ -67,7 +68,7 @@ func TestWatchUnreachable(t *testing.T) {
 	}
 	watcher, inbox := a.listen(t, "watcher")
 	for _, pid := range []*actor.PID{actor.NewPID(b.ID(), "shard-1"), actor.NewPID("no id", "shard-1")} {
-		for range 2 { // the second one dials anew
+		for range 2 { // The second watch dials again.
 			a.system.Root.Send(watcher, pid)
 			expectTerminated(t, inbox, pid, actor.TerminatedReason_AddressTerminated)
 		}
@@ -77,13 +78,15 @@ func TestWatchUnreachable(t *testing.T) {
 func TestUnwatch(t *testing.T) {
 	a, b, shard, watcher, inbox := newWatchedPair(t)
 	a.system.Root.Send(watcher, stopWatching{actor.NewPID(b.ID(), "shard-1")})
-	await(t, "the watcher is forgotten", func() bool { return watchers(b, a) == 0 })
+	await(t, "the watch is removed", func() bool { return watchers(b, a) == 0 })
 	b.system.Root.Stop(shard)
-	b.system.Root.Send(actor.NewPID(a.ID(), "watcher"), &clusterv1.Released{}) // by the same road, behind what must not come
+	// This uses the same link, so an unwanted Terminated would arrive first.
+	b.system.Root.Send(actor.NewPID(a.ID(), "watcher"), &clusterv1.Released{})
 	next[*clusterv1.Released](t, inbox)
 }
 
-// TestLinkBreaks holds that a broken link is told to watchers, lets the watched actor forget them, and is made anew.
+// TestLinkBreaks checks that a broken link notifies watchers, removes their watches from the
+// watched side, and is re-established.
 func TestLinkBreaks(t *testing.T) {
 	for _, side := range []string{"watcher", "watched"} {
 		t.Run(side, func(t *testing.T) {
@@ -99,7 +102,7 @@ func TestLinkBreaks(t *testing.T) {
 			expectTerminated(t, inbox, shard, actor.TerminatedReason_AddressTerminated)
 			<-old.done
 			if len(old.remoteWatches) > 0 {
-				t.Error("the watcher is not forgotten")
+				t.Error("the old link still has remote watches")
 			}
 			a.system.Root.Send(watcher, actor.NewPID(b.ID(), "shard-1"))
 			await(t, "a new link", func() bool { return watchers(b, a) == 1 })
@@ -109,8 +112,8 @@ func TestLinkBreaks(t *testing.T) {
 	}
 }
 
-// TestSettles holds that two processes which both always have something to say come to one link again, however often and
-// whenever one of them ends it.
+// TestLinksStabilise checks that two processes that send continuously return to a stable link,
+// however often either side ends it.
 func TestLinksStabilise(t *testing.T) {
 	a, b := pair(t)
 	b.know(t, a)
@@ -140,7 +143,7 @@ func TestLinksStabilise(t *testing.T) {
 		}
 	}
 	last, since := a.current(b.ID()), time.Now()
-	await(t, "a link that stays", func() bool {
+	await(t, "a stable link", func() bool {
 		if l := a.current(b.ID()); l != last || l == nil {
 			last, since = l, time.Now()
 		}
@@ -159,7 +162,8 @@ func (p *process) sink(t *testing.T) {
 
 const childPeer = "SHARDY_TEST_TRANSPORT_PEER"
 
-// runChild is the process that TestKilled kills: it says where it is, and sends to the parent when it was told to.
+// runChild runs the child process that TestKilled kills. The child prints its ID and address, and
+// sends a message to the parent if it was given the parent's address.
 func runChild() bool {
 	peer, ok := os.LookupEnv(childPeer)
 	if !ok {
@@ -180,11 +184,12 @@ func runChild() bool {
 		system.Root.Send(actor.NewPID(id, "inbox"), &clusterv1.Released{})
 	}
 	fmt.Println(c.ID(), c.Addresses()[0])
-	_, _ = bufio.NewReader(os.Stdin).ReadByte() // until the parent is gone
+	_, _ = bufio.NewReader(os.Stdin).ReadByte() // Block until the parent exits.
 	return true
 }
 
-// TestKilled holds that the death of a process is noticed at once, whoever has opened the stream.
+// TestKilled checks that the death of a process is detected immediately, whichever side opened the
+// stream.
 func TestKilled(t *testing.T) {
 	for _, opens := range []string{"parent", "child"} {
 		t.Run(opens, func(t *testing.T) {
@@ -222,7 +227,8 @@ func TestKilled(t *testing.T) {
 					t.Fatal(err)
 				}
 				a.system.Root.Send(watcher, actor.NewPID(id, "shard-1"))
-				a.system.Root.Send(watcher, actor.NewPID(id, "nobody")) // its end says that the watch before it has arrived
+				// The reply to this watch proves that the previous one has arrived.
+				a.system.Root.Send(watcher, actor.NewPID(id, "nobody"))
 				expectTerminated(t, notifications, actor.NewPID(id, "nobody"), actor.TerminatedReason_NotFound)
 			}
 			l := a.current(id)
@@ -236,7 +242,7 @@ func TestKilled(t *testing.T) {
 			<-l.ctx.Done()
 			took := time.Since(began)
 			t.Logf("noticed after %s", took)
-			if took > 20*time.Second { // mostly a few milliseconds; who asks whether it is still there asks after 30 s
+			if took > 20*time.Second { // It usually takes a few milliseconds. A keepalive would take 30 s.
 				t.Errorf("noticed after %s", took)
 			}
 		})

@@ -1,8 +1,10 @@
-// Package rogue is a test instrument: a validator that breaks the protocol in every way that its key and its connections
-// allow, switched on one by one.
+// Package rogue provides a Byzantine validator for tests. It can violate the protocol in every way
+// that its key and its connections allow, and each kind of fault is enabled separately.
 //
-// It promises that what it does is really sent, over a real host, and counted; between its vices it is a validator like
-// any other, so that they meet the others in the middle of their work. It is no part of the product and nothing but tests
-// may import it. Limits: it cannot sign with keys of others, and it does not try to wear down the machine it runs on: its
-// floods leave the processor to others now and then.
+// Its misbehaviour is really sent over a libp2p host, and is counted. Apart from the enabled faults
+// it acts as a normal validator, so the faults reach the other validators in the middle of their
+// work. It cannot sign with other validators' keys. It does not try to exhaust the local machine:
+// its floods pause regularly to leave CPU time to others.
+//
+// The package is not part of the product, and only tests may import it.
 package rogue

@@ -6,7 +6,8 @@ import (
 	"encoding/binary"
 )
 
-// Leads returns which of the validators of a new chain leads first: the one to be a rogue when its proposals matter.
+// Leads returns the index of the key that is the first leader of a new chain. Give that key to the
+// rogue in tests in which its proposals matter.
 func Leads(keys []ed25519.PublicKey) int {
 	first, least := 0, uint64(1<<64-1)
 	for i, k := range keys {

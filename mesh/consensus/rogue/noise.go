@@ -37,14 +37,14 @@ func randomBytes(n int) []byte {
 	return b
 }
 
-// troubled are the validators that are troubled.
+// targets returns the other validators.
 func (w *faultyTransport) targets() []consensus.Key {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return append([]consensus.Key(nil), w.others...)
 }
 
-// any returns a frame of those that are kept: a NewView every third time.
+// randomFrame returns a recorded frame. One time in three it picks a NewView, if there is one.
 func (w *faultyTransport) randomFrame() (frame []byte, isNewView bool) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -57,7 +57,7 @@ func (w *faultyTransport) randomFrame() (frame []byte, isNewView bool) {
 	return w.recorded[mathrand.IntN(len(w.recorded))], false
 }
 
-// repeat says what was said before, in its own name.
+// replayLoop resends recorded frames as this validator while Repeat is enabled.
 func (r *Rogue) replayLoop(ctx context.Context) {
 	for pause(ctx, 5*time.Millisecond) {
 		if !r.enabled(Repeat) {
@@ -78,7 +78,8 @@ func (r *Rogue) replayLoop(ctx context.Context) {
 	}
 }
 
-// garbage says what is no message on the streams of the ordering, and what nearly is one.
+// garbageLoop sends random bytes and corrupted messages on the consensus streams while Flood is
+// enabled.
 func (r *Rogue) garbageLoop(ctx context.Context) {
 	for pause(ctx, 10*time.Millisecond) {
 		if !r.enabled(Flood) {
@@ -102,10 +103,11 @@ func (r *Rogue) garbageLoop(ctx context.Context) {
 	}
 }
 
-// victims are all who are connected.
+// connectedPeers returns all connected peers.
 func (r *Rogue) connectedPeers() []peer.ID { return r.mesh.Host().Network().Peers() }
 
-// streams opens streams of every protocol, says nonsense and leaves them.
+// streamFloodLoop opens streams of every protocol, writes garbage and leaves them open while Flood
+// is enabled.
 func (r *Rogue) streamFloodLoop(ctx context.Context) {
 	var open []network.Stream
 	closeExcess := func(most int) {
@@ -117,7 +119,7 @@ func (r *Rogue) streamFloodLoop(ctx context.Context) {
 	defer closeExcess(0)
 	for pause(ctx, 20*time.Millisecond) {
 		if !r.enabled(Flood) {
-			closeExcess(0) // its own limits would keep it from the streams that it needs
+			closeExcess(0) // Otherwise its own resource limits would block the streams that it needs.
 			continue
 		}
 		for _, id := range r.connectedPeers() {
@@ -127,7 +129,7 @@ func (r *Rogue) streamFloodLoop(ctx context.Context) {
 					continue
 				}
 				r.count(streamsOpened)
-				if p == mesh.ConsensusProtocol { // a length beyond all bounds
+				if p == mesh.ConsensusProtocol { // Send a length prefix far above the limit.
 					_, _ = s.Write(binary.AppendUvarint(nil, 1<<40))
 				} else {
 					_, _ = s.Write(randomBytes(3))
@@ -150,7 +152,8 @@ func (r *Rogue) openStream(ctx context.Context, id peer.ID, p protocol.ID) netwo
 	return s
 }
 
-// requests asks for as many blocks as may be asked for, and reads nothing.
+// requestFloodLoop requests the maximum number of blocks, without reading the responses, while
+// Flood is enabled.
 func (r *Rogue) requestFloodLoop(ctx context.Context) {
 	for pause(ctx, 10*time.Millisecond) {
 		if !r.enabled(Flood) {
@@ -173,7 +176,8 @@ func (r *Rogue) requestFloodLoop(ctx context.Context) {
 	}
 }
 
-// gossip says transactions that are forged, of another chain or expired, and blocks that nobody has agreed on.
+// gossipFloodLoop publishes invalid transactions, and presence far too often, while Flood is
+// enabled.
 func (r *Rogue) gossipFloodLoop(ctx context.Context) {
 	for n := uint64(0); pause(ctx, 5*time.Millisecond); n++ {
 		if !r.enabled(Flood) {
@@ -192,7 +196,8 @@ func (r *Rogue) gossipFloodLoop(ctx context.Context) {
 	}
 }
 
-// wrong is a transaction that nobody should take.
+// invalidTransaction returns a transfer that may be forged, for another chain, expired or valid for
+// too long.
 func (r *Rogue) invalidTransaction() []byte {
 	t := &ledgerv1.Transaction{
 		ChainId: r.chain.ID(), Sender: r.cfg.Key[32:], Salt: randomBytes(16), ValidUntil: r.chain.Height() + 10,

@@ -18,24 +18,24 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 )
 
-// Vice is a way to break the protocol.
+// Vice is a kind of Byzantine fault that a Rogue can enable.
 type Vice string
 
-// The vices.
+// The available faults.
 const (
-	Propose Vice = "propose" // as leader, propose another block to everybody: some of a wrong state, some of another time
-	Vote    Vice = "vote"    // vote for a second block with every vote
-	Repeat  Vice = "repeat"  // say everything again that was ever said or heard, NewViews first
-	Flood   Vice = "flood"   // garbage on streams, streams that are left open, requests without end, gossip that is wrong
-	Serve   Vice = "serve"   // claim a great height, and hand out blocks and snapshots that are wrong
+	Propose Vice = "propose" // as leader, propose a different block to each validator, with a wrong state or time
+	Vote    Vice = "vote"    // send a conflicting vote with every vote
+	Repeat  Vice = "repeat"  // replay messages that were sent or received, favouring NewViews
+	Flood   Vice = "flood"   // send garbage, abandoned streams, endless requests and invalid gossip
+	Serve   Vice = "serve"   // claim a false height, and serve corrupt blocks and snapshots
 )
 
 var vices = []Vice{Propose, Vote, Repeat, Flood, Serve}
 
-// ErrVice says that there is no such vice.
-var ErrVice = errors.New("rogue: no such vice")
+// ErrVice reports an unknown fault name.
+var ErrVice = errors.New("rogue: unknown fault")
 
-// Config of a rogue.
+// Config configures a Rogue.
 type Config struct {
 	Key       ed25519.PrivateKey
 	Genesis   []byte
@@ -46,7 +46,7 @@ type Config struct {
 	Log       *slog.Logger `json:"-"`
 }
 
-// Rogue is one that runs.
+// Rogue is a running Byzantine validator.
 type Rogue struct {
 	cfg       Config
 	log       *slog.Logger
@@ -57,13 +57,13 @@ type Rogue struct {
 	transport *faultyTransport
 
 	on     map[Vice]*atomic.Bool
-	counts map[string]*atomic.Int64 // of what was done; the keys do not change
+	counts map[string]*atomic.Int64 // counts of misbehaviour; the keys are fixed
 
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
 }
 
-// Open starts a validator without vices.
+// Open starts a validator with all faults disabled.
 func Open(cfg Config) (_ *Rogue, err error) {
 	r := &Rogue{cfg: cfg, log: cfg.Log, on: map[Vice]*atomic.Bool{}, counts: map[string]*atomic.Int64{}, cancel: func() {}}
 	if r.log == nil {
@@ -90,7 +90,7 @@ func (r *Rogue) open() (err error) {
 		Key: r.cfg.Key, Chain: r.chain.ID(), Listen: []string{r.cfg.Listen}, Bootstrap: r.cfg.Bootstrap, Logger: r.log,
 		RedialEvery: 500 * time.Millisecond, RedialCap: 2 * time.Second,
 		Ports: mesh.Ports{
-			CheckTransaction: func([]byte) error { return nil }, // it says what it likes
+			CheckTransaction: func([]byte) error { return nil }, // Allow publishing invalid transactions.
 			Validators:       r.chain.Validators, Height: r.chain.Height,
 			Transactions: func(txs [][]byte) {
 				if e := engine.Load(); e != nil {
@@ -126,7 +126,7 @@ func (r *Rogue) open() (err error) {
 	return nil
 }
 
-// pass takes transactions of others as an honest validator does.
+// submit passes gossiped transactions to the engine, as an honest validator does.
 func (r *Rogue) submit(e *consensus.Engine, txs [][]byte) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -137,7 +137,7 @@ func (r *Rogue) submit(e *consensus.Engine, txs [][]byte) {
 	}
 }
 
-// Set switches a vice on or off.
+// Set enables or disables a fault.
 func (r *Rogue) Set(v Vice, on bool) error {
 	switch s := r.on[v]; s {
 	case nil:
@@ -150,17 +150,17 @@ func (r *Rogue) Set(v Vice, on bool) error {
 
 func (r *Rogue) enabled(v Vice) bool { return r.on[v].Load() }
 
-// The deeds that are counted.
+// The keys of the map that Counts returns.
 const (
-	proposals      = "proposals"      // changed
-	votes          = "votes"          // second ones
-	repeated       = "repeated"       // messages
-	newViews       = "new_views"      // of these
-	garbageFrames  = "frames"         // of garbage
-	streamsOpened  = "streams_opened" // that nothing useful was said on
-	blockRequests  = "asked"          // requests
-	gossipMessages = "said"           // messages of gossip
-	falseStatuses  = "boasts"         // statuses
+	proposals      = "proposals"      // corrupted proposals
+	votes          = "votes"          // conflicting votes
+	repeated       = "repeated"       // replayed messages
+	newViews       = "new_views"      // replayed messages that were NewViews
+	garbageFrames  = "frames"         // garbage frames
+	streamsOpened  = "streams_opened" // streams opened only to send garbage
+	blockRequests  = "asked"          // block requests
+	gossipMessages = "said"           // gossip messages
+	falseStatuses  = "boasts"         // false status responses
 	badBlocks      = "bad_blocks"
 	badSnapshots   = "bad_snapshots"
 )
@@ -169,7 +169,7 @@ var counterNames = []string{proposals, votes, repeated, newViews, garbageFrames,
 
 func (r *Rogue) count(name string) { r.counts[name].Add(1) }
 
-// Counts are of what was done since the start.
+// Counts returns how often each kind of misbehaviour has occurred since Open.
 func (r *Rogue) Counts() map[string]int64 {
 	all := map[string]int64{}
 	for name, n := range r.counts {
@@ -178,16 +178,16 @@ func (r *Rogue) Counts() map[string]int64 {
 	return all
 }
 
-// Chain is what it knows itself.
+// Chain returns the rogue's own, uncorrupted chain.
 func (r *Rogue) Chain() *chain.Chain { return r.chain }
 
-// Mesh is its door.
+// Mesh returns the rogue's connection to the network.
 func (r *Rogue) Mesh() *mesh.Mesh { return r.mesh }
 
-// Status is of its engine.
+// Status returns the status of the rogue's consensus engine.
 func (r *Rogue) Status() consensus.Status { return r.engine.Status() }
 
-// Close ends it.
+// Close stops the rogue.
 func (r *Rogue) Close() error {
 	r.cancel()
 	r.wg.Wait()

@@ -25,14 +25,14 @@ const (
 
 func TestMain(m *testing.M) { leaktest.Main(m) }
 
-// scene is three honest validators, and a rogue that leads.
+// testNetwork consists of three honest validators and a rogue that is the first leader.
 type testNetwork struct {
 	*testing.T
 	maker  *chaintest.Maker
 	rogue  *Rogue
 	honest []*node.Node
-	keys   []int    // their keys
-	dirs   []string // and folders
+	keys   []int    // key indexes of the honest validators
+	dirs   []string // their data directories
 	paid   int
 }
 
@@ -69,7 +69,7 @@ func open(t *testing.T) *testNetwork {
 
 func (s *testNetwork) awaitReady() {
 	s.Helper()
-	s.await("four that vote", func() bool {
+	s.await("four voting validators", func() bool {
 		for _, n := range s.honest {
 			if st := n.Mesh().Status(); n.Status().Role != consensus.Validator || st.Reached != 3 {
 				return false
@@ -79,7 +79,7 @@ func (s *testNetwork) awaitReady() {
 	})
 }
 
-// leads makes the rogue lead: whoever leads instead goes away for a while, until it is the rogue's turn.
+// makeRogueLeader restarts each honest leader in turn, forcing view changes until the rogue leads.
 func (s *testNetwork) makeRogueLeader() {
 	s.Helper()
 	for range 12 {
@@ -99,7 +99,7 @@ func (s *testNetwork) makeRogueLeader() {
 			s.awaitReady()
 		}
 	}
-	s.Fatal("the rogue never leads")
+	s.Fatal("the rogue did not become the leader")
 }
 
 func (s *testNetwork) addresses() []string {
@@ -114,7 +114,7 @@ func (s *testNetwork) node(i int, dir string, bootstrap ...string) *node.Node {
 	return s.nodeBlocking(i, dir, nil, bootstrap...)
 }
 
-// shut opens a node whose door is shut to some.
+// nodeBlocking opens a node that refuses connections with the given peers.
 func (s *testNetwork) nodeBlocking(i int, dir string, block []string, bootstrap ...string) *node.Node {
 	s.Helper()
 	n, err := node.Open(s.Context(), node.Config{
@@ -144,7 +144,8 @@ func (s *testNetwork) await(what string, done func() bool) {
 	}
 }
 
-// pay has every honest validator take transfers, and waits until all of them have them in blocks.
+// pay submits transfers to the honest validators in turn, and waits until all of them have
+// committed each transfer.
 func (s *testNetwork) pay(times int) {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(s.Context(), testTimeout)
@@ -165,7 +166,7 @@ func (s *testNetwork) pay(times int) {
 
 func (s *testNetwork) checkAgreement(all ...*node.Node) {
 	s.Helper()
-	s.await("one height", func() bool {
+	s.await("all nodes to reach the same height", func() bool {
 		for _, n := range all {
 			if n.Chain().Status() != all[0].Chain().Status() && n.Chain().Height() != all[0].Chain().Height() {
 				return false
@@ -185,7 +186,7 @@ func (s *testNetwork) checkAgreement(all ...*node.Node) {
 	}
 }
 
-// did waits until the rogue has done something so often, while the chain goes on.
+// awaitCount keeps the chain busy until the named counter of the rogue reaches times.
 func (s *testNetwork) awaitCount(what string, times int64) {
 	s.Helper()
 	s.await(what, func() bool {
@@ -197,8 +198,8 @@ func (s *testNetwork) awaitCount(what string, times int64) {
 	})
 }
 
-// TestEveryVice has the leader break the protocol in every way, one after the other. The honest three go on, agree, and
-// in the end it is punished by the ledger.
+// TestEveryFault enables each fault of the rogue in turn. The three honest validators must keep
+// committing the same blocks, and in the end the ledger must tombstone the rogue.
 func TestEveryFault(t *testing.T) {
 	s := open(t)
 	s.pay(3)
@@ -208,7 +209,8 @@ func TestEveryFault(t *testing.T) {
 	s.must(s.rogue.Set(Propose, true))
 	s.pay(3)
 	s.awaitCount(proposals, 1)
-	s.await("another leader", func() bool { // when the machine stalls, the rogue may have its turn again, which ends with a block
+	// If the machine stalls, the rogue may become the leader again; the next block replaces it.
+	s.await("another leader", func() bool {
 		s.pay(1)
 		for _, n := range s.honest {
 			if string(n.Status().Leader) == string(key) {
@@ -239,13 +241,13 @@ func TestEveryFault(t *testing.T) {
 		others = append(others, n.Mesh().PeerID())
 	}
 	alone := s.nodeBlocking(7, dir, others, s.rogue.Mesh().Bootstrap().Addresses...)
-	s.await("a lie that is told", func() bool { c := s.rogue.Counts(); return c[badBlocks]+c[badSnapshots] > 0 })
+	s.await("a corrupt block or snapshot to be served", func() bool { c := s.rogue.Counts(); return c[badBlocks]+c[badSnapshots] > 0 })
 	first := s.honest[0].Chain()
 	if h := alone.Chain().Height(); h > 0 {
 		b, err := first.At(h)
 		s.must(err)
 		if b.Hash != alone.Chain().Status().Hash {
-			t.Fatal("a joiner took what is wrong")
+			t.Fatal("a joining node accepted a corrupt block")
 		}
 	}
 	s.must(alone.Close())
@@ -254,7 +256,7 @@ func TestEveryFault(t *testing.T) {
 	s.checkAgreement(append(s.honest, joined)...)
 	t.Log("served", s.rogue.Counts())
 
-	s.must(s.rogue.Set(Vote, true)) // without garbage: nobody listens for a while to who talks that
+	s.must(s.rogue.Set(Vote, true)) // Flood stays off, because validators temporarily ban a peer that sends garbage.
 	s.await("a tombstone", func() bool {
 		s.pay(1)
 		for _, n := range s.honest {

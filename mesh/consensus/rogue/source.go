@@ -7,18 +7,19 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// source hands out what is in the chain, or what is not.
+// faultySource serves the chain's data, and corrupts it while Serve is enabled.
 type faultySource struct {
 	*chain.Chain
 	r *Rogue
 }
 
-// Status claims to have blocks that nobody has.
+// Status claims a height that the chain has not reached.
 func (s faultySource) Status() chain.Status {
 	st := s.Chain.Status()
 	if s.r.enabled(Serve) {
 		s.r.count(falseStatuses)
-		if st.Height += 50; s.r.counts[falseStatuses].Load()%2 == 0 { // so far that only a snapshot leads there
+		// Every other claim is so far ahead that a client would use a snapshot.
+		if st.Height += 50; s.r.counts[falseStatuses].Load()%2 == 0 {
 			st.Height += 1 << 20
 		}
 		st.Hash[0] ^= 1
@@ -26,7 +27,7 @@ func (s faultySource) Status() chain.Status {
 	return st
 }
 
-// Block changes a block in one of many ways.
+// Block corrupts the block in one of six ways.
 func (s faultySource) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 	if !s.r.enabled(Serve) {
 		return s.Chain.Block(height)
@@ -54,7 +55,7 @@ func (s faultySource) Block(height uint64) (*ledgerv1.CertifiedBlock, error) {
 	return b, nil
 }
 
-// Manifest names chunks that are none of the state's.
+// Manifest corrupts the hash of the first chunk.
 func (s faultySource) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error) {
 	m, err := s.Chain.Manifest(height)
 	if err != nil || !s.r.enabled(Serve) {
@@ -66,7 +67,7 @@ func (s faultySource) Manifest(height uint64) (*ledgerv1.SnapshotManifest, error
 	return m, nil
 }
 
-// Chunk changes what is in a chunk.
+// Chunk corrupts the first value in the chunk.
 func (s faultySource) Chunk(height uint64, n uint32) ([]byte, error) {
 	b, err := s.Chain.Chunk(height, n)
 	if err != nil || !s.r.enabled(Serve) {
@@ -83,7 +84,7 @@ func (s faultySource) Chunk(height uint64, n uint32) ([]byte, error) {
 	return proto.Marshal(c)
 }
 
-// Changes proves changes of the validators that there were not.
+// Changes returns a corrupt proof of a validator set change.
 func (s faultySource) Changes(after uint64, limit int) ([]*ledgerv1.ValidatorsProof, bool, error) {
 	list, more, err := s.Chain.Changes(after, limit)
 	if err != nil || !s.r.enabled(Serve) || len(list) == 0 {

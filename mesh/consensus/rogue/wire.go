@@ -16,29 +16,29 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// maxKept bounds what is remembered to be repeated.
+// maxRecorded bounds the number of frames that are recorded for replay.
 const maxRecorded = 4096
 
-// frameConsensus is the first byte of a frame that holds a message of the ordering.
+// frameConsensus is the first byte of a frame that holds a consensus message.
 const frameConsensus = 1
 
-// wire is a transport that changes what passes.
+// faultyTransport wraps a Transport to record and modify frames.
 type faultyTransport struct {
 	consensus.Transport
 	r *Rogue
 
 	mu       sync.Mutex
 	others   []consensus.Key
-	recorded [][]byte // frames that were sent or heard
-	newViews [][]byte // of these
-	next     int      // of kept, when it is full
+	recorded [][]byte // frames that were sent or received
+	newViews [][]byte // the NewViews among them
+	next     int      // index in recorded to overwrite next, once it is full
 }
 
 func newFaultyTransport(r *Rogue, t consensus.Transport) *faultyTransport {
 	return &faultyTransport{Transport: t, r: r}
 }
 
-// Receive keeps what others say.
+// Receive records each incoming frame before passing it to f.
 func (w *faultyTransport) Receive(f func(consensus.Key, []byte) error) {
 	w.Transport.Receive(func(from consensus.Key, frame []byte) error {
 		w.record(frame)
@@ -46,7 +46,7 @@ func (w *faultyTransport) Receive(f func(consensus.Key, []byte) error) {
 	})
 }
 
-// Peers notes whom to trouble.
+// Peers records the other validators as targets.
 func (w *faultyTransport) Peers(validators []*ledgerv1.Validator, maxFrame int) {
 	w.mu.Lock()
 	w.others = nil
@@ -59,7 +59,7 @@ func (w *faultyTransport) Peers(validators []*ledgerv1.Validator, maxFrame int) 
 	w.Transport.Peers(validators, maxFrame)
 }
 
-// Send changes what is said, where a vice is on.
+// Send records a frame, and tampers with it if Propose or Vote is enabled.
 func (w *faultyTransport) Send(to consensus.Key, frame []byte) bool {
 	w.record(frame)
 	if len(frame) < 2 || frame[0] != frameConsensus || !w.r.enabled(Propose) && !w.r.enabled(Vote) {
@@ -77,7 +77,7 @@ func (w *faultyTransport) Send(to consensus.Key, frame []byte) bool {
 	return done
 }
 
-// changed are the messages that are said in place of one.
+// tamper returns the messages to send instead of m.
 func (w *faultyTransport) tamper(to consensus.Key, m *smartbftprotos.Message) []*smartbftprotos.Message {
 	if p := m.GetPrePrepare().GetProposal(); p != nil && w.r.enabled(Propose) {
 		w.corruptProposal(to, p)
@@ -92,7 +92,8 @@ func (w *faultyTransport) tamper(to consensus.Key, m *smartbftprotos.Message) []
 	return []*smartbftprotos.Message{m}
 }
 
-// spoil makes another block of a proposal for each validator: of a wrong state for half of them.
+// corruptProposal makes a proposal differ for each recipient. About half get a wrong state root,
+// and the rest a different time.
 func (w *faultyTransport) corruptProposal(to consensus.Key, p *smartbftprotos.Proposal) {
 	h, err := light.ParseHeader("", p.Header)
 	if err != nil {
@@ -109,7 +110,7 @@ func (w *faultyTransport) corruptProposal(to consensus.Key, p *smartbftprotos.Pr
 	}
 }
 
-// second is a vote for a block that there is not, at the place of one that there is.
+// conflictingVote returns a signed commit for a nonexistent block at the same height and view as m.
 func (w *faultyTransport) conflictingVote(m *smartbftprotos.Message) *smartbftprotos.Message {
 	other := proto.CloneOf(m)
 	c := other.GetCommit()
