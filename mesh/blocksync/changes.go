@@ -26,10 +26,10 @@ type validatorPaths struct {
 	all []*chain.Road
 }
 
-func (r *validatorPaths) add(road *chain.Road) {
+func (r *validatorPaths) add(path *chain.Road) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.all = append(r.all, road)
+	r.all = append(r.all, path)
 }
 
 func (r *validatorPaths) list() []*chain.Road {
@@ -87,17 +87,17 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 	// peers.
 	trusted := err == nil
 	for _, id := range o.peers {
-		road, problem := c.fetchValidatorPath(ctx, id, header.ValidatorsVersion)
+		path, problem := c.fetchValidatorPath(ctx, id, header.ValidatorsVersion)
 		if problem == nil {
-			h, contradiction := c.checkManifest(o.manifest, road)
+			h, contradiction := c.checkManifest(o.manifest, path)
 			if problem = contradiction; problem == nil {
-				known.add(road)
-				o.path, o.height = road, h
+				known.add(path)
+				o.path, o.height = path, h
 				return nil
 			}
 		}
 		// No peer vouches for a manifest that was read from disk.
-		if o.resumed && errors.Is(problem, ErrLiar) && road != nil {
+		if o.resumed && errors.Is(problem, ErrLiar) && path != nil {
 			problem = nil
 		}
 		c.recordError(ctx, id, problem)
@@ -125,41 +125,41 @@ func (c *Client) fetchValidatorPath(ctx context.Context, id peer.ID, version uin
 	// One timeout covers all requests, however many changes there are.
 	ctx, cancel := context.WithTimeout(ctx, c.cfg.Patience.Total)
 	defer cancel()
-	road := c.chain.Road()
-	for busy := 0; road.Version() < version; {
-		m, err := c.fetchChanges(ctx, id, road.Version())
+	path := c.chain.Road()
+	for busy := 0; path.Version() < version; {
+		m, err := c.fetchChanges(ctx, id, path.Version())
 		if errors.Is(err, ErrBusy) && busy < maxPeerFailures {
 			backOffIfBusy(ctx, err, busy)
 			busy++
 			continue
 		}
 		if err == nil {
-			err = applyChanges(road, m, version)
+			err = applyChanges(path, m, version)
 		}
 		if err != nil {
-			return nil, fmt.Errorf("validator changes after version %d: %w", road.Version(), err)
+			return nil, fmt.Errorf("validator changes after version %d: %w", path.Version(), err)
 		}
 	}
-	return road, nil
+	return path, nil
 }
 
-// applyChanges adds the changes in one response to road, until it reaches the given version.
-func applyChanges(road *chain.Road, m *ledgerv1.ValidatorChanges, version uint64) error {
+// applyChanges adds the changes in one response to path, until it reaches the given version.
+func applyChanges(path *chain.Road, m *ledgerv1.ValidatorChanges, version uint64) error {
 	if n := len(m.Changes); n > chain.MaxChanges || n == 0 && m.More {
 		return fmt.Errorf("%w: response has %d changes, which is too many, or none although more follow", ErrLiar, n)
 	}
 	for _, p := range m.Changes {
-		if road.Version() >= version {
+		if path.Version() >= version {
 			return nil
 		}
-		switch err := road.Add(p); {
+		switch err := path.Add(p); {
 		case errors.Is(err, chain.ErrTrust):
 			return err
 		case err != nil:
 			return fmt.Errorf("%w: %w", ErrLiar, err)
 		}
 	}
-	if road.Version() < version && !m.More {
+	if path.Version() < version && !m.More {
 		return fmt.Errorf("%w: changes end before version %d", ErrNotThere, version)
 	}
 	return nil

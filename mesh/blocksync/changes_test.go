@@ -329,12 +329,12 @@ func FuzzChanges(f *testing.F) {
 		if readMessage(bytes.NewReader(data), maxChanges, &a) != nil || a.GetChanges() == nil {
 			return
 		}
-		road := c.Road()
-		err := applyChanges(road, a.GetChanges(), 3)
-		if (err == nil) != (road.Version() == 3 || a.GetChanges().More && err == nil) {
-			t.Fatalf("version %d: %v", road.Version(), err)
+		path := c.Road()
+		err := applyChanges(path, a.GetChanges(), 3)
+		if (err == nil) != (path.Version() == 3 || a.GetChanges().More && err == nil) {
+			t.Fatalf("version %d: %v", path.Version(), err)
 		}
-		if road.Version() == 3 && road.Trusts(last) != nil {
+		if path.Version() == 3 && path.Trusts(last) != nil {
 			t.Fatal("the changes led to a different validator set")
 		}
 	})

@@ -144,8 +144,8 @@ func (c *Client) fetchManifest(ctx context.Context, id peer.ID) (*ledgerv1.Snaps
 
 // checkManifest returns the height of a snapshot. It returns an error if the snapshot is not
 // trusted or is not ahead of the local chain.
-func (c *Client) checkManifest(m *ledgerv1.SnapshotManifest, road *chain.Road) (uint64, error) {
-	err := road.Trusts(m.GetBlock())
+func (c *Client) checkManifest(m *ledgerv1.SnapshotManifest, path *chain.Road) (uint64, error) {
+	err := path.Trusts(m.GetBlock())
 	if errors.Is(err, chain.ErrTrust) {
 		return 0, err // This is not the peer's fault.
 	}

@@ -20,7 +20,7 @@ type pendingPool struct {
 	limit int
 
 	mu      sync.Mutex
-	order   *list.List // of pendingTx, oldest first
+	order   *list.List // pendingTx values, oldest first
 	byID    map[txID]*list.Element
 	notFull chan struct{} // closed and replaced when the pool stops being full
 	recent  map[txID]struct{}

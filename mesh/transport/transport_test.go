@@ -114,7 +114,7 @@ func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan delivery
 		case *actor.PID: // A PID is the test's request to watch it.
 			c.Watch(m)
 		case stopWatching:
-			c.Unwatch(m.who)
+			c.Unwatch(m.pid)
 		default:
 			out <- delivery{m, c.Sender()}
 		}
@@ -125,7 +125,7 @@ func (p *process) listen(t testing.TB, name string) (*actor.PID, <-chan delivery
 	return pid, out
 }
 
-type stopWatching struct{ who *actor.PID }
+type stopWatching struct{ pid *actor.PID }
 
 func next[T any](t testing.TB, c <-chan delivery) (T, *actor.PID) {
 	t.Helper()

@@ -39,10 +39,10 @@ func watchers(p, other *process) int {
 	return len(l.remoteWatches)
 }
 
-func expectTerminated(t *testing.T, inbox <-chan delivery, who *actor.PID, why actor.TerminatedReason) {
+func expectTerminated(t *testing.T, inbox <-chan delivery, pid *actor.PID, why actor.TerminatedReason) {
 	t.Helper()
-	if m, _ := next[*actor.Terminated](t, inbox); !m.Who.Equal(who) || m.Why != why {
-		t.Errorf("got %v, want %v %v", m, who, why)
+	if m, _ := next[*actor.Terminated](t, inbox); !m.Who.Equal(pid) || m.Why != why {
+		t.Errorf("got %v, want %v %v", m, pid, why)
 	}
 }
 
