@@ -14,6 +14,7 @@ import (
 	"golang.org/x/time/rate"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -126,11 +127,8 @@ func (m *Mesh) presenceLoop(ctx context.Context) {
 		if err := m.PublishPresence(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) {
 			m.cfg.Logger.Warn("failed to publish presence", "error", err)
 		}
-		gap := time.NewTimer(m.cfg.PresenceEvery / 4) // Peers accept presence no more often than this.
-		select {
-		case <-gap.C:
-		case <-ctx.Done():
-			gap.Stop()
+		// Peers accept presence no more often than this.
+		if ctxtime.Sleep(ctx, m.cfg.PresenceEvery/4) != nil {
 			return
 		}
 		select {

@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -96,14 +97,8 @@ func (c *Client) recordError(ctx context.Context, id peer.ID, err error) {
 
 // backOffIfBusy sleeps if err is ErrBusy. The delay doubles with each attempt, up to 3.2 s.
 func backOffIfBusy(ctx context.Context, err error, times int) {
-	if !errors.Is(err, ErrBusy) {
-		return
-	}
-	t := time.NewTimer(100 * time.Millisecond << min(times, 5))
-	defer t.Stop()
-	select {
-	case <-t.C:
-	case <-ctx.Done():
+	if errors.Is(err, ErrBusy) {
+		_ = ctxtime.Sleep(ctx, 100*time.Millisecond<<min(times, 5)) // The caller notices a cancelled ctx.
 	}
 }
 

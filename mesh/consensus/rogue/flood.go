@@ -14,22 +14,11 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
-
-// pause leaves the machine to others; false when ctx has ended.
-func pause(ctx context.Context, d time.Duration) bool {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return true
-	case <-ctx.Done():
-		return false
-	}
-}
 
 func randomBytes(n int) []byte {
 	b := make([]byte, n)
@@ -59,7 +48,7 @@ func (w *faultyTransport) randomFrame() (frame []byte, isNewView bool) {
 
 // replayLoop resends recorded frames as this validator while Repeat is enabled.
 func (r *Rogue) replayLoop(ctx context.Context) {
-	for pause(ctx, 5*time.Millisecond) {
+	for ctxtime.Sleep(ctx, 5*time.Millisecond) == nil {
 		if !r.enabled(Repeat) {
 			continue
 		}
@@ -81,7 +70,7 @@ func (r *Rogue) replayLoop(ctx context.Context) {
 // garbageLoop sends random bytes and corrupted messages on the consensus streams while Flood is
 // enabled.
 func (r *Rogue) garbageLoop(ctx context.Context) {
-	for pause(ctx, 10*time.Millisecond) {
+	for ctxtime.Sleep(ctx, 10*time.Millisecond) == nil {
 		if !r.enabled(Flood) {
 			continue
 		}
@@ -117,7 +106,7 @@ func (r *Rogue) streamFloodLoop(ctx context.Context) {
 		}
 	}
 	defer closeExcess(0)
-	for pause(ctx, 20*time.Millisecond) {
+	for ctxtime.Sleep(ctx, 20*time.Millisecond) == nil {
 		if !r.enabled(Flood) {
 			closeExcess(0) // Otherwise its own resource limits would block the streams that it needs.
 			continue
@@ -155,7 +144,7 @@ func (r *Rogue) openStream(ctx context.Context, id peer.ID, p protocol.ID) netwo
 // requestFloodLoop requests the maximum number of blocks, without reading the responses, while
 // Flood is enabled.
 func (r *Rogue) requestFloodLoop(ctx context.Context) {
-	for pause(ctx, 10*time.Millisecond) {
+	for ctxtime.Sleep(ctx, 10*time.Millisecond) == nil {
 		if !r.enabled(Flood) {
 			continue
 		}
@@ -179,7 +168,7 @@ func (r *Rogue) requestFloodLoop(ctx context.Context) {
 // gossipFloodLoop publishes invalid transactions, and presence far too often, while Flood is
 // enabled.
 func (r *Rogue) gossipFloodLoop(ctx context.Context) {
-	for n := uint64(0); pause(ctx, 5*time.Millisecond); n++ {
+	for n := uint64(0); ctxtime.Sleep(ctx, 5*time.Millisecond) == nil; n++ {
 		if !r.enabled(Flood) {
 			continue
 		}
