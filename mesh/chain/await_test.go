@@ -10,6 +10,7 @@ import (
 // TestAwaitWhilePublished calls Await after a transaction has been indexed but before its block is
 // published.
 func TestAwaitWhilePublished(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	c, err := Open(Config{Dir: t.TempDir(), Genesis: m.Genesis})
 	if err != nil {

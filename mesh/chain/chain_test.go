@@ -14,11 +14,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 func TestReopen(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	dir := t.TempDir()
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
@@ -56,6 +58,7 @@ func TestReopen(t *testing.T) {
 // TestReopenAtASnapshot reopens a chain whose last block has a snapshot. A follower must still get
 // that block's receipts.
 func TestReopenAtASnapshot(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 20)
 	cfg := Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: 10}
 	c := open(t, cfg)
@@ -74,6 +77,7 @@ func TestReopenAtASnapshot(t *testing.T) {
 }
 
 func TestCommitIsIdempotent(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	c := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis})
 	m.Grow(3, 2)
@@ -99,6 +103,8 @@ func TestCommitIsIdempotent(t *testing.T) {
 // TestInvalidBlocksAreRejected corrupts one part of a block at a time. The blocks before it must
 // still be accepted.
 func TestInvalidBlocksAreRejected(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, corrupt := range map[string]func(m *chaintest.Maker, b *ledgerv1.CertifiedBlock){
 		"no block":       func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) { b.Block = nil },
 		"no certificate": func(_ *chaintest.Maker, b *ledgerv1.CertifiedBlock) { b.Certificate = nil },
@@ -173,6 +179,7 @@ func rewriteHeader(m *chaintest.Maker, b *ledgerv1.CertifiedBlock, change func(h
 }
 
 func TestProposeVerifyCommit(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	at := time.UnixMicro(5_000_000)
 	leader := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis})
@@ -236,6 +243,7 @@ func TestProposeVerifyCommit(t *testing.T) {
 }
 
 func TestAwaitAndFollow(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	c := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis})
 	tx := m.Transfer(chaintest.Key(1000), chaintest.Key(1001), 5)
@@ -294,6 +302,7 @@ func TestAwaitAndFollow(t *testing.T) {
 }
 
 func TestAccountProof(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	c := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis})
 	client := &light.Client{Chain: chaintest.ChainID, Validators: m.State.Validators()}
@@ -324,6 +333,8 @@ func awaitSnapshot(t testing.TB, c *Chain, height uint64) {
 }
 
 func TestSnapshotsAndPruning(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 500)
 	dir := t.TempDir()
 	cfg := Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 10, KeepBlocks: 5, SegmentBytes: 2000}
@@ -390,6 +401,8 @@ func TestSnapshotsAndPruning(t *testing.T) {
 }
 
 func TestInstall(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 3000)
 	source := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: 10})
 	m.Grow(12, 2)
@@ -457,6 +470,7 @@ func TestInstall(t *testing.T) {
 // TestTrust installs a snapshot signed by unknown validators, which must succeed only with the
 // right trusted block.
 func TestTrust(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 10)
 	source := open(t, Config{Dir: t.TempDir(), Genesis: m.Genesis, SnapshotBlocks: 10})
 	m.Swap(chaintest.Key(5))

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -63,6 +64,8 @@ func checkUpToDate(t testing.TB, m *chaintest.Maker, c *Chain) {
 // TestChanges follows the validator set from genesis across two changes in one block, pruned
 // blocks, a restart, and the loss of the validators file.
 func TestChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := makeChangingChain(t)
 	dir := t.TempDir()
 	cfg := Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 10, KeepBlocks: 2, SegmentBytes: 100}
@@ -119,6 +122,8 @@ func TestChanges(t *testing.T) {
 // TestTornChanges truncates and corrupts the last write to the validators file at many offsets,
 // with and without the corresponding blocks on disk.
 func TestTornChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Grow(1, 1)
 	m.Swap(chaintest.Key(5))
@@ -144,10 +149,7 @@ func TestTornChanges(t *testing.T) {
 	}
 	whole, blocksWhole := read(path), read(blocks)
 	mustClose(t, c)
-	stride := 7
-	if testing.Short() {
-		stride = 97
-	}
+	stride := soaktest.Size(97, 97, 7) // not a multiple of 3, so that every kind of tail occurs
 	for cut := len(before); cut <= len(whole); cut += stride {
 		torn := whole[:cut:cut]
 		switch cut % 3 {

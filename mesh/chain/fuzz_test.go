@@ -100,6 +100,7 @@ func FuzzAccept(f *testing.F) {
 // TestSegmentsModel compares segments with a model under random appends, pruning, restarts and
 // reopening.
 func TestSegmentsModel(t *testing.T) {
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		dir := tempDir(t)
 		limit := rapid.Int64Range(1, 4000).Draw(t, "limit")

@@ -50,6 +50,7 @@ func TestVictim(t *testing.T) {
 // TestKill repeatedly kills a process with SIGKILL while it commits. Every block that it reported
 // as committed must survive.
 func TestKill(t *testing.T) {
+	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts processes")
 	}

@@ -4,10 +4,16 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+// TestMain runs fewer cases of the property test outside soak runs, because each case syncs many
+// files.
+func TestMain(m *testing.M) {
+	soaktest.SetRapidChecks(10, 15, 100)
+	leaktest.Main(m)
+}
 
 // open opens a chain and closes it when the test ends.
 func open(t testing.TB, cfg Config) *Chain {

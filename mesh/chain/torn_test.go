@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events/durable"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 )
 
@@ -34,6 +35,7 @@ func onlySegment(t testing.TB, dir string) string {
 // nothing, zeros or garbage. Open must keep exactly the intact blocks, and the chain must continue
 // from there.
 func TestTornAtAnyByte(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	dir := t.TempDir()
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
@@ -59,10 +61,7 @@ func TestTornAtAnyByte(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	stride := 1
-	if testing.Short() {
-		stride = 41
-	}
+	stride := soaktest.Size(199, 17, 1) // not a multiple of 3, so that every kind of tail occurs
 	for cut := len(acknowledged); cut < len(whole); cut += stride {
 		want := uint64(3)
 		if cut >= len(acknowledged)+fourth.size {
@@ -96,6 +95,7 @@ func TestTornAtAnyByte(t *testing.T) {
 // TestDamageIsNotATornTail corrupts records that later ones prove were acknowledged. Open must fail
 // instead of truncating them.
 func TestDamageIsNotATornTail(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	dir := t.TempDir()
 	c := open(t, Config{Dir: dir, Genesis: m.Genesis})
@@ -115,7 +115,7 @@ func TestDamageIsNotATornTail(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for at := 0; at < last; at += 7 {
+	for at := 0; at < last; at += soaktest.Size(97, 7, 7) {
 		corrupted := bytes.Clone(whole)
 		corrupted[at] ^= 0x10
 		if err := os.WriteFile(path, corrupted, 0o600); err != nil {
@@ -138,6 +138,8 @@ func TestDamageIsNotATornTail(t *testing.T) {
 
 // TestOpenAfterCrash opens directories in the states that a crash between two steps can leave.
 func TestOpenAfterCrash(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 1, 50)
 	dir := t.TempDir()
 	cfg := Config{Dir: dir, Genesis: m.Genesis, SnapshotBlocks: 4, SegmentBytes: 1000}

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -51,6 +52,8 @@ func buildPath(t testing.TB, from, by *Chain, version uint64) *Road {
 // checks that the chain can prove those changes after a restart and to a third chain. In one
 // variant the snapshot's own block changes the set.
 func TestInstallAcrossValidatorChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, last := range map[string]func(m *chaintest.Maker){
 		"change in the last block": func(m *chaintest.Maker) { m.Expel(m.Validators[1]) },
 		"change before":            func(m *chaintest.Maker) { m.Grow(1, 1) },
@@ -103,6 +106,7 @@ func TestInstallAcrossValidatorChanges(t *testing.T) {
 // TestRoadRejectsInvalidProofs checks that an invalid proof leaves the path unchanged and that
 // valid ones still extend it.
 func TestRoadRejectsInvalidProofs(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
 	m.Swap(chaintest.Key(6))
@@ -144,6 +148,7 @@ func TestRoadRejectsInvalidProofs(t *testing.T) {
 
 // TestRoadIsBounded checks the limits on the length and size of a path.
 func TestRoadIsBounded(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Swap(chaintest.Key(5))
 	by, _, _ := chainWithSnapshot(t, m)
@@ -170,6 +175,7 @@ func TestRoadIsBounded(t *testing.T) {
 // trusted block it is indistinguishable from the real one. With one, its snapshots and blocks are
 // rejected and the real ones are accepted.
 func TestLongRangeAttack(t *testing.T) {
+	t.Parallel()
 	right := chaintest.New(t, 4, 2)
 	right.Grow(1, 1)
 	right.Swap(chaintest.Key(5))

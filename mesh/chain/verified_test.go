@@ -9,6 +9,7 @@ import (
 )
 
 func TestVerifiedCacheStaysWithinLimit(t *testing.T) {
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	for _, limit := range []int{1, 4000} {
 		v := newVerified(limit, proof.Statement.Verify)

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -58,6 +59,8 @@ func tombstoned(n *Node, i int) bool {
 // TestDoubleVoteExpelsValidator checks that a validator that signs two blocks is slashed and
 // removed from the set, and that the others continue.
 func TestDoubleVoteExpelsValidator(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
 	w.submit(nodes[0], transfer(nodes[0], 2000, 1), ok, nodes...)
@@ -90,6 +93,8 @@ func TestDoubleVoteExpelsValidator(t *testing.T) {
 // TestConflictingAnchorsAreReported checks that an orchestrator that anchors two different roots
 // for one log size is tombstoned.
 func TestConflictingAnchorsAreReported(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	contradicts := ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS
@@ -120,6 +125,8 @@ func TestConflictingAnchorsAreReported(t *testing.T) {
 // TestAccusationWaitsForFunds checks that a node that cannot pay the fee keeps the accusation
 // across a restart and submits it once it is funded.
 func TestAccusationWaitsForFunds(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	me := chaintest.Key(0)
@@ -158,6 +165,7 @@ func TestAccusationWaitsForFunds(t *testing.T) {
 }
 
 func TestAccuseRefuses(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	same := conflictingCheckpoints(t, 2)
@@ -197,6 +205,7 @@ func TestAccuseRefuses(t *testing.T) {
 
 // TestDamagedAccusationFileIsSetAside checks that a node starts despite a corrupt accusations file.
 func TestDamagedAccusationFileIsSetAside(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	c := w.config(0)
 	path := filepath.Join(c.Dir, "accusations")

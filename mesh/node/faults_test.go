@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
@@ -41,6 +42,7 @@ func (w *world) setPartition(apart bool, left, right []*Node) {
 // TestPartition splits the validators in half. Neither half may commit a block, and they must
 // resume when the partition heals.
 func TestPartition(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
@@ -77,6 +79,7 @@ func TestPartition(t *testing.T) {
 
 // TestRestart closes the leader, commits blocks without it, and reopens it from its directory.
 func TestRestart(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
@@ -102,6 +105,7 @@ func TestRestart(t *testing.T) {
 // TestAnnounced checks that an observer learns of a block from its announcement, without waiting
 // for the next heartbeat.
 func TestAnnounced(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(_ int, c *Config) { c.Heartbeat = time.Minute }
@@ -125,6 +129,7 @@ func pruneEarly(_ int, c *Config) {
 }
 
 func TestJoinByBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = waitForPeers
@@ -141,6 +146,7 @@ func TestJoinByBlocks(t *testing.T) {
 }
 
 func TestJoinBySnapshot(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) { pruneEarly(i, c); waitForPeers(i, c) }
@@ -160,6 +166,7 @@ func TestJoinBySnapshot(t *testing.T) {
 // TestLatePeerTriggersSnapshotSync checks that a node syncs promptly if its first peer connects
 // only after Open has returned.
 func TestLatePeerTriggersSnapshotSync(t *testing.T) {
+	soaktest.Only(t) // It commits more than maxEngineLag blocks one by one.
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) {
@@ -193,6 +200,7 @@ func TestLatePeerTriggersSnapshotSync(t *testing.T) {
 // TestLeftBehind disconnects an observer until its next block has been pruned. It must then recover
 // from a snapshot by itself.
 func TestLeftBehind(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) {
@@ -230,6 +238,7 @@ func elect(t *testing.T, n *Node, voters []ed25519.PrivateKey, add ...*ledgerv1.
 
 // TestGrowth grows the validator set from one to four by promoting three observers.
 func TestGrowth(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	nodes := []*Node{w.open(0)}
@@ -257,6 +266,7 @@ func TestGrowth(t *testing.T) {
 // TestEngineFailureIsReported closes the chain under a running node. The node must report the
 // failure and still close cleanly.
 func TestEngineFailureIsReported(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	if err := n.Chain().Close(); err != nil { // Every commit fails from now on.
@@ -289,6 +299,7 @@ func TestLimits(t *testing.T) {
 }
 
 func TestOpenRefuses(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	good := w.config(0)
 	for name, edit := range map[string]func(*Config){

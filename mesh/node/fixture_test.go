@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"crypto/ed25519"
+	"flag"
 	"fmt"
 	"io"
 	"log/slog"
@@ -25,7 +26,15 @@ const timeout = 2 * time.Minute
 
 const heartbeat = time.Second
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+// TestMain runs up to eight tests at once unless -parallel is given, because the tests mostly wait
+// for heartbeats rather than use the CPU.
+func TestMain(m *testing.M) {
+	if err := flag.Set("test.parallel", "8"); err != nil {
+		panic(err)
+	}
+	flag.Parse()
+	leaktest.Main(m)
+}
 
 // world is a test network of nodes for one chain. Validator i has the key chaintest.Key(i).
 type world struct {

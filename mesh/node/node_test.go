@@ -3,12 +3,15 @@ package node
 import (
 	"testing"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 const ok = ledgerv1.ReceiptCode_RECEIPT_CODE_OK
 
 func TestSingleValidator(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	for i := range 5 {
@@ -24,6 +27,8 @@ func TestSingleValidator(t *testing.T) {
 }
 
 func TestFourAgree(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 4)
 	nodes := w.begin(4)
 	for i := range 8 {

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
@@ -47,6 +48,7 @@ func invalidTransactions(t *testing.T, n *Node) map[string]struct {
 }
 
 func TestSubmitRefuses(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	tx := transfer(n, 2000, 1)
@@ -72,6 +74,8 @@ func TestSubmitRefuses(t *testing.T) {
 // TestGossipIsHarmless has a peer that validates nothing gossip invalid transactions. The node must
 // drop them and keep working.
 func TestGossipIsHarmless(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	done := transfer(n, 2000, 1)
@@ -112,6 +116,7 @@ func TestGossipIsHarmless(t *testing.T) {
 // TestObserver checks that an observer follows the chain and that a transaction submitted to it is
 // committed, even if it had no peers at the time.
 func TestObserver(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
@@ -147,6 +152,7 @@ func TestObserver(t *testing.T) {
 }
 
 func TestLocalPool(t *testing.T) {
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	list := newLocalPool(20, string(n.Key()))
@@ -192,6 +198,8 @@ func TestLocalPool(t *testing.T) {
 // TestFeesLimitPendingTransactions checks that only three of 100 transactions are accepted from an
 // account that can pay three fees.
 func TestFeesLimitPendingTransactions(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w := newWorld(t, 1)
 	n := w.open(0)
 	pauper := chaintest.Key(4000)

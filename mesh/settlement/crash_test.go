@@ -13,6 +13,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -161,6 +162,8 @@ func TestExactlyOnce(t *testing.T) {
 // TestLostStateAndChainDoNotPayTwice loses both the state file and the local chain. Old jobs must
 // not be paid again while the chain is syncing and still looks young.
 func TestLostStateAndChainDoNotPayTwice(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	few := func(p *ledgerv1.Params) { p.EvidenceBlocks, p.UnbondingBlocks, p.CorrelationBlocks = 30, 60, 30 }
 	sc := newScene(t, 10_000_000, nil, few)
 	old := newScene(t, 10_000_000, nil, few) // the peers' copy of the chain, on which the job was paid

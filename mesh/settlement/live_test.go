@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/leaktest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/projections"
@@ -83,6 +84,8 @@ func (o *orderer) order(ctx context.Context) {
 // TestLive runs settlement end to end with a log and a chain on disk, a projection runner and
 // restarts.
 func TestLive(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dir := t.TempDir()
 	log, err := pebblelog.Open(filepath.Join(dir, "log"), pebblelog.Options{Logger: quiet})
 	must(t, err)
@@ -261,6 +264,8 @@ func TestAnchors(t *testing.T) {
 // TestBackpressureLeavesRecordsInLog checks that records stay in the log while transactions cannot
 // be sent, and that other projections are not delayed.
 func TestBackpressureLeavesRecordsInLog(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	sc := newScene(t, 1_000_000_000, nil, nil)
 	sc.s.now = time.Now
 	sc.s.pace = newPacer(1, time.Now, threadTime)
@@ -298,6 +303,7 @@ func TestBackpressureLeavesRecordsInLog(t *testing.T) {
 // TestBlockedApplyFailsWhenRunFails checks that an Apply that waits for capacity returns the error
 // that ended Run.
 func TestBlockedApplyFailsWhenRunFails(t *testing.T) {
+	soaktest.SkipShort(t)
 	few := func(p *ledgerv1.Params) { p.EvidenceBlocks, p.UnbondingBlocks, p.CorrelationBlocks = 30, 60, 30 }
 	sc := newScene(t, 10_000_000, nil, few)
 	facts := worked("j", 0, 2, honest)
@@ -413,6 +419,8 @@ func TestSenderSleepsUntilNextDeadline(t *testing.T) {
 
 // TestThreadTime checks that the pacer counts CPU time but not time spent sleeping.
 func TestThreadTime(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	p := newPacer(1, time.Now, threadTime)
 	end := p.startWork()
 	for from := p.spent(); p.spent()-from < 3*time.Millisecond; {

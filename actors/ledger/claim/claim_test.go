@@ -10,6 +10,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -197,6 +198,8 @@ func TestMakeRejectsInconsistentEvidence(t *testing.T) {
 // TestTamperedClaimsProveNothingElse checks that a valid claim with a flipped bit proves either the
 // same facts or nothing.
 func TestTamperedClaimsProveNothingElse(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	w, e := omitWorker(t, 4, 2, 1)
 	e.Result = 1
 	valid := encoded(t, w.claim(e))
@@ -238,6 +241,8 @@ func TestTamperedClaimsProveNothingElse(t *testing.T) {
 // recorded. Claims assembled from any mix of genuine parts must pass exactly for the workers that
 // were left out.
 func TestMixedUpClaims(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	rapid.Check(t, func(t *rapid.T) {
 		w := newWorld(t, 4)
 		type fact struct {
