@@ -12,28 +12,28 @@ import (
 // TestMemberWithoutLogHandsOverItsWorkers cuts the member that has all workers off from the log. The work must finish during
 // the cut, and the member must get its share of the workers back afterwards.
 func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
-	u := prepare(t, false)
-	toLog, err := relay.Start(u.logAt)
-	u.Must(err)
+	c := newCluster(t, false)
+	toLog, err := relay.Start(c.logAddr)
+	c.Must(err)
 	defer toLog.Close()
-	healthy, cut := u.add(), u.add()
+	healthy, cut := c.addNode(), c.addNode()
 	cut.flags[1] = "esdb://" + toLog.Addr() + "?tls=false"
-	u.start()
-	u.Admitted(u.Work("worker-a", cut.addr), u.Work("worker-b", cut.addr), u.Work("worker-c", cut.addr))
-	l := u.load(t, 10)
+	c.start()
+	c.AwaitAdmitted(c.StartWorker("worker-a", cut.addr), c.StartWorker("worker-b", cut.addr), c.StartWorker("worker-c", cut.addr))
+	l := c.startLoad(t, 10)
 
 	toLog.Freeze()
-	u.Poll("the member reports that it is not ready", func() bool { return !cut.ready(t) })
-	u.Poll("all workers are at the other member", func() bool { return healthy.workers(t) == 3 })
-	status := u.Shardy("--address", "http://"+cut.addr, "cluster", "status")
+	c.Poll("the member reports that it is not ready", func() bool { return !cut.ready(t) })
+	c.Poll("all workers are at the other member", func() bool { return healthy.workers(t) == 3 })
+	status := c.Shardy("--address", "http://"+cut.addr, "cluster", "status")
 	if !strings.Contains(status.Out, "cannot reach the log") || !strings.Contains(status.Out, "currently not a member") {
 		t.Errorf("cluster status at the member without a log:\n%s%s", status.Out, status.ErrOut)
 	}
-	u.Completed(l.pipeline)
+	c.AwaitPipeline(l.pipeline)
 
 	toLog.Thaw()
-	u.Poll("the member is ready and has a worker again", func() bool { return cut.ready(t) && cut.workers(t) == 1 })
-	l.done()
+	c.Poll("the member is ready and has a worker again", func() bool { return cut.ready(t) && cut.workers(t) == 1 })
+	l.finish()
 }
 
 func (x *node) ready(t *testing.T) bool {

@@ -16,40 +16,40 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-func TestUploadsAreOwnedAtOnceOnEveryMember(t *testing.T) {
-	u := prepare(t, false)
+func TestUploadOwnershipIsVisibleOnEveryMember(t *testing.T) {
+	c := newCluster(t, false)
 	tokens, err := json.Marshal([]operator.Token{
 		{Name: "root", SHA256: operator.HashToken("root"), Role: operator.Admin},
 		{Name: "ann", SHA256: operator.HashToken("ann"), Role: operator.Client, Tenants: []string{"ann"}},
 		{Name: "bob", SHA256: operator.HashToken("bob"), Role: operator.Client, Tenants: []string{"bob"}},
 	})
-	u.Must(err)
-	u.Flags = append(u.Flags, "--tokens", u.File("tokens.json", tokens))
-	u.add()
-	u.add("--lean")
-	for _, x := range u.nodes {
-		u.run(x)
+	c.Must(err)
+	c.Flags = append(c.Flags, "--tokens", c.WriteFile("tokens.json", tokens))
+	c.addNode()
+	c.addNode("--lean")
+	for _, x := range c.nodes {
+		c.startNode(x)
 		x.cluster = op.NewClusterServiceClient(operatortest.Client("root"), "http://"+x.addr)
 	}
-	u.whole()
+	c.awaitFullMembership()
 
-	web := map[string]*http.Client{"ann": operatortest.Client("ann"), "bob": operatortest.Client("bob")}
+	clients := map[string]*http.Client{"ann": operatortest.Client("ann"), "bob": operatortest.Client("bob")}
 	for i, name := range []string{"ann", "bob"} {
-		from, to := "http://"+u.nodes[i].addr, "http://"+u.nodes[1-i].addr
+		from, to := "http://"+c.nodes[i].addr, "http://"+c.nodes[1-i].addr
 		chunk := (&site.Task{Low: 1, High: 100}).Chunk()
 		if name == "bob" {
 			chunk = (&site.Task{Low: 1, High: 200}).Chunk()
 		}
-		modules := op.NewModuleServiceClient(web[name], from)
-		put, err := modules.PutBlob(u.Context(), &operatorv1.PutBlobRequest{Data: chunk})
-		u.Must(err)
-		admitted, err := modules.AdmitModule(u.Context(), &operatorv1.AdmitModuleRequest{Module: examples.Module("primes"), Canary: chunk})
-		u.Must(err)
+		modules := op.NewModuleServiceClient(clients[name], from)
+		put, err := modules.PutBlob(c.Context(), &operatorv1.PutBlobRequest{Data: chunk})
+		c.Must(err)
+		admitted, err := modules.AdmitModule(c.Context(), &operatorv1.AdmitModuleRequest{Module: examples.Module("primes"), Canary: chunk})
+		c.Must(err)
 		submit := func(token string) *operatorv1.SubmittedJob {
-			res, err := op.NewJobServiceClient(web[token], to).SubmitJobs(u.Context(), &operatorv1.SubmitJobsRequest{
+			res, err := op.NewJobServiceClient(clients[token], to).SubmitJobs(c.Context(), &operatorv1.SubmitJobsRequest{
 				Jobs: []*operatorv1.NewJob{{Spec: &eventv1.JobSpec{Module: admitted.Module.Name, Input: put.Ref, FuelLimit: 1000}}},
 			})
-			u.Must(err)
+			c.Must(err)
 			return res.Jobs[0]
 		}
 		if job := submit(name); job.Code != 0 {
@@ -59,5 +59,5 @@ func TestUploadsAreOwnedAtOnceOnEveryMember(t *testing.T) {
 			t.Errorf("%s's content, named by another tenant: %v", name, job)
 		}
 	}
-	u.end()
+	c.stopAndCheck()
 }

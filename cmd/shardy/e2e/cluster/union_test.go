@@ -21,14 +21,14 @@ import (
 
 // union is an orchestrator of several processes. Its clients go to the next process when one does not answer, as those of
 // the command line do.
-type union struct {
+type testCluster struct {
 	*site.Site
-	nodes  []*node
-	log    *process.Process
-	logAt  string
-	folder string // of the log server
-	plain  bool   // its log offers only what EventStoreDB does: no conditions on other streams
-	way    *way
+	nodes      []*node
+	log        *process.Process
+	logAddr    string
+	logDataDir string // of the log server
+	plain      bool   // its log offers only what EventStoreDB does: no conditions on other streams
+	transport  *failoverTransport
 }
 
 // node is one process, with an address that stays.
@@ -40,77 +40,77 @@ type node struct {
 }
 
 // open starts a log server and n processes that share its log.
-func open(t *testing.T, n int, plain bool) *union {
+func startCluster(t *testing.T, n int, plain bool) *testCluster {
 	t.Helper()
-	u := prepare(t, plain)
+	c := newCluster(t, plain)
 	for range n {
-		u.add()
+		c.addNode()
 	}
-	u.start()
-	return u
+	c.start()
+	return c
 }
 
-func prepare(t *testing.T, plain bool) *union {
+func newCluster(t *testing.T, plain bool) *testCluster {
 	t.Helper()
-	site.Long(t)
-	u := &union{Site: site.OnDataDir(t, site.QuickPolicy()), folder: filepath.Join(t.TempDir(), "log"), logAt: site.FreeAddress(t), plain: plain}
-	u.runLog()
-	site.Command(t, nil, "cluster", "invite", filepath.Join(u.Logs, "cluster.json"))
-	return u
+	site.SkipShort(t)
+	c := &testCluster{Site: site.New(t, site.QuickPolicy()), logDataDir: filepath.Join(t.TempDir(), "log"), logAddr: site.FreeAddress(t), plain: plain}
+	c.startLogServer()
+	site.Command(t, nil, "cluster", "invite", filepath.Join(c.LogDir, "cluster.json"))
+	return c
 }
 
 // add plans one more process.
-func (u *union) add(flags ...string) *node {
-	x := &node{name: fmt.Sprintf("node-%c", 'a'+len(u.nodes)), addr: site.FreeAddress(u)}
+func (c *testCluster) addNode(flags ...string) *node {
+	x := &node{name: fmt.Sprintf("node-%c", 'a'+len(c.nodes)), addr: site.FreeAddress(c)}
 	x.flags = append([]string{
-		"--log", "esdb://" + u.logAt + "?tls=false", "--blob-url", filepath.Join(u.folder, "..", "blobs"),
-		"--cluster", filepath.Join(u.Logs, "cluster.json"),
+		"--log", "esdb://" + c.logAddr + "?tls=false", "--blob-url", filepath.Join(c.logDataDir, "..", "blobs"),
+		"--cluster", filepath.Join(c.LogDir, "cluster.json"),
 	}, flags...)
-	u.nodes = append(u.nodes, x)
+	c.nodes = append(c.nodes, x)
 	return x
 }
 
-func (u *union) start() {
-	u.Helper()
-	for _, x := range u.nodes {
-		u.run(x)
+func (c *testCluster) start() {
+	c.Helper()
+	for _, x := range c.nodes {
+		c.startNode(x)
 	}
-	u.whole()
-	u.way = &way{nodes: u.nodes, web: &http.Transport{}}
-	u.Cleanup(u.way.web.CloseIdleConnections)
-	u.Addr = u.nodes[0].addr
-	u.Speak(&http.Client{Transport: u.way})
+	c.awaitFullMembership()
+	c.transport = &failoverTransport{nodes: c.nodes, base: &http.Transport{}}
+	c.Cleanup(c.transport.base.CloseIdleConnections)
+	c.Addr = c.nodes[0].addr
+	c.UseHTTPClient(&http.Client{Transport: c.transport})
 }
 
 // run starts a process, at the same address each time.
-func (u *union) run(x *node) {
-	u.Helper()
-	address := filepath.Join(u.Logs, x.name+".address")
-	ctx, cancel := context.WithTimeout(u.Context(), site.Timeout(20*time.Second))
+func (c *testCluster) startNode(x *node) {
+	c.Helper()
+	address := filepath.Join(c.LogDir, x.name+".address")
+	ctx, cancel := context.WithTimeout(c.Context(), site.Timeout(20*time.Second))
 	defer cancel()
-	p, err := u.Group.Start(x.name, append(append([]string{
-		"serve", "--node", x.name, "--data-dir", filepath.Join(u.Dir, x.name), "--listen", x.addr, "--address-file", address,
-	}, u.Flags...), x.flags...)...)
-	u.Must(err)
+	p, err := c.Group.Start(x.name, append(append([]string{
+		"serve", "--node", x.name, "--data-dir", filepath.Join(c.Dir, x.name), "--listen", x.addr, "--address-file", address,
+	}, c.Flags...), x.flags...)...)
+	c.Must(err)
 	x.Process = p
 	if x.addr, err = p.AwaitFile(ctx, address); err != nil {
-		u.Fatalf("%s: %v: %s", x.name, err, strings.Join(u.Group.LastLines(x.name, 3), "\n"))
+		c.Fatalf("%s: %v: %s", x.name, err, strings.Join(c.Group.LastLines(x.name, 3), "\n"))
 	}
 	x.cluster = operatorv1connect.NewClusterServiceClient(http.DefaultClient, "http://"+x.addr)
 }
 
 // runLog starts the log server, at the same address each time.
-func (u *union) runLog() {
-	u.Helper()
-	address := filepath.Join(u.Logs, "log-address")
-	ctx, cancel := context.WithTimeout(u.Context(), site.Timeout(20*time.Second))
+func (c *testCluster) startLogServer() {
+	c.Helper()
+	address := filepath.Join(c.LogDir, "log-address")
+	ctx, cancel := context.WithTimeout(c.Context(), site.Timeout(20*time.Second))
 	defer cancel()
-	p, err := u.Group.Start("log-server", "log", "serve", "--data-dir", u.folder, "--listen", u.logAt, "--address-file", address,
-		"--plain="+strconv.FormatBool(u.plain))
-	u.Must(err)
-	u.log = p
-	if u.logAt, err = p.AwaitFile(ctx, address); err != nil {
-		u.Fatalf("log server: %v: %v", err, u.Group.LastLines("log-server", 3))
+	p, err := c.Group.Start("log-server", "log", "serve", "--data-dir", c.logDataDir, "--listen", c.logAddr, "--address-file", address,
+		"--plain="+strconv.FormatBool(c.plain))
+	c.Must(err)
+	c.log = p
+	if c.logAddr, err = p.AwaitFile(ctx, address); err != nil {
+		c.Fatalf("log server: %v: %v", err, c.Group.LastLines("log-server", 3))
 	}
 }
 
@@ -129,11 +129,11 @@ func (x *node) members(ctx context.Context) (names []string, self bool) {
 }
 
 // whole waits until every process sees all as members.
-func (u *union) whole() {
-	u.Helper()
-	u.Poll("all are members", func() bool {
-		for _, x := range u.nodes {
-			if names, self := x.members(u.Context()); !self || len(names) != len(u.nodes) {
+func (c *testCluster) awaitFullMembership() {
+	c.Helper()
+	c.Poll("all are members", func() bool {
+		for _, x := range c.nodes {
+			if names, self := x.members(c.Context()); !self || len(names) != len(c.nodes) {
 				return false
 			}
 		}
@@ -142,52 +142,52 @@ func (u *union) whole() {
 }
 
 // crew starts workers, spread over the processes, and waits for their admission.
-func (u *union) crew(n int, args ...string) (all []*site.Worker) {
-	u.Helper()
+func (c *testCluster) startWorkers(n int, args ...string) (all []*site.Worker) {
+	c.Helper()
 	for i := range n {
-		all = append(all, u.Work(fmt.Sprintf("worker-%c", 'a'+i), u.nodes[i%len(u.nodes)].addr, args...))
+		all = append(all, c.StartWorker(fmt.Sprintf("worker-%c", 'a'+i), c.nodes[i%len(c.nodes)].addr, args...))
 	}
-	u.Admitted(all...)
+	c.AwaitAdmitted(all...)
 	return all
 }
 
 // end stops everything and reads what the log says of it all.
-func (u *union) end() *site.History {
-	u.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(u.Context()), site.Timeout(30*time.Second))
+func (c *testCluster) stopAndCheck() *site.History {
+	c.Helper()
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), site.Timeout(30*time.Second))
 	defer cancel()
-	for _, x := range u.nodes {
+	for _, x := range c.nodes {
 		if err := x.Stop(ctx); err != nil {
-			u.Errorf("stop of %s: %v", x.name, err)
+			c.Errorf("stop of %s: %v", x.name, err)
 		}
 	}
-	if u.plain { // what its replay may find depends on what the log can do
-		r := u.Shardy("audit", "replay", "--log", "esdb://"+u.logAt+"?tls=false", "--json")
+	if c.plain { // what its replay may find depends on what the log can do
+		r := c.Shardy("audit", "replay", "--log", "esdb://"+c.logAddr+"?tls=false", "--json")
 		if r.Code != 0 {
-			u.Errorf("audit replay: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
+			c.Errorf("audit replay: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
 		}
-		u.Log(r.Out)
+		c.Log(r.Out)
 	}
-	if err := u.log.Stop(ctx); err != nil {
-		u.Errorf("stop of the log server: %v", err)
+	if err := c.log.Stop(ctx); err != nil {
+		c.Errorf("stop of the log server: %v", err)
 	}
-	kept := *u.Site
-	kept.Dir = u.folder
-	if !u.plain {
-		kept.Sound()
+	logSite := *c.Site
+	logSite.Dir = c.logDataDir
+	if !c.plain {
+		logSite.CheckLog()
 	}
-	return kept.History()
+	return logSite.ReadHistory()
 }
 
 // way leads clients to a process that answers.
-type way struct {
-	nodes []*node
-	web   *http.Transport
-	at    atomic.Int64
-	fails atomic.Int64 // calls that no process answered
+type failoverTransport struct {
+	nodes    []*node
+	base     *http.Transport
+	current  atomic.Int64
+	failures atomic.Int64 // calls that no process answered
 }
 
-func (w *way) RoundTrip(req *http.Request) (res *http.Response, err error) {
+func (w *failoverTransport) RoundTrip(req *http.Request) (res *http.Response, err error) {
 	var body []byte
 	if req.Body != nil {
 		if body, err = io.ReadAll(req.Body); err != nil {
@@ -196,10 +196,10 @@ func (w *way) RoundTrip(req *http.Request) (res *http.Response, err error) {
 		_ = req.Body.Close()
 	}
 	for try := range 4 * len(w.nodes) {
-		x := w.nodes[int(w.at.Load())%len(w.nodes)]
+		x := w.nodes[int(w.current.Load())%len(w.nodes)]
 		next := req.Clone(req.Context())
 		next.URL.Host, next.Host, next.Body = x.addr, x.addr, io.NopCloser(bytes.NewReader(body))
-		res, err = w.web.RoundTrip(next)
+		res, err = w.base.RoundTrip(next)
 		if err == nil && res.StatusCode != http.StatusServiceUnavailable || req.Context().Err() != nil {
 			return res, err
 		}
@@ -207,11 +207,11 @@ func (w *way) RoundTrip(req *http.Request) (res *http.Response, err error) {
 			_ = res.Body.Close()
 			res, err = nil, fmt.Errorf("%s: %s", x.name, res.Status)
 		}
-		w.at.Add(1)
+		w.current.Add(1)
 		if (try+1)%len(w.nodes) == 0 {
 			time.Sleep(100 * time.Millisecond)
 		}
 	}
-	w.fails.Add(1)
+	w.failures.Add(1)
 	return nil, err
 }

@@ -18,8 +18,8 @@ import (
 )
 
 // TestTheQuickDemo runs it as a newcomer does, and again on the same folder.
-func TestTheQuickDemo(t *testing.T) {
-	site.Long(t)
+func TestQuickDemo(t *testing.T) {
+	site.SkipShort(t)
 	dir := filepath.Join(t.TempDir(), "demo")
 	begin := time.Now()
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--data-dir", dir)
@@ -53,11 +53,11 @@ func TestTheQuickDemo(t *testing.T) {
 			t.Errorf("%s is %v", name, sum[name])
 		}
 	}
-	picture, err := os.ReadFile(fmt.Sprint(sum["picture"]))
+	imageData, err := os.ReadFile(fmt.Sprint(sum["picture"]))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if img, err := png.Decode(bytes.NewReader(picture)); err != nil || img.Bounds().Dx() != 640 {
+	if img, err := png.Decode(bytes.NewReader(imageData)); err != nil || img.Bounds().Dx() != 640 {
 		t.Errorf("picture: %v", err)
 	}
 	again := site.Command(t, nil, "demo", "--quick", "--data-dir", dir)
@@ -70,9 +70,9 @@ func TestTheQuickDemo(t *testing.T) {
 }
 
 // TestTheQuickDemoOnALogServer is the show with its log on the far side of the wire.
-func TestTheQuickDemoOnALogServer(t *testing.T) {
-	site.Long(t)
-	if site.Slow {
+func TestQuickDemoOnLogServer(t *testing.T) {
+	site.SkipShort(t)
+	if site.RaceEnabled {
 		t.Skip("a minute of what the other tests look for races in")
 	}
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--log", "server", "--data-dir", filepath.Join(t.TempDir(), "demo"))
@@ -93,7 +93,7 @@ func TestTheQuickDemoOnALogServer(t *testing.T) {
 }
 
 // BenchmarkTheQuickDemo measures what a newcomer waits for: half a minute at most on two quiet processors.
-func BenchmarkTheQuickDemo(b *testing.B) {
+func BenchmarkQuickDemo(b *testing.B) {
 	if testing.Short() {
 		b.Skip("runs processes; not with -short")
 	}
@@ -104,8 +104,8 @@ func BenchmarkTheQuickDemo(b *testing.B) {
 	}
 }
 
-func TestAnImpossibleDemoIsRefused(t *testing.T) {
-	site.Long(t)
+func TestDemoRejectsInvalidFlags(t *testing.T) {
+	site.SkipShort(t)
 	for _, args := range []string{
 		"--workers 2", "--workers 3 --liars 1", "--liars 5", "--workers -1", "--liars -1", "--droppers -1", "--workers 40",
 		"--workers many", "--no-such-flag", "surprise",
@@ -122,17 +122,17 @@ func TestAnImpossibleDemoIsRefused(t *testing.T) {
 }
 
 // TestAnInterruptedDemoLeavesNoProcess interrupts it at some moments of its life.
-func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
-	site.Long(t)
+func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
+	site.SkipShort(t)
 	if _, err := os.Stat("/proc/self/environ"); err != nil {
 		t.Skip("needs /proc to see whose child a process is")
 	}
-	for i, until := range []string{"orchestrator is up", "have proven", "picture         ["} {
-		t.Run(until, func(t *testing.T) {
+	for i, trigger := range []string{"orchestrator is up", "have proven", "picture         ["} {
+		t.Run(trigger, func(t *testing.T) {
 			mark := fmt.Sprintf("SHARDY_E2E_MARK=%d-%d-%d", os.Getpid(), time.Now().UnixNano(), i)
-			c := exec.Command(site.Product, "demo", "--quick", "--data-dir", filepath.Join(t.TempDir(), "demo"))
+			c := exec.Command(site.Binary, "demo", "--quick", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 			c.Env = append(os.Environ(), mark)
-			said, err := c.StderrPipe()
+			stderr, err := c.StderrPipe()
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -145,11 +145,11 @@ func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
 			buf := make([]byte, 4096)
 			interrupted := false
 			for {
-				n, err := said.Read(buf)
+				n, err := stderr.Read(buf)
 				all.Write(buf[:n])
-				if !interrupted && strings.Contains(all.String(), until) {
+				if !interrupted && strings.Contains(all.String(), trigger) {
 					interrupted = true
-					if n := len(marked(t, mark)); n < 2 {
+					if n := len(markedProcesses(t, mark)); n < 2 {
 						t.Errorf("only %d processes: the search for them finds nothing", n)
 					}
 					if err := c.Process.Signal(syscall.SIGINT); err != nil {
@@ -164,11 +164,11 @@ func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
 				t.Error("an interrupted demo says that all is well")
 			}
 			if !interrupted {
-				t.Errorf("it never said %q:\n%s", until, all.String())
+				t.Errorf("it never said %q:\n%s", trigger, all.String())
 			}
 			var left []string
 			for end := time.Now().Add(site.Timeout(30 * time.Second)); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-				if left = marked(t, mark); len(left) == 0 {
+				if left = markedProcesses(t, mark); len(left) == 0 {
 					return
 				}
 			}
@@ -178,7 +178,7 @@ func TestAnInterruptedDemoLeavesNoProcess(t *testing.T) {
 }
 
 // marked lists the processes that inherited the mark.
-func marked(t *testing.T, mark string) []string {
+func markedProcesses(t *testing.T, mark string) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -201,7 +201,7 @@ func marked(t *testing.T, mark string) []string {
 
 // TestVersionAndCompletion need no orchestrator.
 func TestVersionAndCompletion(t *testing.T) {
-	site.Long(t)
+	site.SkipShort(t)
 	r := site.Command(t, nil, "version", "--json")
 	var v struct{ Version, Go string }
 	if err := json.Unmarshal([]byte(r.Out), &v); err != nil || v.Go == "" || r.Code != 0 {
@@ -215,8 +215,8 @@ func TestVersionAndCompletion(t *testing.T) {
 }
 
 // TestTheDemoOfACluster loses two of the orchestrator's three processes, one after the other.
-func TestTheDemoOfACluster(t *testing.T) {
-	site.Long(t)
+func TestClusterDemo(t *testing.T) {
+	site.SkipShort(t)
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--processes", "3", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 	if r.Code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.Code, r.Out, r.ErrOut)

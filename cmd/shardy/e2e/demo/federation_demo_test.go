@@ -12,9 +12,9 @@ import (
 
 // TestTheDemoOfSeveralOperators runs it as a newcomer does and holds its last line against what it promises: one chain,
 // every job paid for by its operator, the liar poorer and nobody else.
-func TestTheDemoOfSeveralOperators(t *testing.T) {
-	site.Long(t)
-	if site.Slow {
+func TestFederationDemo(t *testing.T) {
+	site.SkipShort(t)
+	if site.RaceEnabled {
 		t.Skip("a minute of what the other tests look for races in")
 	}
 	dir := filepath.Join(t.TempDir(), "demo")
@@ -29,7 +29,7 @@ func TestTheDemoOfSeveralOperators(t *testing.T) {
 		sum.WrongResults+sum.DeadLettered+sum.Divergences != 0 || sum.Mismatches == 0 || sum.Height == 0 || len(sum.StateRoot) != 64 {
 		t.Errorf("%s", r.Out)
 	}
-	const purse = 50_000 * 1_000_000 // micro-units that an orchestrator begins with
+	const initialBalance = 50_000 * 1_000_000 // micro-units that an orchestrator begins with
 	kinds := map[string]int{}
 	var results, spent, earned uint64
 	for _, h := range sum.Accounts {
@@ -37,7 +37,7 @@ func TestTheDemoOfSeveralOperators(t *testing.T) {
 		results += h.Settled
 		earned += h.Earned
 		if h.Kind == "orchestrator" {
-			spent += purse - h.Balance
+			spent += initialBalance - h.Balance
 		}
 		if liar := h.Kind == "liar"; liar != (h.Slashed > 0) || liar != (h.Contradicted > 0) {
 			t.Errorf("%s, %s: %+v", h.Name, h.Kind, h)
@@ -64,8 +64,8 @@ func TestTheDemoOfSeveralOperators(t *testing.T) {
 	}
 }
 
-func TestAnImpossibleFederationIsRefused(t *testing.T) {
-	site.Long(t)
+func TestFederationDemoRejectsInvalidFlags(t *testing.T) {
+	site.SkipShort(t)
 	for _, args := range []string{"2", "3", "0", "-4", "8", "many", "4 --liars 2", "4 --workers 9", "4 --log server"} {
 		dir := filepath.Join(t.TempDir(), "demo")
 		r := site.Command(t, nil, append([]string{"demo", "--data-dir", dir, "--orchestrators"}, strings.Fields(args)...)...)

@@ -12,23 +12,23 @@ import (
 
 // TestTheOrchestratorIsKilledAgainAndAgain sends a stream of jobs and a pipeline to an orchestrator that is killed at
 // random moments. Whatever was accepted is verified once, and the workers, the same processes, come back by themselves.
-func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
+func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	d := site.Rand(t)
-	crew := s.StartWorkers(3)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	rng := site.Rand(t)
+	workers := s.StartWorkers(3)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	program := examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
 
 	const kills, batches, batch = 7, 30, 10
-	tasks := site.Small(d, batches*batch)
+	tasks := site.SmallTasks(rng, batches*batch)
 	sent := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
-	go func() { sent <- s.Insist(ctx, primes, tasks, batch) }()
+	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, batch) }()
 	for i := range kills {
 		// The moment is measured from when the address answers: some kills hit the recovery, most hit the work.
-		pause := time.Duration(d.IntN(1500)) * time.Millisecond
+		pause := time.Duration(rng.IntN(1500)) * time.Millisecond
 		select {
 		case <-time.After(pause):
 		case <-s.Server.Done():
@@ -36,18 +36,18 @@ func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 		}
 		s.Server.Kill()
 		t.Logf("kill %d, %s after the start", i+1, pause)
-		if d.IntN(2) == 0 { // and again while it reads its folder
-			s.Stillborn(time.Duration(d.IntN(200)) * time.Millisecond)
+		if rng.IntN(2) == 0 { // and again while it reads its folder
+			s.KillDuringStartup(time.Duration(rng.IntN(200)) * time.Millisecond)
 		}
 		s.Start()
 	}
 	s.Must(<-sent)
-	s.Settled(tasks)
-	s.Completed(pipeline)
+	s.AwaitVerified(tasks)
+	s.AwaitPipeline(pipeline)
 	if got := s.PipelineOutput(pipeline); examples.Digest(s.Assemble(program, got)) != s.Reference(program, true) {
 		t.Error("the pipeline's output is wrong")
 	}
-	for _, w := range crew {
+	for _, w := range workers {
 		select {
 		case <-w.Done():
 			t.Errorf("%s ended", w.Name)
@@ -55,33 +55,33 @@ func TestTheOrchestratorIsKilledAgainAndAgain(t *testing.T) {
 		}
 	}
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
-	if n := s.Once(h); n != len(tasks)+len(program.Chunks()) {
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
+	if n := s.CheckVerifiedOnce(h); n != len(tasks)+len(program.Chunks()) {
 		t.Errorf("%d jobs in the log, want %d", n, len(tasks)+len(program.Chunks()))
 	}
 	if h.Pipelines[pipeline] != 1 {
 		t.Errorf("the pipeline completed %d times", h.Pipelines[pipeline])
 	}
-	for _, w := range crew {
+	for _, w := range workers {
 		if n := h.Connected[w.Key]; n < 2 {
 			t.Errorf("%s connected %d times", w.Name, n)
 		}
 	}
 	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestWorkersThatNobodySawLeave: a worker that went while its orchestrator was dead is not shown as connected for ever.
-func TestWorkersThatNobodySawLeave(t *testing.T) {
+func TestWorkerLostDuringDowntimeIsShownDisconnected(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.StartWorkers(2)
+	workers := s.StartWorkers(2)
 	s.Server.Kill()
-	crew[0].Kill()
+	workers[0].Kill()
 	s.Start()
 	s.Poll("the worker that went is shown as gone", func() bool {
-		gone := s.Shardy("worker", "list", "--state", "disconnected", "--json").Out
-		there := s.Shardy("worker", "list", "--state", "connected", "--json").Out
-		return strings.Contains(gone, crew[0].Key) && strings.Contains(there, crew[1].Key)
+		disconnected := s.Shardy("worker", "list", "--state", "disconnected", "--json").Out
+		connected := s.Shardy("worker", "list", "--state", "connected", "--json").Out
+		return strings.Contains(disconnected, workers[0].Key) && strings.Contains(connected, workers[1].Key)
 	})
 }

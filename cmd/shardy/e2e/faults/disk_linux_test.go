@@ -21,7 +21,7 @@ import (
 
 // cramped are two ways to run the orchestrator on a disk that fills up. Each is a shell script that execs or runs its
 // arguments; KEEP is the data folder.
-var cramped = []struct {
+var diskLimits = []struct {
 	name, script string
 	namespace    bool // in a mount namespace of its own
 }{
@@ -37,23 +37,23 @@ var cramped = []struct {
 
 // TestAFullDiskStopsItCleanly fills the disk of an orchestrator with work: it says so, ends with an error, and has
 // damaged nothing. On a larger disk it finishes everything that it had accepted.
-func TestAFullDiskStopsItCleanly(t *testing.T) {
-	site.Long(t)
-	for _, c := range cramped {
+func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
+	site.SkipShort(t)
+	for _, c := range diskLimits {
 		t.Run(c.name, func(t *testing.T) {
-			s := site.OnDataDir(t, site.QuickPolicy())
+			s := site.New(t, site.QuickPolicy())
 			s.Must(os.MkdirAll(s.Dir, 0o700))
 			s.Must(os.MkdirAll(s.Dir+".small", 0o700))
-			cmd, said := cramp(s, c.script, c.namespace)
-			primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-			tasks := fill(s, primes)
+			cmd, stderr := startWithDiskLimit(s, c.script, c.namespace)
+			primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+			tasks := fillDisk(s, primes)
 			t.Logf("%d jobs were accepted", len(tasks))
-			code := ended(s, cmd)
-			t.Logf("exit %d: %s", code, site.Tail(said.String(), 400))
+			code := awaitExitCode(s, cmd)
+			t.Logf("exit %d: %s", code, site.Tail(stderr.String(), 400))
 			if code != 1 {
-				t.Errorf("exit %d\n%s", code, said)
+				t.Errorf("exit %d\n%s", code, stderr)
 			}
-			if text := said.String(); !strings.Contains(text, "shardy: event log stopped") ||
+			if text := stderr.String(); !strings.Contains(text, "shardy: event log stopped") ||
 				!strings.Contains(text, "file too large") && !strings.Contains(text, "no space left") ||
 				strings.Contains(text, "goroutine ") {
 				t.Errorf("it said:\n%s", text)
@@ -63,22 +63,22 @@ func TestAFullDiskStopsItCleanly(t *testing.T) {
 			}
 			s.Start()
 			s.StartWorkers(2)
-			s.Settled(tasks)
+			s.AwaitVerified(tasks)
 			s.Stop()
-			h := s.History()
-			s.Judge(h, tasks)
-			s.Sound()
+			h := s.ReadHistory()
+			s.CheckOutputs(h, tasks)
+			s.CheckLog()
 		})
 	}
 }
 
 // cramp starts the orchestrator below a script and waits for its address.
-func cramp(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffer) {
+func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffer) {
 	s.Helper()
 	args, address := s.ServeArgs()
-	cmd := exec.Command("sh", append([]string{"-c", script, "sh", site.Product}, args...)...)
-	said := new(bytes.Buffer)
-	cmd.Stderr, cmd.Env = said, append(os.Environ(), "KEEP="+s.Dir)
+	cmd := exec.Command("sh", append([]string{"-c", script, "sh", site.Binary}, args...)...)
+	stderr := new(bytes.Buffer)
+	cmd.Stderr, cmd.Env = stderr, append(os.Environ(), "KEEP="+s.Dir)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 	if namespace {
 		cmd.SysProcAttr.Cloneflags = syscall.CLONE_NEWNS | syscall.CLONE_NEWUSER
@@ -97,48 +97,48 @@ func cramp(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffe
 	for end := time.Now().Add(site.Timeout(20 * time.Second)); ; time.Sleep(10 * time.Millisecond) {
 		if data, err := os.ReadFile(address); err == nil && bytes.HasSuffix(data, []byte("\n")) {
 			s.Connect(strings.TrimSpace(string(data)))
-			return cmd, said
+			return cmd, stderr
 		}
 		var status syscall.WaitStatus
 		if pid, _ := syscall.Wait4(cmd.Process.Pid, &status, syscall.WNOHANG, nil); pid != 0 {
 			if status.ExitStatus() == 77 {
 				s.Skip("this system mounts nothing for us")
 			}
-			s.Fatalf("it ended with %d at once: %s", status.ExitStatus(), said)
+			s.Fatalf("it ended with %d at once: %s", status.ExitStatus(), stderr)
 		}
 		if time.Now().After(end) {
-			s.Fatalf("it does not serve: %s", said)
+			s.Fatalf("it does not serve: %s", stderr)
 		}
 	}
 }
 
 // fill submits jobs between contents of 60 KiB until the orchestrator is gone, and returns the jobs that it accepted.
-func fill(s *site.Site, module []byte) []*site.Task {
+func fillDisk(s *site.Site, module []byte) []*site.Task {
 	s.Helper()
-	var kept []*site.Task
-	d := site.Rand(s.T)
+	var accepted []*site.Task
+	rng := site.Rand(s.T)
 	for i := range 2000 {
-		part := site.Small(d, 2)
+		part := site.SmallTasks(rng, 2)
 		ctx, cancel := context.WithTimeout(s.Context(), site.Timeout(10*time.Second))
-		res, err := s.Jobs.SubmitJobs(ctx, site.Request(module, fmt.Sprint("fill-", i), part, nil))
-		if err == nil && site.Accepted(part, res) == nil {
-			kept = append(kept, part...)
+		res, err := s.Jobs.SubmitJobs(ctx, site.NewSubmitRequest(module, fmt.Sprint("fill-", i), part, nil))
+		if err == nil && site.RecordIDs(part, res) == nil {
+			accepted = append(accepted, part...)
 		}
 		noise := make([]byte, 60<<10)
 		for k := range noise {
-			noise[k] = byte(d.Uint32())
+			noise[k] = byte(rng.Uint32())
 		}
 		_, perr := s.Modules.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: noise})
 		cancel()
 		if err != nil && perr != nil {
-			return kept
+			return accepted
 		}
 	}
-	s.Fatalf("the disk is not full after %d jobs", len(kept))
+	s.Fatalf("the disk is not full after %d jobs", len(accepted))
 	return nil
 }
 
-func ended(s *site.Site, cmd *exec.Cmd) int {
+func awaitExitCode(s *site.Site, cmd *exec.Cmd) int {
 	s.Helper()
 	timer := time.AfterFunc(site.Timeout(30*time.Second), func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
 	defer timer.Stop()

@@ -15,7 +15,7 @@ import (
 // victim is a worker behind a network of its own.
 type victim struct {
 	*site.Worker
-	net *relay.Relay
+	link *relay.Relay
 }
 
 func newVictim(s *site.Site, name string) *victim {
@@ -23,57 +23,57 @@ func newVictim(s *site.Site, name string) *victim {
 	r, err := relay.Start(s.Addr)
 	s.Must(err)
 	s.Cleanup(func() { r.Close() })
-	return &victim{Worker: s.Work(name, r.Addr()), net: r}
+	return &victim{Worker: s.StartWorker(name, r.Addr()), link: r}
 }
 
 // fault is something that happens to a worker, and how it ends.
 type fault struct {
 	name   string
-	strike func(v *victim)
+	inject func(v *victim)
 	heal   func(v *victim) // nil: it does not come back
 }
 
 var faults = []fault{
 	{"killed", func(v *victim) { v.Kill() }, nil},
 	{"stopped", func(v *victim) { v.Signal(syscall.SIGSTOP) }, func(v *victim) { v.Signal(syscall.SIGCONT) }},
-	{"silent", func(v *victim) { v.net.Freeze() }, func(v *victim) { v.net.Thaw() }},
+	{"silent", func(v *victim) { v.link.Freeze() }, func(v *victim) { v.link.Thaw() }},
 }
 
 // phase is how far the victim's task is when the fault strikes.
 type phase struct {
-	name string
-	trap func(s *site.Site, v *victim)                    // makes the victim stay in the phase once it is in it
-	wait func(s *site.Site, v *victim, after uint64) bool // false: it was missed
-	free func(v *victim)                                  // undoes the trap, after the fault
+	name    string
+	hold    func(s *site.Site, v *victim)                    // makes the victim stay in the phase once it is in it
+	wait    func(s *site.Site, v *victim, after uint64) bool // false: it was missed
+	release func(v *victim)                                  // undoes the trap, after the fault
 }
 
 var phases = []phase{
 	{
 		"before the ack",
-		func(_ *site.Site, v *victim) { v.net.Freeze() },
-		func(s *site.Site, v *victim, after uint64) bool { holds(s, v.Worker, after, false); return true },
-		func(v *victim) { v.net.Thaw() },
+		func(_ *site.Site, v *victim) { v.link.Freeze() },
+		func(s *site.Site, v *victim, after uint64) bool { awaitTask(s, v.Worker, after, false); return true },
+		func(v *victim) { v.link.Thaw() },
 	},
 	{
 		"while running",
 		func(*site.Site, *victim) {},
-		func(s *site.Site, v *victim, after uint64) bool { holds(s, v.Worker, after, true); return true },
+		func(s *site.Site, v *victim, after uint64) bool { awaitTask(s, v.Worker, after, true); return true },
 		func(*victim) {},
 	},
 	{
 		"while the result is on its way",
 		func(*site.Site, *victim) {},
 		func(s *site.Site, v *victim, after uint64) bool {
-			holds(s, v.Worker, after, true)
-			v.net.Freeze()
-			for end := time.Now().Add(site.Pace(2 * time.Second)); v.net.Held() < resultBytes; time.Sleep(5 * time.Millisecond) {
+			awaitTask(s, v.Worker, after, true)
+			v.link.Freeze()
+			for end := time.Now().Add(site.Scale(2 * time.Second)); v.link.Held() < resultBytes; time.Sleep(5 * time.Millisecond) {
 				if time.Now().After(end) {
 					return false // it had left before
 				}
 			}
 			return true
 		},
-		func(v *victim) { v.net.Thaw() },
+		func(v *victim) { v.link.Thaw() },
 	},
 }
 
@@ -81,16 +81,16 @@ var phases = []phase{
 const resultBytes = 150
 
 // holds waits until the worker has been given a task after a position of the log, and, if asked, has acked it.
-func holds(s *site.Site, w *site.Worker, after uint64, acked bool) {
+func awaitTask(s *site.Site, w *site.Worker, after uint64, acked bool) {
 	s.Helper()
-	mine := map[string]bool{}
-	s.Until(w.Name+" has a task", after, []string{"AssignmentDispatched", "TaskAcked"}, func(e *site.Seen) bool {
+	assigned := map[string]bool{}
+	s.AwaitEvent(w.Name+" has a task", after, []string{"AssignmentDispatched", "TaskAcked"}, func(e *site.Event) bool {
 		switch f := e.Fact.(type) {
 		case *eventv1.AssignmentDispatched:
-			mine[e.Stream] = fmt.Sprintf("%x", f.Worker) == w.Key
-			return mine[e.Stream] && !acked
+			assigned[e.Stream] = fmt.Sprintf("%x", f.Worker) == w.Key
+			return assigned[e.Stream] && !acked
 		case *eventv1.TaskAcked:
-			return mine[e.Stream] && acked
+			return assigned[e.Stream] && acked
 		}
 		return false
 	})
@@ -101,7 +101,7 @@ func holds(s *site.Site, w *site.Worker, after uint64, acked bool) {
 func TestWorkersFailInEveryPhase(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	var all []*site.Task
 	for _, f := range faults {
 		for _, p := range phases {
@@ -110,62 +110,62 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 				s.T = t
 				name := strings.ReplaceAll(f.name+"-"+p.name, " ", "-")
 				v := newVictim(&s, name)
-				s.Admitted(v.Worker)
-				s.Idle(3)
+				s.AwaitAdmitted(v.Worker)
+				s.AwaitIdle(3)
 				var tasks []*site.Task
 				for try, caught := 0, false; !caught; try++ {
 					if try == 20 { // a busy machine misses it now and then
 						t.Fatal("the phase was missed twenty times")
 					}
 					after := s.Head()
-					p.trap(&s, v)
-					part := site.Lasting(3) // six replicas, for workers that hold two each
-					s.Submit(primes, fmt.Sprintf("%s-%d", name, try), part, site.Hurried())
+					p.hold(&s, v)
+					part := site.LongTasks(3) // six replicas, for workers that hold two each
+					s.Submit(primes, fmt.Sprintf("%s-%d", name, try), part, site.ShortTimeouts())
 					tasks = append(tasks, part...)
 					if caught = p.wait(&s, v, after); !caught {
-						p.free(v)
-						s.Settled(part)
+						p.release(v)
+						s.AwaitVerified(part)
 					}
 				}
-				f.strike(v)
-				p.free(v)
+				f.inject(v)
+				p.release(v)
 				if f.name == "silent" {
-					v.net.Freeze() // the trap's end is not the fault's
+					v.link.Freeze() // the trap's end is not the fault's
 				}
-				s.Settled(tasks)
+				s.AwaitVerified(tasks)
 				all = append(all, tasks...)
 				if f.heal == nil {
 					return
 				}
 				after := s.Head()
 				f.heal(v)
-				useful(&s, v.Worker, primes, name, after)
+				checkWorkerIsUsed(&s, v.Worker, primes, name, after)
 				v.Kill()
 			})
 		}
 	}
 	s.Stop()
-	h := s.History()
-	s.Judge(h, all)
-	s.Once(h)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, all)
+	s.CheckVerifiedOnce(h)
 	for key, n := range h.Contradicted() {
 		t.Errorf("worker %s was contradicted %d times", key, n)
 	}
 	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
-	s.Sound()
+	s.CheckLog()
 }
 
 // useful sends jobs until the worker has returned one that counts.
-func useful(s *site.Site, w *site.Worker, module []byte, name string, after uint64) {
+func checkWorkerIsUsed(s *site.Site, w *site.Worker, module []byte, name string, after uint64) {
 	s.Helper()
 	end := time.Now().Add(site.Timeout(30 * time.Second))
 	for i := 0; time.Now().Before(end); i++ {
 		tasks := []*site.Task{{Low: 1000, High: 2000 + uint64(i)}, {Low: 3000, High: 4000 + uint64(i)}}
-		s.Submit(module, fmt.Sprintf("%s-after-%d", name, i), tasks, site.Hurried())
-		s.Settled(tasks)
+		s.Submit(module, fmt.Sprintf("%s-after-%d", name, i), tasks, site.ShortTimeouts())
+		s.AwaitVerified(tasks)
 		counted := false
 		head := s.Head()
-		s.Until("the log is read", after, []string{"ReplicaReturned", "TaskVerified"}, func(e *site.Seen) bool {
+		s.AwaitEvent("the log is read", after, []string{"ReplicaReturned", "TaskVerified"}, func(e *site.Event) bool {
 			if f, ok := e.Fact.(*eventv1.ReplicaReturned); ok && fmt.Sprintf("%x", f.Worker) == w.Key {
 				counted = true
 			}
@@ -180,66 +180,66 @@ func useful(s *site.Site, w *site.Worker, module []byte, name string, after uint
 
 // TestANetworkThatStaysSilent loses the network of a worker that holds tasks, for longer than pings allow: both sides
 // notice by themselves, the tasks go to another worker long before their time is over, and later the worker is back.
-func TestANetworkThatStaysSilent(t *testing.T) {
-	ping := site.Pace(300 * time.Millisecond)
+func TestSilentNetworkIsDetectedByPings(t *testing.T) {
+	ping := site.Scale(300 * time.Millisecond)
 	s := site.Open(t, site.QuickPolicy(), "--ping-interval", ping.String())
 	s.StartWorkers(2)
 	v := newVictim(s, "victim")
-	s.Admitted(v.Worker)
-	s.Idle(3)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Lasting(4)
+	s.AwaitAdmitted(v.Worker)
+	s.AwaitIdle(3)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.LongTasks(4)
 	after := s.Head()
 	s.Submit(primes, "silence", tasks, nil) // the built-in times: an ack may take 5 s, a run 10 s
-	holds(s, v.Worker, after, true)
-	v.net.Freeze()
-	s.Until("the silent worker is given up", after, []string{"WorkerDisconnected"}, func(e *site.Seen) bool {
+	awaitTask(s, v.Worker, after, true)
+	v.link.Freeze()
+	s.AwaitEvent("the silent worker is given up", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
 		return e.Stream == "worker-"+v.Key
 	})
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	after = s.Head()
-	v.net.Thaw()
-	s.Until("it is back", after, []string{"WorkerConnected"}, func(e *site.Seen) bool { return e.Stream == "worker-"+v.Key })
-	useful(s, v.Worker, primes, "silence", after)
+	v.link.Thaw()
+	s.AwaitEvent("it is back", after, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+v.Key })
+	checkWorkerIsUsed(s, v.Worker, primes, "silence", after)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
-	s.Once(h)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
+	s.CheckVerifiedOnce(h)
 	if h.Counts["ExecutionTimedOut"] > 0 {
 		t.Errorf("a task waited for its time: %v", h.Counts)
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestAllWorkersGoneThenBack kills every worker with tasks in their hands, and starts the same ones again later.
-func TestAllWorkersGoneThenBack(t *testing.T) {
+func TestAllWorkersKilledAndRestarted(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.StartWorkers(3)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := append(site.Lasting(4), site.Small(site.Rand(t), 40)...)
+	workers := s.StartWorkers(3)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := append(site.LongTasks(4), site.SmallTasks(site.Rand(t), 40)...)
 	after := s.Head()
 	s.Submit(primes, "gone", tasks, nil)
-	holds(s, crew[0], after, true)
+	awaitTask(s, workers[0], after, true)
 	after = s.Head()
-	for _, w := range crew {
+	for _, w := range workers {
 		w.Kill()
 	}
 	gone := map[string]bool{}
-	s.Until("all are gone", after, []string{"WorkerDisconnected"}, func(e *site.Seen) bool {
+	s.AwaitEvent("all are gone", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
 		gone[e.Stream] = true
-		return len(gone) == len(crew)
+		return len(gone) == len(workers)
 	})
-	if r := s.OK("job", "explain", tasks[len(tasks)-1].ID); !strings.Contains(r.Out, "worker") {
+	if r := s.MustRun("job", "explain", tasks[len(tasks)-1].ID); !strings.Contains(r.Out, "worker") {
 		t.Errorf("nobody says that there is no worker: %s", r.Out)
 	}
-	for _, w := range crew {
-		s.Work(w.Name, s.Addr) // the same keys
+	for _, w := range workers {
+		s.StartWorker(w.Name, s.Addr) // the same keys
 	}
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
-	s.Once(h)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
+	s.CheckVerifiedOnce(h)
 	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
-	s.Sound()
+	s.CheckLog()
 }

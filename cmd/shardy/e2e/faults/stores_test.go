@@ -19,7 +19,7 @@ import (
 )
 
 // large is content that goes to the bucket.
-var large = bytes.Repeat([]byte("x"), events.MaxStagedBytes+1)
+var largeBlob = bytes.Repeat([]byte("x"), events.MaxStagedBytes+1)
 
 // get returns the status and the body of a page of the orchestrator.
 func get(s *site.Site, path string) (int, string) {
@@ -44,39 +44,39 @@ func awaitReadyz(s *site.Site, status int, text string) {
 }
 
 // refusedWith runs a command that must end with exit code 4 and say a text.
-func refusedWith(s *site.Site, text string, args ...string) {
+func checkRefused(s *site.Site, text string, args ...string) {
 	s.Helper()
 	if r := s.Shardy(args...); r.Code != 4 || !strings.Contains(r.ErrOut, text) {
 		s.Fatalf("shardy %q: exit %d, want 4 and %q\n%s", args, r.Code, text, r.ErrOut)
 	}
 }
 
-func TestAnEmptyMountMakesTheBlobStoreUnavailable(t *testing.T) {
+func TestEmptyMountMakesBlobStoreUnavailable(t *testing.T) {
 	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	dir := filepath.Join(s.Dir, "blobs")
 	s.Must(os.Rename(dir, dir+".away"))
 	s.Must(os.Mkdir(dir, 0o700))
 	awaitReadyz(s, http.StatusServiceUnavailable, "blob store is unavailable")
-	if _, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large}); connect.CodeOf(err) != connect.CodeUnavailable {
+	if _, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: largeBlob}); connect.CodeOf(err) != connect.CodeUnavailable {
 		t.Errorf("upload: %v", err)
 	}
 
 	s.Must(os.Remove(dir))
 	s.Must(os.Rename(dir+".away", dir))
 	awaitReadyz(s, http.StatusOK, "ready")
-	_, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+	_, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: largeBlob})
 	s.Must(err)
 }
 
-func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
+func TestSweepOfRemoteLogWhileServing(t *testing.T) {
 	t.Parallel()
-	s, l := remote(t)
+	s, l := openWithLogServer(t)
 	sweep := func() string {
-		return s.OK("log", "sweep", "--log", "esdb://"+l.at+"?tls=false", "--data-dir", s.Dir, "--older-than", "1h", "--json").Out
+		return s.MustRun("log", "sweep", "--log", "esdb://"+l.addr+"?tls=false", "--data-dir", s.Dir, "--older-than", "1h", "--json").Out
 	}
 	uploadLongAgo := func() []byte {
-		res, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: large})
+		res, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: largeBlob})
 		s.Must(err)
 		old := time.Now().Add(-2 * time.Hour)
 		s.Must(os.Chtimes(filepath.Join(s.Dir, "blobs", blobs.Key([32]byte(res.Ref.Sha256))), old, old))
@@ -92,35 +92,35 @@ func TestARemoteLogIsSweptBesideItsOrchestrator(t *testing.T) {
 		t.Errorf("sweep of content that was just acknowledged: %s", out)
 	}
 	awaitReadyz(s, http.StatusOK, "ready")
-	refusedWith(s, "has no log", "log", "sweep", "--data-dir", s.Dir)
+	checkRefused(s, "has no log", "log", "sweep", "--data-dir", s.Dir)
 }
 
-func TestAnOrchestratorWaitsForItsOwnLog(t *testing.T) {
+func TestOrchestratorRefusesDifferentLog(t *testing.T) {
 	t.Parallel()
-	s, l := remote(t)
+	s, l := openWithLogServer(t)
 	awaitReadyz(s, http.StatusOK, "ready")
-	own := l.folder
-	l.folder = t.TempDir()
+	own := l.dataDir
+	l.dataDir = t.TempDir()
 	l.outage(0)
 	awaitReadyz(s, http.StatusServiceUnavailable, "empty, different or shorter")
 	l.Kill()
-	if out := s.OK("log", "fsck", "--data-dir", l.folder, "--json").Out; !strings.Contains(out, `"events":0,`) {
+	if out := s.MustRun("log", "fsck", "--data-dir", l.dataDir, "--json").Out; !strings.Contains(out, `"events":0,`) {
 		t.Errorf("the empty log was written to: %s", out)
 	}
-	l.folder = own
-	l.run()
+	l.dataDir = own
+	l.start()
 	awaitReadyz(s, http.StatusOK, "ready")
-	l.end()
+	l.stopAndCheck()
 }
 
 // TestABackupIsRestored follows the manual.
-func TestABackupIsRestored(t *testing.T) {
+func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	s.Stop()
 	backup, log := filepath.Join(t.TempDir(), "copy"), filepath.Join(s.Dir, "log")
-	s.OK("log", "backup", backup, "--data-dir", s.Dir)
-	s.OK("audit", "replay", "--data-dir", backup)
+	s.MustRun("log", "backup", backup, "--data-dir", s.Dir)
+	s.MustRun("audit", "replay", "--data-dir", backup)
 	for _, serve := range [][]string{{"serve"}, {"log", "serve"}} {
 		if r := s.Shardy(append(serve, "--data-dir", backup, "--listen", "127.0.0.1:0")...); r.Code == 0 || !strings.Contains(r.ErrOut, "is a backup") {
 			t.Errorf("%q on a backup: exit %d\n%s", serve, r.Code, r.ErrOut)
@@ -133,12 +133,12 @@ func TestABackupIsRestored(t *testing.T) {
 	s.Must(os.RemoveAll(log))
 	s.Must(os.Rename(backup, log))
 	serve, _ := s.ServeArgs()
-	refusedWith(s, "older copy", serve...)
-	refusedWith(s, "older copy", "log", "sweep", "--data-dir", s.Dir)
-	s.OK("log", "adopt", "--data-dir", s.Dir)
+	checkRefused(s, "older copy", serve...)
+	checkRefused(s, "older copy", "log", "sweep", "--data-dir", s.Dir)
+	s.MustRun("log", "adopt", "--data-dir", s.Dir)
 	s.Must(os.Rename(filepath.Join(s.Dir, "tree"), filepath.Join(s.Dir, "tree.before-restore")))
 	s.Start()
-	if out := s.OK("worker", "list", "--json").Out; strings.Contains(out, `"key"`) {
+	if out := s.MustRun("worker", "list", "--json").Out; strings.Contains(out, `"key"`) {
 		t.Errorf("the list has a worker from after the backup: %s", out)
 	}
 	s.Poll("a checkpoint is signed", func() bool {
@@ -146,6 +146,6 @@ func TestABackupIsRestored(t *testing.T) {
 		return status == http.StatusOK
 	})
 	s.Stop()
-	s.Sound()
-	s.OK("audit", "verify", "--data-dir", s.Dir)
+	s.CheckLog()
+	s.MustRun("audit", "verify", "--data-dir", s.Dir)
 }

@@ -15,11 +15,11 @@ import (
 )
 
 // villainEnv makes this test binary a validator that breaks the protocol, in a process of its own.
-const villainEnv = "SHARDY_E2E_VILLAIN"
+const byzantineEnv = "SHARDY_E2E_VILLAIN"
 
 func init() {
-	if config := os.Getenv(villainEnv); config != "" {
-		if err := villainMain(config); err != nil {
+	if config := os.Getenv(byzantineEnv); config != "" {
+		if err := byzantineMain(config); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			os.Exit(1)
 		}
@@ -29,7 +29,7 @@ func init() {
 
 // villainMain obeys the lines that it reads until there are no more: "on VICE", "off VICE", "counts". It answers each with
 // a line of JSON: what it has done so far.
-func villainMain(config string) error {
+func byzantineMain(config string) error {
 	var c rogue.Config
 	if err := json.Unmarshal([]byte(config), &c); err != nil {
 		return err
@@ -55,8 +55,8 @@ func villainMain(config string) error {
 }
 
 // villain is such a process, with the key and the address of a member.
-type villain struct {
-	*member
+type byzantineValidator struct {
+	*operator
 	process *exec.Cmd
 	mu      sync.Mutex
 	in      io.WriteCloser
@@ -64,7 +64,7 @@ type villain struct {
 }
 
 // corrupt starts a member as a villain in place of an orchestrator.
-func (f *federation) corrupt(m *member) *villain {
+func (f *federation) startByzantine(m *operator) *byzantineValidator {
 	f.Helper()
 	c := rogue.Config{Key: m.key, Genesis: f.genesis, Dir: filepath.Join(m.Dir, "rogue"), Listen: m.mesh, Heartbeat: heartbeat()}
 	for _, other := range f.operators {
@@ -74,9 +74,9 @@ func (f *federation) corrupt(m *member) *villain {
 	}
 	config, err := json.Marshal(c)
 	f.must(err)
-	v := &villain{member: m, process: exec.Command(os.Args[0])}
-	v.process.Env = append(os.Environ(), villainEnv+"="+string(config))
-	log, err := os.Create(filepath.Join(m.Logs, "villain.log"))
+	v := &byzantineValidator{operator: m, process: exec.Command(os.Args[0])}
+	v.process.Env = append(os.Environ(), byzantineEnv+"="+string(config))
+	log, err := os.Create(filepath.Join(m.LogDir, "villain.log"))
 	f.must(err)
 	v.process.Stderr = log
 	v.in, err = v.process.StdinPipe()
@@ -86,7 +86,7 @@ func (f *federation) corrupt(m *member) *villain {
 	v.out = bufio.NewScanner(out)
 	f.must(v.process.Start())
 	f.must(log.Close()) // the process has its own
-	f.villains++
+	f.byzantineCount++
 	f.Cleanup(func() {
 		_ = v.in.Close()
 		_ = v.process.Process.Kill()
@@ -96,23 +96,23 @@ func (f *federation) corrupt(m *member) *villain {
 }
 
 // tell gives an order and returns what the villain has done so far.
-func (v *villain) tell(order string) map[string]int64 {
+func (v *byzantineValidator) send(command string) map[string]int64 {
 	v.Helper()
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	if _, err := fmt.Fprintln(v.in, order); err != nil {
+	if _, err := fmt.Fprintln(v.in, command); err != nil {
 		v.Fatalf("the villain has ended: %v", err)
 	}
 	if !v.out.Scan() {
 		v.Fatal("the villain has ended")
 	}
-	var done map[string]int64
-	v.Must(json.Unmarshal(v.out.Bytes(), &done))
-	return done
+	var counts map[string]int64
+	v.Must(json.Unmarshal(v.out.Bytes(), &counts))
+	return counts
 }
 
 // does waits until the villain has done something so often since a moment.
-func (v *villain) does(what string, times int64, before map[string]int64) {
+func (v *byzantineValidator) awaitCount(counter string, times int64, before map[string]int64) {
 	v.Helper()
-	v.Poll("the villain does "+what, func() bool { return v.tell("counts")[what] >= before[what]+times })
+	v.Poll("the villain does "+counter, func() bool { return v.send("counts")[counter] >= before[counter]+times })
 }

@@ -17,8 +17,8 @@ import (
 )
 
 // look asks how the ledger stands; nil: no answer in time.
-func (o *member) look() *operatorv1.GetLedgerResponse {
-	ctx, cancel := context.WithTimeout(o.Context(), site.Pace(2*time.Second))
+func (o *operator) ledgerStatus() *operatorv1.GetLedgerResponse {
+	ctx, cancel := context.WithTimeout(o.Context(), site.Scale(2*time.Second))
 	defer cancel()
 	res, err := o.ledger.GetLedger(ctx, &operatorv1.GetLedgerRequest{})
 	if err != nil {
@@ -27,21 +27,21 @@ func (o *member) look() *operatorv1.GetLedgerResponse {
 	return res
 }
 
-func (o *member) height() uint64 { return o.look().GetHeight() }
+func (o *operator) height() uint64 { return o.ledgerStatus().GetHeight() }
 
 // reaches waits for a height.
-func (o *member) reaches(height uint64) {
+func (o *operator) awaitHeight(height uint64) {
 	o.Helper()
 	o.Poll(fmt.Sprintf("%s has block %d", o.name, height), func() bool { return o.height() >= height })
 }
 
 // leader is who leads by the word of one that votes.
-func (f *federation) leader(ask ...*member) *member {
+func (f *federation) leader(sources ...*operator) *operator {
 	f.Helper()
-	var found *member
-	ask[0].Poll("somebody leads", func() bool {
-		for _, o := range ask {
-			leader := o.look().GetConsensus().GetLeader()
+	var found *operator
+	sources[0].Poll("somebody leads", func() bool {
+		for _, o := range sources {
+			leader := o.ledgerStatus().GetConsensus().GetLeader()
 			for _, l := range f.operators {
 				if bytes.Equal(l.public(), leader) {
 					found = l
@@ -55,7 +55,7 @@ func (f *federation) leader(ask ...*member) *member {
 }
 
 // headers are the blocks that an operator has, from the first one that it keeps up to a height. Their links are right.
-func (o *member) headers(top uint64) map[uint64]*operatorv1.BlockSummary {
+func (o *operator) headers(top uint64) map[uint64]*operatorv1.BlockSummary {
 	o.Helper()
 	all := map[uint64]*operatorv1.BlockSummary{}
 	for before := top + 1; before > 0; {
@@ -78,17 +78,17 @@ func (o *member) headers(top uint64) map[uint64]*operatorv1.BlockSummary {
 
 // agree waits until all have the highest block that one of them has, and holds them against each other: no fork at any
 // height, all the money where it should be, and every one's word proven to a client that knows the genesis alone.
-func (f *federation) agree(all ...*member) uint64 {
+func (f *federation) checkAgreement(all ...*operator) uint64 {
 	f.Helper()
 	var top uint64
 	for _, o := range all {
-		o.Poll(o.name+" answers", func() bool { return o.look() != nil })
+		o.Poll(o.name+" answers", func() bool { return o.ledgerStatus() != nil })
 		top = max(top, o.height())
 	}
 	known := map[uint64][]byte{}
 	compared := 0
 	for _, o := range all {
-		o.reaches(top)
+		o.awaitHeight(top)
 		for h, b := range o.headers(top) {
 			if known[h] == nil {
 				known[h] = b.Hash
@@ -101,14 +101,14 @@ func (f *federation) agree(all ...*member) uint64 {
 		}
 	}
 	for _, o := range all {
-		o.proves()
+		o.checkProofs()
 	}
 	f.Logf("all %d agree on %d blocks (%d comparisons)", len(all), top, compared)
 	return top
 }
 
 // reader is a light client that knows the genesis, and has followed the validators by an operator's proofs.
-func (o *member) reader() *light.Client {
+func (o *operator) lightClient() *light.Client {
 	o.Helper()
 	begin, header, err := ledger.Genesis(o.fed.genesis)
 	o.Must(err)
@@ -125,10 +125,10 @@ func (o *member) reader() *light.Client {
 }
 
 // proves has an operator prove that no money was made or lost, and what the first client holds.
-func (o *member) proves() {
+func (o *operator) checkProofs() {
 	o.Helper()
 	s := new(ledgerv1.Supply)
-	o.Must(proto.Unmarshal(o.proven(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Supply{Supply: true}}, seal.SupplyKey()), s))
+	o.Must(proto.Unmarshal(o.provenValue(&operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Supply{Supply: true}}, seal.SupplyKey()), s))
 	var total uint64
 	g, err := ledger.ParseGenesis(o.fed.genesis)
 	o.Must(err)
@@ -141,46 +141,46 @@ func (o *member) proves() {
 	if len(o.fed.clients) > 0 {
 		key := public(o.fed.clients[0])
 		a := new(ledgerv1.Account)
-		o.Must(proto.Unmarshal(o.proven(accountPlace(key), seal.AccountKey(key)), a))
+		o.Must(proto.Unmarshal(o.provenValue(accountProofRequest(key), seal.AccountKey(key)), a))
 		if !bytes.Equal(a.Key, key) || a.Balance == 0 {
 			o.Errorf("%s proves of a client: %v", o.name, a)
 		}
 	}
 }
 
-func accountPlace(key []byte) *operatorv1.GetProofRequest {
+func accountProofRequest(key []byte) *operatorv1.GetProofRequest {
 	return &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}
 }
 
 // proven is what an operator proves to lie at a place of the last block's state.
-func (o *member) proven(place *operatorv1.GetProofRequest, at ledger.Hash) []byte {
+func (o *operator) provenValue(req *operatorv1.GetProofRequest, key ledger.Hash) []byte {
 	o.Helper()
-	p, err := o.ledger.GetProof(o.Context(), place)
+	p, err := o.ledger.GetProof(o.Context(), req)
 	o.Must(err)
-	value, _, err := o.reader().Held(p.Header, p.Certificate, p.Proof, at)
+	value, _, err := o.lightClient().Held(p.Header, p.Certificate, p.Proof, key)
 	o.Must(err)
 	return value
 }
 
 // register is what the transactions of a chain did.
-type register struct {
-	held    map[ledger.Hash]int // times that a transaction is in a block
-	carried map[ledger.Hash]int // times that it was carried out
-	height  map[ledger.Hash]uint64
-	paid    map[string]int // times that a job was paid for, by orchestrator and job
-	slashed map[string]int
-	accused int // of equivocation, with evidence that stood
-	refused map[ledgerv1.ReceiptCode]int
-	empty   int // blocks without a transaction
+type chainSummary struct {
+	included      map[ledger.Hash]int // times that a transaction is in a block
+	executed      map[ledger.Hash]int // times that it was carried out
+	height        map[ledger.Hash]uint64
+	paid          map[string]int // times that a job was paid for, by orchestrator and job
+	slashed       map[string]int
+	equivocations int // of equivocation, with evidence that stood
+	refused       map[ledgerv1.ReceiptCode]int
+	empty         int // blocks without a transaction
 }
 
-func deed(orchestrator []byte, job string) string { return fmt.Sprintf("%x/%s", orchestrator, job) }
+func jobKey(orchestrator []byte, job string) string { return fmt.Sprintf("%x/%s", orchestrator, job) }
 
 // register reads all blocks from an operator that has kept them.
-func (o *member) register(top uint64) *register {
+func (o *operator) summarizeChain(top uint64) *chainSummary {
 	o.Helper()
-	r := &register{
-		held: map[ledger.Hash]int{}, carried: map[ledger.Hash]int{}, height: map[ledger.Hash]uint64{},
+	r := &chainSummary{
+		included: map[ledger.Hash]int{}, executed: map[ledger.Hash]int{}, height: map[ledger.Hash]uint64{},
 		paid: map[string]int{}, slashed: map[string]int{}, refused: map[ledgerv1.ReceiptCode]int{},
 	}
 	for h := uint64(1); h <= top; h++ {
@@ -200,7 +200,7 @@ func (o *member) register(top uint64) *register {
 	return r
 }
 
-func (r *register) add(height uint64, encoded []byte, receipt *ledgerv1.Receipt) error {
+func (r *chainSummary) add(height uint64, encoded []byte, receipt *ledgerv1.Receipt) error {
 	signed, body := new(ledgerv1.SignedTransaction), new(ledgerv1.Transaction)
 	if err := proto.Unmarshal(encoded, signed); err != nil {
 		return err
@@ -212,22 +212,22 @@ func (r *register) add(height uint64, encoded []byte, receipt *ledgerv1.Receipt)
 	if !bytes.Equal(id[:], receipt.Transaction) {
 		return fmt.Errorf("block %d: a receipt is another transaction's", height)
 	}
-	r.held[id]++
+	r.included[id]++
 	if receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 		r.refused[receipt.Code]++
 		return nil
 	}
-	r.carried[id]++
+	r.executed[id]++
 	r.height[id] = height
 	for _, a := range body.Actions {
 		if s := a.GetTaskVerified(); s != nil {
-			r.paid[deed(body.Sender, s.Decision.Job)]++
+			r.paid[jobKey(body.Sender, s.Decision.Job)]++
 		}
 		if a.GetEquivocation() != nil {
-			r.accused++
+			r.equivocations++
 		}
 		if s := a.GetConsensusMismatch(); s != nil {
-			r.slashed[deed(body.Sender, s.Decision.Job)]++
+			r.slashed[jobKey(body.Sender, s.Decision.Job)]++
 		}
 	}
 	return nil

@@ -29,75 +29,75 @@ import (
 
 // What genesis gives, in micro-units.
 const (
-	unit  = 1_000_000
-	purse = 50_000 * unit
-	stake = 20_000 * unit
+	unit           = 1_000_000
+	initialBalance = 50_000 * unit
+	stake          = 20_000 * unit
 )
 
 // heartbeat is how long a silent leader is waited for in these tests.
-func heartbeat() time.Duration { return site.Pace(2 * time.Second) }
+func heartbeat() time.Duration { return site.Scale(2 * time.Second) }
 
 // federation is several operators on one ledger, and clients with money.
 type federation struct {
 	*testing.T
-	chain     string
-	dir       string
-	genesis   []byte
-	operators []*member
-	clients   []ed25519.PrivateKey
-	villains  int // validators that vote for two blocks
+	chain          string
+	dir            string
+	genesis        []byte
+	operators      []*operator
+	clients        []ed25519.PrivateKey
+	byzantineCount int // validators that vote for two blocks
 }
 
 // member is one of them: an orchestrator process with a folder, two addresses that stay, and hands that work for it.
-type member struct {
+type operator struct {
 	*site.Site
-	fed    *federation
-	name   string
-	key    ed25519.PrivateKey
-	mesh   string // multiaddr that it listens on
-	ledger operatorv1connect.LedgerServiceClient
-	meshes operatorv1connect.MeshServiceClient
+	fed        *federation
+	name       string
+	key        ed25519.PrivateKey
+	mesh       string // multiaddr that it listens on
+	ledger     operatorv1connect.LedgerServiceClient
+	meshClient operatorv1connect.MeshServiceClient
 
-	hands    []*hand
-	employed bool
-	killed   atomic.Int64 // how often
+	workers        []*testWorker
+	workersStarted bool
+	kills          atomic.Int64 // how often
 }
 
 // charter says what a federation begins with.
-type charter struct {
+type federationConfig struct {
 	validators int
-	hands      int // of every operator
+	workers    int // of every operator
 	clients    int
-	outsiders  []string // operators that are no validators, with money for a stake; not started
+	observers  []string // operators that are no validators, with money for a stake; not started
 	flags      []string // of every orchestrator
 }
 
 // goodFor is for how many blocks transactions may be included: there are several a second, also where a test takes minutes.
-const goodFor = 10_000
+const validityBlocks = 10_000
 
 // found prepares keys, folders and a genesis, and starts nothing.
-func found(t *testing.T, c charter) *federation {
+func newFederation(t *testing.T, c federationConfig) *federation {
 	t.Helper()
-	site.Long(t)
-	if site.Slow && c.validators > 1 {
+	site.SkipShort(t)
+	if site.RaceEnabled && c.validators > 1 {
 		t.Skip("several validators do not keep their heartbeats under the race detector; mesh/node looks for races in one process")
 	}
 	f := &federation{T: t, chain: "e2e", dir: t.TempDir()}
 	g := &ledgerv1.Genesis{ChainId: f.chain, TimeUs: time.Now().UnixMicro(), Params: ledger.DefaultParams()}
-	g.Params.WindowBlocks = 2 * goodFor
+	g.Params.WindowBlocks = 2 * validityBlocks
 	for i := range c.validators {
-		o := f.settler(fmt.Sprintf("operator-%d", i+1), c)
+		o := f.addOperator(fmt.Sprintf("operator-%d", i+1), c)
 		g.Validators = append(g.Validators, &ledgerv1.Validator{Key: o.public(), Name: o.name})
-		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: o.public(), Balance: purse, Stake: stake})
+		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: o.public(), Balance: initialBalance, Stake: stake})
 	}
-	for _, name := range c.outsiders {
-		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: f.settler(name, c).public(), Balance: purse})
+	for _, name := range c.observers {
+		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: f.addOperator(name, c).public(), Balance: initialBalance})
 	}
 	for i := range c.clients {
 		seed := sha256.Sum256(fmt.Append(nil, "client ", i))
 		key := ed25519.NewKeyFromSeed(seed[:])
 		f.clients = append(f.clients, key)
-		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: public(key), Balance: purse})
+		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: public(key), Balance: initialBalance})
 	}
 	var err error
 	f.genesis, err = (proto.MarshalOptions{Deterministic: true}).Marshal(g)
@@ -110,46 +110,46 @@ func found(t *testing.T, c charter) *federation {
 }
 
 // federate founds a federation and starts its validators.
-func federate(t *testing.T, c charter) *federation {
+func startFederation(t *testing.T, c federationConfig) *federation {
 	t.Helper()
-	f := found(t, c)
+	f := newFederation(t, c)
 	f.launch(f.operators[:c.validators]...)
-	f.live(f.operators[:c.validators]...)
+	f.awaitVoting(f.operators[:c.validators]...)
 	return f
 }
 
 // settler makes an operator with a key and hands.
-func (f *federation) settler(name string, c charter) *member {
+func (f *federation) addOperator(name string, c federationConfig) *operator {
 	f.Helper()
 	p := policy.Default()
-	p.ReconnectGraceMs = uint32(site.Pace(3 * time.Second).Milliseconds())
+	p.ReconnectGraceMs = uint32(site.Scale(3 * time.Second).Milliseconds())
 	p.RingerPerMillion = 0 // every job is one that somebody asked for, and has to be paid
-	o := &member{Site: site.OnDataDir(f.T, p, c.flags...), fed: f, name: name}
-	f.Cleanup(o.unbroken)
+	o := &operator{Site: site.New(f.T, p, c.flags...), fed: f, name: name}
+	f.Cleanup(o.checkNoPanics)
 	o.Addr, o.mesh = site.FreeAddress(f), multiaddr(site.FreeAddress(f))
 	var err error
 	f.must(os.MkdirAll(o.Dir, 0o700))
 	o.key, err = identity.Server(o.Dir)
 	f.must(err)
-	o.join(o.Addr)
-	for range c.hands {
-		o.hands = append(o.hands, newHand(name, len(o.hands)))
+	o.connectClients(o.Addr)
+	for range c.workers {
+		o.workers = append(o.workers, newTestWorker(name, len(o.workers)))
 	}
-	o.enrol()
+	o.preAdmitWorkers()
 	f.operators = append(f.operators, o)
 	return o
 }
 
 // unbroken looks at what the processes of an operator said, those that were killed included.
-func (o *member) unbroken() {
-	files, err := filepath.Glob(filepath.Join(o.Logs, "*.log"))
+func (o *operator) checkNoPanics() {
+	files, err := filepath.Glob(filepath.Join(o.LogDir, "*.log"))
 	o.Must(err)
 	for _, name := range files {
-		said, err := os.ReadFile(name)
+		logs, err := os.ReadFile(name)
 		o.Must(err)
-		for _, sign := range []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", "panicked"} {
-			if at := bytes.Index(said, []byte(sign)); at >= 0 {
-				o.Errorf("%s, %s: %s", o.name, filepath.Base(name), said[at:min(len(said), at+3000)])
+		for _, marker := range []string{"WARNING: DATA RACE", "panic: ", "fatal error: ", "panicked"} {
+			if at := bytes.Index(logs, []byte(marker)); at >= 0 {
+				o.Errorf("%s, %s: %s", o.name, filepath.Base(name), logs[at:min(len(logs), at+3000)])
 			}
 		}
 	}
@@ -165,7 +165,7 @@ func (f *federation) must(err error) {
 }
 
 // meshFlags names all others as those to begin with.
-func (f *federation) meshFlags(o *member) []string {
+func (f *federation) meshFlags(o *operator) []string {
 	f.Helper()
 	flags := []string{
 		"--log-level", "info", "--node", o.name, "--mesh", "--mesh-genesis", f.genesisFile(), "--mesh-listen", o.mesh,
@@ -180,27 +180,27 @@ func (f *federation) meshFlags(o *member) []string {
 }
 
 // address is where others meet the operator.
-func (o *member) address() string {
+func (o *operator) address() string {
 	o.Helper()
 	id, err := mesh.PeerOf(o.public())
 	o.Must(err)
 	return o.mesh + "/p2p/" + id.String()
 }
 
-func (o *member) public() ed25519.PublicKey { return public(o.key) }
+func (o *operator) public() ed25519.PublicKey { return public(o.key) }
 
 // join makes the clients for an address.
-func (o *member) join(addr string) {
+func (o *operator) connectClients(addr string) {
 	o.Addr = ""
 	o.Connect(addr)
-	web := &http.Client{Transport: &http.Transport{}, Timeout: site.Timeout(90 * time.Second)}
-	o.Cleanup(web.CloseIdleConnections)
-	o.ledger = operatorv1connect.NewLedgerServiceClient(web, o.URL())
-	o.meshes = operatorv1connect.NewMeshServiceClient(web, o.URL())
+	client := &http.Client{Transport: &http.Transport{}, Timeout: site.Timeout(90 * time.Second)}
+	o.Cleanup(client.CloseIdleConnections)
+	o.ledger = operatorv1connect.NewLedgerServiceClient(client, o.URL())
+	o.meshClient = operatorv1connect.NewMeshServiceClient(client, o.URL())
 }
 
 // launch starts orchestrators side by side and waits until all of them serve.
-func (f *federation) launch(all ...*member) {
+func (f *federation) launch(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
 		args, address := o.ServeArgs()
@@ -216,25 +216,25 @@ func (f *federation) launch(all ...*member) {
 		if _, err := o.Server.AwaitFile(ctx, address); err != nil {
 			f.Fatalf("%s: %v: %s", o.name, err, strings.Join(o.Group.LastLines("orchestrator", 5), "\n"))
 		}
-		o.employ()
+		o.startWorkers()
 	}
 }
 
 // live waits until all of them vote.
-func (f *federation) live(all ...*member) {
+func (f *federation) awaitVoting(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
-		o.Poll(o.name+" votes", func() bool { return o.look().GetConsensus().GetRole() == "validator" })
+		o.Poll(o.name+" votes", func() bool { return o.ledgerStatus().GetConsensus().GetRole() == "validator" })
 	}
 }
 
 // lives is how often the orchestrator was killed.
-func (o *member) lives() int { return int(o.killed.Load()) }
+func (o *operator) killCount() int { return int(o.kills.Load()) }
 
 // kill ends orchestrators at the same moment, as a power cut does.
-func (f *federation) kill(all ...*member) {
+func (f *federation) kill(all ...*operator) {
 	for _, o := range all {
-		o.killed.Add(1)
+		o.kills.Add(1)
 		o.Server.Signal(syscall.SIGKILL)
 	}
 	for _, o := range all {
@@ -242,35 +242,35 @@ func (f *federation) kill(all ...*member) {
 	}
 }
 
-func (f *federation) freeze(all ...*member) {
+func (f *federation) freeze(all ...*operator) {
 	for _, o := range all {
 		o.Server.Signal(syscall.SIGSTOP)
 	}
 }
 
-func (f *federation) thaw(all ...*member) {
+func (f *federation) thaw(all ...*operator) {
 	for _, o := range all {
 		o.Server.Signal(syscall.SIGCONT)
 	}
 }
 
 // others are all but these.
-func (f *federation) others(not ...*member) []*member {
-	var rest []*member
+func (f *federation) others(except ...*operator) []*operator {
+	var rest []*operator
 	for _, o := range f.operators {
-		if !contains(not, o) {
+		if !contains(except, o) {
 			rest = append(rest, o)
 		}
 	}
 	return rest
 }
 
-func contains(all []*member, one *member) bool {
+func contains(all []*operator, one *operator) bool {
 	return slices.Contains(all, one)
 }
 
 // running reports processes that ended although nobody ended them.
-func (f *federation) running(all ...*member) {
+func (f *federation) checkRunning(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
 		select {
@@ -287,7 +287,7 @@ func multiaddr(hostport string) string {
 }
 
 // primes has an operator admit the module whose work its hands do.
-func (o *member) primes() []byte {
+func (o *operator) admitPrimes() []byte {
 	o.Helper()
-	return o.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	return o.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 }

@@ -24,23 +24,23 @@ import (
 
 // hand is a worker inside the test: the real agent with its real session and signatures, but one that counts primes by
 // itself instead of in a sandbox. A dozen of them cost nothing.
-type hand struct {
+type testWorker struct {
 	key ed25519.PrivateKey
 }
 
-func newHand(operator string, i int) *hand {
+func newTestWorker(operator string, i int) *testWorker {
 	seed := sha256.Sum256(fmt.Appendf(nil, "hand %d of %s", i, operator))
-	return &hand{ed25519.NewKeyFromSeed(seed[:])}
+	return &testWorker{ed25519.NewKeyFromSeed(seed[:])}
 }
 
-func (h *hand) public() ed25519.PublicKey { return public(h.key) }
+func (h *testWorker) public() ed25519.PublicKey { return public(h.key) }
 
 // count is the runner of a hand.
-type count struct{}
+type primesRunner struct{}
 
-func (count) Load(context.Context, [32]byte, []byte) error { return nil }
+func (primesRunner) Load(context.Context, [32]byte, []byte) error { return nil }
 
-func (count) Run(_ context.Context, t agent.Task) (agent.Result, error) {
+func (primesRunner) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" || len(t.Input) != 16 {
 		return agent.Result{}, errors.New("hands only count primes")
 	}
@@ -49,7 +49,7 @@ func (count) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 }
 
 // claim is the profile of all hands.
-func claim() *eventv1.Profile {
+func workerProfile() *eventv1.Profile {
 	return &eventv1.Profile{
 		Mflops: 4000, MaxAllocationBytes: 512 << 20, ChunkBytes: 4 << 20, Cores: 2, Arch: "any", Os: "any", Engine: "e2e", Agent: "e2e",
 	}
@@ -57,22 +57,22 @@ func claim() *eventv1.Profile {
 
 // enrol writes into a log that no orchestrator has opened yet that its hands were measured an hour ago: they are admitted
 // without a test, which they could not pass. It is what the worker's own rules answer to a first visit.
-func (o *member) enrol() {
+func (o *operator) preAdmitWorkers() {
 	o.Helper()
-	if len(o.hands) == 0 {
+	if len(o.workers) == 0 {
 		return
 	}
 	log, err := pebblelog.Open(orchestrator.LogDir(o.Dir), pebblelog.Options{})
 	o.Must(err)
 	defer func() { o.Must(log.Close()) }()
-	for _, h := range o.hands {
-		_, err := log.Append(o.Context(), actors.WorkerAddress(h.public()).Stream(), events.Absent, o.visit(h)...)
+	for _, h := range o.workers {
+		_, err := log.Append(o.Context(), actors.WorkerAddress(h.public()).Stream(), events.Absent, o.firstSessionEvents(h)...)
 		o.Must(err)
 	}
 }
 
 // visit is the record of a hand's first session.
-func (o *member) visit(h *hand) []events.Draft {
+func (o *operator) firstSessionEvents(h *testWorker) []events.Draft {
 	o.Helper()
 	key, at := h.public(), time.Now().Add(-time.Hour).UnixMicro()
 	session, to := key[:rules.SessionSize], actors.WorkerAddress(key)
@@ -80,7 +80,7 @@ func (o *member) visit(h *hand) []events.Draft {
 	var all []events.Draft
 	for i, cmd := range []*eventv1.Command{
 		{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: key, Session: session}}},
-		{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: claim()}}},
+		{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: workerProfile()}}},
 		{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: []byte("compute"), Work: 4_000_000_000, Fuel: 1, ElapsedUs: 1_000_000,
 		}}},
@@ -105,21 +105,21 @@ func (o *member) visit(h *hand) []events.Draft {
 }
 
 // employ lets the hands work, once. They come back by themselves when the orchestrator was away.
-func (o *member) employ() {
+func (o *operator) startWorkers() {
 	o.Helper()
-	if o.employed {
+	if o.workersStarted {
 		return
 	}
-	o.employed = true
+	o.workersStarted = true
 	ctx, cancel := context.WithCancel(context.WithoutCancel(o.Context()))
-	ended := make(chan struct{}, len(o.hands))
-	said, err := os.Create(filepath.Join(o.Logs, "hands.log"))
+	ended := make(chan struct{}, len(o.workers))
+	logFile, err := os.Create(filepath.Join(o.LogDir, "hands.log"))
 	o.Must(err)
-	for _, h := range o.hands {
+	for _, h := range o.workers {
 		a, err := agent.New(agent.Config{
-			Server: o.URL(), Key: h.key, Profile: claim(), Runner: count{}, Runners: 2, Prefetch: 4,
+			Server: o.URL(), Key: h.key, Profile: workerProfile(), Runner: primesRunner{}, Runners: 2, Prefetch: 4,
 			MinBackoff: 50 * time.Millisecond, MaxBackoff: 500 * time.Millisecond, DrainTimeout: 100 * time.Millisecond,
-			Log: slog.New(slog.NewTextHandler(said, nil)),
+			Log: slog.New(slog.NewTextHandler(logFile, nil)),
 		})
 		o.Must(err)
 		go func() {
@@ -129,9 +129,9 @@ func (o *member) employ() {
 	}
 	o.Cleanup(func() {
 		cancel()
-		for range o.hands {
+		for range o.workers {
 			<-ended
 		}
-		_ = said.Close()
+		_ = logFile.Close()
 	})
 }

@@ -28,7 +28,7 @@ import (
 )
 
 // reason is the typed reason of a refusal.
-func reason(err error) string {
+func errorReason(err error) string {
 	ce, ok := errors.AsType[*connect.Error](err)
 	if !ok {
 		return ""
@@ -46,14 +46,14 @@ func reason(err error) string {
 func someHash(what string) []byte { sum := sha256.Sum256([]byte(what)); return sum[:] }
 
 // hostile makes transactions that ought to fail.
-type hostile struct {
+type badTxBuilder struct {
 	fed    *federation
 	height uint64
 	key    ed25519.PrivateKey // has money, and is nobody
 }
 
-func (h hostile) tx(actions ...*ledgerv1.Action) *ledgerv1.Transaction {
-	t := &ledgerv1.Transaction{ChainId: h.fed.chain, Sender: public(h.key), Salt: someHash(time.Now().String())[:16], ValidUntil: h.height + goodFor, Actions: actions}
+func (h badTxBuilder) tx(actions ...*ledgerv1.Action) *ledgerv1.Transaction {
+	t := &ledgerv1.Transaction{ChainId: h.fed.chain, Sender: public(h.key), Salt: someHash(time.Now().String())[:16], ValidUntil: h.height + validityBlocks, Actions: actions}
 	if len(actions) == 0 {
 		t.Actions = []*ledgerv1.Action{transfer(public(h.fed.clients[0]), 1)}
 	}
@@ -65,25 +65,25 @@ func transfer(to []byte, amount uint64) *ledgerv1.Action {
 }
 
 // altered signs a transaction after a change.
-func (h hostile) altered(change func(t *ledgerv1.Transaction)) []byte {
+func (h badTxBuilder) altered(change func(t *ledgerv1.Transaction)) []byte {
 	t := h.tx()
 	change(t)
 	return ledger.Sign(t, h.key)
 }
 
-func (h hostile) signed(actions ...*ledgerv1.Action) []byte {
+func (h badTxBuilder) signed(actions ...*ledgerv1.Action) []byte {
 	return ledger.Sign(h.tx(actions...), h.key)
 }
 
 // forgedSignature is a payment of another client's money.
-func (h hostile) forgedSignature() []byte {
+func (h badTxBuilder) forgedSignature() []byte {
 	t := h.tx()
 	t.Sender = public(h.fed.clients[0])
 	return ledger.Sign(t, h.key)
 }
 
 // votes accuses a validator of two votes, signed by some key.
-func (h hostile) votes(validator []byte, key ed25519.PrivateKey) *ledgerv1.Action {
+func (h badTxBuilder) forgedVotes(validator []byte, key ed25519.PrivateKey) *ledgerv1.Action {
 	pair := &ledgerv1.VotePair{Validator: validator}
 	for i, block := range []string{"one", "another"} {
 		v := &ledgerv1.Vote{Height: h.height, View: 1, Block: someHash(block), Metadata: someHash("metadata"), ValidatorsVersion: 1}
@@ -98,7 +98,7 @@ func (h hostile) votes(validator []byte, key ed25519.PrivateKey) *ledgerv1.Actio
 }
 
 // slash accuses a hand of a lie by the word of results that nobody signed.
-func (h hostile) slash(worker []byte) *ledgerv1.Action {
+func (h badTxBuilder) forgedSlash(worker []byte) *ledgerv1.Action {
 	result := func(worker []byte, output string) *ledgerv1.Result {
 		return &ledgerv1.Result{
 			Worker: worker, Token: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 1, Output: someHash(output),
@@ -113,12 +113,12 @@ func (h hostile) slash(worker []byte) *ledgerv1.Action {
 }
 
 // seize gives the rogue's key a seat, by approvals that validators did not sign.
-func (h hostile) seize(by ...*member) *ledgerv1.Action {
+func (h badTxBuilder) validatorTakeover(by ...*operator) *ledgerv1.Action {
 	body := &ledgerv1.ValidatorChangeBody{Version: 2, Add: []*ledgerv1.Validator{{Key: public(h.key)}}}
 	for _, o := range h.fed.operators[:3] {
 		body.Remove = append(body.Remove, o.public())
 	}
-	a := h.fed.change(body, by...)
+	a := h.fed.validatorChange(body, by...)
 	if len(by) == 0 {
 		c := a.GetValidatorSet()
 		for _, o := range h.fed.operators {
@@ -131,7 +131,7 @@ func (h hostile) seize(by ...*member) *ledgerv1.Action {
 }
 
 // refused are transactions that the door takes from nobody, with the reason that it gives.
-func (h hostile) refused() map[string]struct {
+func (h badTxBuilder) rejectedAtSubmit() map[string]struct {
 	tx     []byte
 	reason string
 } {
@@ -158,15 +158,15 @@ func (h hostile) refused() map[string]struct {
 		"far future":        {h.altered(func(t *ledgerv1.Transaction) { t.ValidUntil = h.height + 100_000 }), "TRANSACTION_OUT_OF_RANGE"},
 		"expired":           {h.altered(func(t *ledgerv1.Transaction) { t.ValidUntil = 1 }), "TRANSACTION_EXPIRED"},
 		"a poor sender":     {ledger.Sign(poor, stranger), "TRANSACTION_INSUFFICIENT_BALANCE"},
-		"forged votes":      {h.signed(h.votes(h.fed.operators[1].public(), h.key)), "TRANSACTION_EVIDENCE"},
-		"forged results":    {h.signed(h.slash(h.fed.operators[1].hands[0].public())), "TRANSACTION_EVIDENCE"},
-		"forged approvals":  {h.signed(h.seize()), "TRANSACTION_EVIDENCE"},
-		"one of two forged": {h.signed(transfer(public(h.key), 1), h.seize()), "TRANSACTION_EVIDENCE"},
+		"forged votes":      {h.signed(h.forgedVotes(h.fed.operators[1].public(), h.key)), "TRANSACTION_EVIDENCE"},
+		"forged results":    {h.signed(h.forgedSlash(h.fed.operators[1].workers[0].public())), "TRANSACTION_EVIDENCE"},
+		"forged approvals":  {h.signed(h.validatorTakeover()), "TRANSACTION_EVIDENCE"},
+		"one of two forged": {h.signed(transfer(public(h.key), 1), h.validatorTakeover()), "TRANSACTION_EVIDENCE"},
 	}
 }
 
 // recorded are transactions that are well formed and signed, and fail in their block.
-func (h hostile) recorded() map[string]struct {
+func (h badTxBuilder) failingInBlock() map[string]struct {
 	action *ledgerv1.Action
 	code   ledgerv1.ReceiptCode
 } {
@@ -174,9 +174,9 @@ func (h hostile) recorded() map[string]struct {
 		action *ledgerv1.Action
 		code   ledgerv1.ReceiptCode
 	}{
-		"more than there is":       {transfer(public(h.fed.clients[0]), purse), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
+		"more than there is":       {transfer(public(h.fed.clients[0]), initialBalance), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
 		"more than any":            {transfer(public(h.fed.clients[0]), 1<<63), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
-		"a seat by one's own word": {h.seize(h.fed.operators[0]), ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED},
+		"a seat by one's own word": {h.validatorTakeover(h.fed.operators[0]), ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED},
 		"refund of nothing": {&ledgerv1.Action{Kind: &ledgerv1.Action_Refund{Refund: &ledgerv1.Refund{
 			Job: "none", Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED,
 		}}}, ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW},
@@ -188,52 +188,52 @@ func (h hostile) recorded() map[string]struct {
 // nothing was; honest clients are served.
 func TestHostileClientsAndPeers(t *testing.T) {
 	t.Parallel()
-	f := federate(t, charter{validators: 4, hands: 2, clients: 6})
-	d := site.Rand(t)
+	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 6})
+	rng := site.Rand(t)
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	key := f.clients[len(f.clients)-1]
 	f.clients = f.clients[:len(f.clients)-1] // honest ones
-	tr := f.traffic(100*time.Millisecond, f.operators...)
-	f.operators[0].reaches(5)
-	work := f.orders(ctx, d, 15, f.operators[:2]...)
-	h := hostile{f, f.operators[0].height(), key}
+	tr := f.startTraffic(100*time.Millisecond, f.operators...)
+	f.operators[0].awaitHeight(5)
+	work := f.startWorkloads(ctx, rng, 15, f.operators[:2]...)
+	h := badTxBuilder{f, f.operators[0].height(), key}
 
-	for name, c := range h.refused() {
+	for name, c := range h.rejectedAtSubmit() {
 		res, err := f.operators[1].ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{Transaction: c.tx})
-		if got := reason(err); got != c.reason {
+		if got := errorReason(err); got != c.reason {
 			t.Errorf("%s: answered %v, %v: %s, want %s", name, res, err, got, c.reason)
 		}
 	}
-	for name, c := range h.recorded() {
-		if r := f.does(f.operators[2], key, c.action); r.GetCode() != c.code {
+	for name, c := range h.failingInBlock() {
+		if r := f.execute(f.operators[2], key, c.action); r.GetCode() != c.code {
 			t.Errorf("%s: %v, want %s", name, r, c.code)
 		}
 	}
 	_, err := f.operators[0].ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{Transaction: h.signed(), WaitMs: 1 << 31})
-	if reason(err) != "INVALID" {
+	if errorReason(err) != "INVALID" {
 		t.Errorf("a month of waiting: %v", err)
 	}
-	f.rudeRequests()
-	f.twins(h)
-	r := f.intruder(key, f.operators...)
-	f.hostilePeer(r, h, d)
-	f.verified(work)
-	tr.settle(f.operators...)
-	f.running(f.operators...)
+	f.checkMalformedRequests()
+	f.checkTransactionVariants(h)
+	r := f.connectRawPeer(key, f.operators...)
+	f.runHostilePeer(r, h, rng)
+	f.awaitVerified(work)
+	tr.finish(f.operators...)
+	f.checkRunning(f.operators...)
 	for _, w := range work {
-		w.of.quiet()
+		w.operator.awaitSettlement()
 	}
-	f.agree(f.operators...)
-	f.paidOnce(work)
-	if n := len(f.operators[0].look().GetValidators().GetValidators()); n != 4 {
+	f.checkAgreement(f.operators...)
+	f.checkPaidOnce(work)
+	if n := len(f.operators[0].ledgerStatus().GetValidators().GetValidators()); n != 4 {
 		t.Errorf("%d validators are left", n)
 	}
-	f.judged(work)
+	f.stopAndCheckLogs(work)
 }
 
 // rudeRequests are no requests at all.
-func (f *federation) rudeRequests() {
+func (f *federation) checkMalformedRequests() {
 	f.Helper()
 	base := f.operators[3].URL() + "/shardy.operator.v1.LedgerService/"
 	for _, c := range []struct {
@@ -267,10 +267,10 @@ func (f *federation) rudeRequests() {
 
 // twins are transactions with one body and different bytes: a forged signature that comes first, and an encoding with
 // something added. They neither keep the honest one out nor carry it out twice.
-func (f *federation) twins(h hostile) {
+func (f *federation) checkTransactionVariants(h badTxBuilder) {
 	f.Helper()
 	for range 4 {
-		p := newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: h.height + goodFor}, f.clients[0], public(f.clients[1]), 3)
+		p := newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: h.height + validityBlocks}, f.clients[0], public(f.clients[1]), 3)
 		forged := new(ledgerv1.SignedTransaction)
 		f.must(proto.Unmarshal(p.tx, forged))
 		forged.Signature[0] ^= 1
@@ -279,27 +279,27 @@ func (f *federation) twins(h hostile) {
 		padded := protowire.AppendBytes(protowire.AppendTag(bytes.Clone(p.tx), 15, protowire.BytesType), []byte("something"))
 		for i, tx := range [][]byte{twin, padded, p.tx, p.tx} {
 			_, err := f.operators[i].ledger.SubmitTransaction(f.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx})
-			if (err == nil) != (i > 0) && (i != 1 || reason(err) != "TRANSACTION_MALFORMED") {
+			if (err == nil) != (i > 0) && (i != 1 || errorReason(err) != "TRANSACTION_MALFORMED") {
 				f.Errorf("twin %d: %v", i, err)
 			}
 		}
-		f.must(p.offer(f.operators[3], 2000))
+		f.must(p.submit(f.operators[3], 2000))
 		if p.height == 0 {
 			f.Error("a payment whose twins were sent is in no block")
 		}
-		if n := f.operators[3].register(f.operators[3].height()).carried[p.id]; n != 1 {
+		if n := f.operators[3].summarizeChain(f.operators[3].height()).executed[p.id]; n != 1 {
 			f.Errorf("a payment whose twins were sent was carried out %d times", n)
 		}
 	}
 }
 
 // hostilePeer has a peer gossip, announce and stream what is wrong, then flood.
-func (f *federation) hostilePeer(r *intruder, h hostile, d *rand.Rand) {
+func (f *federation) runHostilePeer(r *rawPeer, h badTxBuilder, rng *rand.Rand) {
 	f.Helper()
 	// It can speak: what is right is taken from it, too.
-	p := newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: h.height + goodFor}, h.key, public(f.clients[0]), 1)
+	p := newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: h.height + validityBlocks}, h.key, public(f.clients[0]), 1)
 	f.operators[0].Poll("the rogue's payment is in a block", func() bool {
-		r.say(p.tx)
+		r.publish(p.tx)
 		_, err := f.operators[0].ledger.GetTransaction(f.Context(), &operatorv1.GetTransactionRequest{Id: p.id[:]})
 		return err == nil
 	})
@@ -310,40 +310,40 @@ func (f *federation) hostilePeer(r *intruder, h hostile, d *rand.Rand) {
 	thin, err := proto.Marshal(certificate)
 	f.must(err)
 	_ = r.PublishAnnounce(f.Context(), header, thin) // its own peer may refuse it; the next does not
-	r.stream(f.operators[0], "/meshsub/1.2.0", r.gossip(mesh.AnnounceTopic, protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), header)))
+	r.writeStream(f.operators[0], "/meshsub/1.2.0", r.gossipFrame(mesh.AnnounceTopic, protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), header)))
 
 	noise := make([]byte, 4<<10)
 	for i := range noise {
-		noise[i] = byte(d.Uint32())
+		noise[i] = byte(rng.Uint32())
 	}
 	huge := protowire.AppendVarint(nil, 1<<40)
 	for _, protocol := range []string{"/meshsub/1.2.0", "/shardy/blocks/sync/1.0.0", "/shardy/state/snapshot/1.0.0", "/shardy/consensus/1.0.0", "/ipfs/id/push/1.0.0"} {
 		for _, o := range f.operators {
 			for _, data := range [][]byte{noise, huge, nil} {
-				r.meet(o)
-				r.stream(o, protocol, data)
+				r.dial(o)
+				r.writeStream(o, protocol, data)
 			}
 		}
 	}
 	f.flood(r, h)
 	f.spam()
-	f.rejected()
+	f.checkRejectionsCounted()
 
 	// Somebody honest who comes by now is heard.
-	guest := f.intruder(f.clients[1], f.operators[:2]...)
-	p = newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: f.operators[3].height() + goodFor}, f.clients[1], public(f.clients[0]), 1)
+	honestPeer := f.connectRawPeer(f.clients[1], f.operators[:2]...)
+	p = newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: f.operators[3].height() + validityBlocks}, f.clients[1], public(f.clients[0]), 1)
 	f.operators[3].Poll("the guest's payment is in a block", func() bool {
-		guest.say(p.tx)
+		honestPeer.publish(p.tx)
 		_, err := f.operators[3].ledger.GetTransaction(f.Context(), &operatorv1.GetTransactionRequest{Id: p.id[:]})
 		return err == nil
 	})
 }
 
 // flood gossips transactions with forged signatures as fast as it can.
-func (f *federation) flood(r *intruder, h hostile) {
+func (f *federation) flood(r *rawPeer, h badTxBuilder) {
 	f.Helper()
 	begin, messages, bytes := time.Now(), 0, 0
-	for time.Since(begin) < site.Pace(3*time.Second) { // the flood is the fault
+	for time.Since(begin) < site.Scale(3*time.Second) { // the flood is the fault
 		var forged [][]byte
 		for range mesh.MaxBatch {
 			forged = append(forged, h.forgedSignature())
@@ -353,12 +353,12 @@ func (f *federation) flood(r *intruder, h hostile) {
 			forged[0] = h.forgedSignature()
 			data, err := proto.Marshal(&ledgerv1.TransactionBatch{Transactions: forged})
 			f.must(err)
-			frames = append(frames, r.gossip(mesh.TransactionsTopic, data)...)
+			frames = append(frames, r.gossipFrame(mesh.TransactionsTopic, data)...)
 			messages++
 		}
 		for _, o := range f.operators {
-			r.meet(o)
-			bytes += r.stream(o, "/meshsub/1.2.0", frames)
+			r.dial(o)
+			bytes += r.writeStream(o, "/meshsub/1.2.0", frames)
 		}
 	}
 	f.Logf("%d forged messages of %d transactions for each orchestrator in %s, %d MiB were taken", messages, mesh.MaxBatch,
@@ -372,33 +372,33 @@ func (f *federation) flood(r *intruder, h hostile) {
 func (f *federation) spam() {
 	f.Helper()
 	height := f.operators[0].height()
-	r := f.intruder(ed25519.NewKeyFromSeed(someHash("spammer")), f.operators...)
+	r := f.connectRawPeer(ed25519.NewKeyFromSeed(someHash("spammer")), f.operators...)
 	begin, sent := time.Now(), 0
-	for time.Since(begin) < site.Pace(2*time.Second) { // the spam is the fault
+	for time.Since(begin) < site.Scale(2*time.Second) { // the spam is the fault
 		var txs [][]byte
 		for range mesh.MaxBatch {
 			key := ed25519.NewKeyFromSeed(someHash(fmt.Sprint("poor ", sent)))
-			txs = append(txs, newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: height + goodFor}, key, public(key), 1).tx)
+			txs = append(txs, newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: height + validityBlocks}, key, public(key), 1).tx)
 			sent++
 		}
-		r.say(txs...)
+		r.publish(txs...)
 	}
 	replayed := 0
 	for h := uint64(1); h <= height; h++ {
 		b, err := f.operators[0].ledger.GetBlock(f.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: h}})
 		f.must(err)
 		txs := b.Block.Block.Transactions
-		r.say(txs...)
+		r.publish(txs...)
 		replayed += len(txs)
 	}
 	f.Logf("%d transactions without money and %d old ones by gossip", sent, replayed)
 }
 
 // rejected checks that the orchestrators have noticed.
-func (f *federation) rejected() {
+func (f *federation) checkRejectionsCounted() {
 	f.Helper()
 	for _, o := range f.operators {
-		m, err := o.meshes.GetMesh(f.Context(), &operatorv1.GetMeshRequest{})
+		m, err := o.meshClient.GetMesh(f.Context(), &operatorv1.GetMeshRequest{})
 		f.must(err)
 		var rejected, throttled uint64
 		for _, topic := range m.Topics {

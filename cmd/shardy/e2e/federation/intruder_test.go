@@ -18,14 +18,14 @@ import (
 )
 
 // intruder is a peer that follows the protocols of the mesh as far as it likes: its own checks let everything pass.
-type intruder struct {
+type rawPeer struct {
 	*mesh.Mesh
 	fed *federation
 	key ed25519.PrivateKey
 }
 
 // intruder connects one to all of some orchestrators.
-func (f *federation) intruder(key ed25519.PrivateKey, to ...*member) *intruder {
+func (f *federation) connectRawPeer(key ed25519.PrivateKey, to ...*operator) *rawPeer {
 	f.Helper()
 	own := &ledgerv1.ValidatorSet{Version: 1, Validators: []*ledgerv1.Validator{{Key: public(key)}}}
 	m, err := mesh.New(mesh.Config{
@@ -37,8 +37,8 @@ func (f *federation) intruder(key ed25519.PrivateKey, to ...*member) *intruder {
 	})
 	f.must(err)
 	f.Cleanup(func() { _ = m.Close() })
-	r := &intruder{m, f, key}
-	r.meet(to...)
+	r := &rawPeer{m, f, key}
+	r.dial(to...)
 	if len(to) > 0 { // what is said before somebody listens is lost, and is not sent a second time
 		to[0].Poll("somebody listens to the intruder", func() bool {
 			return slices.ContainsFunc(r.Status().Topics, func(t mesh.TopicStatus) bool { return t.Name == mesh.TransactionsTopic && t.Peers > 0 })
@@ -48,26 +48,26 @@ func (f *federation) intruder(key ed25519.PrivateKey, to ...*member) *intruder {
 }
 
 // meet dials, as often as it takes: whoever was thrown out comes again.
-func (r *intruder) meet(to ...*member) {
+func (r *rawPeer) dial(to ...*operator) {
 	for _, o := range to {
-		ctx, cancel := context.WithTimeout(r.fed.Context(), site.Pace(5*time.Second))
+		ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(5*time.Second))
 		_ = r.Connect(ctx, o.address()) // some do not want it any more
 		cancel()
 	}
 }
 
 // say publishes transactions of any content.
-func (r *intruder) say(txs ...[]byte) {
+func (r *rawPeer) publish(txs ...[]byte) {
 	r.fed.Helper()
-	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Pace(5*time.Second))
+	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(5*time.Second))
 	defer cancel()
 	_ = r.PublishTransactions(ctx, txs) // that one's own peer refuses what nobody would take is fine
 }
 
 // stream opens a stream of a protocol to an orchestrator, writes, and waits for a moment for its end. It returns how much
 // was taken.
-func (r *intruder) stream(to *member, protocol string, data []byte) (taken int) {
-	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Pace(2*time.Second))
+func (r *rawPeer) writeStream(to *operator, protocol string, data []byte) (written int) {
+	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(2*time.Second))
 	defer cancel()
 	id, err := mesh.PeerOf(to.public())
 	r.fed.must(err)
@@ -85,18 +85,18 @@ func (r *intruder) stream(to *member, protocol string, data []byte) (taken int) 
 			return 0
 		}
 		defer s.Reset()
-		_ = s.SetDeadline(time.Now().Add(site.Pace(500 * time.Millisecond)))
-		taken, _ = s.Write(data) // it may be cut off
+		_ = s.SetDeadline(time.Now().Add(site.Scale(500 * time.Millisecond)))
+		written, _ = s.Write(data) // it may be cut off
 		_ = s.CloseWrite()
 		_, _ = io.Copy(io.Discard, io.LimitReader(s, 1<<20))
-		return taken
+		return written
 	}
 	return 0
 }
 
 // gossip is a GossipSub message with a right signature of its author, as a frame with its length. Its content is
 // anybody's choice.
-func (r *intruder) gossip(topic string, data []byte) []byte {
+func (r *rawPeer) gossipFrame(topic string, data []byte) []byte {
 	id, err := mesh.PeerOf(public(r.key))
 	r.fed.must(err)
 	var m []byte
@@ -105,7 +105,7 @@ func (r *intruder) gossip(topic string, data []byte) []byte {
 	m = protowire.AppendTag(m, 2, protowire.BytesType) // data
 	m = protowire.AppendBytes(m, data)
 	m = protowire.AppendTag(m, 3, protowire.BytesType) // sequence number
-	m = protowire.AppendBytes(m, binary.BigEndian.AppendUint64(nil, uint64(sequence.Add(1))))
+	m = protowire.AppendBytes(m, binary.BigEndian.AppendUint64(nil, uint64(gossipSequence.Add(1))))
 	m = protowire.AppendTag(m, 4, protowire.BytesType) // topic
 	m = protowire.AppendString(m, topic)
 	signature := ed25519.Sign(r.key, append([]byte("libp2p-pubsub:"), m...))
@@ -117,6 +117,6 @@ func (r *intruder) gossip(topic string, data []byte) []byte {
 }
 
 // sequence numbers of gossip by hand are above those that libp2p gives.
-var sequence atomic.Int64
+var gossipSequence atomic.Int64
 
-func init() { sequence.Store(time.Now().Add(time.Hour).UnixNano()) }
+func init() { gossipSequence.Store(time.Now().Add(time.Hour).UnixNano()) }

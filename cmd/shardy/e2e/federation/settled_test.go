@@ -13,41 +13,41 @@ import (
 )
 
 // order is work that an operator was asked for.
-type order struct {
-	of    *member
-	tasks []*site.Task
-	sent  chan error
+type workload struct {
+	operator *operator
+	tasks    []*site.Task
+	sent     chan error
 }
 
 // orders begins to submit jobs to each operator, batch after batch, and repeats what was not answered.
-func (f *federation) orders(ctx context.Context, d *rand.Rand, batches int, by ...*member) []*order {
+func (f *federation) startWorkloads(ctx context.Context, rng *rand.Rand, batches int, by ...*operator) []*workload {
 	f.Helper()
-	var all []*order
+	var all []*workload
 	for _, o := range by {
-		w := &order{o, site.Small(d, 10*batches), make(chan error, 1)}
-		primes := o.primes()
-		go func() { w.sent <- o.Insist(ctx, primes, w.tasks, 10) }()
+		w := &workload{o, site.SmallTasks(rng, 10*batches), make(chan error, 1)}
+		primes := o.admitPrimes()
+		go func() { w.sent <- o.SubmitWithRetry(ctx, primes, w.tasks, 10) }()
 		all = append(all, w)
 	}
 	return all
 }
 
 // verified waits until every job that was ordered is verified.
-func (f *federation) verified(all []*order) {
+func (f *federation) awaitVerified(all []*workload) {
 	f.Helper()
 	for _, w := range all {
 		f.must(<-w.sent)
-		w.of.Settled(w.tasks)
+		w.operator.AwaitVerified(w.tasks)
 	}
 }
 
 // quiet waits until all that an orchestrator has decided is on the ledger.
-func (o *member) quiet() {
+func (o *operator) awaitSettlement() {
 	o.Helper()
 	var now *operatorv1.SettlementStatus
 	head := uint64(0)
 	for end := time.Now().Add(site.Timeout(60 * time.Second)); ; time.Sleep(20 * time.Millisecond) {
-		if now = o.look().GetSettlement(); now != nil {
+		if now = o.ledgerStatus().GetSettlement(); now != nil {
 			if head == 0 {
 				head = now.LogHead
 			}
@@ -65,20 +65,20 @@ func (o *member) quiet() {
 }
 
 // paidOnce holds the ledger against the work: every verified job was paid for once by its orchestrator, and nothing else.
-func (f *federation) paidOnce(all []*order) {
+func (f *federation) checkPaidOnce(all []*workload) {
 	f.Helper()
-	var by []*member
+	var by []*operator
 	for _, w := range all {
-		w.of.quiet()
-		by = append(by, w.of)
+		w.operator.awaitSettlement()
+		by = append(by, w.operator)
 	}
-	r := by[0].register(f.agree(by...))
+	r := by[0].summarizeChain(f.checkAgreement(by...))
 	n := 0
 	for _, w := range all {
 		for _, t := range w.tasks {
 			n++
-			if paid := r.paid[deed(w.of.public(), t.ID)]; paid != 1 {
-				f.Errorf("job %s of %s was paid for %d times", t.ID, w.of.name, paid)
+			if paid := r.paid[jobKey(w.operator.public(), t.ID)]; paid != 1 {
+				f.Errorf("job %s of %s was paid for %d times", t.ID, w.operator.name, paid)
 			}
 		}
 	}
@@ -89,21 +89,21 @@ func (f *federation) paidOnce(all []*order) {
 }
 
 // judged stops the orchestrators and holds their logs against the truth: each job verified once, with the right output.
-func (f *federation) judged(all []*order) {
+func (f *federation) stopAndCheckLogs(all []*workload) {
 	f.Helper()
 	for _, w := range all {
-		w.of.Stop()
-		h := w.of.History()
+		w.operator.Stop()
+		h := w.operator.ReadHistory()
 		for _, t := range w.tasks {
 			want := sha256.Sum256(t.Answer())
 			if v := h.Verified[t.ID]; len(v) != 1 || string(v[0].Output.GetSha256()) != string(want[:]) {
-				f.Errorf("%s: job %s has the verdicts %v", w.of.name, t.ID, v)
+				f.Errorf("%s: job %s has the verdicts %v", w.operator.name, t.ID, v)
 			}
 		}
-		if n := w.of.Once(h); n != len(w.tasks) {
-			f.Errorf("%s: %d jobs in the log, want %d", w.of.name, n, len(w.tasks))
+		if n := w.operator.CheckVerifiedOnce(h); n != len(w.tasks) {
+			f.Errorf("%s: %d jobs in the log, want %d", w.operator.name, n, len(w.tasks))
 		}
-		w.of.Sound()
+		w.operator.CheckLog()
 	}
 }
 
@@ -111,51 +111,51 @@ func (f *federation) judged(all []*order) {
 // goes on where it was, and every job of each is verified and paid for once.
 func TestAllOrchestratorsLosePower(t *testing.T) {
 	t.Parallel()
-	f := federate(t, charter{validators: 4, hands: 2, clients: 4})
-	d := site.Rand(t)
+	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 4})
+	rng := site.Rand(t)
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
-	work := f.orders(ctx, d, 25, f.operators...)
-	tr := f.traffic(100*time.Millisecond, f.operators...)
+	work := f.startWorkloads(ctx, rng, 25, f.operators...)
+	tr := f.startTraffic(100*time.Millisecond, f.operators...)
 	for range 3 {
-		f.operators[0].reaches(f.operators[0].height() + 5)
-		time.Sleep(time.Duration(d.IntN(500)) * time.Millisecond) // the moment is what the dice say
+		f.operators[0].awaitHeight(f.operators[0].height() + 5)
+		time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // the moment is what the dice say
 		f.kill(f.operators...)
 		begin := time.Now()
 		f.launch(f.operators...)
 		served := time.Since(begin)
 		height := f.operators[0].height()
-		f.operators[0].reaches(height + 1)
+		f.operators[0].awaitHeight(height + 1)
 		t.Logf("all died; they served after %s, and made block %d after %s", served.Round(10*time.Millisecond), height+1,
 			time.Since(begin).Round(10*time.Millisecond))
 	}
-	f.verified(work)
-	tr.settle(f.operators...)
-	f.paidOnce(work)
-	f.running(f.operators...)
-	f.judged(work)
+	f.awaitVerified(work)
+	tr.finish(f.operators...)
+	f.checkPaidOnce(work)
+	f.checkRunning(f.operators...)
+	f.stopAndCheckLogs(work)
 }
 
 // TestJobsDoNotWaitForTheLedger freezes three of four orchestrators, so that there are no blocks. The fourth verifies its
 // jobs as if nothing was; once the others are back, all of them are paid for.
 func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	t.Parallel()
-	f := federate(t, charter{validators: 4, hands: 2, clients: 2})
+	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 2})
 	one, rest := f.operators[0], f.operators[1:]
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(60*time.Second))
 	defer cancel()
-	d := site.Rand(t)
-	before := site.Small(d, 20)
-	one.Submit(one.primes(), "before", before, nil)
-	one.Settled(before)
-	one.quiet()
+	rng := site.Rand(t)
+	before := site.SmallTasks(rng, 20)
+	one.Submit(one.admitPrimes(), "before", before, nil)
+	one.AwaitVerified(before)
+	one.awaitSettlement()
 	f.freeze(rest...)
 	height := one.height()
 	begin := time.Now()
-	work := f.orders(ctx, d, 10, one)
-	f.verified(work)
+	work := f.startWorkloads(ctx, rng, 10, one)
+	f.awaitVerified(work)
 	took := time.Since(begin)
-	if now := one.look(); now.GetHeight() > height+1 { // one may have been on its way
+	if now := one.ledgerStatus(); now.GetHeight() > height+1 { // one may have been on its way
 		t.Errorf("%d blocks without a quorum", now.GetHeight()-height)
 	} else {
 		t.Logf("%d jobs were verified in %s while there were no blocks; %d payments wait", len(work[0].tasks),
@@ -163,52 +163,52 @@ func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	}
 	f.thaw(rest...)
 	begin = time.Now()
-	one.reaches(height + 1)
+	one.awaitHeight(height + 1)
 	t.Logf("blocks went on %s after the others were thawed", time.Since(begin).Round(10*time.Millisecond))
 	work[0].tasks = append(work[0].tasks, before...)
-	f.paidOnce(work)
-	f.running(f.operators...)
-	f.agree(f.operators...)
-	f.judged(work)
+	f.checkPaidOnce(work)
+	f.checkRunning(f.operators...)
+	f.checkAgreement(f.operators...)
+	f.stopAndCheckLogs(work)
 }
 
 // TestASettlingOrchestratorIsKilledAgainAndAgain kills an orchestrator that keeps a ledger alone, at random moments of its
 // work and of its start. What it has verified it pays for once, whether the money was locked before or is locked then.
-func TestASettlingOrchestratorIsKilledAgainAndAgain(t *testing.T) {
+func TestSettlingOrchestratorKilledRepeatedly(t *testing.T) {
 	for name, flags := range map[string][]string{
 		"locked and paid at once": nil,
 		"locked ahead":            {"--escrow-ahead"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			f := federate(t, charter{validators: 1, hands: 3, clients: 1, flags: append(flags, "--anchor-every", "1s", "--mesh-snapshot-blocks", "1")})
-			o, d := f.operators[0], site.Rand(t)
+			f := startFederation(t, federationConfig{validators: 1, workers: 3, clients: 1, flags: append(flags, "--anchor-every", "1s", "--mesh-snapshot-blocks", "1")})
+			o, rng := f.operators[0], site.Rand(t)
 			ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 			defer cancel()
-			work := f.orders(ctx, d, 60, o)
+			work := f.startWorkloads(ctx, rng, 60, o)
 			const kills = 7
 			for i := range kills {
-				pause := time.Duration(d.IntN(1200)) * time.Millisecond // some hit the recovery, most the work
+				pause := time.Duration(rng.IntN(1200)) * time.Millisecond // some hit the recovery, most the work
 				select {
 				case <-time.After(pause):
 				case <-o.Server.Done():
 					t.Fatal("the orchestrator ended by itself")
 				}
 				f.kill(o)
-				if d.IntN(2) == 0 {
-					o.Stillborn(time.Duration(d.IntN(300)) * time.Millisecond)
+				if rng.IntN(2) == 0 {
+					o.KillDuringStartup(time.Duration(rng.IntN(300)) * time.Millisecond)
 				}
 				f.launch(o)
 				if i == kills/2 {
-					t.Logf("after %d kills: block %d, %v", i+1, o.height(), o.look().GetSettlement())
+					t.Logf("after %d kills: block %d, %v", i+1, o.height(), o.ledgerStatus().GetSettlement())
 				}
 			}
-			f.verified(work)
-			f.paidOnce(work)
-			if s := o.look().GetSupply(); s.GetEscrows() != 0 {
+			f.awaitVerified(work)
+			f.checkPaidOnce(work)
+			if s := o.ledgerStatus().GetSupply(); s.GetEscrows() != 0 {
 				t.Errorf("%d micro-units are still locked: %s", s.GetEscrows(), fmt.Sprint(s))
 			}
-			f.judged(work)
+			f.stopAndCheckLogs(work)
 		})
 	}
 }

@@ -22,11 +22,11 @@ func public(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed2
 //
 // A client whose orchestrator died repeats the same bytes elsewhere: that never pays twice.
 type payment struct {
-	tx     []byte
-	id     ledger.Hash
-	by     *member // who gave the last word; nil: nobody
-	life   int     // of that orchestrator: how often it had been killed before
-	height uint64  // of the block, if it was told
+	tx        []byte
+	id        ledger.Hash
+	ackedBy   *operator // who gave the last word; nil: nobody
+	killCount int       // of that orchestrator: how often it had been killed before
+	height    uint64    // of the block, if it was told
 }
 
 // traffic is clients that pay each other through all orchestrators until they are told to end.
@@ -35,23 +35,23 @@ type traffic struct {
 	stop chan struct{}
 	work sync.WaitGroup
 
-	mu   sync.Mutex
-	sent []*payment // guarded by mu; each is complete when it is added
-	turn int        // guarded by mu: whose purse is next
+	mu         sync.Mutex
+	sent       []*payment // guarded by mu; each is complete when it is added
+	nextSender int        // guarded by mu: whose purse is next
 }
 
 // traffic begins: one sender an operator, each with a pause between two payments. Every eighth waits for its block.
-func (f *federation) traffic(pause time.Duration, by ...*member) *traffic {
+func (f *federation) startTraffic(pause time.Duration, by ...*operator) *traffic {
 	tr := &traffic{fed: f, stop: make(chan struct{})}
 	for i := range by {
 		tr.work.Go(func() { tr.send(by, i, pause) })
 	}
-	f.Cleanup(tr.end)
+	f.Cleanup(tr.stopSending)
 	return tr
 }
 
 // end may be called twice.
-func (tr *traffic) end() {
+func (tr *traffic) stopSending() {
 	select {
 	case <-tr.stop:
 	default:
@@ -60,19 +60,19 @@ func (tr *traffic) end() {
 	tr.work.Wait()
 }
 
-func (tr *traffic) send(by []*member, own int, pause time.Duration) {
+func (tr *traffic) send(by []*operator, own int, pause time.Duration) {
 	var height uint64
 	for n := 0; ; n++ {
 		if n%16 == 0 {
 			for i := range by { // whoever answers
-				if now := by[(own+i)%len(by)].look(); now != nil {
+				if now := by[(own+i)%len(by)].ledgerStatus(); now != nil {
 					height = max(height, now.Height)
 					break
 				}
 			}
 		}
-		p := tr.payment(height)
-		for i := own; p.by == nil; i++ {
+		p := tr.nextPayment(height)
+		for i := own; p.ackedBy == nil; i++ {
 			select {
 			case <-tr.stop:
 				return // nobody has given a word
@@ -82,7 +82,7 @@ func (tr *traffic) send(by []*member, own int, pause time.Duration) {
 			if n%8 == 0 {
 				wait = 1000
 			}
-			if p.offer(by[i%len(by)], wait) != nil { // the next one is asked
+			if p.submit(by[i%len(by)], wait) != nil { // the next one is asked
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
@@ -97,12 +97,12 @@ func (tr *traffic) send(by []*member, own int, pause time.Duration) {
 	}
 }
 
-func (tr *traffic) payment(height uint64) *payment {
+func (tr *traffic) nextPayment(height uint64) *payment {
 	tr.mu.Lock()
-	tr.turn++
-	from, to := tr.fed.clients[tr.turn%len(tr.fed.clients)], tr.fed.clients[(tr.turn+1)%len(tr.fed.clients)]
+	tr.nextSender++
+	from, to := tr.fed.clients[tr.nextSender%len(tr.fed.clients)], tr.fed.clients[(tr.nextSender+1)%len(tr.fed.clients)]
 	tr.mu.Unlock()
-	return newPayment(&ledgerv1.Transaction{ChainId: tr.fed.chain, ValidUntil: height + goodFor}, from, public(to), 7)
+	return newPayment(&ledgerv1.Transaction{ChainId: tr.fed.chain, ValidUntil: height + validityBlocks}, from, public(to), 7)
 }
 
 // newPayment completes a transaction.
@@ -118,49 +118,49 @@ func newPayment(t *ledgerv1.Transaction, from ed25519.PrivateKey, to []byte, amo
 }
 
 // offer hands the payment to an orchestrator and notes its word.
-func (p *payment) offer(to *member, waitMs uint32) error {
-	life := to.lives()
-	ctx, cancel := context.WithTimeout(to.Context(), site.Pace(2*time.Second))
+func (p *payment) submit(to *operator, waitMs uint32) error {
+	kills := to.killCount()
+	ctx, cancel := context.WithTimeout(to.Context(), site.Scale(2*time.Second))
 	defer cancel()
 	res, err := to.ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{Transaction: p.tx, WaitMs: waitMs})
 	if err == nil {
-		p.by, p.life, p.height = to, life, res.Height
+		p.ackedBy, p.killCount, p.height = to, kills, res.Height
 	}
 	return err
 }
 
 // promised reports whether the payment has to be in a block in the end.
-func (p *payment) promised() bool { return p.height > 0 || p.by.lives() == p.life }
+func (p *payment) guaranteed() bool { return p.height > 0 || p.ackedBy.killCount() == p.killCount }
 
 // settle ends the traffic and holds the chain against every word that was given: nothing that was acknowledged is lost,
 // nothing is carried out twice. Clients whose orchestrator died say it again.
-func (tr *traffic) settle(ask ...*member) {
+func (tr *traffic) finish(sources ...*operator) {
 	f := tr.fed
 	f.Helper()
-	tr.end()
+	tr.stopSending()
 	if len(tr.sent) < 20 {
 		f.Fatalf("only %d payments were sent", len(tr.sent))
 	}
-	r := ask[0].register(ask[0].height())
-	orphans, lost, told := 0, 0, 0
+	r := sources[0].summarizeChain(sources[0].height())
+	orphans, lost, withHeight := 0, 0, 0
 	for _, p := range tr.sent {
 		if p.height > 0 {
-			told++
+			withHeight++
 		}
-		if !p.promised() {
+		if !p.guaranteed() {
 			orphans++
-			if r.held[p.id] == 0 {
+			if r.included[p.id] == 0 {
 				lost++
 			}
-			f.must(p.offer(ask[0], 0))
+			f.must(p.submit(sources[0], 0))
 		}
 	}
 	missing := 0
-	ask[0].Poll("every payment is in a block", func() bool {
-		r = ask[0].register(ask[0].height())
+	sources[0].Poll("every payment is in a block", func() bool {
+		r = sources[0].summarizeChain(sources[0].height())
 		missing = 0
 		for _, p := range tr.sent {
-			if r.carried[p.id] == 0 {
+			if r.executed[p.id] == 0 {
 				missing++
 			}
 		}
@@ -169,21 +169,21 @@ func (tr *traffic) settle(ask ...*member) {
 		}
 		return missing == 0 || f.Context().Err() != nil
 	})
-	again := 0
+	duplicates := 0
 	for _, p := range tr.sent {
-		if r.held[p.id] > 1 {
-			again++
+		if r.included[p.id] > 1 {
+			duplicates++
 		}
-		if n := r.carried[p.id]; n != 1 {
+		if n := r.executed[p.id]; n != 1 {
 			f.Errorf("payment %x was carried out %d times", p.id, n)
 		}
 		if p.height > 0 && p.height != r.height[p.id] {
 			f.Errorf("payment %x: block %d was told, it is in block %d", p.id, p.height, r.height[p.id])
 		}
 	}
-	if r.accused != f.villains {
-		f.Errorf("%d were convicted of equivocation, of %d villains", r.accused, f.villains)
+	if r.equivocations != f.byzantineCount {
+		f.Errorf("%d were convicted of equivocation, of %d villains", r.equivocations, f.byzantineCount)
 	}
 	f.Logf("%d payments, each carried out once; of %d the block was told at once; %d lost their orchestrator and were repeated, %d of them needed it; %d are in a second block, where they do nothing; refused %v",
-		len(tr.sent), told, orphans, lost, again, r.refused)
+		len(tr.sent), withHeight, orphans, lost, duplicates, r.refused)
 }

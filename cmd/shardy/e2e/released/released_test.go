@@ -17,9 +17,9 @@ import (
 // stored is the data folder of an orchestrator and two workers, with five dead letters among its jobs.
 //
 //go:embed testdata/dead-letters.tgz
-var stored []byte
+var releasedArchive []byte
 
-const letters = 5
+const wantDeadLetters = 5
 
 // unpack writes the archive's folder data below a folder.
 func unpack(t *testing.T, to string) {
@@ -30,7 +30,7 @@ func unpack(t *testing.T, to string) {
 			t.Fatal(err)
 		}
 	}
-	z, err := gzip.NewReader(bytes.NewReader(stored))
+	z, err := gzip.NewReader(bytes.NewReader(releasedArchive))
 	must(err)
 	for r := tar.NewReader(z); ; {
 		h, err := r.Next()
@@ -54,24 +54,24 @@ func unpack(t *testing.T, to string) {
 }
 
 // TestAStoredFolderOpens replays, verifies and checks what a release stored, serves it and finds its dead letters.
-func TestAStoredFolderOpens(t *testing.T) {
-	site.Long(t)
-	s := site.OnDataDir(t, site.QuickPolicy())
+func TestReleasedDataDirOpens(t *testing.T) {
+	site.SkipShort(t)
+	s := site.New(t, site.QuickPolicy())
 	unpack(t, filepath.Dir(s.Dir))
 	for _, args := range [][]string{{"audit", "replay"}, {"audit", "verify"}, {"log", "fsck"}} {
-		s.OK(append(args, "--data-dir", s.Dir)...)
+		s.MustRun(append(args, "--data-dir", s.Dir)...)
 	}
 	s.Start()
 	var list struct {
 		DeadLetters []struct{ ID string } `json:"dead_letters"`
 	}
 	s.Poll("the dead letters are listed", func() bool {
-		s.Want(0, "dlq", "list").JSON(t, &list)
-		return len(list.DeadLetters) == letters
+		s.RunJSON(0, "dlq", "list").JSON(t, &list)
+		return len(list.DeadLetters) == wantDeadLetters
 	})
 	for _, l := range list.DeadLetters {
-		s.State("dead_lettered", "job", "describe", l.ID)
+		s.CheckState("dead_lettered", "job", "describe", l.ID)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

@@ -14,18 +14,18 @@ import (
 )
 
 // TestWorkerWithCard: a worker computes kernels on the card that a library reaches, as another one does on its processor.
-func TestWorkerWithCard(t *testing.T) {
+func TestWorkerWithGPU(t *testing.T) {
 	library := os.Getenv("WEBGPU_LIBRARY")
 	if library == "" {
 		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
 	}
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
-	card := s.Work("card", s.Addr, "--gpu", library)
-	s.Admitted(card)
-	s.Idle(2)
+	gpuWorker := s.StartWorker("card", s.Addr, "--gpu", library)
+	s.AwaitAdmitted(gpuWorker)
+	s.AwaitIdle(2)
 	w := new(operatorv1.Worker)
-	s.Must(protojson.Unmarshal([]byte(s.OK("worker", "describe", card.Key, "--json").Out), w))
+	s.Must(protojson.Unmarshal([]byte(s.MustRun("worker", "describe", gpuWorker.Key, "--json").Out), w))
 	if w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 {
 		t.Errorf("with a card it is %v", w)
 	}
@@ -33,15 +33,15 @@ func TestWorkerWithCard(t *testing.T) {
 	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/primes.wgsl")
 	s.Must(err)
 	file := filepath.Join(t.TempDir(), "out")
-	s.OK("run", s.File("primes.wgsl", text), "--input", s.File("first", make([]byte, 4)), "--output", file)
+	s.MustRun("run", s.WriteFile("primes.wgsl", text), "--input", s.WriteFile("first", make([]byte, 4)), "--output", file)
 	output, err := os.ReadFile(file)
 	s.Must(err)
 	if len(output) != 4 || binary.LittleEndian.Uint32(output) != 6542 {
 		t.Errorf("primes below 65,536: %v", output)
 	}
-	if said := strings.Join(s.Group.LastLines("card", 500), "\n"); !strings.Contains(said, "the graphics card computed a kernel") {
+	if logs := strings.Join(s.Group.LastLines("card", 500), "\n"); !strings.Contains(logs, "the graphics card computed a kernel") {
 		t.Error("the card computed nothing")
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

@@ -16,17 +16,17 @@ import (
 // second wave, so that the referee needs the file too, and so does who checks the verdict's bundle.
 func TestProgramWithLargeData(t *testing.T) {
 	p := site.QuickPolicy()
-	p.NoWorkerPatienceMs = uint32(site.Pace(time.Second).Milliseconds())
+	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	s := site.Open(t, p)
 	s.StartWorkers(1)
-	s.Admitted(s.Work("liar", s.Addr, "--dishonest", "lie"))
-	s.Idle(2)
+	s.AwaitAdmitted(s.StartWorker("liar", s.Addr, "--dishonest", "lie"))
+	s.AwaitIdle(2)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
 	title := bytes.Repeat([]byte("A long title. "), 150_000) // of which the program prints 4 KiB before the chunk
 	output := filepath.Join(t.TempDir(), "output")
-	r := s.OK("run", s.File("echo.wasm", program), "--input", s.File("poem.txt", []byte("roses\nviolets\n")), "--split", "lines",
-		"--chunk-size", "1", "--data", "title="+s.File("title.txt", title), "--output", output, "--json", "--timeout", site.Timeout(60e9).String())
+	r := s.MustRun("run", s.WriteFile("echo.wasm", program), "--input", s.WriteFile("poem.txt", []byte("roses\nviolets\n")), "--split", "lines",
+		"--chunk-size", "1", "--data", "title="+s.WriteFile("title.txt", title), "--output", output, "--json", "--timeout", site.Timeout(60e9).String())
 	var done struct {
 		ID             string
 		Chunks, Failed int
@@ -38,50 +38,50 @@ func TestProgramWithLargeData(t *testing.T) {
 		t.Errorf("%d chunks give %d bytes: %.200q", done.Chunks, len(got), got)
 	}
 	var list struct{ Jobs []struct{ ID string } }
-	s.OK("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
+	s.MustRun("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
 	if len(list.Jobs) != 2 {
 		t.Fatalf("%d jobs", len(list.Jobs))
 	}
 	bundle := filepath.Join(t.TempDir(), "verdict.bundle")
-	s.OK("audit", "bundle", list.Jobs[0].ID, "-o", bundle)
-	if r := s.OK("audit", "check", bundle, "--rerun"); !strings.Contains(r.Out, "matches the verdict") || !strings.Contains(r.Out, "referee") {
+	s.MustRun("audit", "bundle", list.Jobs[0].ID, "-o", bundle)
+	if r := s.MustRun("audit", "check", bundle, "--rerun"); !strings.Contains(r.Out, "matches the verdict") || !strings.Contains(r.Out, "referee") {
 		t.Errorf("the bundle says %s", r.Out)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestDataIsComputedWhereItIs: of several idle workers, one of those that have a job's data gets its first slot.
-func TestDataIsComputedWhereItIs(t *testing.T) {
+func TestDispatchPrefersWorkersWithCachedData(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 0 // whose tests would keep somebody busy
 	s := site.Open(t, p)
 	s.StartWorkers(5)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
-	wasm, title := s.File("echo.wasm", program), s.File("title.txt", bytes.Repeat([]byte("A long title. "), 100_000))
+	wasm, title := s.WriteFile("echo.wasm", program), s.WriteFile("title.txt", bytes.Repeat([]byte("A long title. "), 100_000))
 	var jobs []string
 	for i := range 5 {
-		r := s.OK("run", wasm, "--input", s.File("poem.txt", fmt.Append(nil, "roses ", i)), "--data", "title="+title,
+		r := s.MustRun("run", wasm, "--input", s.WriteFile("poem.txt", fmt.Append(nil, "roses ", i)), "--data", "title="+title,
 			"--output", filepath.Join(t.TempDir(), "output"), "--json", "--timeout", site.Timeout(60e9).String())
 		var done struct{ ID string }
 		r.JSON(t, &done)
 		var list struct{ Jobs []struct{ ID string } }
-		s.OK("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
+		s.MustRun("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
 		if len(list.Jobs) != 1 {
 			t.Fatalf("%d jobs", len(list.Jobs))
 		}
 		jobs = append(jobs, list.Jobs[0].ID)
 	}
 	s.Stop()
-	h, has := s.History(), map[string]bool{}
+	h, hasData := s.ReadHistory(), map[string]bool{}
 	for i, job := range jobs {
-		if first := h.Replicas[job][0]; i > 0 && !has[first] {
-			t.Errorf("run %d went to %.8s; the data was at %v", i, first, has)
+		if first := h.Replicas[job][0]; i > 0 && !hasData[first] {
+			t.Errorf("run %d went to %.8s; the data was at %v", i, first, hasData)
 		}
 		for _, worker := range h.Replicas[job] {
-			has[worker] = true
+			hasData[worker] = true
 		}
 	}
-	s.Sound()
+	s.CheckLog()
 }

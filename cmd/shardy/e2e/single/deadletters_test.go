@@ -14,7 +14,7 @@ import (
 )
 
 // outcomes reads what dlq requeue and dlq discard print.
-func outcomes(t *testing.T, r site.Result) map[string]int {
+func countOutcomes(t *testing.T, r site.Result) map[string]int {
 	t.Helper()
 	n := map[string]int{}
 	for line := range strings.Lines(r.Out) {
@@ -28,14 +28,14 @@ func outcomes(t *testing.T, r site.Result) map[string]int {
 }
 
 // dead waits until each of these jobs is a dead letter for the reason.
-func dead(s *site.Site, why eventv1.DeadLetterReason, ids ...string) {
+func awaitDeadLetters(s *site.Site, reason eventv1.DeadLetterReason, ids ...string) {
 	s.Helper()
 	open := map[string]bool{}
 	for _, id := range ids {
 		open["job-"+id] = true
 	}
-	s.Until("the jobs are dead letters", 0, []string{"JobDeadLettered"}, func(e *site.Seen) bool {
-		if f := e.Fact.(*eventv1.JobDeadLettered); open[e.Stream] && f.Reason != why {
+	s.AwaitEvent("the jobs are dead letters", 0, []string{"JobDeadLettered"}, func(e *site.Event) bool {
+		if f := e.Fact.(*eventv1.JobDeadLettered); open[e.Stream] && f.Reason != reason {
 			s.Errorf("%s died of %s: %s", e.Stream, f.Reason, f.Detail)
 		}
 		delete(open, e.Stream)
@@ -43,88 +43,88 @@ func dead(s *site.Site, why eventv1.DeadLetterReason, ids ...string) {
 	})
 }
 
-func signal(crew []*site.Worker, sig syscall.Signal) {
-	for _, w := range crew {
+func signalAll(workers []*site.Worker, sig syscall.Signal) {
+	for _, w := range workers {
 		w.Signal(sig)
 	}
 }
 
 // TestDeadLettersComeBack: jobs die because nobody answers, because their input is wrong and because their fuel is too
 // little. Requeued together, or edited, all of them are verified, and the log that says so stands an audit.
-func TestDeadLettersComeBack(t *testing.T) {
+func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	crew := s.StartWorkers(2, "--sandboxes", "2") // a chunk that lasts must not hold up the one beside it
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	workers := s.StartWorkers(2, "--sandboxes", "2") // a chunk that lasts must not hold up the one beside it
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 
 	// Nobody answers: both workers stand still, and one attempt is all there is. They are handed as much as they have asked
 	// for, four replicas each, and nothing more until they answer.
-	signal(crew, syscall.SIGSTOP)
-	wish := site.Hurried()
-	wish.MaxAttempts = 1
-	lost := site.Small(site.Rand(t), 4)
-	s.Submit(primes, "lost", lost, wish)
+	signalAll(workers, syscall.SIGSTOP)
+	overrides := site.ShortTimeouts()
+	overrides.MaxAttempts = 1
+	lost := site.SmallTasks(site.Rand(t), 4)
+	s.Submit(primes, "lost", lost, overrides)
 	var ids []string
 	for _, x := range lost {
 		ids = append(ids, x.ID)
 	}
-	dead(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED, ids...)
-	signal(crew, syscall.SIGCONT)
+	awaitDeadLetters(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED, ids...)
+	signalAll(workers, syscall.SIGCONT)
 	s.Poll("the dry run finds all", func() bool {
-		r := s.Want(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--dry-run")
-		return outcomes(t, r)["would_be_requeued"] == len(lost)
+		r := s.RunJSON(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--dry-run")
+		return countOutcomes(t, r)["would_be_requeued"] == len(lost)
 	})
-	r := s.Want(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--reason", "the workers are back", "--yes")
-	if n := outcomes(t, r)["requeued"]; n != len(lost) {
+	r := s.RunJSON(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--reason", "the workers are back", "--yes")
+	if n := countOutcomes(t, r)["requeued"]; n != len(lost) {
 		t.Errorf("requeued %d of %d", n, len(lost))
 	}
-	s.Want(0, append([]string{"job", "watch", "--timeout", site.Timeout(50 * time.Second).String()}, ids...)...)
+	s.RunJSON(0, append([]string{"job", "watch", "--timeout", site.Timeout(50 * time.Second).String()}, ids...)...)
 
 	// The module fails: one input is not what it takes, one job has too little fuel.
 	good := site.Task{Low: 1000, High: 9000}
-	hungry := site.Task{Low: 2000, High: 8000}
-	bad := died(s, primes, s.File("bad", []byte("fifteen bytes..")), "1000000000")
-	poor := died(s, primes, s.File("hungry", hungry.Chunk()), "1000")
-	fixed := s.File("good", good.Chunk())
-	s.State("dead_lettered", "job", "describe", poor)
-	s.Want(4, "dlq", "edit", poor, "--fuel-limit", "1000", "--reason", "the same")
-	var would, did struct{ ID string }
-	s.Want(0, "dlq", "edit", bad, "--input", fixed, "--dry-run").JSON(t, &would)
-	s.Want(0, "dlq", "edit", bad, "--input", fixed, "--reason", "the right input").JSON(t, &did)
-	if would.ID != did.ID {
-		t.Errorf("the dry run said %s, the edit made %s", would.ID, did.ID)
+	needsFuel := site.Task{Low: 2000, High: 8000}
+	bad := submitFailingJob(s, primes, s.WriteFile("bad", []byte("fifteen bytes..")), "1000000000")
+	outOfFuel := submitFailingJob(s, primes, s.WriteFile("hungry", needsFuel.Chunk()), "1000")
+	fixed := s.WriteFile("good", good.Chunk())
+	s.CheckState("dead_lettered", "job", "describe", outOfFuel)
+	s.RunJSON(4, "dlq", "edit", outOfFuel, "--fuel-limit", "1000", "--reason", "the same")
+	var dryRun, edited struct{ ID string }
+	s.RunJSON(0, "dlq", "edit", bad, "--input", fixed, "--dry-run").JSON(t, &dryRun)
+	s.RunJSON(0, "dlq", "edit", bad, "--input", fixed, "--reason", "the right input").JSON(t, &edited)
+	if dryRun.ID != edited.ID {
+		t.Errorf("the dry run said %s, the edit made %s", dryRun.ID, edited.ID)
 	}
-	good.ID = did.ID
-	s.Want(0, "dlq", "edit", poor, "--fuel-limit", "2e9", "--reason", "more fuel").JSON(t, &did)
-	hungry.ID = did.ID
-	s.Want(0, "job", "watch", good.ID, hungry.ID, "--timeout", site.Timeout(50*time.Second).String())
-	s.State("discarded", "job", "describe", bad)
-	if r := s.OK("dlq", "payload", bad); r.Out != "fifteen bytes.." {
+	good.ID = edited.ID
+	s.RunJSON(0, "dlq", "edit", outOfFuel, "--fuel-limit", "2e9", "--reason", "more fuel").JSON(t, &edited)
+	needsFuel.ID = edited.ID
+	s.RunJSON(0, "job", "watch", good.ID, needsFuel.ID, "--timeout", site.Timeout(50*time.Second).String())
+	s.CheckState("discarded", "job", "describe", bad)
+	if r := s.MustRun("dlq", "payload", bad); r.Out != "fifteen bytes.." {
 		t.Errorf("the payload is %q", r.Out)
 	}
 
-	whole := mendedPipeline(s, primes, crew)
+	repaired := repairPipelineChunk(s, primes, workers)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, append(lost, &good, &hungry, whole))
+	h := s.ReadHistory()
+	s.CheckOutputs(h, append(lost, &good, &needsFuel, repaired))
 	if h.Counts["JobRequeued"] != len(lost) || h.Counts["JobDiscarded"] != 3 || h.Counts["ChunksReopened"] != 1 {
 		t.Errorf("records %v", h.Counts)
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // died submits a job over the command line, which is dead-lettered because its module fails.
-func died(s *site.Site, module []byte, input, fuel string) string {
+func submitFailingJob(s *site.Site, module []byte, input, fuel string) string {
 	s.Helper()
-	id := s.Submitted("job", "submit", hex.EncodeToString(module), "--input", input, "--fuel", fuel, "--min-tier", "1")
-	dead(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, id)
+	id := s.RunForID("job", "submit", hex.EncodeToString(module), "--input", input, "--fuel", fuel, "--min-tier", "1")
+	awaitDeadLetters(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED, id)
 	return id
 }
 
 // mendedPipeline edits a chunk of a pipeline while another one keeps its stage running. It returns the edited chunk.
-func mendedPipeline(s *site.Site, module []byte, crew []*site.Worker) *site.Task {
+func repairPipelineChunk(s *site.Site, module []byte, workers []*site.Worker) *site.Task {
 	s.Helper()
-	long := &site.Task{Low: 10_000_000, High: 10_000_000 + 6*site.LastingWidth} // some seconds: it outlives the test's next steps
-	whole := &site.Task{Low: 50, High: 6000}
+	long := &site.Task{Low: 10_000_000, High: 10_000_000 + 6*site.LongTaskWidth} // some seconds: it outlives the test's next steps
+	repaired := &site.Task{Low: 50, High: 6000}
 	ref := func(data []byte) *eventv1.BlobRef {
 		res, err := s.Modules.PutBlob(s.Context(), &operatorv1.PutBlobRequest{Data: data})
 		s.Must(err)
@@ -137,22 +137,22 @@ func mendedPipeline(s *site.Site, module []byte, crew []*site.Worker) *site.Task
 		Chunks: []*eventv1.BlobRef{ref([]byte("no input at all")), ref(long.Chunk())},
 	})
 	s.Must(err)
-	var letter string
-	s.Until("the chunk is dead", 0, []string{"JobDeadLettered", "JobSubmitted"}, func(e *site.Seen) bool {
+	var deadStream string
+	s.AwaitEvent("the chunk is dead", 0, []string{"JobDeadLettered", "JobSubmitted"}, func(e *site.Event) bool {
 		if f, ok := e.Fact.(*eventv1.JobSubmitted); ok && f.Spec.Pipeline == res.Id && f.Spec.Chunk == 0 {
-			letter = e.Stream
+			deadStream = e.Stream
 		}
 		_, dead := e.Fact.(*eventv1.JobDeadLettered)
-		return dead && e.Stream == letter
+		return dead && e.Stream == deadStream
 	})
-	signal(crew, syscall.SIGSTOP) // the long chunk stays open while the other is edited
-	var did struct{ ID string }
-	s.Want(0, "dlq", "edit", strings.TrimPrefix(letter, "job-"), "--input", s.File("whole", whole.Chunk()), "--reason", "mended").JSON(s.T, &did)
-	signal(crew, syscall.SIGCONT)
-	s.Want(0, "pipeline", "watch", res.Id, "--timeout", site.Timeout(50*time.Second).String())
-	if r := s.OK("pipeline", "output", res.Id); r.Out != string(whole.Answer())+string(long.Answer()) {
+	signalAll(workers, syscall.SIGSTOP) // the long chunk stays open while the other is edited
+	var edited struct{ ID string }
+	s.RunJSON(0, "dlq", "edit", strings.TrimPrefix(deadStream, "job-"), "--input", s.WriteFile("whole", repaired.Chunk()), "--reason", "mended").JSON(s.T, &edited)
+	signalAll(workers, syscall.SIGCONT)
+	s.RunJSON(0, "pipeline", "watch", res.Id, "--timeout", site.Timeout(50*time.Second).String())
+	if r := s.MustRun("pipeline", "output", res.Id); r.Out != string(repaired.Answer())+string(long.Answer()) {
 		s.Errorf("the pipeline's output is %x", r.Out)
 	}
-	whole.ID = did.ID
-	return whole
+	repaired.ID = edited.ID
+	return repaired
 }

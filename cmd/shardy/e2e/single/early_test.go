@@ -13,18 +13,18 @@ import (
 
 // TestWhatCannotWorkIsToldFirst: a disk without room ends a run before anything is submitted, and who asks for more memory than
 // any worker has hears of it at once.
-func TestWhatCannotWorkIsToldFirst(t *testing.T) {
+func TestRunReportsProblemsEarly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
-	wasm, input := s.File("echo.wasm", program), s.File("input", []byte("one\n"))
+	wasm, input := s.WriteFile("echo.wasm", program), s.WriteFile("input", []byte("one\n"))
 
-	c := exec.Command("sh", "-c", `ulimit -f 0; exec "$@"`, "sh", site.Product, "run", wasm, "--input", input, "--output", filepath.Join(t.TempDir(), "output"))
-	c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.Logs, "XDG_CONFIG_HOME=")
-	said, err := c.CombinedOutput()
-	if err == nil || !strings.Contains(string(said), "file too large") {
-		t.Errorf("without room for the output: %v, %s", err, said)
+	c := exec.Command("sh", "-c", `ulimit -f 0; exec "$@"`, "sh", site.Binary, "run", wasm, "--input", input, "--output", filepath.Join(t.TempDir(), "output"))
+	c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.LogDir, "XDG_CONFIG_HOME=")
+	out, err := c.CombinedOutput()
+	if err == nil || !strings.Contains(string(out), "file too large") {
+		t.Errorf("without room for the output: %v, %s", err, out)
 	}
 	res, err := s.Pipelines.ListPipelines(t.Context(), &operatorv1.ListPipelinesRequest{})
 	s.Must(err)
@@ -33,14 +33,14 @@ func TestWhatCannotWorkIsToldFirst(t *testing.T) {
 	}
 
 	const hint = "a chunk needs 512.0 MiB of memory, but no connected worker has more than 64.0 MiB"
-	if r := s.OK("run", wasm, "--input", input, "--memory", "512", "--detach"); !strings.Contains(r.ErrOut, hint) {
+	if r := s.MustRun("run", wasm, "--input", input, "--memory", "512", "--detach"); !strings.Contains(r.ErrOut, hint) {
 		t.Errorf("it says %q", r.ErrOut)
 	}
-	large := s.File("large", make([]byte, 16<<20))
-	if r := s.OK("run", wasm, "--input", large, "--detach"); !strings.Contains(r.ErrOut, "a chunk is 16.0 MiB, but no connected worker accepts more than") {
+	large := s.WriteFile("large", make([]byte, 16<<20))
+	if r := s.MustRun("run", wasm, "--input", large, "--detach"); !strings.Contains(r.ErrOut, "a chunk is 16.0 MiB, but no connected worker accepts more than") {
 		t.Errorf("of a large chunk it says %q", r.ErrOut)
 	}
-	if r := s.OK("run", wasm, "--input", input, "--memory", "64", "--detach"); strings.Contains(r.ErrOut, "no connected worker") {
+	if r := s.MustRun("run", wasm, "--input", input, "--memory", "64", "--detach"); strings.Contains(r.ErrOut, "no connected worker") {
 		t.Errorf("with enough memory it says %q", r.ErrOut)
 	}
 }

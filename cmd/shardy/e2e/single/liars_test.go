@@ -16,27 +16,27 @@ import (
 )
 
 // TestLiarsAmongHonestWorkers has two liars, each with a lie of its own, among four honest workers.
-func TestLiarsAmongHonestWorkers(t *testing.T) {
+func TestDishonestWorkersAreOutvoted(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	honest := s.StartWorkers(4)
-	liars := []*site.Worker{s.Work("liar-a", s.Addr, "--dishonest", "lie"), s.Work("liar-b", s.Addr, "--dishonest", "lie")}
-	s.Admitted(liars...)
-	s.Idle(6)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Rand(t), 200)
+	dishonest := []*site.Worker{s.StartWorker("liar-a", s.Addr, "--dishonest", "lie"), s.StartWorker("liar-b", s.Addr, "--dishonest", "lie")}
+	s.AwaitAdmitted(dishonest...)
+	s.AwaitIdle(6)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 200)
 	s.Submit(primes, "lied", tasks, nil)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
-	s.Once(h)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
+	s.CheckVerifiedOnce(h)
 	contradicted := h.Contradicted()
 	for _, w := range honest {
 		if n := contradicted[w.Key]; n > 0 {
 			t.Errorf("%s is honest and was contradicted %d times", w.Name, n)
 		}
 	}
-	for _, w := range liars {
+	for _, w := range dishonest {
 		n := contradicted[w.Key]
 		if n == 0 {
 			t.Errorf("%s was never contradicted", w.Name)
@@ -53,31 +53,31 @@ func TestLiarsAmongHonestWorkers(t *testing.T) {
 			results[key]++
 		}
 	}
-	for _, w := range liars {
+	for _, w := range dishonest {
 		if results[w.Key] != contradicted[w.Key] {
 			t.Errorf("%s returned %d results to decided jobs, %d were contradicted", w.Name, results[w.Key], contradicted[w.Key])
 		}
 	}
 	t.Logf("records %v", h.Counts)
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestOneLiarAndOneHonestWorker leaves nobody for a second wave: the referee decides.
-func TestOneLiarAndOneHonestWorker(t *testing.T) {
+func TestRefereeBreaksTie(t *testing.T) {
 	p := site.QuickPolicy()
-	p.NoWorkerPatienceMs = uint32(site.Pace(time.Second).Milliseconds())
+	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	s := site.Open(t, p)
 	honest := s.StartWorkers(1)[0]
-	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
-	s.Admitted(liar)
-	s.Idle(2)
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Rand(t), 10)
+	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
+	s.AwaitAdmitted(dishonest)
+	s.AwaitIdle(2)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 10)
 	s.Submit(primes, "disputed", tasks, nil)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
 	for _, task := range tasks {
 		for _, v := range h.Verified[task.ID] {
 			if v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE {
@@ -86,70 +86,70 @@ func TestOneLiarAndOneHonestWorker(t *testing.T) {
 		}
 	}
 	contradicted := h.Contradicted()
-	if contradicted[honest.Key] != 0 || contradicted[liar.Key] != len(tasks) {
-		t.Errorf("contradicted: the honest worker %d times, the liar %d times, want 0 and %d", contradicted[honest.Key], contradicted[liar.Key], len(tasks))
+	if contradicted[honest.Key] != 0 || contradicted[dishonest.Key] != len(tasks) {
+		t.Errorf("contradicted: the honest worker %d times, the liar %d times, want 0 and %d", contradicted[honest.Key], contradicted[dishonest.Key], len(tasks))
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestEverybodyColludes: votes would decide for the lie every time. An allowance of next to nothing has every verdict
 // checked.
-func TestEverybodyColludes(t *testing.T) {
+func TestAllWorkersCollude(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
 	s := site.Open(t, p)
-	ring := s.StartWorkers(2, "--dishonest", "collude")
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Rand(t), 20)
+	colluders := s.StartWorkers(2, "--dishonest", "collude")
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 20)
 	s.Submit(primes, "wrong", tasks, nil)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
 	contradicted := h.Contradicted()
-	for _, w := range ring {
+	for _, w := range colluders {
 		if n := contradicted[w.Key]; n != len(tasks) {
 			t.Errorf("%s was contradicted %d times, want %d", w.Name, n, len(tasks))
 		}
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestAMachineOfTheOperators has the referee's checks, and nothing else. When it is away the orchestrator checks itself.
-func TestAMachineOfTheOperators(t *testing.T) {
+func TestRefereeWorker(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
 	s := site.Open(t, p)
-	own := s.Work("own", s.Addr)
+	referee := s.StartWorker("own", s.Addr)
 	s.Stop()
-	s.Flags = append(s.Flags, "--referee", own.Key)
+	s.Flags = append(s.Flags, "--referee", referee.Key)
 	s.Start()
-	s.Admitted(own)
+	s.AwaitAdmitted(referee)
 	s.StartWorkers(2, "--dishonest", "collude")
-	primes := s.Admit("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.Small(site.Rand(t), 20)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 20)
 	s.Submit(primes, "first", tasks[:10], nil)
-	s.Settled(tasks[:10])
-	own.Kill()
+	s.AwaitVerified(tasks[:10])
+	referee.Kill()
 	s.Submit(primes, "second", tasks[10:], nil)
-	s.Settled(tasks[10:])
+	s.AwaitVerified(tasks[10:])
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
 	checks := 0
 	for _, slots := range h.Replicas {
-		if slots[0] == own.Key {
+		if slots[0] == referee.Key {
 			checks++
 		}
 	}
 	if checks != 10 {
 		t.Errorf("the machine made %d checks, want 10", checks)
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // squares is a kernel of 1,024 workgroups, so dear that a dispute about it does not begin with a run of the whole.
-const squares = `//! dispatch main 1024 1 1
+const squaresKernel = `//! dispatch main 1024 1 1
 @group(0) @binding(0) var<storage, read> seed: array<u32, 1>;
 @group(0) @binding(1) var<storage, read_write> result: array<u32, 65536>;
 @compute @workgroup_size(64)
@@ -162,17 +162,17 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 
 // TestOneWorkgroupRefutesALiar has two honest workers and a liar compute a kernel. Where a lead of one decides, the votes contradict
 // the liar; where it does not, one of 1,024 workgroups does.
-func TestOneWorkgroupRefutesALiar(t *testing.T) {
+func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.Margin, p.RingerPerMillion = 1, 0
 	s := site.Open(t, p)
 	honest := s.StartWorkers(2)
-	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
-	s.Admitted(liar)
-	s.Idle(3)
-	k, err := kernel.Parse([]byte(squares))
+	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
+	s.AwaitAdmitted(dishonest)
+	s.AwaitIdle(3)
+	k, err := kernel.Parse([]byte(squaresKernel))
 	s.Must(err)
-	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(squares)})
+	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(squaresKernel)})
 	s.Must(err)
 	const seed = 3
 	bases := []eventv1.VerdictBasis{eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, eventv1.VerdictBasis_VERDICT_BASIS_REFEREE}
@@ -186,34 +186,34 @@ func TestOneWorkgroupRefutesALiar(t *testing.T) {
 	}
 	res, err := s.Jobs.SubmitJobs(t.Context(), req)
 	s.Must(err)
-	s.Must(site.Accepted(tasks, res))
-	s.Settled(tasks)
+	s.Must(site.RecordIDs(tasks, res))
+	s.AwaitVerified(tasks)
 	var right []byte
 	for n := uint32(seed); n < seed+65536; n++ {
 		right = binary.LittleEndian.AppendUint32(right, 2000*n*n)
 	}
 	want := sha256.Sum256(right)
-	said := s.OK("audit", "explain", tasks[1].ID).Out
+	explanation := s.MustRun("audit", "explain", tasks[1].ID).Out
 	s.Stop()
-	h := s.History()
+	h := s.ReadHistory()
 	for i, task := range tasks {
 		v := h.Verified[task.ID][0]
-		if v.Basis != bases[i] || len(v.Agreeing) != 2 || len(v.Contradicted) != 1 || h.Replicas[task.ID][v.Contradicted[0]] != liar.Key {
+		if v.Basis != bases[i] || len(v.Agreeing) != 2 || len(v.Contradicted) != 1 || h.Replicas[task.ID][v.Contradicted[0]] != dishonest.Key {
 			t.Errorf("the honest are %s and %s; verdict %v", honest[0].Key, honest[1].Key, v)
 		}
 		if !bytes.Equal(v.Output.Sha256, want[:]) {
 			t.Errorf("the output of job %d is wrong", i)
 		}
 	}
-	if !strings.Contains(said, "1 workgroup of 1024") || h.Counts["RefereeDecided"] != 1 {
-		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], said)
+	if !strings.Contains(explanation, "1 workgroup of 1024") || h.Counts["RefereeDecided"] != 1 {
+		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], explanation)
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestColludersMeetASpotCheck: both workers sign the same lie about a kernel and win the vote. Then the orchestrator computes some
 // workgroups of the accepted result.
-func TestColludersMeetASpotCheck(t *testing.T) {
+func TestSpotCheckCorrectsColluders(t *testing.T) {
 	const twice = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 2>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 2>;
@@ -222,7 +222,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 1_000_000
 	s := site.Open(t, p)
-	ring := s.StartWorkers(2, "--dishonest", "collude")
+	colluders := s.StartWorkers(2, "--dishonest", "collude")
 	k, err := kernel.Parse([]byte(twice))
 	s.Must(err)
 	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(twice)})
@@ -232,27 +232,27 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }
 	}}})
 	s.Must(err)
 	task := &site.Task{}
-	s.Must(site.Accepted([]*site.Task{task}, res))
+	s.Must(site.RecordIDs([]*site.Task{task}, res))
 	s.Poll("the verdict is corrected", func() bool {
-		return strings.Contains(s.OK("audit", "explain", task.ID).Out, "had been accepted, which was WRONG")
+		return strings.Contains(s.MustRun("audit", "explain", task.ID).Out, "had been accepted, which was WRONG")
 	})
 	s.Stop()
-	h := s.History()
+	h := s.ReadHistory()
 	right := sha256.Sum256([]byte{2, 0, 0, 0, 4, 0, 0, 0})
 	if v := h.Verified[task.ID]; len(v) != 2 || !v[1].Corrects || !bytes.Equal(v[1].Output.Sha256, right[:]) {
 		t.Errorf("verdicts %v", v)
 	}
 	contradicted := h.Contradicted()
-	for _, w := range ring {
+	for _, w := range colluders {
 		if contradicted[w.Key] != 1 {
 			t.Errorf("%s was contradicted %d times, want once", w.Name, contradicted[w.Key])
 		}
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // chained is squares in three passes.
-const chained = `//! dispatch fill 1024 1 1
+const multiPassKernel = `//! dispatch fill 1024 1 1
 //! dispatch add 1024 1 1
 //! dispatch finish 1024 1 1
 @group(0) @binding(0) var<storage, read> seed: array<u32, 1>;
@@ -268,17 +268,17 @@ const chained = `//! dispatch fill 1024 1 1
 
 // TestWorkersTellWhereTheyPart has two honest workers and a liar compute a kernel of several passes. The referee asks one of the honest
 // and the liar what they have in between, and computes one workgroup.
-func TestWorkersTellWhereTheyPart(t *testing.T) {
+func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 0
 	s := site.Open(t, p)
 	s.StartWorkers(2)
-	liar := s.Work("liar", s.Addr, "--dishonest", "lie")
-	s.Admitted(liar)
-	s.Idle(3)
-	k, err := kernel.Parse([]byte(chained))
+	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
+	s.AwaitAdmitted(dishonest)
+	s.AwaitIdle(3)
+	k, err := kernel.Parse([]byte(multiPassKernel))
 	s.Must(err)
-	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(chained)})
+	admitted, err := s.Modules.AdmitModule(t.Context(), &operatorv1.AdmitModuleRequest{Module: []byte(multiPassKernel)})
 	s.Must(err)
 	const seed = 3
 	res, err := s.Jobs.SubmitJobs(t.Context(), &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{
@@ -287,25 +287,25 @@ func TestWorkersTellWhereTheyPart(t *testing.T) {
 	}}})
 	s.Must(err)
 	tasks := []*site.Task{{}}
-	s.Must(site.Accepted(tasks, res))
-	s.Settled(tasks)
-	said := s.OK("audit", "explain", tasks[0].ID).Out
-	_, evidence, _ := strings.Cut(said, "the start and end of that part: ")
+	s.Must(site.RecordIDs(tasks, res))
+	s.AwaitVerified(tasks)
+	explanation := s.MustRun("audit", "explain", tasks[0].ID).Out
+	_, evidence, _ := strings.Cut(explanation, "the start and end of that part: ")
 	evidence, _, _ = strings.Cut(evidence, ".\n")
 	jobs := strings.Split(evidence, ", ")
 	wrong := 0
 	for _, id := range jobs { // each is a job like others, that can be run again
 		file := filepath.Join(t.TempDir(), id)
-		s.OK("audit", "bundle", id, "--output", file)
+		s.MustRun("audit", "bundle", id, "--output", file)
 		if s.Shardy("audit", "check", file, "--rerun").Code != 0 {
 			wrong++
 		}
 	}
 	if len(jobs) != 2 || wrong != 1 {
-		t.Errorf("of the evidence in %q %d are wrong, want the liar's: %s", jobs, wrong, said)
+		t.Errorf("of the evidence in %q %d are wrong, want the liar's: %s", jobs, wrong, explanation)
 	}
 	s.Stop()
-	h := s.History()
+	h := s.ReadHistory()
 	var right []byte
 	for n := uint32(seed); n < seed+65536; n++ {
 		right = binary.LittleEndian.AppendUint32(right, 2000*n*n)
@@ -313,11 +313,11 @@ func TestWorkersTellWhereTheyPart(t *testing.T) {
 	want := sha256.Sum256(right)
 	v := h.Verified[tasks[0].ID][0]
 	if v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE || len(v.Agreeing) != 2 || len(v.Contradicted) != 1 ||
-		h.Replicas[tasks[0].ID][v.Contradicted[0]] != liar.Key || !bytes.Equal(v.Output.Sha256, want[:]) {
+		h.Replicas[tasks[0].ID][v.Contradicted[0]] != dishonest.Key || !bytes.Equal(v.Output.Sha256, want[:]) {
 		t.Errorf("verdict %v", v)
 	}
-	if !strings.Contains(said, "in pass 1 of 3") || h.Counts["RefereeDecided"] != 1 {
-		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], said)
+	if !strings.Contains(explanation, "in pass 1 of 3") || h.Counts["RefereeDecided"] != 1 {
+		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], explanation)
 	}
-	s.Sound()
+	s.CheckLog()
 }

@@ -16,16 +16,16 @@ import (
 )
 
 // stalling gives some bytes and then nothing, until it is closed.
-type stalling struct {
+type stallingReader struct {
 	io.Reader
-	dry, end chan struct{}
+	drained, release chan struct{}
 }
 
-func (s *stalling) Read(p []byte) (int, error) {
+func (s *stallingReader) Read(p []byte) (int, error) {
 	n, err := s.Reader.Read(p)
 	if n == 0 && err == io.EOF {
-		close(s.dry)
-		<-s.end
+		close(s.drained)
+		<-s.release
 	}
 	return n, err
 }
@@ -41,22 +41,22 @@ func TestPipedInput(t *testing.T) {
 	for i := 0; text.Len() < 18<<20; i++ {
 		fmt.Fprintf(&text, "LINE %d OF A TEXT THAT THE PROGRAM GIVES BACK AS IT IS, BECAUSE IT IS IN CAPITALS ALREADY\n", i)
 	}
-	output, wasm := filepath.Join(t.TempDir(), "output"), s.File("echo.wasm", program)
+	output, wasm := filepath.Join(t.TempDir(), "output"), s.WriteFile("echo.wasm", program)
 	run := func(in io.Reader) (*exec.Cmd, *bytes.Buffer, *bytes.Buffer) {
-		c := exec.Command(site.Product, "run", wasm, "--input", "-", "--split", "lines", "--request-id", "piped", "--output", output,
+		c := exec.Command(site.Binary, "run", wasm, "--input", "-", "--split", "lines", "--request-id", "piped", "--output", output,
 			"--json", "--timeout", site.Timeout(60*time.Second).String())
-		c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.Logs, "XDG_CONFIG_HOME=")
+		c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.LogDir, "XDG_CONFIG_HOME=")
 		var out, errs bytes.Buffer
 		c.Stdin, c.Stdout, c.Stderr = in, &out, &errs
 		return c, &out, &errs
 	}
 
-	half := &stalling{bytes.NewReader(text.Bytes()[:17<<20]), make(chan struct{}), make(chan struct{})}
+	half := &stallingReader{bytes.NewReader(text.Bytes()[:17<<20]), make(chan struct{}), make(chan struct{})}
 	first, _, _ := run(half)
 	s.Must(first.Start())
-	<-half.dry
+	<-half.drained
 	s.Must(first.Process.Kill())
-	close(half.end)
+	close(half.release)
 	_ = first.Wait()
 
 	var ids []string
@@ -87,5 +87,5 @@ func TestPipedInput(t *testing.T) {
 		t.Errorf("another input under the same name: %v, %s", err, errs)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

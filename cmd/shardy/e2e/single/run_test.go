@@ -13,7 +13,7 @@ import (
 )
 
 // TestRunGivesWhatTheModuleGivesHere runs shipped modules over files by workers and, chunk by chunk, on this machine.
-func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
+func TestRunMatchesLocalExecution(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(3)
 	dir := t.TempDir()
@@ -29,7 +29,7 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 			s.Must(os.WriteFile(module, examples.Module(name), 0o600))
 			s.Must(os.WriteFile(input, bytes.Join(chunks, nil), 0o600))
 			fuel := fmt.Sprint(program.Fuel())
-			r := s.OK("run", module, "--input", input, "--chunk-size", fmt.Sprint(size), "--output", output,
+			r := s.MustRun("run", module, "--input", input, "--chunk-size", fmt.Sprint(size), "--output", output,
 				"--fuel", fuel, "--min-tier", "1", "--json", "--timeout", site.Timeout(60e9).String())
 			var done struct {
 				ID             string
@@ -41,7 +41,7 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 			for i, c := range chunks {
 				in, out := filepath.Join(dir, "chunk"), filepath.Join(dir, fmt.Sprint(name, i))
 				s.Must(os.WriteFile(in, c, 0o600))
-				s.OK("wasm", "run", module, "--input", in, "--output", out, "--fuel", fuel)
+				s.MustRun("wasm", "run", module, "--input", in, "--output", out, "--fuel", fuel)
 				part, err := os.ReadFile(out)
 				s.Must(err)
 				want = append(want, part...)
@@ -55,11 +55,11 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 				t.Errorf("run says %s", r.Out)
 			}
 			var p struct{ State string }
-			s.OK("pipeline", "describe", done.ID, "--json").JSON(t, &p)
+			s.MustRun("pipeline", "describe", done.ID, "--json").JSON(t, &p)
 			if p.State != "completed" {
 				t.Errorf("the pipeline is %q", p.State)
 			}
-			if r := s.OK("pipeline", "output", done.ID); r.Out != string(want) {
+			if r := s.MustRun("pipeline", "output", done.ID); r.Out != string(want) {
 				t.Error("pipeline output gives something else")
 			}
 		})
@@ -72,9 +72,9 @@ func TestRunGivesWhatTheModuleGivesHere(t *testing.T) {
 		t.Error("a failed run left an output")
 	}
 	var status map[string]any
-	if err := json.Unmarshal([]byte(s.OK("status", "--json").Out), &status); err != nil {
+	if err := json.Unmarshal([]byte(s.MustRun("status", "--json").Out), &status); err != nil {
 		t.Error(err)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

@@ -13,8 +13,8 @@ import (
 
 // TestTokensAndRoles has an orchestrator with tokens: nobody gets in without one, and nobody beyond his role.
 func TestTokensAndRoles(t *testing.T) {
-	site.Long(t)
-	s := site.OnDataDir(t, site.QuickPolicy())
+	site.SkipShort(t)
+	s := site.New(t, site.QuickPolicy())
 	tokens, err := json.Marshal([]operator.Token{
 		{Name: "root", SHA256: operator.HashToken("root-secret"), Role: operator.Admin},
 		{Name: "ops", SHA256: operator.HashToken("ops-secret"), Role: operator.Operator},
@@ -23,12 +23,12 @@ func TestTokensAndRoles(t *testing.T) {
 		{Name: "eye", SHA256: operator.HashToken("eye-secret"), Role: operator.Viewer},
 	})
 	s.Must(err)
-	s.Flags = append(s.Flags, "--tokens", s.File("tokens.json", tokens))
+	s.Flags = append(s.Flags, "--tokens", s.WriteFile("tokens.json", tokens))
 	s.Start()
-	s.Work("worker-a", s.Addr) // workers have keys, not tokens
-	s.Work("worker-b", s.Addr)
+	s.StartWorker("worker-a", s.Addr) // workers have keys, not tokens
+	s.StartWorker("worker-b", s.Addr)
 
-	module, chunk := s.File("primes.wasm", examples.Module("primes")), s.File("chunk", (&site.Task{Low: 1, High: 999}).Chunk())
+	module, chunk := s.WriteFile("primes.wasm", examples.Module("primes")), s.WriteFile("chunk", (&site.Task{Low: 1, High: 999}).Chunk())
 	as := func(secret string, args ...string) site.Result {
 		t.Helper()
 		return s.ShardyEnv([]string{"SHARDY_TOKEN=" + secret}, append(args, "--json")...)
@@ -58,18 +58,18 @@ func TestTokensAndRoles(t *testing.T) {
 		{"a stranger", "guess", 4, []string{"status"}},
 		{"a stranger", "guess", 4, []string{"job", "describe", job.ID}},
 		{"ann", "ann-secret", 0, []string{"job", "describe", job.ID}},
-		{"ann", "ann-secret", 0, []string{"job", "result", job.ID, "--output", s.Logs + "/ann"}},
+		{"ann", "ann-secret", 0, []string{"job", "result", job.ID, "--output", s.LogDir + "/ann"}},
 		{"ann", "ann-secret", 4, append(submit, "--tenant", "bob")},
-		{"ann", "ann-secret", 4, []string{"policy", "set", s.Logs + "/policy.json", "--reason", "x", "--yes"}},
+		{"ann", "ann-secret", 4, []string{"policy", "set", s.LogDir + "/policy.json", "--reason", "x", "--yes"}},
 		{"bob", "bob-secret", 3, []string{"job", "describe", job.ID}}, // not even that it exists
-		{"bob", "bob-secret", 3, []string{"job", "result", job.ID, "--output", s.Logs + "/bob"}},
+		{"bob", "bob-secret", 3, []string{"job", "result", job.ID, "--output", s.LogDir + "/bob"}},
 		{"bob", "bob-secret", 3, []string{"job", "cancel", job.ID, "--reason", "x", "--yes"}},
 		{"the viewer", "eye-secret", 0, []string{"job", "describe", job.ID}},
-		{"the viewer", "eye-secret", 4, []string{"job", "result", job.ID, "--output", s.Logs + "/eye"}},
+		{"the viewer", "eye-secret", 4, []string{"job", "result", job.ID, "--output", s.LogDir + "/eye"}},
 		{"the viewer", "eye-secret", 4, submit},
 		{"the viewer", "eye-secret", 4, []string{"dlq", "requeue", job.ID, "--reason", "x"}},
 		{"the operator", "ops-secret", 0, []string{"worker", "list"}},
-		{"the operator", "ops-secret", 4, []string{"policy", "set", s.Logs + "/policy.json", "--reason", "x", "--yes"}},
+		{"the operator", "ops-secret", 4, []string{"policy", "set", s.LogDir + "/policy.json", "--reason", "x", "--yes"}},
 		{"the admin", "root-secret", 0, []string{"event", "read", "job-" + job.ID}},
 		{"the admin", "root-secret", 0, []string{"status"}},
 	} {
@@ -91,19 +91,19 @@ func TestTokensAndRoles(t *testing.T) {
 		t.Errorf("health without a token: %s", res.Status)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestAnOpenAddressNeedsTokens keeps an orchestrator without tokens off the network.
-func TestAnOpenAddressNeedsTokens(t *testing.T) {
-	site.Long(t)
-	s := site.OnDataDir(t, site.QuickPolicy())
+func TestServeRejectsUnsafeOrInvalidConfig(t *testing.T) {
+	site.SkipShort(t)
+	s := site.New(t, site.QuickPolicy())
 	for _, bad := range [][]string{
 		{"--listen", "0.0.0.0:0"},
-		{"--tokens", s.File("none.json", []byte("[]"))},
-		{"--tokens", s.File("plain.json", []byte(`[{"Name":"x","Token":"secret"}]`))},
-		{"--tokens", s.File("role.json", []byte(`[{"Name":"x","SHA256":"`+operator.HashToken("x")+`","Role":"king"}]`))},
-		{"--policy", s.File("policy-3.json", []byte(`{"standard":{}}`))},
+		{"--tokens", s.WriteFile("none.json", []byte("[]"))},
+		{"--tokens", s.WriteFile("plain.json", []byte(`[{"Name":"x","Token":"secret"}]`))},
+		{"--tokens", s.WriteFile("role.json", []byte(`[{"Name":"x","SHA256":"`+operator.HashToken("x")+`","Role":"king"}]`))},
+		{"--policy", s.WriteFile("policy-3.json", []byte(`{"standard":{}}`))},
 		{"--node", "a b"},
 		{"--log-format", "xml"},
 		{"--listen", "127.0.0.1:99999"},

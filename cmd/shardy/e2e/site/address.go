@@ -27,22 +27,22 @@ func FreeAddress(t testing.TB) string {
 	ports.Lock()
 	defer ports.Unlock()
 	for {
-		if ports.next%portBlock == 0 && !nextBlock() {
+		if ports.next%portBlock == 0 && !reserveBlock() {
 			t.Fatal("no free port")
 		}
-		at := fmt.Sprintf("127.0.0.1:%d", ports.next)
+		addr := fmt.Sprintf("127.0.0.1:%d", ports.next)
 		ports.next++
-		if l, err := net.Listen("tcp", at); err == nil { // else it is another program's
+		if l, err := net.Listen("tcp", addr); err == nil { // else it is another program's
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
-			return at
+			return addr
 		}
 	}
 }
 
 // nextBlock takes a block that no other process has. A block that was used up stays taken.
-func nextBlock() bool {
+func reserveBlock() bool {
 	for first := max(ports.next, firstPort); first+portBlock-1 <= lastPort; first += portBlock {
 		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first)); err == nil {
 			ports.blocks = append(ports.blocks, l)

@@ -16,7 +16,7 @@ import (
 
 // Want runs a command line, checks its exit code, and that with --json every line of stdout is JSON, or the last line
 // of stderr if it failed.
-func (s *Site) Want(code int, args ...string) Result {
+func (s *Site) RunJSON(code int, args ...string) Result {
 	s.Helper()
 	r := s.Shardy(append(args, "--json")...)
 	if r.Code != code {
@@ -42,37 +42,37 @@ func (s *Site) Want(code int, args ...string) Result {
 }
 
 // File writes a file for a command line.
-func (s *Site) File(name string, data []byte) string {
+func (s *Site) WriteFile(name string, data []byte) string {
 	s.Helper()
-	name = filepath.Join(s.Logs, name)
+	name = filepath.Join(s.LogDir, name)
 	s.Must(os.WriteFile(name, data, 0o600))
 	return name
 }
 
 // Submitted runs a command that prints an id.
-func (s *Site) Submitted(args ...string) string {
+func (s *Site) RunForID(args ...string) string {
 	s.Helper()
 	var r struct{ ID string }
-	s.Want(0, args...).JSON(s.T, &r)
+	s.RunJSON(0, args...).JSON(s.T, &r)
 	if len(r.ID) != 26 {
 		s.Fatalf("shardy %s: id %q", strings.Join(args, " "), r.ID)
 	}
 	return r.ID
 }
 
-func (s *Site) State(want string, args ...string) {
+func (s *Site) CheckState(want string, args ...string) {
 	s.Helper()
 	var r struct{ State string }
-	if s.Want(0, args...).JSON(s.T, &r); r.State != want {
+	if s.RunJSON(0, args...).JSON(s.T, &r); r.State != want {
 		s.Errorf("shardy %s: state %q, want %q", strings.Join(args, " "), r.State, want)
 	}
 }
 
 // Listed waits until a list has what a decision put there: lists follow the log.
-func (s *Site) Listed(what string, args ...string) {
+func (s *Site) AwaitListed(what string, args ...string) {
 	s.Helper()
 	s.Poll(fmt.Sprintf("shardy %s has %s", strings.Join(args, " "), what), func() bool {
-		return strings.Contains(s.Want(0, args...).Out, what) || strings.Contains(s.OK(args...).Out, what)
+		return strings.Contains(s.RunJSON(0, args...).Out, what) || strings.Contains(s.MustRun(args...).Out, what)
 	})
 }
 
@@ -99,7 +99,7 @@ func (s *Site) Shardy(args ...string) Result {
 
 func (s *Site) ShardyEnv(env []string, args ...string) Result {
 	s.Helper()
-	return Command(s.T, append([]string{"SHARDY_ADDRESS=" + s.URL(), "HOME=" + s.Logs, "XDG_CONFIG_HOME="}, env...), args...)
+	return Command(s.T, append([]string{"SHARDY_ADDRESS=" + s.URL(), "HOME=" + s.LogDir, "XDG_CONFIG_HOME="}, env...), args...)
 }
 
 // Command runs the binary to its end.
@@ -107,7 +107,7 @@ func Command(t testing.TB, env []string, args ...string) Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout(60*time.Second))
 	defer cancel()
-	c := exec.CommandContext(ctx, Product, args...)
+	c := exec.CommandContext(ctx, Binary, args...)
 	var out, errOut bytes.Buffer
 	c.Stdout, c.Stderr, c.Env = &out, &errOut, append(os.Environ(), env...)
 	err := c.Run()
@@ -119,7 +119,7 @@ func Command(t testing.TB, env []string, args ...string) Result {
 }
 
 // OK runs a command line that must succeed.
-func (s *Site) OK(args ...string) Result {
+func (s *Site) MustRun(args ...string) Result {
 	s.Helper()
 	r := s.Shardy(args...)
 	if r.Code != 0 {

@@ -16,19 +16,19 @@ import (
 )
 
 // Seen is a record with its fact.
-type Seen struct {
+type Event struct {
 	Stream   string
 	Position uint64
 	Fact     events.Fact
 }
 
-var errLate = errors.New("waited too long")
+var errTimeout = errors.New("waited too long")
 
 // Until follows the log over the API, from after a position, until done is content. It returns the position of the
 // record that made it so.
-func (s *Site) Until(what string, after uint64, types []string, done func(*Seen) bool) uint64 {
+func (s *Site) AwaitEvent(what string, after uint64, types []string, done func(*Event) bool) uint64 {
 	s.Helper()
-	ctx, cancel := context.WithTimeoutCause(s.Context(), Timeout(60*time.Second), errLate)
+	ctx, cancel := context.WithTimeoutCause(s.Context(), Timeout(60*time.Second), errTimeout)
 	defer cancel()
 	stream, err := s.Events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{Follow: true, After: after, Types: types})
 	s.Must(err)
@@ -38,7 +38,7 @@ func (s *Site) Until(what string, after uint64, types []string, done func(*Seen)
 			f, err := events.NewFact(e.Type)
 			s.Must(err)
 			s.Must(proto.Unmarshal(e.Data, f))
-			if done(&Seen{e.Stream, e.Position, f}) {
+			if done(&Event{e.Stream, e.Position, f}) {
 				return e.Position
 			}
 		}
@@ -68,7 +68,7 @@ type History struct {
 }
 
 // History reads the log of a stopped orchestrator.
-func (s *Site) History() *History {
+func (s *Site) ReadHistory() *History {
 	s.Helper()
 	log, err := pebblelog.Open(orchestrator.LogDir(s.Dir), pebblelog.Options{})
 	s.Must(err)
@@ -89,7 +89,7 @@ func (s *Site) History() *History {
 
 func (h *History) add(r events.Record, f events.Fact) {
 	h.Counts[r.Type]++
-	room, id := split(r.Stream)
+	entityType, id := splitStream(r.Stream)
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		h.submitted[id] = f
@@ -107,7 +107,7 @@ func (h *History) add(r events.Record, f events.Fact) {
 	case *eventv1.AssignmentStripped:
 		h.Stripped[f.Reason]++
 	case *eventv1.WorkerConnected:
-		if room == "worker" {
+		if entityType == "worker" {
 			h.Connected[id]++
 		}
 	}

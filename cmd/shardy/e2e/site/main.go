@@ -12,7 +12,7 @@ import (
 )
 
 // Product is the binary: the one that the variable E2E_BINARY names, or one that is built for the package.
-var Product string
+var Binary string
 
 var seedFlag = flag.Uint64("seed", 0, "repeat what a seed drew; 0: a new one")
 
@@ -26,7 +26,7 @@ func run(m *testing.M) int {
 	if testing.Short() {
 		return m.Run()
 	}
-	if Product = os.Getenv("E2E_BINARY"); Product != "" {
+	if Binary = os.Getenv("E2E_BINARY"); Binary != "" {
 		return m.Run()
 	}
 	dir, err := os.MkdirTemp("", "shardy-e2e-")
@@ -35,8 +35,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	Product = filepath.Join(dir, "shardy")
-	build := exec.Command("go", append(append([]string{"build"}, buildFlags...), "-o", Product, "github.com/shardy-network/orchestrator/cmd/shardy")...)
+	Binary = filepath.Join(dir, "shardy")
+	build := exec.Command("go", append(append([]string{"build"}, buildFlags...), "-o", Binary, "github.com/shardy-network/orchestrator/cmd/shardy")...)
 	if out, err := build.CombinedOutput(); err != nil {
 		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
 		return 1
@@ -45,7 +45,7 @@ func run(m *testing.M) int {
 }
 
 // Long leaves a test out under -short.
-func Long(t *testing.T) {
+func SkipShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("runs processes; not with -short")
@@ -65,11 +65,11 @@ func Rand(t *testing.T) *rand.Rand {
 
 // Patience bounds a wait that takes d at most on a quiet machine. Others may need the machine at the same time: nobody is
 // to fail because of them, and who waits for a fact goes on as soon as it is there.
-func Timeout(d time.Duration) time.Duration { return 4 * Pace(d) }
+func Timeout(d time.Duration) time.Duration { return 4 * Scale(d) }
 
 // Pace is a time that the product is given, or that a fault lasts: longer where processes look for races.
-func Pace(d time.Duration) time.Duration {
-	if Slow {
+func Scale(d time.Duration) time.Duration {
+	if RaceEnabled {
 		return 5 * d
 	}
 	return d

@@ -4,4 +4,4 @@ package site
 
 var buildFlags []string
 
-const Slow = false
+const RaceEnabled = false

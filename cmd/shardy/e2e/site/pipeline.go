@@ -14,7 +14,7 @@ func (s *Site) SubmitProgram(p examples.Program) string {
 	if len(canary) > 64<<10 {
 		canary = nil
 	}
-	module := s.Admit(p.Module(), canary)
+	module := s.AdmitModule(p.Module(), canary)
 	req := &operatorv1.SubmitPipelineRequest{Spec: &eventv1.PipelineSpec{
 		Name: p.Module(),
 		Stages: []*eventv1.StageSpec{{Name: "only", Template: &eventv1.JobSpec{
@@ -31,9 +31,9 @@ func (s *Site) SubmitProgram(p examples.Program) string {
 	return res.Id
 }
 
-func (s *Site) Completed(pipeline string) {
+func (s *Site) AwaitPipeline(pipeline string) {
 	s.Helper()
-	s.Until("the pipeline is complete", 0, []string{"PipelineCompleted", "PipelineFailed"}, func(e *Seen) bool {
+	s.AwaitEvent("the pipeline is complete", 0, []string{"PipelineCompleted", "PipelineFailed"}, func(e *Event) bool {
 		if f, ok := e.Fact.(*eventv1.PipelineFailed); ok {
 			s.Fatalf("the pipeline failed: %v", f)
 		}

@@ -6,4 +6,4 @@ package site
 var buildFlags = []string{"-race"}
 
 // Slow says that times mean nothing.
-const Slow = true
+const RaceEnabled = true

@@ -27,7 +27,7 @@ import (
 )
 
 // Stillborn starts the orchestrator and kills it, most often before it serves.
-func (s *Site) Stillborn(after time.Duration) {
+func (s *Site) KillDuringStartup(after time.Duration) {
 	s.Helper()
 	args, _ := s.ServeArgs()
 	p, err := s.Group.Start("orchestrator", args...)
@@ -45,11 +45,11 @@ func Tail(text string, n int) string { return text[max(0, len(text)-n):] }
 // Site is one deployment: a data folder, an address that stays, an orchestrator process and its workers.
 type Site struct {
 	*testing.T
-	Dir   string // the data folder
-	Logs  string // what the processes say
-	Addr  string
-	Flags []string
-	Group *process.Group
+	Dir    string // the data folder
+	LogDir string // what the processes say
+	Addr   string
+	Flags  []string
+	Group  *process.Group
 
 	Server *process.Process
 
@@ -64,7 +64,7 @@ type Site struct {
 // QuickPolicy is the deployment's policy in most tests: the built-in one with times that a test can wait for.
 func QuickPolicy() *eventv1.Policy {
 	p := policy.Default()
-	p.ReconnectGraceMs = uint32(Pace(3 * time.Second).Milliseconds())
+	p.ReconnectGraceMs = uint32(Scale(3 * time.Second).Milliseconds())
 	p.Standard.MaxAttempts = 50 // a busy machine spends some on times that are short for the tests' sake
 	return p
 }
@@ -72,26 +72,26 @@ func QuickPolicy() *eventv1.Policy {
 // Open starts an orchestrator on a new folder. Everything ends with the test.
 func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
-	Long(t)
-	s := OnDataDir(t, p, flags...)
+	SkipShort(t)
+	s := New(t, p, flags...)
 	s.Start()
 	return s
 }
 
 // Folder prepares a site and starts nothing.
-func OnDataDir(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
+func New(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
-	s := &Site{T: t, Dir: filepath.Join(t.TempDir(), "data"), Logs: t.TempDir(), Addr: FreeAddress(t)}
+	s := &Site{T: t, Dir: filepath.Join(t.TempDir(), "data"), LogDir: t.TempDir(), Addr: FreeAddress(t)}
 	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p) // a policy is whole
 	s.Must(err)
-	file := filepath.Join(s.Logs, "policy.json")
+	file := filepath.Join(s.LogDir, "policy.json")
 	s.Must(os.WriteFile(file, text, 0o600))
 	s.Flags = append([]string{"--policy", file, "--log-level", "debug"}, flags...)
-	s.Group = &process.Group{Binary: Product, LogDir: s.Logs}
+	s.Group = &process.Group{Binary: Binary, LogDir: s.LogDir}
 	t.Cleanup(func() {
 		s.Group.Stop(2 * time.Second)
 		if t.Failed() {
-			s.say()
+			s.dumpLogs()
 		}
 	})
 	return s
@@ -105,8 +105,8 @@ func (s *Site) Must(err error) {
 }
 
 // say prints the end of what every process said, and data races whole.
-func (s *Site) say() {
-	files, _ := filepath.Glob(filepath.Join(s.Logs, "*.log"))
+func (s *Site) dumpLogs() {
+	files, _ := filepath.Glob(filepath.Join(s.LogDir, "*.log"))
 	for _, f := range files {
 		name := strings.TrimSuffix(filepath.Base(f), ".log")
 		lines := s.Group.LastLines(name, 500)
@@ -120,7 +120,7 @@ func (s *Site) say() {
 
 // ServeArgs are those of the orchestrator, with the file that it writes its address to.
 func (s *Site) ServeArgs() (args []string, address string) {
-	address = filepath.Join(s.Logs, "address")
+	address = filepath.Join(s.LogDir, "address")
 	return append([]string{"serve", "--data-dir", s.Dir, "--listen", s.Addr, "--address-file", address}, s.Flags...), address
 }
 
@@ -152,19 +152,19 @@ func (s *Site) Connect(addr string) {
 		return
 	}
 	s.Addr = addr
-	web := &http.Client{Transport: &http.Transport{}}
-	s.Cleanup(web.CloseIdleConnections)
-	s.Speak(web)
+	client := &http.Client{Transport: &http.Transport{}}
+	s.Cleanup(client.CloseIdleConnections)
+	s.UseHTTPClient(client)
 }
 
 // Speak has the clients use this one's way to the orchestrator.
-func (s *Site) Speak(web *http.Client) {
-	s.Jobs = operatorv1connect.NewJobServiceClient(web, s.URL())
-	s.Pipelines = operatorv1connect.NewPipelineServiceClient(web, s.URL())
-	s.Modules = operatorv1connect.NewModuleServiceClient(web, s.URL())
-	s.Workers = operatorv1connect.NewWorkerServiceClient(web, s.URL())
-	s.Events = operatorv1connect.NewEventServiceClient(web, s.URL())
-	s.System = operatorv1connect.NewSystemServiceClient(web, s.URL())
+func (s *Site) UseHTTPClient(client *http.Client) {
+	s.Jobs = operatorv1connect.NewJobServiceClient(client, s.URL())
+	s.Pipelines = operatorv1connect.NewPipelineServiceClient(client, s.URL())
+	s.Modules = operatorv1connect.NewModuleServiceClient(client, s.URL())
+	s.Workers = operatorv1connect.NewWorkerServiceClient(client, s.URL())
+	s.Events = operatorv1connect.NewEventServiceClient(client, s.URL())
+	s.System = operatorv1connect.NewSystemServiceClient(client, s.URL())
 }
 
 func (s *Site) URL() string { return "http://" + s.Addr }
@@ -188,9 +188,9 @@ type Worker struct {
 }
 
 // Work starts a worker that speaks to addr: the orchestrator, or a relay in front of it. The same name is the same key.
-func (s *Site) Work(name, addr string, args ...string) *Worker {
+func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	s.Helper()
-	file := filepath.Join(s.Logs, name+".key")
+	file := filepath.Join(s.LogDir, name+".key")
 	key, err := agent.LoadKey(file)
 	s.Must(err)
 	p, err := s.Group.Start(name, append([]string{
@@ -206,28 +206,28 @@ func (s *Site) StartWorkers(n int, args ...string) []*Worker {
 	s.Helper()
 	var all []*Worker
 	for i := range n {
-		all = append(all, s.Work("worker-"+string(rune('a'+i)), s.Addr, args...))
+		all = append(all, s.StartWorker("worker-"+string(rune('a'+i)), s.Addr, args...))
 	}
-	s.Admitted(all...)
-	s.Idle(uint32(n))
+	s.AwaitAdmitted(all...)
+	s.AwaitIdle(uint32(n))
 	return all
 }
 
 // Admitted waits until the log says so of all of them.
-func (s *Site) Admitted(all ...*Worker) {
+func (s *Site) AwaitAdmitted(workers ...*Worker) {
 	s.Helper()
 	missing := map[string]bool{}
-	for _, w := range all {
+	for _, w := range workers {
 		missing["worker-"+w.Key] = true
 	}
-	s.Until("workers are admitted", 0, []string{"WorkerAdmitted"}, func(e *Seen) bool {
+	s.AwaitEvent("workers are admitted", 0, []string{"WorkerAdmitted"}, func(e *Event) bool {
 		delete(missing, e.Stream)
 		return len(missing) == 0
 	})
 }
 
 // Idle waits until a status shows so many idle workers: admission is in the log, readiness is not.
-func (s *Site) Idle(want uint32) {
+func (s *Site) AwaitIdle(want uint32) {
 	s.Helper()
 	s.Poll(fmt.Sprintf("%d workers are idle", want), func() bool {
 		status, err := s.System.GetStatus(s.Context(), &operatorv1.GetStatusRequest{})
@@ -251,7 +251,7 @@ func (s *Site) Poll(what string, done func() bool) {
 }
 
 // Sound checks the folder of a stopped orchestrator: the log is whole, and every fact in it follows from its command.
-func (s *Site) Sound() {
+func (s *Site) CheckLog() {
 	s.Helper()
 	if _, err := pebblelog.Fsck(orchestrator.LogDir(s.Dir)); err != nil {
 		s.Errorf("fsck: %v", err)

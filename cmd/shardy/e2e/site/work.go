@@ -17,15 +17,15 @@ import (
 )
 
 // Insist submits batch after batch, and repeats what was not answered. The repeat asks for the same jobs.
-func (s *Site) Insist(ctx context.Context, module []byte, tasks []*Task, batch int) error {
+func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task, batch int) error {
 	for i := 0; i < len(tasks); i += batch {
 		part := tasks[i : i+batch]
 		for {
-			once, cancel := context.WithTimeout(ctx, Timeout(5*time.Second))
-			res, err := s.Jobs.SubmitJobs(once, Request(module, fmt.Sprintf("batch-%d", i), part, nil))
+			attempt, cancel := context.WithTimeout(ctx, Timeout(5*time.Second))
+			res, err := s.Jobs.SubmitJobs(attempt, NewSubmitRequest(module, fmt.Sprintf("batch-%d", i), part, nil))
 			cancel()
 			if err == nil {
-				err = Accepted(part, res)
+				err = RecordIDs(part, res)
 			}
 			if err == nil {
 				break
@@ -46,7 +46,7 @@ func (s *Site) Insist(ctx context.Context, module []byte, tasks []*Task, batch i
 }
 
 // Accepted notes ids, or says which job was not accepted.
-func Accepted(tasks []*Task, res *operatorv1.SubmitJobsResponse) error {
+func RecordIDs(tasks []*Task, res *operatorv1.SubmitJobsResponse) error {
 	for i, j := range res.Jobs {
 		if j.Code != 0 {
 			return fmt.Errorf("refused with %d: %s", j.Code, j.Detail)
@@ -60,28 +60,28 @@ func Accepted(tasks []*Task, res *operatorv1.SubmitJobsResponse) error {
 }
 
 // Hurried are the times of jobs that meet faults.
-func Hurried() *operatorv1.PolicyOverrides {
+func ShortTimeouts() *operatorv1.PolicyOverrides {
 	return &operatorv1.PolicyOverrides{
-		AckTimeoutMs:          uint32(Pace(800 * time.Millisecond).Milliseconds()),
-		MaxExecutionTimeoutMs: uint32(Pace(3 * time.Second).Milliseconds()),
+		AckTimeoutMs:          uint32(Scale(800 * time.Millisecond).Milliseconds()),
+		MaxExecutionTimeoutMs: uint32(Scale(3 * time.Second).Milliseconds()),
 	}
 }
 
 // Lasting are tasks that take some tenths of a second, so that a fault can hit them.
-func Lasting(n int) []*Task {
+func LongTasks(n int) []*Task {
 	all := make([]*Task, n)
 	for i := range all {
 		low := uint64(10_000_000 + i*1000)
-		all[i] = &Task{Low: low, High: low + LastingWidth}
+		all[i] = &Task{Low: low, High: low + LongTaskWidth}
 	}
 	return all
 }
 
-const LastingWidth = 40_000_000
+const LongTaskWidth = 40_000_000
 
-func split(stream string) (room, id string) {
-	room, id, _ = strings.Cut(stream, "-")
-	return room, id
+func splitStream(stream string) (entityType, id string) {
+	entityType, id, _ = strings.Cut(stream, "-")
+	return entityType, id
 }
 
 // Task is a job for the module primes, whose answer is computed here too.
@@ -125,17 +125,17 @@ func (t Task) Answer() []byte {
 }
 
 // Small draws tasks that take a few milliseconds.
-func Small(d *rand.Rand, n int) []*Task {
+func SmallTasks(rng *rand.Rand, n int) []*Task {
 	all := make([]*Task, n)
 	for i := range all {
-		low := uint64(d.IntN(1_000_000))
-		all[i] = &Task{Low: low, High: low + 100 + uint64(d.IntN(2000))}
+		low := uint64(rng.IntN(1_000_000))
+		all[i] = &Task{Low: low, High: low + 100 + uint64(rng.IntN(2000))}
 	}
 	return all
 }
 
 // Admit makes an example's module known and returns its name.
-func (s *Site) Admit(module string, canary []byte) []byte {
+func (s *Site) AdmitModule(module string, canary []byte) []byte {
 	s.Helper()
 	res, err := s.Modules.AdmitModule(s.Context(), &operatorv1.AdmitModuleRequest{Module: examples.Module(module), Canary: canary})
 	s.Must(err)
@@ -143,11 +143,11 @@ func (s *Site) Admit(module string, canary []byte) []byte {
 }
 
 // Request asks for tasks; the same key asks for the same jobs.
-func Request(module []byte, key string, tasks []*Task, wish *operatorv1.PolicyOverrides) *operatorv1.SubmitJobsRequest {
+func NewSubmitRequest(module []byte, key string, tasks []*Task, overrides *operatorv1.PolicyOverrides) *operatorv1.SubmitJobsRequest {
 	req := &operatorv1.SubmitJobsRequest{}
 	for i, t := range tasks {
 		req.Jobs = append(req.Jobs, &operatorv1.NewJob{
-			Payload: t.Chunk(), Overrides: wish,
+			Payload: t.Chunk(), Overrides: overrides,
 			Spec: &eventv1.JobSpec{
 				Module: module, FuelLimit: (t.High-t.Low)*250 + 50_000_000, MinTier: 1, RequestId: fmt.Sprintf("%s-%d", key, i),
 				Output: &eventv1.OutputSpec{MaxBytes: 1 << 10},
@@ -158,7 +158,7 @@ func Request(module []byte, key string, tasks []*Task, wish *operatorv1.PolicyOv
 }
 
 // accept notes the ids of accepted jobs.
-func (s *Site) accept(tasks []*Task, res *operatorv1.SubmitJobsResponse) {
+func (s *Site) mustRecordIDs(tasks []*Task, res *operatorv1.SubmitJobsResponse) {
 	s.Helper()
 	if len(res.Jobs) != len(tasks) {
 		s.Fatalf("%d answers for %d jobs", len(res.Jobs), len(tasks))
@@ -172,15 +172,15 @@ func (s *Site) accept(tasks []*Task, res *operatorv1.SubmitJobsResponse) {
 }
 
 // Submit has tasks accepted.
-func (s *Site) Submit(module []byte, key string, tasks []*Task, wish *operatorv1.PolicyOverrides) {
+func (s *Site) Submit(module []byte, key string, tasks []*Task, overrides *operatorv1.PolicyOverrides) {
 	s.Helper()
-	res, err := s.Jobs.SubmitJobs(s.Context(), Request(module, key, tasks, wish))
+	res, err := s.Jobs.SubmitJobs(s.Context(), NewSubmitRequest(module, key, tasks, overrides))
 	s.Must(err)
-	s.accept(tasks, res)
+	s.mustRecordIDs(tasks, res)
 }
 
 // Settled waits until all tasks are verified, over the API.
-func (s *Site) Settled(tasks []*Task) {
+func (s *Site) AwaitVerified(tasks []*Task) {
 	s.Helper()
 	open := map[string]bool{}
 	for _, t := range tasks {
@@ -188,10 +188,10 @@ func (s *Site) Settled(tasks []*Task) {
 	}
 	defer func() {
 		if s.Failed() {
-			s.explain(slices.Sorted(maps.Keys(open)))
+			s.logOpenJobs(slices.Sorted(maps.Keys(open)))
 		}
 	}()
-	s.Until(fmt.Sprintf("%d jobs are verified", len(tasks)), 0, []string{"TaskVerified", "JobDeadLettered"}, func(e *Seen) bool {
+	s.AwaitEvent(fmt.Sprintf("%d jobs are verified", len(tasks)), 0, []string{"TaskVerified", "JobDeadLettered"}, func(e *Event) bool {
 		if d, ok := e.Fact.(*eventv1.JobDeadLettered); ok && open[e.Stream] {
 			s.Fatalf("%s: %s %s", e.Stream, d.Reason, d.Detail)
 		}
@@ -201,7 +201,7 @@ func (s *Site) Settled(tasks []*Task) {
 }
 
 // explain says of a few jobs why they are still open.
-func (s *Site) explain(streams []string) {
+func (s *Site) logOpenJobs(streams []string) {
 	s.Helper()
 	s.Logf("%d jobs are open", len(streams))
 	for _, stream := range streams[:min(3, len(streams))] {
@@ -211,10 +211,10 @@ func (s *Site) explain(streams []string) {
 }
 
 // answers keeps the digests of those that were computed: the long ones come again. No two tests run at once.
-var answers = map[[2]uint64][32]byte{}
+var answerDigests = map[[2]uint64][32]byte{}
 
 // Judge holds every task's verdict against the answer: verified once, with the right output.
-func (s *Site) Judge(h *History, tasks []*Task) {
+func (s *Site) CheckOutputs(h *History, tasks []*Task) {
 	s.Helper()
 	for _, t := range tasks {
 		all := h.Verified[t.ID]
@@ -222,10 +222,10 @@ func (s *Site) Judge(h *History, tasks []*Task) {
 			s.Errorf("job %s was verified %d times, dead letters %v", t.ID, len(all), h.DeadLettered[t.ID])
 			continue
 		}
-		want, ok := answers[[2]uint64{t.Low, t.High}]
+		want, ok := answerDigests[[2]uint64{t.Low, t.High}]
 		if !ok {
 			want = sha256.Sum256(t.Answer())
-			answers[[2]uint64{t.Low, t.High}] = want
+			answerDigests[[2]uint64{t.Low, t.High}] = want
 		}
 		if string(all[0].Output.GetSha256()) != string(want[:]) {
 			s.Errorf("job %s: the verified output is wrong", t.ID)
@@ -235,17 +235,17 @@ func (s *Site) Judge(h *History, tasks []*Task) {
 
 // Once checks that no job at all was verified twice, and that none of those asked for is left open. It returns how many
 // were asked for: the deployment issues some again to test workers, which may be open at the end.
-func (s *Site) Once(h *History) int {
+func (s *Site) CheckVerifiedOnce(h *History) int {
 	s.Helper()
-	asked := 0
+	submitted := 0
 	for id, j := range h.submitted {
 		ringer := j.Spec.Kind == eventv1.JobKind_JOB_KIND_LITE_TEST
 		if !ringer {
-			asked++
+			submitted++
 		}
 		if n := len(h.Verified[id]); n > 1 || n == 0 && !ringer {
 			s.Errorf("job %s was verified %d times, dead-lettered %d times", id, n, len(h.DeadLettered[id]))
 		}
 	}
-	return asked
+	return submitted
 }

@@ -15,11 +15,11 @@ import (
 )
 
 // TestBrowserWithoutWindow works beside a native worker, and hands back what it has when it is told to end.
-func TestBrowserWithoutWindow(t *testing.T) {
+func TestHeadlessBrowserWorker(t *testing.T) {
 	browsertest.Need(t)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
-	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
+	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	ctx, stop := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {
@@ -28,14 +28,14 @@ func TestBrowserWithoutWindow(t *testing.T) {
 			Flags: append(browsertest.SoftwareGPU, chromedp.NoSandbox),
 		})
 	}()
-	s.Idle(2)
-	tasks := site.Small(site.Rand(t), 20)
+	s.AwaitIdle(2)
+	tasks := site.SmallTasks(site.Rand(t), 20)
 	s.Submit(module, "first", tasks, nil)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	stop()
 	if err := <-ended; err != nil {
 		t.Error(err)
 	}
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

@@ -18,10 +18,10 @@ import (
 )
 
 // worker is what the orchestrator says of a tab.
-func worker(s *site.Site, tab *browsertest.Tab) *operatorv1.Worker {
+func describeWorker(s *site.Site, tab *browsertest.Tab) *operatorv1.Worker {
 	s.Helper()
 	w := new(operatorv1.Worker)
-	if err := protojson.Unmarshal([]byte(s.Want(0, "worker", "describe", keyOf(tab)).Out), w); err != nil {
+	if err := protojson.Unmarshal([]byte(s.RunJSON(0, "worker", "describe", keyOf(tab)).Out), w); err != nil {
 		s.Fatal(err)
 	}
 	s.Logf("%v; %v", w.Claim, w.Proven)
@@ -29,7 +29,7 @@ func worker(s *site.Site, tab *browsertest.Tab) *operatorv1.Worker {
 }
 
 // lying changes what the tab answers when its card is measured, and nothing else: no other message is that long.
-const lying = `
+const corruptGPUBenchmark = `
 const send = WebSocket.prototype.send;
 WebSocket.prototype.send = function (m) {
   if (m.length > 1000 && m[0] === 0x22) for (let i = 1; i <= 1000; i++) m[m.length - i] ^= 1;
@@ -37,27 +37,27 @@ WebSocket.prototype.send = function (m) {
 };`
 
 // TestCardThatLies is given no kernels, and the worker is admitted as if it had none.
-func TestCardThatLies(t *testing.T) {
+func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
 	tab := browsertest.Open(t, browser, s.URL()+"/join", site.Timeout(30*time.Second))
-	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: lying}); err != nil {
+	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: corruptGPUBenchmark}); err != nil {
 		t.Fatal(err)
 	}
 	tab.Do(chromedp.Reload())
 	tab.Await(`document.getElementById("go").disabled === false`)
 	tab.Do(chromedp.Click("#go"))
-	state(tab, "Ready")
+	awaitState(tab, "Ready")
 	tab.Await(`document.getElementById("computing").textContent.startsWith("The orchestrator got no right answer")`)
-	if w := worker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() != 0 || w.Tier == 0 || w.State != "connected" || w.Detail != "" {
+	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() != 0 || w.Tier == 0 || w.State != "connected" || w.Detail != "" {
 		t.Errorf("the worker is %v", w)
 	}
 	s.Stop()
-	h := s.History()
+	h := s.ReadHistory()
 	if h.Counts["ChallengeFailed"] == 0 || h.Counts["AdmissionRejected"] != 0 || h.Counts["WorkerAdmitted"] != 1 {
 		t.Errorf("what was recorded: %v", h.Counts)
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestTabComputesKernels: the graphics card of a tab and the processor of a native worker agree, and are right.
@@ -66,10 +66,10 @@ func TestTabComputesKernels(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
 	tab := join(s, browser)
-	state(tab, "Ready", "Works")
-	s.Idle(2)
+	awaitState(tab, "Ready", "Works")
+	s.AwaitIdle(2)
 	tab.Await(`document.getElementById("computing").textContent === "It computes kernels: 0 until now."`)
-	if w := worker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 || w.Proven.Mflops == 0 {
+	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 || w.Proven.Mflops == 0 {
 		t.Errorf("with a card it is %v", w)
 	}
 
@@ -81,7 +81,7 @@ func TestTabComputesKernels(t *testing.T) {
 	input := make([]byte, (1+chunks)*side*side) // the first matrix is shared
 	_, _ = rand.NewChaCha8([32]byte{}).Read(input)
 	file := filepath.Join(t.TempDir(), "out")
-	s.OK("run", s.File("matmul.wgsl", text), "--data", "a="+s.File("shared", input[:side*side]), "--input", s.File("in", input[side*side:]), "--output", file)
+	s.MustRun("run", s.WriteFile("matmul.wgsl", text), "--data", "a="+s.WriteFile("shared", input[:side*side]), "--input", s.WriteFile("in", input[side*side:]), "--output", file)
 	output, err := os.ReadFile(file)
 	if err != nil || len(output) != chunks*4*side*side {
 		t.Fatalf("%d bytes, %v", len(output), err)
@@ -100,5 +100,5 @@ func TestTabComputesKernels(t *testing.T) {
 	tab.Await(`document.getElementById("computing").textContent === "It computes kernels: 4 until now."`)
 	tab.Await(`Number(document.getElementById("agreed").textContent) >= 4 && document.getElementById("contradicted").textContent === "0"`)
 	s.Stop()
-	s.Sound()
+	s.CheckLog()
 }

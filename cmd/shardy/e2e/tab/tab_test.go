@@ -26,7 +26,7 @@ func join(s *site.Site, browser context.Context) *browsertest.Tab {
 }
 
 // state waits until the page says that the worker is in one of these states.
-func state(tab *browsertest.Tab, names ...string) {
+func awaitState(tab *browsertest.Tab, names ...string) {
 	tab.Helper()
 	tab.Await(fmt.Sprintf(`%q.split("|").includes(document.getElementById("state-name").textContent)`, strings.Join(names, "|")))
 }
@@ -37,7 +37,7 @@ func keyOf(tab *browsertest.Tab) string {
 }
 
 // live freezes a page or wakes it.
-func live(tab *browsertest.Tab, state page.SetWebLifecycleStateState) {
+func setLifecycleState(tab *browsertest.Tab, state page.SetWebLifecycleStateState) {
 	tab.Helper()
 	if _, err := chromedp.Call(tab.Context, page.SetWebLifecycleState, page.SetWebLifecycleStateParams{State: state}); err != nil {
 		tab.Fatal(err)
@@ -46,72 +46,72 @@ func live(tab *browsertest.Tab, state page.SetWebLifecycleStateState) {
 
 // TestTabWorks verifies jobs by a tab and a native worker together, also after the tab was reloaded, and while a second tab
 // waits for its turn.
-func TestTabWorks(t *testing.T) {
+func TestTabLifecycle(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
-	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
+	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	tab := join(s, browser)
-	state(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Works")
 	key := keyOf(tab)
-	s.Idle(2)
+	s.AwaitIdle(2)
 
-	tasks := site.Small(site.Rand(t), 40)
+	tasks := site.SmallTasks(site.Rand(t), 40)
 	s.Submit(module, "first", tasks, nil)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	tab.Await(`Number(document.getElementById("recorded").textContent) >= 40`)
 	tab.Await(`Number(document.getElementById("agreed").textContent) >= 40 && document.getElementById("contradicted").textContent === "0"`)
 	tab.Await(`Number(document.getElementById("receipts").textContent) >= 1`)
 	file := tab.Download(`document.getElementById("save-receipts").click()`, key[:16]+".receipts")
-	var kept struct {
+	var saved struct {
 		Receipts []struct {
 			Kind, Worker string
 			Attested     bool
 		}
 	}
-	s.Want(0, "worker", "receipts", "--receipts-dir", file).JSON(t, &kept)
-	if len(kept.Receipts) < 40 || kept.Receipts[0].Kind != "recorded" || kept.Receipts[0].Worker != key || !kept.Receipts[0].Attested {
-		t.Errorf("the saved receipts are %+v", kept.Receipts)
+	s.RunJSON(0, "worker", "receipts", "--receipts-dir", file).JSON(t, &saved)
+	if len(saved.Receipts) < 40 || saved.Receipts[0].Kind != "recorded" || saved.Receipts[0].Worker != key || !saved.Receipts[0].Attested {
+		t.Errorf("the saved receipts are %+v", saved.Receipts)
 	}
 
-	passed := func(what, fact string, step func()) {
+	expectEvent := func(what, fact string, step func()) {
 		head := s.Head()
 		step()
-		s.Until(what, head, []string{fact}, func(e *site.Seen) bool { return e.Stream == "worker-"+key })
+		s.AwaitEvent(what, head, []string{fact}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	}
-	passed("the reloaded tab is back", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
-	state(tab, "Ready", "Works")
+	expectEvent("the reloaded tab is back", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
+	awaitState(tab, "Ready", "Works")
 	if again := keyOf(tab); again != key {
 		t.Errorf("after the reload the tab is worker %s, before it was %s", again, key)
 	}
 	reason := `<img src="x" onerror="document.body.remove()">`
-	s.OK("worker", "drain", key, "--reason", reason, "--yes")
-	state(tab, "Drained")
+	s.MustRun("worker", "drain", key, "--reason", reason, "--yes")
+	awaitState(tab, "Drained")
 	if why := browsertest.Say[string](tab, `document.getElementById("state-why").textContent`); !strings.Contains(why, reason) {
 		t.Errorf("the reason is shown as %s", why)
 	}
-	passed("the reinstated tab is back", "WorkerConnected", func() { s.OK("worker", "reinstate", key, "--reason", "enough", "--yes") })
-	state(tab, "Ready", "Works")
+	expectEvent("the reinstated tab is back", "WorkerConnected", func() { s.MustRun("worker", "reinstate", key, "--reason", "enough", "--yes") })
+	awaitState(tab, "Ready", "Works")
 	second := join(s, browser)
-	state(second, "Waits")
-	more := site.Small(site.Rand(t), 10)
+	awaitState(second, "Waits")
+	more := site.SmallTasks(site.Rand(t), 10)
 	s.Submit(module, "second", more, nil)
-	s.Settled(more)
-	state(second, "Waits")
+	s.AwaitVerified(more)
+	awaitState(second, "Waits")
 	tab.Close()
-	state(second, "Ready", "Works")
+	awaitState(second, "Ready", "Works")
 
 	// A frozen page says goodbye, and comes back when it is woken: hidden, and shown by its work only.
-	passed("the frozen tab is gone", "WorkerDisconnected", func() { live(second, "frozen") })
-	passed("the woken tab is back", "WorkerConnected", func() { live(second, "active") })
-	last := site.Small(site.Rand(t), 10)
+	expectEvent("the frozen tab is gone", "WorkerDisconnected", func() { setLifecycleState(second, "frozen") })
+	expectEvent("the woken tab is back", "WorkerConnected", func() { setLifecycleState(second, "active") })
+	last := site.SmallTasks(site.Rand(t), 10)
 	s.Submit(module, "third", last, nil)
-	s.Settled(last)
-	passed("the stopped tab is gone", "WorkerDisconnected", func() { second.Do(chromedp.Click("#go")) })
+	s.AwaitVerified(last)
+	expectEvent("the stopped tab is gone", "WorkerDisconnected", func() { second.Do(chromedp.Click("#go")) })
 
 	s.Stop()
-	h := s.History()
-	s.Judge(h, append(append(tasks, more...), last...))
+	h := s.ReadHistory()
+	s.CheckOutputs(h, append(append(tasks, more...), last...))
 	if n := h.Contradicted()[key]; n > 0 {
 		t.Errorf("verdicts contradicted the tab %d times", n)
 	}
@@ -121,54 +121,54 @@ func TestTabWorks(t *testing.T) {
 	if h.Counts["ChallengePassed"] == 0 {
 		t.Error("nobody was tested")
 	}
-	s.Sound()
+	s.CheckLog()
 }
 
 // TestTabClosedInMidTask: what it had goes elsewhere at once, and is verified there.
 func TestTabClosedInMidTask(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
-	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
+	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	tab := join(s, browser)
-	state(tab, "Ready")
-	s.Idle(1)
-	tasks := site.Lasting(4)
+	awaitState(tab, "Ready")
+	s.AwaitIdle(1)
+	tasks := site.LongTasks(4)
 	s.Submit(module, "lasting", tasks, nil)
-	s.Until("the tab has a task", 0, []string{"TaskAcked"}, func(*site.Seen) bool { return true })
+	s.AwaitEvent("the tab has a task", 0, []string{"TaskAcked"}, func(*site.Event) bool { return true })
 	tab.Close()
-	s.Until("it is taken from it", 0, []string{"AssignmentStripped"}, func(*site.Seen) bool { return true })
+	s.AwaitEvent("it is taken from it", 0, []string{"AssignmentStripped"}, func(*site.Event) bool { return true })
 	s.StartWorkers(2)
-	s.Settled(tasks)
+	s.AwaitVerified(tasks)
 	s.Stop()
-	s.Judge(s.History(), tasks)
+	s.CheckOutputs(s.ReadHistory(), tasks)
 }
 
 // TestTabOutlivesTheOrchestrator has a tab that computes come to another network, and kills the orchestrator. The tab connects
 // again each time. To the other network its tasks come along.
-func TestTabOutlivesTheOrchestrator(t *testing.T) {
+func TestTabReconnects(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
-	module := s.Admit("primes", site.Task{Low: 2, High: 100}.Chunk())
+	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	s.StartWorkers(1)
 	tab := join(s, browser)
-	state(tab, "Ready")
-	s.Idle(2)
+	awaitState(tab, "Ready")
+	s.AwaitIdle(2)
 	key := keyOf(tab)
-	tasks := site.Lasting(4)
+	tasks := site.LongTasks(4)
 	s.Submit(module, "lasting", tasks, nil)
-	s.Until("the tab has a task", 0, []string{"AssignmentDispatched"}, func(e *site.Seen) bool {
+	s.AwaitEvent("the tab has a task", 0, []string{"AssignmentDispatched"}, func(e *site.Event) bool {
 		return hex.EncodeToString(e.Fact.(*eventv1.AssignmentDispatched).Worker) == key
 	})
 	head := s.Head()
 	browsertest.Say[any](tab, `dispatchEvent(new Event("online")); null`)
-	s.Until("the tab has another connection", head, []string{"WorkerConnected"}, func(e *site.Seen) bool { return e.Stream == "worker-"+key })
+	s.AwaitEvent("the tab has another connection", head, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	s.Server.Kill()
 	s.Start()
-	s.Settled(tasks)
-	state(tab, "Ready", "Works")
+	s.AwaitVerified(tasks)
+	awaitState(tab, "Ready", "Works")
 	s.Stop()
-	h := s.History()
-	s.Judge(h, tasks)
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
 	for _, task := range tasks {
 		if all := h.Replicas[task.ID]; all[0] != key && all[1] != key {
 			t.Errorf("job %s was computed by %v, and not by the tab", task.ID, all)
