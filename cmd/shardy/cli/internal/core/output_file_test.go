@@ -54,8 +54,10 @@ func TestOutputPreservesModeAndSymlinks(t *testing.T) {
 			t.Errorf("%s is no longer a symbolic link: %v", name, err)
 		}
 	}
-	if left, err := filepath.Glob("{.,far,far/deep}/.shardy-*"); err != nil || len(left) > 0 {
-		t.Errorf("temporary files remain: %v, %v", left, err)
+	for _, dir := range []string{".", "far", "far/deep"} {
+		if left, err := filepath.Glob(dir + "/.shardy-*"); err != nil || len(left) > 0 {
+			t.Errorf("temporary files remain: %v, %v", left, err)
+		}
 	}
 }
 
