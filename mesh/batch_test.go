@@ -13,11 +13,14 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestBatches checks that transactions submitted together are sent in few messages, and each only
 // once.
 func TestBatches(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	const n = 8 * MaxBatch // Every batch fills up, so the timing does not matter.
 	a := open(t, 0, func(c *Config) { c.Linger = 10 * time.Second })
 	b := open(t, 1, bootstrapFrom(a))
@@ -49,6 +52,7 @@ func TestBatches(t *testing.T) {
 
 // TestLargeTransactionsAreSplit publishes transactions that do not fit into one message.
 func TestLargeTransactionsAreSplit(t *testing.T) {
+	soaktest.SkipShort(t)
 	accept := func(c *Config) {
 		c.MaxMessage = 256 << 10
 		c.Ports.CheckTransaction = func([]byte) error { return nil }
@@ -100,6 +104,8 @@ func TestQueueIsBounded(t *testing.T) {
 // TestSlowReader checks that messages dropped while a callback blocks are counted and can be
 // received again.
 func TestSlowReader(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	hold := make(chan struct{})
 	release := sync.OnceFunc(func() { close(hold) })
 	var mu sync.Mutex
@@ -143,6 +149,8 @@ func TestSlowReader(t *testing.T) {
 // TestCloseUnderLoad closes a mesh that is in use. No call may hang, and TestMain checks that no
 // goroutine leaks.
 func TestCloseUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
 	waitForTopics(t, a, b)

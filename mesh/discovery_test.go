@@ -12,10 +12,14 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestJoinByBootstrap joins the mesh with addresses from an orchestrator's HTTP bootstrap endpoint.
 func TestJoinByBootstrap(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	ctx := context.Background()
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
@@ -56,6 +60,8 @@ func TestJoinByBootstrap(t *testing.T) {
 // TestDHTFindsAllPeers starts 12 orchestrators with a single bootstrap peer. Each must find all the
 // others through the DHT.
 func TestDHTFindsAllPeers(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	dhtOnly := func(c *Config) { c.Ports, c.PresenceEvery, c.LowPeers = Ports{}, time.Minute, 1 }
 	first := open(t, 200, dhtOnly)
 	all := []*node{first}
@@ -82,6 +88,8 @@ func TestDHTFindsAllPeers(t *testing.T) {
 // TestValidatorsFindEachOther checks that validators with a single bootstrap peer become fully
 // connected.
 func TestValidatorsFindEachOther(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	all := []*node{open(t, 0)}
 	for i := 1; i < 4; i++ {
 		all = append(all, open(t, i, bootstrapFrom(all[0])))
@@ -94,6 +102,7 @@ func TestValidatorsFindEachOther(t *testing.T) {
 // TestRedialAfterRestart restarts an orchestrator at its old address. Its peer must reconnect
 // automatically.
 func TestRedialAfterRestart(t *testing.T) {
+	soaktest.SkipShort(t)
 	a := open(t, 0)
 	addr := a.host.Addrs()[0].String()
 	b := open(t, 1, bootstrapFrom(a), func(c *Config) { c.NoDHT = true })

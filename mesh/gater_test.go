@@ -12,6 +12,8 @@ import (
 	"github.com/libp2p/go-libp2p/core/network"
 	"github.com/libp2p/go-libp2p/core/peer"
 	"github.com/multiformats/go-multiaddr"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func newTestGater(t *testing.T, c Config) *connGater {
@@ -78,6 +80,8 @@ func TestAddressesOfPrivateNetworks(t *testing.T) {
 
 // TestBlocked blocks a peer indefinitely, temporarily and through Config.Block.
 func TestBlocked(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	ctx := context.Background()
 	a := open(t, 0)
 	h := newBareHost(t, 70)
@@ -115,6 +119,8 @@ func TestBlocked(t *testing.T) {
 
 // TestPrivate checks that a private mesh accepts only validators and the peers in Config.Allow.
 func TestPrivate(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	guest, outsider := newBareHost(t, 71), newBareHost(t, 72)
 	a := open(t, 0, func(c *Config) { c.Private, c.Allow = true, []string{guest.ID().String()} })
 	b := open(t, 1, bootstrapFrom(a))

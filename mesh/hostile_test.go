@@ -12,6 +12,7 @@ import (
 	pb "github.com/libp2p/go-libp2p-pubsub/pb"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -116,6 +117,8 @@ func expired(t *testing.T) []byte { return transaction(t, 59, 0) }
 // TestInvalidMessages sends each invalid message from a separate rogue peer. None may be delivered,
 // and only the senders of provably invalid messages may lose score.
 func TestInvalidMessages(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	old := expired(t)
 	victim := open(t, 0, func(c *Config) {
 		check := c.Ports.CheckTransaction
@@ -241,6 +244,8 @@ func TestOversizedMessage(t *testing.T) {
 // TestFlood has one peer send valid messages continuously. Other peers' messages must still arrive,
 // and messages beyond the flooder's rate limit are dropped without validation.
 func TestFlood(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	var checked atomic.Int64
 	victim := open(t, 0, func(c *Config) {
 		c.MessagesPerSecond, c.Checks = 25, 1 // The limit is low so that a slow machine can exceed it.

@@ -17,6 +17,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger/light"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -232,6 +233,8 @@ func certified(t testing.TB, height, version uint64, signers ...int) (header, ce
 
 // TestGossipBetweenTwoPeers sends a message on every topic in both directions.
 func TestGossipBetweenTwoPeers(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a := open(t, 0)
 	b := open(t, 1, bootstrapFrom(a))
 	waitForTopics(t, a, b)

@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"github.com/libp2p/go-libp2p/core/peer"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func storedPeer(n int, seen time.Time, score float64) Met {
@@ -22,6 +24,8 @@ func storedPeer(n int, seen time.Time, score float64) Met {
 // TestPeerStoreSurvivesRestart restarts an orchestrator that can find its peer only through the
 // peer store.
 func TestPeerStoreSurvivesRestart(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "peers.json")
 	noValidators := func(c *Config) { c.Ports.Validators = nil }
 	a := open(t, 0, noValidators)
@@ -41,6 +45,8 @@ func TestPeerStoreSurvivesRestart(t *testing.T) {
 // TestTruncatedPeerStore truncates the file at every length. The store must open empty, and the
 // damaged file must be renamed.
 func TestTruncatedPeerStore(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	file := filepath.Join(t.TempDir(), "peers.json")
 	b, err := openPeerStore(file)
 	if err != nil {
@@ -85,6 +91,7 @@ func TestTruncatedPeerStore(t *testing.T) {
 // TestPeerStoreIsBounded checks that a full store keeps the most recently seen peers whose score is
 // not negative.
 func TestPeerStoreIsBounded(t *testing.T) {
+	soaktest.SkipShort(t)
 	file := filepath.Join(t.TempDir(), "peers.json")
 	b, err := openPeerStore(file)
 	if err != nil {

@@ -17,6 +17,8 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/net/connmgr"
 	"github.com/libp2p/go-libp2p/x/simlibp2p"
 	"github.com/marcopolo/simnet"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // simNetwork is a network of orchestrators that runs in virtual time. The hosts use QUIC over a
@@ -124,10 +126,8 @@ func simulate(t *testing.T, test func(*testing.T)) {
 // latency of 25 ms. Every message must arrive everywhere exactly once. The counts are exact, and
 // the timing does not depend on the machine.
 func TestManyUnderVirtualTime(t *testing.T) {
-	n, blocks := 100, 5
-	if testing.Short() {
-		n = 30
-	}
+	soaktest.SkipShort(t)
+	n, blocks := soaktest.Size(20, 20, 100), 5
 	simulate(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, sparse(4))
 		defer w.close()
@@ -184,7 +184,8 @@ func TestManyUnderVirtualTime(t *testing.T) {
 // TestPartitionAndHeal splits the network into two halves for a minute. Each half must keep working
 // and report the other half as gone. After the partition heals, gossip must reach every node again.
 func TestPartitionAndHeal(t *testing.T) {
-	const n = 12
+	soaktest.SkipShort(t)
+	n := soaktest.Size(6, 6, 12)
 	simulate(t, func(t *testing.T) {
 		w := newSimNetwork(t, n, func(i int, c *Config, hosts []host.Host) {
 			c.PresenceEvery, c.PresenceExpiry = 5*time.Second, 30*time.Second

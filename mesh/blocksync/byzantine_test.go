@@ -15,6 +15,7 @@ import (
 	"github.com/multiformats/go-varint"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -81,6 +82,8 @@ func (l *banRecorder) of(id peer.ID) error {
 // TestByzantineBlocks has one of four validators answer range requests incorrectly in many ways.
 // The joining node must get all blocks from the honest validator and accept no invalid one.
 func TestByzantineBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Grow(20, 2)
 	forged := func(change func(b *ledgerv1.CertifiedBlock)) func(network.Stream, pbio.Writer, *ledgerv1.RangeRequest) {
@@ -211,6 +214,8 @@ func drip(m *chaintest.Maker) func(network.Stream, pbio.Writer, *ledgerv1.RangeR
 
 // TestByzantineSnapshots has a validator offer invalid snapshots.
 func TestByzantineSnapshots(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 3000)
 	m.Grow(20, 1)
 	honest := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 20}, Allowance{})
@@ -315,6 +320,8 @@ func changed(m *ledgerv1.SnapshotManifest, change func(*ledgerv1.SnapshotManifes
 // TestSlowReader has a peer open many streams and stall on them. The server must still serve
 // another peer, and close in time.
 func TestSlowReader(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 1, 2)
 	m.Grow(3, 1)
 	n := newServingNode(t, m, 0, chain.Config{}, Allowance{Streams: 2})

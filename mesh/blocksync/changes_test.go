@@ -12,6 +12,7 @@ import (
 	"github.com/multiformats/go-varint"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -34,6 +35,8 @@ func chainWithReplacedValidators(t testing.TB, changes int) (*chaintest.Maker, *
 // TestJoinAfterChanges joins from genesis after more validator changes than fit into one response.
 // A second node then joins with the first as its only peer.
 func TestJoinAfterChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, n := chainWithReplacedValidators(t, chain.MaxChanges+6)
 	c, joined := newJoiner(t, m, Config{Dir: t.TempDir(), SnapshotBehind: 1}, n.host)
 	if h, err := c.CatchUp(t.Context()); err != nil || h != m.State.Height() {
@@ -63,6 +66,8 @@ func heightOf(m *chaintest.Maker) uint64 { return m.State.Height() }
 // TestJoinIsResumedAfterChanges resumes an interrupted download of a snapshot with later
 // validators. The validator changes were lost in the restart and must be fetched again.
 func TestJoinIsResumedAfterChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, n := chainWithReplacedValidators(t, 3)
 	dir := t.TempDir()
 	manifest, err := n.chain.Manifest(heightOf(m))
@@ -106,6 +111,8 @@ func (prunedChangesSource) Changes(uint64, int) ([]*ledgerv1.ValidatorsProof, bo
 // TestPeerWithoutValidatorChanges uses a peer that joined from a trusted block and cannot prove the
 // validator changes. It must not be banned, and a node that trusts the same block can join from it.
 func TestPeerWithoutValidatorChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, n := chainWithReplacedValidators(t, 3)
 	if err := n.server.Close(); err != nil {
 		t.Fatal(err)
@@ -134,6 +141,8 @@ func changesMessage(more bool, changes ...*ledgerv1.ValidatorsProof) *ledgerv1.B
 // TestByzantineChanges has a peer offer a valid snapshot but send invalid validator changes in many
 // ways. The joining node must switch to the honest peer.
 func TestByzantineChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, honest := chainWithReplacedValidators(t, 6)
 	manifest, err := honest.chain.Manifest(heightOf(m))
 	if err != nil {
@@ -250,6 +259,8 @@ func TestByzantineChanges(t *testing.T) {
 // TestSnapshotContradictsValidatorChanges has a peer offer a snapshot that is not signed by the
 // validators to which its own changes lead.
 func TestSnapshotContradictsValidatorChanges(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, honest := chainWithReplacedValidators(t, 3)
 	lie := &badSignatureSource{Source: honest.chain}
 	h1 := newHost(t, 1)
@@ -284,6 +295,8 @@ func (l *badSignatureSource) Manifest(height uint64) (*ledgerv1.SnapshotManifest
 // TestChangesAllowance requests the changes after existing and nonexistent versions, and then
 // exceeds the rate limit.
 func TestChangesAllowance(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m, n := chainWithReplacedValidators(t, 2)
 	c, _ := newJoiner(t, m, Config{}, n.host)
 	for after, want := range map[uint64]int{0: 2, 1: 2, 2: 1, 3: 0, 1<<64 - 1: 0} {

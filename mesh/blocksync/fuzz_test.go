@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"io"
+	"runtime"
 	"testing"
 
 	"github.com/libp2p/go-msgio/pbio"
@@ -32,13 +33,15 @@ func TestLimitBeforeAllocation(t *testing.T) {
 	if err := readMessage(bytes.NewReader(long), maxRequest, &q); !errors.Is(err, errMalformed) {
 		t.Fatal(err)
 	}
-	got := testing.Benchmark(func(b *testing.B) {
-		for b.Loop() {
-			_ = readMessage(bytes.NewReader(long), maxRequest, &q)
-		}
-	})
-	if got.AllocedBytesPerOp() > 16<<10 {
-		t.Fatalf("%d bytes allocated for a rejected message", got.AllocedBytesPerOp())
+	const reads = 1000
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range reads {
+		_ = readMessage(bytes.NewReader(long), maxRequest, &q)
+	}
+	runtime.ReadMemStats(&after)
+	if got := (after.TotalAlloc - before.TotalAlloc) / reads; got > 16<<10 {
+		t.Fatalf("%d bytes allocated for a rejected message", got)
 	}
 }
 

@@ -1,6 +1,8 @@
 package blocksync
 
 import (
+	"flag"
+	"os"
 	"testing"
 	"time"
 
@@ -16,7 +18,16 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	// Some parallel tests wait for timeouts, so run more of them than there are CPUs. Soak runs
+	// keep the default, because their larger workloads need the CPUs.
+	if os.Getenv("SHARDY_SOAK") == "" {
+		if err := flag.Set("test.parallel", "4"); err != nil {
+			panic(err)
+		}
+	}
+	leaktest.Main(m)
+}
 
 // newHost returns a host whose peer ID is derived from the n-th test key.
 func newHost(t testing.TB, n int) host.Host {

@@ -11,12 +11,15 @@ import (
 	"github.com/libp2p/go-libp2p/core/host"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 func TestCatchUpByBlocks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Grow(150, 1)
 	m.Swap(chaintest.Key(6))
@@ -36,6 +39,8 @@ func TestCatchUpByBlocks(t *testing.T) {
 }
 
 func TestPull(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 2)
 	m.Grow(140, 1)
 	var hosts []host.Host
@@ -110,6 +115,8 @@ func newJoinerWithKey(t testing.TB, m *chaintest.Maker, n int, to ...host.Host) 
 }
 
 func TestJoinBySnapshot(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 4, 12_000) // enough accounts for more than one chunk
 	m.Grow(20, 2)
 	cfg := chain.Config{SnapshotBlocks: 20, KeepBlocks: 1, SegmentBytes: 100}
@@ -155,6 +162,8 @@ func (s *countingSource) Chunk(height uint64, n uint32) ([]byte, error) {
 }
 
 func TestSnapshotIsResumed(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	m := chaintest.New(t, 1, 45_000) // enough accounts for several chunks
 	m.Grow(10, 1)
 	n := newServingNode(t, m, 0, chain.Config{SnapshotBlocks: 10}, Allowance{})

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -39,6 +40,7 @@ func unchanged(m *message) []*message { return []*message{m} }
 // TestEquivocatingLeader has the leader propose a different block to each validator. None of these
 // blocks may be committed, the leader must be replaced, and no transaction may be lost.
 func TestEquivocatingLeader(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -72,6 +74,7 @@ func TestEquivocatingLeader(t *testing.T) {
 
 // TestBadStateRoot checks that a leader that proposes a wrong state root is replaced immediately.
 func TestBadStateRoot(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -91,6 +94,7 @@ func TestBadStateRoot(t *testing.T) {
 // TestCensoringLeader has the leader omit one transaction and ignore it when it is forwarded. The
 // leader must be replaced although it keeps producing blocks.
 func TestCensoringLeader(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -126,6 +130,7 @@ func TestCensoringLeader(t *testing.T) {
 // TestNewLeaderProposesItsBacklog checks that a new leader proposes the transactions that it
 // accepted while there was no leader, without any being forwarded to it.
 func TestNewLeaderProposesItsBacklog(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
 	nodes := net.startAll()
@@ -149,6 +154,7 @@ func TestNewLeaderProposesItsBacklog(t *testing.T) {
 // TestNoisyValidator has one validator flood the others with replayed and corrupted frames in
 // random order. The others must keep committing, even across a leader change.
 func TestNoisyValidator(t *testing.T) {
+	soaktest.Only(t)
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
 	nodes := net.startAll()
 	net.submit(nodes, toyTx(0))
@@ -229,6 +235,7 @@ func TestNoisyValidator(t *testing.T) {
 // view change. Without the gate, the library would panic, or write a vote log on which it panics
 // later.
 func TestReplayedNewView(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
 	nodes := net.startAll()
@@ -279,6 +286,7 @@ func TestReplayedNewView(t *testing.T) {
 // transactions during a view change. The votes do not cover the payload directly, but these
 // transactions must not be committed.
 func TestWrongPayloadInViewChange(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
 	nodes := net.startAll()
@@ -310,6 +318,7 @@ func TestWrongPayloadInViewChange(t *testing.T) {
 // TestEvidence checks that two votes of one validator for different blocks at the same height and
 // view are reported once, and that votes with invalid signatures are not reported.
 func TestEvidence(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -360,6 +369,7 @@ func TestEvidence(t *testing.T) {
 // TestEquivocationDetectedFromCertificate checks that a vote sent to this validator is compared
 // with the same signer's vote in the certificate.
 func TestEquivocationDetectedFromCertificate(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	var got []*ledgerv1.VotePair
 	w := newEquivocationDetector(toyChain, func(p *ledgerv1.VotePair) { got = append(got, p) })
@@ -384,7 +394,7 @@ func TestEquivocationDetectedFromCertificate(t *testing.T) {
 	if len(got) != 1 || Key(got[0].Validator) != testID(1) {
 		t.Fatalf("evidence %v", got)
 	}
-	for h := uint64(6); h < 2000; h++ {
+	for h := uint64(6); h < soaktest.Size[uint64](800, 800, 2000); h++ {
 		w.observe(testID(1), vote(h, "block", 1), h)
 		w.observe(testID(1), vote(h+5000, "far", 1), h)
 	}
@@ -396,6 +406,7 @@ func TestEquivocationDetectedFromCertificate(t *testing.T) {
 // TestLibraryPanicRestartsInstance checks that a panic of the library ends its instance, and that a
 // new instance resumes from the vote log.
 func TestLibraryPanicRestartsInstance(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, longHeartbeat)
 	nodes := net.startAll()

@@ -4,11 +4,14 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"runtime"
 	"testing"
 	"time"
 
 	"github.com/hyperledger-labs/SmartBFT/smartbftprotos"
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func goodConfig() Config {
@@ -85,15 +88,17 @@ func TestVoteLogResourceUse(t *testing.T) {
 	}
 	defer w.Close()
 	record := marshal(&smartbftprotos.SavedMessage{Content: &smartbftprotos.SavedMessage_Commit{Commit: commitOf(1, 0, 4)}})
-	got := testing.Benchmark(func(b *testing.B) {
-		for b.Loop() {
-			if err := w.Append(record, true); err != nil {
-				b.Fatal(err)
-			}
+	votes := soaktest.Size[uint64](20, 200, 5000)
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	for range votes {
+		if err := w.Append(record, true); err != nil {
+			t.Fatal(err)
 		}
-	})
-	if got.AllocedBytesPerOp() > 128<<10 {
-		t.Errorf("%d bytes allocated per vote", got.AllocedBytesPerOp())
+	}
+	runtime.ReadMemStats(&after)
+	if got := (after.TotalAlloc - before.TotalAlloc) / votes; got > 128<<10 {
+		t.Errorf("%d bytes allocated per vote", got)
 	}
 	names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
 	if err != nil {

@@ -5,12 +5,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 // TestDeadlock checks that an instance is replaced only if it does not proceed after delivering a
 // block. It also checks that the library still logs the messages on which this detection relies.
 func TestDeadlock(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 1, longHeartbeat)
 	n := net.startAll()[0]
@@ -48,6 +50,7 @@ func (s slowApplication) Commit(b *ledgerv1.Block, c *ledgerv1.Certificate) erro
 
 // TestSlowDisk checks that waiting for the disk is not mistaken for a deadlock.
 func TestSlowDisk(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 1, func(c *Config) {
 		longHeartbeat(c)

@@ -2,14 +2,26 @@ package consensus
 
 import (
 	"errors"
+	"flag"
 	"fmt"
+	"os"
 	"testing"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-func TestMain(m *testing.M) { leaktest.Main(m) }
+func TestMain(m *testing.M) {
+	// The parallel tests mostly wait for timeouts, so run more of them than there are CPUs. Soak runs
+	// keep the default, because their larger workloads need the CPUs.
+	if os.Getenv("SHARDY_SOAK") == "" {
+		if err := flag.Set("test.parallel", "32"); err != nil {
+			panic(err)
+		}
+	}
+	leaktest.Main(m)
+}
 
 func TestOneValidator(t *testing.T) {
 	net := newNetwork(t, 1, nil)
@@ -28,6 +40,8 @@ func TestOneValidator(t *testing.T) {
 }
 
 func TestFourValidators(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
 	txs := toyTxs(0, 5000)
@@ -42,6 +56,8 @@ func TestFourValidators(t *testing.T) {
 // TestLeaderStopped checks that the other validators resume after about one heartbeat, with a
 // backlog of more than one block.
 func TestLeaderStopped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 50 })
 	nodes := net.startAll()
 	txs := toyTxs(0, 1000)

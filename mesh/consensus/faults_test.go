@@ -10,12 +10,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
 // TestLeaderFrozen checks that a leader that is temporarily unreachable does no harm when it
 // returns, and catches up.
 func TestLeaderFrozen(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount = 100 })
 	nodes := net.startAll()
@@ -42,6 +44,7 @@ func TestLeaderFrozen(t *testing.T) {
 // TestFollowerMissesOneBlock checks that a node catches up when it lacks only the last block of an
 // idle chain.
 func TestFollowerMissesOneBlock(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -60,6 +63,7 @@ func TestFollowerMissesOneBlock(t *testing.T) {
 // TestAllStopped checks that the chain resumes from the data directories after all validators have
 // stopped.
 func TestAllStopped(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -78,6 +82,7 @@ func TestAllStopped(t *testing.T) {
 // TestVoteLogDamaged checks that a node recovers from the damage that a crash can do to its vote
 // log.
 func TestVoteLogDamaged(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	last := func(t *testing.T, dir string) string {
 		names, err := filepath.Glob(filepath.Join(voteLogDir(dir), "*.wal"))
@@ -146,6 +151,7 @@ func TestVoteLogDamaged(t *testing.T) {
 // TestVoteLogLost checks that a validator without its vote log only observes until a block that it
 // cannot have voted for is final, and then votes again.
 func TestVoteLogLost(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	for name, lose := range map[string]func(t *testing.T, dir string){
 		"deleted": func(t *testing.T, dir string) {
@@ -207,6 +213,7 @@ func TestVoteLogLost(t *testing.T) {
 // TestFreshLogSkipsWait checks that a validator with Config.FreshLog votes immediately although its
 // vote log is missing.
 func TestFreshLogSkipsWait(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.FreshLog = true })
 	nodes := net.startAll()
@@ -222,6 +229,7 @@ func TestFreshLogSkipsWait(t *testing.T) {
 // TestMembership uses transactions to grow the validator set from four to five and shrink it back
 // to four, under load.
 func TestMembership(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()
@@ -267,6 +275,7 @@ func TestMembership(t *testing.T) {
 
 // TestGrowFromOne checks that a single validator can add three more.
 func TestGrowFromOne(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 1, nil)
 	first := net.startAll()[0]
@@ -291,6 +300,7 @@ func TestGrowFromOne(t *testing.T) {
 // TestThreeValidators checks that three validators tolerate one crash. They tolerate no Byzantine
 // validator.
 func TestThreeValidators(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 3, nil)
 	nodes := net.startAll()
@@ -309,6 +319,7 @@ func TestThreeValidators(t *testing.T) {
 // TestDiskFull checks that an engine that cannot store blocks reports the failure and stops voting,
 // while the others continue.
 func TestDiskFull(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	failures := make(chan error, 4)
 	net := newNetwork(t, 4, func(c *Config) { c.OnFailure = func(err error) { failures <- err } })
@@ -340,6 +351,7 @@ func TestDiskFull(t *testing.T) {
 // TestPoolFull checks that Submit on a full pool waits only until its context is done, and that no
 // accepted transaction is lost.
 func TestPoolFull(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.BatchCount, c.PoolSize = 10, 20 })
 	nodes := net.startAll()
@@ -370,6 +382,7 @@ func TestPoolFull(t *testing.T) {
 // TestFaultyBlockServer checks that a joining node rejects corrupt blocks from one peer and gets
 // correct ones from the others.
 func TestFaultyBlockServer(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	nodes := net.startAll()

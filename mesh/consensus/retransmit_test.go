@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
@@ -13,6 +14,7 @@ import (
 // After the restart, the leader must propose it again, so that the block is committed without a
 // view change.
 func TestProposalRestored(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	// Make a view change by timeout unlikely.
 	net := newNetwork(t, 4, func(c *Config) { c.Heartbeat = 20 * time.Second })
@@ -57,6 +59,7 @@ func (n *node) certificate(t *testing.T) *ledgerv1.Certificate {
 
 // TestLossyLinks drops a fifth of all frames. The chain must advance without a view change.
 func TestLossyLinks(t *testing.T) {
+	soaktest.SkipShort(t)
 	t.Parallel()
 	net := newNetwork(t, 4, func(c *Config) { c.Heartbeat = 10 * time.Second })
 	nodes := net.startAll()

@@ -14,6 +14,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/host"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -58,6 +59,8 @@ func testHosts(t *testing.T, set *ledgerv1.ValidatorSet, n int) []host.Host {
 }
 
 func TestOverLibp2p(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	net := newNetwork(t, 4, nil)
 	hosts := testHosts(t, net.genesis, 4)
 	net.tune = func(c *Config) {
@@ -199,6 +202,8 @@ func testTransportContract(t *testing.T, newTransport func(i int) Transport, set
 }
 
 func TestTransports(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	t.Run("exchange", func(t *testing.T) {
 		x := NewExchange()
 		testTransportContract(t, func(i int) Transport { return x.Join(testID(i)) }, testSet(1, 0, 1, 2))

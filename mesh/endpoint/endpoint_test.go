@@ -13,6 +13,7 @@ import (
 	"github.com/libp2p/go-libp2p/p2p/protocol/ping"
 	"github.com/multiformats/go-multiaddr"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 )
 
@@ -77,6 +78,7 @@ func TestListen(t *testing.T) {
 // TestNetwork checks that only hosts with the same pre-shared key can connect, and that they use
 // TCP, Noise and Yamux.
 func TestNetwork(t *testing.T) {
+	soaktest.SkipShort(t)
 	one, other := [32]byte{1}, [32]byte{2}
 	a := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})
 	member := newHost(t, endpoint.Config{Network: &one, DialTimeout: time.Minute})

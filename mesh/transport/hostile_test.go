@@ -12,6 +12,7 @@ import (
 	"github.com/libp2p/go-libp2p/core/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
@@ -51,6 +52,8 @@ func frame(t testing.TB, p *clusterv1.Parcel) []byte {
 }
 
 func TestGarbage(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a := open(t, Config{})
 	stream := rogue(t, a)
 	for _, bad := range [][]byte{

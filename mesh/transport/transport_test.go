@@ -14,6 +14,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -171,7 +172,7 @@ func TestRequestAndReply(t *testing.T) {
 func TestMessagesArriveInOrder(t *testing.T) {
 	a, b := pair(t)
 	_, all := b.listen(t, "all")
-	const n = 30_000
+	n := soaktest.Size(3_000, 30_000, 30_000)
 	go func() {
 		for i := range n {
 			a.system.Root.Send(actor.NewPID(b.ID(), "all"), &clusterv1.Beat{LogAwayMs: uint64(i)})
@@ -182,7 +183,7 @@ func TestMessagesArriveInOrder(t *testing.T) {
 			t.Fatalf("message %d arrived at position %d", m.LogAwayMs, i)
 		}
 	}
-	if s := a.Stats(); s.Sent != n || s.Dropped != 0 {
+	if s := a.Stats(); s.Sent != uint64(n) || s.Dropped != 0 {
 		t.Errorf("%+v", s)
 	}
 }
@@ -220,6 +221,7 @@ func (p *process) deadLetters() <-chan *actor.DeadLetterEvent {
 }
 
 func TestTooLarge(t *testing.T) {
+	soaktest.SkipShort(t)
 	a, b := pair(t)
 	dead := a.deadLetters()
 	_, shard := b.listen(t, "shard-1")
@@ -298,6 +300,8 @@ func TestUnsendableMessages(t *testing.T) {
 }
 
 func TestOtherNetwork(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a, b := open(t, Config{Dial: 2 * time.Second}), open(t, Config{Network: [32]byte{9}})
 	a.know(t, b)
 	_, shard := b.listen(t, "shard-1")
@@ -314,6 +318,8 @@ func TestOtherNetwork(t *testing.T) {
 }
 
 func TestCloseUnderLoad(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a, b := pair(t)
 	b.know(t, a)
 	a.sink(t)

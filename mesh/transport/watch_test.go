@@ -13,6 +13,7 @@ import (
 
 	"github.com/asynkron/protoactor-go/actor"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -62,6 +63,7 @@ func TestWatchUnknownActor(t *testing.T) {
 }
 
 func TestWatchUnreachable(t *testing.T) {
+	soaktest.SkipShort(t)
 	a, b := pair(t)
 	if err := b.Close(); err != nil {
 		t.Fatal(err)
@@ -88,6 +90,8 @@ func TestUnwatch(t *testing.T) {
 // TestLinkBreaks checks that a broken link notifies watchers, removes their watches from the
 // watched side, and is re-established.
 func TestLinkBreaks(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for _, side := range []string{"watcher", "watched"} {
 		t.Run(side, func(t *testing.T) {
 			a, b, shard, watcher, inbox := newWatchedPair(t)
@@ -115,6 +119,8 @@ func TestLinkBreaks(t *testing.T) {
 // TestLinksStabilise checks that two processes that send continuously return to a stable link,
 // however often either side ends it.
 func TestLinksStabilise(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	a, b := pair(t)
 	b.know(t, a)
 	stop := make(chan struct{})
@@ -135,7 +141,7 @@ func TestLinksStabilise(t *testing.T) {
 			}
 		})
 	}
-	for i := range 60 {
+	for i := range soaktest.Size(20, 20, 60) {
 		way := [][2]*process{{a, b}, {b, a}}[i%2]
 		await(t, "a link", func() bool { return way[0].current(way[1].ID()) != nil })
 		if l := way[0].current(way[1].ID()); l != nil {
@@ -191,6 +197,7 @@ func runChild() bool {
 // TestKilled checks that the death of a process is detected immediately, whichever side opened the
 // stream.
 func TestKilled(t *testing.T) {
+	soaktest.SkipShort(t)
 	for _, opens := range []string{"parent", "child"} {
 		t.Run(opens, func(t *testing.T) {
 			a := open(t, Config{})

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/consensus"
@@ -201,6 +202,7 @@ func (s *testNetwork) awaitCount(what string, times int64) {
 // TestEveryFault enables each fault of the rogue in turn. The three honest validators must keep
 // committing the same blocks, and in the end the ledger must tombstone the rogue.
 func TestEveryFault(t *testing.T) {
+	soaktest.Only(t)
 	s := open(t)
 	s.pay(3)
 	key := s.rogue.cfg.Key[32:]
