@@ -38,7 +38,7 @@ func announceOf(header, certificate []byte) *ledgerv1.BlockAnnounce {
 }
 
 // invalidMessages returns messages that must not be delivered, by name. The data function builds
-// the message for rogue peer n, and penalised says whether it lowers the sender's score.
+// the message for rogue peer n, and penalised is true if it lowers the sender's score.
 func invalidMessages(t *testing.T) map[string]struct {
 	topic     string
 	data      func(n int) []byte

@@ -124,7 +124,7 @@ func TestPeerStoreIsBounded(t *testing.T) {
 }
 
 func TestPeerStoreSaveFailure(t *testing.T) {
-	b, err := openPeerStore(filepath.Join(t.TempDir(), "no", "such", "folder", "peers.json"))
+	b, err := openPeerStore(filepath.Join(t.TempDir(), "no", "such", "directory", "peers.json"))
 	if err != nil {
 		t.Fatal(err)
 	}

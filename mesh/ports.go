@@ -8,8 +8,9 @@ import (
 
 // Errors returned by a Mesh.
 var (
-	ErrClosed    = errors.New("mesh: closed")
-	ErrBusy      = errors.New("mesh: the queue of outgoing transactions is full")
+	ErrClosed = errors.New("mesh: closed")
+	ErrBusy   = errors.New("mesh: the queue of outgoing transactions is full")
+	// ErrOff reports the use of a topic that is disabled; see Ports.
 	ErrOff       = errors.New("mesh: topic is disabled because its callback in Ports is not set")
 	ErrMalformed = errors.New("mesh: malformed message")
 	ErrTooLarge  = errors.New("mesh: message too large")

@@ -23,7 +23,7 @@ import (
 type Config struct {
 	Dir string // directory for snapshot downloads; if empty, snapshots are not used
 
-	Patience Timeouts
+	Patience Timeouts      // timeouts for requests to peers
 	Ban      time.Duration // how long a peer that sent invalid data is avoided; default 10 min
 	// SnapshotBehind is the lag, in blocks, from which a snapshot is used even though the blocks
 	// are available. The default is 10,000. Blocks are executed locally, whereas a snapshot is

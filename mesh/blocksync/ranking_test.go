@@ -15,8 +15,8 @@ func TestRanking(t *testing.T) {
 	r.answered("slow", 1000, time.Second, now)
 	r.answered("fast", 9000, time.Second, now)
 	r.failed("failing", now)
-	r.ban("liar", now.Add(time.Minute))
-	ids := []peer.ID{"liar", "failing", "slow", "fast", "new"}
+	r.ban("banned", now.Add(time.Minute))
+	ids := []peer.ID{"banned", "failing", "slow", "fast", "new"}
 	if got, want := r.sort(ids, now), []peer.ID{"new", "fast", "slow", "failing"}; !slices.Equal(got, want) {
 		t.Fatalf("%q, want %q", got, want)
 	}
@@ -35,7 +35,7 @@ func TestRanking(t *testing.T) {
 	if len(r.peers) > maxPeers {
 		t.Fatalf("%d peers are remembered", len(r.peers))
 	}
-	if slices.Contains(r.sort([]peer.ID{"liar"}, now), "liar") {
+	if slices.Contains(r.sort([]peer.ID{"banned"}, now), "banned") {
 		t.Fatal("a ban was evicted by many new peers")
 	}
 }

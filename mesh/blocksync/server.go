@@ -36,8 +36,8 @@ type Source interface {
 
 // ServerConfig holds the limits and timeouts of a Server.
 type ServerConfig struct {
-	Allowance Allowance
-	Patience  Timeouts
+	Allowance Allowance    // rate and concurrency limits
+	Patience  Timeouts     // timeouts for reading requests and writing responses
 	Log       *slog.Logger // nil discards log output
 }
 

@@ -33,10 +33,15 @@ const (
 
 // Errors returned by a Client.
 var (
-	ErrLiar      = errors.New("blocksync: peer sent provably invalid data")
-	ErrBusy      = errors.New("blocksync: peer is busy")
-	ErrNotThere  = errors.New("blocksync: peer does not have the requested data")
-	ErrNobody    = errors.New("blocksync: no peer has the missing data")
+	// ErrLiar reports data that no honest peer would send. The peer is banned for Config.Ban.
+	ErrLiar = errors.New("blocksync: peer sent provably invalid data")
+	// ErrBusy reports that the peer is at one of its limits. The request may be retried.
+	ErrBusy = errors.New("blocksync: peer is busy")
+	// ErrNotThere reports that one peer lacks the requested data or has pruned it.
+	ErrNotThere = errors.New("blocksync: peer does not have the requested data")
+	// ErrNobody reports that every available peer was tried without success.
+	ErrNobody = errors.New("blocksync: no peer has the missing data")
+	// ErrNoTarget reports that the height to sync to is unknown.
 	ErrNoTarget  = errors.New("blocksync: too few peers report the chain height")
 	errMalformed = errors.New("malformed message")
 )

@@ -150,7 +150,7 @@ func (r *Rogue) Set(v Vice, on bool) error {
 
 func (r *Rogue) enabled(v Vice) bool { return r.on[v].Load() }
 
-// The keys of the map that Counts returns.
+// The keys of the map that Counts returns. End-to-end tests refer to them by these strings.
 const (
 	proposals      = "proposals"      // corrupted proposals
 	votes          = "votes"          // conflicting votes
