@@ -109,9 +109,9 @@ func TestMessageID(t *testing.T) {
 // mesh.
 func TestPresenceSignedByAnotherFirst(t *testing.T) {
 	victim := open(t, 0)
-	author, thief := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
+	author, copier := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
 	data := encoded(t, presenceOf(101, time.Now()))
-	thief.publish(PresenceTopic, data)
+	copier.publish(PresenceTopic, data)
 	eventually(t, "the copied presence is rejected", func() bool { return victim.Status().Topics[0].Rejected == 1 })
 	author.publish(PresenceTopic, data)
 	eventually(t, "the author's presence is accepted", func() bool { return len(victim.Orchestrators()) == 1 })

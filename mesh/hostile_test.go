@@ -235,8 +235,8 @@ func TestReplays(t *testing.T) {
 func TestOversizedMessage(t *testing.T) {
 	victim := open(t, 0, func(c *Config) { c.MaxMessage = 256 << 10 })
 	r, other := newRogue(t, 101, victim.Mesh), newRogue(t, 102, victim.Mesh)
-	giant := &pb.RPC{Publish: []*pb.Message{r.message(TransactionsTopic, make([]byte, 300<<10))}}
-	eventually(t, "the stream is reset", func() bool { return r.write(giant) != nil })
+	oversized := &pb.RPC{Publish: []*pb.Message{r.message(TransactionsTopic, make([]byte, 300<<10))}}
+	eventually(t, "the stream is reset", func() bool { return r.write(oversized) != nil })
 	other.publish(TransactionsTopic, encoded(t, batchOf(transaction(t, 50, 1))))
 	eventually(t, "another peer's transaction arrives", func() bool { return len(victim.transactions()) == 1 })
 }

@@ -235,17 +235,17 @@ func TestByzantineSnapshots(t *testing.T) {
 		}
 		return c
 	}
-	rich := chunk(0) // This becomes a chunk of a state with one modified entry.
-	rich.Entries[0].Value = append(rich.Entries[0].Value, 0x48, 0x01)
+	modified := chunk(0) // This becomes a chunk of a state with one modified entry.
+	modified.Entries[0].Value = append(modified.Entries[0].Value, 0x48, 0x01)
 	other := proto.CloneOf(manifest)
-	other.Chunks[0] = hashOf(t, rich)
+	other.Chunks[0] = hashOf(t, modified)
 	for name, c := range map[string]struct {
 		list   func() *ledgerv1.SnapshotResponse
 		chunk  func(n uint32) *ledgerv1.SnapshotResponse
 		faulty bool
 	}{
-		"another state":    {manifestMessage(other), func(n uint32) *ledgerv1.SnapshotResponse { return chunkMessage(pick(n == 0, rich, chunk(n))) }, true},
-		"wrong chunk":      {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(rich) }, true},
+		"another state":    {manifestMessage(other), func(n uint32) *ledgerv1.SnapshotResponse { return chunkMessage(pick(n == 0, modified, chunk(n))) }, true},
+		"wrong chunk":      {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(modified) }, true},
 		"empty chunk":      {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return chunkMessage(&ledgerv1.SnapshotChunk{}) }, true},
 		"no chunk":         {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return &ledgerv1.SnapshotResponse{} }, true},
 		"chunks not found": {manifestMessage(manifest), func(uint32) *ledgerv1.SnapshotResponse { return notFound() }, false},

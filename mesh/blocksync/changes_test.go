@@ -159,7 +159,7 @@ func TestByzantineChanges(t *testing.T) {
 	forged.Proof.Value[len(forged.Proof.Value)-1] ^= 1
 	unsigned := proto.CloneOf(all[0])
 	unsigned.Certificate = nil
-	stays := &ledgerv1.ValidatorsProof{Header: all[0].Header, Certificate: all[0].Certificate, Proof: all[0].Proof}
+	repeated := &ledgerv1.ValidatorsProof{Header: all[0].Header, Certificate: all[0].Certificate, Proof: all[0].Proof}
 	for name, c := range map[string]struct {
 		answer func(s network.Stream, w pbio.Writer, after uint64)
 		faulty bool // whether the fault is provable
@@ -169,7 +169,7 @@ func TestByzantineChanges(t *testing.T) {
 		"reordered": {respond(changesMessage(false, all[1], all[0])), true},
 		"a gap":     {respond(changesMessage(false, all[0], all[2], all[3])), true},
 		"same change forever": {func(_ network.Stream, w pbio.Writer, _ uint64) {
-			_ = w.WriteMsg(changesMessage(true, stays))
+			_ = w.WriteMsg(changesMessage(true, repeated))
 		}, true},
 		"empty with more set": {respond(changesMessage(true)), true},
 		"too many": {func(_ network.Stream, w pbio.Writer, _ uint64) {

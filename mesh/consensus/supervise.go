@@ -150,8 +150,8 @@ func (s *supervisor) checkVoteLog(target uint64) {
 func (s *supervisor) discardVoteLog(err error) {
 	e := s.e
 	e.role.Store(Observer)
-	if aside := moveVoteLogAside(e.cfg.Dir); aside != nil {
-		e.failPermanently(errors.Join(err, aside))
+	if moveErr := moveVoteLogAside(e.cfg.Dir); moveErr != nil {
+		e.failPermanently(errors.Join(err, moveErr))
 		return
 	}
 	e.log.Error("vote log is unreadable and was moved aside", "err", err)

@@ -69,9 +69,9 @@ func truncateTornRecord(dir string) error {
 // created.
 func moveVoteLogAside(dir string) error {
 	for i := 1; i < 1000; i++ {
-		bad := fmt.Sprintf("%s.bad%d", voteLogDir(dir), i)
-		if _, err := os.Lstat(bad); errors.Is(err, os.ErrNotExist) {
-			return os.Rename(voteLogDir(dir), bad)
+		target := fmt.Sprintf("%s.bad%d", voteLogDir(dir), i)
+		if _, err := os.Lstat(target); errors.Is(err, os.ErrNotExist) {
+			return os.Rename(voteLogDir(dir), target)
 		}
 	}
 	return errors.New("too many unreadable vote logs (votes.bad*) have been moved aside")

@@ -242,17 +242,17 @@ func TestEveryFault(t *testing.T) {
 	for _, n := range s.honest {
 		others = append(others, n.Mesh().PeerID())
 	}
-	alone := s.nodeBlocking(7, dir, others, s.rogue.Mesh().Bootstrap().Addresses...)
+	rogueOnly := s.nodeBlocking(7, dir, others, s.rogue.Mesh().Bootstrap().Addresses...)
 	s.await("a corrupt block or snapshot to be served", func() bool { c := s.rogue.Counts(); return c[badBlocks]+c[badSnapshots] > 0 })
 	first := s.honest[0].Chain()
-	if h := alone.Chain().Height(); h > 0 {
+	if h := rogueOnly.Chain().Height(); h > 0 {
 		b, err := first.At(h)
 		s.must(err)
-		if b.Hash != alone.Chain().Status().Hash {
+		if b.Hash != rogueOnly.Chain().Status().Hash {
 			t.Fatal("a joining node accepted a corrupt block")
 		}
 	}
-	s.must(alone.Close())
+	s.must(rogueOnly.Close())
 	joined := s.node(7, dir, s.addresses()...)
 	s.pay(2)
 	s.checkAgreement(append(s.honest, joined)...)
