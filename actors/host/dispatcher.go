@@ -78,7 +78,8 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		return
 	}
 	switch ctx.Message().(type) {
-	// Place first, so that these handlers never see a slot that could be placed.
+	// Place first, so that these handlers see no slot that could be placed, except while the draw key
+	// is awaited.
 	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery:
 		if d.placeDue {
 			d.placeDue = false

@@ -255,3 +255,20 @@ func TestFullPostCommitQueueBlocksEntitiesNotTheLog(t *testing.T) {
 		time.Sleep(3 * time.Second)
 	})
 }
+
+func TestTasksAreDeliveredWhenAnObserverPanics(t *testing.T) {
+	t.Parallel()
+	inBubble(t, "", nil, func(f *fixture, _ *heldLog) {
+		f.host.Observe(func(to actors.Address, _ []events.Fact) {
+			if to.Room == actors.AssignmentType {
+				panic("observer failed")
+			}
+		})
+		f.addWorkers(2)
+		f.submit(1)
+		time.Sleep(time.Second)
+		if n := len(f.tasks()); n != 2 {
+			f.t.Errorf("%d tasks were delivered, want 2", n)
+		}
+	})
+}

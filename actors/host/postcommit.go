@@ -1,7 +1,6 @@
 package host
 
 import (
-	"fmt"
 	"runtime/debug"
 	"sync"
 	"sync/atomic"
@@ -52,20 +51,25 @@ func (c *postCommit) reply(reply any, err error) {
 }
 
 func (c *postCommit) run() {
+	if c.err != nil {
+		c.contain(func() { c.reply(nil, c.err) })
+		return
+	}
+	c.contain(func() { c.host.notify(c.entity, c.facts) })
+	c.contain(func() { c.reply(c.result, nil) })
+	c.contain(func() { c.host.runExternalEffects(c.effects, c.job) })
+}
+
+// contain runs one step and logs a panic in it. Observers and reply callbacks are foreign code, and
+// their panics must not cost the entity its external effects, which only a reload would repeat.
+func (c *postCommit) contain(step func()) {
 	defer func() {
 		if r := recover(); r != nil {
 			c.host.counters.panics.Add(1)
 			c.host.cfg.Logger.Error("post-commit action panicked", "stream", c.entity.Stream(), "reason", r, "stack", string(debug.Stack()))
-			c.reply(nil, fmt.Errorf("%w: %v", errFailed, r))
 		}
 	}()
-	if c.err != nil {
-		c.reply(nil, c.err)
-		return
-	}
-	c.host.notify(c.entity, c.facts)
-	c.reply(c.result, nil)
-	c.host.runExternalEffects(c.effects, c.job)
+	step()
 }
 
 // maxPostCommits is the length of the queue at which entities stop appending. The queue can exceed
