@@ -1,42 +1,42 @@
 // The tasks of this worker from their arrival until they are settled, across connections.
-import type { Card } from "./card";
-import { type Crew, Stopped } from "./crew";
+import type { GPUBackend } from "./card";
+import { type ThreadPool, Stopped } from "./crew";
 import type { Identity } from "./identity";
-import type { Library } from "./library";
+import type { BlobCache } from "./library";
 import type { Run } from "./module";
-import { type Assign, Outcome, type Result, say, type Settled } from "./protocol";
+import { type Assign, Outcome, type Result, outgoing, type Settled } from "./protocol";
 import { checksum, hex, resultText, sha256 } from "./signed";
 import { type Bytes, Message } from "./wire";
 
 /** Speaker is a connection on which tasks may be spoken of. */
-export interface Speaker { send(...messages: Bytes[]): void }
+export interface Sender { send(...messages: Bytes[]): void }
 
 export interface Task {
   readonly assign: Assign;
   readonly since: number;
   state: "waiting" | "running" | "returned";
-  card?: boolean; // the graphics card computes it
-  answer?: Bytes[]; // the message and its payload
+  gpu?: boolean; // the graphics card computes it
+  messages?: Bytes[]; // the message and its payload
   stop?: () => void;
 }
 
 /** Sent is what a receipt has to say of a result. */
-interface Sent { job: string; slot: number; checksum: string; recorded: boolean }
+interface SentResult { job: string; slot: number; checksum: string; recorded: boolean }
 
-const unreceipted = 4096; // results that are remembered until their receipt is there
+const maxUnreceipted = 4096; // results that are remembered until their receipt is there
 
-export class Desk {
+export class TaskTable {
   readonly tasks = new Map<bigint, Task>();
   readonly counts = { returned: 0, recorded: 0, refused: 0, late: 0, failed: 0, fuel: 0n };
-  private readonly sent = new Map<bigint, Sent>();
-  private speaker?: Speaker;
+  private readonly sent = new Map<bigint, SentResult>();
+  private sender?: Sender;
 
   constructor(
     private readonly identity: Identity,
-    private readonly library: Library,
-    private readonly crew: Crew,
-    private readonly card: Card,
-    private readonly changed: () => void,
+    private readonly blobs: BlobCache,
+    private readonly pool: ThreadPool,
+    private readonly gpu: GPUBackend,
+    private readonly onChange: () => void,
   ) {}
 
   get held(): bigint[] {
@@ -44,69 +44,69 @@ export class Desk {
   }
 
   /** take puts a task on the desk and acknowledges it, also when it comes again. */
-  take(assign: Assign, input: Bytes): void {
-    this.speaker?.send(say.ack([assign.token]));
+  add(assign: Assign, input: Bytes): void {
+    this.sender?.send(outgoing.ack([assign.token]));
     const old = this.tasks.get(assign.token);
     if (old) {
-      if (old.answer) this.speaker?.send(...old.answer);
+      if (old.messages) this.sender?.send(...old.messages);
       return;
     }
     const task: Task = { assign, since: Date.now(), state: "waiting" };
     this.tasks.set(assign.token, task);
-    this.changed();
-    void this.work(task, input);
+    this.onChange();
+    void this.execute(task, input);
   }
 
-  private async work(task: Task, input: Bytes): Promise<void> {
-    const a = task.assign, here = () => this.tasks.get(a.token) === task;
+  private async execute(task: Task, input: Bytes): Promise<void> {
+    const a = task.assign, isCurrent = () => this.tasks.get(a.token) === task;
     try {
-      const [module, shared] = await Promise.all([this.library.module(a.module), this.library.shared(a.shared)]);
-      if (!here()) return;
-      const given = { module, shared, input, fuel: a.fuel, most: a.most };
-      const by = async <T>(computer: { run(r: Run, timeout: number, begun: () => void): { result: Promise<T>; stop: () => void } }) => {
-        const run = computer.run(given, a.timeout, () => {
+      const [module, shared] = await Promise.all([this.blobs.module(a.module), this.blobs.shared(a.shared)]);
+      if (!isCurrent()) return;
+      const request = { module, shared, input, fuel: a.fuel, maxOutput: a.maxOutput };
+      const runOn = async <T>(backend: { run(r: Run, timeout: number, onStart: () => void): { result: Promise<T>; stop: () => void } }) => {
+        const run = backend.run(request, a.timeout, () => {
           task.state = "running";
-          this.changed();
+          this.onChange();
         });
         task.stop = run.stop;
         const result = await run.result;
         task.stop = undefined;
         return result;
       };
-      task.card = this.card.takes(module);
-      let result = task.card ? await by(this.card) : undefined;
+      task.gpu = this.gpu.accepts(module);
+      let result = task.gpu ? await runOn(this.gpu) : undefined;
       if (!result) {
-        if (!here()) return;
-        task.card = false;
-        result = await by(this.crew);
+        if (!isCurrent()) return;
+        task.gpu = false;
+        result = await runOn(this.pool);
       }
-      const answer = await this.answer(a, result);
-      if (!here()) return;
-      task.answer = answer;
+      const messages = await this.encodeResult(a, result);
+      if (!isCurrent()) return;
+      task.messages = messages;
       task.state = "returned";
       this.counts.returned++;
       this.counts.fuel += result.fuel;
-      this.speaker?.send(...answer);
+      this.sender?.send(...messages);
     } catch (e) {
-      if (e instanceof Stopped || !here()) return;
+      if (e instanceof Stopped || !isCurrent()) return;
       this.tasks.delete(a.token);
       this.counts.failed++;
-      this.speaker?.send(say.failed(a.token, String(e)));
+      this.sender?.send(outgoing.failed(a.token, String(e)));
     }
-    this.changed();
+    this.onChange();
   }
 
   /** answer signs a result. */
-  private async answer(a: Assign, r: Result): Promise<Bytes[]> {
+  private async encodeResult(a: Assign, r: Result): Promise<Bytes[]> {
     const sum = await sha256(r.output);
     const signature = await this.identity.sign(await resultText(a, r, sum));
     this.sent.set(a.token, { job: a.job, slot: a.slot, checksum: hex(await checksum(r, sum)), recorded: false });
-    if (this.sent.size > unreceipted) this.sent.delete(this.sent.keys().next().value!);
-    return [say.result(a, r, sum, signature), r.output];
+    if (this.sent.size > maxUnreceipted) this.sent.delete(this.sent.keys().next().value!);
+    return [outgoing.result(a, r, sum, signature), r.output];
   }
 
   /** settled ends the keeping of results. It returns the task, where it was one. */
-  settled(m: Settled): Task | undefined {
+  settle(m: Settled): Task | undefined {
     const task = this.tasks.get(m.tokens[0] ?? 0n);
     const kind = m.outcome === Outcome.Rejected ? "refused" : m.outcome === Outcome.Stale ? "late" : "recorded";
     this.counts[kind] += m.tokens.length;
@@ -119,19 +119,19 @@ export class Desk {
   }
 
   /** owed tells whether a receipt is still to come. */
-  get owed(): boolean {
+  get awaitingReceipts(): boolean {
     return [...this.sent.values()].some((s) => s.recorded);
   }
 
   /** receipted counts what an orchestrator says it has recorded, and was never sent so. */
-  receipted(body: Message): number {
-    let strange = 0;
+  checkReceipts(body: Message): number {
+    let mismatches = 0;
     for (const r of body.messages(3)) {
-      const token = r.big(3), was = this.sent.get(token);
+      const token = r.uint64(3), sent = this.sent.get(token);
       this.sent.delete(token);
-      if (was?.job !== r.text(1) || was.slot !== r.small(2) || was.checksum !== hex(r.bytes(4)) || !r.big(5)) strange++;
+      if (sent?.job !== r.text(1) || sent.slot !== r.uint32(2) || sent.checksum !== hex(r.bytes(4)) || !r.uint64(5)) mismatches++;
     }
-    return strange;
+    return mismatches;
   }
 
   /** drop takes tasks off the desk and stops them. */
@@ -141,28 +141,28 @@ export class Desk {
       this.tasks.delete(token);
       task?.stop?.();
     }
-    this.changed();
+    this.onChange();
   }
 
   /** attach makes a connection the one that is spoken on, and says there what is still open. */
-  attach(speaker: Speaker, counts: bigint[]): void {
-    const keep = new Set(counts);
+  attach(sender: Sender, resumed: bigint[]): void {
+    const keep = new Set(resumed);
     this.drop(this.held.filter((token) => !keep.has(token)));
-    this.speaker = speaker;
+    this.sender = sender;
     const open = [...this.tasks.values()];
-    const acks = open.filter((t) => !t.answer).map((t) => t.assign.token);
-    if (acks.length) speaker.send(say.ack(acks));
-    for (const t of open) if (t.answer) speaker.send(...t.answer);
+    const acks = open.filter((t) => !t.messages).map((t) => t.assign.token);
+    if (acks.length) sender.send(outgoing.ack(acks));
+    for (const t of open) if (t.messages) sender.send(...t.messages);
   }
 
-  detach(speaker: Speaker): void {
-    if (this.speaker === speaker) this.speaker = undefined;
+  detach(sender: Sender): void {
+    if (this.sender === sender) this.sender = undefined;
   }
 
   /** handBack gives away what has no result yet, what runs only if all is set. */
-  handBack(all: boolean): void {
-    const back = [...this.tasks.values()].filter((t) => t.state === "waiting" || all && t.state === "running").map((t) => t.assign.token);
-    for (const token of back) this.speaker?.send(say.failed(token, "the worker is stopping"));
-    this.drop(back);
+  returnTasks(all: boolean): void {
+    const tokens = [...this.tasks.values()].filter((t) => t.state === "waiting" || all && t.state === "running").map((t) => t.assign.token);
+    for (const token of tokens) this.sender?.send(outgoing.failed(token, "the worker is stopping"));
+    this.drop(tokens);
   }
 }

@@ -4,50 +4,50 @@ import { type Run, run } from "./module";
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
 
-type Three = [number, number, number];
+type Vec3 = [number, number, number];
 
 interface Plan {
   buffers: { bytes: number; write?: boolean }[]; // the last one is the result
-  passes: { entry: string; groups: Three; size: number; cost: number }[];
+  passes: { entry: string; groups: Vec3; size: number; cost: number }[];
   cost: number; // the fuel, whatever the input
   shader: string;
 }
 
 const section = "shardy_kernel";
 
-function textOf(module: WebAssembly.Module): string | undefined {
+function planText(module: WebAssembly.Module): string | undefined {
   const [data] = WebAssembly.Module.customSections(module, section);
   return data && new TextDecoder().decode(data);
 }
 
 // A card is fast because it computes many invocations at once. One alone takes it about so many times as long as a processor.
-const slowness = 50;
+const invocationSlowdown = 50;
 
 /** suits tells whether a module is a kernel that a card is likely to compute faster than a processor. */
-export function suits(module: WebAssembly.Module): boolean {
-  const text = textOf(module);
+export function suitsGPU(module: WebAssembly.Module): boolean {
+  const text = planText(module);
   if (!text) return false;
   const { passes, cost }: Plan = JSON.parse(text);
-  return passes.reduce((sum, p) => sum + slowness * p.cost / (p.groups[0] * p.groups[1] * p.groups[2] * p.size), 0) < cost;
+  return passes.reduce((sum, p) => sum + invocationSlowdown * p.cost / (p.groups[0] * p.groups[1] * p.groups[2] * p.size), 0) < cost;
 }
 
 // Systems reset a card that is busy for two seconds, and the screen stands still meanwhile: so work is cut into submissions
 // of this length. The cost is the largest possible: what comes first may cost less than what follows.
-const submission = 50; // ms
-const most = 1e10; // operations in one, which also a slow card does within a second
+const submissionTarget = 50; // ms
+const maxSubmissionOps = 1e10; // operations in one, which also a slow card does within a second
 
 /** cut returns how many workgroups go next, from a place on: at most n, and a box. */
-export function cut([x, y]: Three, [width, height, depth]: Three, z: number, n: number): Three {
+export function nextBoxSize([x, y]: Vec3, [width, height, depth]: Vec3, z: number, n: number): Vec3 {
   if (x === 0 && y === 0 && n >= width * height) return [width, height, Math.min(depth - z, Math.floor(n / (width * height)))];
   if (x === 0 && n >= width) return [width, Math.min(height - y, Math.floor(n / width)), 1];
   return [Math.min(width - x, n), 1, 1];
 }
 
 /** pieces cuts workgroups into boxes that follow each other; room says how many fit into the next. */
-export function* pieces(groups: Three, room: () => number): Generator<{ at: Three; size: Three }> {
-  const at: Three = [0, 0, 0];
+export function* splitWorkgroups(groups: Vec3, capacity: () => number): Generator<{ at: Vec3; size: Vec3 }> {
+  const at: Vec3 = [0, 0, 0];
   while (at[2] < groups[2]) {
-    const size = cut(at, groups, at[2], Math.max(1, Math.floor(room())));
+    const size = nextBoxSize(at, groups, at[2], Math.max(1, Math.floor(capacity())));
     yield { at: [...at], size };
     if ((at[0] += size[0]) === groups[0]) [at[0], at[1]] = [0, at[1] + size[1]];
     if (at[1] === groups[1]) [at[1], at[2]] = [0, at[2] + size[2]];
@@ -58,18 +58,18 @@ export function* pieces(groups: Three, room: () => number): Generator<{ at: Thre
 interface Kernel {
   plan: Plan;
   bindings: GPUBindGroupLayout;
-  start: GPUBuffer; // where a submission begins: added to the ids of workgroups
-  place: GPUBindGroup;
+  offsetBuffer: GPUBuffer; // where a submission begins: added to the ids of workgroups
+  offsetGroup: GPUBindGroup;
   passes: Map<string, GPUComputePipeline>;
   speed: number; // operations in a ms, as far as known
 }
 
-class Card {
-  lost = "";
+class Device {
+  lostReason = "";
   private readonly kernels = new Map<string, Promise<Kernel>>(); // the newest is the last
 
   constructor(private readonly device: GPUDevice) {
-    void device.lost.then((l) => this.lost = l.message || l.reason || "without a word");
+    void device.lost.then((l) => this.lostReason = l.message || l.reason || "without a word");
   }
 
   kernel(text: string): Promise<Kernel> {
@@ -85,36 +85,36 @@ class Card {
     const { device } = this, visibility = GPUShaderStage.COMPUTE;
     const layout = (...types: GPUBufferBindingType[]) =>
       device.createBindGroupLayout({ entries: types.map((type, binding) => ({ binding, visibility, buffer: { type } })) });
-    const bindings = layout(...plan.buffers.map((b) => b.write ? "storage" as const : "read-only-storage" as const)), own = layout("uniform");
+    const bindings = layout(...plan.buffers.map((b) => b.write ? "storage" as const : "read-only-storage" as const)), offsetLayout = layout("uniform");
     const module = device.createShaderModule({ code: plan.shader });
-    const shape = device.createPipelineLayout({ bindGroupLayouts: [bindings, own] });
+    const pipelineLayout = device.createPipelineLayout({ bindGroupLayouts: [bindings, offsetLayout] });
     const passes = new Map<string, GPUComputePipeline>();
     for (const entryPoint of new Set(plan.passes.map((p) => p.entry))) {
-      passes.set(entryPoint, await device.createComputePipelineAsync({ layout: shape, compute: { module, entryPoint } }).catch(async (e) => {
+      passes.set(entryPoint, await device.createComputePipelineAsync({ layout: pipelineLayout, compute: { module, entryPoint } }).catch(async (e) => {
         const { messages } = await module.getCompilationInfo(), cause = messages.find((m) => m.type === "error");
         throw cause ? new Error(`line ${cause.lineNum} of the shader: ${cause.message}`) : e;
       }));
     }
-    const start = device.createBuffer({ size: 16, usage: GPUBufferUsage.UNIFORM | GPUBufferUsage.COPY_DST });
-    const place = device.createBindGroup({ layout: own, entries: [{ binding: 0, resource: { buffer: start } }] });
-    return { plan, bindings, start, place, passes, speed: 1e4 };
+    const offsetBuffer = device.createBuffer({ size: 16, usage: GPUBufferUsage.UNIFORM | GPUBufferUsage.COPY_DST });
+    const offsetGroup = device.createBindGroup({ layout: offsetLayout, entries: [{ binding: 0, resource: { buffer: offsetBuffer } }] });
+    return { plan, bindings, offsetBuffer, offsetGroup, passes, speed: 1e4 };
   }
 
   /** compute returns the result, or throws: what the card has not computed without an error is none. */
   async compute(kernel: Kernel, input: Bytes): Promise<Bytes> {
     const { device } = this, kinds = ["validation", "out-of-memory", "internal"] as const, buffers: GPUBuffer[] = [];
     for (const kind of kinds) device.pushErrorScope(kind);
-    let output: Bytes | undefined, wrong: unknown;
+    let output: Bytes | undefined, failure: unknown;
     try {
       output = await this.dispatch(kernel, input, buffers);
     } catch (e) {
-      wrong = e;
+      failure = e;
     }
     const errors = await Promise.all(kinds.map(() => device.popErrorScope().catch((e) => e as Error)));
     for (const b of buffers) b.destroy();
-    if (this.lost) throw new Error(`the card was lost: ${this.lost}`);
+    if (this.lostReason) throw new Error(`the card was lost: ${this.lostReason}`);
     for (const e of errors) if (e) throw new Error(`the card refuses: ${e.message}`);
-    if (!output) throw wrong;
+    if (!output) throw failure;
     return output;
   }
 
@@ -136,20 +136,20 @@ class Card {
     });
     const group = device.createBindGroup({ layout: kernel.bindings, entries });
     for (const { entry, groups, cost } of plan.passes) {
-      const each = cost / (groups[0] * groups[1] * groups[2]);
-      for (const { at, size } of pieces(groups, () => Math.min(kernel.speed * submission, most) / each)) {
-        queue.writeBuffer(kernel.start, 0, new Uint32Array([...at, 0]));
+      const costPerGroup = cost / (groups[0] * groups[1] * groups[2]);
+      for (const { at, size } of splitWorkgroups(groups, () => Math.min(kernel.speed * submissionTarget, maxSubmissionOps) / costPerGroup)) {
+        queue.writeBuffer(kernel.offsetBuffer, 0, new Uint32Array([...at, 0]));
         const encoder = device.createCommandEncoder(), pass = encoder.beginComputePass();
         pass.setPipeline(kernel.passes.get(entry)!);
         pass.setBindGroup(0, group);
-        pass.setBindGroup(1, kernel.place);
+        pass.setBindGroup(1, kernel.offsetGroup);
         pass.dispatchWorkgroups(...size);
         pass.end();
         const begin = performance.now();
         queue.submit([encoder.finish()]);
         await queue.onSubmittedWorkDone();
-        if (this.lost) throw new Error(this.lost);
-        const speed = each * size[0] * size[1] * size[2] / Math.max(performance.now() - begin, 0.1);
+        if (this.lostReason) throw new Error(this.lostReason);
+        const speed = costPerGroup * size[0] * size[1] * size[2] / Math.max(performance.now() - begin, 0.1);
         kernel.speed = Math.min(speed, 4 * kernel.speed);
       }
     }
@@ -162,26 +162,26 @@ class Card {
   }
 }
 
-let card: Promise<Card> | undefined;
+let currentDevice: Promise<Device> | undefined;
 
-async function open(): Promise<Card> {
+async function openDevice(): Promise<Device> {
   const adapter = await navigator.gpu?.requestAdapter({ powerPreference: "high-performance" });
   if (!adapter) throw new Error("this browser offers no graphics card");
-  return new Card(await adapter.requestDevice());
+  return new Device(await adapter.requestDevice());
 }
 
 /** runOnCard runs a kernel with the status, output and fuel of its twin. It throws when the card did not do that. */
-export async function runOnCard(t: Run): Promise<Result> {
-  const text = textOf(t.module);
+export async function runOnGPU(t: Run): Promise<Result> {
+  const text = planText(t.module);
   if (!text) return run(t);
-  const c = await (card ??= open());
+  const c = await (currentDevice ??= openDevice());
   try {
     const kernel = await c.kernel(text), { plan } = kernel;
-    const needs = plan.buffers.reduce((n, b) => b.write ? n : n + b.bytes, 0);
+    const inputSize = plan.buffers.reduce((n, b) => b.write ? n : n + b.bytes, 0);
     const input = new Uint8Array(await new Blob([...t.shared, t.input]).arrayBuffer());
-    if (input.length !== needs || t.fuel < BigInt(plan.cost) || t.most < plan.buffers.at(-1)!.bytes) return run(t); // it ends at once
+    if (input.length !== inputSize || t.fuel < BigInt(plan.cost) || t.maxOutput < plan.buffers.at(-1)!.bytes) return run(t); // it ends at once
     return { status: Status.OK, output: await c.compute(kernel, input), fuel: BigInt(plan.cost) };
   } finally {
-    if (c.lost) card = undefined; // the next run asks for it anew
+    if (c.lostReason) currentDevice = undefined; // the next run asks for it anew
   }
 }

@@ -8,7 +8,7 @@ export interface Run {
   shared: Blob[]; // go before the input
   input: Bytes;
   fuel: bigint;
-  most: number; // bytes of output
+  maxOutput: number; // bytes of output
 }
 
 interface Exports {
@@ -19,7 +19,7 @@ interface Exports {
 }
 
 /** Shared data is read in such pieces: it may be larger than what is left beside the module's memory. */
-const piece = 8 << 20;
+const readSize = 8 << 20;
 
 /**
  * run makes a fresh instance and runs it. It throws when this browser cannot: for want of memory, or because its stack is
@@ -28,28 +28,28 @@ const piece = 8 << 20;
 export async function run(t: Run): Promise<Result> {
   const module = new WebAssembly.Instance(t.module).exports as unknown as Exports;
   const { memory, __shardy_fuel: counter } = module;
-  const ended = (status: Status, output: Bytes = new Uint8Array()): Result =>
+  const result = (status: Status, output: Bytes = new Uint8Array()): Result =>
     ({ status, output, fuel: counter.value < 0n ? t.fuel : t.fuel - counter.value });
   const size = t.shared.reduce((n, b) => n + b.size, t.input.length);
   counter.value = t.fuel;
   try {
     const at = module.shardy_alloc(size) >>> 0;
-    if (at + size > memory.buffer.byteLength) return ended(Status.BadOutput);
+    if (at + size > memory.buffer.byteLength) return result(Status.BadOutput);
     let to = at;
     for (const b of t.shared) {
-      for (let from = 0; from < b.size; from += piece) {
-        const part = new Uint8Array(await b.slice(from, from + piece).arrayBuffer());
+      for (let from = 0; from < b.size; from += readSize) {
+        const part = new Uint8Array(await b.slice(from, from + readSize).arrayBuffer());
         new Uint8Array(memory.buffer).set(part, to);
         to += part.length;
       }
     }
     new Uint8Array(memory.buffer).set(t.input, to);
-    const answer = BigInt.asUintN(64, module.shardy_run(at, size));
-    const start = Number(answer >> 32n), length = Number(answer & 0xffffffffn);
-    if (length > t.most || start + length > memory.buffer.byteLength) return ended(Status.BadOutput);
-    return ended(Status.OK, new Uint8Array(memory.buffer as ArrayBuffer, start, length).slice());
+    const packed = BigInt.asUintN(64, module.shardy_run(at, size));
+    const start = Number(packed >> 32n), length = Number(packed & 0xffffffffn);
+    if (length > t.maxOutput || start + length > memory.buffer.byteLength) return result(Status.BadOutput);
+    return result(Status.OK, new Uint8Array(memory.buffer as ArrayBuffer, start, length).slice());
   } catch (e) {
     if (!(e instanceof WebAssembly.RuntimeError)) throw e;
-    return ended(counter.value < 0n ? Status.OutOfFuel : Status.Trap);
+    return result(counter.value < 0n ? Status.OutOfFuel : Status.Trap);
   }
 }

@@ -1,98 +1,98 @@
 // One connection to the orchestrator: docs/worker-protocol.md. Pings are the browser's business, and are never seen here.
-import type { Card } from "./card";
-import type { Crew } from "./crew";
-import type { Desk, Speaker } from "./desk";
+import type { GPUBackend } from "./card";
+import type { ThreadPool } from "./crew";
+import type { TaskTable, Sender } from "./desk";
 import { type Identity, verify } from "./identity";
-import type { Library } from "./library";
-import { type Admitted, type Assign, Code, type FromOrchestrator, Measured, type Question, read, Refusal, type Rejected, say, type Settled, subprotocol } from "./protocol";
-import { keep, type Receipt } from "./receipts";
-import { helloText, recordedText, refusedText, rejectedText, same, sha256 } from "./signed";
+import type { BlobCache } from "./library";
+import { type Admitted, type Assign, Code, type FromOrchestrator, BenchmarkKind, type Benchmark, decode, Refusal, type Rejected, outgoing, type Settled, subprotocol } from "./protocol";
+import { storeReceipt, type Receipt } from "./receipts";
+import { helloText, recordedText, refusedText, rejectedText, bytesEqual, sha256 } from "./signed";
 import { type Bytes, Malformed, Message } from "./wire";
 
 /** Claim is what this browser says it can do. It only caps what is measured. */
 export interface Claim { mflops: number; memory: number; cores: number; os: string; engine: string }
 
 /** Office is what outlives a connection. */
-export interface Office {
+export interface WorkerContext {
   readonly identity: Identity;
-  readonly desk: Desk;
-  readonly library: Library;
-  readonly crew: Crew;
-  readonly card: Card;
+  readonly taskTable: TaskTable;
+  readonly blobs: BlobCache;
+  readonly pool: ThreadPool;
+  readonly gpu: GPUBackend;
   readonly claim: Claim;
   credits(): number;
   /** changed is called when there is something else to show. */
-  changed(): void;
+  onChange(): void;
 }
 
 /** End says why a connection has ended, and what is to come. */
-export interface End {
-  why: string;
+export interface SessionEnd {
+  reason: string;
   final: boolean; // trying again is of no use
-  least: number; // ms to wait before the next try
-  stood: boolean; // it had been there for a second
+  minDelay: number; // ms to wait before the next try
+  stable: boolean; // it had been there for a second
   admitted: boolean;
 }
 
-const handshakeLimit = 15_000;
+const handshakeTimeout = 15_000;
 
-export class Session implements Speaker {
-  readonly ended: Promise<End>;
+export class Session implements Sender {
+  readonly ended: Promise<SessionEnd>;
   admitted?: Admitted;
-  testing = ""; // why this worker is tested again
-  drained?: string; // why nothing new comes
+  benchmarkReason = ""; // why this worker is tested again
+  drainReason?: string; // why nothing new comes
   leaving = false;
-  over = false;
-  asked = 0; // when the last result left
-  heard = Date.now();
+  closed = false;
+  lastResultAt = 0; // when the last result left
+  lastMessageAt = Date.now();
 
   private readonly socket: WebSocket;
-  private server: Bytes = new Uint8Array();
-  private announced?: Assign;
-  private weighed = false; // the graphics card was measured since this worker was admitted
-  private turn: Promise<void> = Promise.resolve();
-  private readonly end: Pick<End, "why" | "final" | "least"> = { why: "", final: false, least: 0 };
-  private finish!: (e: End) => void;
-  private readonly limit: ReturnType<typeof setTimeout>;
+  private serverKey: Bytes = new Uint8Array();
+  private pendingAssign?: Assign;
+  private gpuBenchmarked = false; // the graphics card was measured since this worker was admitted
+  private handlerChain: Promise<void> = Promise.resolve();
+  private readonly end: Pick<SessionEnd, "reason" | "final" | "minDelay"> = { reason: "", final: false, minDelay: 0 };
+  private resolveEnded!: (e: SessionEnd) => void;
+  private readonly handshakeTimer: ReturnType<typeof setTimeout>;
 
-  constructor(private readonly office: Office) {
-    this.ended = new Promise((done) => this.finish = done);
+  constructor(private readonly context: WorkerContext) {
+    this.ended = new Promise((resolve) => this.resolveEnded = resolve);
     this.socket = new WebSocket(`${location.origin.replace(/^http/, "ws")}/ws/worker`, subprotocol);
     this.socket.binaryType = "arraybuffer";
     let opened = 0;
-    this.limit = setTimeout(() => this.abandon("the orchestrator does not answer"), handshakeLimit);
+    this.handshakeTimer = setTimeout(() => this.abandon("the orchestrator does not answer"), handshakeTimeout);
     this.socket.onopen = () => {
       opened = Date.now();
-      this.send(say.hello(office.identity.publicKey));
+      this.send(outgoing.hello(context.identity.publicKey));
     };
     this.socket.onmessage = (e: MessageEvent<ArrayBuffer>) => {
-      this.heard = Date.now();
-      this.turn = this.turn.then(() => this.take(new Uint8Array(e.data))).catch((failure) => {
+      this.lastMessageAt = Date.now();
+      this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data))).catch((failure) => {
         console.warn("shardy:", failure);
-        this.end.why ||= failure instanceof Malformed ? `the orchestrator said what is no message: ${failure.message}` : String(failure);
+        this.end.reason ||= failure instanceof Malformed ? `the orchestrator said what is no message: ${failure.message}` : String(failure);
         this.socket.close(1000);
       });
     };
-    this.socket.onclose = () => void this.turn.then(() => this.finished(opened > 0 && Date.now() - opened > 1000));
+    this.socket.onclose = () => void this.handlerChain.then(() => this.markEnded(opened > 0 && Date.now() - opened > 1000));
   }
 
-  private finished(stood: boolean): void {
-    this.over = true;
-    clearTimeout(this.limit);
-    this.office.desk.detach(this);
-    this.finish({ ...this.end, why: this.end.why || (stood ? "the connection broke" : "the orchestrator does not answer"), stood, admitted: !!this.admitted });
+  private markEnded(stable: boolean): void {
+    this.closed = true;
+    clearTimeout(this.handshakeTimer);
+    this.context.taskTable.detach(this);
+    this.resolveEnded({ ...this.end, reason: this.end.reason || (stable ? "the connection broke" : "the orchestrator does not answer"), stable, admitted: !!this.admitted });
   }
 
   send(...messages: Bytes[]): void {
     if (this.socket.readyState !== WebSocket.OPEN) return;
     for (const m of messages) this.socket.send(m);
-    if (messages.length > 1) this.asked = Date.now();
+    if (messages.length > 1) this.lastResultAt = Date.now();
   }
 
   /** drain asks for nothing new, and says that the worker leaves. */
   drain(): void {
     this.leaving = true;
-    this.send(say.drain("the worker is stopping"));
+    this.send(outgoing.drain("the worker is stopping"));
   }
 
   /** close says goodbye: what this worker still has goes to others. */
@@ -104,110 +104,110 @@ export class Session implements Speaker {
    * abandon leaves a connection that is thought dead, without a goodbye: the next one of this worker takes its tasks along,
    * and has the orchestrator end this one.
    */
-  abandon(why: string): void {
+  abandon(reason: string): void {
     this.socket.onopen = this.socket.onmessage = this.socket.onclose = null;
-    setTimeout(() => this.socket.close(), handshakeLimit);
-    this.end.why ||= why;
-    this.finished(this.admitted !== undefined);
+    setTimeout(() => this.socket.close(), handshakeTimeout);
+    this.end.reason ||= reason;
+    this.markEnded(this.admitted !== undefined);
   }
 
-  private async take(data: Bytes): Promise<void> {
-    const { desk } = this.office, assign = this.announced;
+  private async handleMessage(data: Bytes): Promise<void> {
+    const { taskTable } = this.context, assign = this.pendingAssign;
     if (assign) {
-      this.announced = undefined;
-      if (data.length !== assign.inputSize || !same(await sha256(data), assign.inputSum)) throw new Malformed("another input than announced");
-      if (this.leaving) this.send(say.failed(assign.token, "the worker is stopping"));
-      else desk.take(assign, data);
+      this.pendingAssign = undefined;
+      if (data.length !== assign.inputSize || !bytesEqual(await sha256(data), assign.inputSum)) throw new Malformed("another input than announced");
+      if (this.leaving) this.send(outgoing.failed(assign.token, "the worker is stopping"));
+      else taskTable.add(assign, data);
       return;
     }
-    const m = read(data);
+    const m = decode(data);
     switch (m.kind) {
-      case "challenge": return this.prove(m);
-      case "welcome": return this.begin(m.resume);
-      case "question": return void this.answer(m);
+      case "challenge": return this.sendProof(m);
+      case "welcome": return this.handleWelcome(m.resume);
+      case "question": return void this.runBenchmark(m);
       case "admitted":
         this.admitted = m;
-        this.testing = "";
-        if (this.weighed) this.office.card.proven = m.card > 0;
-        this.weighed = false;
-        this.giveCredits();
+        this.benchmarkReason = "";
+        if (this.gpuBenchmarked) this.context.gpu.benchmarkPassed = m.gpuMops > 0;
+        this.gpuBenchmarked = false;
+        this.sendCredits();
         break;
-      case "assign": this.announced = m; return;
-      case "cancel": desk.drop(m.tokens); return;
-      case "settled": return this.settled(m);
-      case "receipts": return this.receipts(m);
-      case "rejected": return this.rejected(m);
-      case "drain": this.drained = m.reason; break;
+      case "assign": this.pendingAssign = m; return;
+      case "cancel": taskTable.drop(m.tokens); return;
+      case "settled": return this.handleSettled(m);
+      case "receipts": return this.handleReceipts(m);
+      case "rejected": return this.handleRejected(m);
+      case "drain": this.drainReason = m.reason; break;
       case "error":
-        this.end.why = m.detail;
+        this.end.reason = m.detail;
         this.end.final = [Code.Version, Code.Signature, Code.Banned].includes(m.code);
-        if (m.code === Code.Replaced) this.end.least = 30_000; // somebody else has this key
+        if (m.code === Code.Replaced) this.end.minDelay = 30_000; // somebody else has this key
     }
-    this.office.changed();
+    this.context.onChange();
   }
 
   /** giveCredits says how many tasks this worker would hold. */
-  giveCredits(): void {
-    if (this.admitted && !this.leaving) this.send(say.credits(Math.min(this.office.credits(), this.admitted.credits || Infinity)));
+  sendCredits(): void {
+    if (this.admitted && !this.leaving) this.send(outgoing.credits(Math.min(this.context.credits(), this.admitted.credits || Infinity)));
   }
 
-  private async prove(m: FromOrchestrator & { kind: "challenge" }): Promise<void> {
-    const { identity, desk } = this.office;
-    this.server = m.server;
-    this.send(say.proof(await identity.sign(helloText(m.nonce, m.server, identity.publicKey)), desk.held));
+  private async sendProof(m: FromOrchestrator & { kind: "challenge" }): Promise<void> {
+    const { identity, taskTable } = this.context;
+    this.serverKey = m.server;
+    this.send(outgoing.proof(await identity.sign(helloText(m.nonce, m.server, identity.publicKey)), taskTable.held));
   }
 
-  private async begin(resume: bigint[]): Promise<void> {
-    clearTimeout(this.limit);
-    this.send(say.profile({ ...this.office.claim, card: await this.office.card.described() }));
-    this.office.desk.attach(this, resume);
+  private async handleWelcome(resume: bigint[]): Promise<void> {
+    clearTimeout(this.handshakeTimer);
+    this.send(outgoing.profile({ ...this.context.claim, gpu: await this.context.gpu.describe() }));
+    this.context.taskTable.attach(this, resume);
   }
 
   /** answer computes what this worker is measured by. */
-  private async answer(q: Question): Promise<void> {
-    const { library, crew, card } = this.office;
-    this.testing = q.again || "Measuring what this browser can do.";
-    this.office.changed();
+  private async runBenchmark(q: Benchmark): Promise<void> {
+    const { blobs, pool, gpu } = this.context;
+    this.benchmarkReason = q.again || "Measuring what this browser can do.";
+    this.context.onChange();
     try {
-      const module = await library.module(q.module), run = { module, shared: [], input: q.input, fuel: q.fuel, most: 16 << 20 };
-      if (q.measures === Measured.Card) {
-        this.weighed = true;
-        const { fuel, output } = await card.measured(run);
-        return this.send(say.answer(q.nonce, q.prepare ? {} : { digest: await sha256(output), fuel, output }));
+      const module = await blobs.module(q.module), run = { module, shared: [], input: q.input, fuel: q.fuel, maxOutput: 16 << 20 };
+      if (q.measures === BenchmarkKind.GPU) {
+        this.gpuBenchmarked = true;
+        const { fuel, output } = await gpu.runBenchmark(run);
+        return this.send(outgoing.answer(q.nonce, q.prepare ? {} : { digest: await sha256(output), fuel, output }));
       }
-      if (q.prepare) return this.send(say.answer(q.nonce, {}));
-      const r = await crew.run(run, 30_000).result;
-      this.send(say.answer(q.nonce, { digest: await sha256(r.output), fuel: r.fuel }));
+      if (q.prepare) return this.send(outgoing.answer(q.nonce, {}));
+      const r = await pool.run(run, 30_000).result;
+      this.send(outgoing.answer(q.nonce, { digest: await sha256(r.output), fuel: r.fuel }));
     } catch (e) {
-      this.send(say.answer(q.nonce, { failure: String(e).slice(0, 256) }));
+      this.send(outgoing.answer(q.nonce, { failure: String(e).slice(0, 256) }));
     }
   }
 
-  private async settled(m: Settled): Promise<void> {
-    const { desk, identity } = this.office, task = desk.settled(m);
+  private async handleSettled(m: Settled): Promise<void> {
+    const { taskTable, identity } = this.context, task = taskTable.settle(m);
     if (!m.receipt.length || !task || m.tokens.length !== 1) return;
-    await this.keep(refusedText(identity.publicKey, m.tokens[0]!, m.reason, m.at), m.receipt, { refused: m, job: task.assign.job, slot: task.assign.slot });
+    await this.verifyAndStore(refusedText(identity.publicKey, m.tokens[0]!, m.reason, m.at), m.receipt, { refused: m, job: task.assign.job, slot: task.assign.slot });
   }
 
-  private async receipts(m: FromOrchestrator & { kind: "receipts" }): Promise<void> {
+  private async handleReceipts(m: FromOrchestrator & { kind: "receipts" }): Promise<void> {
     const body = new Message(m.body);
-    if (!same(body.bytes(1), this.office.identity.publicKey)) throw new Malformed("a receipt of another worker");
-    const strange = this.office.desk.receipted(body);
-    if (strange) console.warn(`shardy: the orchestrator signs for ${strange} results that were not sent so`);
-    await this.keep(recordedText(m.body), m.signature, { recorded: m.raw });
+    if (!bytesEqual(body.bytes(1), this.context.identity.publicKey)) throw new Malformed("a receipt of another worker");
+    const mismatches = this.context.taskTable.checkReceipts(body);
+    if (mismatches) console.warn(`shardy: the orchestrator signs for ${mismatches} results that were not sent so`);
+    await this.verifyAndStore(recordedText(m.body), m.signature, { recorded: m.raw });
   }
 
-  private async rejected(m: Rejected): Promise<void> {
-    this.end.why = m.detail;
+  private async handleRejected(m: Rejected): Promise<void> {
+    this.end.reason = m.detail;
     this.end.final = [Refusal.ProfileInvalid, Refusal.Banned].includes(m.reason);
-    this.end.least = 1000 * (m.retry || 30);
-    await this.keep(await rejectedText(this.office.identity.publicKey, m.reason, m.at, m.detail), m.receipt, { rejected: m });
+    this.end.minDelay = 1000 * (m.retry || 30);
+    await this.verifyAndStore(await rejectedText(this.context.identity.publicKey, m.reason, m.at, m.detail), m.receipt, { handleRejected: m });
   }
 
   /** keep keeps a receipt if it proves something. A disk that is full costs receipts, not work. */
-  private async keep(text: Bytes, signature: Bytes, r: Receipt): Promise<void> {
-    if (!await verify(this.server, signature, text)) return console.warn("shardy: a receipt that the orchestrator has not signed");
-    await keep(this.server, this.office.identity.publicKey, r).catch((e) => console.warn("shardy: receipt not kept:", e));
-    this.office.changed();
+  private async verifyAndStore(text: Bytes, signature: Bytes, r: Receipt): Promise<void> {
+    if (!await verify(this.serverKey, signature, text)) return console.warn("shardy: a receipt that the orchestrator has not signed");
+    await storeReceipt(this.serverKey, this.context.identity.publicKey, r).catch((e) => console.warn("shardy: receipt not kept:", e));
+    this.context.onChange();
   }
 }

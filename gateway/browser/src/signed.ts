@@ -6,10 +6,10 @@ export const hex = (b: Bytes): string => Array.from(b, (x) => x.toString(16).pad
 
 export const sha256 = async (data: Bytes): Promise<Bytes> => new Uint8Array(await crypto.subtle.digest("SHA-256", data));
 
-export const same = (a: Bytes, b: Bytes): boolean => a.length === b.length && a.every((x, i) => x === b[i]);
+export const bytesEqual = (a: Bytes, b: Bytes): boolean => a.length === b.length && a.every((x, i) => x === b[i]);
 
 /** big is a number as so many bytes, the highest first. */
-export function big(n: number | bigint, size: number): Bytes {
+export function bigEndian(n: number | bigint, size: number): Bytes {
   const out = new Uint8Array(size);
   let rest = BigInt(n);
   for (let i = size - 1; i >= 0; i--, rest >>= 8n) out[i] = Number(rest & 255n);
@@ -23,23 +23,23 @@ export const helloText = (nonce: Bytes, server: Bytes, key: Bytes): Bytes => joi
 export const recordedText = (body: Bytes): Bytes => join(tag("recorded"), body);
 
 export const refusedText = (key: Bytes, token: bigint, reason: number, at: bigint): Bytes =>
-  join(tag("refused"), key, big(token, 8), big(reason, 4), big(at, 8));
+  join(tag("refused"), key, bigEndian(token, 8), bigEndian(reason, 4), bigEndian(at, 8));
 
 export const rejectedText = async (key: Bytes, reason: number, at: bigint, detail: string): Promise<Bytes> =>
-  join(tag("rejected"), key, big(reason, 4), big(at, 8), await sha256(utf8(detail)));
+  join(tag("rejected"), key, bigEndian(reason, 4), bigEndian(at, 8), await sha256(utf8(detail)));
 
 /** recordText asks for what the orchestrator has on record of a worker. */
-export const recordText = (at: number): Bytes => join(tag("record"), big(at, 8));
+export const recordText = (at: number): Bytes => join(tag("record"), bigEndian(at, 8));
 
 /** checksum is what a verdict compares. */
-export const checksum = (r: Result, output: Bytes): Promise<Bytes> => sha256(join(big(r.status, 1), big(r.fuel, 8), output));
+export const checksum = (r: Result, output: Bytes): Promise<Bytes> => sha256(join(bigEndian(r.status, 1), bigEndian(r.fuel, 8), output));
 
 /** resultText is what a worker signs of a result; output is its SHA-256. */
 export async function resultText(a: Assign, r: Result, output: Bytes): Promise<Bytes> {
   const job = utf8(a.job);
   const input = a.shared.length ? await sha256(join(tag("shared"), ...a.shared.map((s) => s.sha256), a.inputSum)) : a.inputSum;
   return join(
-    tag("result"), big(job.length, 2), job, big(a.slot, 4), big(a.token, 8), a.module, input, big(r.status, 1),
-    await checksum(r, output), big(r.fuel, 8),
+    tag("result"), bigEndian(job.length, 2), job, bigEndian(a.slot, 4), bigEndian(a.token, 8), a.module, input, bigEndian(r.status, 1),
+    await checksum(r, output), bigEndian(r.fuel, 8),
   );
 }

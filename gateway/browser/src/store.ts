@@ -5,29 +5,29 @@ const stores = ["identity", "receipts"] as const;
 let opened: Promise<IDBDatabase> | undefined;
 
 function open(): Promise<IDBDatabase> {
-  return opened ??= new Promise((done, fail) => {
+  return opened ??= new Promise((resolve, reject) => {
     const r = indexedDB.open("shardy", 1);
     r.onupgradeneeded = () => {
       for (const name of stores) r.result.createObjectStore(name, { autoIncrement: name === "receipts" });
     };
     r.onsuccess = () => {
       r.result.onclose = () => opened = undefined; // the visitor has cleared the site's data
-      done(r.result);
+      resolve(r.result);
     };
     r.onerror = () => {
       opened = undefined;
-      fail(r.error);
+      reject(r.error);
     };
   });
 }
 
 /** within does something with a store. It is done when it is on disk. */
-export async function within<T>(store: typeof stores[number], mode: IDBTransactionMode, use: (s: IDBObjectStore) => IDBRequest<T>): Promise<T> {
+export async function withStore<T>(store: typeof stores[number], mode: IDBTransactionMode, use: (s: IDBObjectStore) => IDBRequest<T>): Promise<T> {
   const db = await open();
-  return new Promise((done, fail) => {
+  return new Promise((resolve, reject) => {
     const t = db.transaction(store, mode);
     const r = use(t.objectStore(store));
-    t.oncomplete = () => done(r.result);
-    t.onabort = () => fail(t.error);
+    t.oncomplete = () => resolve(r.result);
+    t.onabort = () => reject(t.error);
   });
 }

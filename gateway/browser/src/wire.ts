@@ -18,10 +18,10 @@ export const utf8 = (text: string): Bytes => encoder.encode(text);
 /** join puts bytes one after the other. */
 export function join(...parts: Bytes[]): Bytes {
   const all = new Uint8Array(parts.reduce((n, p) => n + p.length, 0));
-  let at = 0;
+  let offset = 0;
   for (const p of parts) {
-    all.set(p, at);
-    at += p.length;
+    all.set(p, offset);
+    offset += p.length;
   }
   return all;
 }
@@ -49,16 +49,16 @@ export function encode(...fields: Field[]): Bytes {
 
 /** Reader takes numbers from bytes. */
 class Reader {
-  at = 0;
+  offset = 0;
   constructor(private readonly bytes: Bytes) {}
 
   get more(): boolean {
-    return this.at < this.bytes.length;
+    return this.offset < this.bytes.length;
   }
 
-  number(): bigint {
+  varint(): bigint {
     for (let n = 0n, shift = 0n; shift < 70n; shift += 7n) {
-      const b = this.bytes[this.at++];
+      const b = this.bytes[this.offset++];
       if (b === undefined) throw new Malformed("it ends within a number");
       n |= BigInt(b & 127) << shift;
       if (b > 127) continue;
@@ -68,9 +68,9 @@ class Reader {
     throw new Malformed("a number is too long");
   }
 
-  take(size: bigint): Bytes {
-    if (size > BigInt(this.bytes.length - this.at)) throw new Malformed("it ends within a field");
-    return this.bytes.subarray(this.at, (this.at += Number(size)));
+  read(size: bigint): Bytes {
+    if (size > BigInt(this.bytes.length - this.offset)) throw new Malformed("it ends within a field");
+    return this.bytes.subarray(this.offset, (this.offset += Number(size)));
   }
 }
 
@@ -83,14 +83,14 @@ export class Message {
   constructor(bytes: Bytes) {
     const r = new Reader(bytes);
     while (r.more) {
-      const tag = r.number(), field = Number(tag >> 3n);
+      const tag = r.varint(), field = Number(tag >> 3n);
       if (field < 1 || field >= 1 << 29) throw new Malformed("no field has such a number");
       let value: bigint | Bytes;
       switch (Number(tag & 7n)) {
-        case 0: value = r.number(); break;
-        case 1: r.take(8n); continue;
-        case 2: value = r.take(r.number()); break;
-        case 5: r.take(4n); continue;
+        case 0: value = r.varint(); break;
+        case 1: r.read(8n); continue;
+        case 2: value = r.read(r.varint()); break;
+        case 5: r.read(4n); continue;
         default: throw new Malformed("no field is of such a kind");
       }
       const all = this.fields.get(field);
@@ -104,28 +104,28 @@ export class Message {
     return (this.fields.get(field) ?? []).filter(is) as T[];
   }
 
-  big(field: number): bigint {
+  uint64(field: number): bigint {
     return this.all<bigint>(field, isNumber).at(-1) ?? 0n;
   }
 
   /** small is for what the schema gives 32 bits: like other libraries it passes over the rest. */
-  small(field: number): number {
-    return Number(BigInt.asUintN(32, this.big(field)));
+  uint32(field: number): number {
+    return Number(BigInt.asUintN(32, this.uint64(field)));
   }
 
   /** number is for what has 64 bits and fits into a double: sizes. */
-  number(field: number): number {
-    const n = this.big(field);
+  size(field: number): number {
+    const n = this.uint64(field);
     if (n > BigInt(Number.MAX_SAFE_INTEGER)) throw new Malformed(`field ${field} is too large`);
     return Number(n);
   }
 
   /** numbers are repeated ones, packed or not. */
-  numbers(field: number): bigint[] {
+  repeated(field: number): bigint[] {
     return (this.fields.get(field) ?? []).flatMap((v) => {
       if (typeof v === "bigint") return [v];
       const out: bigint[] = [];
-      for (const r = new Reader(v); r.more;) out.push(r.number());
+      for (const r = new Reader(v); r.more;) out.push(r.varint());
       return out;
     });
   }
