@@ -163,7 +163,7 @@ func TestWithoutTLS(t *testing.T) {
 	s := serve(t, nil)
 	port := s.URL[strings.LastIndex(s.URL, ":"):]
 	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP shardy.test 127.0.0.1")), "http://shardy.test"+port+Path, patience)
-	tab.Await(`document.getElementById("state-name").textContent === "Not here"`)
+	tab.Await(`document.getElementById("state-name").textContent === "Unsupported"`)
 	why := browsertest.Say[string](tab, `document.getElementById("state-why").textContent`)
 	if !strings.Contains(why, "https://shardy.test"+port+Path) || !strings.Contains(why, "http://127.0.0.1"+port+Path) {
 		t.Errorf("the page says: %s", why)

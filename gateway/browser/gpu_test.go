@@ -20,20 +20,20 @@ import (
 
 // cards has the page's own way to a graphics card do what the tests want.
 const cards = `
-import { Card, unpacked } from "./card";
-import { Crew } from "./crew";
-import { pieces, runOnCard, suits } from "./gpu";
-import { same } from "./signed";
+import { GPUBackend, unpackSamples } from "./gpubackend";
+import { ThreadPool } from "./threadpool";
+import { runOnGPU, splitWorkgroups, suitsGPU } from "./gpu";
+import { bytesEqual } from "./signed";
 const thread = document.documentElement.dataset.thread;
 const bytes = (text) => Uint8Array.from(atob(text), (c) => c.charCodeAt(0)).buffer;
 
-// compare runs kernels on the card and as twins, and tells which differ.
+// compare runs kernels on the GPU and on the CPU, and lists those whose results differ.
 globalThis.compare = async (text) => {
-  const crew = new Crew(thread, 1), wrong = [];
-  for (const [i, run] of (await unpacked(bytes(text))).entries()) {
+  const pool = new ThreadPool(thread, 1), wrong = [];
+  for (const [i, run] of (await unpackSamples(bytes(text))).entries()) {
     try {
-      const got = await crew.run({ ...run, card: true }, 60_000).result, want = await crew.run(run, 60_000).result;
-      if (got.status !== want.status || got.fuel !== want.fuel || !same(got.output, want.output)) wrong.push(i + ": another result, status " + got.status + " and " + want.status);
+      const got = await pool.run({ ...run, gpu: true }, 60_000).result, want = await pool.run(run, 60_000).result;
+      if (got.status !== want.status || got.fuel !== want.fuel || !bytesEqual(got.output, want.output)) wrong.push(i + ": results differ, status " + got.status + " and " + want.status);
     } catch (e) {
       wrong.push(i + ": " + e);
     }
@@ -41,44 +41,44 @@ globalThis.compare = async (text) => {
   return wrong.join("\n");
 };
 
-// stand is what the page thinks of the card after such samples.
-globalThis.stand = async (text) => {
-  const card = new Card(thread, "", () => {}), fetched = globalThis.fetch;
+// selfTest returns the GPU's state after a self-test with the given samples.
+globalThis.selfTest = async (text) => {
+  const gpu = new GPUBackend(thread, "", () => {}), fetched = globalThis.fetch;
   globalThis.fetch = async () => new Response(bytes(text));
-  await card.test();
+  await gpu.selfTest();
   globalThis.fetch = fetched;
-  return card.stand + " " + card.why;
+  return gpu.state + " " + gpu.failureReason;
 };
 
-// failing runs a kernel that the card refuses until the page gives it no more.
+// failing repeats a kernel that the GPU rejects until the page stops using the GPU.
 globalThis.failing = async (text) => {
-  const [run] = await unpacked(bytes(text)), card = new Card(thread, "", () => {}), said = [];
-  for (card.stand = "sound"; card.takes(run.module) && said.length < 9;) said.push(String(await card.run(run, 60_000, () => {}).result));
-  return said.join() + " " + card.stand;
+  const [run] = await unpackSamples(bytes(text)), gpu = new GPUBackend(thread, "", () => {}), results = [];
+  for (gpu.state = "ok"; gpu.accepts(run.module) && results.length < 9;) results.push(String(await gpu.run(run, 60_000, () => {}).result));
+  return results.join() + " " + gpu.state;
 };
 
-globalThis.suited = async (text) => (await unpacked(bytes(text))).map((run) => suits(run.module)).join();
+globalThis.suited = async (text) => (await unpackSamples(bytes(text))).map((run) => suitsGPU(run.module)).join();
 
-// lose takes the card away while it computes, and computes again.
+// lose destroys the device during a run, and then runs the kernel again.
 globalThis.lose = async (text) => {
-  const [run] = await unpacked(bytes(text)), request = GPUAdapter.prototype.requestDevice, done = GPUQueue.prototype.onSubmittedWorkDone;
+  const [run] = await unpackSamples(bytes(text)), request = GPUAdapter.prototype.requestDevice, done = GPUQueue.prototype.onSubmittedWorkDone;
   let device, submitted = 0;
   GPUAdapter.prototype.requestDevice = async function (...x) { return device = await request.apply(this, x); };
   GPUQueue.prototype.onSubmittedWorkDone = function () {
     if (++submitted === 2) device.destroy();
     return done.call(this);
   };
-  const first = await runOnCard(run).then(() => "a result", String), second = await runOnCard(run).then((r) => "status " + r.status, String);
+  const first = await runOnGPU(run).then(() => "a result", String), second = await runOnGPU(run).then((r) => "status " + r.status, String);
   return first + "; " + second;
 };
 
-// covered tells whether pieces of random sizes have each workgroup once.
+// covered returns "" if boxes of random sizes contain each workgroup exactly once.
 globalThis.covered = () => {
-  for (let turn = 0; turn < 2000; turn++) {
+  for (let i = 0; i < 2000; i++) {
     const groups = [1, 1, 1].map(() => 1 + Math.floor(Math.random() * 6)), seen = new Set();
-    let room = 0, count = 0;
-    for (const { at, size } of pieces(groups, () => room = Math.random() * 60)) {
-      if (size[0] * size[1] * size[2] > Math.max(1, room)) return "more than there is room for";
+    let capacity = 0, count = 0;
+    for (const { at, size } of splitWorkgroups(groups, () => capacity = Math.random() * 60)) {
+      if (size[0] * size[1] * size[2] > Math.max(1, capacity)) return "a box exceeds its capacity";
       for (let x = 0; x < size[0]; x++) for (let y = 0; y < size[1]; y++) for (let z = 0; z < size[2]; z++, count++) seen.add([at[0] + x, at[1] + y, at[2] + z].join());
     }
     if (count !== seen.size || count !== groups[0] * groups[1] * groups[2] || seen.has(groups.join())) return groups.join();
@@ -225,7 +225,7 @@ func TestWholeKernelsOnCard(t *testing.T) {
 	if groups := browsertest.Say[string](tab, "covered()"); groups != "" {
 		t.Errorf("pieces of %s workgroups leave some out, or have some twice", groups)
 	}
-	if got := browsertest.Say[string](tab, fmt.Sprintf("lose(%q)", pack(parts[:2]...))); !strings.HasPrefix(got, "Error: the card was lost") || !strings.HasSuffix(got, "; status 1") {
+	if got := browsertest.Say[string](tab, fmt.Sprintf("lose(%q)", pack(parts[:2]...))); !strings.HasPrefix(got, "Error: the GPU device was lost") || !strings.HasSuffix(got, "; status 1") {
 		t.Errorf("with a card that is lost: %s", got)
 	}
 }
@@ -274,18 +274,18 @@ func TestWrongCard(t *testing.T) {
 		odd := withPlan(t, twin, func(p *kernel.Plan) {
 			p.Shader = strings.Replace(p.Shader, "let id = group * vec3<u32>(4, 2, 1) + inner;", "let id = group * vec3<u32>(4, 2, 1) + (inner "+shader+") % 2;", 1)
 		})
-		if got := browsertest.Say[string](tab, fmt.Sprintf("stand(%q)", pack(twin, input, odd, input))); !strings.HasPrefix(got, want) {
+		if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(twin, input, odd, input))); !strings.HasPrefix(got, want) {
 			t.Errorf("a card that computes %s is %s, want %s", shader, got, want)
 		}
 	}
 	served := unpack(samples())
-	if got := browsertest.Say[string](tab, fmt.Sprintf("stand(%q)", pack(served...))); got != "sound " {
+	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "ok " {
 		t.Errorf("a good card is %s", got)
 	}
 	for i := 0; i < len(served); i += 2 {
 		served[i] = withPlan(t, served[i], func(p *kernel.Plan) { p.Shader = strings.ReplaceAll(p.Shader, "workgroupBarrier();", "") })
 	}
-	if got := browsertest.Say[string](tab, fmt.Sprintf("stand(%q)", pack(served...))); got != "wrong " {
+	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "wrong " {
 		t.Errorf("a card whose driver leaves barriers out is %s", got)
 	}
 }
@@ -295,7 +295,7 @@ func TestNoCard(t *testing.T) {
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: cards, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
 	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("disable-features", "WebGPU")), serve(t, nil).URL+Path, patience)
 	browsertest.Say[any](tab, string(script)+";null")
-	if got := browsertest.Say[string](tab, `stand("")`); got != "missing " {
+	if got := browsertest.Say[string](tab, `selfTest("")`); got != "missing " {
 		t.Errorf("a browser without a card: %s", got)
 	}
 }

@@ -39,7 +39,7 @@ func TestKeyFiles(t *testing.T) {
 		tab.Do(chromedp.SetUploadFiles("#key-file", []string{file}, chromedp.NodeReady))
 	}
 	choose(bad)
-	tab.Await(`document.getElementById("key-wrong").textContent.includes("no key file")`)
+	tab.Await(`document.getElementById("key-error").textContent.includes("not a key file")`)
 	native := filepath.Join(t.TempDir(), "native.key")
 	name := nameOf(native) // makes it
 	choose(native)

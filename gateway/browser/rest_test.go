@@ -31,9 +31,9 @@ func TestRests(t *testing.T) {
 	tab.Await(`document.getElementById("go").disabled === false`)
 	rests := func(why string) {
 		t.Helper()
-		tab.Await(fmt.Sprintf(`document.getElementById("state-name").textContent === "Rests" && document.getElementById("state-why").textContent.includes(%q)`, why))
+		tab.Await(fmt.Sprintf(`document.getElementById("state-name").textContent === "Paused" && document.getElementById("state-why").textContent.includes(%q)`, why))
 	}
-	works := `["Connecting", "Away"].includes(document.getElementById("state-name").textContent) && connections > 0`
+	works := `["Connecting", "Disconnected", "Offline"].includes(document.getElementById("state-name").textContent) && connections > 0`
 	tab.Do(chromedp.Click("#go"))
 	rests("battery")
 	if n := browsertest.Say[int](tab, `connections`); n != 0 {
@@ -42,7 +42,7 @@ func TestRests(t *testing.T) {
 	browsertest.Say[any](tab, `plug(true); null`)
 	tab.Await(works)
 	browsertest.Say[any](tab, `saving = true; navigator.connection.dispatchEvent(new Event("change")); null`)
-	rests("saves data")
+	rests("data-saving")
 	tab.Do(chromedp.Click("#data"))
 	tab.Await(works)
 	browsertest.Say[any](tab, `plug(false); null`)

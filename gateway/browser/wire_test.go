@@ -22,22 +22,22 @@ import (
 
 // readAll reads messages as the page does, and tells what it understood, or with which error it refused.
 const readAll = `
-import { read, say } from "./protocol";
+import { decode, outgoing } from "./protocol";
 import { checksum, hex, resultText } from "./signed";
 import { Malformed } from "./wire";
 const bytes = (text) => new Uint8Array((text.match(/../g) ?? []).map((x) => parseInt(x, 16)));
 const shown = (k, v) => typeof v === "bigint" ? String(v) : v instanceof Uint8Array ? hex(v) : v;
 globalThis.readAll = (all) => JSON.stringify(all.map((text) => {
   try {
-    return read(bytes(text));
+    return decode(bytes(text));
   } catch (e) {
     return { refused: e instanceof Malformed ? "malformed" : String(e) };
   }
 }), shown);
 globalThis.signed = async (text, status, fuel, output) => {
-  const task = read(bytes(text)), result = { status, fuel: BigInt(fuel), output: bytes("") }, sum = bytes(output);
+  const task = decode(bytes(text)), result = { status, fuel: BigInt(fuel), output: bytes("") }, sum = bytes(output);
   return JSON.stringify([
-    await resultText(task, result, sum), await checksum(result, sum), say.result(task, result, sum, new Uint8Array(64)),
+    await resultText(task, result, sum), await checksum(result, sum), outgoing.result(task, result, sum, new Uint8Array(64)),
   ], shown);
 };
 `
@@ -45,7 +45,7 @@ globalThis.signed = async (text, status, fuel, output) => {
 // understood is a message as the page understood it.
 type understood struct {
 	Refused, Kind, Token, Job, Module, InputSum, Fuel string
-	Slot, InputSize, Dtype, Most, Timeout             uint64
+	Slot, InputSize, Dtype, MaxOutput, Timeout             uint64
 	Shape                                             []string
 	Shared                                            []struct {
 		SHA256, Ticket string
@@ -101,20 +101,20 @@ func fields(m *workerv1.TaskAssign) (u understood) {
 	u = understood{
 		Kind: "assign", Token: fmt.Sprint(m.GetToken()), Job: m.GetJob(), Slot: uint64(m.GetSlot()), Module: hex.EncodeToString(m.GetModule()),
 		InputSum: hex.EncodeToString(m.GetInputSha256()), InputSize: m.GetInputSize(), Fuel: fmt.Sprint(m.GetFuelLimit()),
-		Dtype: uint64(uint32(m.GetOutput().GetDtype())), Most: m.GetOutput().GetMaxBytes(), Timeout: uint64(m.GetExecutionTimeoutMs()),
+		Dtype: uint64(uint32(m.GetOutput().GetDtype())), MaxOutput: m.GetOutput().GetMaxBytes(), Timeout: uint64(m.GetExecutionTimeoutMs()),
 	}
 	for _, n := range m.GetOutput().GetShape() {
 		u.Shape = append(u.Shape, fmt.Sprint(n))
 	}
-	if u.Most == 0 {
-		u.Most = 16 << 20
+	if u.MaxOutput == 0 {
+		u.MaxOutput = 16 << 20
 	}
 	return u
 }
 
 func (u understood) equal(o understood) bool {
 	return u.Kind == o.Kind && u.Token == o.Token && u.Job == o.Job && u.Module == o.Module && u.InputSum == o.InputSum && u.Fuel == o.Fuel &&
-		u.Slot == o.Slot && u.InputSize == o.InputSize && u.Dtype == o.Dtype && u.Most == o.Most && u.Timeout == o.Timeout && slices.Equal(u.Shape, o.Shape)
+		u.Slot == o.Slot && u.InputSize == o.InputSize && u.Dtype == o.Dtype && u.MaxOutput == o.MaxOutput && u.Timeout == o.Timeout && slices.Equal(u.Shape, o.Shape)
 }
 
 // TestReader gives the page's reader whole messages and damaged ones. It understands what the schema's own library does,

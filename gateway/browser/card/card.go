@@ -40,22 +40,22 @@ type GPU struct {
 }
 
 // page has the threads of a worker's tab compute, and nothing else of it.
-const page = `<!doctype html><title>card</title><script>
+const page = `<!doctype html><title>GPU</title><script>
 const thread = new Worker("thread.js"), get = async (name) => new Uint8Array(await (await fetch(name)).arrayBuffer());
-globalThis.named = async () => {
+globalThis.adapterName = async () => {
   const adapter = await navigator.gpu?.requestAdapter();
   return adapter ? "=" + [adapter.info?.vendor, adapter.info?.architecture, adapter.info?.description].filter(Boolean).join(" ") : "";
 };
 globalThis.compute = async (fuel) => {
-  const order = { module: await WebAssembly.compile(await get("module")), shared: [], input: await get("input"), fuel: BigInt(fuel), most: 2 ** 30, card: true };
-  const begin = performance.now(), ran = await new Promise((done, fail) => {
+  const request = { module: await WebAssembly.compile(await get("module")), shared: [], input: await get("input"), fuel: BigInt(fuel), maxOutput: 2 ** 30, gpu: true };
+  const begin = performance.now(), reply = await new Promise((done, fail) => {
     thread.onmessage = (e) => done(e.data);
     thread.onerror = (e) => fail(new Error(e.message));
-    thread.postMessage(order);
+    thread.postMessage(request);
   });
   const ms = performance.now() - begin;
-  if (ran.failure) throw new Error(ran.failure);
-  await fetch("output", { method: "POST", body: ran.result.output });
+  if (reply.failure) throw new Error(reply.failure);
+  await fetch("output", { method: "POST", body: reply.result.output });
   return ms;
 };
 </script>`
@@ -91,7 +91,7 @@ func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) er
 	if err := chromedp.Do(c.browser, chromedp.Navigate(address)); err != nil {
 		return fmt.Errorf("start Chromium: %w", err)
 	}
-	name, err := chromedp.Run(c.browser, chromedp.Evaluate[string]("named()", chromedp.EvalAwaitPromise))
+	name, err := chromedp.Run(c.browser, chromedp.Evaluate[string]("adapterName()", chromedp.EvalAwaitPromise))
 	if err != nil {
 		return fmt.Errorf("ask Chromium for a graphics card: %w", err)
 	}

@@ -1,19 +1,23 @@
-// When a browser had better not compute, and whether another of its pages does.
+// The user's settings, the conditions under which the worker pauses, and the lock that allows one
+// worker per browser.
 
-/** Wishes are what the visitor allows. */
+/**
+ * Settings are the user's choices. They are stored as JSON, so the field names must not change.
+ * card enables the GPU; battery and data allow work on battery power and in data-saving mode.
+ */
 export interface Settings { threads: number; card: boolean; battery: boolean; data: boolean }
 
 export const cores = navigator.hardwareConcurrency || 2;
 
 const settingsKey = "shardy wishes";
 
-/** allowed is what the visitor has allowed: half of the cores, unless another number was chosen. */
+/** loadSettings returns the stored settings. By default the worker uses half of the CPU cores. */
 export function loadSettings(): Settings {
   let stored: Partial<Record<keyof Settings, unknown>> = {};
   try {
     stored = Object(JSON.parse(localStorage.getItem(settingsKey) ?? "{}"));
   } catch {
-    // somebody else has written there
+    // The stored value is unreadable. Use the defaults.
   }
   const threads = Math.trunc(Number(stored.threads)) || cores >> 1;
   return { threads: Math.min(Math.max(1, threads), cores), card: stored.card !== false, battery: stored.battery === true, data: stored.data === true };
@@ -27,42 +31,50 @@ type ExtendedNavigator = Navigator & { getBattery?: () => Promise<Battery>; conn
 
 const browser = navigator as ExtendedNavigator;
 
-/** Conditions tell why this browser is to rest, as far as it says so itself. */
+/**
+ * Conditions reports why the worker should pause, as far as the browser exposes battery and network
+ * state.
+ */
 export class Conditions {
   private battery?: Battery;
 
-  /** changed hears that a reason has come or gone, and whether this machine has moved to another network. */
+  /**
+   * onChange is called when the battery or network state changes. Its argument is true if the
+   * machine changed networks.
+   */
   constructor(onChange: (networkChanged: boolean) => void) {
     browser.getBattery?.().then((b) => {
       this.battery = b;
       b.addEventListener("chargingchange", () => onChange(false));
       onChange(false);
-    }, () => {}); // it does not tell
+    }, () => {}); // the battery state is not available
     const c = browser.connection;
     let type = c?.type;
-    c?.addEventListener("change", () => onChange(type !== (type = c.type))); // also called when an estimate changes
+    // also fires when a bandwidth estimate changes
+    c?.addEventListener("change", () => onChange(type !== (type = c.type)));
     addEventListener("online", () => onChange(true));
   }
 
   pauseReason(settings: Settings): string | undefined {
-    if (!settings.battery && this.battery?.charging === false) return "This machine runs on its battery.";
-    if (!settings.data && browser.connection?.saveData) return "This browser saves data.";
+    if (!settings.battery && this.battery?.charging === false) return "This device is on battery power.";
+    if (!settings.data && browser.connection?.saveData) return "This browser is in data-saving mode.";
     return undefined;
   }
 }
 
-/** memory is the largest module that this machine is offered for, in bytes. */
+/** maxModuleMemory returns the largest module memory that this worker offers, in bytes. */
 export const maxModuleMemory = (): number => ((browser.deviceMemory ?? 8) >= 4 ? 512 : 256) << 20;
 
-/** engine is the family of this browser, and no more. */
+/** engine returns the name of the browser's WebAssembly engine, without revealing a version. */
 export function engine(): string {
   const name = /Firefox|Edg|Chrome|Safari/.exec(navigator.userAgent)?.[0] ?? "";
   return { Firefox: "spidermonkey", Edg: "v8", Chrome: "v8", Safari: "javascriptcore" }[name] ?? "webassembly";
 }
 
 /**
- * alone waits until no other page of this browser works for this orchestrator; meanwhile it calls others. It returns how to
- * make room again, or nothing when the signal came first.
+ * acquireWorkerLock waits until no other tab of this browser is a worker for this orchestrator. It
+ * calls onWait if it has to wait. It returns a function that releases the lock, or undefined if the
+ * signal was aborted first.
  */
 export async function acquireWorkerLock(signal: AbortSignal, onWait: () => void): Promise<(() => void) | undefined> {
   const lock = (options: LockOptions) => new Promise<(() => void) | undefined>((resolve, reject) => {

@@ -1,5 +1,6 @@
-// A kernel on the graphics card. Its module, the twin, computes the same on a processor, and has the shader and the plan for
-// the card in a section of its own (docs/kernels.md). Only admission writes that section, and the module's name covers it.
+// Runs a kernel on the GPU. A kernel's module, called its twin, computes the same result on a CPU,
+// and carries the shader and the GPU plan in a custom section (docs/kernels.md). Only module
+// validation writes that section, and the module's hash covers it.
 import { type Run, run } from "./module";
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
@@ -7,9 +8,9 @@ import type { Bytes } from "./wire";
 type Vec3 = [number, number, number];
 
 interface Plan {
-  buffers: { bytes: number; write?: boolean }[]; // the last one is the result
+  buffers: { bytes: number; write?: boolean }[]; // the last buffer holds the result
   passes: { entry: string; groups: Vec3; size: number; cost: number }[];
-  cost: number; // the fuel, whatever the input
+  cost: number; // fuel, which does not depend on the input
   shader: string;
 }
 
@@ -20,10 +21,14 @@ function planText(module: WebAssembly.Module): string | undefined {
   return data && new TextDecoder().decode(data);
 }
 
-// A card is fast because it computes many invocations at once. One alone takes it about so many times as long as a processor.
+// A GPU is fast because it runs many invocations in parallel. A single invocation takes about this
+// many times as long as on a CPU.
 const invocationSlowdown = 50;
 
-/** suits tells whether a module is a kernel that a card is likely to compute faster than a processor. */
+/**
+ * suitsGPU reports whether a module is a kernel that is likely to run faster on a GPU than on a
+ * CPU.
+ */
 export function suitsGPU(module: WebAssembly.Module): boolean {
   const text = planText(module);
   if (!text) return false;
@@ -31,19 +36,27 @@ export function suitsGPU(module: WebAssembly.Module): boolean {
   return passes.reduce((sum, p) => sum + invocationSlowdown * p.cost / (p.groups[0] * p.groups[1] * p.groups[2] * p.size), 0) < cost;
 }
 
-// Systems reset a card that is busy for two seconds, and the screen stands still meanwhile: so work is cut into submissions
-// of this length. The cost is the largest possible: what comes first may cost less than what follows.
+// Operating systems reset a GPU that is busy for two seconds, and the display freezes while it is
+// busy. Work is therefore split into submissions of about this duration. A plan's cost is an upper
+// bound and early workgroups may be cheaper than later ones, so the measured speed can be too high;
+// maxSubmissionOps limits the effect.
 const submissionTarget = 50; // ms
-const maxSubmissionOps = 1e10; // operations in one, which also a slow card does within a second
+const maxSubmissionOps = 1e10; // even a slow GPU does this many operations within a second
 
-/** cut returns how many workgroups go next, from a place on: at most n, and a box. */
+/**
+ * nextBoxSize returns the size of the next box of workgroups that starts at (x, y, z) and contains
+ * at most n of them.
+ */
 export function nextBoxSize([x, y]: Vec3, [width, height, depth]: Vec3, z: number, n: number): Vec3 {
   if (x === 0 && y === 0 && n >= width * height) return [width, height, Math.min(depth - z, Math.floor(n / (width * height)))];
   if (x === 0 && n >= width) return [width, Math.min(height - y, Math.floor(n / width)), 1];
   return [Math.min(width - x, n), 1, 1];
 }
 
-/** pieces cuts workgroups into boxes that follow each other; room says how many fit into the next. */
+/**
+ * splitWorkgroups splits a grid of workgroups into consecutive boxes. capacity returns the limit
+ * for the next box.
+ */
 export function* splitWorkgroups(groups: Vec3, capacity: () => number): Generator<{ at: Vec3; size: Vec3 }> {
   const at: Vec3 = [0, 0, 0];
   while (at[2] < groups[2]) {
@@ -54,22 +67,22 @@ export function* splitWorkgroups(groups: Vec3, capacity: () => number): Generato
   }
 }
 
-/** Kernel is a plan that the card has compiled. */
+/** Kernel is a plan that has been compiled for the device. */
 interface Kernel {
   plan: Plan;
   bindings: GPUBindGroupLayout;
-  offsetBuffer: GPUBuffer; // where a submission begins: added to the ids of workgroups
+  offsetBuffer: GPUBuffer; // a submission's first workgroup, which the shader adds to workgroup IDs
   offsetGroup: GPUBindGroup;
   passes: Map<string, GPUComputePipeline>;
-  speed: number; // operations in a ms, as far as known
+  speed: number; // estimated operations per ms
 }
 
 class Device {
   lostReason = "";
-  private readonly kernels = new Map<string, Promise<Kernel>>(); // the newest is the last
+  private readonly kernels = new Map<string, Promise<Kernel>>(); // least recently used first
 
   constructor(private readonly device: GPUDevice) {
-    void device.lost.then((l) => this.lostReason = l.message || l.reason || "without a word");
+    void device.lost.then((l) => this.lostReason = l.message || l.reason || "no reason given");
   }
 
   kernel(text: string): Promise<Kernel> {
@@ -100,7 +113,10 @@ class Device {
     return { plan, bindings, offsetBuffer, offsetGroup, passes, speed: 1e4 };
   }
 
-  /** compute returns the result, or throws: what the card has not computed without an error is none. */
+  /**
+   * compute returns the kernel's output. It throws if the GPU reported any error, even if there is
+   * an output.
+   */
   async compute(kernel: Kernel, input: Bytes): Promise<Bytes> {
     const { device } = this, kinds = ["validation", "out-of-memory", "internal"] as const, buffers: GPUBuffer[] = [];
     for (const kind of kinds) device.pushErrorScope(kind);
@@ -112,8 +128,8 @@ class Device {
     }
     const errors = await Promise.all(kinds.map(() => device.popErrorScope().catch((e) => e as Error)));
     for (const b of buffers) b.destroy();
-    if (this.lostReason) throw new Error(`the card was lost: ${this.lostReason}`);
-    for (const e of errors) if (e) throw new Error(`the card refuses: ${e.message}`);
+    if (this.lostReason) throw new Error(`the GPU device was lost: ${this.lostReason}`);
+    for (const e of errors) if (e) throw new Error(`the GPU reported an error: ${e.message}`);
     if (!output) throw failure;
     return output;
   }
@@ -166,11 +182,14 @@ let currentDevice: Promise<Device> | undefined;
 
 async function openDevice(): Promise<Device> {
   const adapter = await navigator.gpu?.requestAdapter({ powerPreference: "high-performance" });
-  if (!adapter) throw new Error("this browser offers no graphics card");
+  if (!adapter) throw new Error("no GPU is available in this browser");
   return new Device(await adapter.requestDevice());
 }
 
-/** runOnCard runs a kernel with the status, output and fuel of its twin. It throws when the card did not do that. */
+/**
+ * runOnGPU runs a kernel and returns the same status, output and fuel as its twin would. It throws
+ * if the GPU fails.
+ */
 export async function runOnGPU(t: Run): Promise<Result> {
   const text = planText(t.module);
   if (!text) return run(t);
@@ -179,9 +198,10 @@ export async function runOnGPU(t: Run): Promise<Result> {
     const kernel = await c.kernel(text), { plan } = kernel;
     const inputSize = plan.buffers.reduce((n, b) => b.write ? n : n + b.bytes, 0);
     const input = new Uint8Array(await new Blob([...t.shared, t.input]).arrayBuffer());
-    if (input.length !== inputSize || t.fuel < BigInt(plan.cost) || t.maxOutput < plan.buffers.at(-1)!.bytes) return run(t); // it ends at once
+    // the twin reports the failure
+    if (input.length !== inputSize || t.fuel < BigInt(plan.cost) || t.maxOutput < plan.buffers.at(-1)!.bytes) return run(t);
     return { status: Status.OK, output: await c.compute(kernel, input), fuel: BigInt(plan.cost) };
   } finally {
-    if (c.lostReason) currentDevice = undefined; // the next run asks for it anew
+    if (c.lostReason) currentDevice = undefined; // the next run requests a new device
   }
 }

@@ -1,12 +1,13 @@
-// The worker's key. In the browser it lies where scripts may use it and cannot read it; who wants a copy has to make a
-// key for that, because this is decided when a key is made.
+// The worker's key. The browser stores it as non-extractable: scripts can sign with it but cannot
+// read it. Extractability is fixed when a key is created, so a user who wants a backup must create
+// a new key.
 import { hex } from "./signed";
 import { withStore } from "./store";
 import type { Bytes } from "./wire";
 
 const ed25519 = "Ed25519";
 
-/** Identity signs as one worker. */
+/** Identity signs messages with one worker's key. */
 export class Identity {
   constructor(readonly publicKey: Bytes, private readonly key: CryptoKey) {}
 
@@ -19,16 +20,16 @@ export class Identity {
   }
 }
 
-/** verify checks a signature by an orchestrator's key. */
+/** verify reports whether signature is a valid signature of text by an orchestrator's key. */
 export async function verify(key: Bytes, signature: Bytes, text: Bytes): Promise<boolean> {
   try {
     return await crypto.subtle.verify(ed25519, await crypto.subtle.importKey("raw", key, ed25519, false, ["verify"]), signature, text);
   } catch {
-    return false; // no point of the curve, or no signature
+    return false; // the key or the signature is malformed
   }
 }
 
-/** able tells whether this browser has such keys. */
+/** supportsEd25519 reports whether this browser can generate Ed25519 keys. */
 export async function supportsEd25519(): Promise<boolean> {
   try {
     await crypto.subtle.generateKey(ed25519, false, ["sign", "verify"]);
@@ -46,26 +47,32 @@ async function storeKey(pair: CryptoKeyPair): Promise<Identity> {
   return new Identity(stored.publicKey, stored.key);
 }
 
-/** load returns the identity of this browser, and makes it when there is none. */
+/** loadIdentity returns this browser's identity, and creates it if there is none. */
 export async function loadIdentity(): Promise<Identity> {
   const stored: StoredKey | undefined = await withStore("identity", "readonly", (s) => s.get("worker"));
   if (stored) return new Identity(stored.publicKey, stored.key);
   return storeKey(await crypto.subtle.generateKey(ed25519, false, ["sign", "verify"]) as CryptoKeyPair);
 }
 
-// What PKCS #8 has before the 32 bytes of an ed25519 seed: RFC 8410.
+// pkcs8Prefix precedes the 32 bytes of an Ed25519 seed in PKCS #8 (RFC 8410).
 const pkcs8Prefix = [0x30, 0x2e, 2, 1, 0, 0x30, 5, 6, 3, 0x2b, 0x65, 0x70, 4, 0x22, 4, 0x20];
 
-/** draw makes the content of a key file: the seed in hex, as `shardy worker --key-file` has it. */
+/**
+ * generateKeyFile returns the content of a new key file: the seed in hex, as `shardy worker
+ * --key-file` expects it.
+ */
 export async function generateKeyFile(): Promise<string> {
   const pair = await crypto.subtle.generateKey(ed25519, true, ["sign", "verify"]) as CryptoKeyPair;
   return hex(new Uint8Array(await crypto.subtle.exportKey("pkcs8", pair.privateKey)).subarray(-32)) + "\n";
 }
 
-/** adopt makes the key of a file this browser's identity. From then on it cannot be read here either. */
+/**
+ * importKeyFile makes the key in a key file this browser's identity. The stored copy is
+ * non-extractable.
+ */
 export async function importKeyFile(file: string): Promise<Identity> {
   const text = file.trim();
-  if (!/^[0-9a-f]{64}$/i.test(text)) throw new Error("This is no key file: it has one line of 64 hexadecimal digits.");
+  if (!/^[0-9a-f]{64}$/i.test(text)) throw new Error("This is not a key file. A key file contains one line of 64 hexadecimal digits.");
   const seed = text.match(/../g)!.map((x) => parseInt(x, 16));
   const pkcs8 = new Uint8Array([...pkcs8Prefix, ...seed]);
   const readable = await crypto.subtle.exportKey("jwk", await crypto.subtle.importKey("pkcs8", pkcs8, ed25519, true, ["sign"]));

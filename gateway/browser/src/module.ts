@@ -1,14 +1,15 @@
-// How a module is run: docs/worker-protocol.md#run-a-module. Every engine gives the same status, output and fuel.
+// Runs a module as described in docs/worker-protocol.md#run-a-module. Every engine gives the same
+// status, output and fuel.
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
 
-/** Run is an input for a module. */
+/** Run is a module together with its input and limits. */
 export interface Run {
   module: WebAssembly.Module;
-  shared: Blob[]; // go before the input
+  shared: Blob[]; // placed before the input
   input: Bytes;
   fuel: bigint;
-  maxOutput: number; // bytes of output
+  maxOutput: number; // in bytes
 }
 
 interface Exports {
@@ -18,12 +19,15 @@ interface Exports {
   __shardy_fuel: WebAssembly.Global<"i64">;
 }
 
-/** Shared data is read in such pieces: it may be larger than what is left beside the module's memory. */
+/**
+ * Shared data is read in pieces of this size, because a full copy may not fit into memory beside
+ * the module's own.
+ */
 const readSize = 8 << 20;
 
 /**
- * run makes a fresh instance and runs it. It throws when this browser cannot: for want of memory, or because its stack is
- * full, which says nothing about the module.
+ * run runs a module in a new instance. It throws if the browser runs out of memory or stack. That
+ * is a failure of this worker, not a result of the module.
  */
 export async function run(t: Run): Promise<Result> {
   const module = new WebAssembly.Instance(t.module).exports as unknown as Exports;

@@ -1,30 +1,30 @@
-// The page at /join: a browser tab that is a worker.
-import { unsupportedReason } from "./able";
+// The entry point of the page at /join, which turns a browser tab into a worker.
+import { unsupportedReason } from "./support";
 import { loadSettings, acquireWorkerLock, Conditions, cores, engine, maxModuleMemory, saveSettings } from "./conditions";
-import { GPUBackend } from "./card";
-import { Contributor } from "./contributor";
-import { ThreadPool } from "./crew";
-import { TaskTable } from "./desk";
+import { GPUBackend } from "./gpubackend";
+import { WorkerConnection } from "./connection";
+import { ThreadPool } from "./threadpool";
+import { TaskTable } from "./tasktable";
 import { importKeyFile, generateKeyFile, type Identity, loadIdentity } from "./identity";
-import { BlobCache } from "./library";
+import { BlobCache } from "./blobcache";
 import * as receipts from "./receipts";
 import { hex, recordText } from "./signed";
 import { element, describeGPU, setCount, formatDuration, formatBenchmark, saveFile, showStatus, showTasks, setText } from "./view";
 
-/** Record is what the orchestrator has on record of this worker. */
+/** WorkerRecord holds the orchestrator's counts of this worker's results. */
 interface WorkerRecord { agreed: number; contradicted: number; refused: number; lost: number }
 
 class Page {
   private readonly settings = loadSettings();
   private readonly pool = new ThreadPool(document.documentElement.dataset.thread!, this.settings.threads);
   private readonly gpu: GPUBackend;
-  private readonly library = new BlobCache();
+  private readonly blobs = new BlobCache();
   private readonly taskTable: TaskTable;
-  private readonly worker: Contributor;
+  private readonly worker: WorkerConnection;
   private readonly conditions = new Conditions((networkChanged) => this.reconcile(networkChanged));
-  private wanted = sessionStorage.getItem("shardy wanted") === "yes"; // lasts as long as the tab, over reloads
-  private lockWait?: AbortController; // while this page waits for its turn among those of the browser
-  private releaseLock?: () => void; // while it is its turn: ends that
+  private wanted = sessionStorage.getItem("shardy wanted") === "yes"; // survives reloads of this tab
+  private lockWait?: AbortController; // set while waiting for the worker lock
+  private releaseLock?: () => void; // set while holding the worker lock
   private otherTabActive = false;
   private record?: WorkerRecord;
   private lastRecordFetch = { recorded: -1, at: 0 };
@@ -39,7 +39,7 @@ class Page {
     this.gpu = new GPUBackend(thread!, samples!, onChange);
     this.gpu.enabled = this.settings.card;
     this.taskTable = new TaskTable(identity, this.blobs, this.pool, this.gpu, onChange);
-    this.worker = new Contributor({
+    this.worker = new WorkerConnection({
       identity, onChange, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, credits: () => 2 * this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
     });
@@ -59,7 +59,10 @@ class Page {
     this.reconcile();
   }
 
-  /** decide starts or stops the worker, by what is wanted and what the browser says of itself. */
+  /**
+   * reconcile starts or stops the worker according to the user's choice and the battery and network
+   * state.
+   */
   private reconcile(networkChanged = false): void {
     if (this.wanted && !this.conditions.pauseReason(this.settings)) void this.startWorker(networkChanged);
     else void this.stopWorker();
@@ -80,7 +83,7 @@ class Page {
     });
     this.lockWait = undefined;
     this.otherTabActive = false;
-    this.reconcile(); // it may have changed its mind
+    this.reconcile(); // the user or the conditions may have changed meanwhile
   }
 
   private async stopWorker(): Promise<void> {
@@ -91,7 +94,10 @@ class Page {
     this.releaseLock = undefined;
   }
 
-  /** life follows the page: what is frozen, closed or asleep computes nothing, and says so while it can. */
+  /**
+   * watchLifecycle stops the worker before the page is frozen or closed, while it can still return
+   * its tasks, and restarts it afterwards.
+   */
   private watchLifecycle(): void {
     const stopNow = () => this.worker.stopNow(), resume = () => this.reconcile();
     document.addEventListener("freeze", stopNow);
@@ -103,14 +109,14 @@ class Page {
 
   private bindControls(): void {
     element("go").onclick = () => {
-      if (!this.wanted) void navigator.storage?.persist?.(); // the key is to stay
+      if (!this.wanted) void navigator.storage?.persist?.(); // asks the browser not to evict the key
       this.setWanted(!this.wanted);
     };
     const { settings } = this, threads = element<HTMLSelectElement>("threads");
     threads.replaceChildren(...Array.from({ length: cores }, (_, i) => new Option(`${i + 1} of ${cores}`, String(i + 1), false, i + 1 === settings.threads)));
     const checkboxes = (["card", "battery", "data"] as const).map((name) => [name, element<HTMLInputElement>(name)] as const);
     for (const [name, checkbox] of checkboxes) checkbox.checked = settings[name];
-    threads.onchange = element("ticks").onchange = () => {
+    threads.onchange = element("options").onchange = () => {
       settings.threads = Number(threads.value);
       for (const [name, checkbox] of checkboxes) settings[name] = checkbox.checked;
       this.gpu.enabled = settings.card;
@@ -131,19 +137,22 @@ class Page {
         await this.switchKey(await file.files![0]!.slice(0, 1024).text());
       } catch (e) {
         file.value = "";
-        setText("key-wrong", e instanceof Error ? e.message : String(e));
+        setText("key-error", e instanceof Error ? e.message : String(e));
       }
     };
   }
 
-  /** become makes this browser another worker: everything begins anew. */
+  /** switchKey replaces the worker's identity and reloads the page. */
   private async switchKey(key: string): Promise<void> {
     await importKeyFile(key);
     this.worker.stopNow();
     location.reload();
   }
 
-  /** look asks what the orchestrator has on record of this worker. */
+  /**
+   * refreshRecord fetches this worker's record: every 3 s while results are being recorded,
+   * otherwise every 10 s.
+   */
   private async refreshRecord(): Promise<void> {
     const { recorded } = this.taskTable.counts, pause = recorded === this.lastRecordFetch.recorded ? 10_000 : 3000;
     if (!this.worker.admitted || Date.now() - this.lastRecordFetch.at < pause) return;
@@ -154,7 +163,7 @@ class Page {
     this.scheduleRender();
   }
 
-  /** soon paints once for many changes. */
+  /** scheduleRender renders at the next animation frame, so that many changes cause one render. */
   private scheduleRender(): void {
     if (this.renderPending || document.hidden) return;
     this.renderPending = true;
@@ -183,30 +192,30 @@ class Page {
 
   private renderStatus(held: number): void {
     const s = this.worker.status, pauseReason = this.conditions.pauseReason(this.settings);
-    if (s.phase === "refused") return showStatus("dead", "Refused", `The orchestrator does not want this worker: ${s.detail}`);
-    if (s.phase === "leaving") return showStatus("running", "Stopping", "It finishes what it has begun, at most 10 s.");
-    if (!this.wanted) return showStatus("quiet", "Off", "Nothing is computed before you press the button.");
-    if (pauseReason) return showStatus("waiting", "Rests", `${pauseReason} It goes on by itself.`);
-    if (this.otherTabActive) return showStatus("waiting", "Waits", "Another tab of this browser is the worker already. This one takes over when that one stops.");
-    if (!navigator.onLine) return showStatus("mismatch", "Away", "This browser is offline. What it has begun goes on.");
+    if (s.phase === "refused") return showStatus("dead", "Refused", `The orchestrator refused this worker: ${s.detail}`);
+    if (s.phase === "leaving") return showStatus("running", "Stopping", "Finishing the running tasks, for at most 10 s.");
+    if (!this.wanted) return showStatus("quiet", "Off", "Nothing runs until you press Start.");
+    if (pauseReason) return showStatus("waiting", "Paused", `${pauseReason} The worker resumes automatically when that changes.`);
+    if (this.otherTabActive) return showStatus("waiting", "Waiting", "Another tab of this browser is already the worker. This tab takes over when that one stops.");
+    if (!navigator.onLine) return showStatus("mismatch", "Offline", "This browser is offline. Tasks that it already has keep running.");
     switch (s.phase) {
-      case "testing": return showStatus("running", "Tested", s.detail);
-      case "drained": return showStatus("mismatch", "Drained", `The orchestrator gives this worker nothing new: ${s.detail}`);
-      case "retrying": return showStatus("mismatch", "Away", `${s.detail}. Next try in ${formatDuration(s.at - Date.now())}.`);
+      case "testing": return showStatus("running", "Benchmarking", s.detail);
+      case "drained": return showStatus("mismatch", "Drained", `The orchestrator assigns no new tasks to this worker: ${s.detail}`);
+      case "retrying": return showStatus("mismatch", "Disconnected", `${s.detail}. Retrying in ${formatDuration(s.at - Date.now())}.`);
       case "admitted":
-        if (held) return showStatus("verified", "Works", `It has ${held} ${held === 1 ? "task" : "tasks"}. You can go on to other tabs; keep this one open.`);
+        if (held) return showStatus("verified", "Working", `This worker has ${held} ${held === 1 ? "task" : "tasks"}. You can use other tabs, but keep this one open.`);
         return showStatus("waiting", "Ready", "There is no work for this worker at the moment.");
     }
-    showStatus("waiting", "Connecting", "It says who it is.");
+    showStatus("waiting", "Connecting", "Connecting to the orchestrator.");
   }
 }
 
 async function main(): Promise<void> {
   const reason = await unsupportedReason();
-  if (reason) return showStatus("dead", "Not here", reason);
+  if (reason) return showStatus("dead", "Unsupported", reason);
   const page = new Page(await loadIdentity());
   element<HTMLButtonElement>("go").disabled = false;
-  element("rest").hidden = false;
+  element("details").hidden = false;
   void page;
 }
 

@@ -1,4 +1,5 @@
-// The messages of docs/worker-protocol.md. Numbers of fields are those of proto/shardy/worker/v1/worker.proto.
+// The messages of docs/worker-protocol.md. The field numbers come from
+// proto/shardy/worker/v1/worker.proto.
 import { type Bytes, encode, join, Message, varint } from "./wire";
 
 export const subprotocol = "shardy.worker.v1";
@@ -9,10 +10,10 @@ export const enum Code { Version = 3, Signature = 4, Replaced = 11, Banned = 12,
 export const enum BenchmarkKind { GPU = 3 }
 export const enum Refusal { ProfileInvalid = 1, Banned = 6 }
 
-/** Shared is content that goes before the inputs of many tasks. */
+/** Shared describes data that many tasks share. It is placed before each task's input. */
 export interface Shared { sha256: Bytes; size: number; ticket: string }
 
-/** Assign is a task; its input follows as a message of its own. */
+/** Assign describes a task. The input follows as a separate message. */
 export interface Assign {
   kind: "assign";
   token: bigint;
@@ -24,12 +25,12 @@ export interface Assign {
   fuel: bigint;
   dtype: number;
   shape: bigint[];
-  maxOutput: number; // bytes of output
+  maxOutput: number; // in bytes
   timeout: number; // ms
   shared: Shared[];
 }
 
-/** Settled says what became of results. */
+/** Settled reports the outcome of one or more results. */
 export interface Settled {
   kind: "settled";
   tokens: bigint[];
@@ -41,19 +42,19 @@ export interface Settled {
   raw: Bytes;
 }
 
-/** Rejected is an admission that was refused. */
+/** Rejected reports that the orchestrator refused to admit the worker. */
 export interface Rejected {
   kind: "rejected";
   reason: number;
   detail: string;
   at: bigint;
   receipt: Bytes;
-  retry: number; // s
+  retry: number; // seconds until the worker may retry
   raw: Bytes;
 }
 
 export interface Benchmark {
-  kind: "question";
+  kind: "benchmark";
   measures: number;
   nonce: Bytes;
   module: Bytes;
@@ -77,14 +78,14 @@ export type FromOrchestrator =
 
 const defaultMaxOutput = 16 << 20;
 
-/** read decodes what the orchestrator says. */
+/** decode decodes a message from the orchestrator. */
 export function decode(data: Bytes): FromOrchestrator {
   const outer = new Message(data), kind = outer.last, raw = outer.bytes(kind), m = new Message(raw);
   switch (kind) {
     case 1: return { kind: "challenge", nonce: m.bytes(1, 32), server: m.bytes(2, 32) };
     case 2: return { kind: "welcome", resume: m.repeated(3) };
     case 3: return {
-      kind: "question", measures: m.uint32(1), nonce: m.bytes(2), module: m.bytes(3, 32), input: m.bytes(4), fuel: m.uint64(5), prepare: m.uint64(6) !== 0n, again: m.text(7),
+      kind: "benchmark", measures: m.uint32(1), nonce: m.bytes(2), module: m.bytes(3, 32), input: m.bytes(4), fuel: m.uint64(5), prepare: m.uint64(6) !== 0n, again: m.text(7),
     };
     case 4: {
       const proven = m.message(2);
@@ -116,10 +117,10 @@ function assign(m: Message): Assign {
 
 const packVarints = (tokens: bigint[]): Bytes => join(...tokens.map(varint));
 
-/** Result is what a task's module did. */
+/** Result is the outcome of running a task's module. */
 export interface Result { status: Status; fuel: bigint; output: Bytes }
 
-/** Described is a graphics card as the browser names it. */
+/** GPUInfo is the browser's description of a GPU. */
 export interface GPUInfo { vendor: string; architecture: string; description: string }
 
 export const outgoing = {

@@ -1,11 +1,12 @@
-// What orchestrators have signed about this worker, kept in the browser. Saved, it is a file for
-// `shardy worker receipts --receipts-dir FILE`: entries of length, CRC-32C and an encoded KeptReceipt.
+// Stores the receipts that orchestrators have signed for this worker. The exported file can be read
+// with `shardy worker receipts --receipts-dir FILE`. Each entry is a length, a CRC-32C and an
+// encoded KeptReceipt.
 import type { Rejected, Settled } from "./protocol";
 import { bigEndian } from "./signed";
 import { withStore } from "./store";
 import { type Bytes, encode } from "./wire";
 
-/** The oldest give way. */
+/** Beyond this number, the oldest receipts are deleted. */
 const maxReceipts = 10_000;
 
 export type Receipt =
@@ -13,7 +14,7 @@ export type Receipt =
   | { refused: Settled; job: string; slot: number }
   | { handleRejected: Rejected };
 
-/** keep stores a receipt whose signature has been checked. */
+/** storeReceipt stores a receipt. The caller must have verified its signature. */
 export async function storeReceipt(orchestrator: Bytes, worker: Bytes, r: Receipt): Promise<void> {
   const body = encode(
     [1, orchestrator], [2, worker], [3, BigInt(Date.now()) * 1000n],
@@ -41,7 +42,7 @@ function crc32c(data: Bytes): number {
   return ~sum >>> 0;
 }
 
-/** file is everything that is kept, the oldest first. */
+/** exportFile returns all stored receipts as one file, oldest first. */
 export async function exportFile(): Promise<Blob> {
   const all: Bytes[] = await withStore("receipts", "readonly", (s) => s.getAll());
   return new Blob(all.flatMap((b) => [bigEndian(b.length, 4), bigEndian(crc32c(b), 4), b]));

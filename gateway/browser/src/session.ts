@@ -1,18 +1,22 @@
-// One connection to the orchestrator: docs/worker-protocol.md. Pings are the browser's business, and are never seen here.
-import type { GPUBackend } from "./card";
-import type { ThreadPool } from "./crew";
-import type { TaskTable, Sender } from "./desk";
+// One connection to the orchestrator, as described in docs/worker-protocol.md. The browser answers
+// pings itself, so this code never sees them.
+import type { GPUBackend } from "./gpubackend";
+import type { ThreadPool } from "./threadpool";
+import type { TaskTable, Sender } from "./tasktable";
 import { type Identity, verify } from "./identity";
-import type { BlobCache } from "./library";
+import type { BlobCache } from "./blobcache";
 import { type Admitted, type Assign, Code, type FromOrchestrator, BenchmarkKind, type Benchmark, decode, Refusal, type Rejected, outgoing, type Settled, subprotocol } from "./protocol";
 import { storeReceipt, type Receipt } from "./receipts";
 import { helloText, recordedText, refusedText, rejectedText, bytesEqual, sha256 } from "./signed";
 import { type Bytes, Malformed, Message } from "./wire";
 
-/** Claim is what this browser says it can do. It only caps what is measured. */
+/**
+ * Claim is the capacity that this worker declares. It only caps the values that the orchestrator
+ * measures.
+ */
 export interface Claim { mflops: number; memory: number; cores: number; os: string; engine: string }
 
-/** Office is what outlives a connection. */
+/** WorkerContext is the state that outlives a connection. */
 export interface WorkerContext {
   readonly identity: Identity;
   readonly taskTable: TaskTable;
@@ -21,16 +25,16 @@ export interface WorkerContext {
   readonly gpu: GPUBackend;
   readonly claim: Claim;
   credits(): number;
-  /** changed is called when there is something else to show. */
+  /** onChange is called when the displayed state may have changed. */
   onChange(): void;
 }
 
-/** End says why a connection has ended, and what is to come. */
+/** SessionEnd describes why a connection ended, and whether and when to reconnect. */
 export interface SessionEnd {
   reason: string;
-  final: boolean; // trying again is of no use
-  minDelay: number; // ms to wait before the next try
-  stable: boolean; // it had been there for a second
+  final: boolean; // reconnecting would not help
+  minDelay: number; // ms to wait before reconnecting
+  stable: boolean; // the connection was open for more than a second
   admitted: boolean;
 }
 
@@ -39,17 +43,17 @@ const handshakeTimeout = 15_000;
 export class Session implements Sender {
   readonly ended: Promise<SessionEnd>;
   admitted?: Admitted;
-  benchmarkReason = ""; // why this worker is tested again
-  drainReason?: string; // why nothing new comes
+  benchmarkReason = ""; // status text while a benchmark runs
+  drainReason?: string; // set once the orchestrator stops assigning tasks
   leaving = false;
   closed = false;
-  lastResultAt = 0; // when the last result left
+  lastResultAt = 0; // when the last result was sent
   lastMessageAt = Date.now();
 
   private readonly socket: WebSocket;
   private serverKey: Bytes = new Uint8Array();
   private pendingAssign?: Assign;
-  private gpuBenchmarked = false; // the graphics card was measured since this worker was admitted
+  private gpuBenchmarked = false; // a GPU benchmark ran since the last Admitted message
   private handlerChain: Promise<void> = Promise.resolve();
   private readonly end: Pick<SessionEnd, "reason" | "final" | "minDelay"> = { reason: "", final: false, minDelay: 0 };
   private resolveEnded!: (e: SessionEnd) => void;
@@ -60,7 +64,7 @@ export class Session implements Sender {
     this.socket = new WebSocket(`${location.origin.replace(/^http/, "ws")}/ws/worker`, subprotocol);
     this.socket.binaryType = "arraybuffer";
     let opened = 0;
-    this.handshakeTimer = setTimeout(() => this.abandon("the orchestrator does not answer"), handshakeTimeout);
+    this.handshakeTimer = setTimeout(() => this.abandon("the orchestrator is not responding"), handshakeTimeout);
     this.socket.onopen = () => {
       opened = Date.now();
       this.send(outgoing.hello(context.identity.publicKey));
@@ -69,7 +73,7 @@ export class Session implements Sender {
       this.lastMessageAt = Date.now();
       this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data))).catch((failure) => {
         console.warn("shardy:", failure);
-        this.end.reason ||= failure instanceof Malformed ? `the orchestrator said what is no message: ${failure.message}` : String(failure);
+        this.end.reason ||= failure instanceof Malformed ? `the orchestrator sent a malformed message: ${failure.message}` : String(failure);
         this.socket.close(1000);
       });
     };
@@ -80,7 +84,7 @@ export class Session implements Sender {
     this.closed = true;
     clearTimeout(this.handshakeTimer);
     this.context.taskTable.detach(this);
-    this.resolveEnded({ ...this.end, reason: this.end.reason || (stable ? "the connection broke" : "the orchestrator does not answer"), stable, admitted: !!this.admitted });
+    this.resolveEnded({ ...this.end, reason: this.end.reason || (stable ? "the connection was lost" : "the orchestrator is not responding"), stable, admitted: !!this.admitted });
   }
 
   send(...messages: Bytes[]): void {
@@ -89,20 +93,20 @@ export class Session implements Sender {
     if (messages.length > 1) this.lastResultAt = Date.now();
   }
 
-  /** drain asks for nothing new, and says that the worker leaves. */
+  /** drain tells the orchestrator that the worker is stopping and wants no new tasks. */
   drain(): void {
     this.leaving = true;
     this.send(outgoing.drain("the worker is stopping"));
   }
 
-  /** close says goodbye: what this worker still has goes to others. */
+  /** close closes the connection normally. The orchestrator reassigns any remaining tasks. */
   close(): void {
     this.socket.close(1000);
   }
 
   /**
-   * abandon leaves a connection that is thought dead, without a goodbye: the next one of this worker takes its tasks along,
-   * and has the orchestrator end this one.
+   * abandon gives up a connection that is presumed dead, without sending a close frame yet. The
+   * worker's next connection takes over its tasks and makes the orchestrator close this one.
    */
   abandon(reason: string): void {
     this.socket.onopen = this.socket.onmessage = this.socket.onclose = null;
@@ -115,7 +119,7 @@ export class Session implements Sender {
     const { taskTable } = this.context, assign = this.pendingAssign;
     if (assign) {
       this.pendingAssign = undefined;
-      if (data.length !== assign.inputSize || !bytesEqual(await sha256(data), assign.inputSum)) throw new Malformed("another input than announced");
+      if (data.length !== assign.inputSize || !bytesEqual(await sha256(data), assign.inputSum)) throw new Malformed("the input does not match the size or hash in its task");
       if (this.leaving) this.send(outgoing.failed(assign.token, "the worker is stopping"));
       else taskTable.add(assign, data);
       return;
@@ -124,7 +128,7 @@ export class Session implements Sender {
     switch (m.kind) {
       case "challenge": return this.sendProof(m);
       case "welcome": return this.handleWelcome(m.resume);
-      case "question": return void this.runBenchmark(m);
+      case "benchmark": return void this.runBenchmark(m);
       case "admitted":
         this.admitted = m;
         this.benchmarkReason = "";
@@ -141,12 +145,12 @@ export class Session implements Sender {
       case "error":
         this.end.reason = m.detail;
         this.end.final = [Code.Version, Code.Signature, Code.Banned].includes(m.code);
-        if (m.code === Code.Replaced) this.end.minDelay = 30_000; // somebody else has this key
+        if (m.code === Code.Replaced) this.end.minDelay = 30_000; // another worker is using this key
     }
     this.context.onChange();
   }
 
-  /** giveCredits says how many tasks this worker would hold. */
+  /** sendCredits sends the number of tasks that this worker is willing to hold. */
   sendCredits(): void {
     if (this.admitted && !this.leaving) this.send(outgoing.credits(Math.min(this.context.credits(), this.admitted.credits || Infinity)));
   }
@@ -163,10 +167,10 @@ export class Session implements Sender {
     this.context.taskTable.attach(this, resume);
   }
 
-  /** answer computes what this worker is measured by. */
+  /** runBenchmark runs a benchmark challenge and sends the answer. */
   private async runBenchmark(q: Benchmark): Promise<void> {
     const { blobs, pool, gpu } = this.context;
-    this.benchmarkReason = q.again || "Measuring what this browser can do.";
+    this.benchmarkReason = q.again || "The orchestrator is measuring this browser's performance.";
     this.context.onChange();
     try {
       const module = await blobs.module(q.module), run = { module, shared: [], input: q.input, fuel: q.fuel, maxOutput: 16 << 20 };
@@ -191,9 +195,9 @@ export class Session implements Sender {
 
   private async handleReceipts(m: FromOrchestrator & { kind: "receipts" }): Promise<void> {
     const body = new Message(m.body);
-    if (!bytesEqual(body.bytes(1), this.context.identity.publicKey)) throw new Malformed("a receipt of another worker");
+    if (!bytesEqual(body.bytes(1), this.context.identity.publicKey)) throw new Malformed("the receipt is for another worker");
     const mismatches = this.context.taskTable.checkReceipts(body);
-    if (mismatches) console.warn(`shardy: the orchestrator signs for ${mismatches} results that were not sent so`);
+    if (mismatches) console.warn(`shardy: ${mismatches} receipts do not match the results that this worker sent`);
     await this.verifyAndStore(recordedText(m.body), m.signature, { recorded: m.raw });
   }
 
@@ -204,10 +208,13 @@ export class Session implements Sender {
     await this.verifyAndStore(await rejectedText(this.context.identity.publicKey, m.reason, m.at, m.detail), m.receipt, { handleRejected: m });
   }
 
-  /** keep keeps a receipt if it proves something. A disk that is full costs receipts, not work. */
+  /**
+   * verifyAndStore stores a receipt if its signature is valid. If the disk is full, the receipt is
+   * lost but work continues.
+   */
   private async verifyAndStore(text: Bytes, signature: Bytes, r: Receipt): Promise<void> {
-    if (!await verify(this.serverKey, signature, text)) return console.warn("shardy: a receipt that the orchestrator has not signed");
-    await storeReceipt(this.serverKey, this.context.identity.publicKey, r).catch((e) => console.warn("shardy: receipt not kept:", e));
+    if (!await verify(this.serverKey, signature, text)) return console.warn("shardy: ignoring a receipt with an invalid signature");
+    await storeReceipt(this.serverKey, this.context.identity.publicKey, r).catch((e) => console.warn("shardy: cannot store a receipt:", e));
     this.context.onChange();
   }
 }

@@ -1,4 +1,4 @@
-// The texts that are signed on the worker wire: docs/worker-protocol.md#signatures.
+// The byte strings that are signed in the worker protocol. See docs/worker-protocol.md#signatures.
 import type { Assign, Result } from "./protocol";
 import { type Bytes, join, utf8 } from "./wire";
 
@@ -8,7 +8,7 @@ export const sha256 = async (data: Bytes): Promise<Bytes> => new Uint8Array(awai
 
 export const bytesEqual = (a: Bytes, b: Bytes): boolean => a.length === b.length && a.every((x, i) => x === b[i]);
 
-/** big is a number as so many bytes, the highest first. */
+/** bigEndian encodes n as size bytes, most significant first. */
 export function bigEndian(n: number | bigint, size: number): Bytes {
   const out = new Uint8Array(size);
   let rest = BigInt(n);
@@ -28,13 +28,16 @@ export const refusedText = (key: Bytes, token: bigint, reason: number, at: bigin
 export const rejectedText = async (key: Bytes, reason: number, at: bigint, detail: string): Promise<Bytes> =>
   join(tag("rejected"), key, bigEndian(reason, 4), bigEndian(at, 8), await sha256(utf8(detail)));
 
-/** recordText asks for what the orchestrator has on record of a worker. */
+/** recordText returns the bytes that a worker signs to request its record. */
 export const recordText = (at: number): Bytes => join(tag("record"), bigEndian(at, 8));
 
-/** checksum is what a verdict compares. */
+/** checksum returns the digest that verdicts compare. output is the SHA-256 of the result's output. */
 export const checksum = (r: Result, output: Bytes): Promise<Bytes> => sha256(join(bigEndian(r.status, 1), bigEndian(r.fuel, 8), output));
 
-/** resultText is what a worker signs of a result; output is its SHA-256. */
+/**
+ * resultText returns the bytes that a worker signs for a result. output is the SHA-256 of the
+ * result's output.
+ */
 export async function resultText(a: Assign, r: Result, output: Bytes): Promise<Bytes> {
   const job = utf8(a.job);
   const input = a.shared.length ? await sha256(join(tag("shared"), ...a.shared.map((s) => s.sha256), a.inputSum)) : a.inputSum;

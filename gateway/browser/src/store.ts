@@ -1,4 +1,4 @@
-// What the page keeps in the browser: IndexedDB, with promises.
+// A promise wrapper for the IndexedDB database that holds the key and the receipts.
 
 const stores = ["identity", "receipts"] as const;
 
@@ -11,7 +11,7 @@ function open(): Promise<IDBDatabase> {
       for (const name of stores) r.result.createObjectStore(name, { autoIncrement: name === "receipts" });
     };
     r.onsuccess = () => {
-      r.result.onclose = () => opened = undefined; // the visitor has cleared the site's data
+      r.result.onclose = () => opened = undefined; // the user cleared the site's data
       resolve(r.result);
     };
     r.onerror = () => {
@@ -21,7 +21,7 @@ function open(): Promise<IDBDatabase> {
   });
 }
 
-/** within does something with a store. It is done when it is on disk. */
+/** withStore runs one request in a transaction, and resolves when the transaction has committed. */
 export async function withStore<T>(store: typeof stores[number], mode: IDBTransactionMode, use: (s: IDBObjectStore) => IDBRequest<T>): Promise<T> {
   const db = await open();
   return new Promise((resolve, reject) => {

@@ -1,12 +1,13 @@
-// A thread that runs modules, one after the other, while the page answers the orchestrator.
+// The entry point of a Web Worker. It runs modules one at a time, so that the page stays free to
+// answer the orchestrator.
 import { runOnGPU } from "./gpu";
 import { run, type Run } from "./module";
 import type { Result } from "./protocol";
 
-/** Order is a run, on the processor or on the graphics card. */
+/** ThreadRequest asks a thread to run a module on the CPU or, if gpu is set, on the GPU. */
 export type ThreadRequest = Run & { gpu?: boolean };
 
-/** Ran is what a thread answers: what the module did, or why it could not be run. */
+/** ThreadReply holds the module's result, or the reason why it could not be run. */
 export type ThreadReply = { result: Result } | { failure: string };
 
 const thread = self as unknown as { onmessage: (e: MessageEvent<ThreadRequest>) => void; postMessage(r: ThreadReply, transfer: Transferable[]): void };

@@ -1,13 +1,16 @@
-// What the visitor sees. What others wrote only ever becomes text.
-import type { GPUBackend } from "./card";
-import type { Task } from "./desk";
+// Rendering of the page. Strings from other parties are only ever inserted as text, never as HTML.
+import type { GPUBackend } from "./gpubackend";
+import type { Task } from "./tasktable";
 import type { Admitted } from "./protocol";
 import { hex } from "./signed";
 
 export const element = <T extends HTMLElement = HTMLElement>(id: string): T => document.getElementById(id) as T;
 
-/** plain takes out what would steer a line of text: control characters and changes of direction. */
-const sanitize = (setText: string): string => setText.replace(/[\p{Cc}\p{Cf}]/gu, " ").slice(0, 400);
+/**
+ * sanitize replaces control and formatting characters, such as changes of direction, and limits the
+ * length.
+ */
+const sanitize = (text: string): string => text.replace(/[\p{Cc}\p{Cf}]/gu, " ").slice(0, 400);
 
 export function setText(id: string, value: string | number): void {
   const e = element(id), content = sanitize(String(value));
@@ -16,7 +19,7 @@ export function setText(id: string, value: string | number): void {
 
 export type Tone = "verified" | "running" | "waiting" | "mismatch" | "dead" | "quiet";
 
-/** say shows what the worker does, and why. */
+/** showStatus shows the worker's state and an explanation. */
 export function showStatus(tone: Tone, name: string, detail: string): void {
   element("state").className = `verdict ${tone}`;
   element("state-name").className = `badge ${tone}`;
@@ -37,25 +40,25 @@ export const formatDuration = (ms: number): string => {
 };
 
 export const formatBenchmark = (a: Admitted | undefined): string =>
-  a ? `Tier ${a.tier}, ${(a.mflops / 1000).toFixed(1)} GFLOPS, ${a.memory >> 20} MiB${a.gpuMops ? `, graphics card ${(a.gpuMops / 1000).toFixed(a.gpuMops < 10_000 ? 1 : 0)} GOPS` : ""}` : "Nothing yet";
+  a ? `Tier ${a.tier}, ${(a.mflops / 1000).toFixed(1)} GFLOPS, ${a.memory >> 20} MiB${a.gpuMops ? `, GPU ${(a.gpuMops / 1000).toFixed(a.gpuMops < 10_000 ? 1 : 0)} GOPS` : ""}` : "not run yet";
 
-/** computing says who computes kernels here. */
+/** describeGPU returns a sentence that says whether kernels run on the GPU or the CPU, and why. */
 export function describeGPU({ state, failureReason, enabled, kernelsRun, benchmarkPassed }: GPUBackend): string {
-  if (!enabled) return "The processor computes kernels, too.";
-  if (state === "sound" && benchmarkPassed === false) return "The orchestrator got no right answer of it in time, so the processor computes kernels.";
+  if (!enabled) return "The GPU is disabled. Kernels run on the CPU.";
+  if (state === "ok" && benchmarkPassed === false) return "The GPU did not pass the orchestrator's benchmark in time. Kernels run on the CPU.";
   switch (state) {
-    case "unknown": return "It is looked at when this worker starts.";
-    case "tested": return "It computes samples, which the processor checks.";
-    case "sound": return `It computes kernels: ${numberFormat.format(kernelsRun)} until now.`;
-    case "missing": return "This browser offers none: the processor computes kernels.";
-    case "wrong": return "It computes otherwise than the standard says, so the processor computes kernels.";
-    case "failing": return `It fails, so the processor computes kernels: ${failureReason}`;
+    case "unknown": return "The GPU is tested when the worker starts.";
+    case "testing": return "Testing the GPU by comparing its results with the CPU's.";
+    case "ok": return `Kernels run on the GPU: ${numberFormat.format(kernelsRun)} so far.`;
+    case "missing": return "No GPU is available in this browser. Kernels run on the CPU.";
+    case "wrong": return "The GPU gave wrong results in its test. Kernels run on the CPU.";
+    case "failing": return `Kernels run on the CPU because the GPU failed: ${failureReason}`;
   }
 }
 
-const stateBadges = { waiting: ["waiting", "Waits"], running: ["running", "Computes"], returned: ["quiet", "Returned"] } as const;
+const stateBadges = { waiting: ["waiting", "Queued"], running: ["running", "Running"], returned: ["quiet", "Result sent"] } as const;
 
-/** tasks lists what this worker has. */
+/** showTasks lists the worker's first 64 tasks. */
 export function showTasks(all: Task[]): void {
   const rows = all.slice(0, 64).map((t) => {
     const row = document.createElement("tr");
@@ -70,15 +73,15 @@ export function showTasks(all: Task[]): void {
     cell("Job", t.assign.job, "mono");
     cell("Module", hex(t.assign.module).slice(0, 16), "mono");
     const [tone, word] = stateBadges[t.state];
-    cell("State", t.gpu && t.state === "running" ? "On the card" : word, "", `badge ${tone}`);
-    cell("For", formatDuration(Date.now() - t.since), "num");
+    cell("State", t.gpu && t.state === "running" ? "Running on GPU" : word, "", `badge ${tone}`);
+    cell("Age", formatDuration(Date.now() - t.since), "num");
     return row;
   });
   element("tasks").replaceChildren(...rows);
   element("now").hidden = rows.length === 0;
 }
 
-/** save gives the visitor a file. */
+/** saveFile offers a file to the user as a download. */
 export function saveFile(name: string, content: Blob): void {
   const a = document.createElement("a");
   a.href = URL.createObjectURL(content);

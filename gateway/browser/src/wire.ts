@@ -1,13 +1,14 @@
-// Protobuf, as much of it as the worker protocol needs: numbers, and everything else as bytes. A field of another kind
-// than expected is ignored like an unknown one, as other libraries do.
+// A minimal protobuf codec for the worker protocol. It handles varints and length-delimited fields.
+// A field with an unexpected wire type is ignored like an unknown field, as in other protobuf
+// libraries.
 
-/** Malformed says that bytes are no message of the protocol. */
+/** Malformed is thrown for bytes that are not a valid protocol message. */
 export class Malformed extends Error {}
 
-/** Bytes that lie in a buffer of their own kind, not in one that threads share. */
+/** Bytes is a byte array backed by an ArrayBuffer, not by a SharedArrayBuffer. */
 export type Bytes = Uint8Array<ArrayBuffer>;
 
-/** A field to write: its number and its value; undefined leaves it out. */
+/** Field is a field number and the value to encode. An undefined value omits the field. */
 export type Field = [number: number, value: number | bigint | string | Bytes | undefined];
 
 const encoder = new TextEncoder();
@@ -15,7 +16,7 @@ const decoder = new TextDecoder("utf-8", { fatal: true, ignoreBOM: true });
 
 export const utf8 = (text: string): Bytes => encoder.encode(text);
 
-/** join puts bytes one after the other. */
+/** join concatenates byte arrays. */
 export function join(...parts: Bytes[]): Bytes {
   const all = new Uint8Array(parts.reduce((n, p) => n + p.length, 0));
   let offset = 0;
@@ -47,7 +48,7 @@ export function encode(...fields: Field[]): Bytes {
   return join(...parts);
 }
 
-/** Reader takes numbers from bytes. */
+/** Reader reads varints and byte ranges from a buffer. */
 class Reader {
   offset = 0;
   constructor(private readonly bytes: Bytes) {}
@@ -59,39 +60,42 @@ class Reader {
   varint(): bigint {
     for (let n = 0n, shift = 0n; shift < 70n; shift += 7n) {
       const b = this.bytes[this.offset++];
-      if (b === undefined) throw new Malformed("it ends within a number");
+      if (b === undefined) throw new Malformed("truncated varint");
       n |= BigInt(b & 127) << shift;
       if (b > 127) continue;
       if (n >> 64n) break;
       return n;
     }
-    throw new Malformed("a number is too long");
+    throw new Malformed("varint exceeds 64 bits");
   }
 
   read(size: bigint): Bytes {
-    if (size > BigInt(this.bytes.length - this.offset)) throw new Malformed("it ends within a field");
+    if (size > BigInt(this.bytes.length - this.offset)) throw new Malformed("truncated field");
     return this.bytes.subarray(this.offset, (this.offset += Number(size)));
   }
 }
 
-/** Message is a decoded message. What is not there is 0, empty, or nothing. */
+/** Message is a decoded message. A missing field reads as zero or empty. */
 export class Message {
   private readonly fields = new Map<number, (bigint | Bytes)[]>();
-  /** The number of the last field: of a message with one `oneof`, its kind. */
+  /**
+   * last is the number of the last field. In a message that consists of one `oneof`, it identifies
+   * the kind.
+   */
   readonly last: number = 0;
 
   constructor(bytes: Bytes) {
     const r = new Reader(bytes);
     while (r.more) {
       const tag = r.varint(), field = Number(tag >> 3n);
-      if (field < 1 || field >= 1 << 29) throw new Malformed("no field has such a number");
+      if (field < 1 || field >= 1 << 29) throw new Malformed(`invalid field number ${field}`);
       let value: bigint | Bytes;
       switch (Number(tag & 7n)) {
         case 0: value = r.varint(); break;
         case 1: r.read(8n); continue;
         case 2: value = r.read(r.varint()); break;
         case 5: r.read(4n); continue;
-        default: throw new Malformed("no field is of such a kind");
+        default: throw new Malformed(`unsupported wire type ${tag & 7n}`);
       }
       const all = this.fields.get(field);
       if (all) all.push(value);
@@ -108,19 +112,19 @@ export class Message {
     return this.all<bigint>(field, isNumber).at(-1) ?? 0n;
   }
 
-  /** small is for what the schema gives 32 bits: like other libraries it passes over the rest. */
+  /** uint32 reads a 32-bit field. Like other protobuf libraries, it discards the higher bits. */
   uint32(field: number): number {
     return Number(BigInt.asUintN(32, this.uint64(field)));
   }
 
-  /** number is for what has 64 bits and fits into a double: sizes. */
+  /** size reads a 64-bit field, such as a size, whose value must fit into a JavaScript number. */
   size(field: number): number {
     const n = this.uint64(field);
     if (n > BigInt(Number.MAX_SAFE_INTEGER)) throw new Malformed(`field ${field} is too large`);
     return Number(n);
   }
 
-  /** numbers are repeated ones, packed or not. */
+  /** repeated reads a repeated varint field, packed or not. */
   repeated(field: number): bigint[] {
     return (this.fields.get(field) ?? []).flatMap((v) => {
       if (typeof v === "bigint") return [v];
@@ -130,10 +134,10 @@ export class Message {
     });
   }
 
-  /** bytes are of the given size, if one is given. */
+  /** bytes reads a bytes field. If size is given, the field must have exactly that length. */
   bytes(field: number, size?: number): Bytes {
     const b = this.all<Bytes>(field, isBytes).at(-1) ?? new Uint8Array();
-    if (size !== undefined && b.length !== size) throw new Malformed(`field ${field} has ${b.length} bytes, not ${size}`);
+    if (size !== undefined && b.length !== size) throw new Malformed(`field ${field} has ${b.length} bytes, want ${size}`);
     return b;
   }
 
@@ -141,12 +145,12 @@ export class Message {
     try {
       return decoder.decode(this.bytes(field));
     } catch {
-      throw new Malformed(`field ${field} is no text`);
+      throw new Malformed(`field ${field} is not valid UTF-8`);
     }
   }
 
   message(field: number): Message {
-    return new Message(join(...this.all<Bytes>(field, isBytes))); // what comes in parts is one message
+    return new Message(join(...this.all<Bytes>(field, isBytes))); // protobuf merges repeated occurrences
   }
 
   messages(field: number): Message[] {

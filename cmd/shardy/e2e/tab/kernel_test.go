@@ -48,7 +48,7 @@ func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 	tab.Await(`document.getElementById("go").disabled === false`)
 	tab.Do(chromedp.Click("#go"))
 	awaitState(tab, "Ready")
-	tab.Await(`document.getElementById("computing").textContent.startsWith("The orchestrator got no right answer")`)
+	tab.Await(`document.getElementById("computing").textContent.startsWith("The GPU did not pass")`)
 	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() != 0 || w.Tier == 0 || w.State != "connected" || w.Detail != "" {
 		t.Errorf("the worker is %v", w)
 	}
@@ -66,9 +66,9 @@ func TestTabComputesKernels(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
 	tab := join(s, browser)
-	awaitState(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Working")
 	s.AwaitIdle(2)
-	tab.Await(`document.getElementById("computing").textContent === "It computes kernels: 0 until now."`)
+	tab.Await(`document.getElementById("computing").textContent === "Kernels run on the GPU: 0 so far."`)
 	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 || w.Proven.Mflops == 0 {
 		t.Errorf("with a card it is %v", w)
 	}
@@ -97,7 +97,7 @@ func TestTabComputesKernels(t *testing.T) {
 			t.Fatalf("chunk %d, row %d, column %d: %d, want %d", chunk, row, column, got, sum)
 		}
 	}
-	tab.Await(`document.getElementById("computing").textContent === "It computes kernels: 4 until now."`)
+	tab.Await(`document.getElementById("computing").textContent === "Kernels run on the GPU: 4 so far."`)
 	tab.Await(`Number(document.getElementById("agreed").textContent) >= 4 && document.getElementById("contradicted").textContent === "0"`)
 	s.Stop()
 	s.CheckLog()

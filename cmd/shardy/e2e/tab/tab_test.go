@@ -52,7 +52,7 @@ func TestTabLifecycle(t *testing.T) {
 	s.StartWorkers(1)
 	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
 	tab := join(s, browser)
-	awaitState(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Working")
 	key := keyOf(tab)
 	s.AwaitIdle(2)
 
@@ -80,7 +80,7 @@ func TestTabLifecycle(t *testing.T) {
 		s.AwaitEvent(what, head, []string{fact}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	}
 	expectEvent("the reloaded tab is back", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
-	awaitState(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Working")
 	if again := keyOf(tab); again != key {
 		t.Errorf("after the reload the tab is worker %s, before it was %s", again, key)
 	}
@@ -91,15 +91,15 @@ func TestTabLifecycle(t *testing.T) {
 		t.Errorf("the reason is shown as %s", why)
 	}
 	expectEvent("the reinstated tab is back", "WorkerConnected", func() { s.MustRun("worker", "reinstate", key, "--reason", "enough", "--yes") })
-	awaitState(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Working")
 	second := join(s, browser)
-	awaitState(second, "Waits")
+	awaitState(second, "Waiting")
 	more := site.SmallTasks(site.Rand(t), 10)
 	s.Submit(module, "second", more, nil)
 	s.AwaitVerified(more)
-	awaitState(second, "Waits")
+	awaitState(second, "Waiting")
 	tab.Close()
-	awaitState(second, "Ready", "Works")
+	awaitState(second, "Ready", "Working")
 
 	// A frozen page says goodbye, and comes back when it is woken: hidden, and shown by its work only.
 	expectEvent("the frozen tab is gone", "WorkerDisconnected", func() { setLifecycleState(second, "frozen") })
@@ -165,7 +165,7 @@ func TestTabReconnects(t *testing.T) {
 	s.Server.Kill()
 	s.Start()
 	s.AwaitVerified(tasks)
-	awaitState(tab, "Ready", "Works")
+	awaitState(tab, "Ready", "Working")
 	s.Stop()
 	h := s.ReadHistory()
 	s.CheckOutputs(h, tasks)

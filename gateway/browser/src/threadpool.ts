@@ -1,5 +1,5 @@
-// The threads that compute. A module cannot be interrupted: what is stopped costs its thread, and a new one is started
-// for the next run.
+// A pool of Web Workers that run modules. A running module cannot be interrupted, so stopping a run
+// terminates its thread, and the next run starts a new one.
 import type { Result } from "./protocol";
 import type { ThreadRequest, ThreadReply } from "./thread";
 
@@ -11,17 +11,17 @@ interface PoolEntry {
   reject: (e: Error) => void;
 }
 
-const maxTimerDelay = 2 ** 31 - 1; // that a timer can wait, in ms
+const maxTimerDelay = 2 ** 31 - 1; // ms, the longest delay that setTimeout accepts
 
-/** Stopped is how a run ends that was stopped. */
+/** Stopped is the error of a run that was stopped. */
 export class Stopped extends Error {}
 
 export class ThreadPool {
   private readonly idle: Worker[] = [];
   private readonly waiting: PoolEntry[] = [];
-  private readonly running = new Map<PoolEntry, () => void>(); // how each is ended
+  private readonly running = new Map<PoolEntry, () => void>(); // each with a function that terminates it
 
-  /** size is how many run at once. */
+  /** size is the maximum number of concurrent runs. */
   constructor(private readonly script: string, private size: number) {}
 
   resize(size: number): void {
@@ -30,7 +30,10 @@ export class ThreadPool {
     this.startWaiting();
   }
 
-  /** run runs a module when its turn comes. stop ends it, also when it has not begun. */
+  /**
+   * run queues a module run until a thread is free. The returned stop function cancels the run,
+   * whether or not it has started.
+   */
   run(run: ThreadRequest, timeout: number, onStart = () => {}): { result: Promise<Result>; stop: () => void } {
     let entry!: PoolEntry;
     const result = new Promise<Result>((resolve, reject) => entry = { run, timeout, onStart, resolve, reject });
@@ -65,14 +68,14 @@ export class ThreadPool {
       release(false);
       entry.reject(new Error(reason));
     };
-    const time = Math.min(entry.timeout, maxTimerDelay), timer = setTimeout(abort, time, `it ran for more than ${time / 1000} s`);
+    const time = Math.min(entry.timeout, maxTimerDelay), timer = setTimeout(abort, time, `the run timed out after ${time / 1000} s`);
     this.running.set(entry, () => release(false));
     thread.onmessage = ({ data }: MessageEvent<ThreadReply>) => {
       release(true);
       if ("result" in data) entry.resolve(data.result);
       else entry.reject(new Error(data.failure));
     };
-    thread.onerror = (e) => abort(e.message || "the thread ended");
+    thread.onerror = (e) => abort(e.message || "the worker thread exited");
     entry.onStart();
     thread.postMessage(entry.run);
   }

@@ -1,19 +1,19 @@
-// The worker of this page: connected, or on its way to be, from start to stop.
+// The worker's connection loop. It keeps a session open, or reconnects, from start until stop.
 import { type SessionEnd, type WorkerContext, Session } from "./session";
 
-/** Standing is what the worker does, for people. */
+/** WorkerStatus is the worker's state, for display. */
 export type WorkerStatus =
   | { phase: "off" | "connecting" | "admitted" | "leaving" }
   | { phase: "testing" | "drained" | "refused"; detail: string }
   | { phase: "retrying"; detail: string; at: number };
 
-const drainTimeout = 10_000; // for what is under way when the worker stops
-const responseTimeout = 30_000; // without an answer to a result
-const sleepThreshold = 120_000; // between two looks: hidden pages are called once a minute
+const drainTimeout = 10_000; // ms that running tasks may take after a stop
+const responseTimeout = 30_000; // ms without any message after a result was sent
+const sleepThreshold = 120_000; // ms between two checks; a hidden page's timers fire once a minute
 
-export class Contributor {
+export class WorkerConnection {
   private session?: Session;
-  private generation = 0; // odd: started; each start and stop is another
+  private generation = 0; // incremented by each start and stop; odd while started
   private stopped: Promise<void> = Promise.resolve();
   private pause?: { detail: string; at: number; end: () => void };
   private refused?: string;
@@ -22,8 +22,8 @@ export class Contributor {
     let lastCheck = Date.now();
     setInterval(() => {
       const now = Date.now(), s = this.session;
-      if (now - lastCheck > sleepThreshold) this.reconnect("this machine slept");
-      else if (s && s.lastResultAt > s.lastMessageAt && now - s.lastResultAt > responseTimeout) this.reconnect("the orchestrator does not answer");
+      if (now - lastCheck > sleepThreshold) this.reconnect("the device was asleep");
+      else if (s && s.lastResultAt > s.lastMessageAt && now - s.lastResultAt > responseTimeout) this.reconnect("the orchestrator is not responding");
       lastCheck = now;
     }, 10_000);
   }
@@ -47,7 +47,10 @@ export class Contributor {
     return this.session?.admitted;
   }
 
-  /** start connects, and stays connected until stop. */
+  /**
+   * start connects, and reconnects whenever the session ends, until stop is called or the
+   * orchestrator refuses the worker for good.
+   */
   async start(): Promise<void> {
     if (this.started) return;
     const generation = ++this.generation;
@@ -71,7 +74,7 @@ export class Contributor {
     this.context.onChange();
   }
 
-  /** rest pauses between two connections, as the protocol asks. */
+  /** backOff waits before the next connection attempt, as the protocol requires. */
   private async backOff(end: SessionEnd, failures: number): Promise<void> {
     const time = Math.max(end.minDelay, end.stable && end.admitted ? 0 : Math.random() * Math.min(250 * 2 ** failures, 30_000));
     if (time === 0) return;
@@ -83,14 +86,17 @@ export class Contributor {
     this.pause = undefined;
   }
 
-  /** renew connects anew because the connection may be dead. Tasks come along. */
+  /** reconnect replaces a connection that may be dead. The worker keeps its tasks. */
   reconnect(reason: string): void {
     if (!this.started) return;
     if (this.pause) this.pause.end();
     else this.session?.abandon(reason);
   }
 
-  /** stop hands back what has not begun, finishes the rest and says goodbye. */
+  /**
+   * stop returns the tasks that have not started, waits for the running ones and closes the
+   * connection.
+   */
   stop(): Promise<void> {
     if (this.started) {
       this.generation++;
@@ -120,7 +126,10 @@ export class Contributor {
     this.context.onChange();
   }
 
-  /** vanish hands everything back at once: the page is about to be frozen or closed. */
+  /**
+   * stopNow returns all unfinished tasks immediately. It is used when the page is about to be
+   * frozen or closed.
+   */
   stopNow(): void {
     if (this.started) this.generation++;
     this.pause?.end();
@@ -129,7 +138,7 @@ export class Contributor {
     this.closeSession(this.session);
   }
 
-  /** credit says anew how many tasks this worker would hold. */
+  /** updateCredits sends the number of tasks that this worker is willing to hold. */
   updateCredits(): void {
     this.session?.sendCredits();
   }

@@ -1,17 +1,21 @@
-// Modules and shared data by their SHA-256: fetched once, checked, and kept. The browser's own cache has modules, because
-// their address never changes; shared data comes under a new ticket each time, so that it is kept here.
+// Downloads, verifies and caches modules and shared data by their SHA-256. The browser's HTTP cache
+// keeps modules, because their URL never changes. The URL of shared data contains a new ticket each
+// time, so this file stores it with the Cache API.
 import type { Shared } from "./protocol";
 import { hex, bytesEqual, sha256 } from "./signed";
 import type { Bytes } from "./wire";
 
-const maxDownloadBytes = 256 << 20; // of one download
+const maxDownloadBytes = 256 << 20; // per blob
 const maxCacheBytes = 1 << 30; // on disk
 const cacheName = "shardy shared data";
 const maxAttempts = 5;
 
-/** Shelf makes each thing once for all who want it, and remembers the newest, as far as there is room. */
+/**
+ * PromiseCache is an LRU cache with a size limit. Concurrent requests for a missing entry share one
+ * call of make.
+ */
 class PromiseCache<T> {
-  private readonly entries = new Map<string, { promise: Promise<T>; size: number }>(); // the newest is the last
+  private readonly entries = new Map<string, { promise: Promise<T>; size: number }>(); // least recently used first
 
   constructor(private free: number) {}
 
@@ -24,7 +28,8 @@ class PromiseCache<T> {
       if (this.free >= 0 || oldest === name) break;
       this.remove(oldest);
     }
-    if (!old) entry.promise.catch(() => this.entries.get(name) === entry && this.remove(name)); // the next one tries again
+    // the next caller retries
+    if (!old) entry.promise.catch(() => this.entries.get(name) === entry && this.remove(name));
     return entry.promise;
   }
 
@@ -35,15 +40,19 @@ class PromiseCache<T> {
 }
 
 export class BlobCache {
-  private readonly compiled = new PromiseCache<WebAssembly.Module>(16); // of 64 MiB at most, and mostly of some KiB
+  // modules; each has at most 64 MiB, usually a few KiB
+  private readonly compiled = new PromiseCache<WebAssembly.Module>(16);
   private readonly data = new PromiseCache<Blob>(512 << 20); // bytes
 
-  /** module returns a compiled module: the same for all threads. */
+  /** module returns a compiled module, which all threads share. */
   module(name: Bytes): Promise<WebAssembly.Module> {
     return this.compiled.get(hex(name), 1, async () => WebAssembly.compile(await download(name, "")));
   }
 
-  /** shared returns the content of shared data, which the browser keeps on disk: one part after the other is in memory. */
+  /**
+   * shared returns shared data as blobs that the browser keeps on disk. Only one part at a time is
+   * loaded into memory.
+   */
   async shared(list: Shared[]): Promise<Blob[]> {
     const parts: Blob[] = [];
     for (const s of list) parts.push(await this.data.get(hex(s.sha256), s.size, () => loadShared(s)));
@@ -53,7 +62,7 @@ export class BlobCache {
 
 async function loadShared(s: Shared): Promise<Blob> {
   const address = `/blob/${hex(s.sha256)}`;
-  const cache = await caches.open(cacheName).catch(() => undefined); // a browser may refuse its disk
+  const cache = await caches.open(cacheName).catch(() => undefined); // the browser may deny disk storage
   const old = await (await cache?.match(address))?.blob();
   if (old?.size === s.size && bytesEqual(await sha256(new Uint8Array(await old.arrayBuffer())), s.sha256)) return old;
   const data = await download(s.sha256, `?ticket=${encodeURIComponent(s.ticket)}`);
@@ -64,13 +73,13 @@ async function loadShared(s: Shared): Promise<Blob> {
       const cached = await (await cache.match(address))?.blob();
       if (cached?.size === data.length) return cached;
     } catch {
-      // the disk is full: memory has to do
+      // The disk is full. Keep the data in memory instead.
     }
   }
   return new Blob([data]);
 }
 
-/** makeRoom takes the oldest away until there is room for more. */
+/** evict deletes the oldest entries until the needed number of bytes fits within maxCacheBytes. */
 async function evict(cache: Cache, needed: number): Promise<void> {
   const entries = await Promise.all((await cache.keys()).map(async (key) =>
     ({ key, size: Number((await cache.match(key))?.headers.get("Content-Length")) })));
@@ -82,19 +91,19 @@ async function evict(cache: Cache, needed: number): Promise<void> {
   }
 }
 
-/** fetched downloads a blob and holds it against its name. A download that broke off goes on where it did. */
+/** download fetches a blob and verifies its hash. An interrupted download resumes where it stopped. */
 async function download(name: Bytes, ticket: string): Promise<Bytes> {
   const parts: Bytes[] = [];
   for (let attempt = 1, size = 0; ; attempt++) {
     try {
       const response = await fetch(`/blob/${hex(name)}${ticket}`, size ? { headers: { Range: `bytes=${size}-` } } : {});
-      if (response.status >= 400 && response.status < 500) throw new PermanentError(`the orchestrator refuses the content: ${response.status}`);
-      if (!response.ok || !response.body) throw new Error(`the orchestrator answers with ${response.status}`);
+      if (response.status >= 400 && response.status < 500) throw new PermanentError(`the orchestrator refused the download: HTTP status ${response.status}`);
+      if (!response.ok || !response.body) throw new Error(`the download failed: HTTP status ${response.status}`);
       if (response.status !== 206) size = parts.length = 0;
       for (const r = response.body.getReader(); ;) {
         const { done, value } = await r.read();
         if (done) break;
-        if ((size += value.length) > maxDownloadBytes) throw new PermanentError("the content is too large");
+        if ((size += value.length) > maxDownloadBytes) throw new PermanentError("the download exceeds the limit of 256 MiB");
         parts.push(value);
       }
       break;
@@ -104,7 +113,7 @@ async function download(name: Bytes, ticket: string): Promise<Bytes> {
     }
   }
   const data = new Uint8Array(await new Blob(parts).arrayBuffer());
-  if (!bytesEqual(await sha256(data), name)) throw new Error("the content does not have the hash that names it");
+  if (!bytesEqual(await sha256(data), name)) throw new Error("the downloaded data does not match its SHA-256");
   return data;
 }
 

@@ -1,29 +1,30 @@
-// The tasks of this worker from their arrival until they are settled, across connections.
-import type { GPUBackend } from "./card";
-import { type ThreadPool, Stopped } from "./crew";
+// The worker's tasks, from their arrival until the orchestrator settles them. They survive
+// reconnects.
+import type { GPUBackend } from "./gpubackend";
+import { type ThreadPool, Stopped } from "./threadpool";
 import type { Identity } from "./identity";
-import type { BlobCache } from "./library";
+import type { BlobCache } from "./blobcache";
 import type { Run } from "./module";
 import { type Assign, Outcome, type Result, outgoing, type Settled } from "./protocol";
 import { checksum, hex, resultText, sha256 } from "./signed";
 import { type Bytes, Message } from "./wire";
 
-/** Speaker is a connection on which tasks may be spoken of. */
+/** Sender is a connection on which task messages can be sent. */
 export interface Sender { send(...messages: Bytes[]): void }
 
 export interface Task {
   readonly assign: Assign;
   readonly since: number;
   state: "waiting" | "running" | "returned";
-  gpu?: boolean; // the graphics card computes it
-  messages?: Bytes[]; // the message and its payload
+  gpu?: boolean; // whether the task runs on the GPU
+  messages?: Bytes[]; // the encoded result and its payload
   stop?: () => void;
 }
 
-/** Sent is what a receipt has to say of a result. */
+/** SentResult holds the values that the receipt for a result must contain. */
 interface SentResult { job: string; slot: number; checksum: string; recorded: boolean }
 
-const maxUnreceipted = 4096; // results that are remembered until their receipt is there
+const maxUnreceipted = 4096; // limit on results remembered until their receipt arrives
 
 export class TaskTable {
   readonly tasks = new Map<bigint, Task>();
@@ -43,7 +44,10 @@ export class TaskTable {
     return [...this.tasks.keys()].slice(0, 4096);
   }
 
-  /** take puts a task on the desk and acknowledges it, also when it comes again. */
+  /**
+   * add acknowledges a task and starts it. A redelivered task is acknowledged again, and its
+   * result, if any, is resent.
+   */
   add(assign: Assign, input: Bytes): void {
     this.sender?.send(outgoing.ack([assign.token]));
     const old = this.tasks.get(assign.token);
@@ -96,7 +100,7 @@ export class TaskTable {
     this.onChange();
   }
 
-  /** answer signs a result. */
+  /** encodeResult signs a result and returns the message and its payload. */
   private async encodeResult(a: Assign, r: Result): Promise<Bytes[]> {
     const sum = await sha256(r.output);
     const signature = await this.identity.sign(await resultText(a, r, sum));
@@ -105,7 +109,10 @@ export class TaskTable {
     return [outgoing.result(a, r, sum, signature), r.output];
   }
 
-  /** settled ends the keeping of results. It returns the task, where it was one. */
+  /**
+   * settle removes the tasks that the orchestrator has settled. It returns the task of the first
+   * token, if that was known.
+   */
   settle(m: Settled): Task | undefined {
     const task = this.tasks.get(m.tokens[0] ?? 0n);
     const kind = m.outcome === Outcome.Rejected ? "refused" : m.outcome === Outcome.Stale ? "late" : "recorded";
@@ -118,12 +125,15 @@ export class TaskTable {
     return task;
   }
 
-  /** owed tells whether a receipt is still to come. */
+  /** awaitingReceipts reports whether a recorded result still lacks its receipt. */
   get awaitingReceipts(): boolean {
     return [...this.sent.values()].some((s) => s.recorded);
   }
 
-  /** receipted counts what an orchestrator says it has recorded, and was never sent so. */
+  /**
+   * checkReceipts compares receipts with the results that were sent, and returns the number that do
+   * not match.
+   */
   checkReceipts(body: Message): number {
     let mismatches = 0;
     for (const r of body.messages(3)) {
@@ -134,7 +144,7 @@ export class TaskTable {
     return mismatches;
   }
 
-  /** drop takes tasks off the desk and stops them. */
+  /** drop removes tasks and stops their runs. */
   drop(tokens: Iterable<bigint>): void {
     for (const token of tokens) {
       const task = this.tasks.get(token);
@@ -144,7 +154,10 @@ export class TaskTable {
     this.onChange();
   }
 
-  /** attach makes a connection the one that is spoken on, and says there what is still open. */
+  /**
+   * attach switches to a new connection. It drops the tasks that were not resumed, and resends the
+   * others' acks and results.
+   */
   attach(sender: Sender, resumed: bigint[]): void {
     const keep = new Set(resumed);
     this.drop(this.held.filter((token) => !keep.has(token)));
@@ -159,7 +172,10 @@ export class TaskTable {
     if (this.sender === sender) this.sender = undefined;
   }
 
-  /** handBack gives away what has no result yet, what runs only if all is set. */
+  /**
+   * returnTasks gives the waiting tasks back to the orchestrator. If all is set, it also returns
+   * the running ones.
+   */
   returnTasks(all: boolean): void {
     const tokens = [...this.tasks.values()].filter((t) => t.state === "waiting" || all && t.state === "running").map((t) => t.assign.token);
     for (const token of tokens) this.sender?.send(outgoing.failed(token, "the worker is stopping"));
