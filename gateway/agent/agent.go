@@ -45,19 +45,19 @@ func (e *RejectedError) Final() bool {
 
 // Agent is one worker. Run it once.
 type Agent struct {
-	cfg     Config
-	key     ed25519.PrivateKey
-	public  ed25519.PublicKey
-	profile *eventv1.Profile
-	library *library
-	doors   *doors
-	desk    *desk
-	crew    *crew.Pool // writers
+	cfg      Config
+	key      ed25519.PrivateKey
+	public   ed25519.PublicKey
+	profile  *eventv1.Profile
+	blobs    *blobStore
+	gateways *gatewayList
+	tasks    *taskTable
+	writers  *crew.Pool // writers
 
-	graphics *graphics // the runner, if there is a card; else nil
+	gpuRunner *gpuRunner // the runner, if there is a card; else nil
 
-	quit chan struct{} // closed by Quit
-	once sync.Once     // of quit
+	quit     chan struct{} // closed by Quit
+	quitOnce sync.Once     // of quit
 }
 
 // New returns an agent; it loads or makes the key file and touches nothing else.
@@ -66,19 +66,19 @@ func New(cfg Config) (*Agent, error) {
 	if err != nil {
 		return nil, err
 	}
-	graphics := newGraphics(cfg)
-	if graphics != nil {
-		cfg.Runner = graphics
+	runner := newGPURunner(cfg)
+	if runner != nil {
+		cfg.Runner = runner
 	}
-	a := &Agent{cfg: cfg, key: cfg.Key, graphics: graphics, library: newLibrary(cfg), crew: crew.New(2), quit: make(chan struct{})}
+	a := &Agent{cfg: cfg, key: cfg.Key, gpuRunner: runner, blobs: newBlobStore(cfg), writers: crew.New(2), quit: make(chan struct{})}
 	if a.key == nil {
 		if a.key, err = LoadKey(cfg.KeyFile); err != nil {
 			return nil, err
 		}
 	}
 	a.public = a.key.Public().(ed25519.PublicKey)
-	a.doors = a.library.doors
-	a.desk = newDesk(a)
+	a.gateways = a.blobs.gateways
+	a.tasks = newTaskTable(a)
 	return a, nil
 }
 
@@ -86,41 +86,41 @@ func New(cfg Config) (*Agent, error) {
 func (a *Agent) PublicKey() ed25519.PublicKey { return a.public }
 
 // Stats counts.
-func (a *Agent) Stats() Stats { return a.desk.count() }
+func (a *Agent) Stats() Stats { return a.tasks.snapshotStats() }
 
 // Quit makes a Run whose context has ended hand back at once what it is still finishing.
-func (a *Agent) Quit() { a.once.Do(func() { close(a.quit) }) }
+func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 
 // Run keeps a session until ctx ends, then hands back what it has not begun, finishes the rest, for at most DrainTimeout,
 // and returns nil. It returns
 // a *RejectedError when the orchestrator will not have this worker, and an *wire.Error when the two cannot understand
 // each other; everything else is tried again.
 func (a *Agent) Run(ctx context.Context) error {
-	life, stop := context.WithCancelCause(context.WithoutCancel(ctx))
+	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
 	var runners sync.WaitGroup
 	for range a.cfg.Runners {
-		runners.Go(func() { a.desk.work(life) })
+		runners.Go(func() { a.tasks.runLoop(runCtx) })
 	}
-	defer a.crew.Close()
+	defer a.writers.Close()
 	defer runners.Wait()
-	defer a.desk.close()
+	defer a.tasks.close()
 	defer stop(errStopped)
-	if err := a.claim(ctx); err != nil {
-		return quiet(ctx, err)
+	if err := a.buildProfile(ctx); err != nil {
+		return ignoreIfStopped(ctx, err)
 	}
-	return a.sessions(ctx)
+	return a.runSessions(ctx)
 }
 
 // sessions has one after the other.
-func (a *Agent) sessions(ctx context.Context) error {
+func (a *Agent) runSessions(ctx context.Context) error {
 	failures := 0
 	var s *session
 	for ctx.Err() == nil {
 		begin := time.Now()
 		var err error
 		if s == nil {
-			s, err = a.connect(ctx, a.doors.now())
+			s, err = a.connect(ctx, a.gateways.current())
 		}
 		last := s
 		s = nil
@@ -135,37 +135,37 @@ func (a *Agent) sessions(ctx context.Context) error {
 			break
 		}
 		if s != nil {
-			a.cfg.Log.Info("going on at another orchestrator", "server", s.at.base)
+			a.cfg.Log.Info("going on at another orchestrator", "server", s.addr.base)
 			continue
 		}
-		long := last != nil && last.admitted.Load() && time.Since(begin) > stood
-		if long {
-			a.doors.stay(last.at)
+		stable := last != nil && last.admitted.Load() && time.Since(begin) > stableSession
+		if stable {
+			a.gateways.markConnected(last.addr)
 		}
-		if last != nil && last.silent.Load() && a.doors.next() { // it may take connections and answer none
-			a.cfg.Log.Info("trying another orchestrator", "server", a.doors.now().base, "cause", "silence")
+		if last != nil && last.silent.Load() && a.gateways.advance() { // it may take connections and answer none
+			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", "silence")
 			continue
 		}
-		if err != nil && long && socket.Broke(err) {
+		if err != nil && stable && socket.Broke(err) {
 			a.cfg.Log.Info("the connection broke; connecting again at once", "cause", err)
 			continue
 		}
-		if final(err) {
+		if isFinal(err) {
 			return err
 		}
-		if errors.Is(err, errStranger) {
-			a.doors.forget(last.at)
+		if errors.Is(err, errWrongServerKey) {
+			a.gateways.forget(last.addr)
 		}
-		if elsewhere(err, last != nil) && a.doors.next() {
-			a.cfg.Log.Info("trying another orchestrator", "server", a.doors.now().base, "cause", err)
+		if shouldFailOver(err, last != nil) && a.gateways.advance() {
+			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", err)
 			continue
 		}
 		if errors.As(err, new(*RejectedError)) { // it may have been measured while the machine was busy
-			if err := a.claim(ctx); err != nil {
-				return quiet(ctx, err)
+			if err := a.buildProfile(ctx); err != nil {
+				return ignoreIfStopped(ctx, err)
 			}
 		}
-		pause := a.pause(failures, err)
+		pause := a.backoff(failures, err)
 		failures++
 		a.cfg.Log.Info("connecting again", "pause", pause, "cause", err)
 		select {
@@ -181,10 +181,10 @@ func (a *Agent) sessions(ctx context.Context) error {
 
 // stood is how long a session must have lasted for the next one to follow at once when its connection breaks: the
 // orchestrator keeps the tasks of a worker for a moment.
-const stood = time.Second
+const stableSession = time.Second
 
 // quiet is err, unless the agent was told to stop.
-func quiet(ctx context.Context, err error) error {
+func ignoreIfStopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -194,7 +194,7 @@ func quiet(ctx context.Context, err error) error {
 var errStopped = errors.New("agent: stopped")
 
 // final reports whether an end of a session means the end of the agent.
-func final(err error) bool {
+func isFinal(err error) bool {
 	var rejected *RejectedError
 	if errors.As(err, &rejected) {
 		return rejected.Final()
@@ -209,24 +209,24 @@ const maxRetry = time.Hour
 
 // pause draws from the whole range up to MinBackoff doubled with every failure: after an outage workers come back one
 // by one. A worker whose key is in use elsewhere, or that was refused, takes its time: as long as it was told, if it was.
-func (a *Agent) pause(failures int, err error) time.Duration {
-	most := min(a.cfg.MinBackoff<<min(failures, 20), a.cfg.MaxBackoff)
+func (a *Agent) backoff(failures int, err error) time.Duration {
+	limit := min(a.cfg.MinBackoff<<min(failures, 20), a.cfg.MaxBackoff)
 	var rejected *RejectedError
 	if code, _ := wire.CodeOf(err); code == workerv1.ErrorCode_ERROR_CODE_REPLACED || errors.As(err, &rejected) {
-		most = a.cfg.MaxBackoff
+		limit = a.cfg.MaxBackoff
 	}
 	if rejected != nil && rejected.Retry > 0 {
 		retry := min(rejected.Retry, maxRetry)
 		return retry + rand.N(retry/4+1)
 	}
-	if most <= 0 {
-		most = a.cfg.MaxBackoff
+	if limit <= 0 {
+		limit = a.cfg.MaxBackoff
 	}
-	return rand.N(most) + time.Millisecond
+	return rand.N(limit) + time.Millisecond
 }
 
 // claim completes the profile.
-func (a *Agent) claim(ctx context.Context) error {
+func (a *Agent) buildProfile(ctx context.Context) error {
 	p := &eventv1.Profile{}
 	if a.cfg.Profile != nil {
 		p = proto.CloneOf(a.cfg.Profile)
@@ -247,7 +247,7 @@ func (a *Agent) claim(ctx context.Context) error {
 	setDefault(&p.Engine, "wazero")
 	setDefault(&p.Agent, a.cfg.Version)
 	p.SharedData = true
-	if !a.graphics.tested(ctx) {
+	if !a.gpuRunner.selfTest(ctx) {
 		p.Gpu = nil
 	}
 	a.profile = p
@@ -261,7 +261,7 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 		if !errors.Is(err, sandbox.ErrTimeout) {
 			return mflops, err
 		}
-		pause := a.pause(failures, err)
+		pause := a.backoff(failures, err)
 		a.cfg.Log.Warn("this machine is too busy to be measured: trying again", "pause", pause, "cause", err)
 		select {
 		case <-ctx.Done():
@@ -274,16 +274,16 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 // dialTimeout bounds the way to an orchestrator that there is another one for.
 const dialTimeout = 5 * time.Second
 
-func (a *Agent) connect(ctx context.Context, at door) (*session, error) {
+func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error) {
 	timeout := a.cfg.HandshakeTimeout
-	if len(a.doors.others()) > 0 {
+	if len(a.gateways.others()) > 0 {
 		timeout = min(timeout, dialTimeout)
 	}
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	s := &session{agent: a, at: at, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
-	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(at.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.gather, Go: a.crew.Go, Dial: a.cfg.Dial})
+	s := &session{agent: a, addr: addr, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
+	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
+		socket.Options{Gather: s.flushAcks, Go: a.writers.Go, Dial: a.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}

@@ -31,12 +31,12 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-type noRunner struct{ loads atomic.Int64 }
+type stubRunner struct{ loads atomic.Int64 }
 
-func (r *noRunner) Load(context.Context, [32]byte, []byte) error { r.loads.Add(1); return nil }
-func (r *noRunner) Run(context.Context, Task) (Result, error)    { return Result{}, nil }
+func (r *stubRunner) Load(context.Context, [32]byte, []byte) error { r.loads.Add(1); return nil }
+func (r *stubRunner) Run(context.Context, Task) (Result, error)    { return Result{}, nil }
 
-func TestKeyFileIsMadeOnceAndKept(t *testing.T) {
+func TestKeyFileIsCreatedOnce(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "keys", "worker.key")
 	keys := make([]ed25519.PrivateKey, 8)
 	var all sync.WaitGroup
@@ -88,7 +88,7 @@ func TestBadKeyFilesAreRefused(t *testing.T) {
 
 func TestConfigIsChecked(t *testing.T) {
 	_, key, _ := ed25519.GenerateKey(nil)
-	good := Config{Server: "http://127.0.0.1:1", Key: key, Runner: &noRunner{}}
+	good := Config{Server: "http://127.0.0.1:1", Key: key, Runner: &stubRunner{}}
 	if err := good.Validate(); err != nil {
 		t.Fatal(err)
 	}
@@ -109,9 +109,9 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 }
 
-func TestPausesGrowToTheCapAndAreSpread(t *testing.T) {
+func TestBackoffGrowsToTheCapWithJitter(t *testing.T) {
 	_, key, _ := ed25519.GenerateKey(nil)
-	a, err := New(Config{Server: "http://x", Key: key, Runner: &noRunner{}, MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second})
+	a, err := New(Config{Server: "http://x", Key: key, Runner: &stubRunner{}, MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -122,7 +122,7 @@ func TestPausesGrowToTheCapAndAreSpread(t *testing.T) {
 		}
 		var longest time.Duration
 		for range 200 {
-			longest = max(longest, a.pause(failures, errors.New("x")))
+			longest = max(longest, a.backoff(failures, errors.New("x")))
 		}
 		if longest > most+time.Millisecond || longest < most/2 {
 			t.Fatalf("after %d failures at most %s was drawn, want up to %s", failures, longest, most)
@@ -130,7 +130,7 @@ func TestPausesGrowToTheCapAndAreSpread(t *testing.T) {
 	}
 	longest := time.Duration(0)
 	for range 200 {
-		longest = max(longest, a.pause(0, &wire.Error{Code: workerv1.ErrorCode_ERROR_CODE_REPLACED}))
+		longest = max(longest, a.backoff(0, &wire.Error{Code: workerv1.ErrorCode_ERROR_CODE_REPLACED}))
 	}
 	if longest < 2*time.Second {
 		t.Fatalf("a replaced worker is back within %s", longest)
@@ -153,7 +153,7 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 		_, _ = w.Write(*answer.Load())
 	}))
 	defer s.Close()
-	runner := &noRunner{}
+	runner := &stubRunner{}
 	client := s.Client()
 	cfg, err := Config{Server: s.URL, Key: make([]byte, 64), Runner: runner, CacheDir: t.TempDir(), HTTP: client}.withDefaults()
 	if err != nil {
@@ -162,12 +162,12 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	defer client.CloseIdleConnections()
 	other := []byte("another")
 	answer.Store(&other)
-	if err := newLibrary(cfg).load(t.Context(), name); !errors.Is(err, ErrBlob) {
+	if err := newBlobStore(cfg).load(t.Context(), name); !errors.Is(err, ErrBlob) {
 		t.Fatalf("a wrong module: %v", err)
 	}
 	answer.Store(&module)
 	asked.Store(0)
-	l := newLibrary(cfg)
+	l := newBlobStore(cfg)
 	var all sync.WaitGroup
 	for range 20 {
 		all.Go(func() {
@@ -180,13 +180,13 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	if asked.Load() != 1 || runner.loads.Load() != 1 {
 		t.Fatalf("asked %d times, loaded %d times", asked.Load(), runner.loads.Load())
 	}
-	if err := newLibrary(cfg).load(t.Context(), name); err != nil || asked.Load() != 1 {
+	if err := newBlobStore(cfg).load(t.Context(), name); err != nil || asked.Load() != 1 {
 		t.Fatalf("from disk: %v, asked %d times", err, asked.Load())
 	}
-	if err := os.WriteFile(newLibrary(cfg).path(name), []byte("rotten"), 0o600); err != nil {
+	if err := os.WriteFile(newBlobStore(cfg).path(name), []byte("rotten"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := newLibrary(cfg).load(t.Context(), name); err != nil || asked.Load() != 2 {
+	if err := newBlobStore(cfg).load(t.Context(), name); err != nil || asked.Load() != 2 {
 		t.Fatalf("rotten on disk: %v, asked %d times", err, asked.Load())
 	}
 }

@@ -17,50 +17,50 @@ import (
 var ErrBlob = errors.New("agent: blob does not match its name")
 
 // library fetches modules and shared data by hash, once each, and keeps them within bounds.
-type library struct {
-	cfg   Config
-	doors *doors
+type blobStore struct {
+	cfg      Config
+	gateways *gatewayList
 
-	mu    sync.Mutex
-	kept  map[[32]byte][]byte // guarded by mu
-	order [][32]byte          // oldest first; guarded by mu
-	size  uint64              // guarded by mu
+	mu     sync.Mutex
+	cached map[[32]byte][]byte // guarded by mu
+	order  [][32]byte          // oldest first; guarded by mu
+	size   uint64              // guarded by mu
 
-	shelf map[[32]byte]*loading // modules that the runner has, or is being given; guarded by mu
-	turns map[[32]byte]*turn    // blobs that are being got; guarded by mu
+	loads map[[32]byte]*moduleLoad // modules that the runner has, or is being given; guarded by mu
+	locks map[[32]byte]*blobLock   // blobs that are being got; guarded by mu
 }
 
 // turn is held by the one who gets a blob; the others wait, and then find it.
-type turn struct {
-	free    chan struct{} // has room for one
+type blobLock struct {
+	sem     chan struct{} // has room for one
 	callers int           // guarded by library.mu
 }
 
 // loading is one module's way into the runner; ready is closed when it is over.
-type loading struct {
+type moduleLoad struct {
 	ready chan struct{}
 	err   error // valid once ready is closed
 }
 
-func newLibrary(cfg Config) *library {
-	return &library{cfg: cfg, doors: newDoors(cfg), kept: make(map[[32]byte][]byte), shelf: make(map[[32]byte]*loading), turns: make(map[[32]byte]*turn)}
+func newBlobStore(cfg Config) *blobStore {
+	return &blobStore{cfg: cfg, gateways: newGatewayList(cfg), cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock)}
 }
 
 // load gives a module to the runner unless it has it. Callers that come together wait for one load; a failure is tried
 // again by the next caller.
-func (l *library) load(ctx context.Context, name [32]byte) error {
+func (l *blobStore) load(ctx context.Context, name [32]byte) error {
 	l.mu.Lock()
-	way := l.shelf[name]
-	first := way == nil
+	pending := l.loads[name]
+	first := pending == nil
 	if first {
-		way = &loading{ready: make(chan struct{})}
-		l.shelf[name] = way
+		pending = &moduleLoad{ready: make(chan struct{})}
+		l.loads[name] = pending
 	}
 	l.mu.Unlock()
 	if !first {
 		select {
-		case <-way.ready:
-			return way.err
+		case <-pending.ready:
+			return pending.err
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -69,105 +69,105 @@ func (l *library) load(ctx context.Context, name [32]byte) error {
 	if err == nil {
 		err = l.cfg.Runner.Load(ctx, name, module)
 	}
-	way.err = err
+	pending.err = err
 	if err != nil {
 		l.forget(name)
 	}
-	close(way.ready)
+	close(pending.ready)
 	return err
 }
 
 // forget makes the next load of a module start anew: the runner has dropped it, or never got it.
-func (l *library) forget(name [32]byte) {
+func (l *blobStore) forget(name [32]byte) {
 	l.mu.Lock()
-	delete(l.shelf, name)
+	delete(l.loads, name)
 	l.mu.Unlock()
 }
 
 // get finds a blob in memory, on disk, or at the orchestrator, which may want a ticket.
-func (l *library) get(ctx context.Context, name [32]byte, ticket string) ([]byte, error) {
+func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]byte, error) {
 	if data, ok := l.inMemory(name); ok {
 		return data, nil
 	}
-	leave, err := l.enter(ctx, name)
+	unlock, err := l.lockBlob(ctx, name)
 	if err != nil {
 		return nil, err
 	}
-	defer leave()
+	defer unlock()
 	if data, ok := l.inMemory(name); ok {
 		return data, nil
 	}
-	data, err := l.fromDisk(name)
+	data, err := l.readFromDisk(name)
 	if err != nil {
 		if data, err = l.fetch(ctx, name, ticket); err != nil {
 			return nil, err
 		}
-		l.toDisk(name, data)
+		l.writeToDisk(name, data)
 	}
 	if ticket == "" || l.cfg.CacheDir == "" { // shared data is large, and each sandbox has it: the disk will do
-		l.keep(name, data)
+		l.addToMemory(name, data)
 	}
 	return data, nil
 }
 
-func (l *library) inMemory(name [32]byte) ([]byte, bool) {
+func (l *blobStore) inMemory(name [32]byte) ([]byte, bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	data, ok := l.kept[name]
+	data, ok := l.cached[name]
 	return data, ok
 }
 
 // enter waits until nobody else gets the blob.
-func (l *library) enter(ctx context.Context, name [32]byte) (leave func(), err error) {
+func (l *blobStore) lockBlob(ctx context.Context, name [32]byte) (unlock func(), err error) {
 	l.mu.Lock()
-	t := l.turns[name]
+	t := l.locks[name]
 	if t == nil {
-		t = &turn{free: make(chan struct{}, 1)}
-		l.turns[name] = t
+		t = &blobLock{sem: make(chan struct{}, 1)}
+		l.locks[name] = t
 	}
 	t.callers++
 	l.mu.Unlock()
-	gone := func() {
+	release := func() {
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		if t.callers--; t.callers == 0 {
-			delete(l.turns, name)
+			delete(l.locks, name)
 		}
 	}
 	select {
-	case t.free <- struct{}{}:
-		return func() { <-t.free; gone() }, nil
+	case t.sem <- struct{}{}:
+		return func() { <-t.sem; release() }, nil
 	case <-ctx.Done():
-		gone()
+		release()
 		return nil, context.Cause(ctx)
 	}
 }
 
-func (l *library) keep(name [32]byte, data []byte) {
+func (l *blobStore) addToMemory(name [32]byte, data []byte) {
 	n := uint64(len(data))
 	if n > l.cfg.CacheBytes {
 		return
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if _, ok := l.kept[name]; ok {
+	if _, ok := l.cached[name]; ok {
 		return
 	}
 	for l.size+n > l.cfg.CacheBytes {
-		l.size -= uint64(len(l.kept[l.order[0]]))
-		delete(l.kept, l.order[0])
+		l.size -= uint64(len(l.cached[l.order[0]]))
+		delete(l.cached, l.order[0])
 		l.order = l.order[1:]
 	}
-	l.kept[name] = data
+	l.cached[name] = data
 	l.order = append(l.order, name)
 	l.size += n
 }
 
-func (l *library) path(name [32]byte) string {
+func (l *blobStore) path(name [32]byte) string {
 	return filepath.Join(l.cfg.CacheDir, hex.EncodeToString(name[:]))
 }
 
-func (l *library) fromDisk(name [32]byte) ([]byte, error) {
+func (l *blobStore) readFromDisk(name [32]byte) ([]byte, error) {
 	if l.cfg.CacheDir == "" {
 		return nil, os.ErrNotExist
 	}
@@ -185,7 +185,7 @@ func (l *library) fromDisk(name [32]byte) ([]byte, error) {
 }
 
 // toDisk keeps a copy. Failing to is no failure: the blob is there.
-func (l *library) toDisk(name [32]byte, data []byte) {
+func (l *blobStore) writeToDisk(name [32]byte, data []byte) {
 	if l.cfg.CacheDir == "" || os.MkdirAll(l.cfg.CacheDir, 0o700) != nil {
 		return
 	}

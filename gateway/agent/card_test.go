@@ -19,44 +19,44 @@ import (
 )
 
 // backwards is what both, processor and card, make of an input here.
-func backwards(input []byte) []byte {
+func reversed(input []byte) []byte {
 	out := slices.Clone(input)
 	slices.Reverse(out)
 	return out
 }
 
-type backwardsRunner struct{ runs int }
+type reversingRunner struct{ runs int }
 
-func (r *backwardsRunner) Load(context.Context, [32]byte, []byte) error { return nil }
+func (r *reversingRunner) Load(context.Context, [32]byte, []byte) error { return nil }
 
-func (r *backwardsRunner) Run(_ context.Context, t Task) (Result, error) {
+func (r *reversingRunner) Run(_ context.Context, t Task) (Result, error) {
 	r.runs++
-	return Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: backwards(t.Input)}, nil
+	return Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: reversed(t.Input)}, nil
 }
 
 // backwardsCard has an error for the next runs, or something that it does to its results.
-type backwardsCard struct {
+type reversingGPU struct {
 	runs, failures int
-	spoil          func([]byte)
+	corrupt        func([]byte)
 	inputs         [][]byte
 }
 
-func (c *backwardsCard) Compute(ctx context.Context, _ *gpu.Kernel, input []byte) ([]byte, time.Duration, error) {
+func (c *reversingGPU) Compute(ctx context.Context, _ *gpu.Kernel, input []byte) ([]byte, time.Duration, error) {
 	c.runs++
 	c.inputs = append(c.inputs, input)
 	if c.failures > 0 {
 		c.failures--
 		return nil, 0, errors.New("the driver crashed")
 	}
-	out := backwards(input)
-	if c.spoil != nil {
-		c.spoil(out)
+	out := reversed(input)
+	if c.corrupt != nil {
+		c.corrupt(out)
 	}
 	return out, 0, context.Cause(ctx)
 }
 
 // lend returns a runner with a card, and a task for a kernel that suits the card.
-func lend(t *testing.T, r *backwardsRunner, c *backwardsCard) (*graphics, Task) {
+func newGPUFixture(t *testing.T, r *reversingRunner, c *reversingGPU) (*gpuRunner, Task) {
 	t.Helper()
 	text, err := os.ReadFile("../../actors/admission/kernel/testdata/matmul.wgsl")
 	if err != nil {
@@ -67,7 +67,7 @@ func lend(t *testing.T, r *backwardsRunner, c *backwardsCard) (*graphics, Task) 
 		t.Fatal(err)
 	}
 	_, twin, _ := k.Twin()
-	g := newGraphics(Config{Runner: r, Card: c, Log: slog.New(slog.DiscardHandler)})
+	g := newGPURunner(Config{Runner: r, Card: c, Log: slog.New(slog.DiscardHandler)})
 	task := Task{Module: wasm.Name(twin), Input: bytes.Repeat([]byte{1, 2, 3, 4}, k.Input()/4), FuelLimit: k.Cost()}
 	if err := g.Load(t.Context(), task.Module, twin); err != nil {
 		t.Fatal(err)
@@ -76,22 +76,22 @@ func lend(t *testing.T, r *backwardsRunner, c *backwardsCard) (*graphics, Task) 
 }
 
 // TestCardIsTested: a card that computes samples wrongly, or not at all, is given nothing.
-func TestCardIsTested(t *testing.T) {
-	for name, c := range map[string]*backwardsCard{
+func TestGPUSelfTest(t *testing.T) {
+	for name, c := range map[string]*reversingGPU{
 		"right":   {},
-		"wrong":   {spoil: func(out []byte) { out[len(out)-1]++ }},
+		"wrong":   {corrupt: func(out []byte) { out[len(out)-1]++ }},
 		"crashes": {failures: 1},
 	} {
-		r := &backwardsRunner{}
-		g, task := lend(t, r, c)
-		if got := g.tested(t.Context()); got != (name == "right") || g.tested(t.Context()) != got {
+		r := &reversingRunner{}
+		g, task := newGPUFixture(t, r, c)
+		if got := g.selfTest(t.Context()); got != (name == "right") || g.selfTest(t.Context()) != got {
 			t.Errorf("%s: tested: %v", name, got)
 		}
 		before := c.runs
-		if got, err := g.Run(t.Context(), task); err != nil || !bytes.Equal(got.Output, backwards(task.Input)) {
+		if got, err := g.Run(t.Context(), task); err != nil || !bytes.Equal(got.Output, reversed(task.Input)) {
 			t.Errorf("%s: %v", name, err)
 		}
-		if _, err := g.measured(t.Context(), task); (err == nil) != (name == "right") {
+		if _, err := g.runBenchmark(t.Context(), task); (err == nil) != (name == "right") {
 			t.Errorf("%s: measured: %v", name, err)
 		}
 		if (c.runs == before) != (name != "right") {
@@ -101,14 +101,14 @@ func TestCardIsTested(t *testing.T) {
 }
 
 // TestCardFails: the processor computes what the card does not, and everything after three failures in a row.
-func TestCardFails(t *testing.T) {
-	r, c := &backwardsRunner{}, &backwardsCard{}
-	g, task := lend(t, r, c)
+func TestGPUFailuresFallBackToCPU(t *testing.T) {
+	r, c := &reversingRunner{}, &reversingGPU{}
+	g, task := newGPUFixture(t, r, c)
 	for i, s := range []struct{ failures, card, processor int }{{0, 1, 0}, {2, 3, 2}, {0, 4, 2}, {3, 7, 5}, {0, 7, 6}} {
 		c.failures = s.failures
 		for range max(1, s.failures) {
 			got, err := g.Run(t.Context(), task)
-			if err != nil || !bytes.Equal(got.Output, backwards(task.Input)) {
+			if err != nil || !bytes.Equal(got.Output, reversed(task.Input)) {
 				t.Fatalf("step %d: %v", i, err)
 			}
 		}
@@ -119,9 +119,9 @@ func TestCardFails(t *testing.T) {
 }
 
 // TestCardOfNoUse: what ends at once, and what the orchestrator found too slow, is left to the processor.
-func TestCardOfNoUse(t *testing.T) {
-	r, c := &backwardsRunner{}, &backwardsCard{}
-	g, task := lend(t, r, c)
+func TestUnsuitableTasksRunOnCPU(t *testing.T) {
+	r, c := &reversingRunner{}, &reversingGPU{}
+	g, task := newGPUFixture(t, r, c)
 	for name, spoil := range map[string]func(*Task){
 		"short":          func(t *Task) { t.Input = t.Input[4:] },
 		"little fuel":    func(t *Task) { t.FuelLimit-- },
@@ -136,7 +136,7 @@ func TestCardOfNoUse(t *testing.T) {
 		}
 	}
 	for i, sound := range []bool{false, true} {
-		g.proved(sound)
+		g.setBenchmarkResult(sound)
 		if _, err := g.Run(t.Context(), task); err != nil || c.runs != i {
 			t.Errorf("measured as %v: the card was asked %d times, %v", sound, c.runs, err)
 		}
@@ -144,21 +144,21 @@ func TestCardOfNoUse(t *testing.T) {
 }
 
 // TestCardIsStopped: a task that is cancelled goes to nobody else.
-func TestCardIsStopped(t *testing.T) {
-	r, c := &backwardsRunner{}, &backwardsCard{}
-	g, task := lend(t, r, c)
+func TestCancelledGPUTaskDoesNotFallBack(t *testing.T) {
+	r, c := &reversingRunner{}, &reversingGPU{}
+	g, task := newGPUFixture(t, r, c)
 	why := errors.New("cancelled")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	c.spoil = func([]byte) { cancel(why) }
+	c.corrupt = func([]byte) { cancel(why) }
 	if _, err := g.Run(ctx, task); !errors.Is(err, why) || r.runs > 0 {
 		t.Errorf("%v, the processor was asked %d times", err, r.runs)
 	}
 }
 
 // TestCardGetsSharedData before each input, and fetches it once.
-func TestCardGetsSharedData(t *testing.T) {
-	r, c := &backwardsRunner{}, &backwardsCard{}
-	g, task := lend(t, r, c)
+func TestGPUReceivesSharedData(t *testing.T) {
+	r, c := &reversingRunner{}, &reversingGPU{}
+	g, task := newGPUFixture(t, r, c)
 	whole, half, loads := task.Input, len(task.Input)/2, 0
 	task.Input = whole[half:]
 	task.Shared = &sandbox.Shared{Name: [32]byte{1}, Size: uint64(half), Load: func(context.Context) iter.Seq2[[]byte, error] {

@@ -111,8 +111,8 @@ func (c Config) withDefaults() (Config, error) {
 		}
 	}
 	switch {
-	case len(c.Servers) > maxDoors:
-		return c, fmt.Errorf("%w: %d servers, at most %d", ErrConfig, len(c.Servers), maxDoors)
+	case len(c.Servers) > maxGateways:
+		return c, fmt.Errorf("%w: %d servers, at most %d", ErrConfig, len(c.Servers), maxGateways)
 	case len(c.Key) == 0 && c.KeyFile == "":
 		return c, fmt.Errorf("%w: neither key nor key file", ErrConfig)
 	case len(c.Key) != 0 && len(c.Key) != ed25519.PrivateKeySize:

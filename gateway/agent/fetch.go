@@ -13,13 +13,13 @@ import (
 
 // fetch asks the orchestrator of the session, then others: each can read all that its operator's can. What came before a
 // connection broke is not asked for again.
-func (l *library) fetch(ctx context.Context, name [32]byte, ticket string) (data []byte, err error) {
-	from := append([]door{l.doors.now()}, l.doors.others()...)
-	for _, at := range from[:min(len(from), fetchFrom)] {
+func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (data []byte, err error) {
+	from := append([]gatewayAddr{l.gateways.current()}, l.gateways.others()...)
+	for _, addr := range from[:min(len(from), maxFetchSources)] {
 		for {
 			before := len(data)
 			var failed error
-			if data, failed = l.fetchFrom(ctx, at.base, name, ticket, data); failed == nil {
+			if data, failed = l.fetchFrom(ctx, addr.base, name, ticket, data); failed == nil {
 				return data, nil
 			}
 			if ctx.Err() != nil {
@@ -35,12 +35,12 @@ func (l *library) fetch(ctx context.Context, name [32]byte, ticket string) (data
 }
 
 // fetchFrom asks for a blob, or for the rest of it. With an error it returns what is there by now, which may be nothing.
-func (l *library) fetchFrom(ctx context.Context, base string, name [32]byte, ticket string, have []byte) ([]byte, error) {
-	at := base + "/blob/" + hex.EncodeToString(name[:])
+func (l *blobStore) fetchFrom(ctx context.Context, base string, name [32]byte, ticket string, have []byte) ([]byte, error) {
+	blobURL := base + "/blob/" + hex.EncodeToString(name[:])
 	if ticket != "" {
-		at += "?ticket=" + url.QueryEscape(ticket)
+		blobURL += "?ticket=" + url.QueryEscape(ticket)
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, blobURL, nil)
 	if err != nil {
 		return have, err
 	}

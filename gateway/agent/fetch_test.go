@@ -15,26 +15,26 @@ import (
 )
 
 // breaking serves one blob, and cuts every connection after some bytes.
-type breaking struct {
-	data  []byte
-	after int // bytes per answer; 0: all
-	whole bool
+type flakyBlobServer struct {
+	data        []byte
+	after       int // bytes per answer; 0: all
+	ignoreRange bool
 
-	mu   sync.Mutex
-	sent int
-	asks []string // ranges
+	mu     sync.Mutex
+	sent   int
+	ranges []string // ranges
 }
 
-func (b *breaking) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (b *flakyBlobServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if r.URL.Query().Get("ticket") != "a ticket" {
 		http.Error(w, "no", http.StatusUnauthorized)
 		return
 	}
-	b.asks = append(b.asks, r.Header.Get("Range"))
+	b.ranges = append(b.ranges, r.Header.Get("Range"))
 	from := 0
-	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err == nil && !b.whole {
+	if _, err := fmt.Sscanf(r.Header.Get("Range"), "bytes=%d-", &from); err == nil && !b.ignoreRange {
 		w.Header().Set("Content-Length", fmt.Sprint(len(b.data)-from))
 		w.WriteHeader(http.StatusPartialContent)
 	} else {
@@ -53,54 +53,54 @@ func (b *breaking) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-func newTestLibrary(t *testing.T, server *httptest.Server, dir string) *library {
+func newTestBlobStore(t *testing.T, server *httptest.Server, dir string) *blobStore {
 	t.Helper()
 	_, key, _ := ed25519.GenerateKey(nil)
-	cfg, err := Config{Server: server.URL, Key: key, Runner: &noRunner{}, CacheDir: dir, HTTP: server.Client()}.withDefaults()
+	cfg, err := Config{Server: server.URL, Key: key, Runner: &stubRunner{}, CacheDir: dir, HTTP: server.Client()}.withDefaults()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return newLibrary(cfg)
+	return newBlobStore(cfg)
 }
 
 // What came before a connection broke is not sent again, and the next worker on the machine finds it all on disk.
-func TestBrokenDownloadGoesOn(t *testing.T) {
-	b := &breaking{data: bytes.Repeat([]byte("0123456789"), 100_000), after: 300_000}
+func TestInterruptedDownloadResumes(t *testing.T) {
+	b := &flakyBlobServer{data: bytes.Repeat([]byte("0123456789"), 100_000), after: 300_000}
 	server := httptest.NewServer(b)
 	defer server.Close()
 	sum, dir := sha256.Sum256(b.data), filepath.Join(t.TempDir(), "cache")
 	for range 2 {
-		got, err := newTestLibrary(t, server, dir).get(t.Context(), sum, "a ticket")
+		got, err := newTestBlobStore(t, server, dir).get(t.Context(), sum, "a ticket")
 		if err != nil || !bytes.Equal(got, b.data) {
 			t.Fatalf("%d bytes, %v", len(got), err)
 		}
 	}
 	server.Close()
-	if b.sent != len(b.data) || len(b.asks) != 4 || b.asks[3] != "bytes=900000-" {
-		t.Errorf("%d bytes sent for %d: %q", b.sent, len(b.data), b.asks)
+	if b.sent != len(b.data) || len(b.ranges) != 4 || b.ranges[3] != "bytes=900000-" {
+		t.Errorf("%d bytes sent for %d: %q", b.sent, len(b.data), b.ranges)
 	}
 }
 
 // A server that knows no ranges, breaks off, and makes no headway is given up.
-func TestEndlessDownloadEnds(t *testing.T) {
-	b := &breaking{data: make([]byte, 1000), after: 300, whole: true}
+func TestDownloadWithoutProgressFails(t *testing.T) {
+	b := &flakyBlobServer{data: make([]byte, 1000), after: 300, ignoreRange: true}
 	server := httptest.NewServer(b)
 	defer server.Close()
-	if _, err := newTestLibrary(t, server, "").get(t.Context(), sha256.Sum256(b.data), "a ticket"); err == nil {
+	if _, err := newTestBlobStore(t, server, "").get(t.Context(), sha256.Sum256(b.data), "a ticket"); err == nil {
 		t.Error("got what never came")
 	}
 	server.Close()
-	if len(b.asks) != 2 {
-		t.Errorf("%d requests", len(b.asks))
+	if len(b.ranges) != 2 {
+		t.Errorf("%d requests", len(b.ranges))
 	}
 }
 
 // Sandboxes that want the same data at the same time have it fetched once.
 func TestSharedDataIsFetchedOnce(t *testing.T) {
-	b := &breaking{data: []byte("weights")}
+	b := &flakyBlobServer{data: []byte("weights")}
 	server := httptest.NewServer(b)
 	defer server.Close()
-	l, sum := newTestLibrary(t, server, ""), sha256.Sum256(b.data)
+	l, sum := newTestBlobStore(t, server, ""), sha256.Sum256(b.data)
 	var all sync.WaitGroup
 	for range 8 {
 		all.Go(func() {
@@ -119,7 +119,7 @@ func TestSharedDataIsFetchedOnce(t *testing.T) {
 	}
 	all.Wait()
 	server.Close()
-	if len(b.asks) != 1 || len(l.turns) != 0 {
-		t.Errorf("%d requests, %d turns left", len(b.asks), len(l.turns))
+	if len(b.ranges) != 1 || len(l.locks) != 0 {
+		t.Errorf("%d requests, %d turns left", len(b.ranges), len(l.locks))
 	}
 }

@@ -16,35 +16,35 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-type idle struct{}
+type failingRunner struct{}
 
-func (idle) Load(context.Context, [32]byte, []byte) error { return nil }
-func (idle) Run(context.Context, Task) (Result, error)    { return Result{}, io.EOF }
+func (failingRunner) Load(context.Context, [32]byte, []byte) error { return nil }
+func (failingRunner) Run(context.Context, Task) (Result, error)    { return Result{}, io.EOF }
 
 func testKey(n byte) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(bytes.Repeat([]byte{n}, 32)) }
 
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
 // witness is an agent that has sent results, the session that it hears of them in, and what it was given.
-type witness struct {
+type receiptFixture struct {
 	*session
-	given []Receipt
-	log   bytes.Buffer
+	delivered []Receipt
+	log       bytes.Buffer
 }
 
 const server, worker, stranger = 1, 2, 3
 
-func newWitness(t *testing.T) *witness {
+func newReceiptFixture(t *testing.T) *receiptFixture {
 	t.Helper()
-	w := &witness{}
+	w := &receiptFixture{}
 	a, err := New(Config{
-		Server: "http://127.0.0.1:1", Key: testKey(worker), Runner: idle{}, OnReceipt: func(r Receipt) { w.given = append(w.given, r) },
+		Server: "http://127.0.0.1:1", Key: testKey(worker), Runner: failingRunner{}, OnReceipt: func(r Receipt) { w.delivered = append(w.delivered, r) },
 		Log: slog.New(slog.NewTextHandler(&w.log, nil)),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(a.crew.Close)
+	t.Cleanup(a.writers.Close)
 	w.session = &session{agent: a, serverKey: public(testKey(server))}
 	return w
 }
@@ -54,15 +54,15 @@ func sumOf(n byte) [32]byte {
 }
 
 // sends has a result leave; its token is n, its job "job-n".
-func (w *witness) sends(n byte) {
-	w.agent.desk.outbox.put(uint64(n), sent{job: fmt.Sprint("job-", n), slot: uint32(n), checksum: sumOf(n)})
+func (w *receiptFixture) addSent(n byte) {
+	w.agent.tasks.outbox.put(uint64(n), sentResult{job: fmt.Sprint("job-", n), slot: uint32(n), checksum: sumOf(n)})
 }
 
-func of(n byte) proof.Recorded {
+func recordedResult(n byte) proof.Recorded {
 	return proof.Recorded{Job: fmt.Sprint("job-", n), Slot: uint32(n), Token: uint64(n), Checksum: sumOf(n), Attested: true}
 }
 
-func signed(by, to byte, results ...proof.Recorded) *workerv1.Receipts {
+func signedReceipts(by, to byte, results ...proof.Recorded) *workerv1.Receipts {
 	var b []byte
 	for _, r := range results {
 		b = proof.AppendRecorded(b, r)
@@ -70,9 +70,9 @@ func signed(by, to byte, results ...proof.Recorded) *workerv1.Receipts {
 	return proof.SignRecorded(testKey(by), public(testKey(to)), 1, b)
 }
 
-func TestReceiptsAreComparedWithWhatWasSent(t *testing.T) {
+func TestReceiptsAreComparedWithSentResults(t *testing.T) {
 	changed := func(change func(*proof.Recorded)) proof.Recorded {
-		r := of(1)
+		r := recordedResult(1)
 		change(&r)
 		return r
 	}
@@ -80,20 +80,20 @@ func TestReceiptsAreComparedWithWhatWasSent(t *testing.T) {
 		results []proof.Recorded
 		strange int
 	}{
-		"as sent":          {[]proof.Recorded{of(1), of(2)}, 0},
-		"another checksum": {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Checksum[0]++ }), of(2)}, 1},
+		"as sent":          {[]proof.Recorded{recordedResult(1), recordedResult(2)}, 0},
+		"another checksum": {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Checksum[0]++ }), recordedResult(2)}, 1},
 		"another job":      {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Job = "job-9" })}, 1},
 		"another slot":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Slot++ })}, 1},
-		"never sent":       {[]proof.Recorded{of(7), of(8)}, 2},
+		"never sent":       {[]proof.Recorded{recordedResult(7), recordedResult(8)}, 2},
 		"not attested":     {[]proof.Recorded{changed(func(r *proof.Recorded) { r.Attested = false })}, 1},
 	} {
-		w := newWitness(t)
-		w.sends(1)
-		w.sends(2)
-		m := signed(server, worker, c.results...)
-		w.receipts(m)
-		if len(w.given) != 1 || w.given[0].Strange != c.strange || w.given[0].Recorded != m || len(w.given[0].Results.Results) != len(c.results) {
-			t.Errorf("%s: %+v", name, w.given)
+		w := newReceiptFixture(t)
+		w.addSent(1)
+		w.addSent(2)
+		m := signedReceipts(server, worker, c.results...)
+		w.handleReceipts(m)
+		if len(w.delivered) != 1 || w.delivered[0].Strange != c.strange || w.delivered[0].Recorded != m || len(w.delivered[0].Results.Results) != len(c.results) {
+			t.Errorf("%s: %+v", name, w.delivered)
 		}
 		if warned := strings.Contains(w.log.String(), "results=") && strings.Contains(w.log.String(), "WARN"); warned != (c.strange > 0) {
 			t.Errorf("%s: log %q", name, w.log.String())
@@ -105,79 +105,79 @@ func TestReceiptsAreComparedWithWhatWasSent(t *testing.T) {
 }
 
 func TestForgedReceiptsAreRefused(t *testing.T) {
-	tampered := signed(server, worker, of(1))
+	tampered := signedReceipts(server, worker, recordedResult(1))
 	tampered.Body[len(tampered.Body)-1] ^= 1
 	for name, m := range map[string]*workerv1.Receipts{
-		"signed by a stranger":   signed(stranger, worker, of(1)),
-		"for another worker":     signed(server, stranger, of(1)),
+		"signed by a stranger":   signedReceipts(stranger, worker, recordedResult(1)),
+		"for another worker":     signedReceipts(server, stranger, recordedResult(1)),
 		"tampered with":          tampered,
-		"of nothing":             signed(server, worker),
+		"of nothing":             signedReceipts(server, worker),
 		"with no body":           {Signature: make([]byte, 64)},
-		"with a short signature": {Body: signed(server, worker, of(1)).Body, Signature: []byte{1}},
+		"with a short signature": {Body: signedReceipts(server, worker, recordedResult(1)).Body, Signature: []byte{1}},
 	} {
-		w := newWitness(t)
-		w.sends(1)
-		w.receipts(m)
-		if s := w.agent.Stats(); len(w.given) != 0 || s.Forged != 1 || s.Receipted != 0 || !strings.Contains(w.log.String(), "proves nothing") {
-			t.Errorf("%s: given %v, %+v", name, w.given, s)
+		w := newReceiptFixture(t)
+		w.addSent(1)
+		w.handleReceipts(m)
+		if s := w.agent.Stats(); len(w.delivered) != 0 || s.Forged != 1 || s.Receipted != 0 || !strings.Contains(w.log.String(), "proves nothing") {
+			t.Errorf("%s: given %v, %+v", name, w.delivered, s)
 		}
-		w.receipts(signed(server, worker, of(1))) // the true one still finds its result
-		if len(w.given) != 1 || w.given[0].Strange != 0 {
-			t.Errorf("%s: then %+v", name, w.given)
+		w.handleReceipts(signedReceipts(server, worker, recordedResult(1))) // the true one still finds its result
+		if len(w.delivered) != 1 || w.delivered[0].Strange != 0 {
+			t.Errorf("%s: then %+v", name, w.delivered)
 		}
 	}
 }
 
 // A worker that drains waits for the receipts that it was promised, and for no others.
 func TestOnlyRecordedResultsAreWaitedFor(t *testing.T) {
-	w := newWitness(t)
-	d := w.agent.desk
+	w := newReceiptFixture(t)
+	d := w.agent.tasks
 	waits := func() bool {
 		d.mu.Lock()
 		defer d.mu.Unlock()
 		select {
-		case <-d.outbox.paid():
+		case <-d.outbox.allReceipted():
 			return false
 		default:
 			return true
 		}
 	}
 	for n := range byte(4) {
-		w.sends(n)
+		w.addSent(n)
 	}
 	if waits() {
 		t.Fatal("waits for what was not recorded")
 	}
-	d.settled(&workerv1.TaskSettled{Tokens: []uint64{1, 2}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
-	d.settled(&workerv1.TaskSettled{Tokens: []uint64{3}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE}, nil)
-	w.receipts(signed(server, worker, of(1)))
+	d.settle(&workerv1.TaskSettled{Tokens: []uint64{1, 2}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
+	d.settle(&workerv1.TaskSettled{Tokens: []uint64{3}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE}, nil)
+	w.handleReceipts(signedReceipts(server, worker, recordedResult(1)))
 	if !waits() {
 		t.Fatal("does not wait for the second")
 	}
-	w.receipts(signed(server, worker, of(2)))
+	w.handleReceipts(signedReceipts(server, worker, recordedResult(2)))
 	if waits() {
 		t.Fatal("waits although all are there")
 	}
 	// A receipt that comes before the thanks leaves nothing to wait for.
-	w.receipts(signed(server, worker, of(0)))
-	d.settled(&workerv1.TaskSettled{Tokens: []uint64{0}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
+	w.handleReceipts(signedReceipts(server, worker, recordedResult(0)))
+	d.settle(&workerv1.TaskSettled{Tokens: []uint64{0}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
 	if waits() {
 		t.Fatal("waits for a receipt that has come")
 	}
 }
 
-func TestTheOutboxIsBounded(t *testing.T) {
+func TestOutboxIsBounded(t *testing.T) {
 	var o outbox
 	const n = 3 * maxUnreceipted
 	for token := range uint64(n) {
-		o.put(token, sent{job: "job"})
-		o.recorded(token)
+		o.put(token, sentResult{job: "job"})
+		o.markRecorded(token)
 		if token%2 == 0 {
-			o.take(token)
+			o.remove(token)
 		}
 	}
-	if len(o.results) > maxUnreceipted || len(o.order) > 2*maxUnreceipted || o.owed != len(o.results) {
-		t.Fatalf("%d results, %d in order, %d owed", len(o.results), len(o.order), o.owed)
+	if len(o.results) > maxUnreceipted || len(o.order) > 2*maxUnreceipted || o.awaiting != len(o.results) {
+		t.Fatalf("%d results, %d in order, %d owed", len(o.results), len(o.order), o.awaiting)
 	}
 	if o.results[n-1] == nil {
 		t.Fatal("the youngest is gone")
@@ -186,20 +186,20 @@ func TestTheOutboxIsBounded(t *testing.T) {
 
 // The receipt of a refusal is kept when it is the orchestrator's, and about a task that is there.
 func TestReceiptsOfRefusals(t *testing.T) {
-	w := newWitness(t)
-	d := w.agent.desk
+	w := newReceiptFixture(t)
+	d := w.agent.tasks
 	refuse := func(token uint64, key byte) {
 		m := &workerv1.TaskSettled{Tokens: []uint64{token}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_REJECTED, Reason: 3, AtUs: 9}
 		m.Receipt = ed25519.Sign(testKey(key), wire.RefusedText(public(testKey(worker)), token, m.Reason, m.AtUs))
-		d.settled(m, w.serverKey)
+		d.settle(m, w.serverKey)
 	}
 	for token := range uint64(3) {
-		d.take(&workerv1.TaskAssign{Token: token, Job: fmt.Sprint("job-", token), Slot: 4}, nil)
+		d.add(&workerv1.TaskAssign{Token: token, Job: fmt.Sprint("job-", token), Slot: 4}, nil)
 	}
 	refuse(0, server)
 	refuse(1, stranger)
 	refuse(9, server)
-	if len(w.given) != 1 || w.given[0].Refused == nil || w.given[0].Job != "job-0" || w.given[0].Slot != 4 {
-		t.Fatalf("given %+v", w.given)
+	if len(w.delivered) != 1 || w.delivered[0].Refused == nil || w.delivered[0].Job != "job-0" || w.delivered[0].Slot != 4 {
+		t.Fatalf("given %+v", w.delivered)
 	}
 }

@@ -73,11 +73,11 @@ func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 // Load implements Runner: the module is compiled in one sandbox, which tells whether it can be; the others follow when
 // they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {
-	s, err := p.take(ctx)
+	s, err := p.acquire(ctx)
 	if err != nil {
 		return err
 	}
-	defer p.give(s)
+	defer p.release(s)
 	if err := s.Load(ctx, name, module); err != nil {
 		return err
 	}
@@ -97,11 +97,11 @@ func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) er
 
 // Run implements Runner.
 func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
-	s, err := p.take(ctx)
+	s, err := p.acquire(ctx)
 	if err != nil {
 		return Result{}, err
 	}
-	defer p.give(s)
+	defer p.release(s)
 	p.mu.Lock()
 	module, ok := p.modules[t.Module]
 	p.mu.Unlock()
@@ -132,7 +132,7 @@ func statusOf(s sandbox.Status) eventv1.ResultStatus {
 	return eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT
 }
 
-func (p *SandboxPool) take(ctx context.Context) (*sandbox.Sandbox, error) {
+func (p *SandboxPool) acquire(ctx context.Context) (*sandbox.Sandbox, error) {
 	select {
 	case s := <-p.free:
 		return s, nil
@@ -141,7 +141,7 @@ func (p *SandboxPool) take(ctx context.Context) (*sandbox.Sandbox, error) {
 	}
 }
 
-func (p *SandboxPool) give(s *sandbox.Sandbox) { p.free <- s }
+func (p *SandboxPool) release(s *sandbox.Sandbox) { p.free <- s }
 
 // Close kills the children. Tasks under way fail.
 func (p *SandboxPool) Close() error {

@@ -20,20 +20,20 @@ import (
 
 // session is one connection to the orchestrator.
 type session struct {
-	agent     *Agent
-	at        door
-	conn      *socket.Conn
-	reader    *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
-	meta      bytes.Buffer                             // the last message that was no payload; likewise
-	challenge *workerv1.Challenge                      // nil until introduced
-	serverKey []byte
-	limits    *workerv1.Limits
-	admitted  atomic.Bool
-	silent    atomic.Bool             // the orchestrator was, and the session ended for it
-	weighed   atomic.Bool             // the graphics card was measured, and the orchestrator has not said how fast it is
-	tests     sync.WaitGroup          // of this session's benchmark answers, and of its move
-	moving    bool                    // the orchestrator closes; owned by the reading goroutine
-	moved     atomic.Pointer[session] // where the agent goes on: connected, not served yet
+	agent          *Agent
+	addr           gatewayAddr
+	conn           *socket.Conn
+	reader         *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
+	meta           bytes.Buffer                             // the last message that was no payload; likewise
+	challenge      *workerv1.Challenge                      // nil until introduced
+	serverKey      []byte
+	limits         *workerv1.Limits
+	admitted       atomic.Bool
+	silent         atomic.Bool             // the orchestrator was, and the session ended for it
+	gpuBenchmarked atomic.Bool             // the graphics card was measured, and the orchestrator has not said how fast it is
+	background     sync.WaitGroup          // of this session's benchmark answers, and of its move
+	moving         bool                    // the orchestrator closes; owned by the reading goroutine
+	moved          atomic.Pointer[session] // where the agent goes on: connected, not served yet
 
 	mu   sync.Mutex
 	acks map[uint64]struct{} // taken, not yet said; guarded by mu
@@ -41,27 +41,27 @@ type session struct {
 
 // serve runs the session to its end and says why it ended. It returns nil when ctx has ended and everything is done.
 func (s *session) serve(ctx context.Context) error {
-	life, cancel := context.WithCancel(context.WithoutCancel(ctx))
-	defer s.tests.Wait()
+	sessionCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	defer s.background.Wait()
 	defer cancel()
 	defer s.conn.Close()
 	s.conn.SetReadDeadline(time.Now().Add(s.agent.cfg.HandshakeTimeout))
 	stop := context.AfterFunc(ctx, func() { _ = s.conn.Close() })
 	if err := s.handshake(); err != nil || !stop() {
-		return s.part(err)
+		return s.answerClose(err)
 	}
 	s.conn.SetReadDeadline(time.Time{})
 	var watch sync.WaitGroup
-	watch.Go(func() { s.watch(ctx, life) })
+	watch.Go(func() { s.watch(ctx, sessionCtx) })
 	defer watch.Wait()
 	defer cancel()
-	s.agent.desk.attach(s)
-	defer s.agent.desk.detach(s)
-	return s.part(s.read(ctx, life))
+	s.agent.tasks.attach(s)
+	defer s.agent.tasks.detach(s)
+	return s.answerClose(s.readLoop(ctx, sessionCtx))
 }
 
 // part answers the orchestrator's close, if the session ended with one, and returns its argument.
-func (s *session) part(err error) error {
+func (s *session) answerClose(err error) error {
 	if _, _, closed := socket.CloseCode(err); closed && !socket.Broke(err) {
 		s.conn.End(wire.CloseCode(0), "", time.Second)
 		s.conn.Discard()
@@ -70,27 +70,27 @@ func (s *session) part(err error) error {
 }
 
 // introduce says who we are and hears who is there.
-func (s *session) introduce() error {
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{
-		PublicKey: s.agent.public, Version: wire.Version, OwnerKey: s.agent.owner(),
+func (s *session) sendHello() error {
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{
+		PublicKey: s.agent.public, Version: wire.Version, OwnerKey: s.agent.ownerKey(),
 	}}})
-	in, err := s.next()
+	in, err := s.readMessage()
 	if err != nil {
 		return err
 	}
 	s.challenge = in.Message.GetChallenge()
 	if s.challenge == nil {
-		return s.unexpected(in.Message)
+		return s.errorFor(in.Message)
 	}
 	s.serverKey = s.challenge.GetServerKey()
-	if s.at.key != nil && !bytes.Equal(s.at.key, s.serverKey) {
-		return errStranger
+	if s.addr.key != nil && !bytes.Equal(s.addr.key, s.serverKey) {
+		return errWrongServerKey
 	}
 	return nil
 }
 
 // owner is the key of the worker's owner, if it has one.
-func (a *Agent) owner() ed25519.PublicKey {
+func (a *Agent) ownerKey() ed25519.PublicKey {
 	if a.cfg.OwnerKey == nil {
 		return nil
 	}
@@ -100,36 +100,36 @@ func (a *Agent) owner() ed25519.PublicKey {
 // handshake proves who we are and says what we still have.
 func (s *session) handshake() error {
 	if s.challenge == nil {
-		if err := s.introduce(); err != nil {
+		if err := s.sendHello(); err != nil {
 			return err
 		}
 	}
-	a, owner, challenge := s.agent, s.agent.owner(), s.challenge
+	a, owner, challenge := s.agent, s.agent.ownerKey(), s.challenge
 	p := &workerv1.Proof{
 		Signature: ed25519.Sign(a.key, wire.HelloText(challenge.GetNonce(), s.serverKey, a.public, owner)),
-		Held:      a.desk.held(),
+		Held:      a.tasks.heldTokens(),
 	}
 	if owner != nil {
 		p.OwnerSignature = ed25519.Sign(a.cfg.OwnerKey, wire.OwnerText(challenge.GetNonce(), s.serverKey, a.public))
 	}
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: p}})
-	in, err := s.next()
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: p}})
+	in, err := s.readMessage()
 	if err != nil {
 		return err
 	}
 	welcome := in.Message.GetWelcome()
 	if welcome == nil {
-		return s.unexpected(in.Message)
+		return s.errorFor(in.Message)
 	}
 	s.limits = welcome.GetLimits()
-	a.desk.resume(p.Held, welcome.GetResume())
-	a.doors.learn(welcome.GetDoors(), s.serverKey)
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
+	a.tasks.resume(p.Held, welcome.GetResume())
+	a.gateways.learn(welcome.GetDoors(), s.serverKey)
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
 	return nil
 }
 
 // unexpected turns an answer that ends the session into an error.
-func (s *session) unexpected(m *workerv1.FromOrchestrator) error {
+func (s *session) errorFor(m *workerv1.FromOrchestrator) error {
 	switch k := m.GetKind().(type) {
 	case *workerv1.FromOrchestrator_Error:
 		return &wire.Error{Code: k.Error.GetCode(), Detail: k.Error.GetDetail()}
@@ -138,7 +138,7 @@ func (s *session) unexpected(m *workerv1.FromOrchestrator) error {
 		text := wire.RejectedText(s.agent.public, uint32(r.GetReason()), r.GetAtUs(), r.GetDetail())
 		proven := len(s.serverKey) == ed25519.PublicKeySize && ed25519.Verify(s.serverKey, text, r.GetReceipt())
 		if proven {
-			s.agent.hand(Receipt{Orchestrator: s.serverKey, Rejected: r})
+			s.agent.deliverReceipt(Receipt{Orchestrator: s.serverKey, Rejected: r})
 		}
 		return &RejectedError{
 			Reason: r.GetReason(), Detail: r.GetDetail(), AtUs: r.GetAtUs(), Retry: time.Duration(r.GetRetryAfterS()) * time.Second, ServerKey: s.serverKey, Receipt: r.GetReceipt(),
@@ -149,49 +149,49 @@ func (s *session) unexpected(m *workerv1.FromOrchestrator) error {
 }
 
 // read takes messages until the session ends.
-func (s *session) read(ctx, life context.Context) error {
+func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 	for {
-		in, err := s.next()
+		in, err := s.readMessage()
 		if err != nil {
 			return err
 		}
 		switch k := in.Message.GetKind().(type) {
 		case *workerv1.FromOrchestrator_TaskAssign:
-			s.assigned(k.TaskAssign, in.Payload)
+			s.handleAssign(k.TaskAssign, in.Payload)
 		case *workerv1.FromOrchestrator_TaskSettled:
-			s.agent.desk.settled(k.TaskSettled, s.serverKey)
+			s.agent.tasks.settle(k.TaskSettled, s.serverKey)
 		case *workerv1.FromOrchestrator_TaskCancel:
-			s.agent.desk.cancel(k.TaskCancel.GetTokens())
+			s.agent.tasks.cancel(k.TaskCancel.GetTokens())
 		case *workerv1.FromOrchestrator_BenchmarkChallenge:
-			s.tests.Go(func() { s.answer(life, k.BenchmarkChallenge) })
+			s.background.Go(func() { s.runBenchmark(sessionCtx, k.BenchmarkChallenge) })
 		case *workerv1.FromOrchestrator_Admitted:
-			s.begin(k.Admitted)
+			s.handleAdmitted(k.Admitted)
 		case *workerv1.FromOrchestrator_Receipts:
-			s.receipts(k.Receipts)
+			s.handleReceipts(k.Receipts)
 		case *workerv1.FromOrchestrator_Drain:
 			s.agent.cfg.Log.Info("asked to drain", "reason", k.Drain.GetReason())
 			if len(k.Drain.GetDoors()) > 0 && !s.moving {
 				s.moving = true
-				s.agent.doors.learn(k.Drain.GetDoors(), s.serverKey)
-				s.tests.Go(func() { s.move(ctx, life, k.Drain.GetDoors()) })
+				s.agent.gateways.learn(k.Drain.GetDoors(), s.serverKey)
+				s.background.Go(func() { s.move(ctx, sessionCtx, k.Drain.GetDoors()) })
 			}
 		default:
-			return s.unexpected(in.Message)
+			return s.errorFor(in.Message)
 		}
 	}
 }
 
-func (s *session) begin(m *workerv1.Admitted) {
+func (s *session) handleAdmitted(m *workerv1.Admitted) {
 	s.admitted.Store(true)
-	if s.weighed.Swap(false) {
-		s.agent.graphics.proved(m.GetProven().GetGpuMops() > 0)
+	if s.gpuBenchmarked.Swap(false) {
+		s.agent.gpuRunner.setBenchmarkResult(m.GetProven().GetGpuMops() > 0)
 	}
 	n := s.agent.cfg.credits()
 	if m.GetMaxCredits() > 0 {
 		n = min(n, m.GetMaxCredits())
 	}
-	if !s.agent.desk.isDraining() {
-		s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: n}}})
+	if !s.agent.tasks.isDraining() {
+		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: n}}})
 	}
 	s.agent.cfg.Log.Info("admitted", "tier", m.GetTier(), "mflops", m.GetProven().GetMflops(), "credits", n)
 	if s.agent.cfg.OnSession != nil {
@@ -199,26 +199,26 @@ func (s *session) begin(m *workerv1.Admitted) {
 	}
 }
 
-func (s *session) assigned(m *workerv1.TaskAssign, input []byte) {
-	if s.agent.desk.take(m, input) {
+func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
+	if s.agent.tasks.add(m, input) {
 		s.mu.Lock()
 		s.acks[m.GetToken()] = struct{}{}
 		s.mu.Unlock()
 		s.conn.Kick()
 		return
 	}
-	s.fail("the worker is stopping", m.GetToken())
+	s.returnTasks("the worker is stopping", m.GetToken())
 }
 
 // fail hands tasks back.
-func (s *session) fail(why string, tokens ...uint64) {
+func (s *session) returnTasks(why string, tokens ...uint64) {
 	for _, token := range tokens {
-		s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}}})
+		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}}})
 	}
 }
 
 // gather says together what was taken since the last write. A task whose result has left meanwhile needs no ack.
-func (s *session) gather() {
+func (s *session) flushAcks() {
 	s.mu.Lock()
 	if len(s.acks) == 0 {
 		s.mu.Unlock()
@@ -234,14 +234,14 @@ func (s *session) gather() {
 	}
 	more := len(s.acks) > 0
 	s.mu.Unlock()
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
 	if more {
 		s.conn.Kick()
 	}
 }
 
 // report sends a result. It reports whether it was queued.
-func (s *session) report(meta []byte, output []byte, token uint64) bool {
+func (s *session) sendResult(meta []byte, output []byte, token uint64) bool {
 	s.mu.Lock()
 	delete(s.acks, token)
 	s.mu.Unlock()
@@ -249,21 +249,21 @@ func (s *session) report(meta []byte, output []byte, token uint64) bool {
 }
 
 // answer runs a benchmark challenge.
-func (s *session) answer(ctx context.Context, c *workerv1.BenchmarkChallenge) {
+func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallenge) {
 	if c.GetAgain() != "" {
 		s.agent.cfg.Log.Warn("tested again: this machine may have been busy", "cause", c.GetAgain())
 	}
 	a := &workerv1.BenchmarkAnswer{Nonce: c.GetNonce()}
 	module := [32]byte(c.GetModule())
 	t := Task{Module: module, Input: c.GetInput(), FuelLimit: c.GetFuelLimit()}
-	run, card := s.agent.cfg.Runner.Run, c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU
-	if card {
-		s.weighed.Store(true)
-		run = s.agent.graphics.measured
+	run, onGPU := s.agent.cfg.Runner.Run, c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU
+	if onGPU {
+		s.gpuBenchmarked.Store(true)
+		run = s.agent.gpuRunner.runBenchmark
 	}
-	if err := s.agent.library.load(ctx, module); err != nil {
+	if err := s.agent.blobs.load(ctx, module); err != nil {
 		a.Failure = clip(err.Error())
-	} else if card || !c.GetPrepare() {
+	} else if onGPU || !c.GetPrepare() {
 		r, err := run(ctx, t)
 		if err != nil {
 			a.Failure = clip(err.Error())
@@ -272,19 +272,19 @@ func (s *session) answer(ctx context.Context, c *workerv1.BenchmarkChallenge) {
 			sum := sha256.Sum256(r.Output)
 			a.Digest, a.Fuel = sum[:], r.Fuel
 		}
-		if card && !c.GetPrepare() {
+		if onGPU && !c.GetPrepare() {
 			a.Output = r.Output
 		}
 	}
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
 }
 
 // next reads until a whole message is there.
-func (s *session) next() (wire.Incoming[*workerv1.FromOrchestrator], error) {
+func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], error) {
 	for {
 		binary, body, err := s.conn.Next()
 		if err != nil {
-			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.ended(err)
+			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.explainReadError(err)
 		}
 		size, payload := s.reader.Pending()
 		var data []byte
@@ -301,7 +301,7 @@ func (s *session) next() (wire.Incoming[*workerv1.FromOrchestrator], error) {
 			data, err = make([]byte, size+1), nil // one byte too many: Feed says so
 		}
 		if err != nil {
-			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.ended(err)
+			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.explainReadError(err)
 		}
 		in, done, err := s.reader.Feed(binary, data)
 		if err != nil || done {
@@ -311,7 +311,7 @@ func (s *session) next() (wire.Incoming[*workerv1.FromOrchestrator], error) {
 }
 
 // ended adds what the close frame says.
-func (s *session) ended(err error) error {
+func (s *session) explainReadError(err error) error {
 	if end := s.reader.End(); end != nil {
 		return end
 	}
@@ -321,7 +321,7 @@ func (s *session) ended(err error) error {
 	return err
 }
 
-func (s *session) say(m *workerv1.FromWorker) {
+func (s *session) send(m *workerv1.FromWorker) {
 	b, err := wire.AppendFromWorker(nil, m)
 	if err == nil {
 		err = s.conn.Send(b)
@@ -332,7 +332,7 @@ func (s *session) say(m *workerv1.FromWorker) {
 }
 
 // watch ends the session when the orchestrator is silent, and leads it to its end when ctx is over.
-func (s *session) watch(ctx, life context.Context) {
+func (s *session) watch(ctx, sessionCtx context.Context) {
 	interval := time.Duration(s.limits.GetPingIntervalMs()) * time.Millisecond
 	if interval <= 0 {
 		interval = 20 * time.Second
@@ -340,21 +340,21 @@ func (s *session) watch(ctx, life context.Context) {
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
 	done := ctx.Done()
-	looked, awake := time.Now(), time.Now() // nobody is called silent for the time that this process stood still
+	lastCheck, resumedAt := time.Now(), time.Now() // nobody is called silent for the time that this process stood still
 	for {
 		select {
-		case <-life.Done():
+		case <-sessionCtx.Done():
 			return
 		case <-done:
-			s.drain(life)
+			s.drain(sessionCtx)
 			return
 		case <-tick.C:
 			now := time.Now()
-			if now.Sub(looked) > interval {
-				awake = now
+			if now.Sub(lastCheck) > interval {
+				resumedAt = now
 			}
-			looked = now
-			if min(now.Sub(s.conn.Heard()), now.Sub(awake)) > interval*5/2 {
+			lastCheck = now
+			if min(now.Sub(s.conn.Heard()), now.Sub(resumedAt)) > interval*5/2 {
 				s.agent.cfg.Log.Info("orchestrator is silent")
 				s.silent.Store(true)
 				_ = s.conn.Close()
@@ -366,12 +366,12 @@ func (s *session) watch(ctx, life context.Context) {
 
 // drain hands back what the agent has not begun, finishes the rest and says goodbye. What it cannot finish in time it
 // hands back too: a task that is lost with its worker costs the job an attempt.
-func (s *session) drain(life context.Context) {
+func (s *session) drain(sessionCtx context.Context) {
 	const why = "the worker is stopping"
-	s.agent.desk.drain()
-	s.say(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
-	waiting, left := s.agent.desk.handBack(false)
-	s.fail(why, waiting...)
+	s.agent.tasks.drain()
+	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Drain{Drain: &workerv1.Drain{Reason: "stopping"}}})
+	waiting, left := s.agent.tasks.removeUnfinished(false)
+	s.returnTasks(why, waiting...)
 	if left > 0 {
 		s.agent.cfg.Log.Info("stopping when the tasks under way are finished; interrupt again (Ctrl+C) to stop at once",
 			"tasks", left, "at_most", s.agent.cfg.DrainTimeout)
@@ -379,18 +379,18 @@ func (s *session) drain(life context.Context) {
 	timeout := time.NewTimer(s.agent.cfg.DrainTimeout)
 	defer timeout.Stop()
 	select {
-	case <-life.Done():
+	case <-sessionCtx.Done():
 		return
 	case <-timeout.C:
 	case <-s.agent.quit:
-	case <-s.agent.desk.empty():
-		s.awaitReceipts(life)
+	case <-s.agent.tasks.whenEmpty():
+		s.awaitReceipts(sessionCtx)
 	}
-	running, _ := s.agent.desk.handBack(true)
-	s.fail(why, running...)
+	running, _ := s.agent.tasks.removeUnfinished(true)
+	s.returnTasks(why, running...)
 	s.conn.End(wire.CloseCode(0), "drained", time.Second)
 	select {
-	case <-life.Done():
+	case <-sessionCtx.Done():
 	case <-time.After(time.Second):
 		_ = s.conn.Close()
 	}

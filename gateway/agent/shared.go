@@ -10,11 +10,11 @@ import (
 )
 
 // shared is what a task's module is given before its input; nil: nothing. It is fetched when a sandbox wants it.
-func (l *library) shared(list []*workerv1.SharedData) *sandbox.Shared {
+func (l *blobStore) shared(list []*workerv1.SharedData) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
 	}
-	x := &sandbox.Shared{Name: proof.Bound([32]byte{}, names(list)...)}
+	x := &sandbox.Shared{Name: proof.Bound([32]byte{}, sharedHashes(list)...)}
 	for _, b := range list {
 		x.Size += b.GetSize()
 	}
@@ -32,7 +32,7 @@ func (l *library) shared(list []*workerv1.SharedData) *sandbox.Shared {
 }
 
 // names are the SHA-256 of shared data; the reader of the wire has checked their length.
-func names(list []*workerv1.SharedData) (sums [][32]byte) {
+func sharedHashes(list []*workerv1.SharedData) (sums [][32]byte) {
 	for _, b := range list {
 		sums = append(sums, [32]byte(b.GetSha256()))
 	}

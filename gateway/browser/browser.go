@@ -42,7 +42,7 @@ var ErrConfig = errors.New("browser: bad configuration")
 var static embed.FS
 
 // own returns a file of this room. One that is missing is a mistake in the binary.
-func own(name string) []byte {
+func staticFile(name string) []byte {
 	data, err := static.ReadFile("static/" + name)
 	if err != nil {
 		panic(err)
@@ -51,7 +51,7 @@ func own(name string) []byte {
 }
 
 // Thread is the script of the threads that compute: modules, and kernels on the graphics card.
-func Thread() []byte { return own("thread.js") }
+func Thread() []byte { return staticFile("thread.js") }
 
 // Path is where the page is. Everything else of it lies below.
 const Path = "/join"
@@ -61,19 +61,19 @@ const RecordPath = Path + "/record"
 
 // Page is the http.Handler of Path and what lies below.
 type Page struct {
-	cfg   Config
-	mux   *http.ServeMux
-	html  *template.Template
-	tests func()          // adds the samples before anybody asks: they take longer to make than all else
-	files map[string]file // by name below Path
-	urls  urls
-	looks chan struct{} // a slot for each look-up of a record at work
+	cfg        Config
+	mux        *http.ServeMux
+	html       *template.Template
+	addSamples func()          // adds the samples before anybody asks: they take longer to make than all else
+	files      map[string]file // by name below Path
+	urls       urls
+	lookups    chan struct{} // a slot for each look-up of a record at work
 }
 
 // file is what never changes under its name.
 type file struct {
-	kind, policy string
-	plain, small []byte // small: compressed
+	contentType, policy string
+	plain, gzipped      []byte // small: compressed
 }
 
 // urls are what the page refers to.
@@ -86,37 +86,37 @@ const (
 	threadPolicy = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'"
 )
 
-const maxLooks = 16
+const maxLookups = 16
 
 // New returns the page.
 func New(cfg Config) (*Page, error) {
 	if len(cfg.Style) == 0 || len(cfg.Mark) == 0 || cfg.Record == nil {
 		return nil, fmt.Errorf("%w: Style, Mark and Record are needed", ErrConfig)
 	}
-	p := &Page{cfg: cfg, mux: http.NewServeMux(), files: map[string]file{}, looks: make(chan struct{}, maxLooks)}
+	p := &Page{cfg: cfg, mux: http.NewServeMux(), files: map[string]file{}, lookups: make(chan struct{}, maxLookups)}
 	const script, style = "text/javascript; charset=utf-8", "text/css; charset=utf-8"
 	p.urls = urls{
 		Mark: p.add("mark.svg", "image/svg+xml", pagePolicy, cfg.Mark), Style: p.add("style.css", style, pagePolicy, cfg.Style),
-		Own: p.add("join.css", style, pagePolicy, own("join.css")), Script: p.add("page.js", script, pagePolicy, own("page.js")),
-		Thread: p.add("thread.js", script, threadPolicy, own("thread.js")),
+		Own: p.add("join.css", style, pagePolicy, staticFile("join.css")), Script: p.add("page.js", script, pagePolicy, staticFile("page.js")),
+		Thread: p.add("thread.js", script, threadPolicy, staticFile("thread.js")),
 	}
-	p.tests = sync.OnceFunc(func() { p.urls.Samples = p.add("samples.bin", "application/octet-stream", pagePolicy, samples()) })
+	p.addSamples = sync.OnceFunc(func() { p.urls.Samples = p.add("samples.bin", "application/octet-stream", pagePolicy, packedSamples()) })
 	var err error
-	if p.html, err = template.New("join").Parse(string(own("join.html"))); err != nil {
+	if p.html, err = template.New("join").Parse(string(staticFile("join.html"))); err != nil {
 		return nil, fmt.Errorf("%w: %w", ErrConfig, err)
 	}
-	p.mux.HandleFunc("GET "+Path, p.serve)
-	p.mux.HandleFunc("GET "+RecordPath, p.record)
+	p.mux.HandleFunc("GET "+Path, p.servePage)
+	p.mux.HandleFunc("GET "+RecordPath, p.serveRecord)
 	p.mux.HandleFunc("GET "+Path+"/{file}", p.serveFile)
 	return p, nil
 }
 
 // add keeps a file under a name with its hash, and returns where it is.
-func (p *Page) add(name, kind, policy string, data []byte) string {
+func (p *Page) add(name, contentType, policy string, data []byte) string {
 	sum := sha256.Sum256(data)
 	ext := path.Ext(name)
 	name = strings.TrimSuffix(name, ext) + "." + hex.EncodeToString(sum[:8]) + ext
-	p.files[name] = file{kind: kind, policy: policy, plain: data, small: compress(data)}
+	p.files[name] = file{contentType: contentType, policy: policy, plain: data, gzipped: compress(data)}
 	return Path + "/" + name
 }
 
@@ -130,7 +130,7 @@ func compress(data []byte) []byte {
 
 // ServeHTTP answers with the page, a file of it, or a worker's record.
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	p.tests()
+	p.addSamples()
 	h := w.Header()
 	h.Set("Content-Security-Policy", pagePolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -143,7 +143,7 @@ func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.mux.ServeHTTP(w, r)
 }
 
-func (p *Page) serve(w http.ResponseWriter, r *http.Request) {
+func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 	view := struct {
 		urls
 		Theme, Scheme string
@@ -156,7 +156,7 @@ func (p *Page) serve(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, "the page cannot be built", http.StatusInternalServerError)
 		return
 	}
-	send(w, r, file{kind: "text/html; charset=utf-8", plain: b.Bytes(), small: compress(b.Bytes())})
+	send(w, r, file{contentType: "text/html; charset=utf-8", plain: b.Bytes(), gzipped: compress(b.Bytes())})
 }
 
 func (p *Page) serveFile(w http.ResponseWriter, r *http.Request) {
@@ -172,12 +172,12 @@ func (p *Page) serveFile(w http.ResponseWriter, r *http.Request) {
 
 func send(w http.ResponseWriter, r *http.Request, f file) {
 	h := w.Header()
-	h.Set("Content-Type", f.kind)
+	h.Set("Content-Type", f.contentType)
 	h.Set("Vary", "Accept-Encoding")
 	data := f.plain
 	if strings.Contains(r.Header.Get("Accept-Encoding"), "gzip") {
 		h.Set("Content-Encoding", "gzip")
-		data = f.small
+		data = f.gzipped
 	}
 	_, _ = w.Write(data) // the reader is gone when this fails
 }

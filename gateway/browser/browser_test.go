@@ -21,7 +21,7 @@ import (
 )
 
 // patience is the time that a page has for what it must do: a busy machine may take long, and nobody waits for it otherwise.
-const patience = 4 * time.Minute
+const pageTimeout = 4 * time.Minute
 
 // serve serves the page with the real style. It knows one worker.
 func serve(t *testing.T, known ed25519.PublicKey) *httptest.Server {
@@ -70,7 +70,7 @@ func get(t *testing.T, url string) (*http.Response, []byte) {
 }
 
 // mostBytes is what the whole page may weigh on its way.
-const mostBytes = 100 << 10
+const maxPageBytes = 100 << 10
 
 func TestPageIsSmallAndStrict(t *testing.T) {
 	s := serve(t, nil)
@@ -107,8 +107,8 @@ func TestPageIsSmallAndStrict(t *testing.T) {
 	if len(seen) != 5 {
 		t.Errorf("the page refers to %q, want five files", seen)
 	}
-	if total > mostBytes {
-		t.Errorf("the page weighs %d bytes, at most %d", total, mostBytes)
+	if total > maxPageBytes {
+		t.Errorf("the page weighs %d bytes, at most %d", total, maxPageBytes)
 	}
 	t.Logf("%d bytes, compressed", total)
 	if res, _ := get(t, s.URL+Path+"/page.js"); res.StatusCode != http.StatusNotFound {
@@ -162,7 +162,7 @@ func TestConfig(t *testing.T) {
 func TestWithoutTLS(t *testing.T) {
 	s := serve(t, nil)
 	port := s.URL[strings.LastIndex(s.URL, ":"):]
-	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP shardy.test 127.0.0.1")), "http://shardy.test"+port+Path, patience)
+	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP shardy.test 127.0.0.1")), "http://shardy.test"+port+Path, pageTimeout)
 	tab.Await(`document.getElementById("state-name").textContent === "Unsupported"`)
 	why := browsertest.Say[string](tab, `document.getElementById("state-why").textContent`)
 	if !strings.Contains(why, "https://shardy.test"+port+Path) || !strings.Contains(why, "http://127.0.0.1"+port+Path) {

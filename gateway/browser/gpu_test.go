@@ -19,7 +19,7 @@ import (
 )
 
 // cards has the page's own way to a graphics card do what the tests want.
-const cards = `
+const gpuHarness = `
 import { GPUBackend, unpackSamples } from "./gpubackend";
 import { ThreadPool } from "./threadpool";
 import { runOnGPU, splitWorkgroups, suitsGPU } from "./gpu";
@@ -88,10 +88,10 @@ globalThis.covered = () => {
 `
 
 // withCard is the page in a browser whose graphics card is a program.
-func withCard(t *testing.T) *browsertest.Tab {
+func openWithGPU(t *testing.T) *browsertest.Tab {
 	t.Helper()
-	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: cards, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
-	tab := browsertest.Open(t, browsertest.Start(t, browsertest.SoftwareGPU...), serve(t, nil).URL+Path, patience)
+	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: gpuHarness, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
+	tab := browsertest.Open(t, browsertest.Start(t, browsertest.SoftwareGPU...), serve(t, nil).URL+Path, pageTimeout)
 	browsertest.Say[any](tab, string(script)+";null")
 	return tab
 }
@@ -137,7 +137,7 @@ func withPlan(t *testing.T, twin []byte, change func(*kernel.Plan)) []byte {
 }
 
 // textOf is the text that a sample comes from.
-func textOf(seed uint64, sample func(seed, try uint64) string) string {
+func sampleSource(seed uint64, sample func(seed, try uint64) string) string {
 	for try := uint64(0); ; try++ {
 		text := sample(seed, try)
 		if _, err := kernel.Parse([]byte(text)); err == nil {
@@ -150,8 +150,8 @@ var entry = regexp.MustCompile(`@workgroup_size\((.*)\)\nfn (\w+)\(@builtin\(glo
 
 // TestKernelsOnCard has a card compute random kernels like their twins: the shader that admission wrote, and the text itself, so
 // that both are known to mean the same.
-func TestKernelsOnCard(t *testing.T) {
-	tab := withCard(t)
+func TestRandomKernelsOnGPU(t *testing.T) {
+	tab := openWithGPU(t)
 	var shaders, texts [][]byte
 	for seed := uint64(100); seed < 160; seed++ {
 		k, input := kernel.Sample(seed)
@@ -166,7 +166,7 @@ func TestKernelsOnCard(t *testing.T) {
 			_, module, _ := after.Twin()
 			shaders = append(shaders, module, input)
 		}
-		text := entry.ReplaceAllStringFunc(textOf(seed, sample), func(head string) string {
+		text := entry.ReplaceAllStringFunc(sampleSource(seed, sample), func(head string) string {
 			m := entry.FindStringSubmatch(head)
 			size := strings.Split(m[1]+", 1, 1", ", ")[:3]
 			return fmt.Sprintf("@workgroup_size(%s)\nfn %s(@builtin(global_invocation_id) place: vec3<u32>%s) {\n  let id = place + start.xyz * vec3<u32>(%s);",
@@ -187,16 +187,16 @@ func TestKernelsOnCard(t *testing.T) {
 }
 
 // TestWholeKernelsOnCard has many submissions, every operation of the language, the deepest expression, and runs that end before they begin.
-func TestWholeKernelsOnCard(t *testing.T) {
-	tab := withCard(t)
+func TestExampleKernelsOnGPU(t *testing.T) {
+	tab := openWithGPU(t)
 	var parts [][]byte
 	for _, name := range []string{"matmul", "hash", "primes", "deep", "tiles", "full", "operations"} {
 		text, err := os.ReadFile("../../actors/admission/kernel/testdata/" + name + ".wgsl")
 		switch name {
 		case "deep":
-			text, err = []byte(deepest()), nil
+			text, err = []byte(deepestKernel()), nil
 		case "full":
-			text, err = []byte(fullest), nil
+			text, err = []byte(maxWorkgroupMemoryKernel), nil
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -214,7 +214,7 @@ func TestWholeKernelsOnCard(t *testing.T) {
 	if wrong := browsertest.Say[string](tab, fmt.Sprintf("compare(%q)", pack(parts...))); wrong != "" {
 		t.Error(wrong)
 	}
-	plain, _, _ := mustParse(t, deepest()).Twin()
+	plain, _, _ := mustParse(t, deepestKernel()).Twin()
 	if got := browsertest.Say[string](tab, fmt.Sprintf("suited(%q)", pack(parts[0], nil, parts[12], nil, plain, nil))); got != "true,false,false" {
 		t.Errorf("a kernel of many invocations, one of a single one, and a module are for the card: %s", got)
 	}
@@ -240,7 +240,7 @@ func mustParse(t *testing.T, text string) *kernel.Kernel {
 }
 
 // fullest has all the workgroup memory that a kernel may have, and that every card has.
-const fullest = `//! dispatch main 2 1 1
+const maxWorkgroupMemoryKernel = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 4>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 512>;
 var<workgroup> most: array<u32, 4090>;
@@ -254,7 +254,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>, @builtin(local_invocation_
 `
 
 // deepest is a kernel at the limit of what may stand inside each other.
-func deepest() string {
+func deepestKernel() string {
 	return `//! dispatch main 1 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 4>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 1>;
@@ -266,8 +266,8 @@ fn main() {
 }
 
 // TestWrongCard: a card that computes otherwise is given nothing, and one that cannot compile says so.
-func TestWrongCard(t *testing.T) {
-	tab := withCard(t)
+func TestFaultyGPUIsNotUsed(t *testing.T) {
+	tab := openWithGPU(t)
 	k, input := kernel.Sample(1)
 	_, twin, _ := k.Twin()
 	for shader, want := range map[string]string{"+ 1u": "wrong", "+ 1.5": "failing"} {
@@ -278,7 +278,7 @@ func TestWrongCard(t *testing.T) {
 			t.Errorf("a card that computes %s is %s, want %s", shader, got, want)
 		}
 	}
-	served := unpack(samples())
+	served := unpack(packedSamples())
 	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "ok " {
 		t.Errorf("a good card is %s", got)
 	}
@@ -291,9 +291,9 @@ func TestWrongCard(t *testing.T) {
 }
 
 // TestNoCard: most headless browsers have none.
-func TestNoCard(t *testing.T) {
-	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: cards, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
-	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("disable-features", "WebGPU")), serve(t, nil).URL+Path, patience)
+func TestNoGPU(t *testing.T) {
+	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: gpuHarness, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
+	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("disable-features", "WebGPU")), serve(t, nil).URL+Path, pageTimeout)
 	browsertest.Say[any](tab, string(script)+";null")
 	if got := browsertest.Say[string](tab, `selfTest("")`); got != "missing " {
 		t.Errorf("a browser without a card: %s", got)

@@ -15,7 +15,7 @@ import (
 
 // TestKeyFiles makes a key with a copy, which the native worker can read, and takes over a key of the native worker's.
 func TestKeyFiles(t *testing.T) {
-	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, patience)
+	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
 	is := func(key string) string { return `document.getElementById("key").textContent === "` + key + `"` }
 	nameOf := func(file string) string {
 		key, err := agent.LoadKey(file)

@@ -22,7 +22,7 @@ func RecordText(at int64) []byte {
 }
 
 // record answers GET /join/record?key=HEX&at=SECONDS&signature=HEX.
-func (p *Page) record(w http.ResponseWriter, r *http.Request) {
+func (p *Page) serveRecord(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	key, err := hex.DecodeString(q.Get("key"))
 	signature, err2 := hex.DecodeString(q.Get("signature"))
@@ -32,8 +32,8 @@ func (p *Page) record(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	select {
-	case p.looks <- struct{}{}:
-		defer func() { <-p.looks }()
+	case p.lookups <- struct{}{}:
+		defer func() { <-p.lookups }()
 	default:
 		w.Header().Set("Retry-After", "10")
 		http.Error(w, "too many ask at once", http.StatusServiceUnavailable)

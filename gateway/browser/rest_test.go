@@ -11,7 +11,7 @@ import (
 )
 
 // telling has a browser tell of itself what the test wants, and count its connections.
-const telling = `
+const fakeConditions = `
 const battery = Object.assign(new EventTarget(), { charging: false });
 globalThis.plug = (charging) => { battery.charging = charging; battery.dispatchEvent(new Event("chargingchange")); };
 navigator.getBattery = async () => battery;
@@ -22,31 +22,31 @@ globalThis.WebSocket = class extends WebSocket { constructor(...how) { super(...
 `
 
 // TestRests holds that nothing is computed on battery or while the browser saves data, unless the visitor allows it.
-func TestRests(t *testing.T) {
-	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, patience)
-	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: telling}); err != nil {
+func TestPausesOnBatteryAndDataSaving(t *testing.T) {
+	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
+	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: fakeConditions}); err != nil {
 		t.Fatal(err)
 	}
 	tab.Do(chromedp.Reload())
 	tab.Await(`document.getElementById("go").disabled === false`)
-	rests := func(why string) {
+	paused := func(why string) {
 		t.Helper()
 		tab.Await(fmt.Sprintf(`document.getElementById("state-name").textContent === "Paused" && document.getElementById("state-why").textContent.includes(%q)`, why))
 	}
 	works := `["Connecting", "Disconnected", "Offline"].includes(document.getElementById("state-name").textContent) && connections > 0`
 	tab.Do(chromedp.Click("#go"))
-	rests("battery")
+	paused("battery")
 	if n := browsertest.Say[int](tab, `connections`); n != 0 {
 		t.Errorf("on battery the page connected %d times", n)
 	}
 	browsertest.Say[any](tab, `plug(true); null`)
 	tab.Await(works)
 	browsertest.Say[any](tab, `saving = true; navigator.connection.dispatchEvent(new Event("change")); null`)
-	rests("data-saving")
+	paused("data-saving")
 	tab.Do(chromedp.Click("#data"))
 	tab.Await(works)
 	browsertest.Say[any](tab, `plug(false); null`)
-	rests("battery")
+	paused("battery")
 	tab.Do(chromedp.Click("#battery"))
 	tab.Await(works)
 	tab.Do(chromedp.Click("#go"))

@@ -7,7 +7,7 @@ import (
 )
 
 // samples are kernels with an input for each, all with their lengths before them.
-func samples() (out []byte) {
+func packedSamples() (out []byte) {
 	for k, input := range kernel.Samples() {
 		_, twin, _ := k.Twin()
 		for _, part := range [][]byte{twin, input} {

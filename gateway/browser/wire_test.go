@@ -43,9 +43,9 @@ globalThis.signed = async (text, status, fuel, output) => {
 `
 
 // understood is a message as the page understood it.
-type understood struct {
+type decodedMessage struct {
 	Refused, Kind, Token, Job, Module, InputSum, Fuel string
-	Slot, InputSize, Dtype, MaxOutput, Timeout             uint64
+	Slot, InputSize, Dtype, MaxOutput, Timeout        uint64
 	Shape                                             []string
 	Shared                                            []struct {
 		SHA256, Ticket string
@@ -54,19 +54,19 @@ type understood struct {
 }
 
 // reader is an empty page that has the page's own reader.
-func reader(t *testing.T) *browsertest.Tab {
+func openDecoder(t *testing.T) *browsertest.Tab {
 	t.Helper()
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: readAll, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 	}))
 	t.Cleanup(server.Close)
-	tab := browsertest.Open(t, browsertest.Start(t), server.URL, patience)
+	tab := browsertest.Open(t, browsertest.Start(t), server.URL, pageTimeout)
 	browsertest.Say[any](tab, string(script)+";null")
 	return tab
 }
 
-func drawn(d *rand.Rand, n int) []byte {
+func randomBytes(d *rand.Rand, n int) []byte {
 	b := make([]byte, n)
 	for i := range b {
 		b[i] = byte(d.Uint32())
@@ -74,15 +74,15 @@ func drawn(d *rand.Rand, n int) []byte {
 	return b
 }
 
-func drawTask(d *rand.Rand) *workerv1.TaskAssign {
+func randomTask(d *rand.Rand) *workerv1.TaskAssign {
 	m := &workerv1.TaskAssign{
-		Token: d.Uint64(), Job: fmt.Sprintf("jób-%d", d.Uint32()), Slot: d.Uint32(), Attempt: 1 + d.Uint32N(5), Module: drawn(d, 32), InputSha256: drawn(d, 32),
+		Token: d.Uint64(), Job: fmt.Sprintf("jób-%d", d.Uint32()), Slot: d.Uint32(), Attempt: 1 + d.Uint32N(5), Module: randomBytes(d, 32), InputSha256: randomBytes(d, 32),
 		InputSize: d.Uint64N(1 << 40), FuelLimit: d.Uint64(), ExecutionTimeoutMs: d.Uint32(),
 		Output: &eventv1.OutputSpec{Dtype: eventv1.ElementType(d.Uint32N(11)), MaxBytes: 1 + d.Uint64N(1<<30), AllowNonFinite: true},
 	}
 	for range d.IntN(4) {
 		m.Output.Shape = append(m.Output.Shape, d.Uint64N(1<<50))
-		m.Shared = append(m.Shared, &workerv1.SharedData{Sha256: drawn(d, 32), Size: d.Uint64N(1 << 30), Ticket: "t"})
+		m.Shared = append(m.Shared, &workerv1.SharedData{Sha256: randomBytes(d, 32), Size: d.Uint64N(1 << 30), Ticket: "t"})
 	}
 	return m
 }
@@ -97,8 +97,8 @@ func encoded(t *testing.T, m *workerv1.TaskAssign) []byte {
 }
 
 // fields are those that the page looks at.
-func fields(m *workerv1.TaskAssign) (u understood) {
-	u = understood{
+func expectedFields(m *workerv1.TaskAssign) (u decodedMessage) {
+	u = decodedMessage{
 		Kind: "assign", Token: fmt.Sprint(m.GetToken()), Job: m.GetJob(), Slot: uint64(m.GetSlot()), Module: hex.EncodeToString(m.GetModule()),
 		InputSum: hex.EncodeToString(m.GetInputSha256()), InputSize: m.GetInputSize(), Fuel: fmt.Sprint(m.GetFuelLimit()),
 		Dtype: uint64(uint32(m.GetOutput().GetDtype())), MaxOutput: m.GetOutput().GetMaxBytes(), Timeout: uint64(m.GetExecutionTimeoutMs()),
@@ -112,23 +112,23 @@ func fields(m *workerv1.TaskAssign) (u understood) {
 	return u
 }
 
-func (u understood) equal(o understood) bool {
+func (u decodedMessage) equal(o decodedMessage) bool {
 	return u.Kind == o.Kind && u.Token == o.Token && u.Job == o.Job && u.Module == o.Module && u.InputSum == o.InputSum && u.Fuel == o.Fuel &&
 		u.Slot == o.Slot && u.InputSize == o.InputSize && u.Dtype == o.Dtype && u.MaxOutput == o.MaxOutput && u.Timeout == o.Timeout && slices.Equal(u.Shape, o.Shape)
 }
 
 // TestReader gives the page's reader whole messages and damaged ones. It understands what the schema's own library does,
 // and refuses the rest in its own words.
-func TestReader(t *testing.T) {
-	tab := reader(t)
+func TestDecoderAgreesWithProtobuf(t *testing.T) {
+	tab := openDecoder(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	d := rand.New(rand.NewPCG(seed, 0))
 	var texts []string
 	var wants []*workerv1.TaskAssign // nil: the library refuses it, or it is another message
-	whole := 0
+	decoded := 0
 	for i := range 4000 {
-		b := encoded(t, drawTask(d))
+		b := encoded(t, randomTask(d))
 		for range i % 4 { // a quarter stays as it is
 			switch at := d.IntN(len(b)); d.IntN(3) {
 			case 0:
@@ -136,7 +136,7 @@ func TestReader(t *testing.T) {
 			case 1:
 				b = slices.Delete(b, at, min(len(b), at+1+d.IntN(4)))
 			case 2:
-				b = slices.Insert(b, at, drawn(d, 1+d.IntN(3))...)
+				b = slices.Insert(b, at, randomBytes(d, 1+d.IntN(3))...)
 			}
 		}
 		m := new(workerv1.FromOrchestrator)
@@ -149,7 +149,7 @@ func TestReader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var got []understood
+	var got []decodedMessage
 	if err := json.Unmarshal([]byte(browsertest.Say[string](tab, "readAll("+string(given)+")")), &got); err != nil {
 		t.Fatal(err)
 	}
@@ -159,23 +159,23 @@ func TestReader(t *testing.T) {
 		case u.Refused != "":
 			t.Fatalf("%s: refused with %s", texts[i], u.Refused)
 		case want == nil || u.Kind != "assign":
-		case !u.equal(fields(want)):
-			t.Fatalf("%s:\nunderstood %+v\nwant       %+v", texts[i], u, fields(want))
+		case !u.equal(expectedFields(want)):
+			t.Fatalf("%s:\nunderstood %+v\nwant       %+v", texts[i], u, expectedFields(want))
 		default:
-			whole++
+			decoded++
 		}
 	}
-	if whole < 1000 {
-		t.Errorf("only %d messages were understood", whole)
+	if decoded < 1000 {
+		t.Errorf("only %d messages were understood", decoded)
 	}
 }
 
 // TestSignedResult holds what the page signs, and says of a result, against what the orchestrator checks.
 func TestSignedResult(t *testing.T) {
-	tab := reader(t)
+	tab := openDecoder(t)
 	d := rand.New(rand.NewPCG(1, 0))
 	for range 20 {
-		m, output, fuel := drawTask(d), [32]byte(drawn(d, 32)), d.Uint64()
+		m, output, fuel := randomTask(d), [32]byte(randomBytes(d, 32)), d.Uint64()
 		var shared [][32]byte
 		for _, s := range m.Shared {
 			shared = append(shared, [32]byte(s.Sha256))
@@ -195,12 +195,12 @@ func TestSignedResult(t *testing.T) {
 		if sum := proof.Checksum(statement.Status, fuel, output); got[1] != hex.EncodeToString(sum[:]) {
 			t.Fatalf("checksum %s, want %x", got[1], sum)
 		}
-		said, err := hex.DecodeString(got[2])
+		message, err := hex.DecodeString(got[2])
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := new(workerv1.FromWorker)
-		if err := proto.Unmarshal(said, r); err != nil {
+		if err := proto.Unmarshal(message, r); err != nil {
 			t.Fatal(err)
 		}
 		want := &workerv1.TaskResult{

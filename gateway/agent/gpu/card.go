@@ -24,7 +24,7 @@ var ErrClosed = errors.New("the graphics card is closed")
 type Name struct{ Vendor, Architecture, Description string }
 
 // line is what a profile may say.
-func line(text string) string {
+func sanitizeName(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' {
 			return -1
@@ -48,11 +48,11 @@ type Config struct {
 type GPU struct {
 	Name Name
 
-	cfg   Config
-	turn  chan struct{} // holds one token; its holder alone touches the child
-	child *child        // nil: the next run starts one
-	ended context.Context
-	end   context.CancelCauseFunc
+	cfg        Config
+	token      chan struct{} // holds one token; its holder alone touches the child
+	child      *child        // nil: the next run starts one
+	closed     context.Context
+	markClosed context.CancelCauseFunc
 }
 
 // Open starts a child that loads the library and opens the best card that it finds.
@@ -72,28 +72,28 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 			return nil, err
 		}
 	}
-	c := &GPU{cfg: cfg, turn: make(chan struct{}, 1)}
-	c.ended, c.end = context.WithCancelCause(context.Background())
+	c := &GPU{cfg: cfg, token: make(chan struct{}, 1)}
+	c.closed, c.markClosed = context.WithCancelCause(context.Background())
 	var err error
 	if c.Name, err = c.start(ctx); err != nil {
 		return nil, err
 	}
-	c.turn <- struct{}{}
+	c.token <- struct{}{}
 	return c, nil
 }
 
 // patience bounds the start of a child: a busy machine takes its time.
-const patience = 2 * time.Minute
+const startTimeout = 2 * time.Minute
 
 // start starts a child. The caller has the turn.
 func (c *GPU) start(ctx context.Context) (Name, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, errors.New("the library did not answer within "+patience.String()))
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the library did not answer within "+startTimeout.String()))
 	defer cancel()
-	child, err := begin(c.cfg)
+	child, err := startChild(c.cfg)
 	if err != nil {
 		return Name{}, err
 	}
-	a, err := child.hear(ctx)
+	a, err := child.receive(ctx)
 	if err == nil && a.Failure != "" {
 		err = errors.New(a.Failure)
 	}
@@ -102,7 +102,7 @@ func (c *GPU) start(ctx context.Context) (Name, error) {
 		return Name{}, err
 	}
 	c.child = child
-	return Name{line(a.Name.Vendor), line(a.Name.Architecture), line(a.Name.Description)}, nil
+	return Name{sanitizeName(a.Name.Vendor), sanitizeName(a.Name.Architecture), sanitizeName(a.Name.Description)}, nil
 }
 
 // Compute computes a kernel over an input of its length, and tells how long the card took. An error says that the card did not do it,
@@ -112,15 +112,15 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 		return nil, 0, fmt.Errorf("the kernel takes %d bytes at a time, not %d", k.Input(), len(input))
 	}
 	select {
-	case <-c.turn:
+	case <-c.token:
 	case <-ctx.Done():
 		return nil, 0, context.Cause(ctx)
 	}
-	defer func() { c.turn <- struct{}{} }()
+	defer func() { c.token <- struct{}{} }()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer context.AfterFunc(c.ended, func() { cancel(ErrClosed) })()
-	if err := context.Cause(c.ended); err != nil {
+	defer context.AfterFunc(c.closed, func() { cancel(ErrClosed) })()
+	if err := context.Cause(c.closed); err != nil {
 		return nil, 0, err
 	}
 	if c.child != nil && !c.child.alive() { // the system may have killed it when it had nothing to do
@@ -132,8 +132,8 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 			return nil, 0, err
 		}
 	}
-	a, err := c.child.ask(ctx, request{k.text, input})
-	if err != nil || a.Gone {
+	a, err := c.child.roundTrip(ctx, request{k.text, input})
+	if err != nil || a.Lost {
 		c.child.stop()
 		c.child = nil
 	}
@@ -160,9 +160,9 @@ func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output [
 
 // Close kills the child. A run under way returns [ErrClosed], and so does every later one.
 func (c *GPU) Close() {
-	c.end(ErrClosed)
-	<-c.turn
-	defer func() { c.turn <- struct{}{} }()
+	c.markClosed(ErrClosed)
+	<-c.token
+	defer func() { c.token <- struct{}{} }()
 	if c.child != nil {
 		c.child.stop()
 		c.child = nil

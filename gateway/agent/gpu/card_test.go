@@ -29,7 +29,7 @@ func TestMain(m *testing.M) {
 }
 
 // named is the library that the tests with a card need.
-func named(t *testing.T) string {
+func deviceName(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv("WEBGPU_LIBRARY")
 	if path == "" {
@@ -38,9 +38,9 @@ func named(t *testing.T) string {
 	return path
 }
 
-func need(t *testing.T) *GPU {
+func openGPU(t *testing.T) *GPU {
 	t.Helper()
-	c, err := Open(t.Context(), Config{Library: named(t)})
+	c, err := Open(t.Context(), Config{Library: deviceName(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -50,8 +50,8 @@ func need(t *testing.T) *GPU {
 
 // TestSamples: the card computes random kernels as their twins do, and every operation; it tells the same of what there is between
 // two passes.
-func TestSamples(t *testing.T) {
-	c := need(t)
+func TestGPUMatchesCPU(t *testing.T) {
+	c := openGPU(t)
 	if c.Name.String() == "" {
 		t.Error("the card has no name")
 	}
@@ -107,11 +107,11 @@ func operations(t *testing.T) (*kernel.Kernel, []byte) {
 }
 
 // TestNoCard: a library that finds no driver says so.
-func TestNoCard(t *testing.T) {
+func TestNoGPU(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("drivers are found in other ways")
 	}
-	path := named(t)
+	path := deviceName(t)
 	t.Setenv("VK_ICD_FILENAMES", "/nowhere.json")
 	t.Setenv("VK_DRIVER_FILES", "/nowhere.json")
 	c, err := Open(t.Context(), Config{Library: path})
@@ -125,7 +125,7 @@ func TestNoCard(t *testing.T) {
 
 // TestRefusedKernel: what the driver does not compile is an error, and the card goes on.
 func TestRefusedKernel(t *testing.T) {
-	c := need(t)
+	c := openGPU(t)
 	k, input := kernel.Sample(1)
 	_, module, _ := k.Twin()
 	bad := Read(module)

@@ -16,24 +16,24 @@ import (
 const Argument = "gpu-child"
 
 // errNone means that the library works, and finds no card.
-var errNone = errors.New("the library finds no graphics card")
+var errNoAdapter = errors.New("the library finds no graphics card")
 
 // computer is a card that was opened.
-type computer interface {
-	named() Name
+type backend interface {
+	deviceName() Name
 	compute(k *Kernel, input []byte) ([]byte, error)
-	gone() bool // it will compute nothing any more
+	isLost() bool // it will compute nothing any more
 }
 
 // request is a kernel, as its module has it, and an input of its length.
 type request struct{ Kernel, Input []byte }
 
 // answer says what came of the request before; the first one of a child, that it has begun.
-type answer struct {
+type response struct {
 	Output  []byte
 	Took    time.Duration
 	Failure string
-	Gone    bool // the child ends: its card is lost
+	Lost    bool // the child ends: its card is lost
 	Name    Name // of the first answer
 }
 
@@ -43,9 +43,9 @@ func Child(path string, in io.Reader, out io.Writer) error {
 	answers := gob.NewEncoder(out)
 	card, err := open(path)
 	if err != nil {
-		return answers.Encode(answer{Failure: err.Error()})
+		return answers.Encode(response{Failure: err.Error()})
 	}
-	if err := answers.Encode(answer{Name: card.named()}); err != nil {
+	if err := answers.Encode(response{Name: card.deviceName()}); err != nil {
 		return err
 	}
 	requests := make(chan request)
@@ -60,22 +60,22 @@ func Child(path string, in io.Reader, out io.Writer) error {
 	}()
 	for {
 		a := serve(card, <-requests)
-		a.Gone = card.gone()
-		if err := answers.Encode(a); err != nil || a.Gone {
+		a.Lost = card.isLost()
+		if err := answers.Encode(a); err != nil || a.Lost {
 			return err
 		}
 	}
 }
 
-func serve(card computer, r request) (a answer) {
+func serve(card backend, r request) (a response) {
 	k := parse(r.Kernel)
 	if k == nil || len(r.Input) != k.Input() {
-		return answer{Failure: fmt.Sprintf("no kernel that takes %d bytes", len(r.Input))}
+		return response{Failure: fmt.Sprintf("no kernel that takes %d bytes", len(r.Input))}
 	}
 	begun := time.Now()
 	output, err := card.compute(k, r.Input)
 	if err != nil {
-		return answer{Failure: err.Error()}
+		return response{Failure: err.Error()}
 	}
-	return answer{Output: output, Took: time.Since(begun)}
+	return response{Output: output, Took: time.Since(begun)}
 }

@@ -4,6 +4,6 @@ package gpu
 
 import "fmt"
 
-func open(path string) (computer, error) {
+func open(path string) (backend, error) {
 	return nil, fmt.Errorf("this binary cannot load %s: that takes Linux or macOS, and a build with a C compiler or -tags webgpu", path)
 }

@@ -18,7 +18,7 @@ func Read(module []byte) *Kernel { return parse(kernel.PlanIn(module)) }
 
 func parse(text []byte) *Kernel {
 	k := &Kernel{text: text}
-	if json.Unmarshal(text, &k.Plan) != nil || !k.bounded() {
+	if json.Unmarshal(text, &k.Plan) != nil || !k.withinLimits() {
 		return nil
 	}
 	return k
@@ -30,7 +30,7 @@ const (
 )
 
 // bounded tells whether a plan keeps to the bounds of kernels: the driver is given nothing else.
-func (k *Kernel) bounded() bool {
+func (k *Kernel) withinLimits() bool {
 	if len(k.Buffers) == 0 || len(k.Buffers) > kernel.MaxBuffers || len(k.Passes) == 0 || len(k.Passes) > kernel.MaxPasses ||
 		k.Cost > kernel.MaxCost || k.Shader == "" {
 		return false
@@ -71,18 +71,18 @@ func (k *Kernel) Output() int { return int(k.Buffers[len(k.Buffers)-1].Bytes) }
 
 // slowness is about how many times as long as a processor a card takes for one invocation alone. It is fast because it computes
 // many at once.
-const slowness = 50
+const invocationSlowdown = 50
 
 // Suits tells whether a card is likely to compute the kernel faster than a processor.
 func (k *Kernel) Suits() bool {
 	sum := 0.0
 	for _, p := range k.Passes {
-		sum += slowness * float64(p.Cost) / (count(p.Groups) * float64(p.Size))
+		sum += invocationSlowdown * float64(p.Cost) / (groupCount(p.Groups) * float64(p.Size))
 	}
 	return sum < float64(k.Cost)
 }
 
-func count(groups [3]uint32) float64 {
+func groupCount(groups [3]uint32) float64 {
 	return float64(groups[0]) * float64(groups[1]) * float64(groups[2])
 }
 
@@ -90,10 +90,10 @@ func count(groups [3]uint32) float64 {
 type box struct{ at, size [3]uint32 }
 
 // pieces cuts workgroups into boxes that follow each other; room says how many fit into the next one.
-func pieces(groups [3]uint32, room func() float64) iter.Seq[box] {
+func splitWorkgroups(groups [3]uint32, capacity func() float64) iter.Seq[box] {
 	return func(yield func(box) bool) {
 		for at := [3]uint32{}; at[2] < groups[2]; {
-			size := cut(at, groups, max(1, room()))
+			size := nextBoxSize(at, groups, max(1, capacity()))
 			if !yield(box{at, size}) {
 				return
 			}
@@ -108,7 +108,7 @@ func pieces(groups [3]uint32, room func() float64) iter.Seq[box] {
 }
 
 // cut returns how many workgroups go next, from a place on: at most n, and a box.
-func cut(at, groups [3]uint32, n float64) [3]uint32 {
+func nextBoxSize(at, groups [3]uint32, n float64) [3]uint32 {
 	row, layer := float64(groups[0]), float64(groups[0])*float64(groups[1])
 	switch {
 	case at[0] == 0 && at[1] == 0 && n >= layer:

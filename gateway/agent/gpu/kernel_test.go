@@ -12,7 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-func shipped(t *testing.T, name string) *kernel.Kernel {
+func testKernel(t *testing.T, name string) *kernel.Kernel {
 	t.Helper()
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
 	if err != nil {
@@ -27,7 +27,7 @@ func shipped(t *testing.T, name string) *kernel.Kernel {
 
 // TestRead finds the plan in what admission writes, and nothing in modules that are cut off.
 func TestRead(t *testing.T) {
-	k := shipped(t, "tiles")
+	k := testKernel(t, "tiles")
 	_, module, _ := k.Twin()
 	got := Read(module)
 	if got == nil || got.Input() != k.Input() || got.Output() != k.Output() || got.Cost != k.Cost() || got.Shader != k.Plan().Shader {
@@ -42,7 +42,7 @@ func TestRead(t *testing.T) {
 
 // TestHostilePlans: plans that admission would not have written are none.
 func TestHostilePlans(t *testing.T) {
-	_, module, _ := shipped(t, "reduce").Twin()
+	_, module, _ := testKernel(t, "reduce").Twin()
 	for name, spoil := range map[string]func(*kernel.Plan){
 		"no buffers":        func(p *kernel.Plan) { p.Buffers = nil },
 		"an empty buffer":   func(p *kernel.Plan) { p.Buffers[0].Bytes = 0 },
@@ -72,12 +72,12 @@ func TestHostilePlans(t *testing.T) {
 }
 
 // TestPieces: whatever fits into each, pieces have every workgroup once.
-func TestPieces(t *testing.T) {
+func TestSplitWorkgroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		side := rapid.Uint32Range(1, 9)
 		groups := [3]uint32{side.Draw(t, "x"), side.Draw(t, "y"), side.Draw(t, "z")}
 		seen := map[[3]uint32]bool{}
-		for p := range pieces(groups, func() float64 { return rapid.Float64Range(0, 200).Draw(t, "room") }) {
+		for p := range splitWorkgroups(groups, func() float64 { return rapid.Float64Range(0, 200).Draw(t, "room") }) {
 			for x := range p.size[0] {
 				for y := range p.size[1] {
 					for z := range p.size[2] {
@@ -90,14 +90,14 @@ func TestPieces(t *testing.T) {
 				}
 			}
 		}
-		if len(seen) != int(count(groups)) {
+		if len(seen) != int(groupCount(groups)) {
 			t.Fatalf("%d of %v", len(seen), groups)
 		}
 	})
 }
 
 // TestZeroed: each entry point fills the arrays that it or its functions use, and no others.
-func TestZeroed(t *testing.T) {
+func TestZeroWorkgroupMemory(t *testing.T) {
 	k, err := kernel.Parse([]byte(`//! dispatch main 2 1 1
 //! dispatch next 1 1 1
 //! dispatch plain 1 1 1
@@ -122,7 +122,7 @@ fn plain(@builtin(local_invocation_index) i: u32) { out[i] += 1; }
 	if err != nil {
 		t.Fatal(err)
 	}
-	text := zeroed(k.Plan().Shader)
+	text := zeroWorkgroupMemory(k.Plan().Shader)
 	var added []string
 	for line := range strings.Lines(text) {
 		if !strings.Contains(k.Plan().Shader, line) || strings.Contains(line, "zero") {
@@ -134,7 +134,7 @@ fn plain(@builtin(local_invocation_index) i: u32) { out[i] += 1; }
 	if got := strings.Join(added, "|"); got != want || strings.Count(text, "workgroupBarrier") != 3 {
 		t.Errorf("%s\nin\n%s", got, text)
 	}
-	if plain := shipped(t, "matmul").Plan().Shader; zeroed(plain) != plain {
+	if plain := testKernel(t, "matmul").Plan().Shader; zeroWorkgroupMemory(plain) != plain {
 		t.Error("a shader without workgroup memory is changed")
 	}
 }

@@ -14,7 +14,7 @@ import (
 
 // known is the major version of wgpu-native whose structures are below. webgpu.h has moved fields and renumbered constants
 // between versions, and says of itself nothing: another library is refused, since it would read nonsense.
-const known = 27
+const supportedVersion = 27
 
 // handle is an object of the library.
 type handle uintptr
@@ -22,21 +22,21 @@ type handle uintptr
 // The structures of webgpu.h, as far as kernels need them. Blank fields are padding, or what
 // stays zero.
 type (
-	view struct {
+	stringView struct {
 		data *byte
 		size uintptr
 	}
 	label struct { // what most descriptors begin with
 		_    structs.HostLayout
 		next *source
-		text view
+		text stringView
 	}
 	source struct {
 		_    structs.HostLayout
 		next uintptr
 		kind uint32
 		_    uint32
-		code view
+		code stringView
 	}
 	extras struct { // of an instance
 		_        structs.HostLayout
@@ -68,7 +68,7 @@ type (
 	adapterInfo struct {
 		_                                         structs.HostLayout
 		next                                      uintptr
-		vendor, architecture, device, description view
+		vendor, architecture, device, description stringView
 		backend, kind, vendorID, deviceID         uint32
 	}
 	deviceDescriptor struct {
@@ -112,7 +112,7 @@ type (
 		count   uintptr
 		entries *layoutEntry
 	}
-	shapeDescriptor struct { // of a pipeline's layout
+	pipelineLayoutDescriptor struct { // of a pipeline's layout
 		_ structs.HostLayout
 		label
 		count   uintptr
@@ -121,10 +121,10 @@ type (
 	pipelineDescriptor struct {
 		_ structs.HostLayout
 		label
-		shape  handle
+		layout handle
 		next   uintptr
 		module handle
-		entry  view
+		entry  stringView
 		count  uintptr
 		values uintptr
 	}
@@ -169,42 +169,42 @@ const (
 
 // library is the functions that kernels need.
 type library struct {
-	createInstance  func(*instanceDescriptor) handle
-	requestAdapter  func(handle, *adapterOptions, callback) uint64
-	adapterInfo     func(handle, *adapterInfo) uint32
-	requestDevice   func(handle, *deviceDescriptor, callback) uint64
-	queue           func(handle) handle
-	createModule    func(handle, *label) handle
-	createLayout    func(handle, *layoutDescriptor) handle
-	createShape     func(handle, *shapeDescriptor) handle
-	createPipeline  func(handle, *pipelineDescriptor) handle
-	createBuffer    func(handle, *bufferDescriptor) handle
-	createGroup     func(handle, *groupDescriptor) handle
-	createEncoder   func(handle, uintptr) handle
-	beginPass       func(handle, uintptr) handle
-	setPipeline     func(handle, handle)
-	setGroup        func(handle, uint32, handle, uintptr, uintptr)
-	dispatch        func(handle, uint32, uint32, uint32)
-	endPass         func(handle)
-	copyBuffer      func(handle, handle, uint64, handle, uint64, uint64)
-	finish          func(handle, uintptr) handle
-	submit          func(handle, uintptr, *handle)
-	write           func(handle, handle, uint64, *byte, uintptr)
-	mapBuffer       func(handle, uint64, uintptr, uintptr, callback) uint64
-	mapped          func(handle, uintptr, uintptr) *byte
-	destroyBuffer   func(handle)
-	pushScope       func(handle, uint32)
-	popScope        func(handle, callback) uint64
-	poll            func(handle, uint32, uintptr) uint32
-	releaseModule   func(handle)
-	releaseLayout   func(handle)
-	releaseShape    func(handle)
-	releasePipeline func(handle)
-	releaseBuffer   func(handle)
-	releaseGroup    func(handle)
-	releaseEncoder  func(handle)
-	releasePass     func(handle)
-	releaseCommands func(handle)
+	createInstance        func(*instanceDescriptor) handle
+	requestAdapter        func(handle, *adapterOptions, callback) uint64
+	adapterInfo           func(handle, *adapterInfo) uint32
+	requestDevice         func(handle, *deviceDescriptor, callback) uint64
+	queue                 func(handle) handle
+	createModule          func(handle, *label) handle
+	createLayout          func(handle, *layoutDescriptor) handle
+	createPipelineLayout  func(handle, *pipelineLayoutDescriptor) handle
+	createPipeline        func(handle, *pipelineDescriptor) handle
+	createBuffer          func(handle, *bufferDescriptor) handle
+	createGroup           func(handle, *groupDescriptor) handle
+	createEncoder         func(handle, uintptr) handle
+	beginPass             func(handle, uintptr) handle
+	setPipeline           func(handle, handle)
+	setGroup              func(handle, uint32, handle, uintptr, uintptr)
+	dispatch              func(handle, uint32, uint32, uint32)
+	endPass               func(handle)
+	copyBuffer            func(handle, handle, uint64, handle, uint64, uint64)
+	finish                func(handle, uintptr) handle
+	submit                func(handle, uintptr, *handle)
+	write                 func(handle, handle, uint64, *byte, uintptr)
+	mapBuffer             func(handle, uint64, uintptr, uintptr, callback) uint64
+	mapped                func(handle, uintptr, uintptr) *byte
+	destroyBuffer         func(handle)
+	pushScope             func(handle, uint32)
+	popScope              func(handle, callback) uint64
+	poll                  func(handle, uint32, uintptr) uint32
+	releaseModule         func(handle)
+	releaseLayout         func(handle)
+	releasePipelineLayout func(handle)
+	releasePipeline       func(handle)
+	releaseBuffer         func(handle)
+	releaseGroup          func(handle)
+	releaseEncoder        func(handle)
+	releasePass           func(handle)
+	releaseCommands       func(handle)
 }
 
 // load opens a library and finds out whether it is one that this package knows.
@@ -218,17 +218,17 @@ func load(path string) (*library, error) {
 	}
 	var version func() uint32
 	if err := bind(opened, "GetVersion", &version); err != nil {
-		return nil, fmt.Errorf("%s has the functions of webgpu.h, but is not wgpu-native: only wgpu-native %d is known", path, known)
+		return nil, fmt.Errorf("%s has the functions of webgpu.h, but is not wgpu-native: only wgpu-native %d is known", path, supportedVersion)
 	}
-	if v := version(); v>>24 != known {
-		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is known", path, v>>24, v>>16&0xff, known)
+	if v := version(); v>>24 != supportedVersion {
+		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is known", path, v>>24, v>>16&0xff, supportedVersion)
 	}
 	l := &library{}
 	var missing []error
 	for name, function := range map[string]any{
 		"CreateInstance": &l.createInstance, "InstanceRequestAdapter": &l.requestAdapter, "AdapterGetInfo": &l.adapterInfo,
 		"AdapterRequestDevice": &l.requestDevice, "DeviceGetQueue": &l.queue, "DeviceCreateShaderModule": &l.createModule,
-		"DeviceCreateBindGroupLayout": &l.createLayout, "DeviceCreatePipelineLayout": &l.createShape,
+		"DeviceCreateBindGroupLayout": &l.createLayout, "DeviceCreatePipelineLayout": &l.createPipelineLayout,
 		"DeviceCreateComputePipeline": &l.createPipeline, "DeviceCreateBuffer": &l.createBuffer, "DeviceCreateBindGroup": &l.createGroup,
 		"DeviceCreateCommandEncoder": &l.createEncoder, "CommandEncoderBeginComputePass": &l.beginPass,
 		"ComputePassEncoderSetPipeline": &l.setPipeline, "ComputePassEncoderSetBindGroup": &l.setGroup,
@@ -236,7 +236,7 @@ func load(path string) (*library, error) {
 		"CommandEncoderCopyBufferToBuffer": &l.copyBuffer, "CommandEncoderFinish": &l.finish, "QueueSubmit": &l.submit,
 		"QueueWriteBuffer": &l.write, "BufferMapAsync": &l.mapBuffer, "BufferGetConstMappedRange": &l.mapped,
 		"BufferDestroy": &l.destroyBuffer, "DevicePushErrorScope": &l.pushScope, "DevicePopErrorScope": &l.popScope, "DevicePoll": &l.poll,
-		"ShaderModuleRelease": &l.releaseModule, "BindGroupLayoutRelease": &l.releaseLayout, "PipelineLayoutRelease": &l.releaseShape,
+		"ShaderModuleRelease": &l.releaseModule, "BindGroupLayoutRelease": &l.releaseLayout, "PipelineLayoutRelease": &l.releasePipelineLayout,
 		"ComputePipelineRelease": &l.releasePipeline, "BufferRelease": &l.releaseBuffer, "BindGroupRelease": &l.releaseGroup,
 		"CommandEncoderRelease": &l.releaseEncoder, "ComputePassEncoderRelease": &l.releasePass, "CommandBufferRelease": &l.releaseCommands,
 	} {
@@ -255,20 +255,20 @@ func bind(opened uintptr, name string, function any) error {
 }
 
 // in is a string as the library takes it. It MUST live until the call has returned.
-func in(s string) view { return view{unsafe.StringData(s), uintptr(len(s))} }
+func toStringView(s string) stringView { return stringView{unsafe.StringData(s), uintptr(len(s))} }
 
 // maxSaid bounds a text that the library says.
-const maxSaid = 4096
+const maxMessageBytes = 4096
 
 // out copies a string of the library into one line.
-func (v view) out() string {
+func (v stringView) goString() string {
 	if v.data == nil {
 		return ""
 	}
 	if v.size == ^uintptr(0) { // it ends with a zero
-		for v.size = 0; v.size < maxSaid && *(*byte)(unsafe.Add(unsafe.Pointer(v.data), v.size)) != 0; {
+		for v.size = 0; v.size < maxMessageBytes && *(*byte)(unsafe.Add(unsafe.Pointer(v.data), v.size)) != 0; {
 			v.size++
 		}
 	}
-	return strings.Join(strings.Fields(string(unsafe.Slice(v.data, min(v.size, maxSaid)))), " ")
+	return strings.Join(strings.Fields(string(unsafe.Slice(v.data, min(v.size, maxMessageBytes)))), " ")
 }

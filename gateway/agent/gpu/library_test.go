@@ -24,7 +24,7 @@ func TestLayouts(t *testing.T) {
 	var entry layoutEntry
 	var pipeline pipelineDescriptor
 	for name, c := range map[string][2]uintptr{
-		"string":                    {unsafe.Sizeof(view{}), 16},
+		"string":                    {unsafe.Sizeof(stringView{}), 16},
 		"shader source":             {unsafe.Sizeof(source{}), 32},
 		"instance":                  {unsafe.Sizeof(instanceDescriptor{}), 32},
 		"instance extras":           {unsafe.Sizeof(extras{}), 88},
@@ -38,7 +38,7 @@ func TestLayouts(t *testing.T) {
 		"layout entry":              {unsafe.Sizeof(entry), 112},
 		"layout entry, buffer":      {unsafe.Offsetof(entry.buffer), 24},
 		"group layout":              {unsafe.Sizeof(layoutDescriptor{}), 40},
-		"pipeline layout":           {unsafe.Sizeof(shapeDescriptor{}), 40},
+		"pipeline layout":           {unsafe.Sizeof(pipelineLayoutDescriptor{}), 40},
 		"pipeline":                  {unsafe.Sizeof(pipeline), 80},
 		"pipeline, its entry point": {unsafe.Offsetof(pipeline.entry), 48},
 		"group":                     {unsafe.Sizeof(groupDescriptor{}), 48},
@@ -51,7 +51,7 @@ func TestLayouts(t *testing.T) {
 }
 
 // TestRefused: what is no library that can be used is told in words that help.
-func TestRefused(t *testing.T) {
+func TestUnusableLibraryIsExplained(t *testing.T) {
 	text := filepath.Join(t.TempDir(), "text.so")
 	if err := os.WriteFile(text, []byte("not a library"), 0o600); err != nil {
 		t.Fatal(err)
@@ -97,7 +97,7 @@ func TestOtherLibraries(t *testing.T) {
 }
 
 // stopped has a child stand still, so that no card is fast enough to answer before the test goes on.
-func stopped(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
+func suspendChild(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
 	t.Helper()
 	if err := c.child.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -106,9 +106,9 @@ func stopped(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
 }
 
 // TestKilled: a child that dies in mid-task is an error, and the next run has another one.
-func TestKilled(t *testing.T) {
-	c := need(t)
-	k, input := stopped(t, c)
+func TestKilledChildIsReplaced(t *testing.T) {
+	c := openGPU(t)
+	k, input := suspendChild(t, c)
 	first := c.child
 	time.AfterFunc(time.Second/10, first.kill)
 	if _, _, err := c.Run(t.Context(), k, input); err == nil || !strings.Contains(err.Error(), "process ended") {
@@ -118,16 +118,16 @@ func TestKilled(t *testing.T) {
 		t.Errorf("after it: %v", err)
 	}
 	c.child.kill()
-	<-c.child.ended
+	<-c.child.exited
 	if _, _, err := c.Run(t.Context(), k, input); err != nil {
 		t.Errorf("killed when it had nothing to do: %v", err)
 	}
 }
 
 // TestEnded: a run ends with its context and when the card is closed, and then there is no child left.
-func TestEnded(t *testing.T) {
-	c := need(t)
-	k, input := stopped(t, c)
+func TestCancelAndCloseEndARun(t *testing.T) {
+	c := openGPU(t)
+	k, input := suspendChild(t, c)
 	why := errors.New("enough")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	time.AfterFunc(time.Second/10, func() { cancel(why) })
@@ -137,7 +137,7 @@ func TestEnded(t *testing.T) {
 	if _, _, err := c.Run(t.Context(), k, input); err != nil {
 		t.Errorf("after it: %v", err)
 	}
-	stopped(t, c)
+	suspendChild(t, c)
 	time.AfterFunc(time.Second/10, c.Close)
 	for range 2 {
 		if _, _, err := c.Run(t.Context(), k, input); !errors.Is(err, ErrClosed) {

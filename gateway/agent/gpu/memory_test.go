@@ -23,12 +23,12 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 }
 `
 
-var raced bool // the race detector takes far more memory than the limit below
+var raceEnabled bool // the race detector takes far more memory than the limit below
 
 // TestOutOfMemory: a card without the memory that a kernel needs is an error, and computes smaller ones afterwards.
 func TestOutOfMemory(t *testing.T) {
-	path := named(t)
-	if runtime.GOOS != "linux" || raced {
+	path := deviceName(t)
+	if runtime.GOOS != "linux" || raceEnabled {
 		t.Skip("memory cannot be limited here")
 	}
 	t.Setenv("LP_NUM_THREADS", "1") // of the card in software: each takes memory

@@ -13,25 +13,25 @@ import (
 
 // child is the process that has the library, and the two pipes to it.
 type child struct {
-	cmd     *exec.Cmd
-	to      io.WriteCloser
-	from    *os.File
-	asks    *gob.Encoder
-	answers *gob.Decoder
-	said    opening
-	ended   chan struct{} // closed when the process has been reaped
+	cmd          *exec.Cmd
+	stdin        io.WriteCloser
+	responsePipe *os.File
+	requests     *gob.Encoder
+	responses    *gob.Decoder
+	output       prefixBuffer
+	exited       chan struct{} // closed when the process has been reaped
 }
 
 // begin starts a child. Its answers have a pipe of their own, since drivers write to standard output.
-func begin(cfg Config) (*child, error) {
+func startChild(cfg Config) (*child, error) {
 	from, out, err := os.Pipe()
 	if err != nil {
 		return nil, err
 	}
-	c := &child{cmd: exec.Command(cfg.Command[0], append(cfg.Command[1:], cfg.Library)...), from: from, ended: make(chan struct{})}
+	c := &child{cmd: exec.Command(cfg.Command[0], append(cfg.Command[1:], cfg.Library)...), responsePipe: from, exited: make(chan struct{})}
 	c.cmd.ExtraFiles = []*os.File{out}
-	c.cmd.Stdout, c.cmd.Stderr = &c.said, &c.said
-	if c.to, err = c.cmd.StdinPipe(); err == nil {
+	c.cmd.Stdout, c.cmd.Stderr = &c.output, &c.output
+	if c.stdin, err = c.cmd.StdinPipe(); err == nil {
 		err = c.cmd.Start()
 	}
 	_ = out.Close()
@@ -40,9 +40,9 @@ func begin(cfg Config) (*child, error) {
 	}
 	go func() {
 		_ = c.cmd.Wait() // how it ended is in ProcessState
-		close(c.ended)
+		close(c.exited)
 	}()
-	c.asks, c.answers = gob.NewEncoder(c.to), gob.NewDecoder(from)
+	c.requests, c.responses = gob.NewEncoder(c.stdin), gob.NewDecoder(from)
 	return c, nil
 }
 
@@ -51,7 +51,7 @@ func Answers() *os.File { return os.NewFile(3, "answers") }
 
 func (c *child) alive() bool {
 	select {
-	case <-c.ended:
+	case <-c.exited:
 		return false
 	default:
 		return true
@@ -63,33 +63,33 @@ func (c *child) kill() { _ = c.cmd.Process.Kill() }
 // stop kills the process and reaps it.
 func (c *child) stop() {
 	c.kill()
-	<-c.ended
-	_ = c.to.Close()
-	_ = c.from.Close()
+	<-c.exited
+	_ = c.stdin.Close()
+	_ = c.responsePipe.Close()
 }
 
 // hear waits for an answer. When ctx ends first, the process is killed and the cause of ctx returned.
-func (c *child) hear(ctx context.Context) (a answer, err error) {
-	err = c.within(ctx, func() error { return c.answers.Decode(&a) })
+func (c *child) receive(ctx context.Context) (a response, err error) {
+	err = c.exchange(ctx, func() error { return c.responses.Decode(&a) })
 	return a, err
 }
 
-func (c *child) ask(ctx context.Context, r request) (a answer, err error) {
-	err = c.within(ctx, func() error {
-		if err := c.asks.Encode(r); err != nil {
+func (c *child) roundTrip(ctx context.Context, r request) (a response, err error) {
+	err = c.exchange(ctx, func() error {
+		if err := c.requests.Encode(r); err != nil {
 			return err
 		}
-		return c.answers.Decode(&a)
+		return c.responses.Decode(&a)
 	})
 	return a, err
 }
 
-func (c *child) within(ctx context.Context, talk func() error) error {
+func (c *child) exchange(ctx context.Context, transfer func() error) error {
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
 	release := context.AfterFunc(ctx, c.kill)
-	err := talk()
+	err := transfer()
 	if !release() {
 		return context.Cause(ctx)
 	}
@@ -97,20 +97,20 @@ func (c *child) within(ctx context.Context, talk func() error) error {
 		return nil
 	}
 	c.kill() // it closed its pipe, and may still be at it
-	<-c.ended
-	return fmt.Errorf("the graphics driver's process ended: %s: %s", c.cmd.ProcessState, c.said.String())
+	<-c.exited
+	return fmt.Errorf("the graphics driver's process ended: %s: %s", c.cmd.ProcessState, c.output.String())
 }
 
 // opening keeps the first part of what a child wrote: drivers say the reason of a crash before the stacks. It is read when the
 // process has been reaped.
-type opening struct{ text []byte }
+type prefixBuffer struct{ text []byte }
 
-func (o *opening) Write(p []byte) (int, error) {
+func (o *prefixBuffer) Write(p []byte) (int, error) {
 	o.text = append(o.text, p[:min(len(p), 4096-len(o.text))]...)
 	return len(p), nil
 }
 
-func (o *opening) String() string {
+func (o *prefixBuffer) String() string {
 	text := string(o.text)
 	if _, why, ok := strings.Cut(text, " panicked at "); ok { // wgpu-native's last words
 		text = why

@@ -2,4 +2,4 @@
 
 package gpu
 
-func init() { raced = true }
+func init() { raceEnabled = true }

@@ -18,7 +18,7 @@ var (
 
 // zeroed is a shader that fills workgroup memory with zeros itself: wgpu-native leaves there what was there before, whatever the
 // standard says. Each entry point fills the arrays that it uses, and waits.
-func zeroed(shader string) string {
+func zeroWorkgroupMemory(shader string) string {
 	shared := sharedLine.FindAllStringSubmatch(shader, -1)
 	if len(shared) == 0 {
 		return shader

@@ -105,7 +105,7 @@ func metered(t testing.TB, a assembler) []byte {
 func open(t testing.TB, cfg Config) *Sandbox {
 	t.Helper()
 	if cfg.Engine == "" {
-		cfg.Engine = tested
+		cfg.Engine = testEngine
 	}
 	if cfg.CompileTimeout == 0 {
 		cfg.CompileTimeout = time.Minute // a busy machine takes its time
@@ -136,7 +136,7 @@ func load(t testing.TB, s *Sandbox, code []byte) [32]byte {
 }
 
 // works checks that the sandbox still serves: what a caller expects after any failure.
-func works(t *testing.T, s *Sandbox) {
+func checkUsable(t *testing.T, s *Sandbox) {
 	t.Helper()
 	name := load(t, s, metered(t, echo))
 	r, err := s.Run(t.Context(), Task{Module: name, Input: []byte("still here"), FuelLimit: 1000})
@@ -155,6 +155,6 @@ func wantError(t *testing.T, err error, kinds ...error) {
 }
 
 const (
-	soon = 300 * time.Millisecond
-	long = 2 * time.Second // a process that a module held up would stand still as long
+	shortTimeout = 300 * time.Millisecond
+	longTimeout  = 2 * time.Second // a process that a module held up would stand still as long
 )

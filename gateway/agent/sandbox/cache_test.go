@@ -46,7 +46,7 @@ func TestCacheKeepsCompiledCode(t *testing.T) {
 
 func cached(t *testing.T, dir string) []string {
 	t.Helper()
-	files, err := filepath.Glob(filepath.Join(dir, tested+"-*", "*"))
+	files, err := filepath.Glob(filepath.Join(dir, testEngine+"-*", "*"))
 	if err != nil {
 		t.Fatal(err)
 	}

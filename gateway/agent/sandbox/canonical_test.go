@@ -17,9 +17,9 @@ import (
 )
 
 // However late NaNs are made canonical, results and fuel are those of making them so at once, in every engine.
-func TestLateNaNsChangeNothing(t *testing.T) {
+func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
-	folder := t.TempDir()
+	dir := t.TempDir()
 	want := map[string]string{}
 	for seed := range uint64(150) {
 		code, input, r := lateNaNs(t, s, seed, 0)
@@ -28,7 +28,7 @@ func TestLateNaNsChangeNothing(t *testing.T) {
 		}
 		name := fmt.Sprint(seed)
 		for suffix, b := range map[string][]byte{".wasm": code, ".in": input} {
-			if err := os.WriteFile(filepath.Join(folder, name+suffix), b, 0o600); err != nil {
+			if err := os.WriteFile(filepath.Join(dir, name+suffix), b, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -38,7 +38,7 @@ func TestLateNaNsChangeNothing(t *testing.T) {
 	if err != nil {
 		t.Skip("not compared with V8: node is missing")
 	}
-	out, err := exec.CommandContext(t.Context(), node, "testdata/folder.mjs", folder).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), node, "testdata/folder.mjs", dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}

@@ -9,7 +9,7 @@ import (
 )
 
 // ask runs a challenge and returns its answer.
-func ask(t *testing.T, s *Sandbox, q challenge.Question, interpreter bool) (Result, time.Duration) {
+func runChallenge(t *testing.T, s *Sandbox, q challenge.Question, interpreter bool) (Result, time.Duration) {
 	t.Helper()
 	code, err := wasm.Rewrite(q.Module(), wasm.Options{})
 	if err != nil {
@@ -28,7 +28,7 @@ func ask(t *testing.T, s *Sandbox, q challenge.Question, interpreter bool) (Resu
 }
 
 // TestCardChallenge: what the orchestrator repeats is what the kernel's twin computes.
-func TestCardChallenge(t *testing.T) {
+func TestGPUChallenge(t *testing.T) {
 	module, fuel, err := challenge.GPUModule(challenge.MinSide)
 	if err != nil {
 		t.Fatal(err)
@@ -65,9 +65,9 @@ func TestChallenges(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			size := uint64(challenge.MinMemory)
-			first, _ := ask(t, s, must(make(size, [32]byte{1})), false)
-			again, _ := ask(t, s, must(make(size, [32]byte{1})), true)
-			other, _ := ask(t, s, must(make(size, [32]byte{2})), false)
+			first, _ := runChallenge(t, s, must(make(size, [32]byte{1})), false)
+			again, _ := runChallenge(t, s, must(make(size, [32]byte{1})), true)
+			other, _ := runChallenge(t, s, must(make(size, [32]byte{2})), false)
 			if string(first.Output) != string(again.Output) || first.FuelUsed != again.FuelUsed {
 				t.Errorf("engines disagree: %x after %d, %x after %d", first.Output, first.FuelUsed, again.Output, again.FuelUsed)
 			}
@@ -77,9 +77,9 @@ func TestChallenges(t *testing.T) {
 		})
 	}
 	q := must(challenge.NewCompute(1<<28, [32]byte{3}))
-	r, took := ask(t, s, q, false)
+	r, took := runChallenge(t, s, q, false)
 	t.Logf("compute: %d FLOP in %s, %d milli-GFLOPS, fuel %d of %d", q.Work(), took, challenge.MilliGFLOPS(q.Work(), took), r.FuelUsed, q.Fuel())
 	q = must(challenge.NewMemory(64<<20, [32]byte{4}))
-	r, took = ask(t, open(t, Config{MaxModuleMemory: 64 << 20}), q, false) // who has what it claims passes
+	r, took = runChallenge(t, open(t, Config{MaxModuleMemory: 64 << 20}), q, false) // who has what it claims passes
 	t.Logf("memory: %d bytes in %s, fuel %d of %d", q.Work(), took, r.FuelUsed, q.Fuel())
 }

@@ -42,16 +42,16 @@ func Child(in io.Reader, out io.Writer) error {
 	// A collection would wait for the running module and meanwhile stop every other goroutine, so none may
 	// start during a task; only a heap that nears the memory limit starts one.
 	debug.SetGCPercent(-1)
-	s := &servant{in: bufio.NewReaderSize(in, 64<<10), out: bufio.NewWriterSize(out, 64<<10)}
+	s := &childServer{in: bufio.NewReaderSize(in, 64<<10), out: bufio.NewWriterSize(out, 64<<10)}
 	if err := s.configure(); err != nil {
-		return ended(err)
+		return ignoreEOF(err)
 	}
 	defer s.engine.close()
-	return ended(s.serve())
+	return ignoreEOF(s.serve())
 }
 
 // ended turns the regular end of the input into success.
-func ended(err error) error {
+func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
 	}
@@ -59,7 +59,7 @@ func ended(err error) error {
 }
 
 // servant is the child's side of the pipes.
-type servant struct {
+type childServer struct {
 	in      *bufio.Reader // read by listen, except between a header and its next
 	out     *bufio.Writer
 	buf     []byte // holds the frame under way; frames never overlap
@@ -76,7 +76,7 @@ type header struct {
 }
 
 // configure reads the first frame, confines the process and starts the engine.
-func (s *servant) configure() error {
+func (s *childServer) configure() error {
 	kind, size, err := readHeader(s.in)
 	if err != nil {
 		return err
@@ -102,12 +102,12 @@ func (s *servant) configure() error {
 	return s.send(frameDone)
 }
 
-func (s *servant) serve() error {
+func (s *childServer) serve() error {
 	headers := make(chan header)
 	next := make(chan struct{})
 	done := make(chan struct{})
 	defer close(done)
-	go s.listen(headers, next, done)
+	go s.readHeaders(headers, next, done)
 	limit := max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32)
 	for h := range headers {
 		if h.err != nil {
@@ -120,17 +120,17 @@ func (s *servant) serve() error {
 		s.buf = payload[:0]
 		s.running.Store(true)
 		next <- struct{}{}
-		if err := s.answer(h.kind, payload); err != nil {
+		if err := s.handle(h.kind, payload); err != nil {
 			return err
 		}
 		s.running.Store(false)
-		collect(cap(s.shared))
+		collectIfNeeded(cap(s.shared))
 	}
 	return nil
 }
 
 // listen waits for headers, also while a module runs: the end of the input is then the end of the parent.
-func (s *servant) listen(headers chan<- header, next, done <-chan struct{}) {
+func (s *childServer) readHeaders(headers chan<- header, next, done <-chan struct{}) {
 	for {
 		var h header
 		h.kind, h.size, h.err = readHeader(s.in)
@@ -155,23 +155,23 @@ func (s *servant) listen(headers chan<- header, next, done <-chan struct{}) {
 
 // answer serves one request. Its error ends the child; what concerns the request alone is sent as an error
 // frame.
-func (s *servant) answer(kind byte, payload []byte) error {
+func (s *childServer) handle(kind byte, payload []byte) error {
 	switch kind {
 	case frameLoad:
 		if len(payload) < 32 {
 			return fmt.Errorf("%w: load frame of %d bytes", ErrProtocol, len(payload))
 		}
-		if err := limitCPU(uint64(s.cfg.compileSeconds) * uint64(compileShares(len(payload)))); err != nil {
+		if err := limitCPU(uint64(s.cfg.compileSeconds) * uint64(compileTimeFactor(len(payload)))); err != nil {
 			return err
 		}
 		s.buf = nil // the engine keeps the module
-		return s.done(s.engine.load([32]byte(payload), payload[32:]))
+		return s.reply(s.engine.load([32]byte(payload), payload[32:]))
 	case frameDrop:
 		if len(payload) != 32 {
 			return fmt.Errorf("%w: drop frame of %d bytes", ErrProtocol, len(payload))
 		}
 		s.engine.drop([32]byte(payload))
-		return s.done(nil)
+		return s.reply(nil)
 	case frameShare:
 		if len(payload) != 8 || binary.LittleEndian.Uint64(payload) > MaxShared {
 			return fmt.Errorf("%w: share frame of %d bytes", ErrProtocol, len(payload))
@@ -179,13 +179,13 @@ func (s *servant) answer(kind byte, payload []byte) error {
 		s.shared = nil
 		runtime.GC() // two sets may be more than there is memory
 		s.shared = make([]byte, 0, binary.LittleEndian.Uint64(payload))
-		return s.done(nil)
+		return s.reply(nil)
 	case framePart:
 		if len(payload) > cap(s.shared)-len(s.shared) {
 			return fmt.Errorf("%w: part of %d bytes", ErrProtocol, len(payload))
 		}
 		s.shared = append(s.shared, payload...)
-		return s.done(nil)
+		return s.reply(nil)
 	case frameRun:
 		r, err := decodeRun(payload)
 		if err != nil {
@@ -203,12 +203,12 @@ func (s *servant) answer(kind byte, payload []byte) error {
 		if errors.Is(err, errPipe) || err == nil {
 			return err
 		}
-		return s.done(err)
+		return s.reply(err)
 	}
 	return fmt.Errorf("%w: request %q", ErrProtocol, kind)
 }
 
-func (s *servant) done(err error) error {
+func (s *childServer) reply(err error) error {
 	if err == nil {
 		return s.send(frameDone)
 	}
@@ -219,7 +219,7 @@ func (s *servant) done(err error) error {
 // errPipe marks a failure to write to the parent.
 var errPipe = errors.New("sandbox: parent is gone")
 
-func (s *servant) send(kind byte, parts ...[]byte) error {
+func (s *childServer) send(kind byte, parts ...[]byte) error {
 	if err := writeFrame(s.out, kind, parts...); err != nil {
 		return fmt.Errorf("%w: %w", errPipe, err)
 	}
@@ -230,7 +230,7 @@ func (s *servant) send(kind byte, parts ...[]byte) error {
 }
 
 // collect runs the garbage collector when there is something worth collecting beside what is kept.
-func collect(kept int) {
+func collectIfNeeded(kept int) {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(heap)
 	if heap[0].Value.Kind() == metrics.KindUint64 && heap[0].Value.Uint64() > collectAfter+uint64(kept) {

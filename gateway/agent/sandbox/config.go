@@ -21,7 +21,7 @@ const (
 	// what the threads of a program linked with libc reserve without ever touching it, some 72 MiB each.
 	engineReserve = 1024 * mebibyte
 	// patience is how many times its processor time a compilation may take on the clock.
-	patience = 6
+	compileWallFactor = 6
 )
 
 // Config describes a sandbox. The zero value means the defaults.
@@ -114,7 +114,7 @@ func (c Config) withDefaults() (Config, error) {
 }
 
 // compileShares is how many times the time for a compilation a module of that size has.
-func compileShares(size int) int { return min(1+size/(2*mebibyte), 6) }
+func compileTimeFactor(size int) int { return min(1+size/(2*mebibyte), 6) }
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T

@@ -277,7 +277,7 @@ func (j job) result(status Status, r runRequest, detail string) Result {
 }
 
 // ended adds what a linked program left behind when it failed.
-func (j job) ended(v Result) Result {
+func (j job) withProgramErrors(v Result) Result {
 	if j.state == nil {
 		return v
 	}
@@ -299,13 +299,13 @@ func (j job) trapped(err error, r runRequest) (Result, error) {
 	case !ok:
 		return Result{}, err
 	case j.fuel != nil && int64(j.fuel.Get()) < 0:
-		return j.ended(j.result(OutOfFuel, r, fmt.Sprintf("fuel limit %d used up", r.fuel))), nil
+		return j.withProgramErrors(j.result(OutOfFuel, r, fmt.Sprintf("fuel limit %d used up", r.fuel))), nil
 	}
-	return j.ended(j.result(Trap, r, string(t))), nil
+	return j.withProgramErrors(j.result(Trap, r, string(t))), nil
 }
 
 // recovered turns a panic of the engine into an error, by default of the given kind.
-func recovered(p any, kind error) error {
+func panicError(p any, kind error) error {
 	text := fmt.Sprint(p)
 	if mentionsMemory(text) {
 		kind = ErrMemory

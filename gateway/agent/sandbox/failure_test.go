@@ -26,7 +26,7 @@ func sharedSandbox(t *testing.T) *Sandbox {
 	shared.Lock()
 	defer shared.Unlock()
 	if shared.box == nil {
-		box, err := New(Config{Engine: tested, MaxModules: 4})
+		box, err := New(Config{Engine: testEngine, MaxModules: 4})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -37,11 +37,11 @@ func sharedSandbox(t *testing.T) *Sandbox {
 
 // together counts how often this process collects garbage while a child works, until it is stopped. A parent that a task
 // holds up never sees its child go on.
-func together(pid int) (stop func() int) {
+func countParentProgress(pid int) (stop func() int) {
 	quit, done := make(chan struct{}), make(chan int)
 	go func() {
 		rounds := 0
-		for before := worked(pid); ; {
+		for before := cpuTicks(pid); ; {
 			select {
 			case <-quit:
 				done <- rounds
@@ -49,7 +49,7 @@ func together(pid int) (stop func() int) {
 			case <-time.After(5 * time.Millisecond):
 			}
 			runtime.GC()
-			if now := worked(pid); now > before {
+			if now := cpuTicks(pid); now > before {
 				before = now
 				rounds++
 			}
@@ -62,42 +62,42 @@ func together(pid int) (stop func() int) {
 }
 
 // started returns the process of a sandbox that has nothing to do yet.
-func started(t *testing.T, s *Sandbox) int {
+func childPID(t *testing.T, s *Sandbox) int {
 	t.Helper()
-	<-s.turn
-	defer func() { s.turn <- struct{}{} }()
-	if err := s.ready(t.Context()); err != nil {
+	<-s.token
+	defer func() { s.token <- struct{}{} }()
+	if err := s.ensureChild(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return s.child.cmd.Process.Pid
 }
 
-func TestEndlessLoopIsKilledAndTheParentDoesNotNotice(t *testing.T) {
+func TestEndlessLoopIsKilledWithoutBlockingTheParent(t *testing.T) {
 	s := open(t, Config{})
 	name := load(t, s, spin.build())
-	pid := started(t, s)
-	stop := together(pid)
+	pid := childPID(t, s)
+	stop := countParentProgress(pid)
 	begin := time.Now()
-	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true, Timeout: long})
+	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true, Timeout: longTimeout})
 	took, rounds := time.Since(begin), stop()
 	wantError(t, err, ErrTimeout)
 	if took > time.Minute {
-		t.Errorf("took %s to kill a task of %s", took, long)
+		t.Errorf("took %s to kill a task of %s", took, longTimeout)
 	}
 	if rounds < 3 {
 		t.Errorf("parent stood still: it worked %d times beside its child", rounds)
 	}
-	t.Logf("killed %s after its time, the parent worked %d times beside it", took-long, rounds)
+	t.Logf("killed %s after its time, the parent worked %d times beside it", took-longTimeout, rounds)
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("child %d is still there: %v", pid, err)
 	}
-	works(t, s)
+	checkUsable(t, s)
 }
 
 func TestCompileBombIsStopped(t *testing.T) {
 	// 20,000 loops in one function: refused by the lint, half a minute and gigabytes for wazero's compiler.
-	loops, limit := 20_000, long
-	if tested != Wazero { // they take time as there are loops
+	loops, limit := 20_000, longTimeout
+	if testEngine != Wazero { // they take time as there are loops
 		loops, limit = 140_000, 50*time.Millisecond
 	}
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", loops))
@@ -106,7 +106,7 @@ func TestCompileBombIsStopped(t *testing.T) {
 	wantError(t, err, wasm.ErrComplex)
 
 	s := open(t, Config{CompileTimeout: limit})
-	stop := together(started(t, s))
+	stop := countParentProgress(childPID(t, s))
 	err = s.Load(t.Context(), wasm.Name(bomb), bomb)
 	rounds := stop()
 	wantError(t, err, ErrCompile, ErrTimeout)
@@ -114,7 +114,7 @@ func TestCompileBombIsStopped(t *testing.T) {
 		t.Errorf("parent stood still: it worked %d times beside its child", rounds)
 	}
 	s.cfg.CompileTimeout = time.Minute // for the next child: the limit was for the bomb
-	works(t, s)
+	checkUsable(t, s)
 }
 
 func TestModuleWithTooMuchMemoryIsRefused(t *testing.T) {
@@ -123,10 +123,10 @@ func TestModuleWithTooMuchMemoryIsRefused(t *testing.T) {
 	greedy.pages = 17
 	code := greedy.build()
 	wantError(t, s.Load(t.Context(), wasm.Name(code), code), ErrCompile)
-	works(t, s)
+	checkUsable(t, s)
 }
 
-func TestStackOverflowIsNoVerdict(t *testing.T) {
+func TestStackOverflowIsAWorkerFailure(t *testing.T) {
 	// shardy_run calls function 2, which calls itself: the lint refuses it, the engine must survive it.
 	endless := assembler{run: append([]byte{0x10, 2}, output(0, 0)...), bodies: [][]byte{{0x10, 2}}}.build()
 	_, err := wasm.Lint(endless, wasm.Limits{})
@@ -135,10 +135,10 @@ func TestStackOverflowIsNoVerdict(t *testing.T) {
 	name := load(t, s, endless)
 	_, err = s.Run(t.Context(), Task{Module: name, Unmetered: true})
 	wantError(t, err, ErrStackOverflow)
-	works(t, s)
+	checkUsable(t, s)
 }
 
-func TestModuleThatLiesIsRefused(t *testing.T) {
+func TestInvalidModuleIsRefused(t *testing.T) {
 	s := open(t, Config{})
 	good := echo.build()
 	for name, code := range map[string][]byte{
@@ -153,7 +153,7 @@ func TestModuleThatLiesIsRefused(t *testing.T) {
 	empty := []byte("\x00asm\x01\x00\x00\x00")
 	_, err := s.Run(t.Context(), Task{Module: load(t, s, empty), Unmetered: true})
 	wantError(t, err, ErrABI)
-	works(t, s)
+	checkUsable(t, s)
 }
 
 func TestChildKilledFromOutside(t *testing.T) {
@@ -161,17 +161,17 @@ func TestChildKilledFromOutside(t *testing.T) {
 	name := load(t, s, spin.build())
 	victim := s.child
 	go func() {
-		awaitWork(t.Context(), victim.cmd.Process.Pid)
+		awaitCPUUse(t.Context(), victim.cmd.Process.Pid)
 		victim.kill()
 	}()
 	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true})
 	wantError(t, err, ErrKilled)
-	works(t, s)
+	checkUsable(t, s)
 
 	// One that dies between two tasks is replaced before anybody notices, and knows its modules.
 	s.child.kill()
 	<-s.child.exited
-	works(t, s)
+	checkUsable(t, s)
 	if !s.Loaded(name) {
 		t.Error("module forgotten")
 	}
@@ -182,9 +182,9 @@ func TestContextEndsATask(t *testing.T) {
 	name := load(t, s, spin.build())
 	stopped := errors.New("not needed any more")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	pid := started(t, s)
+	pid := childPID(t, s)
 	go func() {
-		awaitWork(t.Context(), pid)
+		awaitCPUUse(t.Context(), pid)
 		cancel(stopped)
 	}()
 	_, err := s.Run(ctx, Task{Module: name, Unmetered: true})
@@ -192,7 +192,7 @@ func TestContextEndsATask(t *testing.T) {
 	if s.child != nil {
 		t.Error("child outlived its task")
 	}
-	works(t, s)
+	checkUsable(t, s)
 }
 
 func TestCloseEndsATask(t *testing.T) {
@@ -221,7 +221,7 @@ func TestCloseEndsATask(t *testing.T) {
 	wantError(t, s.Load(t.Context(), name, spin.build()), ErrClosed)
 }
 
-func TestConcurrentCallsTakeTurns(t *testing.T) {
+func TestConcurrentCallsAreSerialised(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
 	var wrong atomic.Int32
 	var group sync.WaitGroup
@@ -252,17 +252,17 @@ func TestConcurrentCallsTakeTurns(t *testing.T) {
 	}
 }
 
-func TestWaitingForATurnCanBeGivenUp(t *testing.T) {
+func TestWaitingCallCanBeCancelled(t *testing.T) {
 	s := open(t, Config{})
-	<-s.turn
+	<-s.token
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Millisecond)
 	defer cancel()
 	_, err := s.Run(ctx, Task{})
 	wantError(t, err, context.DeadlineExceeded)
-	s.turn <- struct{}{}
+	s.token <- struct{}{}
 }
 
-func TestChildThatIsNoSandbox(t *testing.T) {
+func TestWrongChildCommandFailsToStart(t *testing.T) {
 	for name, command := range map[string][]string{
 		"missing": {"/no/such/program"},
 		"mute":    {"/bin/sleep", "100"},
@@ -270,7 +270,7 @@ func TestChildThatIsNoSandbox(t *testing.T) {
 		"babbles": {"/bin/echo", "hello, I am not a sandbox at all"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := open(t, Config{Command: command, StartTimeout: soon})
+			s := open(t, Config{Command: command, StartTimeout: shortTimeout})
 			code := echo.build()
 			wantError(t, s.Load(t.Context(), wasm.Name(code), code), ErrStart)
 		})

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestFramesSurviveTheWire(t *testing.T) {
+func TestFramesRoundTrip(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := Result{
 			Status:   Status(rapid.IntRange(int(OK), int(BadOutput)).Draw(t, "status")),
@@ -78,11 +78,11 @@ func TestReadPayloadIsBounded(t *testing.T) {
 }
 
 // A compiled module comes back from the cache in a new child.
-func TestCacheFolder(t *testing.T) {
+func TestCacheDirectory(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
 		s := open(t, Config{CacheDir: dir})
-		works(t, s)
+		checkUsable(t, s)
 	}
 }
 

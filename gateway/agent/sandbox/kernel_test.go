@@ -15,7 +15,7 @@ import (
 )
 
 // twinOf runs the twin of a kernel, as workers do, and returns its result. The fuel is the kernel's cost, whatever the input.
-func twinOf(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
+func runTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
 	t.Helper()
 	_, metered, _ := k.Twin()
 	name := wasm.Name(metered)
@@ -29,7 +29,7 @@ func twinOf(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
 	return got.Output
 }
 
-func shipped(t *testing.T, name string) *kernel.Kernel {
+func testKernel(t *testing.T, name string) *kernel.Kernel {
 	t.Helper()
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/" + name + ".wgsl")
 	if err != nil {
@@ -50,9 +50,9 @@ func randomInput(k *kernel.Kernel) []byte {
 
 // A kernel's twin computes what Go does.
 func TestKernelSHA256(t *testing.T) {
-	k := shipped(t, "hash")
+	k := testKernel(t, "hash")
 	input := randomInput(k)
-	out := twinOf(t, open(t, Config{}), k, input)
+	out := runTwin(t, open(t, Config{}), k, input)
 	message := make([]byte, 64)
 	for i := range len(input) / 64 {
 		for j := 0; j < 64; j += 4 { // the kernel has words in little endian, while SHA-256 reads big endian
@@ -68,10 +68,10 @@ func TestKernelSHA256(t *testing.T) {
 }
 
 func TestKernelMatrixProduct(t *testing.T) {
-	s, k := open(t, Config{}), shipped(t, "matmul")
+	s, k := open(t, Config{}), testKernel(t, "matmul")
 	input := randomInput(k)
-	out := twinOf(t, s, k, input)
-	if !bytes.Equal(out, twinOf(t, s, shipped(t, "tiles"), input)) {
+	out := runTwin(t, s, k, input)
+	if !bytes.Equal(out, runTwin(t, s, testKernel(t, "tiles"), input)) {
 		t.Error("with workgroup memory the product is another one")
 	}
 	a, b := input[:65536], input[65536:]
@@ -89,19 +89,19 @@ func TestKernelMatrixProduct(t *testing.T) {
 }
 
 func TestKernelPrimes(t *testing.T) {
-	if out := twinOf(t, open(t, Config{}), shipped(t, "primes"), make([]byte, 4)); binary.LittleEndian.Uint32(out) != 6542 {
+	if out := runTwin(t, open(t, Config{}), testKernel(t, "primes"), make([]byte, 4)); binary.LittleEndian.Uint32(out) != 6542 {
 		t.Fatalf("%v primes below 65536, want 6542", out)
 	}
 }
 
 func TestKernelReduction(t *testing.T) {
-	k := shipped(t, "reduce")
+	k := testKernel(t, "reduce")
 	input := randomInput(k)
 	var sum uint32
 	for i := 0; i < len(input); i += 4 {
 		sum += binary.LittleEndian.Uint32(input[i:])
 	}
-	if got := binary.LittleEndian.Uint32(twinOf(t, open(t, Config{}), k, input)); got != sum {
+	if got := binary.LittleEndian.Uint32(runTwin(t, open(t, Config{}), k, input)); got != sum {
 		t.Errorf("the numbers are %d together, want %d", got, sum)
 	}
 }
@@ -110,9 +110,9 @@ func TestKernelReduction(t *testing.T) {
 func TestKernelPart(t *testing.T) {
 	s := open(t, Config{})
 	for _, name := range []string{"hash", "matmul", "tiles"} {
-		k := shipped(t, name)
+		k := testKernel(t, name)
 		input := randomInput(k)
-		whole := twinOf(t, s, k, input)
+		whole := runTwin(t, s, k, input)
 		for word := 5; word < len(whole)/4; word += len(whole) / 16 {
 			groups, ok := k.Writers(word)
 			if !ok || len(groups) != 1 {
@@ -142,9 +142,9 @@ func TestKernelPart(t *testing.T) {
 }
 
 // An input of another length, and too little fuel, end a kernel like a module.
-func TestKernelEnds(t *testing.T) {
-	s, k := open(t, Config{}), shipped(t, "primes")
-	twinOf(t, s, k, make([]byte, 4))
+func TestKernelFailures(t *testing.T) {
+	s, k := open(t, Config{}), testKernel(t, "primes")
+	runTwin(t, s, k, make([]byte, 4))
 	_, metered, _ := k.Twin()
 	for _, c := range []struct {
 		input, limit int
@@ -167,7 +167,7 @@ func TestKernelSamples(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
 	for seed := range uint64(150) {
 		k, input := kernel.Sample(seed)
-		counted(t, s, k, input, twinOf(t, s, k, input))
+		checkMeteredTwin(t, s, k, input, runTwin(t, s, k, input))
 	}
 }
 
@@ -185,15 +185,15 @@ func TestKernelBarriers(t *testing.T) {
 			t.Fatal(err)
 		}
 		k, input := kernel.SampleShared(seed)
-		out := twinOf(t, s, k, input)
+		out := runTwin(t, s, k, input)
 		if got := sha256.Sum256(out); !bytes.Equal(got[:], want) {
 			t.Errorf("seed %d: the twin computes something else", seed)
 		}
-		counted(t, s, k, input, out)
+		checkMeteredTwin(t, s, k, input, out)
 	}
 }
 
-func counted(t *testing.T, s *Sandbox, k *kernel.Kernel, input, want []byte) {
+func checkMeteredTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input, want []byte) {
 	t.Helper()
 	plain, _, _ := k.Twin()
 	metered, err := wasm.Rewrite(plain, wasm.Options{})

@@ -17,12 +17,12 @@ import (
 )
 
 // raced says that the race detector is in this binary, and so in the children that run modules.
-var raced bool
+var raceEnabled bool
 
 // goProgram compiles a folder of testdata for WASI.
 func goProgram(t testing.TB, name string) []byte {
 	t.Helper()
-	if raced {
+	if raceEnabled {
 		t.Skip("with the race detector the engine compiles a Go program for minutes; it runs without one")
 	}
 	out := filepath.Join(t.TempDir(), "program.wasm")
@@ -221,7 +221,7 @@ func TestLinkedSharedFiles(t *testing.T) {
 				t.Errorf("%v: %s, %s%s", err, got.Status, got.Output, got.Errors)
 			}
 		}
-		s.drop()
+		s.stopChild()
 	}
 	if loads != 2 {
 		t.Errorf("loaded %d times for two children", loads)

@@ -23,8 +23,8 @@ func TestMain(m *testing.M) {
 		parent()
 	}
 	code := 0
-	for _, tested = range Engines() {
-		fmt.Println("engine:", tested)
+	for _, testEngine = range Engines() {
+		fmt.Println("engine:", testEngine)
 		code = max(code, m.Run())
 		if shared.box != nil {
 			_ = shared.box.Close()
@@ -35,7 +35,7 @@ func TestMain(m *testing.M) {
 }
 
 // tested is the engine under test: all tests run once for each that the binary has.
-var tested string
+var testEngine string
 
 // parent starts an endless task, says which process runs it, and waits to be killed.
 func parent() {
@@ -90,7 +90,7 @@ func running(pid int) bool {
 }
 
 // worked returns the processor time of a process, in ticks of some 10 ms; 0 when it is gone.
-func worked(pid int) (ticks uint64) {
+func cpuTicks(pid int) (ticks uint64) {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(fields) < 13 {
@@ -104,8 +104,8 @@ func worked(pid int) (ticks uint64) {
 }
 
 // awaitWork waits until a process that had nothing to do has used the processor for a while.
-func awaitWork(ctx context.Context, pid int) {
-	for idle := worked(pid); worked(pid) < idle+5 && ctx.Err() == nil; {
+func awaitCPUUse(ctx context.Context, pid int) {
+	for idle := cpuTicks(pid); cpuTicks(pid) < idle+5 && ctx.Err() == nil; {
 		time.Sleep(5 * time.Millisecond)
 	}
 }

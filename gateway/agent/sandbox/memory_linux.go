@@ -9,16 +9,16 @@ import (
 
 // regions hands out linear memories straight from the kernel: zeroed on first touch, gone at once when freed,
 // never a burden of Go's collector. One freed region is kept for the next instance.
-type regions struct {
+type regionAllocator struct {
 	spare []byte
 }
 
-func newAllocator() experimental.MemoryAllocator { return &regions{} }
+func newAllocator() experimental.MemoryAllocator { return &regionAllocator{} }
 
 // Allocate reserves room for max bytes. When the kernel refuses, the region stays empty and the instantiation
 // fails in wazero's bounds check.
-func (r *regions) Allocate(_, most uint64) experimental.LinearMemory {
-	size := max(most, 65536)
+func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory {
+	size := max(maxBytes, 65536)
 	spare := r.spare
 	r.spare = nil
 	if uint64(len(spare)) == size {
@@ -34,15 +34,15 @@ func (r *regions) Allocate(_, most uint64) experimental.LinearMemory {
 	if err != nil {
 		return &linearMemory{owner: r}
 	}
-	wantLargePages(region)
+	adviseHugePages(region)
 	return &linearMemory{owner: r, region: region}
 }
 
 // wantLargePages asks for pages of 2 MiB, where memory is large enough: being given it in pages of 4 KiB takes longer than many tasks.
-func wantLargePages(region []byte) { _ = unix.Madvise(region, unix.MADV_HUGEPAGE) }
+func adviseHugePages(region []byte) { _ = unix.Madvise(region, unix.MADV_HUGEPAGE) }
 
 type linearMemory struct {
-	owner  *regions
+	owner  *regionAllocator
 	region []byte
 }
 

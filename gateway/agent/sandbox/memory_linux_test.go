@@ -12,16 +12,16 @@ import (
 )
 
 // A compiler that runs out of memory takes its process with it, and nothing else.
-func TestCompilerWithoutMemoryFailsAlone(t *testing.T) {
+func TestCompilerOutOfMemoryEndsOnlyTheChild(t *testing.T) {
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", 8_000))
 	bomb := assembler{run: append(body, output(0, 0)...)}.build()
 	s := open(t, Config{CompileTimeout: time.Minute})
-	works(t, s)
-	leave(t, s.child.cmd.Process.Pid, 16<<20)
+	checkUsable(t, s)
+	limitMemory(t, s.child.cmd.Process.Pid, 16<<20)
 	err := s.Load(t.Context(), wasm.Name(bomb), bomb)
 	wantError(t, err, ErrMemory)
 	t.Log(err)
-	works(t, s)
+	checkUsable(t, s)
 }
 
 func TestMemoryHogMeetsTheLimitOfTheProcess(t *testing.T) {
@@ -29,17 +29,17 @@ func TestMemoryHogMeetsTheLimitOfTheProcess(t *testing.T) {
 	hog := echo
 	hog.pages = 8192
 	name := load(t, s, metered(t, hog))
-	leave(t, s.child.cmd.Process.Pid, 400<<20)
+	limitMemory(t, s.child.cmd.Process.Pid, 400<<20)
 	_, err := s.Run(t.Context(), Task{Module: name, FuelLimit: 1000})
 	wantError(t, err, ErrMemory)
-	works(t, s)
+	checkUsable(t, s)
 }
 
 // Memories of one size after another never add up.
-func TestMemoriesAreGivenBack(t *testing.T) {
+func TestMemoriesAreReleased(t *testing.T) {
 	s := open(t, Config{})
-	works(t, s)
-	leave(t, s.child.cmd.Process.Pid, 700<<20) // room for each of them, not for two
+	checkUsable(t, s)
+	limitMemory(t, s.child.cmd.Process.Pid, 700<<20) // room for each of them, not for two
 	for n := range 6 {
 		a := echo
 		a.pages = []uint32{8000, 4000, 7000}[n%3]
@@ -51,9 +51,9 @@ func TestMemoriesAreGivenBack(t *testing.T) {
 }
 
 // leave takes all memory from a process but what it has and some bytes more.
-func leave(t *testing.T, pid int, more uint64) {
+func limitMemory(t *testing.T, pid int, more uint64) {
 	t.Helper()
-	resource, held, err := memoryHeld(tested, fmt.Sprint(pid))
+	resource, held, err := memoryInUse(testEngine, fmt.Sprint(pid))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -7,4 +7,4 @@ import "github.com/tetratelabs/wazero/experimental"
 // newAllocator leaves linear memories to wazero, which takes them from Go's heap.
 func newAllocator() experimental.MemoryAllocator { return nil }
 
-func wantLargePages([]byte) {}
+func adviseHugePages([]byte) {}

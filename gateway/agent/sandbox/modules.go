@@ -43,7 +43,7 @@ func (m *moduleSet) use(name [32]byte) ([]byte, bool) {
 }
 
 // makeRoom lets the least recently used modules go when there is no place for another one of the given size.
-func (m *moduleSet) makeRoom(name [32]byte, size int) {
+func (m *moduleSet) evictFor(name [32]byte, size int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if _, ok := m.bytes[name]; ok {

@@ -20,7 +20,7 @@ type child struct {
 	in     *os.File
 	out    *os.File
 	reader *bufio.Reader
-	stderr *opening
+	stderr *prefixBuffer
 	limit  uint64 // largest answer in bytes
 	loaded map[[32]byte]bool
 	shared [32]byte // name of the shared data that it has
@@ -44,7 +44,7 @@ func startChild(cfg Config) (*child, error) {
 		in:     inWrite,
 		out:    outRead,
 		reader: bufio.NewReaderSize(outRead, 64<<10),
-		stderr: &opening{},
+		stderr: &prefixBuffer{},
 		limit:  cfg.MaxPayload + verdictHeaderSize + maxDetail + maxErrorText,
 		loaded: map[[32]byte]bool{},
 		exited: make(chan struct{}),
@@ -100,24 +100,24 @@ func (c *child) roundTrip(ctx context.Context, kind byte, parts ...[]byte) ([]by
 		return nil, err
 	}
 	release := context.AfterFunc(ctx, c.kill)
-	reply, err := c.talk(kind, parts...)
+	reply, err := c.transfer(kind, parts...)
 	if !release() {
 		return nil, context.Cause(ctx)
 	}
 	return reply, err
 }
 
-func (c *child) talk(kind byte, parts ...[]byte) ([]byte, error) {
+func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	if err := writeFrame(c.in, kind, parts...); err != nil {
-		return nil, c.obituary(err)
+		return nil, c.exitError(err)
 	}
 	answer, size, err := readHeader(c.reader)
 	if err != nil {
-		return nil, c.obituary(err)
+		return nil, c.exitError(err)
 	}
 	payload, err := readPayload(c.reader, nil, size, c.limit)
 	if err != nil {
-		return nil, c.obituary(err)
+		return nil, c.exitError(err)
 	}
 	switch {
 	case answer == frameError:
@@ -129,21 +129,21 @@ func (c *child) talk(kind byte, parts ...[]byte) ([]byte, error) {
 }
 
 // obituary waits for the end of a child whose pipe broke and says what it died of.
-func (c *child) obituary(broken error) error {
-	if errors.Is(broken, ErrProtocol) {
-		return broken
+func (c *child) exitError(pipeErr error) error {
+	if errors.Is(pipeErr, ErrProtocol) {
+		return pipeErr
 	}
 	c.awaitExit()
-	said := c.stderr.String()
+	stderr := c.stderr.String()
 	switch {
-	case mentionsMemory(said):
-		return fmt.Errorf("%w: %s", ErrMemory, firstLine(said))
+	case mentionsMemory(stderr):
+		return fmt.Errorf("%w: %s", ErrMemory, firstLine(stderr))
 	case c.cmd.ProcessState.ExitCode() == exitCPU:
 		return fmt.Errorf("%w: processor time used up", ErrTimeout)
 	case c.cmd.ProcessState.ExitCode() < 0:
 		return fmt.Errorf("%w: %s", ErrKilled, c.cmd.ProcessState)
 	}
-	return fmt.Errorf("%w: %s: %s", ErrCrashed, c.cmd.ProcessState, firstLine(said))
+	return fmt.Errorf("%w: %s: %s", ErrCrashed, c.cmd.ProcessState, firstLine(stderr))
 }
 
 // awaitExit gives a child that closed its pipe a moment to leave by itself, for the sake of its exit code.
@@ -174,20 +174,20 @@ func firstLine(text string) string {
 
 // opening keeps the first part of what the child wrote to its standard error: Go prints the reason of a crash
 // before the stacks.
-type opening struct {
-	mu   sync.Mutex
-	kept bytes.Buffer
+type prefixBuffer struct {
+	mu  sync.Mutex
+	buf bytes.Buffer
 }
 
-func (t *opening) Write(p []byte) (int, error) {
+func (t *prefixBuffer) Write(p []byte) (int, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.kept.Write(p[:min(len(p), max(0, 4096-t.kept.Len()))])
+	t.buf.Write(p[:min(len(p), max(0, 4096-t.buf.Len()))])
 	return len(p), nil
 }
 
-func (t *opening) String() string {
+func (t *prefixBuffer) String() string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	return t.kept.String()
+	return t.buf.String()
 }

@@ -20,7 +20,7 @@ func tieToParent(cmd *exec.Cmd) {
 
 // confine applies the limits of the child to its own process. It cannot be undone.
 func confine(cfg childConfig) error {
-	resource, held, err := memoryHeld(cfg.engine, "self")
+	resource, held, err := memoryInUse(cfg.engine, "self")
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ func renice(nice int) error {
 // memoryHeld tells by what the memory of a child is limited, and how much of that a process has. It is address space, most of
 // it reserved by Go's runtime and never touched. Other engines than wazero reserve 4 GiB and more for every instance, whatever its
 // size: there only what can be written to counts.
-func memoryHeld(engine, process string) (resource int, held uint64, err error) {
+func memoryInUse(engine, process string) (resource int, held uint64, err error) {
 	resource, field := unix.RLIMIT_AS, 0
 	if engine != Wazero {
 		resource, field = unix.RLIMIT_DATA, 5

@@ -13,22 +13,22 @@ type generator struct {
 	locals map[byte][]byte // of each type
 	labels []bool          // open blocks, outermost first: whether they take or leave a value
 	helper bool            // the function that others call, and that calls none
-	room   int             // instructions that may follow, roughly
+	budget int             // instructions that may follow, roughly
 }
 
 const (
 	typeI32, typeI64, typeF32, typeF64, typeVector = 0x7f, 0x7e, 0x7d, 0x7c, 0x7b
 
-	outputAt   = 8192
-	outputSize = 4096
-	turns      = 2 // local that counts turns of loops down
+	outputAt    = 8192
+	outputSize  = 4096
+	loopCounter = 2 // local that counts turns of loops down
 )
 
 // randomProgram returns a module and an input for it, most of whose numbers are NaNs.
-func randomProgram(dice *rand.Rand) (module, input []byte) {
-	helper := &generator{Rand: dice, helper: true, room: 40, locals: map[byte][]byte{typeI32: {3}, typeF32: {4}, typeF64: {5}, typeVector: {0, 1, 6}, typeI64: {7}}}
+func randomProgram(rng *rand.Rand) (module, input []byte) {
+	helper := &generator{Rand: rng, helper: true, budget: 40, locals: map[byte][]byte{typeI32: {3}, typeF32: {4}, typeF64: {5}, typeVector: {0, 1, 6}, typeI64: {7}}}
 	helper.function("\x06\x01\x7f\x01\x7f\x01\x7d\x01\x7c\x01\x7b\x01\x7e", func() { helper.expression(typeVector) })
-	run := &generator{Rand: dice, room: 250, locals: map[byte][]byte{
+	run := &generator{Rand: rng, budget: 250, locals: map[byte][]byte{
 		typeI32: {3, 4}, typeF32: {5, 6}, typeF64: {7, 8}, typeVector: {9, 10, 11, 12, 13}, typeI64: {14, 15},
 	}}
 	run.function("\x06\x01\x7f\x02\x7f\x02\x7d\x02\x7c\x05\x7b\x02\x7e", func() {
@@ -55,19 +55,19 @@ func randomProgram(dice *rand.Rand) (module, input []byte) {
 // function writes declarations of locals, statements and what comes last.
 func (g *generator) function(locals string, last func()) {
 	g.code = []byte(locals)
-	g.put(i32Const, 40, 0x21, turns)
+	g.put(i32Const, 40, 0x21, loopCounter)
 	g.put(0x02, 0x40)
 	g.labels = []bool{false, false}
 	g.statements(12)
 	g.put(0x0b)
-	g.room = -1
+	g.budget = -1
 	last()
 	g.put(0x0b)
 }
 
 func (g *generator) put(b ...byte) {
 	g.code = append(g.code, b...)
-	g.room--
+	g.budget--
 }
 
 func (g *generator) vector(sub uint32, operands ...byte) {
@@ -75,7 +75,7 @@ func (g *generator) vector(sub uint32, operands ...byte) {
 		g.expression(o)
 	}
 	g.code = number(append(g.code, 0xfd), int(sub))
-	g.room--
+	g.budget--
 }
 
 func pick[T any](g *generator, list ...T) T { return list[g.IntN(len(list))] }
@@ -112,7 +112,7 @@ func (g *generator) inside(takesOrLeaves bool, do func()) {
 
 func (g *generator) statements(most int) {
 	for range 1 + g.IntN(most) {
-		if g.room < 0 {
+		if g.budget < 0 {
 			return
 		}
 		g.statement()
@@ -177,7 +177,7 @@ func (g *generator) statement() {
 func (g *generator) loop() {
 	g.put(0x03, 0x40)
 	g.inside(false, func() {
-		g.put(0x20, turns, i32Const, 1, 0x6b, 0x22, turns, 0x45, 0x0d, byte(len(g.labels)-2))
+		g.put(0x20, loopCounter, i32Const, 1, 0x6b, 0x22, loopCounter, 0x45, 0x0d, byte(len(g.labels)-2))
 		g.statements(6)
 		if g.IntN(3) > 0 {
 			g.expression(typeI32)
@@ -187,7 +187,7 @@ func (g *generator) loop() {
 }
 
 func (g *generator) expression(kind byte) {
-	if g.room < 0 || g.IntN(5) == 0 {
+	if g.budget < 0 || g.IntN(5) == 0 {
 		g.leaf(kind)
 		return
 	}

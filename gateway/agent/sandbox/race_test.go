@@ -2,4 +2,4 @@
 
 package sandbox
 
-func init() { raced = true }
+func init() { raceEnabled = true }

@@ -18,7 +18,7 @@ func TestRewrittenModulesCompile(t *testing.T) {
 		t.Fatalf("no shipped modules: %v", err)
 	}
 	s := open(t, Config{MaxModules: 2})
-	dice := rand.New(rand.NewPCG(1, 2))
+	rng := rand.New(rand.NewPCG(1, 2))
 	survivors := 0
 	for _, f := range files {
 		b, err := os.ReadFile(f)
@@ -28,7 +28,7 @@ func TestRewrittenModulesCompile(t *testing.T) {
 		for n := range 150 {
 			mutant := append([]byte(nil), b...)
 			for range min(n, 3) {
-				mutant[dice.IntN(len(mutant))] = byte(dice.Uint32())
+				mutant[rng.IntN(len(mutant))] = byte(rng.Uint32())
 			}
 			if compilesBothWays(t, s, mutant) {
 				survivors++

@@ -93,7 +93,7 @@ type Sandbox struct {
 	cfg Config
 
 	// turn holds one token; its holder alone talks to the child and touches the field.
-	turn  chan struct{}
+	token chan struct{}
 	child *child
 
 	modules *moduleSet
@@ -109,8 +109,8 @@ func New(cfg Config) (*Sandbox, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Sandbox{cfg: cfg, turn: make(chan struct{}, 1), modules: newModuleSet(cfg.MaxModules)}
-	s.turn <- struct{}{}
+	s := &Sandbox{cfg: cfg, token: make(chan struct{}, 1), modules: newModuleSet(cfg.MaxModules)}
+	s.token <- struct{}{}
 	return s, nil
 }
 
@@ -156,7 +156,7 @@ func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 	if err := s.load(ctx, t.Module, module); err != nil {
 		return Result{}, err
 	}
-	if err := s.share(ctx, t.Shared); err != nil {
+	if err := s.sendShared(ctx, t.Shared); err != nil {
 		return Result{}, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, t.Timeout, ErrTimeout)
@@ -184,9 +184,9 @@ func (s *Sandbox) Close() error {
 		s.abort(ErrClosed)
 	}
 	s.mu.Unlock()
-	<-s.turn
-	defer func() { s.turn <- struct{}{} }()
-	s.drop()
+	<-s.token
+	defer func() { s.token <- struct{}{} }()
+	s.stopChild()
 	return nil
 }
 
@@ -217,14 +217,14 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 // acquire waits for the turn. The returned context also ends when the sandbox is closed.
 func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) {
 	select {
-	case <-s.turn:
+	case <-s.token:
 	case <-ctx.Done():
 		return nil, nil, context.Cause(ctx)
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		s.turn <- struct{}{}
+		s.token <- struct{}{}
 		return nil, nil, ErrClosed
 	}
 	ctx, cancel := context.WithCancelCause(ctx)
@@ -234,25 +234,25 @@ func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) 
 		s.abort = nil
 		s.mu.Unlock()
 		cancel(nil)
-		s.turn <- struct{}{}
+		s.token <- struct{}{}
 	}, nil
 }
 
 // load makes sure that a live child has the module compiled. The caller has the turn.
 func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error {
-	if err := s.ready(ctx); err != nil {
+	if err := s.ensureChild(ctx); err != nil {
 		return err
 	}
 	if s.child.loaded[name] {
 		s.modules.use(name)
 		return nil
 	}
-	s.modules.makeRoom(name, len(module))
-	if err := s.sweep(ctx); err != nil {
+	s.modules.evictFor(name, len(module))
+	if err := s.dropEvicted(ctx); err != nil {
 		return err
 	}
-	limit := s.cfg.CompileTimeout * time.Duration(compileShares(len(module)))
-	compile, cancel := context.WithTimeoutCause(ctx, patience*limit, ErrTimeout)
+	limit := s.cfg.CompileTimeout * time.Duration(compileTimeFactor(len(module)))
+	compile, cancel := context.WithTimeoutCause(ctx, compileWallFactor*limit, ErrTimeout)
 	defer cancel()
 	_, err := s.exchange(compile, frameLoad, name[:], module)
 	switch {
@@ -270,7 +270,7 @@ func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error 
 }
 
 // share makes sure that the child has a task's shared data. The caller has the turn.
-func (s *Sandbox) share(ctx context.Context, x *Shared) error {
+func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 	if x == nil || s.child.shared == x.Name {
 		return nil
 	}
@@ -298,7 +298,7 @@ func (s *Sandbox) share(ctx context.Context, x *Shared) error {
 }
 
 // sweep makes the child drop what the set no longer holds. The caller has the turn.
-func (s *Sandbox) sweep(ctx context.Context) error {
+func (s *Sandbox) dropEvicted(ctx context.Context) error {
 	for name := range s.child.loaded {
 		if s.modules.has(name) {
 			continue
@@ -312,11 +312,11 @@ func (s *Sandbox) sweep(ctx context.Context) error {
 }
 
 // ready starts a child when there is none or the last one has died in the meantime.
-func (s *Sandbox) ready(ctx context.Context) error {
+func (s *Sandbox) ensureChild(ctx context.Context) error {
 	if s.child != nil && s.child.alive() {
 		return nil
 	}
-	s.drop()
+	s.stopChild()
 	if err := context.Cause(ctx); err != nil {
 		return err
 	}
@@ -338,13 +338,13 @@ func (s *Sandbox) ready(ctx context.Context) error {
 func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
 	reply, err := s.child.roundTrip(ctx, kind, parts...)
 	if err != nil && !isRefusal(err) {
-		s.drop()
+		s.stopChild()
 	}
 	return reply, err
 }
 
 // drop kills and reaps the child, if any.
-func (s *Sandbox) drop() {
+func (s *Sandbox) stopChild() {
 	if s.child != nil {
 		s.child.stop()
 		s.child = nil

@@ -116,5 +116,5 @@ func TestRefusals(t *testing.T) {
 	if err != nil || r.Status != OK || r.FuelUsed != 0 || string(r.Output) != "x" {
 		t.Errorf("unmetered run: %v %v", r, err)
 	}
-	works(t, s)
+	checkUsable(t, s)
 }

@@ -48,7 +48,7 @@ func (c *wasmtimeCompiler) close() { c.engine.Close() }
 
 func (c *wasmtimeCompiler) compile(name [32]byte, module []byte) (code, error) {
 	file := filepath.Join(c.cache, fmt.Sprintf("%x", name))
-	if m := c.kept(file); m != nil {
+	if m := c.loadCached(file); m != nil {
 		return &wasmtimeCode{c.engine, m}, nil
 	}
 	m, err := wasmtime.NewModule(c.engine, module)
@@ -63,18 +63,18 @@ func (c *wasmtimeCompiler) compile(name [32]byte, module []byte) (code, error) {
 	}
 	if c.cache != "" {
 		if b, err := m.Serialize(); err == nil {
-			_ = keep(file, b) // a full disk says nothing about the module
+			_ = writeCached(file, b) // a full disk says nothing about the module
 		}
 	}
 	return &wasmtimeCode{c.engine, m}, nil
 }
 
 // kept returns compiled code of an earlier child, nil if there is none that is whole.
-func (c *wasmtimeCompiler) kept(file string) *wasmtime.Module {
+func (c *wasmtimeCompiler) loadCached(file string) *wasmtime.Module {
 	if c.cache == "" {
 		return nil
 	}
-	if !whole(file) {
+	if !checksumValid(file) {
 		return nil
 	}
 	m, err := wasmtime.NewModuleDeserializeFile(c.engine, file)
@@ -88,7 +88,7 @@ func (c *wasmtimeCompiler) kept(file string) *wasmtime.Module {
 // the owner may write to the folder.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli) // processors have an instruction for it
 
-func whole(file string) bool {
+func checksumValid(file string) bool {
 	f, err := os.Open(file)
 	if err != nil {
 		return false
@@ -108,7 +108,7 @@ func whole(file string) bool {
 }
 
 // keep writes a file that is there as a whole or not at all.
-func keep(file string, code []byte) error {
+func writeCached(file string, code []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.tmp")
 	if err != nil {
 		return err
@@ -135,7 +135,7 @@ func (c *wasmtimeCode) instantiate() (instance, error) {
 	i, err := wasmtime.NewInstance(store, c.module, nil)
 	if err != nil {
 		store.Close()
-		return nil, recovered(err, ErrABI)
+		return nil, panicError(err, ErrABI)
 	}
 	return &wasmtimeInstance{store, i}, nil
 }
@@ -153,7 +153,7 @@ func (i *wasmtimeInstance) memory() memory {
 		return nil
 	}
 	region := e.Memory().UnsafeData(i.store) // it never grows
-	wantLargePages(region)
+	adviseHugePages(region)
 	return wasmtimeMemory(region)
 }
 

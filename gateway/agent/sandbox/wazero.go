@@ -12,7 +12,7 @@ import (
 )
 
 // memories is shared by compiler and interpreter: the memory that one has freed would be in the way of the other's.
-var memories = newAllocator()
+var sharedAllocator = newAllocator()
 
 // wazeroCompiler is wazero's compiler or its interpreter.
 type wazeroCompiler struct {
@@ -70,7 +70,7 @@ func (c *wazeroCompiler) compile(_ [32]byte, module []byte) (code, error) {
 func (c *wazeroCompiler) compileWith(runtime wazero.Runtime, module []byte) (m *wazeroCode, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = recovered(p, ErrCompile)
+			err = panicError(p, ErrCompile)
 		}
 	}()
 	ctx := context.Background()
@@ -94,10 +94,10 @@ func (c *wazeroCode) close() { _ = c.compiled.Close(context.Background()) }
 func (c *wazeroCode) instantiate() (i instance, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = recovered(p, ErrMemory) // the allocator had nothing to give
+			err = panicError(p, ErrMemory) // the allocator had nothing to give
 		}
 	}()
-	ctx := experimental.WithMemoryAllocator(context.Background(), memories)
+	ctx := experimental.WithMemoryAllocator(context.Background(), sharedAllocator)
 	m, err := c.runtime.InstantiateModule(ctx, c.compiled, wazero.NewModuleConfig().WithName("").WithStartFunctions())
 	if err != nil {
 		return nil, fmt.Errorf("%w: instantiate: %w", ErrABI, err)
@@ -131,7 +131,7 @@ func (i wazeroInstance) function(name, params, results string) func(args ...uint
 	return func(args ...uint64) (ret uint64, err error) {
 		defer func() {
 			if p := recover(); p != nil {
-				err = recovered(p, ErrCrashed)
+				err = panicError(p, ErrCrashed)
 			}
 		}()
 		returned, err := f.Call(context.Background(), args...)

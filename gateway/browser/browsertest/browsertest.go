@@ -53,20 +53,20 @@ func Start(t testing.TB, flags ...chromedp.ExecAllocatorOption) context.Context 
 // Tab is a page in a browser.
 type Tab struct {
 	testing.TB
-	Context  context.Context
-	Patience time.Duration // for what Await waits for
-	close    func()
+	Context context.Context
+	Timeout time.Duration // for what Await waits for
+	close   func()
 }
 
 // Open opens a tab at an address.
-func Open(t testing.TB, browser context.Context, address string, patience time.Duration) *Tab {
+func Open(t testing.TB, browser context.Context, address string, timeout time.Duration) *Tab {
 	t.Helper()
 	ctx, stop := chromedp.NewContext(browser)
 	t.Cleanup(stop)
 	if err := chromedp.Do(ctx); err != nil { // the tab lives as long as the context of its first step
 		t.Fatal(err)
 	}
-	b := &Tab{TB: t, Context: ctx, Patience: patience, close: stop}
+	b := &Tab{TB: t, Context: ctx, Timeout: timeout, close: stop}
 	b.Do(chromedp.Navigate(address))
 	return b
 }
@@ -83,7 +83,7 @@ func (b *Tab) Download(script, name string) string {
 	}
 	Say[any](b, script+"; null")
 	file := filepath.Join(dir, name)
-	for end := time.Now().Add(b.Patience); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
+	for end := time.Now().Add(b.Timeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
 		if _, err := os.Stat(file); err == nil { // until then it has another name
 			return file
 		}
@@ -95,7 +95,7 @@ func (b *Tab) Download(script, name string) string {
 // Do takes steps that must succeed.
 func (b *Tab) Do(steps ...chromedp.Action[chromedp.Void]) {
 	b.Helper()
-	ctx, stop := context.WithTimeout(b.Context, b.Patience)
+	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
 	defer stop()
 	if err := chromedp.Do(ctx, steps...); err != nil {
 		b.Fatal(err)
@@ -105,7 +105,7 @@ func (b *Tab) Do(steps ...chromedp.Action[chromedp.Void]) {
 // Say is the value of a script, which may be a promise.
 func Say[T any](b *Tab, script string) T {
 	b.Helper()
-	ctx, stop := context.WithTimeout(b.Context, b.Patience)
+	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
 	defer stop()
 	v, err := chromedp.Run(ctx, chromedp.Evaluate[T](script, chromedp.EvalAwaitPromise))
 	if err != nil {
@@ -117,7 +117,7 @@ func Say[T any](b *Tab, script string) T {
 // Await waits until a script says true, also across a navigation.
 func (b *Tab) Await(script string) {
 	b.Helper()
-	ctx, stop := context.WithTimeout(b.Context, b.Patience)
+	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
 	defer stop()
 	var err error
 	for ; ctx.Err() == nil; time.Sleep(20 * time.Millisecond) {

@@ -31,8 +31,8 @@ var ErrNone = errors.New("no graphics card: Chromium offers none on this machine
 type GPU struct {
 	Name string // as the browser says; may be empty
 
-	browser context.Context
-	ends    []func()
+	browser  context.Context
+	cleanups []func()
 
 	mu            sync.Mutex // of what the page fetches and returns
 	module, input []byte
@@ -79,15 +79,15 @@ func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) er
 	if err != nil {
 		return err
 	}
-	c.ends = append(c.ends, func() { _ = os.RemoveAll(profile) })
+	c.cleanups = append(c.cleanups, func() { _ = os.RemoveAll(profile) })
 	address, err := c.serve(ctx)
 	if err != nil {
 		return err
 	}
 	browser, stop := chromedp.NewExecAllocator(ctx, append(headless.Options(path, profile), flags...)...)
-	c.ends = append(c.ends, stop)
+	c.cleanups = append(c.cleanups, stop)
 	c.browser, stop = chromedp.NewContext(browser)
-	c.ends = append(c.ends, stop)
+	c.cleanups = append(c.cleanups, stop)
 	if err := chromedp.Do(c.browser, chromedp.Navigate(address)); err != nil {
 		return fmt.Errorf("start Chromium: %w", err)
 	}
@@ -104,10 +104,10 @@ func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) er
 
 // Close ends the browser.
 func (c *GPU) Close() {
-	for len(c.ends) > 0 {
-		last := len(c.ends) - 1
-		c.ends[last]()
-		c.ends = c.ends[:last]
+	for len(c.cleanups) > 0 {
+		last := len(c.cleanups) - 1
+		c.cleanups[last]()
+		c.cleanups = c.cleanups[:last]
 	}
 }
 
@@ -118,7 +118,7 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 		return "", err
 	}
 	root, mux := "/"+rand.Text()+"/", http.NewServeMux()
-	give := func(name, kind string, data func() []byte) {
+	handle := func(name, kind string, data func() []byte) {
 		mux.HandleFunc("GET "+root+name, func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", kind)
 			c.mu.Lock()
@@ -126,10 +126,10 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 			_, _ = w.Write(data()) // the browser is gone when this fails
 		})
 	}
-	give("{$}", "text/html", func() []byte { return []byte(page) })
-	give("thread.js", "text/javascript", browser.Thread)
-	give("module", "application/wasm", func() []byte { return c.module })
-	give("input", "application/octet-stream", func() []byte { return c.input })
+	handle("{$}", "text/html", func() []byte { return []byte(page) })
+	handle("thread.js", "text/javascript", browser.Thread)
+	handle("module", "application/wasm", func() []byte { return c.module })
+	handle("input", "application/octet-stream", func() []byte { return c.input })
 	mux.HandleFunc("POST "+root+"output", func(w http.ResponseWriter, r *http.Request) {
 		data, err := io.ReadAll(http.MaxBytesReader(w, r.Body, kernel.MaxResult))
 		if err != nil {
@@ -142,7 +142,7 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
 	go func() { _ = server.Serve(listener) }() // ends with Close
-	c.ends = append(c.ends, func() { _ = server.Close() })
+	c.cleanups = append(c.cleanups, func() { _ = server.Close() })
 	return "http://" + listener.Addr().String() + root, nil
 }
 

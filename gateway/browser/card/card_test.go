@@ -15,7 +15,7 @@ import (
 )
 
 // TestCard has a card in software compute what the orchestrator would ask it, and then another kernel.
-func TestCard(t *testing.T) {
+func TestSoftwareGPU(t *testing.T) {
 	browsertest.Need(t)
 	c, err := Open(t.Context(), append(browsertest.SoftwareGPU, chromedp.NoSandbox)...)
 	if err != nil {
@@ -51,7 +51,7 @@ func TestCard(t *testing.T) {
 	}
 }
 
-func TestNone(t *testing.T) {
+func TestNoGPU(t *testing.T) {
 	browsertest.Need(t)
 	c, err := Open(t.Context(), chromedp.NoSandbox, chromedp.Flag("enable-unsafe-webgpu", false), chromedp.Flag("disable-features", "WebGPU"))
 	if !errors.Is(err, ErrNone) {

@@ -19,7 +19,7 @@ type Speed struct {
 }
 
 // rows is how many of each product are computed again.
-const rows = 16
+const checkedRows = 16
 
 // Runner computes kernels on a card, and tells how long the card took.
 type Runner interface {
@@ -43,7 +43,7 @@ func Measure(ctx context.Context, c Runner) (best Speed, err error) {
 			return best, err
 		}
 		us := uint64(max(took.Microseconds(), 1))
-		now := Speed{side, took, challenge.GPUWork(side) / us, challenge.RowsHold(side, nonce, output, mathrand.Perm(side)[:rows])}
+		now := Speed{side, took, challenge.GPUWork(side) / us, challenge.RowsHold(side, nonce, output, mathrand.Perm(side)[:checkedRows])}
 		if !now.Agrees {
 			return now, nil
 		}

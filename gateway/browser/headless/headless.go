@@ -16,7 +16,7 @@ import (
 )
 
 // ErrNoBrowser is the answer where no Chromium is installed.
-var ErrNoBrowser = errors.New("no Chromium is installed: it is looked for as " + strings.Join(names, ", "))
+var ErrNoBrowser = errors.New("no Chromium is installed: it is looked for as " + strings.Join(executableNames, ", "))
 
 // ErrRoot refuses to start a browser that would have no sandbox.
 var ErrRoot = errors.New("root has no sandbox in Chromium: do this as another user")
@@ -29,11 +29,11 @@ func Sandboxed() error {
 	return nil
 }
 
-var names = []string{"chromium", "chromium-browser", "google-chrome", "chrome"}
+var executableNames = []string{"chromium", "chromium-browser", "google-chrome", "chrome"}
 
 // Find returns the path of an installed Chromium.
 func Find() (string, error) {
-	for _, name := range names {
+	for _, name := range executableNames {
 		if path, err := exec.LookPath(name); err == nil {
 			return path, nil
 		}
@@ -51,7 +51,7 @@ type Config struct {
 }
 
 // patience is how long the page may take until its button can be pressed.
-const patience = time.Minute
+const loadTimeout = time.Minute
 
 // Run works until ctx ends, and then hands back what it has. An error says that the browser has ended, or why the page cannot
 // work.
@@ -67,13 +67,13 @@ func Run(ctx context.Context, cfg Config) error {
 	if err := chromedp.Do(browser, chromedp.Navigate(cfg.Server+"/join")); err != nil {
 		return fmt.Errorf("open the page for workers: %w", err)
 	}
-	if err := begin(ctx, browser); err != nil {
+	if err := pressStart(ctx, browser); err != nil {
 		return err
 	}
-	if err := follow(ctx, browser, cfg.Log); ctx.Err() == nil {
+	if err := logStatus(ctx, browser, cfg.Log); ctx.Err() == nil {
 		return err
 	}
-	return end(browser, cfg.Drain)
+	return pressStop(browser, cfg.Drain)
 }
 
 // Options are what it takes to have WebGPU without a window.
@@ -90,11 +90,11 @@ func options(path string, cfg Config) []chromedp.ExecAllocatorOption {
 	return opts
 }
 
-const pressed = `document.getElementById("go").textContent === "Stop"`
+const startedScript = `document.getElementById("go").textContent === "Stop"`
 
 // begin presses the button as soon as that is possible.
-func begin(ctx, browser context.Context) error {
-	patient, stop := context.WithTimeout(ctx, patience)
+func pressStart(ctx, browser context.Context) error {
+	deadline, stop := context.WithTimeout(ctx, loadTimeout)
 	defer stop()
 	for {
 		ok, err := chromedp.Run(browser, chromedp.Evaluate[bool](`(b => { if (!b.disabled) b.click(); return !b.disabled })(document.getElementById("go"))`))
@@ -104,20 +104,20 @@ func begin(ctx, browser context.Context) error {
 		if ok {
 			return nil
 		}
-		if pause(patient, 100*time.Millisecond) != nil {
-			why, err := chromedp.Run(browser, chromedp.Evaluate[string](told))
+		if pause(deadline, 100*time.Millisecond) != nil {
+			why, err := chromedp.Run(browser, chromedp.Evaluate[string](statusScript))
 			return errors.Join(fmt.Errorf("the page for workers cannot work: %s", why), err)
 		}
 	}
 }
 
-const told = `document.getElementById("state-name").textContent + ": " + document.getElementById("state-why").textContent`
+const statusScript = `document.getElementById("state-name").textContent + ": " + document.getElementById("state-why").textContent`
 
 // follow logs what the page says of itself, until ctx or the browser ends.
-func follow(ctx, browser context.Context, log *slog.Logger) error {
+func logStatus(ctx, browser context.Context, log *slog.Logger) error {
 	last := ""
 	for {
-		now, err := chromedp.Run(browser, chromedp.Evaluate[string](told))
+		now, err := chromedp.Run(browser, chromedp.Evaluate[string](statusScript))
 		if err != nil {
 			return fmt.Errorf("the browser has ended: %w", err)
 		}
@@ -132,15 +132,15 @@ func follow(ctx, browser context.Context, log *slog.Logger) error {
 }
 
 // end presses the button again, and gives the page time to say goodbye.
-func end(browser context.Context, drain time.Duration) error {
-	patient, stop := context.WithTimeout(browser, drain)
+func pressStop(browser context.Context, drain time.Duration) error {
+	deadline, stop := context.WithTimeout(browser, drain)
 	defer stop()
-	const leave = `(b => { if (` + pressed + `) b.click(); return document.getElementById("tasks").rows.length === 0 })(document.getElementById("go"))`
+	const script = `(b => { if (` + startedScript + `) b.click(); return document.getElementById("tasks").rows.length === 0 })(document.getElementById("go"))`
 	for {
-		if done, err := chromedp.Run(patient, chromedp.Evaluate[bool](leave)); err != nil || done {
+		if done, err := chromedp.Run(deadline, chromedp.Evaluate[bool](script)); err != nil || done {
 			return nil // what it still had is given to others as soon as its connection is closed
 		}
-		if pause(patient, 100*time.Millisecond) != nil {
+		if pause(deadline, 100*time.Millisecond) != nil {
 			return nil
 		}
 	}
