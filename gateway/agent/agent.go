@@ -21,13 +21,14 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// RejectedError is an admission that was refused. Receipt is the orchestrator's signature under it: the worker can
-// prove how it was treated. Proven says that the receipt was checked.
+// RejectedError reports that the orchestrator refused to admit the worker. Receipt is the
+// orchestrator's signature over the refusal, which the worker can keep as evidence. Proven reports
+// whether that signature is valid.
 type RejectedError struct {
 	Reason    eventv1.RejectionReason
 	Detail    string
 	AtUs      int64
-	Retry     time.Duration // when the orchestrator thinks another try worth it; 0: it does not say
+	Retry     time.Duration // suggested delay before the next attempt; 0 if none was given
 	ServerKey []byte
 	Receipt   []byte
 	Proven    bool
@@ -37,13 +38,13 @@ func (e *RejectedError) Error() string {
 	return "admission refused: " + strings.ToLower(strings.TrimPrefix(e.Reason.String(), "REJECTION_REASON_")) + ": " + e.Detail
 }
 
-// Final reports whether trying again is of no use.
+// Final reports whether the refusal is permanent, so that retrying would not help.
 func (e *RejectedError) Final() bool {
 	return e.Reason == eventv1.RejectionReason_REJECTION_REASON_BANNED ||
 		e.Reason == eventv1.RejectionReason_REJECTION_REASON_PROFILE_INVALID
 }
 
-// Agent is one worker. Run it once.
+// Agent is one worker. Call Run only once.
 type Agent struct {
 	cfg      Config
 	key      ed25519.PrivateKey
@@ -52,15 +53,15 @@ type Agent struct {
 	blobs    *blobStore
 	gateways *gatewayList
 	tasks    *taskTable
-	writers  *crew.Pool // writers
+	writers  *crew.Pool // goroutines that write to the socket
 
-	gpuRunner *gpuRunner // the runner, if there is a card; else nil
+	gpuRunner *gpuRunner // wraps the configured Runner; nil without a GPU
 
 	quit     chan struct{} // closed by Quit
-	quitOnce sync.Once     // of quit
+	quitOnce sync.Once     // guards the closing of quit
 }
 
-// New returns an agent; it loads or makes the key file and touches nothing else.
+// New returns an agent. It loads or creates the key file, and has no other side effects.
 func New(cfg Config) (*Agent, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -82,19 +83,22 @@ func New(cfg Config) (*Agent, error) {
 	return a, nil
 }
 
-// PublicKey is the worker's identity.
+// PublicKey returns the key that identifies the worker.
 func (a *Agent) PublicKey() ed25519.PublicKey { return a.public }
 
-// Stats counts.
+// Stats returns the current task counters.
 func (a *Agent) Stats() Stats { return a.tasks.snapshotStats() }
 
-// Quit makes a Run whose context has ended hand back at once what it is still finishing.
+// Quit cuts a drain short: once its context has ended, Run returns the running tasks to the
+// orchestrator instead of finishing them.
 func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 
-// Run keeps a session until ctx ends, then hands back what it has not begun, finishes the rest, for at most DrainTimeout,
-// and returns nil. It returns
-// a *RejectedError when the orchestrator will not have this worker, and an *wire.Error when the two cannot understand
-// each other; everything else is tried again.
+// Run keeps a session open until ctx ends. It then returns the tasks that have not started, waits
+// at most DrainTimeout for the others, and returns nil.
+//
+// Run returns a [*RejectedError] if the orchestrator refuses the worker permanently, and a
+// [*wire.Error] if the protocol version or the signature is not accepted or the worker is banned.
+// It reconnects after any other connection error.
 func (a *Agent) Run(ctx context.Context) error {
 	runCtx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 	defer stop(nil)
@@ -112,7 +116,8 @@ func (a *Agent) Run(ctx context.Context) error {
 	return a.runSessions(ctx)
 }
 
-// sessions has one after the other.
+// runSessions connects and serves one session after another, until ctx ends or a session fails
+// permanently.
 func (a *Agent) runSessions(ctx context.Context) error {
 	failures := 0
 	var s *session
@@ -135,19 +140,20 @@ func (a *Agent) runSessions(ctx context.Context) error {
 			break
 		}
 		if s != nil {
-			a.cfg.Log.Info("going on at another orchestrator", "server", s.addr.base)
+			a.cfg.Log.Info("moved to another orchestrator", "server", s.addr.base)
 			continue
 		}
 		stable := last != nil && last.admitted.Load() && time.Since(begin) > stableSession
 		if stable {
 			a.gateways.markConnected(last.addr)
 		}
-		if last != nil && last.silent.Load() && a.gateways.advance() { // it may take connections and answer none
+		// it may accept connections without ever answering
+		if last != nil && last.silent.Load() && a.gateways.advance() {
 			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", "silence")
 			continue
 		}
 		if err != nil && stable && socket.Broke(err) {
-			a.cfg.Log.Info("the connection broke; connecting again at once", "cause", err)
+			a.cfg.Log.Info("connection lost; reconnecting immediately", "cause", err)
 			continue
 		}
 		if isFinal(err) {
@@ -160,14 +166,14 @@ func (a *Agent) runSessions(ctx context.Context) error {
 			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", err)
 			continue
 		}
-		if errors.As(err, new(*RejectedError)) { // it may have been measured while the machine was busy
+		if errors.As(err, new(*RejectedError)) { // the machine may have been busy when its speed was measured
 			if err := a.buildProfile(ctx); err != nil {
 				return ignoreIfStopped(ctx, err)
 			}
 		}
 		pause := a.backoff(failures, err)
 		failures++
-		a.cfg.Log.Info("connecting again", "pause", pause, "cause", err)
+		a.cfg.Log.Info("reconnecting after a pause", "pause", pause, "cause", err)
 		select {
 		case <-ctx.Done():
 		case <-time.After(pause):
@@ -179,11 +185,12 @@ func (a *Agent) runSessions(ctx context.Context) error {
 	return nil
 }
 
-// stood is how long a session must have lasted for the next one to follow at once when its connection breaks: the
-// orchestrator keeps the tasks of a worker for a moment.
+// stableSession is how long a session must have lasted for the agent to reconnect without a pause
+// when the connection breaks. Reconnecting quickly matters because the orchestrator keeps a
+// disconnected worker's tasks only briefly.
 const stableSession = time.Second
 
-// quiet is err, unless the agent was told to stop.
+// ignoreIfStopped returns nil if ctx has ended, and err otherwise.
 func ignoreIfStopped(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return nil
@@ -193,7 +200,7 @@ func ignoreIfStopped(ctx context.Context, err error) error {
 
 var errStopped = errors.New("agent: stopped")
 
-// final reports whether an end of a session means the end of the agent.
+// isFinal reports whether a session's error is permanent, so that the agent must stop.
 func isFinal(err error) bool {
 	var rejected *RejectedError
 	if errors.As(err, &rejected) {
@@ -204,11 +211,13 @@ func isFinal(err error) bool {
 		code == workerv1.ErrorCode_ERROR_CODE_BANNED)
 }
 
-// maxRetry bounds how long an orchestrator can send a worker away.
+// maxRetry caps the retry delay that an orchestrator can request.
 const maxRetry = time.Hour
 
-// pause draws from the whole range up to MinBackoff doubled with every failure: after an outage workers come back one
-// by one. A worker whose key is in use elsewhere, or that was refused, takes its time: as long as it was told, if it was.
+// backoff returns the pause before the next connection attempt. It is random, up to MinBackoff
+// doubled for each failure and capped at MaxBackoff, so that workers do not all reconnect at once
+// after an outage. If the worker was refused or its key is in use elsewhere, the limit is
+// MaxBackoff from the start. A delay that the orchestrator requested takes precedence.
 func (a *Agent) backoff(failures int, err error) time.Duration {
 	limit := min(a.cfg.MinBackoff<<min(failures, 20), a.cfg.MaxBackoff)
 	var rejected *RejectedError
@@ -225,7 +234,7 @@ func (a *Agent) backoff(failures int, err error) time.Duration {
 	return rand.N(limit) + time.Millisecond
 }
 
-// claim completes the profile.
+// buildProfile sets a.profile from Config.Profile, and fills in the missing values.
 func (a *Agent) buildProfile(ctx context.Context) error {
 	p := &eventv1.Profile{}
 	if a.cfg.Profile != nil {
@@ -234,7 +243,7 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	if p.Mflops == 0 && a.cfg.Measure != nil {
 		n, err := a.measure(ctx)
 		if err != nil {
-			return fmt.Errorf("measure: %w", err)
+			return fmt.Errorf("measure this machine's speed: %w", err)
 		}
 		p.Mflops = n
 	}
@@ -254,7 +263,8 @@ func (a *Agent) buildProfile(ctx context.Context) error {
 	return nil
 }
 
-// measure tries again while the machine is too busy for it.
+// measure calls Config.Measure, and retries for as long as it times out because the machine is
+// busy.
 func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 	for failures := 0; ; failures++ {
 		mflops, err = a.cfg.Measure(ctx, a.cfg.Runner)
@@ -262,7 +272,7 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 			return mflops, err
 		}
 		pause := a.backoff(failures, err)
-		a.cfg.Log.Warn("this machine is too busy to be measured: trying again", "pause", pause, "cause", err)
+		a.cfg.Log.Warn("this machine is too busy to measure its speed; retrying", "pause", pause, "cause", err)
 		select {
 		case <-ctx.Done():
 			return 0, err
@@ -271,7 +281,7 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 	}
 }
 
-// dialTimeout bounds the way to an orchestrator that there is another one for.
+// dialTimeout limits a connection attempt when there is another orchestrator to try.
 const dialTimeout = 5 * time.Second
 
 func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error) {

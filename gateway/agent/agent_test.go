@@ -25,7 +25,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// TestMain makes the test binary the sandbox's child, as main does for the real one.
+// TestMain lets the test binary act as a sandbox's child process, as main does in the real binary.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
 	leaktest.Main(m)
@@ -52,7 +52,7 @@ func TestKeyFileIsCreatedOnce(t *testing.T) {
 	all.Wait()
 	for _, k := range keys[1:] {
 		if !k.Equal(keys[0]) {
-			t.Fatal("two keys for one file")
+			t.Fatal("concurrent calls returned different keys for one file")
 		}
 	}
 	info, err := os.Stat(path)
@@ -61,7 +61,7 @@ func TestKeyFileIsCreatedOnce(t *testing.T) {
 	}
 	left, err := os.ReadDir(filepath.Dir(path))
 	if err != nil || len(left) != 1 {
-		t.Fatalf("files left: %v", left)
+		t.Fatalf("the directory contains %v, want only the key file", left)
 	}
 }
 
@@ -70,11 +70,11 @@ func TestBadKeyFilesAreRefused(t *testing.T) {
 		text string
 		mode os.FileMode
 	}{
-		"short":            {"abcd\n", 0o600},
-		"no hex":           {string(bytes.Repeat([]byte("z"), 64)), 0o600},
-		"empty":            {"", 0o600},
-		"readable by all":  {hex.EncodeToString(make([]byte, 32)), 0o644},
-		"larger than keys": {string(bytes.Repeat([]byte("0"), 5000)), 0o600},
+		"short":           {"abcd\n", 0o600},
+		"not hex":         {string(bytes.Repeat([]byte("z"), 64)), 0o600},
+		"empty":           {"", 0o600},
+		"readable by all": {hex.EncodeToString(make([]byte, 32)), 0o644},
+		"too large":       {string(bytes.Repeat([]byte("0"), 5000)), 0o600},
 	} {
 		path := filepath.Join(t.TempDir(), "key")
 		if err := os.WriteFile(path, []byte(c.text), c.mode); err != nil {
@@ -125,7 +125,7 @@ func TestBackoffGrowsToTheCapWithJitter(t *testing.T) {
 			longest = max(longest, a.backoff(failures, errors.New("x")))
 		}
 		if longest > most+time.Millisecond || longest < most/2 {
-			t.Fatalf("after %d failures at most %s was drawn, want up to %s", failures, longest, most)
+			t.Fatalf("after %d failures the longest backoff is %s, want close to %s", failures, longest, most)
 		}
 	}
 	longest := time.Duration(0)
@@ -133,11 +133,12 @@ func TestBackoffGrowsToTheCapWithJitter(t *testing.T) {
 		longest = max(longest, a.backoff(0, &wire.Error{Code: workerv1.ErrorCode_ERROR_CODE_REPLACED}))
 	}
 	if longest < 2*time.Second {
-		t.Fatalf("a replaced worker is back within %s", longest)
+		t.Fatalf("the longest backoff of a replaced worker is %s, want at least 2s", longest)
 	}
 }
 
-// Modules are fetched once, checked, kept on disk, and checked again when they are read from there.
+// A module is downloaded once, verified and cached on disk. It is verified again when it is read
+// from the cache.
 func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	module := []byte("module")
 	name := sha256.Sum256(module)
@@ -163,7 +164,7 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	other := []byte("another")
 	answer.Store(&other)
 	if err := newBlobStore(cfg).load(t.Context(), name); !errors.Is(err, ErrBlob) {
-		t.Fatalf("a wrong module: %v", err)
+		t.Fatalf("loading a module with the wrong hash: got %v, want ErrBlob", err)
 	}
 	answer.Store(&module)
 	asked.Store(0)
@@ -178,23 +179,23 @@ func TestModulesAreFetchedOnceAndChecked(t *testing.T) {
 	}
 	all.Wait()
 	if asked.Load() != 1 || runner.loads.Load() != 1 {
-		t.Fatalf("asked %d times, loaded %d times", asked.Load(), runner.loads.Load())
+		t.Fatalf("%d downloads and %d loads, want 1 of each", asked.Load(), runner.loads.Load())
 	}
 	if err := newBlobStore(cfg).load(t.Context(), name); err != nil || asked.Load() != 1 {
-		t.Fatalf("from disk: %v, asked %d times", err, asked.Load())
+		t.Fatalf("loading from the disk cache: %v, %d downloads, want 1", err, asked.Load())
 	}
 	if err := os.WriteFile(newBlobStore(cfg).path(name), []byte("rotten"), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if err := newBlobStore(cfg).load(t.Context(), name); err != nil || asked.Load() != 2 {
-		t.Fatalf("rotten on disk: %v, asked %d times", err, asked.Load())
+		t.Fatalf("loading with a corrupt disk cache: %v, %d downloads, want 2", err, asked.Load())
 	}
 }
 
 func TestSandboxPoolRunsAModule(t *testing.T) {
 	original, err := os.ReadFile("../../cmd/shardy/examples/wasm/primes.wasm")
 	if err != nil {
-		t.Skip("the example module is not there")
+		t.Skip("the example module is missing")
 	}
 	module, err := wasm.Rewrite(original, wasm.Options{})
 	if err != nil {
@@ -207,7 +208,7 @@ func TestSandboxPoolRunsAModule(t *testing.T) {
 	defer pool.Close()
 	name := wasm.Name(module)
 	if _, err := pool.Run(t.Context(), Task{Module: name}); !errors.Is(err, sandbox.ErrNotLoaded) {
-		t.Fatalf("before it was loaded: %v", err)
+		t.Fatalf("Run before Load: got %v, want ErrNotLoaded", err)
 	}
 	if err := pool.Load(t.Context(), name, module); err != nil {
 		t.Fatal(err)
@@ -236,6 +237,6 @@ func TestSandboxPoolRunsAModule(t *testing.T) {
 	}
 	r, err := pool.Run(t.Context(), Task{Module: name, Input: input, FuelLimit: 1000})
 	if err != nil || r.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
-		t.Fatalf("without fuel: %v %v", r.Status, err)
+		t.Fatalf("with too little fuel: got %v, %v, want status OUT_OF_FUEL", r.Status, err)
 	}
 }

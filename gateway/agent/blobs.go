@@ -13,30 +13,34 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// ErrBlob means that the orchestrator's answer to a blob's name was not that blob.
-var ErrBlob = errors.New("agent: blob does not match its name")
+// ErrBlob means that a downloaded blob does not have the SHA-256 under which it was requested, or
+// exceeds Config.MaxBlob.
+var ErrBlob = errors.New("agent: downloaded blob does not match its SHA-256")
 
-// library fetches modules and shared data by hash, once each, and keeps them within bounds.
+// blobStore downloads modules and shared data by hash, and keeps them in bounded caches in memory
+// and on disk.
 type blobStore struct {
 	cfg      Config
 	gateways *gatewayList
 
 	mu     sync.Mutex
 	cached map[[32]byte][]byte // guarded by mu
-	order  [][32]byte          // oldest first; guarded by mu
-	size   uint64              // guarded by mu
+	order  [][32]byte          // keys of cached, oldest first; guarded by mu
+	size   uint64              // total bytes in cached; guarded by mu
 
-	loads map[[32]byte]*moduleLoad // modules that the runner has, or is being given; guarded by mu
-	locks map[[32]byte]*blobLock   // blobs that are being got; guarded by mu
+	loads map[[32]byte]*moduleLoad // modules that the runner has loaded or is loading; guarded by mu
+	locks map[[32]byte]*blobLock   // blobs that are being read or downloaded; guarded by mu
 }
 
-// turn is held by the one who gets a blob; the others wait, and then find it.
+// blobLock is held while one blob is read or downloaded. Other callers wait, and then find the blob
+// in a cache.
 type blobLock struct {
-	sem     chan struct{} // has room for one
-	callers int           // guarded by library.mu
+	sem     chan struct{} // capacity 1; full while the lock is held
+	callers int           // holder and waiters; guarded by blobStore.mu
 }
 
-// loading is one module's way into the runner; ready is closed when it is over.
+// moduleLoad tracks the loading of one module into the runner. ready is closed when it has
+// finished.
 type moduleLoad struct {
 	ready chan struct{}
 	err   error // valid once ready is closed
@@ -46,8 +50,8 @@ func newBlobStore(cfg Config) *blobStore {
 	return &blobStore{cfg: cfg, gateways: newGatewayList(cfg), cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock)}
 }
 
-// load gives a module to the runner unless it has it. Callers that come together wait for one load; a failure is tried
-// again by the next caller.
+// load loads a module into the runner unless it is loaded already. Concurrent callers share one
+// load. After a failure, the next caller tries again.
 func (l *blobStore) load(ctx context.Context, name [32]byte) error {
 	l.mu.Lock()
 	pending := l.loads[name]
@@ -77,14 +81,16 @@ func (l *blobStore) load(ctx context.Context, name [32]byte) error {
 	return err
 }
 
-// forget makes the next load of a module start anew: the runner has dropped it, or never got it.
+// forget makes the next call of load start over. It is used when loading failed or the runner has
+// evicted the module.
 func (l *blobStore) forget(name [32]byte) {
 	l.mu.Lock()
 	delete(l.loads, name)
 	l.mu.Unlock()
 }
 
-// get finds a blob in memory, on disk, or at the orchestrator, which may want a ticket.
+// get returns a blob from memory, from disk or from an orchestrator. The ticket authorises the
+// download of shared data, and is empty for modules.
 func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]byte, error) {
 	if data, ok := l.inMemory(name); ok {
 		return data, nil
@@ -104,7 +110,8 @@ func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]by
 		}
 		l.writeToDisk(name, data)
 	}
-	if ticket == "" || l.cfg.CacheDir == "" { // shared data is large, and each sandbox has it: the disk will do
+	// shared data is large and each sandbox has a copy, so prefer to cache it on disk only
+	if ticket == "" || l.cfg.CacheDir == "" {
 		l.addToMemory(name, data)
 	}
 	return data, nil
@@ -117,7 +124,7 @@ func (l *blobStore) inMemory(name [32]byte) ([]byte, bool) {
 	return data, ok
 }
 
-// enter waits until nobody else gets the blob.
+// lockBlob waits until no other goroutine is reading or downloading the blob.
 func (l *blobStore) lockBlob(ctx context.Context, name [32]byte) (unlock func(), err error) {
 	l.mu.Lock()
 	t := l.locks[name]
@@ -180,11 +187,12 @@ func (l *blobStore) readFromDisk(name [32]byte) ([]byte, error) {
 		return nil, os.ErrNotExist
 	}
 	now := time.Now()
-	_ = os.Chtimes(l.path(name), now, now) // the oldest give way
+	_ = os.Chtimes(l.path(name), now, now) // the cache evicts by modification time
 	return data, nil
 }
 
-// toDisk keeps a copy. Failing to is no failure: the blob is there.
+// writeToDisk adds a blob to the disk cache. Errors are ignored, because the caller already has the
+// blob.
 func (l *blobStore) writeToDisk(name [32]byte, data []byte) {
 	if l.cfg.CacheDir == "" || os.MkdirAll(l.cfg.CacheDir, 0o700) != nil {
 		return
@@ -199,7 +207,7 @@ func (l *blobStore) writeToDisk(name [32]byte, data []byte) {
 	}
 	if err != nil {
 		_ = os.Remove(f.Name())
-		l.cfg.Log.Debug("blob not kept on disk", "error", err)
+		l.cfg.Log.Debug("cannot write blob to the disk cache", "error", err)
 		return
 	}
 	sandbox.TrimCache(l.cfg.CacheDir, l.cfg.DiskBytes)

@@ -16,38 +16,41 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Card computes kernels on a graphics card. An error says that the card has not done it, and nothing about the kernel.
+// GPU runs kernels on a GPU. An error means that the GPU failed; it does not imply anything about
+// the kernel.
 type GPU interface {
-	// Compute is given an input of the kernel's length. It MUST return soon after ctx has ended.
+	// Compute runs k on an input of exactly k.Input() bytes. It MUST return soon after ctx has
+	// ended.
 	Compute(ctx context.Context, k *gpu.Kernel, input []byte) (output []byte, took time.Duration, err error)
 }
 
-// graphics is a runner that has a card for kernels, and leaves all else to the runner behind it: also every kernel that the card does
-// not compute. So a driver that is wrong, or crashes, costs nobody anything.
+// gpuRunner is a Runner that runs suitable kernels on a GPU. It passes all other tasks, and every
+// kernel on which the GPU fails, to the embedded Runner. A driver that crashes or fails the
+// self-test therefore causes no failed tasks.
 type gpuRunner struct {
 	Runner
 	device GPU
 	log    *slog.Logger
 
-	token      chan struct{} // holds one token; its holder alone uses the card and the next two fields
-	shared     []byte        // the last shared data: a card gets it with every input
-	sharedName [32]byte      // of it
+	token      chan struct{} // holds one token; only its holder may use device, shared and sharedName
+	shared     []byte        // the most recent shared data, which is prepended to each input
+	sharedName [32]byte      // identifies shared
 
 	mu              sync.Mutex
-	kernels         map[[32]byte]*gpu.Kernel // by module; guarded by mu
-	order           [][32]byte               // oldest first; guarded by mu
-	selfTested      bool                     // the card was tested; guarded by mu
-	disabledReason  string                   // why the card is given nothing; empty: it is; guarded by mu
-	benchmarkFailed bool                     // the orchestrator measured the card, and takes it for none; guarded by mu
-	failures        int                      // in a row; guarded by mu
+	kernels         map[[32]byte]*gpu.Kernel // by module hash; guarded by mu
+	order           [][32]byte               // keys of kernels, oldest first; guarded by mu
+	selfTested      bool                     // guarded by mu
+	disabledReason  string                   // empty unless the GPU is disabled; guarded by mu
+	benchmarkFailed bool                     // the orchestrator's benchmark credited no GPU speed; guarded by mu
+	failures        int                      // consecutive failed runs; guarded by mu
 }
 
 const (
-	gpuTestTimeout = 2 * time.Minute // for a sample, and for what the orchestrator measures by: it has a limit of its own
-	maxGPUFailures = 3               // in a row
+	gpuTestTimeout = 2 * time.Minute // for a sample or a benchmark; the orchestrator applies its own limit too
+	maxGPUFailures = 3               // consecutive failures that disable the GPU
 )
 
-// newGraphics returns nil where there is no card.
+// newGPURunner returns nil if cfg has no GPU.
 func newGPURunner(cfg Config) *gpuRunner {
 	if cfg.Card == nil {
 		return nil
@@ -89,14 +92,15 @@ func (g *gpuRunner) Run(ctx context.Context, t Task) (Result, error) {
 	}
 	g.recordOutcome(err)
 	if err != nil {
-		g.log.Warn("the graphics card did not compute a kernel: the processor does", "job", t.Job, "error", err)
+		g.log.Warn("GPU failed to run a kernel; running it on the CPU", "job", t.Job, "error", err)
 		return g.Runner.Run(ctx, t)
 	}
-	g.log.Debug("the graphics card computed a kernel", "job", t.Job)
+	g.log.Debug("ran a kernel on the GPU", "job", t.Job)
 	return Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost, Output: output}, nil
 }
 
-// ends tells whether a kernel comes to its end with what a task gives it. Otherwise its twin says how it fails.
+// canComplete reports whether the task's input size, fuel and output limit let the kernel succeed.
+// If not, the kernel's twin (its WebAssembly form) must run to produce the exact failure.
 func canComplete(k *gpu.Kernel, t Task) bool {
 	size, maxOutput := uint64(len(t.Input)), t.MaxOutput
 	if t.Shared != nil {
@@ -108,7 +112,8 @@ func canComplete(k *gpu.Kernel, t Task) bool {
 	return size == uint64(k.Input()) && t.FuelLimit >= k.Cost && maxOutput >= uint64(k.Output())
 }
 
-// compute waits for the card and has it compute. The task's time begins then.
+// compute waits until the GPU is free and runs the kernel. The task's timeout starts after the
+// wait.
 func (g *gpuRunner) compute(ctx context.Context, k *gpu.Kernel, t Task) ([]byte, error) {
 	select {
 	case <-g.token:
@@ -126,13 +131,13 @@ func (g *gpuRunner) compute(ctx context.Context, k *gpu.Kernel, t Task) ([]byte,
 	if t.Timeout == 0 {
 		t.Timeout = time.Minute
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, t.Timeout, fmt.Errorf("it took longer than %s", t.Timeout))
+	ctx, cancel := context.WithTimeoutCause(ctx, t.Timeout, fmt.Errorf("GPU run timed out after %s", t.Timeout))
 	defer cancel()
 	output, _, err := g.device.Compute(ctx, k, input)
 	return output, err
 }
 
-// fetch makes sure that shared data is here. The caller has the turn.
+// loadShared makes sure that g.shared holds the given shared data. The caller holds the token.
 func (g *gpuRunner) loadShared(ctx context.Context, x *sandbox.Shared) error {
 	if g.shared != nil && g.sharedName == x.Name {
 		return nil
@@ -148,13 +153,13 @@ func (g *gpuRunner) loadShared(ctx context.Context, x *sandbox.Shared) error {
 		}
 	}
 	if uint64(len(data)) != x.Size {
-		return fmt.Errorf("shared data of %d bytes, not %d", len(data), x.Size)
+		return fmt.Errorf("shared data has %d bytes, want %d", len(data), x.Size)
 	}
 	g.shared, g.sharedName = data, x.Name
 	return nil
 }
 
-// note counts failures in a row.
+// recordOutcome counts consecutive failures, and disables the GPU after maxGPUFailures.
 func (g *gpuRunner) recordOutcome(err error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -163,12 +168,12 @@ func (g *gpuRunner) recordOutcome(err error) {
 		return
 	}
 	if g.failures++; g.failures == maxGPUFailures {
-		g.disabledReason = "it failed too often"
-		g.log.Warn("the graphics card gets no more kernels", "cause", g.disabledReason)
+		g.disabledReason = "too many consecutive failures"
+		g.log.Warn("GPU disabled; kernels run on the CPU", "cause", g.disabledReason)
 	}
 }
 
-// proved takes what the orchestrator found when it measured the card.
+// setBenchmarkResult records whether the GPU passed the orchestrator's benchmark.
 func (g *gpuRunner) setBenchmarkResult(passed bool) {
 	if g == nil {
 		return
@@ -177,30 +182,31 @@ func (g *gpuRunner) setBenchmarkResult(passed bool) {
 	defer g.mu.Unlock()
 	g.benchmarkFailed = !passed
 	if g.benchmarkFailed {
-		g.log.Warn("the orchestrator got no right answer from the graphics card in time: the processor computes kernels")
+		g.log.Warn("GPU did not pass the orchestrator's benchmark in time; kernels run on the CPU")
 	}
 }
 
-// measured computes what the orchestrator measures the card by. It fails when kernels are not for the card.
+// runBenchmark runs the orchestrator's GPU benchmark. It never falls back to the CPU, and fails if
+// the GPU is disabled.
 func (g *gpuRunner) runBenchmark(ctx context.Context, t Task) (Result, error) {
 	if g == nil {
-		return Result{}, errors.New("this worker has no graphics card")
+		return Result{}, errors.New("this worker has no GPU")
 	}
 	g.mu.Lock()
 	k, off := g.kernels[t.Module], g.disabledReason
 	g.mu.Unlock()
 	switch {
 	case off != "":
-		return Result{}, fmt.Errorf("the graphics card gets no kernels: %s", off)
+		return Result{}, fmt.Errorf("the GPU is disabled: %s", off)
 	case k == nil || !canComplete(k, t):
-		return Result{}, errors.New("no kernel for such an input")
+		return Result{}, errors.New("the benchmark module is not a kernel that accepts this input")
 	}
 	t.Timeout = gpuTestTimeout
 	output, err := g.compute(ctx, k, t)
 	return Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: k.Cost, Output: output}, err
 }
 
-// tested tells whether the card can be given kernels. The first call finds out.
+// selfTest reports whether the GPU can be given kernels. The first call runs the test.
 func (g *gpuRunner) selfTest(ctx context.Context) bool {
 	if g == nil {
 		return false
@@ -220,12 +226,13 @@ func (g *gpuRunner) selfTest(ctx context.Context) bool {
 	g.selfTested = true
 	if err != nil {
 		g.disabledReason = err.Error()
-		g.log.Warn("the graphics card gets no kernels: the processor computes them", "cause", err)
+		g.log.Warn("GPU failed its self-test; kernels run on the CPU", "cause", err)
 	}
 	return err == nil
 }
 
-// compare has card and processor compute the same kernels.
+// compareWithCPU runs the sample kernels on the GPU and on the CPU, and returns an error if an
+// output differs.
 func (g *gpuRunner) compareWithCPU(ctx context.Context) error {
 	for k, input := range kernel.Samples() {
 		_, twin, _ := k.Twin()
@@ -243,7 +250,7 @@ func (g *gpuRunner) compareWithCPU(ctx context.Context) error {
 			return err
 		}
 		if !bytes.Equal(got, want.Output) {
-			return errors.New("it computes something else than the processor")
+			return errors.New("the GPU's output for a sample kernel differs from the CPU's")
 		}
 	}
 	return nil

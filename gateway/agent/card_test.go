@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// backwards is what both, processor and card, make of an input here.
+// reversed is the function that both the fake CPU and the fake GPU compute.
 func reversed(input []byte) []byte {
 	out := slices.Clone(input)
 	slices.Reverse(out)
@@ -34,7 +34,8 @@ func (r *reversingRunner) Run(_ context.Context, t Task) (Result, error) {
 	return Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: reversed(t.Input)}, nil
 }
 
-// backwardsCard has an error for the next runs, or something that it does to its results.
+// reversingGPU is a fake GPU. It fails the next failures runs, and applies corrupt, if set, to its
+// outputs.
 type reversingGPU struct {
 	runs, failures int
 	corrupt        func([]byte)
@@ -55,7 +56,7 @@ func (c *reversingGPU) Compute(ctx context.Context, _ *gpu.Kernel, input []byte)
 	return out, 0, context.Cause(ctx)
 }
 
-// lend returns a runner with a card, and a task for a kernel that suits the card.
+// newGPUFixture returns a runner with a GPU, and a task whose kernel suits the GPU.
 func newGPUFixture(t *testing.T, r *reversingRunner, c *reversingGPU) (*gpuRunner, Task) {
 	t.Helper()
 	text, err := os.ReadFile("../../actors/admission/kernel/testdata/matmul.wgsl")
@@ -75,7 +76,7 @@ func newGPUFixture(t *testing.T, r *reversingRunner, c *reversingGPU) (*gpuRunne
 	return g, task
 }
 
-// TestCardIsTested: a card that computes samples wrongly, or not at all, is given nothing.
+// A GPU that fails on the samples, or computes them wrongly, gets no kernels.
 func TestGPUSelfTest(t *testing.T) {
 	for name, c := range map[string]*reversingGPU{
 		"right":   {},
@@ -85,26 +86,27 @@ func TestGPUSelfTest(t *testing.T) {
 		r := &reversingRunner{}
 		g, task := newGPUFixture(t, r, c)
 		if got := g.selfTest(t.Context()); got != (name == "right") || g.selfTest(t.Context()) != got {
-			t.Errorf("%s: tested: %v", name, got)
+			t.Errorf("%s: selfTest returned %v", name, got)
 		}
 		before := c.runs
 		if got, err := g.Run(t.Context(), task); err != nil || !bytes.Equal(got.Output, reversed(task.Input)) {
 			t.Errorf("%s: %v", name, err)
 		}
 		if _, err := g.runBenchmark(t.Context(), task); (err == nil) != (name == "right") {
-			t.Errorf("%s: measured: %v", name, err)
+			t.Errorf("%s: runBenchmark returned %v", name, err)
 		}
 		if (c.runs == before) != (name != "right") {
-			t.Errorf("%s: the card ran %d kernels after %d samples", name, c.runs-before, before)
+			t.Errorf("%s: the GPU ran %d kernels after %d samples", name, c.runs-before, before)
 		}
 	}
 }
 
-// TestCardFails: the processor computes what the card does not, and everything after three failures in a row.
+// The CPU runs each kernel on which the GPU fails, and all kernels after three consecutive
+// failures.
 func TestGPUFailuresFallBackToCPU(t *testing.T) {
 	r, c := &reversingRunner{}, &reversingGPU{}
 	g, task := newGPUFixture(t, r, c)
-	for i, s := range []struct{ failures, card, processor int }{{0, 1, 0}, {2, 3, 2}, {0, 4, 2}, {3, 7, 5}, {0, 7, 6}} {
+	for i, s := range []struct{ failures, gpuRuns, cpuRuns int }{{0, 1, 0}, {2, 3, 2}, {0, 4, 2}, {3, 7, 5}, {0, 7, 6}} {
 		c.failures = s.failures
 		for range max(1, s.failures) {
 			got, err := g.Run(t.Context(), task)
@@ -112,38 +114,39 @@ func TestGPUFailuresFallBackToCPU(t *testing.T) {
 				t.Fatalf("step %d: %v", i, err)
 			}
 		}
-		if c.runs != s.card || r.runs != s.processor {
-			t.Errorf("step %d: the card was asked %d times and the processor %d, want %+v", i, c.runs, r.runs, s)
+		if c.runs != s.gpuRuns || r.runs != s.cpuRuns {
+			t.Errorf("step %d: %d GPU runs and %d CPU runs, want %+v", i, c.runs, r.runs, s)
 		}
 	}
 }
 
-// TestCardOfNoUse: what ends at once, and what the orchestrator found too slow, is left to the processor.
+// The CPU runs the tasks that cannot succeed, and all tasks while the GPU has failed the
+// orchestrator's benchmark.
 func TestUnsuitableTasksRunOnCPU(t *testing.T) {
 	r, c := &reversingRunner{}, &reversingGPU{}
 	g, task := newGPUFixture(t, r, c)
 	for name, spoil := range map[string]func(*Task){
-		"short":          func(t *Task) { t.Input = t.Input[4:] },
-		"little fuel":    func(t *Task) { t.FuelLimit-- },
-		"little output":  func(t *Task) { t.MaxOutput = 1000 },
-		"another module": func(t *Task) { t.Module[0]++ },
-		"much shared":    func(t *Task) { t.Shared = &sandbox.Shared{Size: 1 << 62} },
+		"short":                func(t *Task) { t.Input = t.Input[4:] },
+		"too little fuel":      func(t *Task) { t.FuelLimit-- },
+		"output limit too low": func(t *Task) { t.MaxOutput = 1000 },
+		"another module":       func(t *Task) { t.Module[0]++ },
+		"too much shared data": func(t *Task) { t.Shared = &sandbox.Shared{Size: 1 << 62} },
 	} {
 		spoiled := task
 		spoil(&spoiled)
 		if _, err := g.Run(t.Context(), spoiled); err != nil || c.runs > 0 {
-			t.Errorf("%s: the card was asked %d times, %v", name, c.runs, err)
+			t.Errorf("%s: %d GPU runs, want 0; error %v", name, c.runs, err)
 		}
 	}
 	for i, sound := range []bool{false, true} {
 		g.setBenchmarkResult(sound)
 		if _, err := g.Run(t.Context(), task); err != nil || c.runs != i {
-			t.Errorf("measured as %v: the card was asked %d times, %v", sound, c.runs, err)
+			t.Errorf("benchmark passed = %v: %d GPU runs, error %v", sound, c.runs, err)
 		}
 	}
 }
 
-// TestCardIsStopped: a task that is cancelled goes to nobody else.
+// A task that is cancelled on the GPU is not retried on the CPU.
 func TestCancelledGPUTaskDoesNotFallBack(t *testing.T) {
 	r, c := &reversingRunner{}, &reversingGPU{}
 	g, task := newGPUFixture(t, r, c)
@@ -151,11 +154,11 @@ func TestCancelledGPUTaskDoesNotFallBack(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	c.corrupt = func([]byte) { cancel(why) }
 	if _, err := g.Run(ctx, task); !errors.Is(err, why) || r.runs > 0 {
-		t.Errorf("%v, the processor was asked %d times", err, r.runs)
+		t.Errorf("got error %v and %d CPU runs, want the cancellation and none", err, r.runs)
 	}
 }
 
-// TestCardGetsSharedData before each input, and fetches it once.
+// Shared data is loaded once and placed before each input.
 func TestGPUReceivesSharedData(t *testing.T) {
 	r, c := &reversingRunner{}, &reversingGPU{}
 	g, task := newGPUFixture(t, r, c)
@@ -180,6 +183,6 @@ func TestGPUReceivesSharedData(t *testing.T) {
 	}
 	task.Shared = &short
 	if _, err := g.Run(t.Context(), task); err != nil || r.runs != 1 {
-		t.Errorf("data that is gone: %v, the processor was asked %d times", err, r.runs)
+		t.Errorf("with unavailable shared data: error %v, %d CPU runs, want 1", err, r.runs)
 	}
 }

@@ -19,74 +19,88 @@ import (
 
 const mebibyte = 1 << 20
 
-// ErrConfig is what New and Validate wrap.
+// ErrConfig is wrapped by the errors that New and Validate return for an invalid configuration.
 var ErrConfig = errors.New("agent: bad configuration")
 
-// Config of an agent. The zero value of a field means the default that is named with it; Server, Runner and one of Key
-// and KeyFile have none.
+// Config configures an agent. Server, Runner and one of Key and KeyFile are required. For other
+// fields, the zero value selects the documented default.
 type Config struct {
-	// Server is the orchestrator's base URL: http or https. The session is at /ws/worker below it, blobs at /blob/.
+	// Server is the orchestrator's http or https base URL. Sessions use the path /ws/worker, and
+	// downloads use /blob/.
 	Server string
-	// Servers are further addresses of the same operator's orchestrators, for when the one before does not answer or
-	// closes. The doors that orchestrators name themselves come after them.
+	// Servers are the base URLs of other orchestrators of the same operator. They are tried in
+	// order when an orchestrator does not answer or shuts down. Gateway addresses that the
+	// orchestrators advertise are tried after them.
 	Servers []string
-	// OnlyNamed keeps the worker from the doors that orchestrators name.
+	// OnlyNamed restricts the worker to Server and Servers. Advertised gateway addresses are
+	// ignored.
 	OnlyNamed bool
-	// Key is the worker's identity. KeyFile names a file that holds it, made if it is not there (see LoadKey).
+	// Key is the worker's identity. If it is nil, the key is read from KeyFile, which is created if
+	// necessary (see [LoadKey]).
 	Key     ed25519.PrivateKey
 	KeyFile string
-	// OwnerKey, if set, proves who owns the worker.
+	// OwnerKey, if set, signs a proof that the worker belongs to the owner of this key.
 	OwnerKey ed25519.PrivateKey
 
 	// Runner runs modules. The agent does not close it.
 	Runner Runner
-	// Card, if set, computes kernels that suit it, once it has computed samples as Runner does. The agent does not close it.
+	// Card, if set, is a GPU that runs the kernels that suit it. It is used only after it has
+	// produced the same outputs as Runner on sample kernels. The agent does not close it.
 	Card GPU
-	// Runners is how many tasks run at once. Default: the number of processors.
+	// Runners is the number of tasks that run concurrently. Default: GOMAXPROCS.
 	Runners int
-	// Prefetch is how many tasks are asked for per runner, the running one included. Default 2.
+	// Prefetch is the number of tasks to request per runner, including the running one. Default 2.
 	Prefetch int
-	// Profile is the claim. Missing figures are filled in: mflops by Measure, the others by what is known of this
-	// machine. Its gpu names Card, and is left out when that is given no kernels.
+	// Profile is the capacity that the worker declares. A missing Mflops is filled in by Measure,
+	// and other missing values from this machine's properties. Its Gpu field describes Card, and is
+	// omitted if the GPU fails its self-test.
 	Profile *eventv1.Profile
-	// Measure finds out how many milli-GFLOPS the runner makes. Default: none, 4,000 are claimed.
+	// Measure returns the runner's speed in MFLOPS. If it is nil, the worker declares 4,000.
 	Measure func(ctx context.Context, r Runner) (mflops uint64, err error)
-	// MaxAllocation is the largest memory of a module that the runner allows, in bytes. Default 512 MiB.
+	// MaxAllocation is the largest module memory that the runner allows, in bytes. Default 512 MiB.
 	MaxAllocation uint64
-	// Version of the software, for the profile. Default "shardy".
+	// Version is the software version to report in the profile. Default "shardy".
 	Version string
 
-	// MaxPayload is the largest input that is taken, in bytes. Default 64 MiB.
+	// MaxPayload is the largest input that is accepted, in bytes. Default 64 MiB.
 	MaxPayload uint64
-	// MaxBlob is the largest module that is fetched, in bytes. Default 64 MiB.
+	// MaxBlob is the largest module or part of shared data that is downloaded, in bytes. Default 64
+	// MiB.
 	MaxBlob uint64
-	// CacheBytes bounds the modules kept in memory. Default 64 MiB.
+	// CacheBytes limits the total size of the blobs cached in memory. Default 64 MiB.
 	CacheBytes uint64
-	// CacheDir, if set, keeps modules and shared data on disk too; they are checked when they are read.
+	// CacheDir, if set, is a directory in which modules and shared data are cached. Their hashes
+	// are verified on every read.
 	CacheDir string
-	// DiskBytes bounds what is in that folder; the oldest gives way. Default 1 GiB.
+	// DiskBytes limits the size of CacheDir. The least recently used files are deleted first.
+	// Default 1 GiB.
 	DiskBytes int64
 
-	// MinBackoff and MaxBackoff bound the pause before the next connection: a random part of MinBackoff doubled with
-	// every failure. A connection that broke after it had stood is tried anew at once. Defaults 250 ms and 30 s.
+	// MinBackoff and MaxBackoff control the pause before reconnecting. It is random, up to a limit
+	// that starts at MinBackoff and doubles with each failure until it reaches MaxBackoff. When an
+	// established session breaks, the agent reconnects without a pause. Defaults 250 ms and 30 s.
 	MinBackoff, MaxBackoff time.Duration
-	// HandshakeTimeout bounds the way to Welcome. Default 15 s.
+	// HandshakeTimeout limits the time to connect, and then the time until the Welcome message.
+	// Default 15 s.
 	HandshakeTimeout time.Duration
-	// DrainTimeout bounds how long Run goes on with what it has begun after its context has ended. Default 60 s.
+	// DrainTimeout limits how long Run waits for running tasks after its context has ended. Default
+	// 60 s.
 	DrainTimeout time.Duration
 
-	// Unsigned leaves out the attestation, for measurements of an orchestrator whose policy does not ask for one.
+	// Unsigned omits the signature (attestation) from results. It is meant for benchmarks of an
+	// orchestrator whose policy does not require one.
 	Unsigned bool
-	// Dishonesty, if set, may change a result before it is signed. It exists for demonstrations and tests of
-	// verification: an agent that has it is a liar.
+	// Dishonesty, if set, may alter a result before it is signed. It makes the worker dishonest,
+	// for demonstrations and tests of verification.
 	Dishonesty func(t Task, r *Result)
 
-	// OnReceipt, if set, is given every receipt that the orchestrator signs, on the goroutine that reads: it MUST NOT wait
-	// for the agent, and MUST NOT change what it is given.
+	// OnReceipt, if set, is called with every receipt that the orchestrator signs. It runs on the
+	// goroutine that reads the socket, so it MUST NOT wait for the agent. It MUST NOT modify its
+	// argument.
 	OnReceipt func(Receipt)
-	// OnSession, if set, hears of every session that was admitted.
+	// OnSession, if set, is called each time the orchestrator admits the worker.
 	OnSession func(tier uint32)
-	// HTTP fetches blobs. Default: a client with a timeout of 60 s.
+	// HTTP downloads blobs. Default: a client with a timeout of 60 s.
 	HTTP *http.Client
 	// Dial, if set, opens the network connection of a session. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)
@@ -103,24 +117,25 @@ func (c Config) Validate() error {
 func (c Config) withDefaults() (Config, error) {
 	for i, server := range append([]string{c.Server}, c.Servers...) {
 		u, err := url.Parse(server)
-		if strings.Contains(server, "@") && (err != nil || u.Host == "" || u.User != nil) { // it may hold a password: do not quote it
+		// the URL may contain a password, so do not quote it
+		if strings.Contains(server, "@") && (err != nil || u.Host == "" || u.User != nil) {
 			return c, fmt.Errorf("%w: server %d: want an http or https URL without a user name or password", ErrConfig, i+1)
 		}
 		if err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
-			return c, fmt.Errorf("%w: server %q is no http or https URL", ErrConfig, server)
+			return c, fmt.Errorf("%w: server %q is not an http or https URL", ErrConfig, server)
 		}
 	}
 	switch {
 	case len(c.Servers) > maxGateways:
-		return c, fmt.Errorf("%w: %d servers, at most %d", ErrConfig, len(c.Servers), maxGateways)
+		return c, fmt.Errorf("%w: %d additional servers, at most %d are allowed", ErrConfig, len(c.Servers), maxGateways)
 	case len(c.Key) == 0 && c.KeyFile == "":
-		return c, fmt.Errorf("%w: neither key nor key file", ErrConfig)
+		return c, fmt.Errorf("%w: either Key or KeyFile is required", ErrConfig)
 	case len(c.Key) != 0 && len(c.Key) != ed25519.PrivateKeySize:
-		return c, fmt.Errorf("%w: key of %d bytes", ErrConfig, len(c.Key))
+		return c, fmt.Errorf("%w: Key has %d bytes, want 64", ErrConfig, len(c.Key))
 	case len(c.OwnerKey) != 0 && len(c.OwnerKey) != ed25519.PrivateKeySize:
-		return c, fmt.Errorf("%w: owner key of %d bytes", ErrConfig, len(c.OwnerKey))
+		return c, fmt.Errorf("%w: OwnerKey has %d bytes, want 64", ErrConfig, len(c.OwnerKey))
 	case c.Runner == nil:
-		return c, fmt.Errorf("%w: no runner", ErrConfig)
+		return c, fmt.Errorf("%w: Runner is required", ErrConfig)
 	}
 	c.Server = strings.TrimSuffix(c.Server, "/")
 	c.Servers = slices.Clone(c.Servers)
@@ -147,18 +162,18 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	switch {
 	case c.Runners < 0 || c.Runners > 4096 || c.Prefetch < 0 || c.Prefetch > 4096:
-		return c, fmt.Errorf("%w: %d runners, prefetch %d", ErrConfig, c.Runners, c.Prefetch)
+		return c, fmt.Errorf("%w: %d runners with prefetch %d: both must be between 1 and 4096", ErrConfig, c.Runners, c.Prefetch)
 	case c.MinBackoff < 0 || c.MaxBackoff < c.MinBackoff:
-		return c, fmt.Errorf("%w: backoff %s to %s", ErrConfig, c.MinBackoff, c.MaxBackoff)
+		return c, fmt.Errorf("%w: backoff from %s to %s: the minimum must be positive and at most the maximum", ErrConfig, c.MinBackoff, c.MaxBackoff)
 	case c.HandshakeTimeout < 0 || c.DrainTimeout < 0:
-		return c, fmt.Errorf("%w: negative timeout", ErrConfig)
+		return c, fmt.Errorf("%w: HandshakeTimeout and DrainTimeout must not be negative", ErrConfig)
 	case c.MaxPayload > 1024*mebibyte || c.MaxBlob > 1024*mebibyte:
-		return c, fmt.Errorf("%w: payload or blob limit above 1 GiB", ErrConfig)
+		return c, fmt.Errorf("%w: MaxPayload and MaxBlob must be at most 1 GiB", ErrConfig)
 	}
 	return c, nil
 }
 
-// credits is how many tasks the agent holds at once.
+// credits returns the number of tasks that the agent is willing to hold at once.
 func (c Config) credits() uint32 { return uint32(c.Runners * c.Prefetch) }
 
 func setDefault[T comparable](field *T, value T) {

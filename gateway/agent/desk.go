@@ -14,39 +14,40 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// desk holds the agent's tasks from their arrival to their settlement, across sessions.
+// taskTable holds the agent's tasks from their arrival until the orchestrator settles them. It
+// outlives sessions.
 type taskTable struct {
 	agent *Agent
 
 	mu       sync.Mutex
-	wake     sync.Cond            // of mu: queue or closed changed
-	byToken  map[uint64]*heldTask // by token; guarded by mu
-	queue    []*heldTask          // to run, oldest first; guarded by mu
-	session  *session             // nil: not connected; guarded by mu
-	draining bool                 // takes nothing new; guarded by mu
+	wake     sync.Cond            // uses mu; signalled when queue or closed changes
+	byToken  map[uint64]*heldTask // guarded by mu
+	queue    []*heldTask          // tasks waiting to run, oldest first; guarded by mu
+	session  *session             // nil while disconnected; guarded by mu
+	draining bool                 // new tasks are refused; guarded by mu
 	closed   bool                 // guarded by mu
-	idle     chan struct{}        // closed when draining and items is empty; nil until asked for; guarded by mu
+	idle     chan struct{}        // created by whenEmpty, closed when byToken is empty; guarded by mu
 	stats    Stats                // guarded by mu
 	outbox   outbox               // guarded by mu
 }
 
-// Stats is what became of an agent's tasks.
+// Stats counts an agent's tasks by outcome.
 type Stats struct {
 	Taken, Recorded, Rejected, Stale, Failed, Cancelled uint64
-	Receipted                                           uint64 // recorded results that receipts were signed for
-	Forged                                              uint64 // receipts that were not signed as they should be
-	Held                                                int    // now
+	Receipted                                           uint64 // results for which a signed receipt arrived
+	Forged                                              uint64 // receipts that failed verification
+	Held                                                int    // tasks that the agent holds now
 }
 
-// item is one task. Its fields are fixed but for those that desk.mu guards.
+// heldTask is one task in the table. assign never changes, and input is released after the run.
 type heldTask struct {
 	assign *workerv1.TaskAssign
 	input  []byte
 
-	cancelled bool               // guarded by desk.mu
-	stop      context.CancelFunc // of the run; nil: not running; guarded by desk.mu
-	meta      []byte             // the encoded TaskResult; nil: no result yet; guarded by desk.mu
-	output    []byte             // guarded by desk.mu
+	cancelled bool               // removed from the table; guarded by taskTable.mu
+	stop      context.CancelFunc // cancels the run; nil unless running; guarded by taskTable.mu
+	meta      []byte             // the encoded TaskResult, nil until there is one; guarded by taskTable.mu
+	output    []byte             // guarded by taskTable.mu
 }
 
 func newTaskTable(a *Agent) *taskTable {
@@ -55,11 +56,14 @@ func newTaskTable(a *Agent) *taskTable {
 	return d
 }
 
-// take puts a task on the desk. It reports whether it is to be acknowledged.
+// add queues a task, and reports whether it should be acknowledged. It refuses new tasks while the
+// agent drains.
 func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte) bool {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	if it := tt.byToken[m.GetToken()]; it != nil { // the orchestrator that was told of it may be gone, or have had no room
+	// redelivery: the orchestrator that received the result may have exited, or lacked the capacity
+	// for it
+	if it := tt.byToken[m.GetToken()]; it != nil {
 		if s := tt.session; s != nil && it.meta != nil {
 			s.sendResult(it.meta, it.output, m.GetToken())
 		}
@@ -76,7 +80,7 @@ func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte) bool {
 	return true
 }
 
-// work runs tasks until the desk is closed.
+// runLoop runs tasks until the table is closed.
 func (tt *taskTable) runLoop(ctx context.Context) {
 	for {
 		it, run := tt.dequeue(ctx)
@@ -88,7 +92,8 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 	}
 }
 
-// pick waits for a task. The context ends when the task is cancelled.
+// dequeue waits for the next task, and returns it with a context that ends when the task is
+// cancelled. It returns nil once the table is closed.
 func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -126,7 +131,7 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (Result, error) {
 		}
 		r, err := tt.agent.cfg.Runner.Run(ctx, t)
 		if errors.Is(err, sandbox.ErrNotLoaded) && !retried {
-			blobs.forget(t.Module) // the runner keeps only so many
+			blobs.forget(t.Module) // the runner has evicted the module
 			continue
 		}
 		if err == nil && tt.agent.cfg.Dishonesty != nil {
@@ -136,7 +141,7 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (Result, error) {
 	}
 }
 
-// done reports a result, or that there is none.
+// finish sends a task's result to the orchestrator, or reports that the task failed.
 func (tt *taskTable) finish(it *heldTask, r Result, err error) {
 	var meta []byte
 	var out sentResult
@@ -161,7 +166,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, err error) {
 	}
 	tt.mu.Unlock()
 	if s == nil {
-		return // the next session sends it; a failure is told by not holding the token
+		return // the next session sends the result, or reveals a failure by not listing the token
 	}
 	if err == nil {
 		s.sendResult(meta, r.Output, it.assign.GetToken())
@@ -173,7 +178,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, err error) {
 	}}})
 }
 
-// encode signs a result.
+// encodeResult signs a result and encodes its message.
 func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, error) {
 	m, a := it.assign, tt.agent
 	statement := proof.Statement{
@@ -195,7 +200,8 @@ func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, e
 	return meta, out, err
 }
 
-// settled ends the keeping of results: they are in the log, or will never be.
+// settle removes the tasks that the orchestrator has settled. Their results are either in its log
+// or will never be.
 func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
 	n := uint64(len(m.GetTokens()))
 	tt.mu.Lock()
@@ -226,7 +232,7 @@ func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
 	}
 }
 
-// cancel drops tasks and stops their runs.
+// cancel removes tasks and stops their runs.
 func (tt *taskTable) cancel(tokens []uint64) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -238,7 +244,7 @@ func (tt *taskTable) cancel(tokens []uint64) {
 	}
 }
 
-// remove takes a task off the desk. The caller holds mu.
+// remove deletes a task and stops its run. The caller holds mu.
 func (tt *taskTable) remove(token uint64) {
 	it, ok := tt.byToken[token]
 	if !ok {
@@ -253,7 +259,7 @@ func (tt *taskTable) remove(token uint64) {
 	tt.checkIdle()
 }
 
-// held lists what the agent still has.
+// heldTokens returns the tokens of the agent's tasks, at most wire.MaxTokens of them.
 func (tt *taskTable) heldTokens() []uint64 {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -267,7 +273,7 @@ func (tt *taskTable) heldTokens() []uint64 {
 	return tokens
 }
 
-// resume drops what no longer counts.
+// resume removes the held tasks that the orchestrator did not resume after a reconnect.
 func (tt *taskTable) resume(held, resumed []uint64) {
 	keep := make(map[uint64]bool, len(resumed))
 	for _, token := range resumed {
@@ -282,7 +288,8 @@ func (tt *taskTable) resume(held, resumed []uint64) {
 	}
 }
 
-// attach makes s the session that results go to, and sends it those that no session has settled.
+// attach makes s the current session. It resends the unsettled results, and acknowledges the other
+// tasks again.
 func (tt *taskTable) attach(s *session) {
 	tt.mu.Lock()
 	tt.session = s
@@ -322,8 +329,8 @@ func (tt *taskTable) drain() {
 	tt.draining = true
 }
 
-// handBack takes the tasks off the desk that have no result yet, those that run only if all is set, and returns their
-// tokens and how many are left.
+// removeUnfinished removes the tasks that are waiting to run and, if all is set, the running ones
+// too. It returns their tokens and the number of tasks that remain.
 func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -342,7 +349,7 @@ func (tt *taskTable) isDraining() bool {
 	return tt.draining
 }
 
-// empty is closed when the desk, which is draining, has nothing left.
+// whenEmpty returns a channel that is closed when no tasks remain. It is used while draining.
 func (tt *taskTable) whenEmpty() <-chan struct{} {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -354,7 +361,7 @@ func (tt *taskTable) whenEmpty() <-chan struct{} {
 	return c
 }
 
-// checkIdle announces an empty desk. The caller holds mu.
+// checkIdle closes the channel of whenEmpty if no tasks remain. The caller holds mu.
 func (tt *taskTable) checkIdle() {
 	if tt.idle != nil && len(tt.byToken) == 0 {
 		close(tt.idle)
@@ -362,7 +369,7 @@ func (tt *taskTable) checkIdle() {
 	}
 }
 
-// close ends the runners; runs under way are stopped by their context.
+// close makes runLoop return. Runs in progress are stopped by their context, not by close.
 func (tt *taskTable) close() {
 	tt.mu.Lock()
 	tt.closed = true

@@ -1,7 +1,8 @@
-// Package agent is the far side of the worker wire: it keeps a session with an orchestrator, runs the tasks it is
-// given, and hands the results back signed.
+// Package agent implements the worker's side of the worker protocol. An [Agent] keeps a session
+// with an orchestrator, runs the tasks that it is assigned, and returns signed results.
 //
-// It promises that a result is kept until the orchestrator has settled it, over any number of reconnects, and that
-// nothing it was sent is believed before its digest, or the signature under a receipt, was checked. It does not promise
-// that a task survives the agent's own process: what it forgets is stripped from it and goes to another worker.
+// The agent keeps each result, across any number of reconnects, until the orchestrator has settled
+// it. It verifies the digest of all data that it receives, and the signature of every receipt,
+// before using them. Tasks are held in memory only: if the process exits, the orchestrator
+// reassigns them to other workers.
 package agent

@@ -17,31 +17,35 @@ import (
 
 const (
 	workerPath = "/ws/worker"
-	// maxDoors and maxDoorURL bound what is kept of the doors that orchestrators name.
+	// maxGateways and maxGatewayURL limit the number and the length of advertised gateway
+	// addresses.
 	maxGateways, maxGatewayURL = 64, 512
-	// fetchFrom is how many orchestrators are asked for a blob.
+	// maxFetchSources is the number of orchestrators that are asked for a blob before the download
+	// fails.
 	maxFetchSources = 3
 )
 
-// errStranger means that an address which one orchestrator named belongs to another by now: what the worker has is not
-// even named there, because that one would have it dropped.
-var errWrongServerKey = errors.New("agent: not the orchestrator that was named: it has another key")
+// errWrongServerKey means that an advertised gateway address now belongs to an orchestrator with a
+// different key. The worker disconnects before it lists its tasks, because that orchestrator would
+// make it drop them.
+var errWrongServerKey = errors.New("agent: the orchestrator at the advertised address has an unexpected key")
 
-// door is where an orchestrator can be found.
+// gatewayAddr is the address of one orchestrator's worker gateway.
 type gatewayAddr struct {
 	base string // http or https URL
-	key  []byte // that the orchestrator must show; nil: the user named the address
+	key  []byte // key that the orchestrator must present; nil for an address that the user configured
 }
 
-// doors are the orchestrators of one operator: first those that the user named, then those that they name themselves.
+// gatewayList holds the addresses of one operator's orchestrators: first the configured ones, then
+// those that the orchestrators advertise.
 type gatewayList struct {
-	configuredOnly bool // only the user's
+	configuredOnly bool // advertised addresses are ignored
 
 	mu         sync.Mutex
 	configured []gatewayAddr // guarded by mu
 	advertised []gatewayAddr // guarded by mu
-	active     gatewayAddr   // the one in use, or tried last; guarded by mu
-	tried      int           // of this round; guarded by mu
+	active     gatewayAddr   // the address in use, or the last one tried; guarded by mu
+	tried      int           // failed addresses in the current round; guarded by mu
 }
 
 func newGatewayList(cfg Config) *gatewayList {
@@ -55,29 +59,29 @@ func newGatewayList(cfg Config) *gatewayList {
 	return d
 }
 
-// now is the door in use.
+// current returns the address in use.
 func (l *gatewayList) current() gatewayAddr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.active
 }
 
-// all lists the doors, the one in use first. The caller holds mu.
+// all returns every address, starting with the one in use. The caller holds mu.
 func (l *gatewayList) all() []gatewayAddr {
 	list := slices.Concat(l.configured, l.advertised)
 	i := max(slices.IndexFunc(list, func(x gatewayAddr) bool { return x.base == l.active.base }), 0)
 	return slices.Concat(list[i:], list[:i])
 }
 
-// others are the doors to try instead of the one in use.
+// others returns the addresses to try instead of the one in use.
 func (l *gatewayList) others() []gatewayAddr {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.all()[1:]
 }
 
-// next turns to the next door. It reports false when all have been tried since the last rest: then the first one's turn
-// comes after a pause.
+// advance switches to the next address and returns true. If every address has been tried in this
+// round, it goes back to the first and returns false; the caller should then pause.
 func (l *gatewayList) advance() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -89,14 +93,15 @@ func (l *gatewayList) advance() bool {
 	return false
 }
 
-// stay begins a new round at a door that has let the worker in.
+// markConnected records that an address works, and starts a new round from it.
 func (l *gatewayList) markConnected(at gatewayAddr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.active, l.tried = at, 0
 }
 
-// learn takes the doors that an orchestrator names, in any order: else all workers of one that dies would go to the same.
+// learn replaces the advertised addresses. It shuffles them, so that the workers of a failed
+// orchestrator do not all move to the same one.
 func (l *gatewayList) learn(urls []string, key []byte) {
 	if l.configuredOnly || len(urls) == 0 {
 		return
@@ -110,7 +115,7 @@ func (l *gatewayList) learn(urls []string, key []byte) {
 			advertised = append(advertised, x)
 		}
 	}
-	if l.active.key != nil { // it does not name itself
+	if l.active.key != nil { // an orchestrator does not advertise its own address
 		add(l.active)
 	}
 	for _, i := range rand.Perm(len(urls)) {
@@ -121,15 +126,16 @@ func (l *gatewayList) learn(urls []string, key []byte) {
 	l.advertised = advertised
 }
 
-// forget drops a door that is a stranger's.
+// forget removes an advertised address that turned out to belong to a different orchestrator.
 func (l *gatewayList) forget(x gatewayAddr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.advertised = slices.DeleteFunc(l.advertised, func(y gatewayAddr) bool { return x.base == y.base })
 }
 
-// baseOf turns the WebSocket URL of a door into the orchestrator's base URL. Who is reached in secret sends nobody to a
-// door in the open.
+// baseURL converts a gateway's WebSocket URL to the orchestrator's base URL, and reports whether
+// the URL is acceptable. If requireTLS is set it accepts only wss, so that a worker that uses TLS
+// is never redirected to a plaintext address.
 func baseURL(text string, requireTLS bool) (string, bool) {
 	u, err := url.Parse(text)
 	if err != nil || len(text) > maxGatewayURL || u.Host == "" || u.User != nil || u.RawQuery != "" || u.Fragment != "" ||
@@ -140,7 +146,8 @@ func baseURL(text string, requireTLS bool) (string, bool) {
 	return strings.TrimSuffix(strings.TrimSuffix(u.String(), "/"), workerPath), true
 }
 
-// elsewhere reports whether another door may help where a session ended so, or where none came about.
+// shouldFailOver reports whether another gateway might succeed after a session, or a connection
+// attempt, failed with err.
 func shouldFailOver(err error, connected bool) bool {
 	var refused *socket.ErrRefused
 	if errors.As(err, &refused) {

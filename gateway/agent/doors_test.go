@@ -13,12 +13,12 @@ func bases(list []gatewayAddr) (b []string) {
 	return b
 }
 
-// The user's addresses come first, each door has its turn once, and then there is a rest.
+// Configured addresses come first, and each address is tried once per round.
 func TestGatewaysAreTriedInOrder(t *testing.T) {
 	d := newGatewayList(Config{Server: "http://a", Servers: []string{"http://b", "http://a"}})
 	d.learn([]string{"ws://c/ws/worker", "ws://b/ws/worker", "http://d", "ws://", "ws://user@e", "ftp://f", "%"}, []byte("key"))
 	if got := bases(append([]gatewayAddr{d.current()}, d.others()...)); !slices.Equal(got, []string{"http://a", "http://b", "http://c"}) {
-		t.Fatalf("doors %v", got)
+		t.Fatalf("addresses are %v", got)
 	}
 	for round := range 2 {
 		for _, want := range []string{"http://b", "http://c"} {
@@ -33,16 +33,16 @@ func TestGatewaysAreTriedInOrder(t *testing.T) {
 	d.advance()
 	d.advance()
 	d.markConnected(d.current())
-	d.learn([]string{"ws://d"}, []byte("key")) // c names others, not itself
+	d.learn([]string{"ws://d"}, []byte("key")) // c advertises others, not itself
 	if got := bases(append([]gatewayAddr{d.current()}, d.others()...)); !slices.Equal(got, []string{"http://c", "http://d", "http://a", "http://b"}) {
-		t.Fatalf("doors at c: %v", got)
+		t.Fatalf("addresses while connected to c are %v", got)
 	}
 	if d.advance(); string(d.current().key) != "key" {
-		t.Fatal("any key will do at a door that an orchestrator named")
+		t.Fatal("an advertised address does not require the orchestrator's key")
 	}
 	d.forget(d.current())
 	if got := bases(d.others()); slices.Contains(got, "http://d") {
-		t.Fatalf("a stranger is still among %v", got)
+		t.Fatalf("the forgotten address is still in %v", got)
 	}
 }
 
@@ -54,14 +54,14 @@ func TestGatewayListIsBounded(t *testing.T) {
 	d := newGatewayList(Config{Server: "https://a"})
 	d.learn(append(urls, "ws://in.the.open"), nil)
 	if got := bases(d.others()); len(got) != maxGateways || slices.Contains(got, "http://in.the.open") {
-		t.Fatalf("%d doors: %v", len(got), got)
+		t.Fatalf("%d addresses: %v", len(got), got)
 	}
-	d.learn(nil, nil) // one that knows of no others says nothing about them
+	d.learn(nil, nil) // an empty list leaves the addresses unchanged
 	if n := len(d.others()); n != maxGateways {
-		t.Fatalf("%d doors left", n)
+		t.Fatalf("%d addresses remain after an empty list", n)
 	}
 	only := newGatewayList(Config{Server: "http://a", OnlyNamed: true})
 	if only.learn([]string{"ws://b"}, nil); len(only.others()) != 0 {
-		t.Fatalf("learned %v", only.others())
+		t.Fatalf("OnlyNamed did not ignore %v", only.others())
 	}
 }

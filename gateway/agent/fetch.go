@@ -11,8 +11,9 @@ import (
 	"net/url"
 )
 
-// fetch asks the orchestrator of the session, then others: each can read all that its operator's can. What came before a
-// connection broke is not asked for again.
+// fetch downloads a blob from the current orchestrator or, failing that, from others. All
+// orchestrators of one operator can read the same blobs. An interrupted download resumes where it
+// stopped.
 func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (data []byte, err error) {
 	from := append([]gatewayAddr{l.gateways.current()}, l.gateways.others()...)
 	for _, addr := range from[:min(len(from), maxFetchSources)] {
@@ -25,7 +26,7 @@ func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (da
 			if ctx.Err() != nil {
 				return nil, errors.Join(err, failed)
 			}
-			if len(data) <= before { // no headway
+			if len(data) <= before { // no progress
 				err = errors.Join(err, failed)
 				break
 			}
@@ -34,7 +35,8 @@ func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (da
 	return nil, err
 }
 
-// fetchFrom asks for a blob, or for the rest of it. With an error it returns what is there by now, which may be nothing.
+// fetchFrom downloads a blob from one orchestrator, continuing after the bytes in have. On error it
+// returns the bytes received so far, which may be none.
 func (l *blobStore) fetchFrom(ctx context.Context, base string, name [32]byte, ticket string, have []byte) ([]byte, error) {
 	blobURL := base + "/blob/" + hex.EncodeToString(name[:])
 	if ticket != "" {

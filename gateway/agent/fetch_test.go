@@ -14,15 +14,15 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// breaking serves one blob, and cuts every connection after some bytes.
+// flakyBlobServer serves one blob, and aborts each response after a number of bytes.
 type flakyBlobServer struct {
 	data        []byte
-	after       int // bytes per answer; 0: all
+	after       int // bytes per response; 0 means no limit
 	ignoreRange bool
 
 	mu     sync.Mutex
 	sent   int
-	ranges []string // ranges
+	ranges []string // the Range header of each request
 }
 
 func (b *flakyBlobServer) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,8 @@ func newTestBlobStore(t *testing.T, server *httptest.Server, dir string) *blobSt
 	return newBlobStore(cfg)
 }
 
-// What came before a connection broke is not sent again, and the next worker on the machine finds it all on disk.
+// An interrupted download resumes without repeating bytes, and the next worker on the machine finds
+// the blob on disk.
 func TestInterruptedDownloadResumes(t *testing.T) {
 	b := &flakyBlobServer{data: bytes.Repeat([]byte("0123456789"), 100_000), after: 300_000}
 	server := httptest.NewServer(b)
@@ -77,25 +78,25 @@ func TestInterruptedDownloadResumes(t *testing.T) {
 	}
 	server.Close()
 	if b.sent != len(b.data) || len(b.ranges) != 4 || b.ranges[3] != "bytes=900000-" {
-		t.Errorf("%d bytes sent for %d: %q", b.sent, len(b.data), b.ranges)
+		t.Errorf("sent %d bytes for a blob of %d; ranges %q", b.sent, len(b.data), b.ranges)
 	}
 }
 
-// A server that knows no ranges, breaks off, and makes no headway is given up.
+// A download fails if the server ignores ranges and always aborts at the same offset.
 func TestDownloadWithoutProgressFails(t *testing.T) {
 	b := &flakyBlobServer{data: make([]byte, 1000), after: 300, ignoreRange: true}
 	server := httptest.NewServer(b)
 	defer server.Close()
 	if _, err := newTestBlobStore(t, server, "").get(t.Context(), sha256.Sum256(b.data), "a ticket"); err == nil {
-		t.Error("got what never came")
+		t.Error("the download succeeded although the server never sent the whole blob")
 	}
 	server.Close()
 	if len(b.ranges) != 2 {
-		t.Errorf("%d requests", len(b.ranges))
+		t.Errorf("%d requests, want 2", len(b.ranges))
 	}
 }
 
-// Sandboxes that want the same data at the same time have it fetched once.
+// Concurrent requests for the same shared data cause one download.
 func TestSharedDataIsFetchedOnce(t *testing.T) {
 	b := &flakyBlobServer{data: []byte("weights")}
 	server := httptest.NewServer(b)
@@ -120,6 +121,6 @@ func TestSharedDataIsFetchedOnce(t *testing.T) {
 	all.Wait()
 	server.Close()
 	if len(b.ranges) != 1 || len(l.locks) != 0 {
-		t.Errorf("%d requests, %d turns left", len(b.ranges), len(l.locks))
+		t.Errorf("%d requests and %d remaining locks, want 1 and 0", len(b.ranges), len(l.locks))
 	}
 }

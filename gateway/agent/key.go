@@ -14,11 +14,12 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// ErrKey means that a key file is not one, or that others may read it.
+// ErrKey means that a key file is malformed or that other users can access it.
 var ErrKey = errors.New("agent: bad key file")
 
-// LoadKey reads a worker's key: the 32 bytes of the ed25519 seed as one line of hex, in a file that nobody else may
-// read. A file that is not there is made; two processes that make it at once get the same key.
+// LoadKey reads a worker's key from a file that contains the 32-byte Ed25519 seed as one line of
+// hex. Only its owner may have access to the file. LoadKey creates the file if it does not exist;
+// two processes that do so concurrently get the same key.
 func LoadKey(path string) (ed25519.PrivateKey, error) {
 	key, err := readKey(path)
 	if !errors.Is(err, fs.ErrNotExist) {
@@ -36,7 +37,7 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 		return nil, err
 	}
 	if runtime.GOOS != "windows" && info.Mode().Perm()&0o077 != 0 {
-		return nil, fmt.Errorf("%w: %s may be read by others (mode %o)", ErrKey, path, info.Mode().Perm())
+		return nil, fmt.Errorf("%w: %s is accessible to other users (mode %o); restrict it with chmod 600", ErrKey, path, info.Mode().Perm())
 	}
 	data, err := written.File(path, 1024)
 	if errors.Is(err, written.ErrTooLarge) {
@@ -47,12 +48,13 @@ func readKey(path string) (ed25519.PrivateKey, error) {
 	}
 	seed, err := hex.DecodeString(written.Line(data))
 	if err != nil || len(seed) != ed25519.SeedSize {
-		return nil, fmt.Errorf("%w: %s does not hold 32 bytes of hex", ErrKey, path)
+		return nil, fmt.Errorf("%w: %s must contain one line of 64 hexadecimal digits", ErrKey, path)
 	}
 	return ed25519.NewKeyFromSeed(seed), nil
 }
 
-// createKey writes the whole file before it gets its name: a crash leaves no half key.
+// createKey writes a temporary file and then links it into place, so that a crash cannot leave a
+// partial key.
 func createKey(path string) error {
 	if err := os.MkdirAll(filepath.Dir(path), 0o700); err != nil {
 		return err
@@ -70,5 +72,5 @@ func createKey(path string) error {
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {
 		return err
 	}
-	return os.Link(f.Name(), path) // fails where a file is already
+	return os.Link(f.Name(), path) // fails if path exists
 }

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// move leaves an orchestrator that has asked for it, as soon as another one answers. It tries the suggested WebSocket URLs
-// first. The worker keeps its tasks.
+// move handles an orchestrator's request to reconnect elsewhere. It closes this session as soon as
+// another orchestrator answers, and tries the suggested WebSocket URLs first. The worker keeps its
+// tasks.
 func (s *session) move(ctx, sessionCtx context.Context, suggested []string) {
 	for failures := 0; ; failures++ {
 		for _, addr := range suggestedFirst(s.agent.gateways.others(), suggested) {
@@ -19,17 +20,17 @@ func (s *session) move(ctx, sessionCtx context.Context, suggested []string) {
 				}
 			}
 			if err != nil {
-				s.agent.cfg.Log.Debug("another orchestrator does not answer", "server", addr.base, "cause", err)
+				s.agent.cfg.Log.Debug("cannot connect to another orchestrator", "server", addr.base, "cause", err)
 				continue
 			}
 			s.awaitReceipts(sessionCtx)
-			if ctx.Err() != nil || sessionCtx.Err() != nil { // the agent stops, or the session ended by itself
+			if ctx.Err() != nil || sessionCtx.Err() != nil { // the agent is stopping, or the session has already ended
 				_ = next.conn.Close()
 				return
 			}
 			s.agent.gateways.markConnected(addr)
 			s.moved.Store(next)
-			_ = s.conn.Close() // without a goodbye: that would be one for the tasks too
+			_ = s.conn.Close() // no close frame, which would give up the tasks
 			return
 		}
 		select {
@@ -42,7 +43,7 @@ func (s *session) move(ctx, sessionCtx context.Context, suggested []string) {
 	}
 }
 
-// preferring moves the servers that the WebSocket URLs name to the front of the list.
+// suggestedFirst moves the servers that match the WebSocket URLs to the front of the list.
 func suggestedFirst(servers []gatewayAddr, urls []string) []gatewayAddr {
 	var first, rest []gatewayAddr
 	for _, server := range servers {

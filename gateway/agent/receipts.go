@@ -11,39 +11,42 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// Receipt is what an orchestrator has signed about this worker's results: exactly one of Recorded, Refused and Rejected
-// is set. Its signature is in order.
+// Receipt is an orchestrator's signed statement about this worker. Exactly one of Recorded (results
+// were recorded), Refused (a result was rejected) and Rejected (admission was refused) is set. The
+// signature has been verified.
 type Receipt struct {
-	Orchestrator []byte // key
+	Orchestrator []byte // public key
 	Recorded     *workerv1.Receipts
-	Results      *workerv1.ReceiptsBody // what Recorded says
-	Strange      int                    // results of Recorded that this worker did not send, or not so
+	Results      *workerv1.ReceiptsBody // the decoded body of Recorded
+	Strange      int                    // number of Results that do not match any result that this worker sent
 
-	Refused *workerv1.TaskSettled // one token
-	Job     string                // of Refused
-	Slot    uint32                // of Refused
+	Refused *workerv1.TaskSettled // has exactly one token
+	Job     string                // job of the refused result
+	Slot    uint32                // slot of the refused result
 
 	Rejected *workerv1.Rejected
 }
 
-// maxUnreceipted is how many results are remembered until their receipts come. A receipt comes within seconds: beyond
-// this the oldest are forgotten, and what a receipt says of them can no longer be compared.
+// maxUnreceipted is the number of results that are remembered until their receipts arrive, which
+// normally takes seconds. Beyond this the oldest are forgotten, and their receipts can no longer be
+// checked against them.
 const maxUnreceipted = 16_384
 
-// sent is a result on its way to its receipt.
+// sentResult is a result whose receipt has not arrived yet.
 type sentResult struct {
 	job      string
 	slot     uint32
 	checksum [32]byte
-	recorded bool // the orchestrator says so; its receipt is to come
+	recorded bool // the orchestrator has settled it as recorded, so a receipt is due
 }
 
-// outbox remembers results from their sending to their receipts, across sessions. Its owner guards it.
+// outbox remembers sent results until their receipts arrive, across sessions. The caller provides
+// the locking.
 type outbox struct {
 	results  map[uint64]*sentResult // by token
-	order    []uint64               // oldest first, those that are gone included
-	awaiting int                    // results that were recorded and have no receipt
-	idle     chan struct{}          // closed when owed is 0; nil until asked for
+	order    []uint64               // tokens, oldest first; includes removed ones
+	awaiting int                    // number of recorded results without a receipt
+	idle     chan struct{}          // created by allReceipted, closed when awaiting is 0
 }
 
 func (o *outbox) put(token uint64, s sentResult) {
@@ -60,7 +63,7 @@ func (o *outbox) put(token uint64, s sentResult) {
 	}
 }
 
-// take forgets a result and returns it, or nil.
+// remove deletes a result and returns it. It returns nil for an unknown token.
 func (o *outbox) remove(token uint64) *sentResult {
 	s := o.results[token]
 	if s == nil {
@@ -74,7 +77,7 @@ func (o *outbox) remove(token uint64) *sentResult {
 	return s
 }
 
-// recorded notes that the orchestrator owes a receipt.
+// markRecorded notes that a receipt is due for the result.
 func (o *outbox) markRecorded(token uint64) {
 	if s := o.results[token]; s != nil && !s.recorded {
 		s.recorded = true
@@ -82,7 +85,7 @@ func (o *outbox) markRecorded(token uint64) {
 	}
 }
 
-// paid is closed when no receipt is owed.
+// allReceipted returns a channel that is closed when no receipt is due.
 func (o *outbox) allReceipted() <-chan struct{} {
 	if o.idle == nil {
 		o.idle = make(chan struct{})
@@ -99,36 +102,37 @@ func (o *outbox) notifyIfIdle() {
 	}
 }
 
-// receipts takes receipts for recorded results. What is not signed as it should be is of no use to anybody; what is
-// signed, but speaks of something that was never sent so, is kept: it is proof that the orchestrator confuses results.
+// handleReceipts verifies a batch of receipts and passes it to Config.OnReceipt. A batch that fails
+// verification is dropped. A correctly signed batch that does not match the sent results is passed
+// on, because it proves that the orchestrator mixes up results.
 func (s *session) handleReceipts(m *workerv1.Receipts) {
 	a := s.agent
 	body, err := proof.VerifyRecorded(s.serverKey, a.public, m)
 	if err != nil {
 		a.tasks.countForged()
-		a.cfg.Log.Warn("the orchestrator's receipt proves nothing", "error", err, "orchestrator", hex.EncodeToString(s.serverKey))
+		a.cfg.Log.Warn("ignoring a receipt that failed verification", "error", err, "orchestrator", hex.EncodeToString(s.serverKey))
 		return
 	}
 	mismatches := a.tasks.checkReceipts(body.Results)
 	if mismatches > 0 {
-		a.cfg.Log.Warn("the orchestrator signs for results that were not sent so", "results", mismatches,
+		a.cfg.Log.Warn("the orchestrator signed receipts that do not match the results that were sent", "results", mismatches,
 			"orchestrator", hex.EncodeToString(s.serverKey))
 	}
 	a.deliverReceipt(Receipt{Orchestrator: s.serverKey, Recorded: m, Results: body, Strange: mismatches})
 }
 
-// forged counts a receipt that proves nothing.
+// countForged counts a receipt that failed verification.
 func (tt *taskTable) countForged() {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	tt.stats.Forged++
 }
 
-// receiptWait is how long a worker that is done waits for its last receipts. An orchestrator sends them at once to
-// workers that drain.
+// receiptWait is how long a worker waits for its last receipts before it disconnects. An
+// orchestrator sends receipts immediately to a worker that is draining.
 const receiptWait = time.Second
 
-// awaitReceipts waits until there is a receipt for every recorded result.
+// awaitReceipts waits until every recorded result has its receipt, for at most receiptWait.
 func (s *session) awaitReceipts(sessionCtx context.Context) {
 	s.agent.tasks.mu.Lock()
 	done := s.agent.tasks.outbox.allReceipted()
@@ -142,7 +146,8 @@ func (s *session) awaitReceipts(sessionCtx context.Context) {
 	}
 }
 
-// receipted compares what an orchestrator says it has recorded with what was sent, and counts what does not agree.
+// checkReceipts compares receipts with the results that were sent, and returns the number that do
+// not match.
 func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatches int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -158,7 +163,9 @@ func (tt *taskTable) checkReceipts(results []*workerv1.RecordedResult) (mismatch
 	return mismatches
 }
 
-// refusal is the receipt of a rejected result, if it is one and its signature is in order. The caller holds mu.
+// rejectionReceipt returns the receipt for a rejected result. It returns nil if m is not a
+// rejection, the task is unknown, the signature is invalid or there is no OnReceipt. The caller
+// holds mu.
 func (tt *taskTable) rejectionReceipt(m *workerv1.TaskSettled, serverKey []byte) *Receipt {
 	if m.GetOutcome() != workerv1.TaskOutcome_TASK_OUTCOME_REJECTED || len(m.GetTokens()) != 1 || tt.agent.cfg.OnReceipt == nil {
 		return nil
@@ -171,7 +178,7 @@ func (tt *taskTable) rejectionReceipt(m *workerv1.TaskSettled, serverKey []byte)
 	return &Receipt{Orchestrator: serverKey, Refused: m, Job: it.assign.GetJob(), Slot: it.assign.GetSlot()}
 }
 
-// hand gives a receipt to whoever wants it.
+// deliverReceipt calls Config.OnReceipt, if it is set.
 func (a *Agent) deliverReceipt(r Receipt) {
 	if a.cfg.OnReceipt != nil {
 		a.cfg.OnReceipt(r)

@@ -25,7 +25,8 @@ func testKey(n byte) ed25519.PrivateKey { return ed25519.NewKeyFromSeed(bytes.Re
 
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
-// witness is an agent that has sent results, the session that it hears of them in, and what it was given.
+// receiptFixture is an agent's session, together with the receipts that it delivered and its log
+// output.
 type receiptFixture struct {
 	*session
 	delivered []Receipt
@@ -53,7 +54,7 @@ func sumOf(n byte) [32]byte {
 	return proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, uint64(n), [32]byte{n})
 }
 
-// sends has a result leave; its token is n, its job "job-n".
+// addSent records a sent result with token n and job "job-n".
 func (w *receiptFixture) addSent(n byte) {
 	w.agent.tasks.outbox.put(uint64(n), sentResult{job: fmt.Sprint("job-", n), slot: uint32(n), checksum: sumOf(n)})
 }
@@ -99,7 +100,7 @@ func TestReceiptsAreComparedWithSentResults(t *testing.T) {
 			t.Errorf("%s: log %q", name, w.log.String())
 		}
 		if n := w.agent.Stats().Receipted; n != uint64(len(c.results)) {
-			t.Errorf("%s: %d receipted", name, n)
+			t.Errorf("%s: Stats.Receipted is %d", name, n)
 		}
 	}
 }
@@ -108,27 +109,28 @@ func TestForgedReceiptsAreRefused(t *testing.T) {
 	tampered := signedReceipts(server, worker, recordedResult(1))
 	tampered.Body[len(tampered.Body)-1] ^= 1
 	for name, m := range map[string]*workerv1.Receipts{
-		"signed by a stranger":   signedReceipts(stranger, worker, recordedResult(1)),
+		"signed by another key":  signedReceipts(stranger, worker, recordedResult(1)),
 		"for another worker":     signedReceipts(server, stranger, recordedResult(1)),
 		"tampered with":          tampered,
-		"of nothing":             signedReceipts(server, worker),
+		"with no results":        signedReceipts(server, worker),
 		"with no body":           {Signature: make([]byte, 64)},
 		"with a short signature": {Body: signedReceipts(server, worker, recordedResult(1)).Body, Signature: []byte{1}},
 	} {
 		w := newReceiptFixture(t)
 		w.addSent(1)
 		w.handleReceipts(m)
-		if s := w.agent.Stats(); len(w.delivered) != 0 || s.Forged != 1 || s.Receipted != 0 || !strings.Contains(w.log.String(), "proves nothing") {
-			t.Errorf("%s: given %v, %+v", name, w.delivered, s)
+		if s := w.agent.Stats(); len(w.delivered) != 0 || s.Forged != 1 || s.Receipted != 0 || !strings.Contains(w.log.String(), "failed verification") {
+			t.Errorf("%s: delivered %v, stats %+v", name, w.delivered, s)
 		}
-		w.handleReceipts(signedReceipts(server, worker, recordedResult(1))) // the true one still finds its result
+		// the genuine receipt still matches its result
+		w.handleReceipts(signedReceipts(server, worker, recordedResult(1)))
 		if len(w.delivered) != 1 || w.delivered[0].Strange != 0 {
-			t.Errorf("%s: then %+v", name, w.delivered)
+			t.Errorf("%s: after the genuine receipt, delivered %+v", name, w.delivered)
 		}
 	}
 }
 
-// A worker that drains waits for the receipts that it was promised, and for no others.
+// A draining worker waits only for the receipts of recorded results.
 func TestOnlyRecordedResultsAreWaitedFor(t *testing.T) {
 	w := newReceiptFixture(t)
 	d := w.agent.tasks
@@ -146,23 +148,23 @@ func TestOnlyRecordedResultsAreWaitedFor(t *testing.T) {
 		w.addSent(n)
 	}
 	if waits() {
-		t.Fatal("waits for what was not recorded")
+		t.Fatal("waits although no result was recorded")
 	}
 	d.settle(&workerv1.TaskSettled{Tokens: []uint64{1, 2}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
 	d.settle(&workerv1.TaskSettled{Tokens: []uint64{3}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_STALE}, nil)
 	w.handleReceipts(signedReceipts(server, worker, recordedResult(1)))
 	if !waits() {
-		t.Fatal("does not wait for the second")
+		t.Fatal("does not wait for the second receipt")
 	}
 	w.handleReceipts(signedReceipts(server, worker, recordedResult(2)))
 	if waits() {
-		t.Fatal("waits although all are there")
+		t.Fatal("waits although all receipts have arrived")
 	}
-	// A receipt that comes before the thanks leaves nothing to wait for.
+	// A receipt that arrives before the result's acknowledgement leaves nothing to wait for.
 	w.handleReceipts(signedReceipts(server, worker, recordedResult(0)))
 	d.settle(&workerv1.TaskSettled{Tokens: []uint64{0}, Outcome: workerv1.TaskOutcome_TASK_OUTCOME_RECORDED}, nil)
 	if waits() {
-		t.Fatal("waits for a receipt that has come")
+		t.Fatal("waits for a receipt that has already arrived")
 	}
 }
 
@@ -177,14 +179,15 @@ func TestOutboxIsBounded(t *testing.T) {
 		}
 	}
 	if len(o.results) > maxUnreceipted || len(o.order) > 2*maxUnreceipted || o.awaiting != len(o.results) {
-		t.Fatalf("%d results, %d in order, %d owed", len(o.results), len(o.order), o.awaiting)
+		t.Fatalf("%d results, %d tokens in order, %d awaiting a receipt", len(o.results), len(o.order), o.awaiting)
 	}
 	if o.results[n-1] == nil {
-		t.Fatal("the youngest is gone")
+		t.Fatal("the newest result was evicted")
 	}
 }
 
-// The receipt of a refusal is kept when it is the orchestrator's, and about a task that is there.
+// The receipt for a rejected result is delivered only if the orchestrator signed it and the task is
+// known.
 func TestReceiptsOfRefusals(t *testing.T) {
 	w := newReceiptFixture(t)
 	d := w.agent.tasks
@@ -200,6 +203,6 @@ func TestReceiptsOfRefusals(t *testing.T) {
 	refuse(1, stranger)
 	refuse(9, server)
 	if len(w.delivered) != 1 || w.delivered[0].Refused == nil || w.delivered[0].Job != "job-0" || w.delivered[0].Slot != 4 {
-		t.Fatalf("given %+v", w.delivered)
+		t.Fatalf("delivered %+v", w.delivered)
 	}
 }

@@ -11,52 +11,55 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Task is one chunk to run.
+// Task is a request to run a module on one chunk.
 type Task struct {
 	Job       string
 	Slot      uint32
 	Token     uint64
 	Module    [32]byte
 	Input     []byte
-	Shared    *sandbox.Shared // goes before the input; nil: nothing does
+	Shared    *sandbox.Shared // placed before the input; may be nil
 	FuelLimit uint64
-	MaxOutput uint64        // bytes; 0: the runner's default
-	Timeout   time.Duration // 0: the runner's default
+	MaxOutput uint64        // in bytes; 0 selects the runner's default
+	Timeout   time.Duration // 0 selects the runner's default
 }
 
-// Result is what a module did with an input: deterministic, the same on every machine.
+// Result is the outcome of running a module on an input. It is deterministic: every machine gets
+// the same.
 type Result struct {
 	Status eventv1.ResultStatus
 	Fuel   uint64
-	Output []byte // status OK only
-	Proof  []byte // of a further proof system; at most 64 KiB
+	Output []byte // set only if Status is OK
+	Proof  []byte // optional evidence for an additional proof system; at most 64 KiB
 }
 
-// Runner runs modules. Its methods MUST be safe for concurrent use; as many Runs as Config.Runners come at once. An
-// error of Run says that this worker could not run the task, and nothing about the module.
+// Runner runs modules. Its methods MUST be safe for concurrent use: up to Config.Runners tasks run
+// at once. An error from Run means that this worker could not run the task; it does not imply
+// anything about the module.
 type Runner interface {
-	// Load makes a module ready; its bytes have been checked against its name. Loading again is cheap.
+	// Load prepares a module for Run. The caller has verified that name is the SHA-256 of module.
+	// Loading a module again is cheap.
 	Load(ctx context.Context, name [32]byte, module []byte) error
 	Run(ctx context.Context, t Task) (Result, error)
 }
 
-// SandboxPool runs tasks in sandboxes, each with a child process of its own.
+// SandboxPool is a Runner that runs tasks in sandboxes, each of which has its own child process.
 type SandboxPool struct {
 	free chan *sandbox.Sandbox
 	all  []*sandbox.Sandbox
 
 	mu      sync.Mutex
-	modules map[[32]byte][]byte // guarded by mu; what a sandbox that has not seen a module yet loads
-	order   [][32]byte          // oldest first; guarded by mu
+	modules map[[32]byte][]byte // for sandboxes that have not loaded a module yet; guarded by mu
+	order   [][32]byte          // keys of modules, oldest first; guarded by mu
 }
 
-// maxPoolModules bounds the modules that a pool remembers.
+// maxPoolModules limits the number of modules that a pool remembers.
 const maxPoolModules = 64
 
 // NewSandboxPool returns a pool of n sandboxes. Close ends their processes.
 func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 	if n < 1 || n > 4096 {
-		return nil, fmt.Errorf("%w: %d sandboxes", ErrConfig, n)
+		return nil, fmt.Errorf("%w: %d sandboxes, want 1 to 4096", ErrConfig, n)
 	}
 	p := &SandboxPool{free: make(chan *sandbox.Sandbox, n), modules: make(map[[32]byte][]byte)}
 	for range n {
@@ -70,8 +73,8 @@ func NewSandboxPool(n int, cfg sandbox.Config) (*SandboxPool, error) {
 	return p, nil
 }
 
-// Load implements Runner: the module is compiled in one sandbox, which tells whether it can be; the others follow when
-// they first need it.
+// Load implements Runner. It compiles the module in one sandbox to detect errors. The other
+// sandboxes compile it when they first need it.
 func (p *SandboxPool) Load(ctx context.Context, name [32]byte, module []byte) error {
 	s, err := p.acquire(ctx)
 	if err != nil {
@@ -143,7 +146,7 @@ func (p *SandboxPool) acquire(ctx context.Context) (*sandbox.Sandbox, error) {
 
 func (p *SandboxPool) release(s *sandbox.Sandbox) { p.free <- s }
 
-// Close kills the children. Tasks under way fail.
+// Close kills the child processes. Running tasks fail.
 func (p *SandboxPool) Close() error {
 	var err error
 	for _, s := range p.all {

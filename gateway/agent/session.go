@@ -20,26 +20,28 @@ import (
 
 // session is one connection to the orchestrator.
 type session struct {
-	agent          *Agent
-	addr           gatewayAddr
-	conn           *socket.Conn
-	reader         *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
-	meta           bytes.Buffer                             // the last message that was no payload; likewise
-	challenge      *workerv1.Challenge                      // nil until introduced
+	agent  *Agent
+	addr   gatewayAddr
+	conn   *socket.Conn
+	reader *wire.Reader[*workerv1.FromOrchestrator] // owned by the reading goroutine
+	// buffer for messages other than payloads; owned by the reading goroutine
+	meta           bytes.Buffer
+	challenge      *workerv1.Challenge // nil until sendHello has received it
 	serverKey      []byte
 	limits         *workerv1.Limits
 	admitted       atomic.Bool
-	silent         atomic.Bool             // the orchestrator was, and the session ended for it
-	gpuBenchmarked atomic.Bool             // the graphics card was measured, and the orchestrator has not said how fast it is
-	background     sync.WaitGroup          // of this session's benchmark answers, and of its move
-	moving         bool                    // the orchestrator closes; owned by the reading goroutine
-	moved          atomic.Pointer[session] // where the agent goes on: connected, not served yet
+	silent         atomic.Bool             // the session was closed because the orchestrator stopped responding
+	gpuBenchmarked atomic.Bool             // a GPU benchmark ran, and its result has not arrived yet
+	background     sync.WaitGroup          // goroutines that answer benchmarks or move to another orchestrator
+	moving         bool                    // a move has started; owned by the reading goroutine
+	moved          atomic.Pointer[session] // the next session after a move; connected, but not yet served
 
 	mu   sync.Mutex
-	acks map[uint64]struct{} // taken, not yet said; guarded by mu
+	acks map[uint64]struct{} // tokens to acknowledge; guarded by mu
 }
 
-// serve runs the session to its end and says why it ended. It returns nil when ctx has ended and everything is done.
+// serve runs the session and returns the error that ended it. When ctx ends, it drains the agent's
+// tasks before it closes the connection.
 func (s *session) serve(ctx context.Context) error {
 	sessionCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	defer s.background.Wait()
@@ -60,7 +62,8 @@ func (s *session) serve(ctx context.Context) error {
 	return s.answerClose(s.readLoop(ctx, sessionCtx))
 }
 
-// part answers the orchestrator's close, if the session ended with one, and returns its argument.
+// answerClose completes the WebSocket closing handshake if err is the orchestrator's close frame.
+// It returns err.
 func (s *session) answerClose(err error) error {
 	if _, _, closed := socket.CloseCode(err); closed && !socket.Broke(err) {
 		s.conn.End(wire.CloseCode(0), "", time.Second)
@@ -69,7 +72,8 @@ func (s *session) answerClose(err error) error {
 	return err
 }
 
-// introduce says who we are and hears who is there.
+// sendHello sends Hello and reads the orchestrator's Challenge. At an advertised address it also
+// checks the orchestrator's key.
 func (s *session) sendHello() error {
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Hello{Hello: &workerv1.Hello{
 		PublicKey: s.agent.public, Version: wire.Version, OwnerKey: s.agent.ownerKey(),
@@ -89,7 +93,7 @@ func (s *session) sendHello() error {
 	return nil
 }
 
-// owner is the key of the worker's owner, if it has one.
+// ownerKey returns the public key of the worker's owner, or nil.
 func (a *Agent) ownerKey() ed25519.PublicKey {
 	if a.cfg.OwnerKey == nil {
 		return nil
@@ -97,7 +101,7 @@ func (a *Agent) ownerKey() ed25519.PublicKey {
 	return a.cfg.OwnerKey.Public().(ed25519.PublicKey)
 }
 
-// handshake proves who we are and says what we still have.
+// handshake authenticates the worker, resumes the tasks that it still holds, and sends its profile.
 func (s *session) handshake() error {
 	if s.challenge == nil {
 		if err := s.sendHello(); err != nil {
@@ -128,7 +132,7 @@ func (s *session) handshake() error {
 	return nil
 }
 
-// unexpected turns an answer that ends the session into an error.
+// errorFor converts a message that ends the session into an error.
 func (s *session) errorFor(m *workerv1.FromOrchestrator) error {
 	switch k := m.GetKind().(type) {
 	case *workerv1.FromOrchestrator_Error:
@@ -148,7 +152,7 @@ func (s *session) errorFor(m *workerv1.FromOrchestrator) error {
 	return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_OUT_OF_ORDER, "unexpected message")
 }
 
-// read takes messages until the session ends.
+// readLoop handles messages until the session ends.
 func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 	for {
 		in, err := s.readMessage()
@@ -169,7 +173,7 @@ func (s *session) readLoop(ctx, sessionCtx context.Context) error {
 		case *workerv1.FromOrchestrator_Receipts:
 			s.handleReceipts(k.Receipts)
 		case *workerv1.FromOrchestrator_Drain:
-			s.agent.cfg.Log.Info("asked to drain", "reason", k.Drain.GetReason())
+			s.agent.cfg.Log.Info("the orchestrator asked this worker to drain", "reason", k.Drain.GetReason())
 			if len(k.Drain.GetDoors()) > 0 && !s.moving {
 				s.moving = true
 				s.agent.gateways.learn(k.Drain.GetDoors(), s.serverKey)
@@ -210,14 +214,15 @@ func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
 	s.returnTasks("the worker is stopping", m.GetToken())
 }
 
-// fail hands tasks back.
+// returnTasks reports tasks as failed, so that the orchestrator reassigns them.
 func (s *session) returnTasks(why string, tokens ...uint64) {
 	for _, token := range tokens {
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}}})
 	}
 }
 
-// gather says together what was taken since the last write. A task whose result has left meanwhile needs no ack.
+// flushAcks acknowledges, in one message, the tasks received since the last write. A task whose
+// result has been sent in the meantime needs no acknowledgement.
 func (s *session) flushAcks() {
 	s.mu.Lock()
 	if len(s.acks) == 0 {
@@ -240,7 +245,7 @@ func (s *session) flushAcks() {
 	}
 }
 
-// report sends a result. It reports whether it was queued.
+// sendResult queues a result for sending, and reports whether that succeeded.
 func (s *session) sendResult(meta []byte, output []byte, token uint64) bool {
 	s.mu.Lock()
 	delete(s.acks, token)
@@ -248,10 +253,10 @@ func (s *session) sendResult(meta []byte, output []byte, token uint64) bool {
 	return s.conn.Send(meta, output) == nil
 }
 
-// answer runs a benchmark challenge.
+// runBenchmark runs a benchmark challenge and sends the answer.
 func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallenge) {
 	if c.GetAgain() != "" {
-		s.agent.cfg.Log.Warn("tested again: this machine may have been busy", "cause", c.GetAgain())
+		s.agent.cfg.Log.Warn("repeating the benchmark; this machine may have been busy", "cause", c.GetAgain())
 	}
 	a := &workerv1.BenchmarkAnswer{Nonce: c.GetNonce()}
 	module := [32]byte(c.GetModule())
@@ -279,7 +284,7 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
 }
 
-// next reads until a whole message is there.
+// readMessage reads one message, together with its payload if it has one.
 func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], error) {
 	for {
 		binary, body, err := s.conn.Next()
@@ -289,7 +294,7 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 		size, payload := s.reader.Pending()
 		var data []byte
 		if payload {
-			data = make([]byte, size) // within MaxPayload: Feed saw to that
+			data = make([]byte, size) // Feed has checked that size is at most MaxPayload
 			n, _, rerr := s.conn.Read(body, data)
 			data, err = data[:n], rerr
 		} else {
@@ -298,7 +303,7 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 			data = s.meta.Bytes()
 		}
 		if errors.Is(err, socket.ErrTooLong) {
-			data, err = make([]byte, size+1), nil // one byte too many: Feed says so
+			data, err = make([]byte, size+1), nil // makes Feed report the oversized payload
 		}
 		if err != nil {
 			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.explainReadError(err)
@@ -310,13 +315,14 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 	}
 }
 
-// ended adds what the close frame says.
+// explainReadError returns a more specific error for a failed read, from the protocol reader's
+// state or the close frame.
 func (s *session) explainReadError(err error) error {
 	if end := s.reader.End(); end != nil {
 		return end
 	}
 	if code, reason, ok := socket.CloseCode(err); ok {
-		return fmt.Errorf("closed with %d %s: %w", code, reason, err)
+		return fmt.Errorf("connection closed with code %d %s: %w", code, reason, err)
 	}
 	return err
 }
@@ -331,7 +337,8 @@ func (s *session) send(m *workerv1.FromWorker) {
 	}
 }
 
-// watch ends the session when the orchestrator is silent, and leads it to its end when ctx is over.
+// watch closes the session if the orchestrator sends nothing for 2.5 ping intervals, and drains it
+// when ctx ends.
 func (s *session) watch(ctx, sessionCtx context.Context) {
 	interval := time.Duration(s.limits.GetPingIntervalMs()) * time.Millisecond
 	if interval <= 0 {
@@ -340,7 +347,8 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
 	done := ctx.Done()
-	lastCheck, resumedAt := time.Now(), time.Now() // nobody is called silent for the time that this process stood still
+	// time during which this process was paused does not count as silence
+	lastCheck, resumedAt := time.Now(), time.Now()
 	for {
 		select {
 		case <-sessionCtx.Done():
@@ -355,7 +363,7 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 			}
 			lastCheck = now
 			if min(now.Sub(s.conn.Heard()), now.Sub(resumedAt)) > interval*5/2 {
-				s.agent.cfg.Log.Info("orchestrator is silent")
+				s.agent.cfg.Log.Info("the orchestrator stopped responding")
 				s.silent.Store(true)
 				_ = s.conn.Close()
 				return
@@ -364,8 +372,9 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 	}
 }
 
-// drain hands back what the agent has not begun, finishes the rest and says goodbye. What it cannot finish in time it
-// hands back too: a task that is lost with its worker costs the job an attempt.
+// drain returns the tasks that have not started, waits for the others, and closes the connection.
+// It also returns the tasks that do not finish in time, because a task that is lost with its worker
+// costs the job an attempt.
 func (s *session) drain(sessionCtx context.Context) {
 	const why = "the worker is stopping"
 	s.agent.tasks.drain()
@@ -373,7 +382,7 @@ func (s *session) drain(sessionCtx context.Context) {
 	waiting, left := s.agent.tasks.removeUnfinished(false)
 	s.returnTasks(why, waiting...)
 	if left > 0 {
-		s.agent.cfg.Log.Info("stopping when the tasks under way are finished; interrupt again (Ctrl+C) to stop at once",
+		s.agent.cfg.Log.Info("stopping after the running tasks finish; interrupt again (Ctrl+C) to stop immediately",
 			"tasks", left, "at_most", s.agent.cfg.DrainTimeout)
 	}
 	timeout := time.NewTimer(s.agent.cfg.DrainTimeout)

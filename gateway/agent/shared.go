@@ -9,7 +9,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// shared is what a task's module is given before its input; nil: nothing. It is fetched when a sandbox wants it.
+// shared describes the data that is placed before a task's input, or returns nil if there is none.
+// The data is downloaded only when a sandbox needs it.
 func (l *blobStore) shared(list []*workerv1.SharedData) *sandbox.Shared {
 	if len(list) == 0 {
 		return nil
@@ -31,7 +32,8 @@ func (l *blobStore) shared(list []*workerv1.SharedData) *sandbox.Shared {
 	return x
 }
 
-// names are the SHA-256 of shared data; the reader of the wire has checked their length.
+// sharedHashes returns the SHA-256 of each part of the shared data. The wire reader has checked
+// their lengths.
 func sharedHashes(list []*workerv1.SharedData) (sums [][32]byte) {
 	for _, b := range list {
 		sums = append(sums, [32]byte(b.GetSha256()))

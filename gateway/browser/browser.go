@@ -16,10 +16,11 @@ import (
 	"sync"
 )
 
-// ErrUnknown means that an orchestrator has no record of a worker, or keeps none.
+// ErrUnknown means that the orchestrator has no record of a worker, or does not keep records.
 var ErrUnknown = errors.New("browser: no record of this worker")
 
-// Record is what became of a worker's results. Ringers count like every other task: nobody learns which they were.
+// Record counts a worker's results by outcome. Ringers count like other tasks, so that the worker
+// cannot identify them.
 type Record struct {
 	Agreed       uint64 `json:"agreed"`
 	Contradicted uint64 `json:"contradicted"`
@@ -27,21 +28,22 @@ type Record struct {
 	Lost         uint64 `json:"lost"`
 }
 
-// Config of a page. Every field is needed.
+// Config configures the page. Every field is required.
 type Config struct {
-	// Style is the style sheet of the other pages of the product, Mark their picture (SVG).
+	// Style is the dashboard's style sheet, and Mark is its logo in SVG format.
 	Style, Mark []byte
-	// Record looks up a worker. It returns ErrUnknown for one that it does not know.
+	// Record looks up a worker by its public key. It returns ErrUnknown if there is no such worker.
 	Record func(ctx context.Context, key []byte) (Record, error)
 }
 
-// ErrConfig is what New wraps.
+// ErrConfig is wrapped by the errors that New returns.
 var ErrConfig = errors.New("browser: bad configuration")
 
 //go:embed static
 var static embed.FS
 
-// own returns a file of this room. One that is missing is a mistake in the binary.
+// staticFile returns an embedded file. It panics if the file is missing, which would be a build
+// error.
 func staticFile(name string) []byte {
 	data, err := static.ReadFile("static/" + name)
 	if err != nil {
@@ -50,36 +52,37 @@ func staticFile(name string) []byte {
 	return data
 }
 
-// Thread is the script of the threads that compute: modules, and kernels on the graphics card.
+// Thread returns the script of the Web Workers that run modules on the CPU and kernels on the GPU.
 func Thread() []byte { return staticFile("thread.js") }
 
-// Path is where the page is. Everything else of it lies below.
+// Path is the URL path of the page. All of its resources are below this path.
 const Path = "/join"
 
-// RecordPath is where a worker learns what became of its results.
+// RecordPath is the URL path at which a worker can fetch its [Record].
 const RecordPath = Path + "/record"
 
-// Page is the http.Handler of Path and what lies below.
+// Page is the http.Handler for Path and the paths below it.
 type Page struct {
 	cfg        Config
 	mux        *http.ServeMux
 	html       *template.Template
-	addSamples func()          // adds the samples before anybody asks: they take longer to make than all else
+	addSamples func()          // adds the GPU self-test samples on the first request; they are slow to generate
 	files      map[string]file // by name below Path
 	urls       urls
-	lookups    chan struct{} // a slot for each look-up of a record at work
+	lookups    chan struct{} // semaphore that limits concurrent record lookups
 }
 
-// file is what never changes under its name.
+// file is an immutable resource with its Content-Security-Policy.
 type file struct {
 	contentType, policy string
-	plain, gzipped      []byte // small: compressed
+	plain, gzipped      []byte
 }
 
-// urls are what the page refers to.
+// urls holds the URLs of the page's resources.
 type urls struct{ Mark, Style, Own, Script, Thread, Samples string }
 
-// The policies: the page speaks to this orchestrator only, its threads to nobody at all.
+// These Content-Security-Policies let the page connect only to this orchestrator, and its Web
+// Workers to no host at all.
 const (
 	pagePolicy = "default-src 'none'; script-src 'self' 'wasm-unsafe-eval'; worker-src 'self'; style-src 'self'; img-src 'self'; " +
 		"connect-src 'self'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
@@ -88,10 +91,10 @@ const (
 
 const maxLookups = 16
 
-// New returns the page.
+// New returns the handler for the page.
 func New(cfg Config) (*Page, error) {
 	if len(cfg.Style) == 0 || len(cfg.Mark) == 0 || cfg.Record == nil {
-		return nil, fmt.Errorf("%w: Style, Mark and Record are needed", ErrConfig)
+		return nil, fmt.Errorf("%w: Style, Mark and Record are required", ErrConfig)
 	}
 	p := &Page{cfg: cfg, mux: http.NewServeMux(), files: map[string]file{}, lookups: make(chan struct{}, maxLookups)}
 	const script, style = "text/javascript; charset=utf-8", "text/css; charset=utf-8"
@@ -111,7 +114,7 @@ func New(cfg Config) (*Page, error) {
 	return p, nil
 }
 
-// add keeps a file under a name with its hash, and returns where it is.
+// add registers a file under a name that contains its hash, and returns its URL path.
 func (p *Page) add(name, contentType, policy string, data []byte) string {
 	sum := sha256.Sum256(data)
 	ext := path.Ext(name)
@@ -122,13 +125,13 @@ func (p *Page) add(name, contentType, policy string, data []byte) string {
 
 func compress(data []byte) []byte {
 	var b bytes.Buffer
-	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // the level is one
-	_, _ = w.Write(data)                                  // to memory
+	w, _ := gzip.NewWriterLevel(&b, gzip.BestCompression) // fails only for an invalid level
+	_, _ = w.Write(data)                                  // writes to memory cannot fail
 	_ = w.Close()
 	return b.Bytes()
 }
 
-// ServeHTTP answers with the page, a file of it, or a worker's record.
+// ServeHTTP serves the page, one of its resources, or a worker's record.
 func (p *Page) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	p.addSamples()
 	h := w.Header()
@@ -148,12 +151,13 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 		urls
 		Theme, Scheme string
 	}{p.urls, "auto", "light dark"}
-	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") { // as chosen on the dashboard
+	// the theme chosen on the dashboard
+	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		view.Theme, view.Scheme = c.Value, c.Value
 	}
 	var b bytes.Buffer
 	if err := p.html.Execute(&b, view); err != nil {
-		http.Error(w, "the page cannot be built", http.StatusInternalServerError)
+		http.Error(w, "cannot render the page", http.StatusInternalServerError)
 		return
 	}
 	send(w, r, file{contentType: "text/html; charset=utf-8", plain: b.Bytes(), gzipped: compress(b.Bytes())})
@@ -179,5 +183,5 @@ func send(w http.ResponseWriter, r *http.Request, f file) {
 		h.Set("Content-Encoding", "gzip")
 		data = f.gzipped
 	}
-	_, _ = w.Write(data) // the reader is gone when this fails
+	_, _ = w.Write(data) // fails only if the client has disconnected
 }

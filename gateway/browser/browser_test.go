@@ -20,10 +20,12 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// patience is the time that a page has for what it must do: a busy machine may take long, and nobody waits for it otherwise.
+// pageTimeout limits each wait for a page. It is generous because the machine may be busy, and
+// passing tests do not wait it out.
 const pageTimeout = 4 * time.Minute
 
-// serve serves the page with the real style. It knows one worker.
+// serve starts a server for the page, with the dashboard's style sheets and a record for one known
+// worker.
 func serve(t *testing.T, known ed25519.PublicKey) *httptest.Server {
 	t.Helper()
 	var style []byte
@@ -48,7 +50,8 @@ func serve(t *testing.T, known ed25519.PublicKey) *httptest.Server {
 	return s
 }
 
-// get asks for something as a browser does, and returns the answer with its body as it travelled.
+// get requests a URL with gzip enabled, as a browser does, and returns the response and its
+// undecoded body.
 func get(t *testing.T, url string) (*http.Response, []byte) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, url, nil)
@@ -69,12 +72,12 @@ func get(t *testing.T, url string) (*http.Response, []byte) {
 	return res, body
 }
 
-// mostBytes is what the whole page may weigh on its way.
+// maxPageBytes limits the compressed size of the page and its resources.
 const maxPageBytes = 100 << 10
 
 func TestPageIsSmallAndStrict(t *testing.T) {
 	s := serve(t, nil)
-	plain, err := http.Get(s.URL + Path) // its own transport takes the compression off
+	plain, err := http.Get(s.URL + Path) // the default transport decompresses the body
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +103,7 @@ func TestPageIsSmallAndStrict(t *testing.T) {
 			t.Errorf("%s: %d %v", l[1], res.StatusCode, res.Header)
 		}
 		if thread := strings.Contains(l[1], "thread"); thread && strings.Contains(res.Header.Get("Content-Security-Policy"), "connect-src") {
-			t.Error("threads may speak to somebody")
+			t.Error("the policy for Web Workers allows network connections")
 		}
 		total += len(body)
 	}
@@ -108,11 +111,11 @@ func TestPageIsSmallAndStrict(t *testing.T) {
 		t.Errorf("the page refers to %q, want five files", seen)
 	}
 	if total > maxPageBytes {
-		t.Errorf("the page weighs %d bytes, at most %d", total, maxPageBytes)
+		t.Errorf("the page has %d bytes, want at most %d", total, maxPageBytes)
 	}
 	t.Logf("%d bytes, compressed", total)
 	if res, _ := get(t, s.URL+Path+"/page.js"); res.StatusCode != http.StatusNotFound {
-		t.Errorf("a file without its hash: %d", res.StatusCode)
+		t.Errorf("a file name without its hash returned status %d, want 404", res.StatusCode)
 	}
 }
 
@@ -132,33 +135,33 @@ func TestRecord(t *testing.T) {
 	}
 	now := time.Now()
 	if code, body := ask(worker, now, key); code != http.StatusOK || body != `{"agreed":7,"contradicted":0,"refused":1,"lost":0}` {
-		t.Errorf("the worker itself: %d %s", code, body)
+		t.Errorf("the worker's own request returned %d %s", code, body)
 	}
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		public any
 		at     time.Time
 		by     ed25519.PrivateKey
 		want   int
 	}{
-		"somebody else":      {worker, now, other, http.StatusForbidden},
-		"an old signature":   {worker, now.Add(-25 * time.Hour), key, http.StatusForbidden},
-		"one of the future":  {worker, now.Add(25 * time.Hour), key, http.StatusForbidden},
-		"an unknown worker":  {other.Public(), now, other, http.StatusNotFound},
-		"a key that is none": {worker[:31], now, key, http.StatusBadRequest},
+		"signed by another key":       {worker, now, other, http.StatusForbidden},
+		"an old signature":            {worker, now.Add(-25 * time.Hour), key, http.StatusForbidden},
+		"a signature from the future": {worker, now.Add(25 * time.Hour), key, http.StatusForbidden},
+		"an unknown worker":           {other.Public(), now, other, http.StatusNotFound},
+		"a malformed key":             {worker[:31], now, key, http.StatusBadRequest},
 	} {
 		if code, body := ask(c.public, c.at, c.by); code != c.want {
-			t.Errorf("%s: %d %s, want %d", what, code, body, c.want)
+			t.Errorf("%s: %d %s, want %d", name, code, body, c.want)
 		}
 	}
 }
 
 func TestConfig(t *testing.T) {
 	if _, err := New(Config{}); !errors.Is(err, ErrConfig) {
-		t.Errorf("an empty configuration: %v", err)
+		t.Errorf("empty configuration: got %v, want ErrConfig", err)
 	}
 }
 
-// TestWithoutTLS: the page says why it cannot work, and where it can.
+// Without TLS, the page explains that it cannot work and names the addresses at which it can.
 func TestWithoutTLS(t *testing.T) {
 	s := serve(t, nil)
 	port := s.URL[strings.LastIndex(s.URL, ":"):]
@@ -166,9 +169,9 @@ func TestWithoutTLS(t *testing.T) {
 	tab.Await(`document.getElementById("state-name").textContent === "Unsupported"`)
 	why := browsertest.Say[string](tab, `document.getElementById("state-why").textContent`)
 	if !strings.Contains(why, "https://shardy.test"+port+Path) || !strings.Contains(why, "http://127.0.0.1"+port+Path) {
-		t.Errorf("the page says: %s", why)
+		t.Errorf("the explanation lacks an address: %s", why)
 	}
 	if !browsertest.Say[bool](tab, `document.getElementById("go").disabled`) {
-		t.Error("the button can be pressed")
+		t.Error("the Start button is enabled")
 	}
 }

@@ -10,13 +10,13 @@ import (
 	"github.com/evanw/esbuild/pkg/api"
 )
 
-var rewrite = flag.Bool("rewrite", false, "bundle src into static")
+var rewrite = flag.Bool("rewrite", false, "regenerate the scripts in static from src")
 
-// bundle makes one script of TypeScript and what it imports.
+// bundle compiles a TypeScript entry point and its imports into one script.
 func bundle(t *testing.T, options api.BuildOptions) []byte {
 	t.Helper()
 	options.Bundle, options.Target, options.Charset, options.LogLevel = true, api.ES2022, api.CharsetUTF8, api.LogLevelSilent
-	options.TsconfigRaw = "{}" // what the checker is told does not change the script
+	options.TsconfigRaw = "{}" // keeps the output independent of the type checker's settings
 	r := api.Build(options)
 	for _, e := range append(r.Errors, r.Warnings...) {
 		t.Errorf("%+v: %s", e.Location, e.Text)
@@ -27,7 +27,7 @@ func bundle(t *testing.T, options api.BuildOptions) []byte {
 	return r.OutputFiles[0].Contents
 }
 
-// TestBundle holds that the scripts that are served are made of the TypeScript beside them.
+// TestBundle checks that the scripts in static are up to date with the TypeScript in src.
 func TestBundle(t *testing.T) {
 	for _, name := range []string{"page", "thread"} {
 		got := bundle(t, api.BuildOptions{
@@ -42,7 +42,7 @@ func TestBundle(t *testing.T) {
 			continue
 		}
 		if old, err := os.ReadFile(file); err != nil || !bytes.Equal(old, got) {
-			t.Errorf("%s is not what src makes: go test ./gateway/browser -run Bundle -rewrite (%v)", file, err)
+			t.Errorf("%s is out of date; run go test ./gateway/browser -run Bundle -rewrite (read error: %v)", file, err)
 		}
 	}
 }

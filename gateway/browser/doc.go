@@ -1,10 +1,11 @@
-// Package browser serves the page that makes a browser tab a worker.
+// Package browser serves the join page, which turns a browser tab into a worker.
 //
-// It promises that the page speaks the same wire as every worker, comes whole from this binary and asks no other host for
-// anything, and that whoever looks up a worker's record has the worker's key. What runs in the tab cannot be trusted more
-// than any other worker, and is not: all that it returns goes through the same door. The page needs TLS or a loopback
-// address, because browsers have no keys elsewhere.
+// The page uses the same protocol and gateway as any other worker, and is trusted no more than they
+// are. It is embedded in this binary and contacts no other host. Looking up a worker's record
+// requires a signature by that worker's key. The page must be served over TLS or from a loopback
+// address, because browsers offer cryptography only in secure contexts.
 //
-// src is its TypeScript, static what it is served as: `go test ./gateway/browser -run Bundle -rewrite` bundles the one
-// into the other.
+// The TypeScript sources are in src, and the served files in static. To regenerate the scripts, run
+//
+//	go test ./gateway/browser -run Bundle -rewrite
 package browser

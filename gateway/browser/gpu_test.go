@@ -18,7 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// cards has the page's own way to a graphics card do what the tests want.
+// gpuHarness exposes the page's GPU code to the tests as global functions.
 const gpuHarness = `
 import { GPUBackend, unpackSamples } from "./gpubackend";
 import { ThreadPool } from "./threadpool";
@@ -87,7 +87,7 @@ globalThis.covered = () => {
 };
 `
 
-// withCard is the page in a browser whose graphics card is a program.
+// openWithGPU opens the page in a browser with a software GPU, and loads gpuHarness.
 func openWithGPU(t *testing.T) *browsertest.Tab {
 	t.Helper()
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: gpuHarness, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
@@ -96,7 +96,7 @@ func openWithGPU(t *testing.T) *browsertest.Tab {
 	return tab
 }
 
-// pack writes kernels and inputs as the page reads them.
+// pack encodes kernels and inputs in the format of packedSamples, as base64.
 func pack(parts ...[]byte) string {
 	var out []byte
 	for _, part := range parts {
@@ -105,7 +105,7 @@ func pack(parts ...[]byte) string {
 	return base64.StdEncoding.EncodeToString(out)
 }
 
-// unpack is the reverse.
+// unpack splits the output of packedSamples into its parts.
 func unpack(packed []byte) (parts [][]byte) {
 	for len(packed) > 0 {
 		size := 4 + binary.LittleEndian.Uint32(packed)
@@ -115,7 +115,7 @@ func unpack(packed []byte) (parts [][]byte) {
 	return parts
 }
 
-// withPlan gives a twin another plan.
+// withPlan returns a copy of a kernel's twin whose GPU plan has been modified by change.
 func withPlan(t *testing.T, twin []byte, change func(*kernel.Plan)) []byte {
 	t.Helper()
 	at := bytes.LastIndex(twin, []byte(kernel.Section))
@@ -136,7 +136,7 @@ func withPlan(t *testing.T, twin []byte, change func(*kernel.Plan)) []byte {
 	return append(binary.AppendUvarint(out, uint64(len(content))), content...)
 }
 
-// textOf is the text that a sample comes from.
+// sampleSource returns the WGSL source of the sample kernel with the given seed.
 func sampleSource(seed uint64, sample func(seed, try uint64) string) string {
 	for try := uint64(0); ; try++ {
 		text := sample(seed, try)
@@ -148,8 +148,8 @@ func sampleSource(seed uint64, sample func(seed, try uint64) string) string {
 
 var entry = regexp.MustCompile(`@workgroup_size\((.*)\)\nfn (\w+)\(@builtin\(global_invocation_id\) id: vec3<u32>(.*)\) \{`)
 
-// TestKernelsOnCard has a card compute random kernels like their twins: the shader that admission wrote, and the text itself, so
-// that both are known to mean the same.
+// The GPU and the twin agree on random kernels. The GPU runs both the shader that module validation
+// generates and the original source, which shows that the two are equivalent.
 func TestRandomKernelsOnGPU(t *testing.T) {
 	tab := openWithGPU(t)
 	var shaders, texts [][]byte
@@ -162,7 +162,7 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 		}
 		_, twin, _ := k.Twin()
 		shaders = append(shaders, twin, input)
-		if after := k.After(1); seed < 110 && after != nil { // what disputes ask for
+		if after := k.After(1); seed < 110 && after != nil { // the intermediate state that disputes request
 			_, module, _ := after.Twin()
 			shaders = append(shaders, module, input)
 		}
@@ -179,14 +179,16 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 			}
 		}), input)
 	}
-	for what, parts := range map[string][][]byte{"shader": shaders, "text": texts} {
+	for name, parts := range map[string][][]byte{"shader": shaders, "text": texts} {
 		if wrong := browsertest.Say[string](tab, "compare("+fmt.Sprintf("%q", pack(parts...))+")"); wrong != "" {
-			t.Errorf("%s of seed 100 and following:\n%s", what, wrong)
+			t.Errorf("%s, for seeds from 100:\n%s", name, wrong)
 		}
 	}
 }
 
-// TestWholeKernelsOnCard has many submissions, every operation of the language, the deepest expression, and runs that end before they begin.
+// The GPU and the twin agree on kernels that need many submissions, use every operation, or reach
+// the nesting and memory limits, and on inputs of the wrong size. The page also copes with rejected
+// shaders and a lost device.
 func TestExampleKernelsOnGPU(t *testing.T) {
 	tab := openWithGPU(t)
 	var parts [][]byte
@@ -204,7 +206,7 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 		k := mustParse(t, string(text))
 		_, twin, _ := k.Twin()
 		input := bytes.Repeat([]byte(name)[:4], k.Input()/4)
-		if name == "operations" { // numbers that drivers disagree about
+		if name == "operations" { // values on which drivers tend to disagree
 			if input, err = os.ReadFile("../../actors/admission/kernel/testdata/operations.input"); err != nil {
 				t.Fatal(err)
 			}
@@ -216,17 +218,17 @@ func TestExampleKernelsOnGPU(t *testing.T) {
 	}
 	plain, _, _ := mustParse(t, deepestKernel()).Twin()
 	if got := browsertest.Say[string](tab, fmt.Sprintf("suited(%q)", pack(parts[0], nil, parts[12], nil, plain, nil))); got != "true,false,false" {
-		t.Errorf("a kernel of many invocations, one of a single one, and a module are for the card: %s", got)
+		t.Errorf("suitsGPU for a parallel kernel, a serial kernel and a plain module: got %s, want true,false,false", got)
 	}
 	refused := withPlan(t, parts[0], func(p *kernel.Plan) { p.Shader = "fn" })
 	if got := browsertest.Say[string](tab, fmt.Sprintf("failing(%q)", pack(refused, parts[1]))); got != "undefined,undefined,undefined failing" {
-		t.Errorf("a card that refuses kernels: %s", got)
+		t.Errorf("with a shader that the GPU rejects: got %s", got)
 	}
 	if groups := browsertest.Say[string](tab, "covered()"); groups != "" {
-		t.Errorf("pieces of %s workgroups leave some out, or have some twice", groups)
+		t.Errorf("the boxes do not cover each workgroup exactly once: %s", groups)
 	}
 	if got := browsertest.Say[string](tab, fmt.Sprintf("lose(%q)", pack(parts[:2]...))); !strings.HasPrefix(got, "Error: the GPU device was lost") || !strings.HasSuffix(got, "; status 1") {
-		t.Errorf("with a card that is lost: %s", got)
+		t.Errorf("with a lost device: got %s", got)
 	}
 }
 
@@ -239,7 +241,8 @@ func mustParse(t *testing.T, text string) *kernel.Kernel {
 	return k
 }
 
-// fullest has all the workgroup memory that a kernel may have, and that every card has.
+// maxWorkgroupMemoryKernel uses the most workgroup memory that a kernel may have, which every GPU
+// supports.
 const maxWorkgroupMemoryKernel = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 4>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 512>;
@@ -253,19 +256,20 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>, @builtin(local_invocation_
 }
 `
 
-// deepest is a kernel at the limit of what may stand inside each other.
+// deepestKernel returns a kernel at the nesting limits for expressions and statements.
 func deepestKernel() string {
 	return `//! dispatch main 1 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 4>;
 @group(0) @binding(1) var<storage, read_write> b: array<u32, 1>;
 @compute @workgroup_size(1)
 fn main() {
-  b[0] = ` + strings.Repeat("a[", 32) + "a[0]" + strings.Repeat("]", 32) + // three each, since they may lie outside
+  // each index counts as three levels, because it may be out of bounds
+  b[0] = ` + strings.Repeat("a[", 32) + "a[0]" + strings.Repeat("]", 32) +
 		";\n  b[0] = a[0]" + strings.Repeat(" + 1", 97) + ";" + strings.Repeat("\nif (a[0] > 0) {", 24) + "\nb[0] = a[0]" + strings.Repeat(" + 1", 49) + ";" +
 		strings.Repeat("}", 24) + strings.Repeat("\nif (a[0] > 0) {", 48) + "\nb[0] = a[0];" + strings.Repeat("}", 49)
 }
 
-// TestWrongCard: a card that computes otherwise is given nothing, and one that cannot compile says so.
+// The self-test detects a GPU that computes wrong results and one that cannot compile the shader.
 func TestFaultyGPUIsNotUsed(t *testing.T) {
 	tab := openWithGPU(t)
 	k, input := kernel.Sample(1)
@@ -275,27 +279,27 @@ func TestFaultyGPUIsNotUsed(t *testing.T) {
 			p.Shader = strings.Replace(p.Shader, "let id = group * vec3<u32>(4, 2, 1) + inner;", "let id = group * vec3<u32>(4, 2, 1) + (inner "+shader+") % 2;", 1)
 		})
 		if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(twin, input, odd, input))); !strings.HasPrefix(got, want) {
-			t.Errorf("a card that computes %s is %s, want %s", shader, got, want)
+			t.Errorf("a GPU that adds %s has state %s, want %s", shader, got, want)
 		}
 	}
 	served := unpack(packedSamples())
 	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "ok " {
-		t.Errorf("a good card is %s", got)
+		t.Errorf("a correct GPU has state %s", got)
 	}
 	for i := 0; i < len(served); i += 2 {
 		served[i] = withPlan(t, served[i], func(p *kernel.Plan) { p.Shader = strings.ReplaceAll(p.Shader, "workgroupBarrier();", "") })
 	}
 	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "wrong " {
-		t.Errorf("a card whose driver leaves barriers out is %s", got)
+		t.Errorf("a GPU whose driver omits barriers has state %s", got)
 	}
 }
 
-// TestNoCard: most headless browsers have none.
+// The page detects a browser without a GPU, which is the usual case for headless browsers.
 func TestNoGPU(t *testing.T) {
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: gpuHarness, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
 	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("disable-features", "WebGPU")), serve(t, nil).URL+Path, pageTimeout)
 	browsertest.Say[any](tab, string(script)+";null")
 	if got := browsertest.Say[string](tab, `selfTest("")`); got != "missing " {
-		t.Errorf("a browser without a card: %s", got)
+		t.Errorf("a browser without a GPU has state %s", got)
 	}
 }

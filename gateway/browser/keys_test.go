@@ -13,7 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// TestKeyFiles makes a key with a copy, which the native worker can read, and takes over a key of the native worker's.
+// The native worker can read a key file that the page saves, and the page can load the native
+// worker's key file.
 func TestKeyFiles(t *testing.T) {
 	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
 	is := func(key string) string { return `document.getElementById("key").textContent === "` + key + `"` }
@@ -41,7 +42,7 @@ func TestKeyFiles(t *testing.T) {
 	choose(bad)
 	tab.Await(`document.getElementById("key-error").textContent.includes("not a key file")`)
 	native := filepath.Join(t.TempDir(), "native.key")
-	name := nameOf(native) // makes it
+	name := nameOf(native) // creates the file
 	choose(native)
 	tab.Await(is(name))
 	tab.Do(chromedp.Reload())

@@ -10,7 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// telling has a browser tell of itself what the test wants, and count its connections.
+// fakeConditions lets the test set the battery and data-saving state, and counts WebSocket
+// connections.
 const fakeConditions = `
 const battery = Object.assign(new EventTarget(), { charging: false });
 globalThis.plug = (charging) => { battery.charging = charging; battery.dispatchEvent(new Event("chargingchange")); };
@@ -21,7 +22,7 @@ globalThis.connections = 0;
 globalThis.WebSocket = class extends WebSocket { constructor(...how) { super(...how); connections++; } };
 `
 
-// TestRests holds that nothing is computed on battery or while the browser saves data, unless the visitor allows it.
+// The worker pauses on battery power and in data-saving mode, unless the user allows it to run.
 func TestPausesOnBatteryAndDataSaving(t *testing.T) {
 	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
 	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: fakeConditions}); err != nil {

@@ -6,7 +6,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// samples are kernels with an input for each, all with their lengths before them.
+// packedSamples returns the kernels for the GPU self-test, each followed by its input. Every part
+// is prefixed with its length as 4 little-endian bytes.
 func packedSamples() (out []byte) {
 	for k, input := range kernel.Samples() {
 		_, twin, _ := k.Twin()

@@ -20,7 +20,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// readAll reads messages as the page does, and tells what it understood, or with which error it refused.
+// readAll exposes the page's decoder and result encoder to the tests. For each message it returns
+// the decoded fields or the error.
 const readAll = `
 import { decode, outgoing } from "./protocol";
 import { checksum, hex, resultText } from "./signed";
@@ -42,7 +43,7 @@ globalThis.signed = async (text, status, fuel, output) => {
 };
 `
 
-// understood is a message as the page understood it.
+// decodedMessage is a message as the page decoded it.
 type decodedMessage struct {
 	Refused, Kind, Token, Job, Module, InputSum, Fuel string
 	Slot, InputSize, Dtype, MaxOutput, Timeout        uint64
@@ -53,7 +54,7 @@ type decodedMessage struct {
 	}
 }
 
-// reader is an empty page that has the page's own reader.
+// openDecoder opens an empty page and loads the readAll script.
 func openDecoder(t *testing.T) *browsertest.Tab {
 	t.Helper()
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: readAll, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
@@ -96,7 +97,7 @@ func encoded(t *testing.T, m *workerv1.TaskAssign) []byte {
 	return b
 }
 
-// fields are those that the page looks at.
+// expectedFields returns the values that the page should decode from m.
 func expectedFields(m *workerv1.TaskAssign) (u decodedMessage) {
 	u = decodedMessage{
 		Kind: "assign", Token: fmt.Sprint(m.GetToken()), Job: m.GetJob(), Slot: uint64(m.GetSlot()), Module: hex.EncodeToString(m.GetModule()),
@@ -117,19 +118,19 @@ func (u decodedMessage) equal(o decodedMessage) bool {
 		u.Slot == o.Slot && u.InputSize == o.InputSize && u.Dtype == o.Dtype && u.MaxOutput == o.MaxOutput && u.Timeout == o.Timeout && slices.Equal(u.Shape, o.Shape)
 }
 
-// TestReader gives the page's reader whole messages and damaged ones. It understands what the schema's own library does,
-// and refuses the rest in its own words.
+// The test gives the page's decoder intact and corrupted messages. It must decode every intact one,
+// agree with the protobuf library on tasks that both accept, and throw only Malformed.
 func TestDecoderAgreesWithProtobuf(t *testing.T) {
 	tab := openDecoder(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	d := rand.New(rand.NewPCG(seed, 0))
 	var texts []string
-	var wants []*workerv1.TaskAssign // nil: the library refuses it, or it is another message
+	var wants []*workerv1.TaskAssign // nil if the library rejects the message or it is not a task
 	decoded := 0
 	for i := range 4000 {
 		b := encoded(t, randomTask(d))
-		for range i % 4 { // a quarter stays as it is
+		for range i % 4 { // a quarter of the messages stay intact
 			switch at := d.IntN(len(b)); d.IntN(3) {
 			case 0:
 				b[at] ^= 1 << d.IntN(8)
@@ -160,17 +161,17 @@ func TestDecoderAgreesWithProtobuf(t *testing.T) {
 			t.Fatalf("%s: refused with %s", texts[i], u.Refused)
 		case want == nil || u.Kind != "assign":
 		case !u.equal(expectedFields(want)):
-			t.Fatalf("%s:\nunderstood %+v\nwant       %+v", texts[i], u, expectedFields(want))
+			t.Fatalf("%s:\ngot  %+v\nwant %+v", texts[i], u, expectedFields(want))
 		default:
 			decoded++
 		}
 	}
 	if decoded < 1000 {
-		t.Errorf("only %d messages were understood", decoded)
+		t.Errorf("only %d messages were decoded", decoded)
 	}
 }
 
-// TestSignedResult holds what the page signs, and says of a result, against what the orchestrator checks.
+// The page's signed bytes, checksum and result message match those that the orchestrator expects.
 func TestSignedResult(t *testing.T) {
 	tab := openDecoder(t)
 	d := rand.New(rand.NewPCG(1, 0))
@@ -207,7 +208,7 @@ func TestSignedResult(t *testing.T) {
 			Token: m.Token, Status: statement.Status, Fuel: fuel, OutputSha256: output[:], Dtype: m.Output.Dtype, Shape: m.Output.Shape, Attestation: make([]byte, 64),
 		}
 		if !proto.Equal(r.GetTaskResult(), want) {
-			t.Fatalf("said %v, want %v", r.GetTaskResult(), want)
+			t.Fatalf("sent %v, want %v", r.GetTaskResult(), want)
 		}
 	}
 }

@@ -1,7 +1,9 @@
-// Package gpu computes kernels on a graphics card that a library with the interface webgpu.h reaches.
+// Package gpu runs kernels on a GPU through wgpu-native, a library that implements webgpu.h.
 //
-// It promises that drivers harm nobody but a child process, which is replaced when it crashes or overruns, and that a result is the
-// card's: whoever gets none hears why. It does not promise that the result is right; who uses a card tests it first.
+// The library and the driver run in a child process, which is replaced when it crashes or times
+// out, so they cannot harm the caller. Every output comes from the GPU: there is no CPU fallback,
+// and a failure is returned with its cause. Outputs are not checked, so callers should test a GPU
+// before they rely on it.
 package gpu
 
 import (
@@ -17,13 +19,13 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// ErrClosed is the answer of a card that was closed.
-var ErrClosed = errors.New("the graphics card is closed")
+// ErrClosed is returned by the methods of a closed GPU.
+var ErrClosed = errors.New("the GPU is closed")
 
-// Name is what a library says of a card, in short lines; all of it may be empty.
+// Name is the library's description of a GPU. Each field is a short line of text and may be empty.
 type Name struct{ Vendor, Architecture, Description string }
 
-// line is what a profile may say.
+// sanitizeName reduces text to at most 64 printable ASCII characters, as a worker profile requires.
 func sanitizeName(text string) string {
 	text = strings.Map(func(r rune) rune {
 		if r < ' ' || r > '~' {
@@ -38,27 +40,31 @@ func (n Name) String() string {
 	return strings.Join(strings.Fields(n.Vendor+" "+n.Architecture+" "+n.Description), " ")
 }
 
-// Config of a card. Library is needed.
+// Config configures a GPU. Library is required.
 type Config struct {
-	Library string   // a file, or a name that the system's loader finds
-	Command []string // starts the child, with the library behind it. Default: this executable and [Argument]
+	Library string // a path, or a name that the system's dynamic loader can find
+	// Command starts the child process; Library is appended to it. Default: this executable and
+	// [Argument].
+	Command []string
 }
 
-// Card is a graphics card of this machine. Its methods may be called from any goroutine; runs take turns.
+// GPU is a GPU of this machine. Its methods are safe for concurrent use, and kernels run one at a
+// time.
 type GPU struct {
 	Name Name
 
 	cfg        Config
-	token      chan struct{} // holds one token; its holder alone touches the child
-	child      *child        // nil: the next run starts one
+	token      chan struct{} // holds one token; only its holder may use child
+	child      *child        // if nil, the next run starts one
 	closed     context.Context
 	markClosed context.CancelCauseFunc
 }
 
-// Open starts a child that loads the library and opens the best card that it finds.
+// Open starts a child process that loads the library and opens the highest-performance GPU that it
+// finds.
 func Open(ctx context.Context, cfg Config) (*GPU, error) {
 	if cfg.Library == "" {
-		return nil, errors.New("no library is named")
+		return nil, errors.New("no library is configured")
 	}
 	if len(cfg.Command) == 0 {
 		self, err := sandbox.Self()
@@ -67,7 +73,7 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 		}
 		cfg.Command = []string{self, Argument}
 	}
-	if _, err := os.Stat(cfg.Library); err == nil { // the loader looks for names without a folder in its own
+	if _, err := os.Stat(cfg.Library); err == nil { // the loader would search its own directories for a bare file name
 		if cfg.Library, err = filepath.Abs(cfg.Library); err != nil {
 			return nil, err
 		}
@@ -82,10 +88,10 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 	return c, nil
 }
 
-// patience bounds the start of a child: a busy machine takes its time.
+// startTimeout limits the start of a child process. It is generous because the machine may be busy.
 const startTimeout = 2 * time.Minute
 
-// start starts a child. The caller has the turn.
+// start starts a child process and returns the GPU's name. The caller holds the token.
 func (c *GPU) start(ctx context.Context) (Name, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the library did not answer within "+startTimeout.String()))
 	defer cancel()
@@ -105,11 +111,12 @@ func (c *GPU) start(ctx context.Context) (Name, error) {
 	return Name{sanitizeName(a.Name.Vendor), sanitizeName(a.Name.Architecture), sanitizeName(a.Name.Description)}, nil
 }
 
-// Compute computes a kernel over an input of its length, and tells how long the card took. An error says that the card did not do it,
-// and nothing about the kernel. When ctx ends, the child is killed.
+// Compute runs k on an input of exactly k.Input() bytes, and returns the output and the time that
+// the GPU took. An error means that the GPU failed; it does not imply anything about the kernel. If
+// ctx ends, the child process is killed.
 func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
-		return nil, 0, fmt.Errorf("the kernel takes %d bytes at a time, not %d", k.Input(), len(input))
+		return nil, 0, fmt.Errorf("the kernel needs an input of %d bytes, got %d", k.Input(), len(input))
 	}
 	select {
 	case <-c.token:
@@ -123,7 +130,7 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 	if err := context.Cause(c.closed); err != nil {
 		return nil, 0, err
 	}
-	if c.child != nil && !c.child.alive() { // the system may have killed it when it had nothing to do
+	if c.child != nil && !c.child.alive() { // the system may have killed it while it was idle
 		c.child.stop()
 		c.child = nil
 	}
@@ -143,22 +150,22 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 	case a.Failure != "":
 		return nil, 0, errors.New(a.Failure)
 	case len(a.Output) != k.Output():
-		return nil, 0, fmt.Errorf("the graphics card returned %d bytes, not %d", len(a.Output), k.Output())
+		return nil, 0, fmt.Errorf("the GPU returned %d bytes, want %d", len(a.Output), k.Output())
 	}
 	return a.Output, a.Took, nil
 }
 
-// Run is Compute for a kernel that was not read from a module.
+// Run is like Compute, but takes a parsed kernel instead of one that was read from a module.
 func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	_, module, _ := k.Twin()
 	read := Read(module)
 	if read == nil {
-		return nil, 0, errors.New("the kernel has more of something than every card can do")
+		return nil, 0, errors.New("the kernel exceeds a limit that applies to all GPUs")
 	}
 	return c.Compute(ctx, read, input)
 }
 
-// Close kills the child. A run under way returns [ErrClosed], and so does every later one.
+// Close kills the child process. A run in progress, and every later one, returns [ErrClosed].
 func (c *GPU) Close() {
 	c.markClosed(ErrClosed)
 	<-c.token

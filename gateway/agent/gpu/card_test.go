@@ -15,7 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// TestMain makes the test binary its own children, as main does for the real one.
+// TestMain lets the test binary act as a GPU or sandbox child process, as main does in the real
+// binary.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 3 && os.Args[1] == Argument {
 		if err := Child(os.Args[2], os.Stdin, Answers()); err != nil {
@@ -28,19 +29,19 @@ func TestMain(m *testing.M) {
 	leaktest.Main(m)
 }
 
-// named is the library that the tests with a card need.
-func deviceName(t *testing.T) string {
+// libraryPath returns the WebGPU library to test with, or skips the test.
+func libraryPath(t *testing.T) string {
 	t.Helper()
 	path := os.Getenv("WEBGPU_LIBRARY")
 	if path == "" {
-		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
+		t.Skip("set WEBGPU_LIBRARY to the path of wgpu-native to run this test")
 	}
 	return path
 }
 
 func openGPU(t *testing.T) *GPU {
 	t.Helper()
-	c, err := Open(t.Context(), Config{Library: deviceName(t)})
+	c, err := Open(t.Context(), Config{Library: libraryPath(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,12 +49,12 @@ func openGPU(t *testing.T) *GPU {
 	return c
 }
 
-// TestSamples: the card computes random kernels as their twins do, and every operation; it tells the same of what there is between
-// two passes.
+// The GPU and the kernel's twin agree on random kernels, on the intermediate state between two
+// passes, and on every operation of the language.
 func TestGPUMatchesCPU(t *testing.T) {
 	c := openGPU(t)
 	if c.Name.String() == "" {
-		t.Error("the card has no name")
+		t.Error("the GPU has no name")
 	}
 	box, err := sandbox.New(sandbox.Config{})
 	if err != nil {
@@ -82,12 +83,13 @@ func TestGPUMatchesCPU(t *testing.T) {
 		}
 		want, err := box.Run(t.Context(), sandbox.Task{Module: wasm.Name(twin), Input: input, FuelLimit: k.Cost()})
 		if err != nil || !bytes.Equal(got, want.Output) {
-			t.Errorf("seed %d: the twin computes something else (%v)", seed, err)
+			t.Errorf("seed %d: the GPU's output differs from the twin's (error: %v)", seed, err)
 		}
 	}
 }
 
-// operations is a kernel with every operation of the language, and numbers that drivers disagree about.
+// operations returns a kernel that uses every operation of the language, and an input with values
+// on which drivers tend to disagree.
 func operations(t *testing.T) (*kernel.Kernel, []byte) {
 	t.Helper()
 	const at = "../../../actors/admission/kernel/testdata/operations"
@@ -106,24 +108,25 @@ func operations(t *testing.T) (*kernel.Kernel, []byte) {
 	return k, input
 }
 
-// TestNoCard: a library that finds no driver says so.
+// Open reports that there is no GPU if the library finds no driver.
 func TestNoGPU(t *testing.T) {
 	if runtime.GOOS != "linux" {
-		t.Skip("drivers are found in other ways")
+		t.Skip("Vulkan drivers can be hidden only on Linux")
 	}
-	path := deviceName(t)
+	path := libraryPath(t)
 	t.Setenv("VK_ICD_FILENAMES", "/nowhere.json")
 	t.Setenv("VK_DRIVER_FILES", "/nowhere.json")
 	c, err := Open(t.Context(), Config{Library: path})
 	if err == nil {
 		c.Close()
 	}
-	if err == nil || !strings.Contains(err.Error(), "no graphics card") {
+	if err == nil || !strings.Contains(err.Error(), "no GPU") {
 		t.Errorf("%v", err)
 	}
 }
 
-// TestRefusedKernel: what the driver does not compile is an error, and the card goes on.
+// A shader that does not compile causes an error, and the same child process then runs the next
+// kernel.
 func TestRefusedKernel(t *testing.T) {
 	c := openGPU(t)
 	k, input := kernel.Sample(1)
@@ -131,14 +134,14 @@ func TestRefusedKernel(t *testing.T) {
 	bad := Read(module)
 	bad.Shader += "fn nonsense( {"
 	bad.text, _ = json.Marshal(bad.Plan)
-	if _, _, err := c.Compute(t.Context(), bad, input); err == nil || !strings.Contains(err.Error(), "refuses") {
-		t.Errorf("nonsense: %v", err)
+	if _, _, err := c.Compute(t.Context(), bad, input); err == nil || !strings.Contains(err.Error(), "reported an error") {
+		t.Errorf("invalid shader: got error %v", err)
 	}
 	if _, _, err := c.Compute(t.Context(), Read(module), input[1:]); err == nil {
-		t.Error("a short input is taken")
+		t.Error("a short input was accepted")
 	}
 	child := c.child
 	if _, _, err := c.Run(t.Context(), k, input); err != nil || c.child != child {
-		t.Errorf("after it: %v", err)
+		t.Errorf("next run: %v", err)
 	}
 }

@@ -11,41 +11,43 @@ import (
 	"time"
 )
 
-// Argument turns this program into a child that computes on a card, if it is followed by the name of a library: main calls [Child]
-// then.
+// Argument is the command-line argument that starts this program as a GPU child process. The
+// library's name follows it, and main must then call [Child].
 const Argument = "gpu-child"
 
-// errNone means that the library works, and finds no card.
-var errNoAdapter = errors.New("the library finds no graphics card")
+// errNoAdapter means that the library was loaded but found no GPU.
+var errNoAdapter = errors.New("the library found no GPU")
 
-// computer is a card that was opened.
+// backend is an open GPU, as seen from inside the child process.
 type backend interface {
 	deviceName() Name
 	compute(k *Kernel, input []byte) ([]byte, error)
-	isLost() bool // it will compute nothing any more
+	isLost() bool // reports whether the device has become unusable
 }
 
-// request is a kernel, as its module has it, and an input of its length.
+// request holds a kernel's plan, as stored in its module, and an input of the required size.
 type request struct{ Kernel, Input []byte }
 
-// answer says what came of the request before; the first one of a child, that it has begun.
+// response is the outcome of the preceding request. A child's first response reports whether it
+// opened the GPU.
 type response struct {
 	Output  []byte
 	Took    time.Duration
 	Failure string
-	Lost    bool // the child ends: its card is lost
-	Name    Name // of the first answer
+	Lost    bool // the device is lost and the child exits
+	Name    Name // set in the first response only
 }
 
-// Child serves a card on a pair of pipes until in ends, which ends the process also while the card computes.
+// Child loads the library at path and serves requests from in. When in is closed it exits the
+// process, even if a kernel is running.
 func Child(path string, in io.Reader, out io.Writer) error {
-	signal.Ignore(os.Interrupt, syscall.SIGTERM) // are the parent's business
+	signal.Ignore(os.Interrupt, syscall.SIGTERM) // the parent handles these signals
 	answers := gob.NewEncoder(out)
-	card, err := open(path)
+	dev, err := open(path)
 	if err != nil {
 		return answers.Encode(response{Failure: err.Error()})
 	}
-	if err := answers.Encode(response{Name: card.deviceName()}); err != nil {
+	if err := answers.Encode(response{Name: dev.deviceName()}); err != nil {
 		return err
 	}
 	requests := make(chan request)
@@ -59,21 +61,21 @@ func Child(path string, in io.Reader, out io.Writer) error {
 		}
 	}()
 	for {
-		a := serve(card, <-requests)
-		a.Lost = card.isLost()
+		a := serve(dev, <-requests)
+		a.Lost = dev.isLost()
 		if err := answers.Encode(a); err != nil || a.Lost {
 			return err
 		}
 	}
 }
 
-func serve(card backend, r request) (a response) {
+func serve(dev backend, r request) (a response) {
 	k := parse(r.Kernel)
 	if k == nil || len(r.Input) != k.Input() {
-		return response{Failure: fmt.Sprintf("no kernel that takes %d bytes", len(r.Input))}
+		return response{Failure: fmt.Sprintf("the request is not a valid kernel for an input of %d bytes", len(r.Input))}
 	}
 	begun := time.Now()
-	output, err := card.compute(k, r.Input)
+	output, err := dev.compute(k, r.Input)
 	if err != nil {
 		return response{Failure: err.Error()}
 	}

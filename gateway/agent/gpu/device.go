@@ -13,45 +13,51 @@ import (
 	"github.com/ebitengine/purego"
 )
 
-// Systems reset a card that is busy for two seconds, and the screen stands still meanwhile: so work is cut into submissions of this
-// length. The cost is the largest possible: what comes first may cost less than what follows.
+// Operating systems reset a GPU that is busy for two seconds, and the display freezes while it is
+// busy. Work is therefore split into submissions of about submissionTarget. A plan's cost is an
+// upper bound and early workgroups may be cheaper than later ones, so the measured speed can be too
+// high; maxSubmissionOps limits the effect.
 const (
 	submissionTarget = 50 * time.Millisecond
-	maxSubmissionOps = 1e10 // operations in one, which also a slow card does within a second
-	initialSpeed     = 1e7  // operations a second, before a kernel has shown its own
+	maxSubmissionOps = 1e10 // even a slow GPU does this many operations within a second
+	initialSpeed     = 1e7  // operations per second, assumed until a kernel has been timed
 )
 
-// maxCompiled is how many kernels a device keeps.
+// maxCompiled is the number of compiled kernels that a device caches.
 const maxCompiled = 16
 
-// device is a card. It belongs to one thread: the library keeps what is wrong for the thread that asked.
+// device is an open GPU. It must be used from one OS thread, because the library tracks errors per
+// thread.
 type device struct {
 	*library
-	device, deviceQueue handle // line: the queue
+	device, deviceQueue handle
 	name                Name
 
-	objectCallback, statusCallback, scopeCallback uintptr // callbacks by what they are told: an object, only a text, and the kind of an error
-	status                                        uint32  // what the last callback was told
-	object                                        handle
-	message                                       string
-	done                                          bool
-	lost                                          string
+	// These are C callbacks. Besides a status and a message, they receive an object, nothing, and
+	// an error type.
+	objectCallback, statusCallback, scopeCallback uintptr
+	// status, object and message hold the arguments of the last callback
+	status  uint32
+	object  handle
+	message string
+	done    bool
+	lost    string
 
-	compiled []*compiledKernel // the newest is the last
+	compiled []*compiledKernel // least recently used first
 }
 
-// compiled is a kernel that the card has.
+// compiledKernel is a kernel that has been compiled for the device.
 type compiledKernel struct {
 	*Kernel
 	layout       handle
-	offsetBuffer handle // buffer: where a submission begins, which is added to the ids of workgroups
-	offsetGroup  handle // group of it
+	offsetBuffer handle // a submission's first workgroup, which the shader adds to workgroup IDs
+	offsetGroup  handle // bind group of offsetBuffer
 	passes       map[string]handle
-	speed        float64 // operations a second
+	speed        float64 // estimated operations per second
 	release      func()
 }
 
-// open loads a library and takes its best card.
+// open loads a library and opens its highest-performance GPU.
 func open(path string) (backend, error) {
 	runtime.LockOSThread()
 	l, err := load(path)
@@ -59,7 +65,8 @@ func open(path string) (backend, error) {
 		return nil, err
 	}
 	d := &device{library: l}
-	// A string that is passed by value takes two registers here.
+	// A string view that is passed by value occupies two registers on the supported platforms, so
+	// it appears as two parameters.
 	d.objectCallback = purego.NewCallback(func(status uint32, object handle, data *byte, size, _, _ uintptr) {
 		d.recordCallback(status, object, stringView{data, size})
 	})
@@ -70,11 +77,11 @@ func open(path string) (backend, error) {
 		d.recordCallback(status, handle(kind), stringView{data, size})
 	})
 	lost := purego.NewCallback(func(_ uintptr, _ uint32, data *byte, size, _, _ uintptr) {
-		d.lost = "the card was lost: " + stringView{data, size}.goString()
+		d.lost = "the GPU device was lost: " + stringView{data, size}.goString()
 	})
-	// What no scope catches would end the process.
+	// Without this callback, an error that no error scope catches would abort the process.
 	uncaptured := purego.NewCallback(func(_ uintptr, _ uint32, data *byte, size, _, _ uintptr) {
-		d.lost = "the card failed: " + stringView{data, size}.goString()
+		d.lost = "the GPU failed: " + stringView{data, size}.goString()
 	})
 	instance := l.createInstance(&instanceDescriptor{next: &extras{kind: instanceExtras, backends: primaryBackends}})
 	l.requestAdapter(instance, &adapterOptions{power: highPerformance}, d.newCallback(d.objectCallback))
@@ -90,7 +97,7 @@ func open(path string) (backend, error) {
 	description.uncaptured.function = uncaptured
 	l.requestDevice(adapter, description, d.newCallback(d.objectCallback))
 	if !d.done || d.status != success {
-		return nil, fmt.Errorf("the graphics card %s cannot be opened: %s", d.name, d.message)
+		return nil, fmt.Errorf("cannot open GPU %s: %s", d.name, d.message)
 	}
 	d.device = d.object
 	d.deviceQueue = l.queue(d.device)
@@ -106,8 +113,8 @@ func (d *device) recordCallback(status uint32, object handle, message stringView
 	d.status, d.object, d.message, d.done = status, object, message.goString(), true
 }
 
-// wait waits for the work that was submitted, and for the callback of the last call.
-func (d *device) wait(what string) error {
+// wait polls the device until the submitted work is done and the last call's callback has run.
+func (d *device) wait(action string) error {
 	for !d.done && d.lost == "" {
 		d.poll(d.device, 1, 0)
 	}
@@ -115,7 +122,7 @@ func (d *device) wait(what string) error {
 	case d.lost != "":
 		return errors.New(d.lost)
 	case d.status != success:
-		return fmt.Errorf("%s: %s", what, d.message)
+		return fmt.Errorf("%s: %s", action, d.message)
 	}
 	return nil
 }
@@ -124,10 +131,11 @@ func (d *device) deviceName() Name { return d.name }
 
 func (d *device) isLost() bool { return d.lost != "" }
 
-// checked does what the library may refuse, and returns why it did. What was refused MUST NOT be submitted: the library would end the
-// process.
+// withErrorScopes calls do, and returns any validation or out-of-memory error that the library
+// reported meanwhile. Objects whose creation failed MUST NOT be submitted, because the library
+// would abort the process.
 func (d *device) withErrorScopes(do func()) error {
-	const kinds = 2 // of errors that can be asked for: invalid, and out of memory
+	const kinds = 2 // error filters: validation and out of memory
 	for kind := range uint32(kinds) {
 		d.pushScope(d.device, kind+1)
 	}
@@ -143,12 +151,13 @@ func (d *device) withErrorScopes(do func()) error {
 	case d.lost != "":
 		return errors.New(d.lost)
 	case message != "":
-		return fmt.Errorf("the graphics card refuses: %s", message)
+		return fmt.Errorf("the GPU reported an error: %s", message)
 	}
 	return nil
 }
 
-// compute returns the result, or an error: what the card has not computed without one is none.
+// compute returns the kernel's output. It fails if the library reported any error, even if there is
+// an output.
 func (d *device) compute(k *Kernel, input []byte) (output []byte, err error) {
 	c, err := d.kernel(k)
 	if err != nil {
@@ -166,7 +175,7 @@ func (d *device) compute(k *Kernel, input []byte) (output []byte, err error) {
 	return output, failed
 }
 
-// kernel finds or compiles a kernel.
+// kernel returns the compiled form of k, from the cache if possible.
 func (d *device) kernel(k *Kernel) (*compiledKernel, error) {
 	at := slices.IndexFunc(d.compiled, func(c *compiledKernel) bool { return string(c.text) == string(k.text) })
 	if at >= 0 {
@@ -224,11 +233,11 @@ func (d *device) compile(k *Kernel) *compiledKernel {
 	return c
 }
 
-// memory is the buffers of one run.
+// runBuffers holds the GPU buffers of one run.
 type runBuffers struct {
 	*device
-	buffers []handle // of the kernel
-	result  handle   // where the processor reads it
+	buffers []handle // one for each of the kernel's buffers
+	result  handle   // mappable copy of the output, for the CPU to read
 	group   handle
 }
 
@@ -250,7 +259,7 @@ func (m *runBuffers) free() {
 	}
 }
 
-// run gives a kernel its input, and the card the kernel.
+// run uploads the input, runs every pass, and reads back the output.
 func (d *device) run(c *compiledKernel, m *runBuffers, input []byte) ([]byte, error) {
 	for i, b := range c.Buffers {
 		if !b.Write {
@@ -274,13 +283,13 @@ func (d *device) run(c *compiledKernel, m *runBuffers, input []byte) ([]byte, er
 	d.copyBuffer(encoder, m.buffers[len(m.buffers)-1], 0, m.result, 0, uint64(size))
 	d.submitEncoder(encoder)
 	d.mapBuffer(m.result, mapRead, 0, size, d.newCallback(d.statusCallback))
-	if err := d.wait("the result cannot be read"); err != nil {
+	if err := d.wait("cannot read the output"); err != nil {
 		return nil, err
 	}
 	return slices.Clone(unsafe.Slice(d.mapped(m.result, 0, size), size)), nil
 }
 
-// submitPiece has the card compute some workgroups, and waits for it.
+// submitBox runs one box of workgroups and waits for it to finish.
 func (d *device) submitBox(c *compiledKernel, pipeline, group handle, piece box) error {
 	offset := [4]uint32{piece.at[0], piece.at[1], piece.at[2]}
 	d.write(d.deviceQueue, c.offsetBuffer, 0, (*byte)(unsafe.Pointer(&offset)), unsafe.Sizeof(offset))
@@ -300,7 +309,7 @@ func (d *device) submitBox(c *compiledKernel, pipeline, group handle, piece box)
 	return nil
 }
 
-// send submits what an encoder has, and is the end of it.
+// submitEncoder submits an encoder's commands and releases the encoder.
 func (d *device) submitEncoder(encoder handle) {
 	commands := d.finish(encoder, 0)
 	d.submit(d.deviceQueue, 1, &commands)

@@ -5,5 +5,5 @@ package gpu
 import "fmt"
 
 func open(path string) (backend, error) {
-	return nil, fmt.Errorf("this binary cannot load %s: that takes Linux or macOS, and a build with a C compiler or -tags webgpu", path)
+	return nil, fmt.Errorf("this binary cannot load %s: GPU libraries need Linux or macOS, and a build with cgo or -tags webgpu", path)
 }

@@ -7,13 +7,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// Kernel is a module that a card can compute: its plan, as admission wrote it into the module.
+// Kernel is the GPU plan of a module, which module validation stores in a custom section.
 type Kernel struct {
 	kernel.Plan
-	text []byte // the plan as it was read: the same for the same kernel
+	text []byte // the encoded plan, which identifies the kernel
 }
 
-// Read finds the kernel in a module. It returns nil for any other module, and for a plan that admission would not have written.
+// Read returns the kernel in a module. It returns nil if the module has no plan, or one that module
+// validation would not have written.
 func Read(module []byte) *Kernel { return parse(kernel.PlanIn(module)) }
 
 func parse(text []byte) *Kernel {
@@ -25,11 +26,12 @@ func parse(text []byte) *Kernel {
 }
 
 const (
-	maxGroups = 65535 // in each direction: what every card has
-	maxSize   = 256   // invocations of a workgroup: likewise
+	maxGroups = 65535 // workgroups per dimension that every GPU supports
+	maxSize   = 256   // invocations per workgroup that every GPU supports
 )
 
-// bounded tells whether a plan keeps to the bounds of kernels: the driver is given nothing else.
+// withinLimits reports whether the plan respects the limits on kernels. No other plan is passed to
+// the driver.
 func (k *Kernel) withinLimits() bool {
 	if len(k.Buffers) == 0 || len(k.Buffers) > kernel.MaxBuffers || len(k.Passes) == 0 || len(k.Passes) > kernel.MaxPasses ||
 		k.Cost > kernel.MaxCost || k.Shader == "" {
@@ -56,7 +58,7 @@ func (k *Kernel) withinLimits() bool {
 	return memory <= kernel.MaxMemory && result.Write && result.Bytes <= kernel.MaxResult
 }
 
-// Input is how many bytes the kernel takes.
+// Input returns the size of the kernel's input in bytes.
 func (k *Kernel) Input() (bytes int) {
 	for _, b := range k.Buffers {
 		if !b.Write {
@@ -66,14 +68,14 @@ func (k *Kernel) Input() (bytes int) {
 	return bytes
 }
 
-// Output is how many bytes the kernel returns.
+// Output returns the size of the kernel's output in bytes.
 func (k *Kernel) Output() int { return int(k.Buffers[len(k.Buffers)-1].Bytes) }
 
-// slowness is about how many times as long as a processor a card takes for one invocation alone. It is fast because it computes
-// many at once.
+// invocationSlowdown is roughly how many times slower a single invocation runs on a GPU than on a
+// CPU. A GPU is fast only because it runs many in parallel.
 const invocationSlowdown = 50
 
-// Suits tells whether a card is likely to compute the kernel faster than a processor.
+// Suits reports whether the kernel is likely to run faster on a GPU than on a CPU.
 func (k *Kernel) Suits() bool {
 	sum := 0.0
 	for _, p := range k.Passes {
@@ -86,10 +88,11 @@ func groupCount(groups [3]uint32) float64 {
 	return float64(groups[0]) * float64(groups[1]) * float64(groups[2])
 }
 
-// box is some of a pass's workgroups: where they begin, and how many they are in each direction.
+// box is a cuboid of workgroups within a pass, given by its origin and its size in each dimension.
 type box struct{ at, size [3]uint32 }
 
-// pieces cuts workgroups into boxes that follow each other; room says how many fit into the next one.
+// splitWorkgroups splits a grid of workgroups into consecutive boxes. capacity returns the limit on
+// the number of workgroups in the next box.
 func splitWorkgroups(groups [3]uint32, capacity func() float64) iter.Seq[box] {
 	return func(yield func(box) bool) {
 		for at := [3]uint32{}; at[2] < groups[2]; {
@@ -107,7 +110,8 @@ func splitWorkgroups(groups [3]uint32, capacity func() float64) iter.Seq[box] {
 	}
 }
 
-// cut returns how many workgroups go next, from a place on: at most n, and a box.
+// nextBoxSize returns the size of the box that starts at the given position and contains at most n
+// workgroups.
 func nextBoxSize(at, groups [3]uint32, n float64) [3]uint32 {
 	row, layer := float64(groups[0]), float64(groups[0])*float64(groups[1])
 	switch {

@@ -25,22 +25,22 @@ func testKernel(t *testing.T, name string) *kernel.Kernel {
 	return k
 }
 
-// TestRead finds the plan in what admission writes, and nothing in modules that are cut off.
+// Read finds the plan in a kernel's twin, and none in a truncated module.
 func TestRead(t *testing.T) {
 	k := testKernel(t, "tiles")
 	_, module, _ := k.Twin()
 	got := Read(module)
 	if got == nil || got.Input() != k.Input() || got.Output() != k.Output() || got.Cost != k.Cost() || got.Shader != k.Plan().Shader {
-		t.Fatalf("read %+v", got)
+		t.Fatalf("Read returned %+v", got)
 	}
 	for range 1000 {
 		if Read(module[:rand.IntN(len(module))]) != nil {
-			t.Fatal("half a module is a kernel")
+			t.Fatal("Read found a kernel in a truncated module")
 		}
 	}
 }
 
-// TestHostilePlans: plans that admission would not have written are none.
+// Plans that module validation would not have written are rejected.
 func TestHostilePlans(t *testing.T) {
 	_, module, _ := testKernel(t, "reduce").Twin()
 	for name, spoil := range map[string]func(*kernel.Plan){
@@ -48,42 +48,42 @@ func TestHostilePlans(t *testing.T) {
 		"an empty buffer":   func(p *kernel.Plan) { p.Buffers[0].Bytes = 0 },
 		"half a word":       func(p *kernel.Plan) { p.Buffers[0].Bytes++ },
 		"a buffer of 4 GiB": func(p *kernel.Plan) { p.Buffers[0].Bytes = 1<<32 - 4 },
-		"more than there may be": func(p *kernel.Plan) {
+		"too much memory": func(p *kernel.Plan) {
 			p.Buffers[0].Bytes, p.Buffers[1].Bytes = kernel.MaxBuffer, kernel.MaxBuffer
 		},
-		"a result that is read":  func(p *kernel.Plan) { p.Buffers[2].Write = false },
-		"no passes":              func(p *kernel.Plan) { p.Passes = nil },
-		"no workgroups":          func(p *kernel.Plan) { p.Passes[0].Groups[1] = 0 },
-		"2^32 workgroups":        func(p *kernel.Plan) { p.Passes[0].Groups[0] = 1<<32 - 1 },
-		"a workgroup of nobody":  func(p *kernel.Plan) { p.Passes[0].Size = 0 },
-		"a pass above the whole": func(p *kernel.Plan) { p.Passes[0].Cost = p.Cost + 1 },
-		"an endless one":         func(p *kernel.Plan) { p.Cost = 1 << 63 },
-		"no shader":              func(p *kernel.Plan) { p.Shader = "" },
+		"a read-only result buffer":              func(p *kernel.Plan) { p.Buffers[2].Write = false },
+		"no passes":                              func(p *kernel.Plan) { p.Passes = nil },
+		"no workgroups":                          func(p *kernel.Plan) { p.Passes[0].Groups[1] = 0 },
+		"2^32 workgroups":                        func(p *kernel.Plan) { p.Passes[0].Groups[0] = 1<<32 - 1 },
+		"a workgroup of size 0":                  func(p *kernel.Plan) { p.Passes[0].Size = 0 },
+		"a pass that costs more than the kernel": func(p *kernel.Plan) { p.Passes[0].Cost = p.Cost + 1 },
+		"excessive cost":                         func(p *kernel.Plan) { p.Cost = 1 << 63 },
+		"no shader":                              func(p *kernel.Plan) { p.Shader = "" },
 	} {
 		plan := Read(module).Plan
 		if text, _ := json.Marshal(plan); parse(text) == nil {
-			t.Fatal("the plan itself is refused")
+			t.Fatal("the unmodified plan was rejected")
 		}
 		spoil(&plan)
 		if text, _ := json.Marshal(plan); parse(text) != nil {
-			t.Errorf("%s: taken", name)
+			t.Errorf("%s: the plan was accepted", name)
 		}
 	}
 }
 
-// TestPieces: whatever fits into each, pieces have every workgroup once.
+// For any capacities, the boxes contain every workgroup exactly once.
 func TestSplitWorkgroups(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		side := rapid.Uint32Range(1, 9)
 		groups := [3]uint32{side.Draw(t, "x"), side.Draw(t, "y"), side.Draw(t, "z")}
 		seen := map[[3]uint32]bool{}
-		for p := range splitWorkgroups(groups, func() float64 { return rapid.Float64Range(0, 200).Draw(t, "room") }) {
+		for p := range splitWorkgroups(groups, func() float64 { return rapid.Float64Range(0, 200).Draw(t, "capacity") }) {
 			for x := range p.size[0] {
 				for y := range p.size[1] {
 					for z := range p.size[2] {
 						at := [3]uint32{p.at[0] + x, p.at[1] + y, p.at[2] + z}
 						if seen[at] || at[0] >= groups[0] || at[1] >= groups[1] || at[2] >= groups[2] {
-							t.Fatalf("%v, in %v", at, p)
+							t.Fatalf("workgroup %v of box %v is repeated or out of range", at, p)
 						}
 						seen[at] = true
 					}
@@ -91,12 +91,13 @@ func TestSplitWorkgroups(t *testing.T) {
 			}
 		}
 		if len(seen) != int(groupCount(groups)) {
-			t.Fatalf("%d of %v", len(seen), groups)
+			t.Fatalf("covered %d workgroups of the grid %v", len(seen), groups)
 		}
 	})
 }
 
-// TestZeroed: each entry point fills the arrays that it or its functions use, and no others.
+// Each entry point zeroes the arrays that it uses, directly or through other functions, and no
+// others.
 func TestZeroWorkgroupMemory(t *testing.T) {
 	k, err := kernel.Parse([]byte(`//! dispatch main 2 1 1
 //! dispatch next 1 1 1
@@ -135,6 +136,6 @@ fn plain(@builtin(local_invocation_index) i: u32) { out[i] += 1; }
 		t.Errorf("%s\nin\n%s", got, text)
 	}
 	if plain := testKernel(t, "matmul").Plan().Shader; zeroWorkgroupMemory(plain) != plain {
-		t.Error("a shader without workgroup memory is changed")
+		t.Error("a shader without workgroup memory was changed")
 	}
 }

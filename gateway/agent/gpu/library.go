@@ -12,21 +12,22 @@ import (
 	"github.com/ebitengine/purego"
 )
 
-// known is the major version of wgpu-native whose structures are below. webgpu.h has moved fields and renumbered constants
-// between versions, and says of itself nothing: another library is refused, since it would read nonsense.
+// supportedVersion is the major version of wgpu-native that the structures below match. Versions of
+// webgpu.h differ in field order and constant values, and the header has no version query of its
+// own. Any other library is refused, because it would misread the structures.
 const supportedVersion = 27
 
-// handle is an object of the library.
+// handle is a pointer to an object that the library owns.
 type handle uintptr
 
-// The structures of webgpu.h, as far as kernels need them. Blank fields are padding, or what
-// stays zero.
+// These are the structures of webgpu.h that kernels need. Blank fields are padding or fields that
+// stay zero.
 type (
 	stringView struct {
 		data *byte
 		size uintptr
 	}
-	label struct { // what most descriptors begin with
+	label struct { // the common prefix of most descriptors
 		_    structs.HostLayout
 		next *source
 		text stringView
@@ -38,7 +39,7 @@ type (
 		_    uint32
 		code stringView
 	}
-	extras struct { // of an instance
+	extras struct { // WGPUInstanceExtras
 		_        structs.HostLayout
 		next     uintptr
 		kind     uint32
@@ -104,7 +105,7 @@ type (
 			dynamic uint32
 			least   uint64
 		}
-		_ [8]uint64 // a sampler, a texture and a storage texture: not used
+		_ [8]uint64 // sampler, texture and storage texture layouts; unused
 	}
 	layoutDescriptor struct {
 		_ structs.HostLayout
@@ -112,7 +113,7 @@ type (
 		count   uintptr
 		entries *layoutEntry
 	}
-	pipelineLayoutDescriptor struct { // of a pipeline's layout
+	pipelineLayoutDescriptor struct {
 		_ structs.HostLayout
 		label
 		count   uintptr
@@ -148,10 +149,10 @@ type (
 
 const (
 	instanceExtras  = 0x30006
-	primaryBackends = 1<<0 | 1<<2 | 1<<3 // Vulkan, Metal and DirectX 12: the others are not made for kernels
+	primaryBackends = 1<<0 | 1<<2 | 1<<3 // Vulkan, Metal and DirectX 12; the other backends are unsuitable for kernels
 	sourceWGSL      = 2
 	highPerformance = 2
-	processEvents   = 2 // when a callback may come
+	processEvents   = 2 // callback mode
 	computeStage    = 4
 	success         = 1
 	noError         = 1
@@ -167,7 +168,7 @@ const (
 	readOnlyBinding = 4
 )
 
-// library is the functions that kernels need.
+// library holds the functions of webgpu.h that kernels need.
 type library struct {
 	createInstance        func(*instanceDescriptor) handle
 	requestAdapter        func(handle, *adapterOptions, callback) uint64
@@ -207,21 +208,22 @@ type library struct {
 	releaseCommands       func(handle)
 }
 
-// load opens a library and finds out whether it is one that this package knows.
+// load opens a library, checks that it is the supported version of wgpu-native, and binds its
+// functions.
 func load(path string) (*library, error) {
 	opened, err := purego.Dlopen(path, purego.RTLD_NOW|purego.RTLD_LOCAL)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := purego.Dlsym(opened, "wgpuCreateInstance"); err != nil {
-		return nil, fmt.Errorf("%s is no WebGPU library: it lacks the functions of webgpu.h", path)
+		return nil, fmt.Errorf("%s is not a WebGPU library: it lacks the functions of webgpu.h", path)
 	}
 	var version func() uint32
 	if err := bind(opened, "GetVersion", &version); err != nil {
-		return nil, fmt.Errorf("%s has the functions of webgpu.h, but is not wgpu-native: only wgpu-native %d is known", path, supportedVersion)
+		return nil, fmt.Errorf("%s has the functions of webgpu.h, but is not wgpu-native: only wgpu-native %d is supported", path, supportedVersion)
 	}
 	if v := version(); v>>24 != supportedVersion {
-		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is known", path, v>>24, v>>16&0xff, supportedVersion)
+		return nil, fmt.Errorf("%s is wgpu-native %d.%d: only version %d is supported", path, v>>24, v>>16&0xff, supportedVersion)
 	}
 	l := &library{}
 	var missing []error
@@ -245,7 +247,8 @@ func load(path string) (*library, error) {
 	return l, errors.Join(missing...)
 }
 
-// bind makes a function of the library callable.
+// bind looks up a library function and stores it in the Go function variable that function points
+// to.
 func bind(opened uintptr, name string, function any) error {
 	at, err := purego.Dlsym(opened, "wgpu"+name)
 	if err == nil {
@@ -254,18 +257,20 @@ func bind(opened uintptr, name string, function any) error {
 	return err
 }
 
-// in is a string as the library takes it. It MUST live until the call has returned.
+// toStringView returns s in the library's string format. s MUST stay alive until the call that uses
+// it has returned.
 func toStringView(s string) stringView { return stringView{unsafe.StringData(s), uintptr(len(s))} }
 
-// maxSaid bounds a text that the library says.
+// maxMessageBytes limits the length of a string that is read from the library.
 const maxMessageBytes = 4096
 
-// out copies a string of the library into one line.
+// goString copies a string from the library and collapses its white space, so that it forms one
+// line.
 func (v stringView) goString() string {
 	if v.data == nil {
 		return ""
 	}
-	if v.size == ^uintptr(0) { // it ends with a zero
+	if v.size == ^uintptr(0) { // the string is NUL-terminated
 		for v.size = 0; v.size < maxMessageBytes && *(*byte)(unsafe.Add(unsafe.Pointer(v.data), v.size)) != 0; {
 			v.size++
 		}

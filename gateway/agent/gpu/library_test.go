@@ -18,7 +18,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// TestLayouts compares structures with what a C compiler makes of wgpu-native 27's webgpu.h.
+// TestLayouts compares sizes and offsets with those that a C compiler gives for webgpu.h of
+// wgpu-native 27.
 func TestLayouts(t *testing.T) {
 	var device deviceDescriptor
 	var entry layoutEntry
@@ -32,8 +33,8 @@ func TestLayouts(t *testing.T) {
 		"adapter options":           {unsafe.Sizeof(adapterOptions{}), 32},
 		"adapter info":              {unsafe.Sizeof(adapterInfo{}), 88},
 		"device":                    {unsafe.Sizeof(device), 144},
-		"device, when it is lost":   {unsafe.Offsetof(device.lost), 72},
-		"device, errors":            {unsafe.Offsetof(device.uncaptured), 112},
+		"device, lost callback":     {unsafe.Offsetof(device.lost), 72},
+		"device, error callback":    {unsafe.Offsetof(device.uncaptured), 112},
 		"buffer":                    {unsafe.Sizeof(bufferDescriptor{}), 48},
 		"layout entry":              {unsafe.Sizeof(entry), 112},
 		"layout entry, buffer":      {unsafe.Offsetof(entry.buffer), 24},
@@ -45,18 +46,18 @@ func TestLayouts(t *testing.T) {
 		"group entry":               {unsafe.Sizeof(groupEntry{}), 56},
 	} {
 		if c[0] != c[1] {
-			t.Errorf("%s: %d, and %d in C", name, c[0], c[1])
+			t.Errorf("%s: %d in Go, %d in C", name, c[0], c[1])
 		}
 	}
 }
 
-// TestRefused: what is no library that can be used is told in words that help.
+// A missing or unusable library causes an error that says what is wrong with it.
 func TestUnusableLibraryIsExplained(t *testing.T) {
 	text := filepath.Join(t.TempDir(), "text.so")
 	if err := os.WriteFile(text, []byte("not a library"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for path, want := range map[string]string{"": "no library", "/nowhere/lib.so": "/nowhere/lib.so", text: text, "libm.so.6": "no WebGPU library"} {
+	for path, want := range map[string]string{"": "no library", "/nowhere/lib.so": "/nowhere/lib.so", text: text, "libm.so.6": "not a WebGPU library"} {
 		if path == "libm.so.6" && runtime.GOOS != "linux" {
 			continue
 		}
@@ -70,7 +71,7 @@ func TestUnusableLibraryIsExplained(t *testing.T) {
 	}
 }
 
-// TestOtherLibraries: structures differ between versions, so that only a known one is used.
+// Other libraries and versions are refused, because their structures may differ.
 func TestOtherLibraries(t *testing.T) {
 	compiler, err := exec.LookPath("cc")
 	if err != nil {
@@ -78,7 +79,7 @@ func TestOtherLibraries(t *testing.T) {
 	}
 	for text, want := range map[string]string{
 		"void wgpuCreateInstance(void) {}": "is not wgpu-native",
-		"void wgpuCreateInstance(void) {}\nunsigned wgpuGetVersion(void) { return 29 << 24; }\n": "is wgpu-native 29.0: only version 27 is known",
+		"void wgpuCreateInstance(void) {}\nunsigned wgpuGetVersion(void) { return 29 << 24; }\n": "is wgpu-native 29.0: only version 27 is supported",
 	} {
 		path := filepath.Join(t.TempDir(), "other.so")
 		build := exec.Command(compiler, "-shared", "-fPIC", "-x", "c", "-o", path, "-")
@@ -96,7 +97,8 @@ func TestOtherLibraries(t *testing.T) {
 	}
 }
 
-// stopped has a child stand still, so that no card is fast enough to answer before the test goes on.
+// suspendChild stops the child process, so that even a fast GPU cannot answer before the test acts.
+// It returns a kernel and its input.
 func suspendChild(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
 	t.Helper()
 	if err := c.child.cmd.Process.Signal(syscall.SIGSTOP); err != nil {
@@ -105,26 +107,26 @@ func suspendChild(t *testing.T, c *GPU) (*kernel.Kernel, []byte) {
 	return kernel.Sample(1)
 }
 
-// TestKilled: a child that dies in mid-task is an error, and the next run has another one.
+// A child process that dies during a run causes an error, and the next run starts a new one.
 func TestKilledChildIsReplaced(t *testing.T) {
 	c := openGPU(t)
 	k, input := suspendChild(t, c)
 	first := c.child
 	time.AfterFunc(time.Second/10, first.kill)
-	if _, _, err := c.Run(t.Context(), k, input); err == nil || !strings.Contains(err.Error(), "process ended") {
-		t.Errorf("killed: %v", err)
+	if _, _, err := c.Run(t.Context(), k, input); err == nil || !strings.Contains(err.Error(), "process exited") {
+		t.Errorf("run with a killed child: %v", err)
 	}
 	if _, _, err := c.Run(t.Context(), k, input); err != nil || c.child == first {
-		t.Errorf("after it: %v", err)
+		t.Errorf("next run: %v", err)
 	}
 	c.child.kill()
 	<-c.child.exited
 	if _, _, err := c.Run(t.Context(), k, input); err != nil {
-		t.Errorf("killed when it had nothing to do: %v", err)
+		t.Errorf("run after an idle child was killed: %v", err)
 	}
 }
 
-// TestEnded: a run ends with its context and when the card is closed, and then there is no child left.
+// A run ends when its context is cancelled, and when the GPU is closed.
 func TestCancelAndCloseEndARun(t *testing.T) {
 	c := openGPU(t)
 	k, input := suspendChild(t, c)
@@ -135,7 +137,7 @@ func TestCancelAndCloseEndARun(t *testing.T) {
 		t.Errorf("cancelled: %v", err)
 	}
 	if _, _, err := c.Run(t.Context(), k, input); err != nil {
-		t.Errorf("after it: %v", err)
+		t.Errorf("next run: %v", err)
 	}
 	suspendChild(t, c)
 	time.AfterFunc(time.Second/10, c.Close)

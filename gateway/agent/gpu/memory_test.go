@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// large is a kernel with all the memory that one may have.
+// large is a kernel that uses the maximum amount of memory.
 const large = `//! dispatch main 65535 8 1
 @group(0) @binding(0) var<storage, read> data: array<u32, 1>;
 @group(0) @binding(1) var<storage, read_write> a: array<u32, 33554432>;
@@ -23,15 +23,16 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 }
 `
 
-var raceEnabled bool // the race detector takes far more memory than the limit below
+var raceEnabled bool // the race detector needs far more memory than the limit below
 
-// TestOutOfMemory: a card without the memory that a kernel needs is an error, and computes smaller ones afterwards.
+// A kernel that needs more memory than the GPU has causes an error, and smaller kernels still run
+// afterwards.
 func TestOutOfMemory(t *testing.T) {
-	path := deviceName(t)
+	path := libraryPath(t)
 	if runtime.GOOS != "linux" || raceEnabled {
 		t.Skip("memory cannot be limited here")
 	}
-	t.Setenv("LP_NUM_THREADS", "1") // of the card in software: each takes memory
+	t.Setenv("LP_NUM_THREADS", "1") // each thread of the software GPU needs memory
 	k, err := kernel.Parse([]byte(large))
 	if err != nil {
 		t.Fatal(err)
@@ -42,10 +43,10 @@ func TestOutOfMemory(t *testing.T) {
 	}
 	defer c.Close()
 	if _, _, err := c.Run(t.Context(), k, make([]byte, 4)); err == nil {
-		t.Error("256 MiB were found where there are none")
+		t.Error("a kernel that needs 256 MiB ran despite the memory limit")
 	}
 	small, input := kernel.Sample(1)
 	if _, _, err := c.Run(t.Context(), small, input); err != nil {
-		t.Errorf("after it: %v", err)
+		t.Errorf("next run: %v", err)
 	}
 }

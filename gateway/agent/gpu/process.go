@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// child is the process that has the library, and the two pipes to it.
+// child is the process that loads the library, with the pipes for its requests and responses.
 type child struct {
 	cmd          *exec.Cmd
 	stdin        io.WriteCloser
@@ -22,7 +22,8 @@ type child struct {
 	exited       chan struct{} // closed when the process has been reaped
 }
 
-// begin starts a child. Its answers have a pipe of their own, since drivers write to standard output.
+// startChild starts a child process. Responses use a separate pipe, because drivers may write to
+// standard output.
 func startChild(cfg Config) (*child, error) {
 	from, out, err := os.Pipe()
 	if err != nil {
@@ -39,14 +40,15 @@ func startChild(cfg Config) (*child, error) {
 		return nil, errors.Join(err, from.Close())
 	}
 	go func() {
-		_ = c.cmd.Wait() // how it ended is in ProcessState
+		_ = c.cmd.Wait() // the exit status is in ProcessState
 		close(c.exited)
 	}()
 	c.requests, c.responses = gob.NewEncoder(c.stdin), gob.NewDecoder(from)
 	return c, nil
 }
 
-// Answers opens the pipe that a child answers on.
+// Answers returns the pipe to which a child process writes its responses. Call it only in the
+// child.
 func Answers() *os.File { return os.NewFile(3, "answers") }
 
 func (c *child) alive() bool {
@@ -68,7 +70,8 @@ func (c *child) stop() {
 	_ = c.responsePipe.Close()
 }
 
-// hear waits for an answer. When ctx ends first, the process is killed and the cause of ctx returned.
+// receive waits for a response. If ctx ends first, it kills the process and returns the context's
+// cause.
 func (c *child) receive(ctx context.Context) (a response, err error) {
 	err = c.exchange(ctx, func() error { return c.responses.Decode(&a) })
 	return a, err
@@ -96,13 +99,13 @@ func (c *child) exchange(ctx context.Context, transfer func() error) error {
 	if err == nil {
 		return nil
 	}
-	c.kill() // it closed its pipe, and may still be at it
+	c.kill() // the pipe is broken, but the process may still be running
 	<-c.exited
-	return fmt.Errorf("the graphics driver's process ended: %s: %s", c.cmd.ProcessState, c.output.String())
+	return fmt.Errorf("the GPU driver process exited: %s: %s", c.cmd.ProcessState, c.output.String())
 }
 
-// opening keeps the first part of what a child wrote: drivers say the reason of a crash before the stacks. It is read when the
-// process has been reaped.
+// prefixBuffer keeps the first 4 KiB of a child's output, because drivers print the cause of a
+// crash before the stack traces. It is read only after the process has been reaped.
 type prefixBuffer struct{ text []byte }
 
 func (o *prefixBuffer) Write(p []byte) (int, error) {
@@ -112,11 +115,11 @@ func (o *prefixBuffer) Write(p []byte) (int, error) {
 
 func (o *prefixBuffer) String() string {
 	text := string(o.text)
-	if _, why, ok := strings.Cut(text, " panicked at "); ok { // wgpu-native's last words
+	if _, why, ok := strings.Cut(text, " panicked at "); ok { // a Rust panic in wgpu-native
 		text = why
 	}
 	if text == "" {
-		return "it said nothing"
+		return "no output"
 	}
 	text = strings.Join(strings.Fields(text), " ")
 	return text[:min(len(text), 256)]

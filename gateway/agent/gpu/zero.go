@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// The lines of a kernel's shader that matter here. Admission writes them all in the same way.
+// These patterns match lines of a kernel's shader. Module validation generates every shader in the
+// same format.
 var (
 	sharedLine = regexp.MustCompile(`(?m)^var<workgroup> (w\d+): array<(\w+), (\d+)>;$`)
 	headLine   = regexp.MustCompile(`(?m)^(?:@compute @workgroup_size\((\d+), (\d+), (\d+)\)\n)?fn (f\d+)\(`)
@@ -16,8 +17,9 @@ var (
 	labels     = regexp.MustCompile(`\b[fw]\d+\b`)
 )
 
-// zeroed is a shader that fills workgroup memory with zeros itself: wgpu-native leaves there what was there before, whatever the
-// standard says. Each entry point fills the arrays that it uses, and waits.
+// zeroWorkgroupMemory returns the shader with code added that zeroes its workgroup memory. The
+// WebGPU standard requires zeroed memory, but wgpu-native leaves the previous contents. Each entry
+// point zeroes the arrays that it uses, and then waits at a barrier.
 func zeroWorkgroupMemory(shader string) string {
 	shared := sharedLine.FindAllStringSubmatch(shader, -1)
 	if len(shared) == 0 {
@@ -34,7 +36,7 @@ func zeroWorkgroupMemory(shader string) string {
 		bodies[name] = shader[at[0]:end]
 		uses[name] = slices.Compact(slices.Sorted(slices.Values(labels.FindAllString(bodies[name], -1))))
 	}
-	var reaches func(function, array string) bool // functions do not recur
+	var reaches func(function, array string) bool // terminates because shaders cannot recurse
 	reaches = func(function, array string) bool {
 		return slices.ContainsFunc(uses[function], func(x string) bool { return x == array || x != function && reaches(x, array) })
 	}
@@ -49,7 +51,7 @@ func zeroWorkgroupMemory(shader string) string {
 			}
 			size := 1
 			for i := 2; i < 8; i += 2 {
-				n, _ := strconv.Atoi(shader[at[i]:at[i+1]]) // digits
+				n, _ := strconv.Atoi(shader[at[i]:at[i+1]]) // the pattern matches only digits
 				size *= n
 			}
 			fill = append(fill, fmt.Sprintf("  for (var zero = index; zero < %su; zero += %du) {\n    %s[zero] = %s();\n  }\n", s[3], size, s[1], s[2]))

@@ -9,13 +9,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// assembler writes small modules: one memory, shardy_alloc that returns a constant, shardy_run with a given body.
+// assembler builds small modules that have one memory and the given bodies for shardy_alloc and
+// shardy_run. By default, shardy_alloc returns a constant.
 type assembler struct {
 	pages  uint32
-	alloc  []byte   // i32 on the stack at the end
-	run    []byte   // i64 on the stack at the end
+	alloc  []byte   // must leave an i32 on the stack
+	run    []byte   // must leave an i64 on the stack
 	locals []byte   // declaration of shardy_run's locals
-	bodies [][]byte // further functions of type () -> (), from index 2
+	bodies [][]byte // additional functions of type () -> (), starting at index 2
 }
 
 const (
@@ -82,7 +83,7 @@ func (a assembler) build() []byte {
 	return out
 }
 
-// output is an i64.const that names an output.
+// output returns an i64.const that encodes an output's address and size.
 func output(at, size uint32) []byte {
 	return constant(nil, i64Const, int64(uint64(at)<<32|uint64(size)))
 }
@@ -90,7 +91,7 @@ func output(at, size uint32) []byte {
 // echo returns its input: at << 32 | length.
 var echo = assembler{run: []byte{0x20, 0, 0xad, 0x42, 32, 0x86, 0x20, 1, 0xad, 0x84}}
 
-// spin never ends.
+// spin loops forever.
 var spin = assembler{run: append([]byte{0x03, 0x40, 0x0c, 0, 0x0b}, output(0, 0)...)}
 
 func metered(t testing.TB, a assembler) []byte {
@@ -108,7 +109,7 @@ func open(t testing.TB, cfg Config) *Sandbox {
 		cfg.Engine = testEngine
 	}
 	if cfg.CompileTimeout == 0 {
-		cfg.CompileTimeout = time.Minute // a busy machine takes its time
+		cfg.CompileTimeout = time.Minute // the machine may be busy
 	}
 	if cfg.RunTimeout == 0 {
 		cfg.RunTimeout = 5 * time.Minute
@@ -125,7 +126,7 @@ func open(t testing.TB, cfg Config) *Sandbox {
 	return s
 }
 
-// load returns the name of a module that the sandbox has compiled.
+// load loads a module into the sandbox and returns its hash.
 func load(t testing.TB, s *Sandbox, code []byte) [32]byte {
 	t.Helper()
 	name := wasm.Name(code)
@@ -135,13 +136,13 @@ func load(t testing.TB, s *Sandbox, code []byte) [32]byte {
 	return name
 }
 
-// works checks that the sandbox still serves: what a caller expects after any failure.
+// checkUsable checks that the sandbox can still run a task, as it must after any failure.
 func checkUsable(t *testing.T, s *Sandbox) {
 	t.Helper()
 	name := load(t, s, metered(t, echo))
 	r, err := s.Run(t.Context(), Task{Module: name, Input: []byte("still here"), FuelLimit: 1000})
 	if err != nil || r.Status != OK || string(r.Output) != "still here" {
-		t.Fatalf("sandbox does not work any more: %v %v %q", err, r.Status, r.Output)
+		t.Fatalf("the sandbox is no longer usable: %v %v %q", err, r.Status, r.Output)
 	}
 }
 
@@ -156,5 +157,5 @@ func wantError(t *testing.T, err error, kinds ...error) {
 
 const (
 	shortTimeout = 300 * time.Millisecond
-	longTimeout  = 2 * time.Second // a process that a module held up would stand still as long
+	longTimeout  = 2 * time.Second // a parent that the module blocked would be paused for this long
 )

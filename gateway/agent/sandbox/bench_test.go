@@ -16,8 +16,9 @@ func run(b *testing.B, s *Sandbox, t Task) {
 	}
 }
 
-// A worker has started again: until a Go program of 3 MiB, whose compiled code is on disk, has done its first task.
-// More than half of that is wazero validating every function before it looks for the compiled code, which it cannot be told to leave out.
+// BenchmarkKnownModule measures a restarted worker's first task with a 3 MiB Go program whose
+// compiled code is cached on disk. More than half of the time goes to wazero's validation of every
+// function, which precedes the cache lookup and cannot be disabled.
 func BenchmarkKnownModule(b *testing.B) {
 	form, err := link.Prepare(goProgram(b, "deep"), false)
 	if err != nil {
@@ -37,7 +38,8 @@ func BenchmarkKnownModule(b *testing.B) {
 	}
 }
 
-// The float32 matrix product of the admission challenge, with canonical NaNs.
+// BenchmarkMatrixProduct measures the float32 matrix product of the worker benchmark, with
+// canonical NaNs.
 func BenchmarkMatrixProduct(b *testing.B) {
 	q, err := challenge.NewCompute(1<<28, [32]byte{1})
 	if err != nil {

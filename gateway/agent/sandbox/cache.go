@@ -11,12 +11,13 @@ import (
 	"time"
 )
 
-// cacheFile matches what is kept in a cache folder and its engine's folders: modules and compiled code by their hash, and what was
-// being written.
+// cacheFile matches the files that belong to the cache, in its directory and in the engines'
+// subdirectories: blobs and compiled code named by their hash, and partly written temporary files.
 var cacheFile = regexp.MustCompile(`^([0-9a-f]{64}(\.\w*\.tmp)?|\.blob-\w+)$`)
 
-// TrimCache removes the oldest files of a cache folder until at most limit bytes are left. Files of others stay. What is
-// removed while somebody reads it is still read to its end; failing to remove something is no failure.
+// TrimCache removes the oldest cache files in dir until they total at most limit bytes. Other files
+// are left alone. A reader that has a file open can finish reading it after its removal. Errors are
+// ignored.
 func TrimCache(dir string, limit int64) {
 	type file struct {
 		name string

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// Compiled code outlives the child, and one that has rotted is no reason to refuse the module.
+// Compiled code is reused by the next child, and a corrupt cache file does not make the module
+// fail.
 func TestCacheKeepsCompiledCode(t *testing.T) {
 	dir := t.TempDir()
 	code := metered(t, echo)
@@ -23,7 +24,7 @@ func TestCacheKeepsCompiledCode(t *testing.T) {
 	run()
 	kept := cached(t, dir)
 	if len(kept) != 1 {
-		t.Fatalf("kept %q", kept)
+		t.Fatalf("cache files are %q, want one", kept)
 	}
 	before, err := os.Stat(kept[0])
 	if err != nil {
@@ -31,7 +32,7 @@ func TestCacheKeepsCompiledCode(t *testing.T) {
 	}
 	run()
 	if after, err := os.Stat(kept[0]); err != nil || !os.SameFile(before, after) {
-		t.Errorf("compiled again: %v", err)
+		t.Errorf("the module was compiled again (error: %v)", err)
 	}
 	b, err := os.ReadFile(kept[0])
 	if err != nil {

@@ -16,7 +16,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// However late NaNs are made canonical, results and fuel are those of making them so at once, in every engine.
+// Deferring the canonicalisation of NaNs gives the same results and fuel as canonicalising them
+// immediately, in every engine.
 func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
 	dir := t.TempDir()
@@ -38,7 +39,7 @@ func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 	if err != nil {
 		t.Skip("not compared with V8: node is missing")
 	}
-	out, err := exec.CommandContext(t.Context(), node, "testdata/folder.mjs", dir).CombinedOutput()
+	out, err := exec.CommandContext(t.Context(), node, "testdata/rundir.mjs", dir).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -48,12 +49,13 @@ func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 	}
 	for _, line := range lines {
 		if name, got, _ := strings.Cut(line, " "); got != want[name] {
-			t.Errorf("program %s: V8 says %s, wazero %s", name, got, want[name])
+			t.Errorf("program %s: V8 returned %s, the sandbox %s", name, got, want[name])
 		}
 	}
 }
 
-// Metering changes nothing, and canonical NaNs are needed: without them compiler and interpreter disagree.
+// Metering does not change a program's output. The test also shows that canonical NaNs are needed:
+// without them, the compiler and the interpreter disagree.
 func TestMeteredProgramsComputeTheSame(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
 	diverged := 0
@@ -77,7 +79,7 @@ func TestMeteredProgramsComputeTheSame(t *testing.T) {
 	}
 	t.Logf("without canonical NaNs the engines disagree on %d of 60 programs", diverged)
 	if diverged == 0 && runtime.GOARCH == "amd64" {
-		t.Error("the programs do not show what canonical NaNs are for")
+		t.Error("no program diverged without canonical NaNs, so the programs do not exercise them")
 	}
 }
 
@@ -86,7 +88,8 @@ func FuzzLateNaNs(f *testing.F) {
 	f.Fuzz(func(t *testing.T, a, b uint64) { lateNaNs(t, open(t, Config{}), a, b) })
 }
 
-// lateNaNs computes a random program in both forms, compiled and interpreted.
+// lateNaNs runs a random program with immediate and with deferred canonicalisation, compiled and
+// interpreted, and checks that all four results agree.
 func lateNaNs(t *testing.T, s *Sandbox, a, b uint64) (code, input []byte, first Result) {
 	t.Helper()
 	module, input := randomProgram(rand.New(rand.NewPCG(a, b)))
@@ -105,7 +108,7 @@ func lateNaNs(t *testing.T, s *Sandbox, a, b uint64) (code, input []byte, first 
 				first = r
 			}
 			if !bytes.Equal(r.Output, first.Output) || r.FuelUsed != first.FuelUsed {
-				t.Errorf("seed %d, %d, at once %v, interpreter %v: %d units, before %d; same output %v", a, b, form.First, interpreter,
+				t.Errorf("seed %d, %d, immediate %v, interpreter %v: used %d fuel, want %d; same output: %v", a, b, form.First, interpreter,
 					r.FuelUsed, first.FuelUsed, bytes.Equal(r.Output, first.Output))
 			}
 		}

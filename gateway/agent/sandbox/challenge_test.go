@@ -8,7 +8,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// ask runs a challenge and returns its answer.
+// runChallenge runs a benchmark challenge and returns its result and duration.
 func runChallenge(t *testing.T, s *Sandbox, q challenge.Question, interpreter bool) (Result, time.Duration) {
 	t.Helper()
 	code, err := wasm.Rewrite(q.Module(), wasm.Options{})
@@ -27,7 +27,8 @@ func runChallenge(t *testing.T, s *Sandbox, q challenge.Question, interpreter bo
 	return r, time.Since(begin)
 }
 
-// TestCardChallenge: what the orchestrator repeats is what the kernel's twin computes.
+// The rows that the orchestrator recomputes for the GPU benchmark match the output of the kernel's
+// twin.
 func TestGPUChallenge(t *testing.T) {
 	module, fuel, err := challenge.GPUModule(challenge.MinSide)
 	if err != nil {
@@ -40,14 +41,14 @@ func TestGPUChallenge(t *testing.T) {
 	}
 	rows := []int{0, 3, 100, challenge.MinSide - 1}
 	if !challenge.RowsHold(challenge.MinSide, nonce, r.Output, rows) {
-		t.Error("the rows are other ones")
+		t.Error("the twin's rows do not match")
 	}
 	r.Output[4*100+2] ^= 1
 	if challenge.RowsHold(challenge.MinSide, nonce, r.Output, rows) || challenge.RowsHold(challenge.MinSide, nonce, r.Output[4:], nil) {
-		t.Error("a wrong row passes, or an output that is too short")
+		t.Error("a wrong row or a short output was accepted")
 	}
 	if nonce[31]++; challenge.RowsHold(challenge.MinSide, nonce, r.Output, rows[:1]) {
-		t.Error("the answer to another nonce passes")
+		t.Error("the answer to another nonce was accepted")
 	}
 }
 
@@ -72,7 +73,7 @@ func TestChallenges(t *testing.T) {
 				t.Errorf("engines disagree: %x after %d, %x after %d", first.Output, first.FuelUsed, again.Output, again.FuelUsed)
 			}
 			if string(first.Output) == string(other.Output) {
-				t.Error("two nonces, one answer")
+				t.Error("different nonces gave the same answer")
 			}
 		})
 	}
@@ -80,6 +81,7 @@ func TestChallenges(t *testing.T) {
 	r, took := runChallenge(t, s, q, false)
 	t.Logf("compute: %d FLOP in %s, %d milli-GFLOPS, fuel %d of %d", q.Work(), took, challenge.MilliGFLOPS(q.Work(), took), r.FuelUsed, q.Fuel())
 	q = must(challenge.NewMemory(64<<20, [32]byte{4}))
-	r, took = runChallenge(t, open(t, Config{MaxModuleMemory: 64 << 20}), q, false) // who has what it claims passes
+	// a worker with exactly the declared memory passes
+	r, took = runChallenge(t, open(t, Config{MaxModuleMemory: 64 << 20}), q, false)
 	t.Logf("memory: %d bytes in %s, fuel %d of %d", q.Work(), took, r.FuelUsed, q.Fuel())
 }

@@ -14,16 +14,19 @@ import (
 )
 
 const (
-	// exitCPU is the exit code of a child that used up its processor time.
+	// exitCPU is the exit code of a child that exceeded its CPU time limit.
 	exitCPU = 97
-	// collectAfter is how much Go heap a child lets grow before it collects between two tasks.
+	// collectAfter is the size of Go heap above which a child runs the garbage collector between
+	// two requests.
 	collectAfter = 32 * mebibyte
 )
 
-// Argument turns a program into a sandbox's child, if its main calls [Child] then. Tests call [ServeChild].
+// Argument is the command-line argument that starts a program as a sandbox's child process. Its
+// main must then call [Child]. Tests call [ServeChild] instead.
 const Argument = "sandbox-child"
 
-// ServeChild ends the process after it has served a sandbox, if it was started for that. Otherwise it returns at once.
+// ServeChild runs [Child] and exits, if this process was started as a sandbox's child. Otherwise it
+// returns immediately.
 func ServeChild() {
 	if len(os.Args) < 2 || os.Args[1] != Argument {
 		return
@@ -35,12 +38,13 @@ func ServeChild() {
 	os.Exit(0)
 }
 
-// Child serves one sandbox on a pair of pipes until in ends; main calls it when the first argument is
-// [Argument]. It owns the whole process: it lowers its limits for good, and it ends the process when in
-// ends while a module runs.
+// Child serves one sandbox's requests from in until in is closed. main calls it when the first
+// argument is [Argument]. Child takes over the whole process: it lowers the resource limits
+// permanently, and exits the process if in is closed while a module is running.
 func Child(in io.Reader, out io.Writer) error {
-	// A collection would wait for the running module and meanwhile stop every other goroutine, so none may
-	// start during a task; only a heap that nears the memory limit starts one.
+	// A garbage collection would wait for the running module and block every other goroutine
+	// meanwhile. Automatic collection is therefore disabled, except when the heap approaches the
+	// memory limit.
 	debug.SetGCPercent(-1)
 	s := &childServer{in: bufio.NewReaderSize(in, 64<<10), out: bufio.NewWriterSize(out, 64<<10)}
 	if err := s.configure(); err != nil {
@@ -50,7 +54,7 @@ func Child(in io.Reader, out io.Writer) error {
 	return ignoreEOF(s.serve())
 }
 
-// ended turns the regular end of the input into success.
+// ignoreEOF returns nil if err is the normal end of the input.
 func ignoreEOF(err error) error {
 	if errors.Is(err, io.EOF) {
 		return nil
@@ -58,15 +62,15 @@ func ignoreEOF(err error) error {
 	return err
 }
 
-// servant is the child's side of the pipes.
+// childServer serves requests inside the child process.
 type childServer struct {
-	in      *bufio.Reader // read by listen, except between a header and its next
+	in      *bufio.Reader // readHeaders reads headers from it, and serve reads payloads; they alternate
 	out     *bufio.Writer
-	buf     []byte // holds the frame under way; frames never overlap
-	shared  []byte // what tasks with the flag are given before their input
+	buf     []byte // reused for each request's payload
+	shared  []byte // placed before the input of tasks that have flagShared
 	cfg     childConfig
 	engine  *engine
-	running atomic.Bool // a request is being served
+	running atomic.Bool // set while a request is being handled
 }
 
 type header struct {
@@ -75,7 +79,7 @@ type header struct {
 	err  error
 }
 
-// configure reads the first frame, confines the process and starts the engine.
+// configure reads the first frame, applies the resource limits and starts the engine.
 func (s *childServer) configure() error {
 	kind, size, err := readHeader(s.in)
 	if err != nil {
@@ -129,7 +133,8 @@ func (s *childServer) serve() error {
 	return nil
 }
 
-// listen waits for headers, also while a module runs: the end of the input is then the end of the parent.
+// readHeaders waits for the next frame header, even while a module runs. If the input ends during a
+// request, the parent is gone, and readHeaders exits the process.
 func (s *childServer) readHeaders(headers chan<- header, next, done <-chan struct{}) {
 	for {
 		var h header
@@ -153,8 +158,8 @@ func (s *childServer) readHeaders(headers chan<- header, next, done <-chan struc
 	}
 }
 
-// answer serves one request. Its error ends the child; what concerns the request alone is sent as an error
-// frame.
+// handle serves one request. An error that affects only this request is sent as an error frame. A
+// returned error ends the child.
 func (s *childServer) handle(kind byte, payload []byte) error {
 	switch kind {
 	case frameLoad:
@@ -164,7 +169,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 		if err := limitCPU(uint64(s.cfg.compileSeconds) * uint64(compileTimeFactor(len(payload)))); err != nil {
 			return err
 		}
-		s.buf = nil // the engine keeps the module
+		s.buf = nil // the engine keeps the payload, so it cannot be reused
 		return s.reply(s.engine.load([32]byte(payload), payload[32:]))
 	case frameDrop:
 		if len(payload) != 32 {
@@ -177,7 +182,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 			return fmt.Errorf("%w: share frame of %d bytes", ErrProtocol, len(payload))
 		}
 		s.shared = nil
-		runtime.GC() // two sets may be more than there is memory
+		runtime.GC() // the old and the new data may not both fit into memory
 		s.shared = make([]byte, 0, binary.LittleEndian.Uint64(payload))
 		return s.reply(nil)
 	case framePart:
@@ -217,7 +222,7 @@ func (s *childServer) reply(err error) error {
 }
 
 // errPipe marks a failure to write to the parent.
-var errPipe = errors.New("sandbox: parent is gone")
+var errPipe = errors.New("sandbox: cannot write to the parent process")
 
 func (s *childServer) send(kind byte, parts ...[]byte) error {
 	if err := writeFrame(s.out, kind, parts...); err != nil {
@@ -229,7 +234,8 @@ func (s *childServer) send(kind byte, parts ...[]byte) error {
 	return nil
 }
 
-// collect runs the garbage collector when there is something worth collecting beside what is kept.
+// collectIfNeeded runs the garbage collector if the heap exceeds collectAfter, not counting kept
+// bytes that are known to be live.
 func collectIfNeeded(kept int) {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(heap)

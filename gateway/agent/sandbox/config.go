@@ -11,51 +11,60 @@ import (
 )
 
 const (
-	// DefaultMaxOutput is the output limit of a task that names none.
+	// DefaultMaxOutput is the output limit, in bytes, of a task that does not set one.
 	DefaultMaxOutput = 16 << 20
-	// MaxFuel is the largest fuel limit of a task: what fits the signed counter inside a module.
+	// MaxFuel is the largest fuel limit of a task. It must fit into the signed counter inside a
+	// module.
 	MaxFuel = 1<<62 - 1
 
 	mebibyte = 1 << 20
-	// engineReserve is what the child needs beside the memory of a module: compiled code, frames, Go's heap, and
-	// what the threads of a program linked with libc reserve without ever touching it, some 72 MiB each.
+	// engineReserve is the address space that the child needs in addition to a module's memory:
+	// compiled code, frames, the Go heap, and about 72 MiB that each thread reserves, but never
+	// uses, in a program linked with libc.
 	engineReserve = 1024 * mebibyte
-	// patience is how many times its processor time a compilation may take on the clock.
+	// compileWallFactor is the ratio of a compilation's wall-clock limit to its CPU time limit.
 	compileWallFactor = 6
 )
 
-// Config describes a sandbox. The zero value means the defaults.
+// Config configures a sandbox. The zero value selects the defaults.
 type Config struct {
-	// Engine runs the modules, one of Engines. Default Wazero.
+	// Engine is the WebAssembly engine, one of [Engines]. Default [Wazero].
 	Engine string
-	// Command starts the child: a program whose main calls Child. Default: this executable and [Argument].
+	// Command starts the child process. It must be a program whose main calls [Child]. Default:
+	// this executable and [Argument].
 	Command []string
-	// MemoryLimit is the address space in bytes the child may add to what its idle process holds.
-	// Default 1 GiB more than MaxModuleMemory and shared data for it; at least MaxModuleMemory + 1 GiB.
+	// MemoryLimit is the address space, in bytes, that the child may use beyond its size at
+	// startup. It must be at least MaxModuleMemory + 1 GiB. The default also leaves space for a
+	// copy of the shared data, and is at least 2 GiB.
 	MemoryLimit uint64
 	// MaxModuleMemory is the largest linear memory of a module, in bytes. Default 512 MiB, at most 4 GiB.
 	MaxModuleMemory uint64
-	// MaxModuleBytes is the size of the largest module. Default and most 64 MiB.
+	// MaxModuleBytes is the size of the largest module, in bytes. The default and the maximum are
+	// 64 MiB.
 	MaxModuleBytes int
-	// MaxPayload is the size of the largest input or output. Default 64 MiB, at most 1 GiB.
+	// MaxPayload is the size of the largest input or output, in bytes. Default 64 MiB, at most 1
+	// GiB.
 	MaxPayload uint64
-	// MaxModules is how many compiled modules the child keeps. Default 16.
+	// MaxModules is the number of compiled modules that the child keeps. Default 16.
 	MaxModules int
-	// StartTimeout bounds the start of a child. Default 1 min: a busy machine takes its time.
+	// StartTimeout limits the start of a child process. Default 1 min, because the machine may be
+	// busy.
 	StartTimeout time.Duration
-	// CompileTimeout bounds the processor time of one compilation, in whole seconds, where that can be limited (Linux);
-	// on the clock it may take six times as long, so that a busy machine does not refuse good modules. A module of more
-	// than 2 MiB has as much again for every 2 MiB, up to six times as much in all. Default 10 s, and 20 s with
-	// other engines than Wazero, which work longer on the same module.
+	// CompileTimeout limits the CPU time of one compilation, rounded up to whole seconds. This is
+	// enforced on Linux only. The wall-clock limit is six times as long, so that a busy machine
+	// does not refuse valid modules. A module gets the same time again for every full 2 MiB of its
+	// size, up to six times the limit in total. Default 10 s with Wazero, and 20 s with other
+	// engines, which compile more slowly.
 	CompileTimeout time.Duration
-	// RunTimeout bounds a task that has no timeout of its own. Default 60 s.
+	// RunTimeout limits a task that has no timeout of its own. Default 60 s.
 	RunTimeout time.Duration
-	// Nice is added to the child's scheduling priority, 0 to 19. Default 10; negative means 0.
+	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
 	Nice int
-	// CacheDir keeps compiled code across children. What it holds is executed as native code, so only this user
-	// may write there. Default: no cache.
+	// CacheDir is a directory in which compiled code is kept for later child processes. Its
+	// contents are executed as native code, so only this user may be able to write to it. Default:
+	// no cache.
 	CacheDir string
-	// CacheBytes bounds the cache; the oldest go first. Default 1 GiB.
+	// CacheBytes limits the size of the cache. The oldest files are deleted first. Default 1 GiB.
 	CacheBytes int64
 }
 
@@ -92,28 +101,29 @@ func (c Config) withDefaults() (Config, error) {
 	case compilers[c.Engine] == nil:
 		return c, fmt.Errorf("%w: engine %q: this binary has %s; wasmtime comes with `go build -tags wasmtime`", ErrConfig, c.Engine, strings.Join(Engines(), ", "))
 	case c.MaxModuleMemory > 4096*mebibyte:
-		return c, fmt.Errorf("%w: max module memory %d above 4 GiB", ErrConfig, c.MaxModuleMemory)
+		return c, fmt.Errorf("%w: module memory limit of %d bytes exceeds 4 GiB", ErrConfig, c.MaxModuleMemory)
 	case c.MemoryLimit < c.MaxModuleMemory+engineReserve:
-		return c, fmt.Errorf("%w: memory limit %d below max module memory + %d", ErrConfig, c.MemoryLimit, uint64(engineReserve))
+		return c, fmt.Errorf("%w: MemoryLimit of %d bytes is less than MaxModuleMemory + %d", ErrConfig, c.MemoryLimit, uint64(engineReserve))
 	case c.MaxPayload > 1024*mebibyte:
-		return c, fmt.Errorf("%w: max payload %d above 1 GiB", ErrConfig, c.MaxPayload)
+		return c, fmt.Errorf("%w: MaxPayload of %d bytes exceeds 1 GiB", ErrConfig, c.MaxPayload)
 	case c.MaxModuleBytes < 0 || c.MaxModuleBytes > 64*mebibyte:
-		return c, fmt.Errorf("%w: max module bytes %d", ErrConfig, c.MaxModuleBytes)
+		return c, fmt.Errorf("%w: MaxModuleBytes is %d, want 0 to 64 MiB", ErrConfig, c.MaxModuleBytes)
 	case c.MaxModules < 0 || c.MaxModules > 1024:
-		return c, fmt.Errorf("%w: max modules %d", ErrConfig, c.MaxModules)
+		return c, fmt.Errorf("%w: MaxModules is %d, want 0 to 1024", ErrConfig, c.MaxModules)
 	case c.StartTimeout < 0 || c.CompileTimeout < 0 || c.RunTimeout < 0:
-		return c, fmt.Errorf("%w: negative timeout", ErrConfig)
+		return c, fmt.Errorf("%w: timeouts must not be negative", ErrConfig)
 	case c.CacheBytes < 0:
-		return c, fmt.Errorf("%w: cache of %d bytes", ErrConfig, c.CacheBytes)
+		return c, fmt.Errorf("%w: cache size of %d bytes is negative", ErrConfig, c.CacheBytes)
 	case c.Nice > 19:
-		return c, fmt.Errorf("%w: nice %d above 19", ErrConfig, c.Nice)
+		return c, fmt.Errorf("%w: nice value %d exceeds 19", ErrConfig, c.Nice)
 	case c.CacheDir != "" && !filepath.IsAbs(c.CacheDir):
-		return c, fmt.Errorf("%w: cache folder %q is not absolute", ErrConfig, c.CacheDir)
+		return c, fmt.Errorf("%w: cache directory %q is not an absolute path", ErrConfig, c.CacheDir)
 	}
 	return c, nil
 }
 
-// compileShares is how many times the time for a compilation a module of that size has.
+// compileTimeFactor returns the multiple of Config.CompileTimeout that a module of the given size
+// is allowed.
 func compileTimeFactor(size int) int { return min(1+size/(2*mebibyte), 6) }
 
 func setDefault[T comparable](field *T, value T) {
@@ -123,7 +133,8 @@ func setDefault[T comparable](field *T, value T) {
 	}
 }
 
-// Self names this executable, even after its file was replaced.
+// Self returns a path that runs this executable. On Linux it stays valid after the file has been
+// replaced.
 func Self() (string, error) {
 	if runtime.GOOS == "linux" {
 		return "/proc/self/exe", nil
@@ -131,7 +142,7 @@ func Self() (string, error) {
 	return os.Executable()
 }
 
-// childConfig is what the child has to know; the first frame carries it.
+// childConfig is the part of Config that the child needs. It is sent in the first frame.
 type childConfig struct {
 	memoryLimit    uint64
 	maxPages       uint32

@@ -9,38 +9,42 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
-// Wazero is the engine that every binary has.
+// Wazero is the name of the engine that every build includes.
 const Wazero = "wazero"
 
-// compilers make the compilers that this binary has.
+// compilers maps the name of each engine in this build to its constructor.
 var compilers = map[string]func(childConfig) (compiler, error){Wazero: newWazero}
 
-// Engines returns the engines that this binary has, the fastest first. They give the same results.
+// Engines returns the names of the engines in this build, fastest first. All engines give the same
+// results.
 func Engines() []string {
 	names := []string{}
 	for name := range compilers {
 		names = append(names, name)
 	}
-	slices.Sort(names) // which happens to be that order
+	slices.Sort(names) // alphabetical order happens to put the fastest first
 	return names
 }
 
-// compiler is an engine as the child sees it. One goroutine uses it and all that comes from it.
+// compiler is the child's interface to an engine. A compiler and everything that it creates are
+// used by one goroutine.
 type compiler interface {
-	// compile refuses a module with ErrCompile.
+	// compile returns ErrCompile for an invalid module.
 	compile(name [32]byte, module []byte) (code, error)
 	close()
 }
 
 type code interface {
-	// instantiate starts nothing. It fails with ErrMemory or ErrABI.
+	// instantiate creates an instance without calling _start. It fails with ErrMemory or ErrABI.
 	instantiate() (instance, error)
 	close()
 }
 
-// instance is a module with its memory. What it does not export is nil.
+// instance is an instantiated module. Its lookup methods return nil if there is no matching export.
 type instance interface {
-	// function finds one by name and types. A call MUST end with a trap, ErrStackOverflow, or what is no verdict either.
+	// function looks up an exported function by name and signature. A failed call MUST return a
+	// trap for a deterministic failure, and otherwise an error that counts as a worker failure,
+	// such as ErrStackOverflow.
 	function(name, params, results string) func(args ...uint64) (uint64, error)
 	memory() memory
 	global(name string) global
@@ -48,12 +52,12 @@ type instance interface {
 }
 
 type memory interface {
-	// Read returns a part of the memory itself, which is there until the instance is closed.
+	// Read returns a slice of the memory, not a copy. It is valid until the instance is closed.
 	Read(at, size uint32) ([]byte, bool)
 	Write(at uint32, data []byte) bool
 }
 
-// global is a counter when it can change.
+// global is an exported global variable. A mutable one also implements counter.
 type global interface {
 	Type() byte
 	Get() uint64
@@ -64,7 +68,8 @@ type counter interface {
 	Set(v uint64)
 }
 
-// trap is what the specification makes deterministic, in the same words whatever the engine.
+// trap is a failure that the WebAssembly specification makes deterministic. Its text is the same
+// for every engine.
 type trap string
 
 func (t trap) Error() string { return string(t) }
@@ -79,21 +84,21 @@ const (
 	trapSignature   = trap("indirect call type mismatch")
 )
 
-// fuelGlobal is the counter that actors/admission/wasm adds to a module.
+// fuelGlobal is the name of the fuel counter that actors/admission/wasm adds to a module.
 const fuelGlobal = "__shardy_fuel"
 
 // engine compiles and runs modules inside the child.
 type engine struct {
 	config      childConfig
 	compiler    compiler
-	interpreter compiler // nil until a task asks for it
+	interpreter compiler // nil until a task needs it
 	modules     map[[32]byte]*module
 }
 
 type module struct {
 	bytes       []byte
 	compiled    code
-	interpreted code // nil until a task asks for it
+	interpreted code // nil until a task needs it
 }
 
 func newEngine(cfg childConfig) (*engine, error) {
@@ -118,7 +123,7 @@ func (e *engine) close() {
 	}
 }
 
-// load compiles a module; the engine keeps the bytes.
+// load compiles a module. The engine keeps the slice.
 func (e *engine) load(name [32]byte, bytes []byte) error {
 	if _, ok := e.modules[name]; ok {
 		return nil
@@ -143,7 +148,7 @@ func (e *engine) drop(name [32]byte) {
 	}
 }
 
-// codeFor returns the form of a module that a task needs.
+// codeFor returns the compiled or the interpreted form of a module, as the request specifies.
 func (e *engine) codeFor(r runRequest) (code, error) {
 	m, ok := e.modules[r.module]
 	if !ok {
@@ -165,8 +170,8 @@ func (e *engine) codeFor(r runRequest) (code, error) {
 	return m.interpreted, nil
 }
 
-// run executes a task in a fresh instance and hands the verdict to report while the instance's memory, which
-// the output points into, is still there.
+// run executes a task in a new instance and passes the result to report. The output points into the
+// instance's memory, and is valid only during that call.
 func (e *engine) run(r runRequest, report func(Result) error) error {
 	code, err := e.codeFor(r)
 	if err != nil {
@@ -188,12 +193,12 @@ func (e *engine) run(r runRequest, report func(Result) error) error {
 	return report(result)
 }
 
-// job is an instance with the parts of the job interface at hand.
+// job holds the exports through which one instance is run.
 type job struct {
 	alloc, start func(args ...uint64) (uint64, error)
 	memory       memory
 	fuel         counter // nil when the task is unmetered
-	state        global  // of the host in a linked program, else nil
+	state        global  // address of the WASI host's state in a linked program; otherwise nil
 }
 
 func bind(instance instance, r runRequest) (job, error) {
@@ -228,7 +233,8 @@ func bind(instance instance, r runRequest) (job, error) {
 	return j, nil
 }
 
-// execute runs shardy_alloc and shardy_run. Its error is a failure of this worker.
+// execute calls shardy_alloc and shardy_run. An error is a failure of this worker, not a result of
+// the module.
 func (j job) execute(r runRequest) (Result, error) {
 	size := uint64(len(r.shared) + len(r.input))
 	at, err := j.alloc(size)
@@ -256,7 +262,7 @@ func (j job) execute(r runRequest) (Result, error) {
 	return result, nil
 }
 
-// write copies data into the memory, unless it would not lie in there as a whole.
+// write copies data into the memory. It returns false if the data does not fit at that address.
 func (j job) write(at uint64, data []byte) bool {
 	if at > math.MaxUint32 {
 		return len(data) == 0
@@ -264,7 +270,8 @@ func (j job) write(at uint64, data []byte) bool {
 	return j.memory.Write(uint32(at), data)
 }
 
-// result fills in the fuel. The counter is negative only after it ran out, which is reported as the limit.
+// result returns a Result with the fuel used. The counter is negative only if the fuel ran out, in
+// which case the limit is reported.
 func (j job) result(status Status, r runRequest, detail string) Result {
 	v := Result{Status: status, Detail: detail}
 	if j.fuel != nil {
@@ -276,7 +283,8 @@ func (j job) result(status Status, r runRequest, detail string) Result {
 	return v
 }
 
-// ended adds what a linked program left behind when it failed.
+// withProgramErrors adds the failure reason and the standard error output of a linked (WASI)
+// program to its result.
 func (j job) withProgramErrors(v Result) Result {
 	if j.state == nil {
 		return v
@@ -304,7 +312,8 @@ func (j job) trapped(err error, r runRequest) (Result, error) {
 	return j.withProgramErrors(j.result(Trap, r, string(t))), nil
 }
 
-// recovered turns a panic of the engine into an error, by default of the given kind.
+// panicError converts an engine's panic to an error. It wraps ErrMemory if the text indicates a
+// lack of memory, and kind otherwise.
 func panicError(p any, kind error) error {
 	text := fmt.Sprint(p)
 	if mentionsMemory(text) {

@@ -2,7 +2,7 @@ package sandbox
 
 import "errors"
 
-// Refusals of the caller's request; the child lives on.
+// These errors reject the caller's request. They do not end the child process.
 var (
 	ErrConfig    = errors.New("sandbox: bad configuration")
 	ErrTask      = errors.New("sandbox: bad task")
@@ -15,8 +15,8 @@ var (
 	ErrClosed    = errors.New("sandbox: closed")
 )
 
-// Failures of this worker. None of them says anything about the module that another worker would confirm, so
-// none may enter a verdict.
+// These errors are failures of this worker. Another worker might run the same task successfully, so
+// they must never become part of a verdict.
 var (
 	ErrStart         = errors.New("sandbox: child did not start")
 	ErrTimeout       = errors.New("sandbox: time limit exceeded")
@@ -27,10 +27,12 @@ var (
 	ErrProtocol      = errors.New("sandbox: child broke the protocol")
 )
 
-// ErrDiverged means that compiler and interpreter disagreed on the canary of a trial.
+// ErrDiverged means that the compiler and the interpreter gave different results in
+// [Sandbox.Trial].
 var ErrDiverged = errors.New("sandbox: engines disagree")
 
-// refusal codes of an error frame, in both directions of the mapping.
+// errorCodes maps the code in an error frame to its error. It is used for both encoding and
+// decoding.
 var errorCodes = map[byte]error{
 	1: ErrCompile,
 	2: ErrNotLoaded,
@@ -42,7 +44,7 @@ var errorCodes = map[byte]error{
 	8: ErrProtocol,
 }
 
-// isRefusal reports whether the child that answered with err can serve the next request.
+// isRefusal reports whether the child can serve another request after it has answered with err.
 func isRefusal(err error) bool {
 	for _, refusal := range []error{ErrCompile, ErrNotLoaded, ErrUnmetered, ErrABI} {
 		if errors.Is(err, refusal) {

@@ -20,7 +20,8 @@ var shared struct {
 	box *Sandbox
 }
 
-// sharedSandbox saves the start of a child in tests that do not harm it. TestMain closes it.
+// sharedSandbox returns a sandbox for tests that do not harm the child, which saves starting one
+// each. TestMain closes it.
 func sharedSandbox(t *testing.T) *Sandbox {
 	t.Helper()
 	shared.Lock()
@@ -35,8 +36,9 @@ func sharedSandbox(t *testing.T) *Sandbox {
 	return shared.box
 }
 
-// together counts how often this process collects garbage while a child works, until it is stopped. A parent that a task
-// holds up never sees its child go on.
+// countParentProgress runs garbage collections in this process until stop is called. stop returns
+// the number of collections after which the child had used more CPU time. The count stays near zero
+// if the child's task blocks the parent.
 func countParentProgress(pid int) (stop func() int) {
 	quit, done := make(chan struct{}), make(chan int)
 	go func() {
@@ -61,7 +63,7 @@ func countParentProgress(pid int) (stop func() int) {
 	}
 }
 
-// started returns the process of a sandbox that has nothing to do yet.
+// childPID starts the child of an idle sandbox, if necessary, and returns its process ID.
 func childPID(t *testing.T, s *Sandbox) int {
 	t.Helper()
 	<-s.token
@@ -82,22 +84,23 @@ func TestEndlessLoopIsKilledWithoutBlockingTheParent(t *testing.T) {
 	took, rounds := time.Since(begin), stop()
 	wantError(t, err, ErrTimeout)
 	if took > time.Minute {
-		t.Errorf("took %s to kill a task of %s", took, longTimeout)
+		t.Errorf("took %s to kill a task with a timeout of %s", took, longTimeout)
 	}
 	if rounds < 3 {
-		t.Errorf("parent stood still: it worked %d times beside its child", rounds)
+		t.Errorf("the parent was blocked: it made progress only %d times while the child ran", rounds)
 	}
-	t.Logf("killed %s after its time, the parent worked %d times beside it", took-longTimeout, rounds)
+	t.Logf("killed %s after the timeout; the parent made progress %d times meanwhile", took-longTimeout, rounds)
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); !errors.Is(err, os.ErrNotExist) {
-		t.Errorf("child %d is still there: %v", pid, err)
+		t.Errorf("child %d still exists: %v", pid, err)
 	}
 	checkUsable(t, s)
 }
 
 func TestCompileBombIsStopped(t *testing.T) {
-	// 20,000 loops in one function: refused by the lint, half a minute and gigabytes for wazero's compiler.
+	// The lint refuses a function with 20,000 loops. wazero's compiler would need half a minute and
+	// gigabytes for it.
 	loops, limit := 20_000, longTimeout
-	if testEngine != Wazero { // they take time as there are loops
+	if testEngine != Wazero { // other engines take time proportional to the number of loops
 		loops, limit = 140_000, 50*time.Millisecond
 	}
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", loops))
@@ -111,9 +114,9 @@ func TestCompileBombIsStopped(t *testing.T) {
 	rounds := stop()
 	wantError(t, err, ErrCompile, ErrTimeout)
 	if rounds < 3 {
-		t.Errorf("parent stood still: it worked %d times beside its child", rounds)
+		t.Errorf("the parent was blocked: it made progress only %d times while the child ran", rounds)
 	}
-	s.cfg.CompileTimeout = time.Minute // for the next child: the limit was for the bomb
+	s.cfg.CompileTimeout = time.Minute // the short limit was only for the bomb
 	checkUsable(t, s)
 }
 
@@ -127,7 +130,8 @@ func TestModuleWithTooMuchMemoryIsRefused(t *testing.T) {
 }
 
 func TestStackOverflowIsAWorkerFailure(t *testing.T) {
-	// shardy_run calls function 2, which calls itself: the lint refuses it, the engine must survive it.
+	// shardy_run calls function 2, which calls itself. The lint refuses this module, but the engine
+	// must survive it too.
 	endless := assembler{run: append([]byte{0x10, 2}, output(0, 0)...), bodies: [][]byte{{0x10, 2}}}.build()
 	_, err := wasm.Lint(endless, wasm.Limits{})
 	wantError(t, err, wasm.ErrRecursion)
@@ -142,11 +146,11 @@ func TestInvalidModuleIsRefused(t *testing.T) {
 	s := open(t, Config{})
 	good := echo.build()
 	for name, code := range map[string][]byte{
-		"not wasm":      []byte("hello"),
-		"cut off":       good[:len(good)-4],
-		"bad body":      assembler{run: []byte{0x6a}}.build(),
-		"foreign local": assembler{run: append([]byte{0x20, 9, 0x1a}, output(0, 0)...)}.build(),
-		"foreign fuel":  assembler{run: append([]byte{i64Const, 0, 0x24, 0}, output(0, 0)...)}.build(),
+		"not wasm":               []byte("hello"),
+		"truncated":              good[:len(good)-4],
+		"bad body":               assembler{run: []byte{0x6a}}.build(),
+		"undeclared local":       assembler{run: append([]byte{0x20, 9, 0x1a}, output(0, 0)...)}.build(),
+		"undeclared fuel global": assembler{run: append([]byte{i64Const, 0, 0x24, 0}, output(0, 0)...)}.build(),
 	} {
 		t.Run(name, func(t *testing.T) { wantError(t, s.Load(t.Context(), wasm.Name(code), code), ErrCompile) })
 	}
@@ -168,12 +172,12 @@ func TestChildKilledFromOutside(t *testing.T) {
 	wantError(t, err, ErrKilled)
 	checkUsable(t, s)
 
-	// One that dies between two tasks is replaced before anybody notices, and knows its modules.
+	// A child that dies between two tasks is replaced transparently, and its modules stay loaded.
 	s.child.kill()
 	<-s.child.exited
 	checkUsable(t, s)
 	if !s.Loaded(name) {
-		t.Error("module forgotten")
+		t.Error("the module is no longer loaded")
 	}
 }
 
@@ -228,14 +232,14 @@ func TestConcurrentCallsAreSerialised(t *testing.T) {
 	for n := range 8 {
 		group.Go(func() {
 			a := echo
-			a.pages = uint32(1 + n%3) // three modules in two places
+			a.pages = uint32(1 + n%3) // three modules compete for a limit of two
 			code := metered(t, a)
 			input := fmt.Appendf(nil, "task %d", n)
 			for range 5 {
 				err := s.Load(t.Context(), wasm.Name(code), code)
 				r, runErr := s.Run(t.Context(), Task{Module: wasm.Name(code), Input: input, FuelLimit: 1000})
 				if errors.Is(runErr, ErrNotLoaded) {
-					continue // another one took the place in between
+					continue // another goroutine evicted the module
 				}
 				if err != nil || runErr != nil || string(r.Output) != string(input) {
 					wrong.Add(1)
@@ -265,9 +269,9 @@ func TestWaitingCallCanBeCancelled(t *testing.T) {
 func TestWrongChildCommandFailsToStart(t *testing.T) {
 	for name, command := range map[string][]string{
 		"missing": {"/no/such/program"},
-		"mute":    {"/bin/sleep", "100"},
-		"leaves":  {"/bin/false"},
-		"babbles": {"/bin/echo", "hello, I am not a sandbox at all"},
+		"silent":  {"/bin/sleep", "100"},
+		"exits":   {"/bin/false"},
+		"garbage": {"/bin/echo", "hello, I am not a sandbox at all"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s := open(t, Config{Command: command, StartTimeout: shortTimeout})
@@ -285,7 +289,7 @@ func TestTrial(t *testing.T) {
 		t.Fatalf("%v %+v", err, canary)
 	}
 	if s.Loaded(wasm.Name(original)) || !s.Loaded(wasm.Name(rewritten)) {
-		t.Error("a trial keeps the rewritten module and forgets the original")
+		t.Error("want the rewritten module loaded and the original unloaded after a trial")
 	}
 	canary, err = s.Trial(t.Context(), spin.build(), metered(t, spin), nil, CanaryFuel)
 	if err != nil || canary.Result.Status != OutOfFuel || canary.Result.FuelUsed != CanaryFuel {

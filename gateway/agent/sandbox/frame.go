@@ -8,15 +8,15 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
-// A frame is one byte of kind, four bytes of length (little-endian) and the payload. Every request has exactly
-// one answer, so neither side ever holds more than one frame of the other.
+// A frame consists of a kind (1 byte), a length (4 bytes, little-endian) and a payload. Every
+// request has exactly one response, so at most one frame is in flight in each direction.
 const (
 	frameConfig byte = 'C' // childConfig
-	frameLoad   byte = 'L' // name, module bytes
-	frameDrop   byte = 'D' // name
-	frameShare  byte = 'S' // size of shared data, in place of those before: parts follow
-	framePart   byte = 'P' // of the shared data
-	frameRun    byte = 'R' // runHeader, input
+	frameLoad   byte = 'L' // module hash, module bytes
+	frameDrop   byte = 'D' // module hash
+	frameShare  byte = 'S' // size of new shared data, which replaces the old; parts follow
+	framePart   byte = 'P' // next part of the shared data
+	frameRun    byte = 'R' // Task.header, input
 
 	frameDone    byte = 'K' // answers C, L, D, S, P
 	frameVerdict byte = 'V' // answers R: status, fuel, detail, output
@@ -65,7 +65,7 @@ func readHeader(r io.Reader) (kind byte, size uint32, err error) {
 	return h[0], binary.LittleEndian.Uint32(h[1:]), nil
 }
 
-// readPayload reads size bytes into buf when it is large enough, else into a new slice.
+// readPayload reads size bytes into buf, or into a new slice if buf is too small.
 func readPayload(r io.Reader, buf []byte, size uint32, limit uint64) ([]byte, error) {
 	if uint64(size) > limit {
 		return nil, fmt.Errorf("%w: frame of %d bytes, limit %d", ErrProtocol, size, limit)
@@ -80,7 +80,7 @@ func readPayload(r io.Reader, buf []byte, size uint32, limit uint64) ([]byte, er
 	return buf, nil
 }
 
-// header is the fixed part of a run frame; the input follows it.
+// header returns the fixed-size part of a run frame. The input follows it.
 func (t Task) header() []byte {
 	b := make([]byte, 0, runHeaderSize)
 	b = append(b, t.Module[:]...)
@@ -100,7 +100,7 @@ func (t Task) header() []byte {
 	return binary.LittleEndian.AppendUint32(b, wholeSeconds(t.Timeout))
 }
 
-// runRequest is a run frame as the child reads it.
+// runRequest is a decoded run frame.
 type runRequest struct {
 	module      [32]byte
 	interpreter bool
@@ -109,7 +109,7 @@ type runRequest struct {
 	fuel        uint64
 	maxOutput   uint64
 	seconds     uint32
-	shared      []byte // before the input; the child's own
+	shared      []byte // placed before the input; set by the child, not by the frame
 	input       []byte
 }
 

@@ -77,7 +77,7 @@ func TestReadPayloadIsBounded(t *testing.T) {
 	wantError(t, err, ErrProtocol)
 }
 
-// A compiled module comes back from the cache in a new child.
+// A new child can use the cache directory of an earlier one.
 func TestCacheDirectory(t *testing.T) {
 	dir := t.TempDir()
 	for range 2 {
@@ -86,7 +86,7 @@ func TestCacheDirectory(t *testing.T) {
 	}
 }
 
-// FuzzFrames feeds the decoders of both sides.
+// FuzzFrames fuzzes the decoders of both the parent and the child.
 func FuzzFrames(f *testing.F) {
 	f.Add(encodeVerdict(Result{Status: OK, FuelUsed: 7, Detail: "x"}))
 	f.Add(Task{FuelLimit: 5}.header())
@@ -114,7 +114,8 @@ func FuzzFrames(f *testing.F) {
 	})
 }
 
-// BenchmarkRoundTrip is the cost of a tiny task in a warm child: two pipe trips, a fresh instance and a call.
+// BenchmarkRoundTrip measures a tiny task in a running child: a request, a new instance, a call and
+// a response.
 func BenchmarkRoundTrip(b *testing.B) {
 	s := open(b, Config{})
 	name := load(b, s, metered(b, echo))
@@ -126,7 +127,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 	}
 }
 
-// BenchmarkColdStart is a new child, its first compilation and a tiny task.
+// BenchmarkColdStart measures starting a child, its first compilation and a tiny task.
 func BenchmarkColdStart(b *testing.B) {
 	code := metered(b, echo)
 	for b.Loop() {

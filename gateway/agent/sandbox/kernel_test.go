@@ -14,7 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// twinOf runs the twin of a kernel, as workers do, and returns its result. The fuel is the kernel's cost, whatever the input.
+// runTwin runs a kernel's twin (its WebAssembly form) as workers do, and returns the output. The
+// fuel used must equal the kernel's cost for any input.
 func runTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input []byte) []byte {
 	t.Helper()
 	_, metered, _ := k.Twin()
@@ -48,20 +49,20 @@ func randomInput(k *kernel.Kernel) []byte {
 	return input
 }
 
-// A kernel's twin computes what Go does.
+// The twin of the SHA-256 kernel agrees with crypto/sha256.
 func TestKernelSHA256(t *testing.T) {
 	k := testKernel(t, "hash")
 	input := randomInput(k)
 	out := runTwin(t, open(t, Config{}), k, input)
 	message := make([]byte, 64)
 	for i := range len(input) / 64 {
-		for j := 0; j < 64; j += 4 { // the kernel has words in little endian, while SHA-256 reads big endian
+		for j := 0; j < 64; j += 4 { // the kernel's words are little-endian, but SHA-256 reads big-endian words
 			binary.BigEndian.PutUint32(message[j:], binary.LittleEndian.Uint32(input[i*64+j:]))
 		}
 		sum := sha256.Sum256(message)
 		for j := 0; j < 32; j += 4 {
 			if binary.BigEndian.Uint32(sum[j:]) != binary.LittleEndian.Uint32(out[i*32+j:]) {
-				t.Fatalf("message %d has another hash", i)
+				t.Fatalf("message %d has the wrong hash", i)
 			}
 		}
 	}
@@ -72,7 +73,7 @@ func TestKernelMatrixProduct(t *testing.T) {
 	input := randomInput(k)
 	out := runTwin(t, s, k, input)
 	if !bytes.Equal(out, runTwin(t, s, testKernel(t, "tiles"), input)) {
-		t.Error("with workgroup memory the product is another one")
+		t.Error("the kernel that uses workgroup memory gives a different product")
 	}
 	a, b := input[:65536], input[65536:]
 	for i := range 256 {
@@ -102,11 +103,12 @@ func TestKernelReduction(t *testing.T) {
 		sum += binary.LittleEndian.Uint32(input[i:])
 	}
 	if got := binary.LittleEndian.Uint32(runTwin(t, open(t, Config{}), k, input)); got != sum {
-		t.Errorf("the numbers are %d together, want %d", got, sum)
+		t.Errorf("the sum is %d, want %d", got, sum)
 	}
 }
 
-// A part of a kernel computes what the whole has in the words of its workgroups.
+// Running only some workgroups gives the same values as the whole kernel in the words that they
+// write.
 func TestKernelPart(t *testing.T) {
 	s := open(t, Config{})
 	for _, name := range []string{"hash", "matmul", "tiles"} {
@@ -116,7 +118,7 @@ func TestKernelPart(t *testing.T) {
 		for word := 5; word < len(whole)/4; word += len(whole) / 16 {
 			groups, ok := k.Writers(word)
 			if !ok || len(groups) != 1 {
-				t.Fatalf("%s: %v may write word %d", name, groups, word)
+				t.Fatalf("%s: workgroups %v may write word %d, want exactly one", name, groups, word)
 			}
 			module, cost := k.Part(groups)
 			if err := s.Load(t.Context(), wasm.Name(module), module); err != nil {
@@ -131,7 +133,7 @@ func TestKernelPart(t *testing.T) {
 				if bytes.Equal(got.Output[i:i+4], whole[i:i+4]) {
 					same++
 				} else if i == word*4 || !bytes.Equal(got.Output[i:i+4], make([]byte, 4)) {
-					t.Fatalf("%s: workgroup %v has %x in word %d, and the kernel %x", name, groups, got.Output[i:i+4], i/4, whole[i:i+4])
+					t.Fatalf("%s: workgroup %v wrote %x to word %d, but the whole kernel wrote %x", name, groups, got.Output[i:i+4], i/4, whole[i:i+4])
 				}
 			}
 			if same == 0 {
@@ -141,7 +143,7 @@ func TestKernelPart(t *testing.T) {
 	}
 }
 
-// An input of another length, and too little fuel, end a kernel like a module.
+// With an input of the wrong size or too little fuel, a kernel fails like any other module.
 func TestKernelFailures(t *testing.T) {
 	s, k := open(t, Config{}), testKernel(t, "primes")
 	runTwin(t, s, k, make([]byte, 4))
@@ -161,8 +163,8 @@ func TestKernelFailures(t *testing.T) {
 	}
 }
 
-// Whatever the lint admits runs to its end, within the cost that the lint foretold, and with the same result when it is metered
-// like every other module.
+// Every kernel that the lint accepts completes within the cost that the lint predicted, and gives
+// the same output when it is metered like an ordinary module.
 func TestKernelSamples(t *testing.T) {
 	s := open(t, Config{MaxModules: 2})
 	for seed := range uint64(150) {
@@ -171,7 +173,8 @@ func TestKernelSamples(t *testing.T) {
 	}
 }
 
-// Twins with barriers give what admission's own tests computed from the text, one invocation interrupting the other.
+// Twins of kernels with barriers match the outputs that the kernel package's tests computed from
+// the source by interleaving invocations.
 func TestKernelBarriers(t *testing.T) {
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/shared.txt")
 	if err != nil {
@@ -187,7 +190,7 @@ func TestKernelBarriers(t *testing.T) {
 		k, input := kernel.SampleShared(seed)
 		out := runTwin(t, s, k, input)
 		if got := sha256.Sum256(out); !bytes.Equal(got[:], want) {
-			t.Errorf("seed %d: the twin computes something else", seed)
+			t.Errorf("seed %d: the twin's output differs from the recorded one", seed)
 		}
 		checkMeteredTwin(t, s, k, input, out)
 	}
@@ -206,9 +209,9 @@ func checkMeteredTwin(t *testing.T, s *Sandbox, k *kernel.Kernel, input, want []
 	}
 	got, err := s.Run(t.Context(), Task{Module: name, Input: input, FuelLimit: 1 << 40})
 	if err != nil || got.Status != OK || !bytes.Equal(got.Output, want) {
-		t.Fatalf("counted, the same text ends with %s, %s: %v\n%s", got.Status, got.Detail, err, k.Plan().Shader)
+		t.Fatalf("with ordinary metering, the kernel fails or its output differs: %s, %s: %v\n%s", got.Status, got.Detail, err, k.Plan().Shader)
 	}
-	if used := got.FuelUsed; used > k.Cost()+16 || used < k.Cost()/1000 { // shardy_alloc is not in the cost
-		t.Errorf("%d units were counted, and the lint foretold %d\n%s", used, k.Cost(), k.Plan().Shader)
+	if used := got.FuelUsed; used > k.Cost()+16 || used < k.Cost()/1000 { // the cost excludes shardy_alloc
+		t.Errorf("used %d fuel, but the lint predicted %d\n%s", used, k.Cost(), k.Plan().Shader)
 	}
 }

@@ -16,14 +16,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// raced says that the race detector is in this binary, and so in the children that run modules.
+// raceEnabled reports whether this binary, and therefore each child process, has the race detector.
 var raceEnabled bool
 
-// goProgram compiles a folder of testdata for WASI.
+// goProgram compiles a directory in testdata for WASI.
 func goProgram(t testing.TB, name string) []byte {
 	t.Helper()
 	if raceEnabled {
-		t.Skip("with the race detector the engine compiles a Go program for minutes; it runs without one")
+		t.Skip("compiling a Go program takes the engine minutes with the race detector; this test runs without it")
 	}
 	out := filepath.Join(t.TempDir(), "program.wasm")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", out, "./testdata/"+name)
@@ -31,7 +31,8 @@ func goProgram(t testing.TB, name string) []byte {
 	return compiled(t, cmd, out)
 }
 
-// cProgram compiles a file of testdata with wasi-libc, or skips the test.
+// cProgram compiles a file in testdata with wasi-libc, or skips the test if the toolchain is
+// missing.
 func cProgram(t *testing.T, name string) []byte {
 	t.Helper()
 	_, err := os.Stat("/usr/include/wasm32-wasi/stdio.h")
@@ -41,7 +42,7 @@ func cProgram(t *testing.T, name string) []byte {
 		}
 	}
 	if err != nil {
-		t.Skipf("not built (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32): %v", err)
+		t.Skipf("no C toolchain for WASI (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32): %v", err)
 	}
 	out := filepath.Join(t.TempDir(), "program.wasm")
 	return compiled(t, exec.CommandContext(t.Context(), "clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", out, "testdata/"+name), out)
@@ -61,10 +62,10 @@ func compiled(t testing.TB, cmd *exec.Cmd, out string) []byte {
 
 type linkedRun struct {
 	input, output, detail string
-	errors                string // how standard error begins
+	errors                string // expected prefix of standard error
 }
 
-// runLinked loads a metered program and holds each run against what is wanted.
+// runLinked loads a metered program and checks the result of each run.
 func runLinked(t *testing.T, s *Sandbox, metered []byte, runs []linkedRun) {
 	t.Helper()
 	name := wasm.Name(metered)
@@ -83,7 +84,7 @@ func runLinked(t *testing.T, s *Sandbox, metered []byte, runs []linkedRun) {
 	}
 }
 
-// Programs in Go run the same however early they leave their frames.
+// A Go program gives the same results however often the linker makes it unwind its call stack.
 func TestLinkedGo(t *testing.T) {
 	program := goProgram(t, "deep")
 	s := open(t, Config{})
@@ -115,13 +116,13 @@ func TestLinkedC(t *testing.T) {
 		{input: "2\n-1.5\n1e3\n", output: "-1.5\n2\n1000\n3 numbers, sum 830.19437786555989\n"},
 		{input: "deep 1000\n", output: "deep 1001\n0 numbers, sum 0\n"},
 		{input: "deep 1300\n", detail: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go"},
-		{input: "exit 0\n", output: "left\n"}, // from inside main
+		{input: "exit 0\n", output: "left\n"}, // exits from inside main
 		{input: "exit 3\n", detail: "exit status 3", errors: "leaving as told: exit 3\n"},
 		{input: strings.Repeat(" ", 62<<20), detail: "the chunk and the program do not fit in memory: use smaller chunks or raise --memory"},
 	})
 }
 
-// Programs read their files in /data, and nothing else.
+// A program can read its files in /data, and nothing else.
 func TestLinkedFiles(t *testing.T) {
 	files := []link.File{{Name: "words.txt", Data: []byte("hello world")}, {Name: "Ä b", Data: bytes.Repeat([]byte("0123456789"), 2<<20)}, {Name: "none"}}
 	long := make([]link.File, 300)
@@ -134,7 +135,7 @@ func TestLinkedFiles(t *testing.T) {
 	}
 	s := open(t, Config{})
 	for _, c := range []struct {
-		what     string
+		name     string
 		program  func(*testing.T) []byte
 		settings link.Settings
 		run      linkedRun
@@ -158,19 +159,19 @@ open /data/new.txt: Read-only file system
 `},
 		},
 		{
-			"C", func(t *testing.T) []byte { return cProgram(t, "sorted/folder.c") },
+			"C", func(t *testing.T) []byte { return cProgram(t, "sorted/listdir.c") },
 			link.Settings{Files: files[:1], Args: []string{"/data/words.txt", "data/words.txt"}},
 			linkedRun{output: "words.txt 1\n11 bytes: hello world11 bytes: hello world"},
 		},
 		{
-			"C, a file that is missing", func(t *testing.T) []byte { return cProgram(t, "sorted/folder.c") },
+			"C, a file that is missing", func(t *testing.T) []byte { return cProgram(t, "sorted/listdir.c") },
 			link.Settings{Files: files[:1], Args: []string{"/data/word.txt"}},
 			linkedRun{detail: "exit status 4", errors: "/data/word.txt: No such file or directory\n"},
 		},
-		{"C, many files", func(t *testing.T) []byte { return cProgram(t, "sorted/folder.c") }, link.Settings{Files: long}, linkedRun{output: every.String()}},
-		{"C, no files", func(t *testing.T) []byte { return cProgram(t, "sorted/folder.c") }, link.Settings{}, linkedRun{}},
+		{"C, many files", func(t *testing.T) []byte { return cProgram(t, "sorted/listdir.c") }, link.Settings{Files: long}, linkedRun{output: every.String()}},
+		{"C, no files", func(t *testing.T) []byte { return cProgram(t, "sorted/listdir.c") }, link.Settings{}, linkedRun{}},
 	} {
-		t.Run(c.what, func(t *testing.T) {
+		t.Run(c.name, func(t *testing.T) {
 			program, err := link.Bind(c.program(t), c.settings)
 			if err != nil {
 				t.Fatal(err)
@@ -184,7 +185,7 @@ open /data/new.txt: Read-only file system
 	}
 }
 
-// Files that are no part of the program come before the chunk, also to a child that replaces another.
+// Shared files are placed before the chunk, and are sent again to a replacement child.
 func TestLinkedSharedFiles(t *testing.T) {
 	program, err := link.Bind(goProgram(t, "files"), link.Settings{
 		Args:  []string{"/data/large", "/data/words.txt", "/data/other"},
@@ -224,7 +225,7 @@ func TestLinkedSharedFiles(t *testing.T) {
 		s.stopChild()
 	}
 	if loads != 2 {
-		t.Errorf("loaded %d times for two children", loads)
+		t.Errorf("shared data was loaded %d times, want once for each of two children", loads)
 	}
 	task.Shared = nil
 	if got, err := s.Run(t.Context(), task); err != nil || got.Detail != "the job's shared data is missing or does not match the files given with --data" {
@@ -232,7 +233,8 @@ func TestLinkedSharedFiles(t *testing.T) {
 	}
 }
 
-// A worker that was given the memory runs programs with more shared data than others have room for; the others refuse the module.
+// A worker with a raised memory limit runs a program with very large shared data. A worker with the
+// default limit refuses the module.
 func TestLinkedLargeFile(t *testing.T) {
 	const part, parts = 8 * mebibyte, 65 // 520 MiB
 	program, err := link.Bind(goProgram(t, "files"), link.Settings{
@@ -247,7 +249,7 @@ func TestLinkedLargeFile(t *testing.T) {
 	}
 	name, needs := wasm.Name(form.Metered), uint64(form.Info.MemoryPages)<<16
 	if err := open(t, Config{}).Load(t.Context(), name, form.Metered); !errors.Is(err, ErrCompile) {
-		t.Errorf("%d MiB of memory were taken: %v", needs>>20, err)
+		t.Errorf("a module that needs %d MiB was not refused: %v", needs>>20, err)
 	}
 	s := open(t, Config{MaxModuleMemory: needs})
 	if err := s.Load(t.Context(), name, form.Metered); err != nil {
@@ -272,7 +274,8 @@ func TestLinkedLargeFile(t *testing.T) {
 	}
 }
 
-// Compiler and interpreter agree on output and fuel of a program, and it ends when its fuel does.
+// The compiler and the interpreter agree on a program's output and fuel, and the program stops when
+// its fuel runs out.
 func TestLinkedFuel(t *testing.T) {
 	form, err := link.Prepare(goProgram(t, "deep"), false)
 	if err != nil {

@@ -16,7 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// TestMain makes the test binary its own child, as main does for the real one.
+// TestMain lets the test binary act as a sandbox's child process, as main does in the real binary.
 func TestMain(m *testing.M) {
 	ServeChild()
 	if len(os.Args) > 1 && os.Args[1] == "sandbox-parent" {
@@ -34,10 +34,10 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// tested is the engine under test: all tests run once for each that the binary has.
+// testEngine is the engine under test. All tests run once for each engine in the build.
 var testEngine string
 
-// parent starts an endless task, says which process runs it, and waits to be killed.
+// parent prints its child's process ID and runs an endless task until it is killed.
 func parent() {
 	s, err := New(Config{})
 	if err != nil {
@@ -52,7 +52,7 @@ func parent() {
 	panic(err)
 }
 
-// A parent that is killed without a chance to clean up takes its child with it, even in the middle of a task.
+// If the parent is killed without a chance to clean up, its child dies too, even during a task.
 func TestChildDiesWithItsParent(t *testing.T) {
 	cmd := exec.Command(os.Args[0], "sandbox-parent")
 	out, err := cmd.StdoutPipe()
@@ -71,7 +71,7 @@ func TestChildDiesWithItsParent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if err := syscall.Kill(pid, 0); err != nil {
-		t.Fatalf("child %d does not run: %v", pid, err)
+		t.Fatalf("child %d is not running: %v", pid, err)
 	}
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
@@ -83,27 +83,28 @@ func TestChildDiesWithItsParent(t *testing.T) {
 	}
 }
 
-// running reports whether a process exists and is no zombie that waits for init.
+// running reports whether a process exists and is not a zombie.
 func running(pid int) bool {
 	b, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	return err == nil && !strings.Contains(string(b), ") Z ")
 }
 
-// worked returns the processor time of a process, in ticks of some 10 ms; 0 when it is gone.
+// cpuTicks returns a process's CPU time in ticks of about 10 ms, or 0 if the process does not
+// exist.
 func cpuTicks(pid int) (ticks uint64) {
 	b, _ := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	fields := strings.Fields(string(b[bytes.LastIndexByte(b, ')')+1:]))
 	if len(fields) < 13 {
 		return 0
 	}
-	for _, field := range fields[11:13] { // in user mode and in the kernel
+	for _, field := range fields[11:13] { // user and system time
 		n, _ := strconv.ParseUint(field, 10, 64)
 		ticks += n
 	}
 	return ticks
 }
 
-// awaitWork waits until a process that had nothing to do has used the processor for a while.
+// awaitCPUUse waits until an idle process has used five more ticks of CPU time.
 func awaitCPUUse(ctx context.Context, pid int) {
 	for idle := cpuTicks(pid); cpuTicks(pid) < idle+5 && ctx.Err() == nil; {
 		time.Sleep(5 * time.Millisecond)

@@ -7,16 +7,17 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// regions hands out linear memories straight from the kernel: zeroed on first touch, gone at once when freed,
-// never a burden of Go's collector. One freed region is kept for the next instance.
+// regionAllocator allocates linear memories with mmap. The kernel zeroes their pages on first use
+// and reclaims them as soon as they are freed, and Go's garbage collector is not involved. One
+// freed region is kept for the next instance.
 type regionAllocator struct {
 	spare []byte
 }
 
 func newAllocator() experimental.MemoryAllocator { return &regionAllocator{} }
 
-// Allocate reserves room for max bytes. When the kernel refuses, the region stays empty and the instantiation
-// fails in wazero's bounds check.
+// Allocate reserves maxBytes of address space. If mmap fails, it returns an empty memory, and
+// instantiation then fails in wazero's bounds check.
 func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory {
 	size := max(maxBytes, 65536)
 	spare := r.spare
@@ -25,7 +26,7 @@ func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory
 		return &linearMemory{owner: r, region: spare}
 	}
 	if spare != nil {
-		_ = unix.Munmap(spare) // it would count against the limit of the process
+		_ = unix.Munmap(spare) // it would count towards the process's memory limit
 	}
 	if size > math.MaxInt {
 		return &linearMemory{owner: r}
@@ -38,7 +39,8 @@ func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory
 	return &linearMemory{owner: r, region: region}
 }
 
-// wantLargePages asks for pages of 2 MiB, where memory is large enough: being given it in pages of 4 KiB takes longer than many tasks.
+// adviseHugePages requests 2 MiB pages for a region that is large enough. Faulting in 4 KiB pages
+// takes longer than many tasks do.
 func adviseHugePages(region []byte) { _ = unix.Madvise(region, unix.MADV_HUGEPAGE) }
 
 type linearMemory struct {

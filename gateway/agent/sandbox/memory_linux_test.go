@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// A compiler that runs out of memory takes its process with it, and nothing else.
+// A compiler that runs out of memory ends only the child process.
 func TestCompilerOutOfMemoryEndsOnlyTheChild(t *testing.T) {
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", 8_000))
 	bomb := assembler{run: append(body, output(0, 0)...)}.build()
@@ -35,11 +35,11 @@ func TestMemoryHogMeetsTheLimitOfTheProcess(t *testing.T) {
 	checkUsable(t, s)
 }
 
-// Memories of one size after another never add up.
+// Linear memories of different sizes are released after each run, so they do not accumulate.
 func TestMemoriesAreReleased(t *testing.T) {
 	s := open(t, Config{})
 	checkUsable(t, s)
-	limitMemory(t, s.child.cmd.Process.Pid, 700<<20) // room for each of them, not for two
+	limitMemory(t, s.child.cmd.Process.Pid, 700<<20) // enough for each memory, but not for two
 	for n := range 6 {
 		a := echo
 		a.pages = []uint32{8000, 4000, 7000}[n%3]
@@ -50,7 +50,7 @@ func TestMemoriesAreReleased(t *testing.T) {
 	}
 }
 
-// leave takes all memory from a process but what it has and some bytes more.
+// limitMemory limits a process to the memory that it uses now plus more bytes.
 func limitMemory(t *testing.T, pid int, more uint64) {
 	t.Helper()
 	resource, held, err := memoryInUse(testEngine, fmt.Sprint(pid))

@@ -4,7 +4,7 @@ package sandbox
 
 import "github.com/tetratelabs/wazero/experimental"
 
-// newAllocator leaves linear memories to wazero, which takes them from Go's heap.
+// newAllocator returns nil, so that wazero allocates linear memories on the Go heap.
 func newAllocator() experimental.MemoryAllocator { return nil }
 
 func adviseHugePages([]byte) {}

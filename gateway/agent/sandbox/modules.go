@@ -5,17 +5,18 @@ import (
 	"sync"
 )
 
-// moduleSet remembers the bytes of the modules in use, the least recently used first. The parent keeps it so that a
-// replaced child can be given what its predecessor knew. It may be asked while a task runs.
+// moduleSet is an LRU set of the loaded modules and their bytes. The parent keeps it so that it can
+// reload them into a replacement child. It is safe for concurrent use, also while a task runs.
 type moduleSet struct {
-	limit int // of modules; together they have at most maxSetBytes, or there is only one
+	limit int // maximum number of modules; their total size is at most maxSetBytes, unless there is only one
 
 	mu    sync.Mutex
 	order [][32]byte
 	bytes map[[32]byte][]byte
 }
 
-// maxSetBytes bounds the modules that a child has compiled: their code is several times as large.
+// maxSetBytes limits the total size of the modules that a child keeps compiled. The compiled code
+// is several times as large.
 const maxSetBytes = 64 * mebibyte
 
 func newModuleSet(limit int) *moduleSet {
@@ -29,7 +30,7 @@ func (m *moduleSet) has(name [32]byte) bool {
 	return ok
 }
 
-// use returns a module and makes it the most recently used one.
+// use returns a module and marks it as the most recently used.
 func (m *moduleSet) use(name [32]byte) ([]byte, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -42,7 +43,7 @@ func (m *moduleSet) use(name [32]byte) ([]byte, bool) {
 	return b, ok
 }
 
-// makeRoom lets the least recently used modules go when there is no place for another one of the given size.
+// evictFor evicts the least recently used modules until one more of the given size fits.
 func (m *moduleSet) evictFor(name [32]byte, size int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -72,7 +73,7 @@ func (m *moduleSet) remove(name [32]byte) {
 	m.drop(name)
 }
 
-// drop forgets a module. The caller holds the lock.
+// drop removes a module. The caller holds mu.
 func (m *moduleSet) drop(name [32]byte) {
 	if _, ok := m.bytes[name]; !ok {
 		return

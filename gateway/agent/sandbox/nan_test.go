@@ -11,8 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// Probes that make NaNs in ways whose bits depend on the engine and store them as integers. The compiler and the
-// interpreter of wazero differ on some of them; canonical NaNs make them, and every other engine, agree.
+// Each probe produces a NaN whose bits depend on the engine, and stores it. wazero's compiler and
+// interpreter differ on some of them. With canonical NaNs they agree with each other and with V8.
 func TestNaNsAreCanonical(t *testing.T) {
 	nan1 := "\x43\x01\x00\xc0\x7f" // f32.const with payload 1
 	nan2 := "\x43\x02\x00\xc0\xff" // negative, payload 2
@@ -58,13 +58,14 @@ func TestNaNsAreCanonical(t *testing.T) {
 	out := canary.Result.Output
 	for i := range 2 * len(scalars) {
 		if x := [4]byte(out[4*i:]); x != [4]byte{0, 0, 0xc0, 0x7f} && x != [4]byte{0, 0, 0x80, 0xbf} && x != [4]byte{0, 0, 0x80, 0x3f} {
-			t.Errorf("probe %d left %x", i/2, x)
+			t.Errorf("probe %d stored %x", i/2, x)
 		}
 	}
 	agreesWithV8(t, code, canary.Result)
 }
 
-// agreesWithV8 runs a module without input in Node, where that is installed.
+// agreesWithV8 runs a module on an empty input in Node and compares the result. It skips the test
+// if Node is not installed.
 func agreesWithV8(t *testing.T, code []byte, want Result) {
 	t.Helper()
 	node, err := exec.LookPath("node")
@@ -83,6 +84,6 @@ func agreesWithV8(t *testing.T, code []byte, want Result) {
 	}
 	line := fmt.Sprintf("%x %d\n", sha256.Sum256(want.Output), want.FuelUsed)
 	if string(out) != line+line {
-		t.Errorf("V8 says %s, wazero %s", out, line)
+		t.Errorf("V8 returned %s, the sandbox %s", out, line)
 	}
 }

@@ -13,23 +13,24 @@ import (
 	"time"
 )
 
-// child is one process and the two pipes to it. Only the holder of the sandbox's turn talks to it; kill may
-// come from anywhere.
+// child is a child process and the pipes to it. Only the holder of the sandbox's token may exchange
+// frames with it, but any goroutine may call kill.
 type child struct {
 	cmd    *exec.Cmd
 	in     *os.File
 	out    *os.File
 	reader *bufio.Reader
 	stderr *prefixBuffer
-	limit  uint64 // largest answer in bytes
+	limit  uint64 // largest response, in bytes
 	loaded map[[32]byte]bool
-	shared [32]byte // name of the shared data that it has
+	shared [32]byte // name of the shared data that the child holds
 
 	exited chan struct{} // closed when the process has been reaped
 }
 
-// startChild forks the child from a thread of its own that waits for it: the death signal that ties the child
-// to its parent is bound to the forking thread, which therefore must live as long as the child.
+// startChild starts a child process from a locked OS thread, which then waits for it. The
+// parent-death signal fires when the forking thread exits, so that thread must live as long as the
+// child.
 func startChild(cfg Config) (*child, error) {
 	inRead, inWrite, err := os.Pipe()
 	if err != nil {
@@ -62,7 +63,7 @@ func startChild(cfg Config) (*child, error) {
 		err := c.cmd.Start()
 		started <- err
 		if err == nil {
-			_ = c.cmd.Wait() // how it ended is in ProcessState
+			_ = c.cmd.Wait() // the exit status is in ProcessState
 			close(c.exited)
 		}
 	}()
@@ -93,8 +94,8 @@ func (c *child) stop() {
 
 func (c *child) kill() { _ = c.cmd.Process.Kill() }
 
-// roundTrip sends one request and reads its answer. When ctx ends first, the process is killed and the cause of
-// ctx returned.
+// roundTrip sends one request and reads its response. If ctx ends first, it kills the process and
+// returns the context's cause.
 func (c *child) roundTrip(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
 	if err := context.Cause(ctx); err != nil {
 		return nil, err
@@ -125,10 +126,11 @@ func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
 	case answer == frameVerdict && kind == frameRun, answer == frameDone && kind != frameRun:
 		return payload, nil
 	}
-	return nil, fmt.Errorf("%w: answer %q to %q", ErrProtocol, answer, kind)
+	return nil, fmt.Errorf("%w: response %q to request %q", ErrProtocol, answer, kind)
 }
 
-// obituary waits for the end of a child whose pipe broke and says what it died of.
+// exitError waits for a child whose pipe broke to exit, and returns an error that describes the
+// cause.
 func (c *child) exitError(pipeErr error) error {
 	if errors.Is(pipeErr, ErrProtocol) {
 		return pipeErr
@@ -139,14 +141,15 @@ func (c *child) exitError(pipeErr error) error {
 	case mentionsMemory(stderr):
 		return fmt.Errorf("%w: %s", ErrMemory, firstLine(stderr))
 	case c.cmd.ProcessState.ExitCode() == exitCPU:
-		return fmt.Errorf("%w: processor time used up", ErrTimeout)
+		return fmt.Errorf("%w: CPU time limit reached", ErrTimeout)
 	case c.cmd.ProcessState.ExitCode() < 0:
 		return fmt.Errorf("%w: %s", ErrKilled, c.cmd.ProcessState)
 	}
 	return fmt.Errorf("%w: %s: %s", ErrCrashed, c.cmd.ProcessState, firstLine(stderr))
 }
 
-// awaitExit gives a child that closed its pipe a moment to leave by itself, for the sake of its exit code.
+// awaitExit gives a child that closed its pipe two seconds to exit before killing it, so that its
+// exit code is preserved.
 func (c *child) awaitExit() {
 	grace := time.NewTimer(2 * time.Second)
 	defer grace.Stop()
@@ -172,8 +175,8 @@ func firstLine(text string) string {
 	return string(line[:min(len(line), 256)])
 }
 
-// opening keeps the first part of what the child wrote to its standard error: Go prints the reason of a crash
-// before the stacks.
+// prefixBuffer keeps the first 4 KiB of the child's standard error, because Go prints the cause of
+// a crash before the stack traces.
 type prefixBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer

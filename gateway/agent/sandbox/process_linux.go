@@ -12,13 +12,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// tieToParent makes the kernel kill the child when its parent dies, and keeps it out of the terminal's
-// process group: an interrupt is the parent's business.
+// tieToParent makes the kernel kill the child when its parent dies. It also puts the child in its
+// own process group, so that only the parent receives an interrupt from the terminal.
 func tieToParent(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL, Setpgid: true}
 }
 
-// confine applies the limits of the child to its own process. It cannot be undone.
+// confine applies the child's resource limits to the calling process. It cannot be undone.
 func confine(cfg childConfig) error {
 	resource, held, err := memoryInUse(cfg.engine, "self")
 	if err != nil {
@@ -41,8 +41,8 @@ func confine(cfg childConfig) error {
 	return renice(int(cfg.nice))
 }
 
-// renice lowers the priority of every thread: on Linux a priority belongs to a thread, not to the process, and
-// threads to come inherit it.
+// renice lowers the priority of every thread. On Linux the priority belongs to a thread, not to the
+// process, and new threads inherit it.
 func renice(nice int) error {
 	threads, err := os.ReadDir("/proc/self/task")
 	if err != nil {
@@ -60,9 +60,10 @@ func renice(nice int) error {
 	return nil
 }
 
-// memoryHeld tells by what the memory of a child is limited, and how much of that a process has. It is address space, most of
-// it reserved by Go's runtime and never touched. Other engines than wazero reserve 4 GiB and more for every instance, whatever its
-// size: there only what can be written to counts.
+// memoryInUse returns the rlimit resource that limits a child's memory, and the bytes that a
+// process currently uses of it. For wazero the resource is address space, most of which the Go
+// runtime reserves but never touches. Other engines reserve at least 4 GiB for every instance,
+// whatever its size, so for them only writable memory counts.
 func memoryInUse(engine, process string) (resource int, held uint64, err error) {
 	resource, field := unix.RLIMIT_AS, 0
 	if engine != Wazero {
@@ -79,8 +80,8 @@ func memoryInUse(engine, process string) (resource int, held uint64, err error) 
 	return resource, pages * uint64(os.Getpagesize()), nil
 }
 
-// watchCPU ends the process when it uses more processor time than the last call of limitCPU granted: the last
-// resort when the parent itself is stopped and cannot kill.
+// watchCPU exits the process when it exceeds the CPU time that limitCPU last granted. This is the
+// last resort when the parent is itself stopped and cannot kill the child.
 func watchCPU() {
 	spent := make(chan os.Signal, 1)
 	signal.Notify(spent, unix.SIGXCPU)
@@ -90,20 +91,20 @@ func watchCPU() {
 	}()
 }
 
-// limitCPU grants the process some more seconds of processor time.
+// limitCPU allows the process to use the given number of seconds of CPU time from now on.
 func limitCPU(seconds uint64) error {
 	var used unix.Rusage
 	if err := unix.Getrusage(unix.RUSAGE_SELF, &used); err != nil {
-		return fmt.Errorf("read processor time: %w", err)
+		return fmt.Errorf("read CPU time: %w", err)
 	}
 	var limit unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_CPU, &limit); err != nil {
-		return fmt.Errorf("read processor limit: %w", err)
+		return fmt.Errorf("read CPU time limit: %w", err)
 	}
 	limit.Cur = uint64(used.Utime.Sec+used.Stime.Sec) + 1 + seconds
 	limit.Cur = min(limit.Cur, limit.Max)
 	if err := unix.Setrlimit(unix.RLIMIT_CPU, &limit); err != nil {
-		return fmt.Errorf("limit processor time: %w", err)
+		return fmt.Errorf("set CPU time limit: %w", err)
 	}
 	return nil
 }

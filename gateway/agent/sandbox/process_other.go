@@ -4,8 +4,8 @@ package sandbox
 
 import "os/exec"
 
-// Other systems have no death signal and no portable limits: there the time limits of the parent are the only
-// guard, and the child leaves when its input ends.
+// Other systems have no parent-death signal and no portable resource limits. There the parent's
+// timeouts are the only protection, and the child exits when its input is closed.
 
 func tieToParent(*exec.Cmd) {}
 

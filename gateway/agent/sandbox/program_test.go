@@ -5,15 +5,15 @@ import (
 	"math/rand/v2"
 )
 
-// generator writes random functions that end soon and leave all they computed in the output. Whatever it
-// writes is valid.
+// generator writes random, valid functions that terminate quickly and store the values that they
+// compute in the output.
 type generator struct {
 	*rand.Rand
 	code   []byte
-	locals map[byte][]byte // of each type
-	labels []bool          // open blocks, outermost first: whether they take or leave a value
-	helper bool            // the function that others call, and that calls none
-	budget int             // instructions that may follow, roughly
+	locals map[byte][]byte // local indices by type
+	labels []bool          // for each open block, outermost first, whether it has a parameter or a result
+	helper bool            // set for the helper function, which is called but makes no calls
+	budget int             // approximate number of instructions that may still be written
 }
 
 const (
@@ -21,10 +21,10 @@ const (
 
 	outputAt    = 8192
 	outputSize  = 4096
-	loopCounter = 2 // local that counts turns of loops down
+	loopCounter = 2 // index of the local that counts loop iterations down
 )
 
-// randomProgram returns a module and an input for it, most of whose numbers are NaNs.
+// randomProgram returns a module and an input that consists mostly of NaNs.
 func randomProgram(rng *rand.Rand) (module, input []byte) {
 	helper := &generator{Rand: rng, helper: true, budget: 40, locals: map[byte][]byte{typeI32: {3}, typeF32: {4}, typeF64: {5}, typeVector: {0, 1, 6}, typeI64: {7}}}
 	helper.function("\x06\x01\x7f\x01\x7f\x01\x7d\x01\x7c\x01\x7b\x01\x7e", func() { helper.expression(typeVector) })
@@ -52,7 +52,8 @@ func randomProgram(rng *rand.Rand) (module, input []byte) {
 	return out, input
 }
 
-// function writes declarations of locals, statements and what comes last.
+// function writes a function body: the local declarations, random statements, and the code that
+// last emits.
 func (g *generator) function(locals string, last func()) {
 	g.code = []byte(locals)
 	g.put(i32Const, 40, 0x21, loopCounter)
@@ -80,7 +81,8 @@ func (g *generator) vector(sub uint32, operands ...byte) {
 
 func pick[T any](g *generator, list ...T) T { return list[g.IntN(len(list))] }
 
-// bits are two f32 or an f64: NaNs of all kinds, also such that look like an ordinary number in the other type.
+// bits returns two f32 values or one f64. Most are NaNs, including some that are ordinary numbers
+// when read as the other type.
 func (g *generator) bits() uint64 {
 	switch g.IntN(5) {
 	case 0:
@@ -94,7 +96,8 @@ func (g *generator) bits() uint64 {
 	}
 }
 
-// target is a block to jump to: one that takes and leaves nothing. The function itself wants a result.
+// target returns a random branch depth whose block has no parameter or result. It excludes the
+// function's own label, which needs a result.
 func (g *generator) target() byte {
 	for {
 		if n := g.IntN(len(g.labels)-1) + 1; !g.labels[n] {
@@ -156,7 +159,7 @@ func (g *generator) statement() {
 			g.put(0x0d, g.target())
 			return
 		}
-		g.put(0x04, 0x40) // what follows a jump is never reached
+		g.put(0x04, 0x40) // the code after the branch is unreachable
 		g.inside(false, func() {
 			g.expression(typeI32)
 			g.put(0x0e, 2, g.target(), g.target(), g.target())
@@ -173,7 +176,8 @@ func (g *generator) statement() {
 	}
 }
 
-// loop leaves the outermost block when the function has had its turns, whoever jumps to its head.
+// loop writes a loop that exits the outermost block when the loop counter reaches zero. The check
+// is at the head, so it covers every branch to the loop.
 func (g *generator) loop() {
 	g.put(0x03, 0x40)
 	g.inside(false, func() {
@@ -254,8 +258,9 @@ func (g *generator) integer() {
 	}
 }
 
-// float takes the opcodes of an addition, which the others follow, of the extraction of a lane, and of the conversion from the other
-// type.
+// float writes an expression of a floating-point type. It takes the opcodes of add (the other
+// arithmetic opcodes follow it), of extract_lane, and of the conversion from the other
+// floating-point type.
 func (g *generator) float(kind, add, extract, convert byte) {
 	switch g.IntN(4) {
 	case 0, 1:
@@ -327,7 +332,7 @@ func (g *generator) compound() {
 		})
 	case 19:
 		g.expression(v)
-		g.put(pick[byte](g, 0x02, 0x03), 3) // a block that takes and leaves a vector
+		g.put(pick[byte](g, 0x02, 0x03), 3) // a block with a vector parameter and result
 		g.inside(true, func() {
 			g.statements(2)
 			g.vector(0xe4, v)

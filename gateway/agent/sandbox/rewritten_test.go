@@ -10,12 +10,12 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// Whatever passes the lint and compiles as it is, compiles when rewritten. The modules are the shipped ones and small
-// changes of them, most of which survive neither the lint nor the compiler.
+// A module that passes the lint and compiles also compiles after rewriting. The test uses the
+// example modules and random mutations of them, most of which the lint or the compiler rejects.
 func TestRewrittenModulesCompile(t *testing.T) {
 	files, err := filepath.Glob("../../../cmd/shardy/examples/wasm/*.wasm")
 	if err != nil || len(files) == 0 {
-		t.Fatalf("no shipped modules: %v", err)
+		t.Fatalf("no example modules: %v", err)
 	}
 	s := open(t, Config{MaxModules: 2})
 	rng := rand.New(rand.NewPCG(1, 2))
@@ -35,9 +35,9 @@ func TestRewrittenModulesCompile(t *testing.T) {
 			}
 		}
 	}
-	t.Logf("%d survivors", survivors)
+	t.Logf("%d modules passed the lint and compiled", survivors)
 	if survivors < 2*len(files) {
-		t.Errorf("only %d modules got as far as the compiler", survivors)
+		t.Errorf("only %d modules passed the lint and compiled", survivors)
 	}
 }
 

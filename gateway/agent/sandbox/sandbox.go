@@ -1,9 +1,9 @@
-// Package sandbox runs WebAssembly modules in a child process that it kills and replaces when it overruns,
-// so that no module can freeze, crash or starve the process that asked for the work.
+// Package sandbox runs WebAssembly modules in a child process, which it kills and replaces when a
+// limit is exceeded. No module can therefore block, crash or starve the calling process.
 //
-// Limits: one Sandbox holds one child and runs one task at a time (concurrent calls wait for their turn);
-// a running task is stopped only by killing the child; memory, processor and death-signal limits exist on
-// Linux alone, elsewhere the time limits are the only guard.
+// A [Sandbox] has one child and runs one task at a time; concurrent calls wait. The only way to
+// stop a running task is to kill the child. Memory limits, CPU time limits and the parent-death
+// signal exist on Linux only. On other systems, timeouts are the only protection.
 package sandbox
 
 import (
@@ -17,17 +17,21 @@ import (
 	"time"
 )
 
-// Status is what a module did with an input. Every value is deterministic: honest workers agree on it.
+// Status is the outcome of running a module on an input. Every status is deterministic, so honest
+// workers agree on it.
 type Status uint8
 
 const (
-	// OK: shardy_run returned and its output lies inside the memory and below the output limit.
+	// OK means that shardy_run returned an output that lies inside the memory and within the output
+	// limit.
 	OK Status = 1
-	// Trap: the module trapped (unreachable, division by zero, access out of bounds, ...).
+	// Trap means that the module trapped, for example on unreachable, a division by zero or an
+	// out-of-bounds access.
 	Trap Status = 2
-	// OutOfFuel: the fuel limit was used up. FuelUsed is then the limit.
+	// OutOfFuel means that the module exceeded its fuel limit. FuelUsed then equals the limit.
 	OutOfFuel Status = 3
-	// BadOutput: the module returned a pointer outside its memory or more bytes than allowed.
+	// BadOutput means that the module returned a pointer outside its memory, or more bytes than
+	// allowed.
 	BadOutput Status = 4
 )
 
@@ -45,54 +49,61 @@ func (s Status) String() string {
 	return fmt.Sprintf("status_%d", uint8(s))
 }
 
-// Task is one chunk through one loaded module, in a fresh instance.
+// Task is a request to run a loaded module on one chunk, in a new instance.
 type Task struct {
 	Module [32]byte // SHA-256 of the bytes given to Load
 	Input  []byte   // at most Config.MaxPayload bytes
-	// Shared, if set, is given to the module before Input: what many tasks have in common. The child keeps the last one.
+	// Shared, if set, is data that many tasks have in common. It is placed before Input. The child
+	// keeps the most recent one.
 	Shared *Shared
 
-	// FuelLimit is the fuel the instance may use; the module must have been rewritten by actors/admission/wasm.
+	// FuelLimit is the fuel that the run may use. The module must have been metered by
+	// actors/admission/wasm.
 	FuelLimit uint64
-	// Unmetered runs a module that has no fuel counter: FuelUsed stays zero and Timeout is the only bound.
-	// It exists for references and for the original of a trial. A metered module refuses it.
+	// Unmetered runs a module that has no fuel counter. FuelUsed stays zero, and Timeout is the
+	// only limit. It is meant for reference runs of an original module. With a metered module, the
+	// task fails with ErrUnmetered.
 	Unmetered bool
-	// MaxOutput is part of the verdict (BadOutput), so replicas must be given the same value.
-	// Zero means DefaultMaxOutput. At most Config.MaxPayload.
+	// MaxOutput is the output limit in bytes. It affects the status (BadOutput), so all replicas of
+	// a job must use the same value. Zero means DefaultMaxOutput. It must not exceed
+	// Config.MaxPayload.
 	MaxOutput uint64
-	// Timeout bounds the run, not the start of the child nor a compilation. Zero means Config.RunTimeout.
+	// Timeout limits the run itself, excluding the start of the child and compilation. Zero means
+	// Config.RunTimeout.
 	Timeout time.Duration
-	// Interpreter runs the module in wazero's interpreter, some 300 times slower.
+	// Interpreter runs the module in wazero's interpreter, which is about 300 times slower.
 	Interpreter bool
 }
 
-// MaxShared is the size of the largest shared data. The module that gets it needs more memory than that.
+// MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
+// its shared data.
 const MaxShared = 1024 * mebibyte
 
 // Shared is data that many tasks have in common.
 type Shared struct {
-	Name [32]byte // stands for the content: the same name never has another
-	Size uint64   // of all parts, at most MaxShared
-	// Load yields the parts, which are given to the module one after the other. It is asked when the child does not have
-	// them, and its error ends the run. A part may be used anew when the next one is asked for.
+	Name [32]byte // identifies the content; different content must have a different name
+	Size uint64   // total bytes in all parts, at most MaxShared
+	// Load yields the parts of the data in order. It is called only if the child does not have the
+	// data, and an error from it fails the run. It may reuse a part's buffer for the next part.
 	Load func(context.Context) iter.Seq2[[]byte, error]
 }
 
-// Result is deterministic verdict material.
+// Result is the deterministic outcome of a task, which verdicts are based on.
 type Result struct {
 	Status   Status
-	FuelUsed uint64 // units; the limit itself when Status is OutOfFuel
+	FuelUsed uint64 // equals the limit if Status is OutOfFuel
 	Output   []byte // set when Status is OK; owned by the caller
-	Detail   string // for people; the same on every machine, but not part of any checksum
-	Errors   string // of a linked program that failed: both ends of what it wrote to standard error
+	Detail   string // human-readable; the same on every machine, but not part of any checksum
+	Errors   string // for a linked program that failed, the beginning and end of its standard error
 }
 
-// Sandbox owns one child process at a time, started at first use and replaced after a failure.
-// Its methods may be called from any goroutine; they take turns.
+// Sandbox runs tasks in one child process, which is started on first use and replaced after a
+// failure. Its methods are safe for concurrent use, and calls that need the child run one at a
+// time.
 type Sandbox struct {
 	cfg Config
 
-	// turn holds one token; its holder alone talks to the child and touches the field.
+	// token holds one value. Only the goroutine that has received it may use child.
 	token chan struct{}
 	child *child
 
@@ -100,10 +111,10 @@ type Sandbox struct {
 
 	mu     sync.Mutex
 	closed bool
-	abort  context.CancelCauseFunc // ends the call that has the turn; nil between calls
+	abort  context.CancelCauseFunc // cancels the call that holds the token; nil between calls
 }
 
-// New returns a sandbox. It starts no process yet.
+// New returns a sandbox. The child process is started on first use.
 func New(cfg Config) (*Sandbox, error) {
 	cfg, err := cfg.withDefaults()
 	if err != nil {
@@ -114,18 +125,20 @@ func New(cfg Config) (*Sandbox, error) {
 	return s, nil
 }
 
-// Load compiles a module in the child and keeps it for later tasks. At most Config.MaxModules are kept, the
-// least recently used one goes first. A module that was loaded survives the replacement of the child: it is
-// compiled again at its next task. Loading a module again is free. The sandbox keeps the slice: it must not change.
+// Load compiles a module in the child and keeps it for later tasks. Beyond Config.MaxModules, the
+// least recently used module is evicted. If the child is replaced, a loaded module is compiled
+// again for its next task. Loading a module again does not recompile it. The sandbox keeps the
+// slice, so the caller must not modify it.
 //
-// Errors: ErrTooLarge, ErrDigest (name is not the SHA-256 of the bytes), ErrCompile, ErrTimeout (with
-// ErrCompile: the compilation took longer than Config.CompileTimeout) and the failures of the child.
+// Load returns ErrTooLarge, ErrDigest if name is not the SHA-256 of module, ErrCompile, or a
+// failure of the child. If compilation exceeds Config.CompileTimeout, the error matches both
+// ErrCompile and ErrTimeout.
 func (s *Sandbox) Load(ctx context.Context, name [32]byte, module []byte) error {
 	if len(module) > s.cfg.MaxModuleBytes {
 		return fmt.Errorf("%w: module of %d bytes, limit %d", ErrTooLarge, len(module), s.cfg.MaxModuleBytes)
 	}
 	if sha256.Sum256(module) != name {
-		return fmt.Errorf("%w: module is not %x", ErrDigest, name)
+		return fmt.Errorf("%w: the module's SHA-256 is not %x", ErrDigest, name)
 	}
 	ctx, done, err := s.acquire(ctx)
 	if err != nil {
@@ -135,10 +148,13 @@ func (s *Sandbox) Load(ctx context.Context, name [32]byte, module []byte) error 
 	return s.load(ctx, name, module)
 }
 
-// Run gives a task to the child and waits for its end. A nil error means that Result is a deterministic
-// statement about the module and its input. Every other outcome is a failure of this worker: ErrTimeout,
-// ErrMemory, ErrStackOverflow, ErrKilled, ErrCrashed, ErrCompile, ErrClosed or the cause of ctx; the child has
-// then been killed and reaped. ErrTask, ErrTooLarge, ErrNotLoaded and ErrUnmetered refuse the task itself.
+// Run runs a task in the child and waits for it. If the error is nil, the Result is determined by
+// the module and the task alone.
+//
+// ErrTask, ErrTooLarge, ErrNotLoaded, ErrUnmetered and ErrABI reject the task itself. Any other
+// error is a failure of this worker: ErrTimeout, ErrMemory, ErrStackOverflow, ErrKilled,
+// ErrCrashed, ErrCompile, ErrClosed or the cause of ctx. If such a failure interrupts the run, the
+// child has been killed and reaped by the time Run returns.
 func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 	t, err := s.checkTask(t)
 	if err != nil {
@@ -168,15 +184,16 @@ func (s *Sandbox) Run(ctx context.Context, t Task) (Result, error) {
 	return decodeVerdict(reply)
 }
 
-// Loaded reports whether a module can be run without loading it first. It does not wait for a turn, and another
-// caller's Load may take the module's place right afterwards: Run then says ErrNotLoaded.
+// Loaded reports whether a module can be run without loading it first. It does not wait for a
+// running task. A concurrent Load may evict the module right afterwards, in which case Run returns
+// ErrNotLoaded.
 func (s *Sandbox) Loaded(name [32]byte) bool { return s.modules.has(name) }
 
-// Forget drops a module from the set of loaded ones; the child frees it at the next Load.
+// Forget unloads a module. The child frees it when it next compiles a module.
 func (s *Sandbox) Forget(name [32]byte) { s.modules.remove(name) }
 
-// Close kills the child and refuses everything afterwards. A call under way returns ErrClosed. It is safe to
-// call it more than once.
+// Close kills the child. A call in progress, and every later Load or Run, returns ErrClosed. Close
+// may be called more than once.
 func (s *Sandbox) Close() error {
 	s.mu.Lock()
 	s.closed = true
@@ -203,18 +220,19 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 	case t.Shared != nil && t.Shared.Size > MaxShared:
 		return t, fmt.Errorf("%w: shared data of %d bytes, limit %d", ErrTooLarge, t.Shared.Size, uint64(MaxShared))
 	case t.MaxOutput > s.cfg.MaxPayload:
-		return t, fmt.Errorf("%w: output limit %d above %d", ErrTask, t.MaxOutput, s.cfg.MaxPayload)
+		return t, fmt.Errorf("%w: output limit %d exceeds %d", ErrTask, t.MaxOutput, s.cfg.MaxPayload)
 	case t.Timeout < 0:
 		return t, fmt.Errorf("%w: negative timeout", ErrTask)
 	case t.FuelLimit > MaxFuel:
-		return t, fmt.Errorf("%w: fuel limit %d above %d", ErrTask, t.FuelLimit, uint64(MaxFuel))
+		return t, fmt.Errorf("%w: fuel limit %d exceeds %d", ErrTask, t.FuelLimit, uint64(MaxFuel))
 	case t.Unmetered && t.FuelLimit != 0:
 		return t, fmt.Errorf("%w: unmetered task with a fuel limit", ErrTask)
 	}
 	return t, nil
 }
 
-// acquire waits for the turn. The returned context also ends when the sandbox is closed.
+// acquire waits for the token, and returns a context and a function that releases the token. The
+// context also ends when the sandbox is closed.
 func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) {
 	select {
 	case <-s.token:
@@ -238,7 +256,7 @@ func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) 
 	}, nil
 }
 
-// load makes sure that a live child has the module compiled. The caller has the turn.
+// load makes sure that a child is running and has compiled the module. The caller holds the token.
 func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error {
 	if err := s.ensureChild(ctx); err != nil {
 		return err
@@ -269,12 +287,12 @@ func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error 
 	return nil
 }
 
-// share makes sure that the child has a task's shared data. The caller has the turn.
+// sendShared makes sure that the child has a task's shared data. The caller holds the token.
 func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 	if x == nil || s.child.shared == x.Name {
 		return nil
 	}
-	s.child.shared = [32]byte{} // what it had makes room
+	s.child.shared = [32]byte{} // the child discards its old data now
 	if _, err := s.exchange(ctx, frameShare, binary.LittleEndian.AppendUint64(nil, x.Size)); err != nil {
 		return fmt.Errorf("shared data: %w", err)
 	}
@@ -297,7 +315,8 @@ func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 	return nil
 }
 
-// sweep makes the child drop what the set no longer holds. The caller has the turn.
+// dropEvicted makes the child free the modules that are no longer in s.modules. The caller holds
+// the token.
 func (s *Sandbox) dropEvicted(ctx context.Context) error {
 	for name := range s.child.loaded {
 		if s.modules.has(name) {
@@ -311,7 +330,8 @@ func (s *Sandbox) dropEvicted(ctx context.Context) error {
 	return nil
 }
 
-// ready starts a child when there is none or the last one has died in the meantime.
+// ensureChild starts a child if there is none or the last one has exited. The caller holds the
+// token.
 func (s *Sandbox) ensureChild(ctx context.Context) error {
 	if s.child != nil && s.child.alive() {
 		return nil
@@ -333,8 +353,8 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 	return nil
 }
 
-// exchange sends a request and returns the payload of its answer. After any failure but a plain refusal the
-// child is gone. The caller has the turn.
+// exchange sends a request and returns the payload of the response. It stops the child after any
+// error other than a refusal (see isRefusal). The caller holds the token.
 func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
 	reply, err := s.child.roundTrip(ctx, kind, parts...)
 	if err != nil && !isRefusal(err) {
@@ -343,7 +363,7 @@ func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]b
 	return reply, err
 }
 
-// drop kills and reaps the child, if any.
+// stopChild kills and reaps the child, if there is one.
 func (s *Sandbox) stopChild() {
 	if s.child != nil {
 		s.child.stop()

@@ -8,21 +8,23 @@ import (
 	"time"
 )
 
-// CanaryFuel is a fuel limit that the interpreter uses up within about a second.
+// CanaryFuel is a fuel limit for [Sandbox.Trial]. The interpreter uses it up in about a second.
 const CanaryFuel = 20_000_000
 
-// Canary is what a trial found out about a module.
+// Canary is the outcome of a module's trial run.
 type Canary struct {
-	Result  Result        // the same under compiler and interpreter
-	Compile time.Duration // compilation of original and rewritten module together
+	Result  Result        // the same with the compiler and the interpreter
+	Compile time.Duration // time to compile both the original and the rewritten module
 }
 
-// Trial is the part of module admission that needs an engine: it compiles the original, compiles the rewritten
-// module, runs the canary input through it under compiler and interpreter with the given fuel, and compares
-// status, fuel and output. The original must compile by itself because a module may name a local or a global
-// that exists only after rewriting. A canary that traps or runs out of fuel passes: the caller judges Result.
+// Trial is the part of module validation that needs an engine. It compiles the original and the
+// rewritten module, runs the rewritten one on input with both the compiler and the interpreter, and
+// compares status, fuel and output. The original must compile too, because an invalid module could
+// refer to a local or global that exists only after rewriting. A run that traps or runs out of fuel
+// is not an error; the caller inspects Result.
 //
-// Errors: ErrCompile, ErrABI, ErrUnmetered, ErrDiverged for the module; the failures of the child otherwise.
+// ErrCompile, ErrABI, ErrUnmetered and ErrDiverged indicate a defect of the module. Other errors
+// are failures of the child.
 func (s *Sandbox) Trial(ctx context.Context, original, rewritten, input []byte, fuel uint64) (Canary, error) {
 	begin := time.Now()
 	first, name := sha256.Sum256(original), sha256.Sum256(rewritten)

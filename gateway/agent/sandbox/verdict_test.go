@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// What a module does with its input is the same under both engines, fuel included.
+// The compiler and the interpreter give the same result, including the fuel used.
 func TestVerdicts(t *testing.T) {
 	const limit = 1_000_000
 	zeroDivision := []byte{i32Const, 1, i32Const, 0, 0x6d, 0x1a}
@@ -22,13 +22,13 @@ func TestVerdicts(t *testing.T) {
 		{"empty", echo, nil, 0, OK, ""},
 		{"unreachable", assembler{run: []byte{0x00}}, nil, 0, Trap, "unreachable"},
 		{"division", assembler{run: append(zeroDivision, output(0, 0)...)}, nil, 0, Trap, "integer divide by zero"},
-		{"wild load", assembler{run: append(append(constant(nil, i32Const, -4), 0x28, 2, 0, 0x1a), output(0, 0)...)}, nil, 0, Trap, "out of bounds memory access"},
+		{"out-of-bounds load", assembler{run: append(append(constant(nil, i32Const, -4), 0x28, 2, 0, 0x1a), output(0, 0)...)}, nil, 0, Trap, "out of bounds memory access"},
 		{"endless loop", spin, nil, 0, OutOfFuel, "fuel limit 1000000 used up"},
-		{"output behind the memory", assembler{run: output(65530, 7)}, nil, 0, BadOutput, "output [65530, +7) lies outside the memory"},
+		{"output beyond the memory", assembler{run: output(65530, 7)}, nil, 0, BadOutput, "output [65530, +7) lies outside the memory"},
 		{"output that wraps around", assembler{run: output(1<<32-1, 2)}, nil, 0, BadOutput, "output [4294967295, +2) lies outside the memory"},
 		{"giant output", assembler{run: output(0, 1<<31)}, nil, 0, BadOutput, "output of 2147483648 bytes, limit 16777216"},
 		{"output above the limit", assembler{run: output(0, 101)}, nil, 100, BadOutput, "output of 101 bytes, limit 100"},
-		{"room behind the memory", assembler{alloc: constant(nil, i32Const, 65535), run: output(0, 0)}, []byte("xy"), 0, BadOutput, "shardy_alloc(2) returned 65535, outside the memory"},
+		{"allocation beyond the memory", assembler{alloc: constant(nil, i32Const, 65535), run: output(0, 0)}, []byte("xy"), 0, BadOutput, "shardy_alloc(2) returned 65535, outside the memory"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			s := sharedSandbox(t)
@@ -59,10 +59,10 @@ func TestVerdicts(t *testing.T) {
 	}
 }
 
-// An instance is fresh: nothing that a task left in memory is seen by the next.
+// Each task gets a new instance, and cannot see memory that an earlier task wrote.
 func TestInstancesAreFresh(t *testing.T) {
 	s := sharedSandbox(t)
-	// Returns the eight bytes at 512, then overwrites them.
+	// The module returns the eight bytes at address 512, and then overwrites them.
 	leak := assembler{run: append(append(append(append(
 		constant(nil, i32Const, 520), append(constant(nil, i32Const, 512), 0x29, 3, 0, 0x37, 3, 0)...,
 	),

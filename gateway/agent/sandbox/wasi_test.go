@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// This file compares the WASI host that admission links into programs with the hosts of wazero and Node.
+// This file compares the WASI host that module validation links into programs with the hosts of
+// wazero and Node.
 
 // Arguments of WASI calls.
 const (
@@ -19,7 +20,7 @@ const (
 	oCreate, oDirectory, oExclusive, oTruncate = 1, 2, 4, 8
 
 	rightWrite = 1 << 6
-	fileRights = 1<<0 | 1<<1 | 1<<2 | 1<<3 | 1<<4 | 1<<5 | 1<<7 | 1<<21 | 1<<27 // all that a reader of a file needs
+	fileRights = 1<<0 | 1<<1 | 1<<2 | 1<<3 | 1<<4 | 1<<5 | 1<<7 | 1<<21 | 1<<27 // all rights needed to read a file
 	dirRights  = 1<<13 | 1<<14 | 1<<15 | 1<<18 | 1<<21
 
 	second = int64(1e9)

@@ -143,7 +143,7 @@ func (c wasiCall) values(constants *[]byte) (values []int64) {
 	return values
 }
 
-// probeRun is what a run of a probe leaves behind.
+// probeRun is the outcome of running a probe.
 type probeRun struct {
 	memory         []byte
 	stdout, stderr string
@@ -297,7 +297,7 @@ func underNode(t *testing.T, probe []byte) (r probeRun) {
 		t.Fatal(err)
 	}
 	var stdout, stderr strings.Builder
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // Node really sleeps
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // Node's host really sleeps
 	defer cancel()
 	cmd := exec.CommandContext(ctx, node, "--no-warnings", "testdata/wasi.mjs", module, root, memory)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = stdin, &stdout, &stderr

@@ -15,7 +15,8 @@ import (
 	"github.com/bytecodealliance/wasmtime-go/v44"
 )
 
-// Wasmtime is the faster engine, of binaries built with -tags wasmtime: it needs a C compiler and has 65 MB.
+// Wasmtime is the name of the faster engine. It is included in builds with -tags wasmtime, which
+// need a C compiler, and its size is 65 MB.
 const Wasmtime = "wasmtime"
 
 func init() { compilers[Wasmtime] = newWasmtime }
@@ -23,12 +24,14 @@ func init() { compilers[Wasmtime] = newWasmtime }
 type wasmtimeCompiler struct {
 	engine   *wasmtime.Engine
 	maxPages uint32
-	cache    string // folder of compiled code, each file before its checksum; empty: none
+	cache    string // directory of compiled code; empty if there is no cache
 }
 
 func newWasmtime(cfg childConfig) (compiler, error) {
 	config := wasmtime.NewConfig()
-	config.SetMaxWasmStack(mebibyte) // a thread has 2 MiB or more; admitted modules need less than browsers have, which is as much
+	// a thread has at least 2 MiB; validated modules need less than browsers provide, which is also
+	// 1 MiB
+	config.SetMaxWasmStack(mebibyte)
 	config.SetWasmRelaxedSIMD(false)
 	config.SetWasmThreads(false)
 	config.SetWasmMemory64(false)
@@ -63,13 +66,14 @@ func (c *wasmtimeCompiler) compile(name [32]byte, module []byte) (code, error) {
 	}
 	if c.cache != "" {
 		if b, err := m.Serialize(); err == nil {
-			_ = writeCached(file, b) // a full disk says nothing about the module
+			_ = writeCached(file, b) // a cache error, such as a full disk, must not fail the module
 		}
 	}
 	return &wasmtimeCode{c.engine, m}, nil
 }
 
-// kept returns compiled code of an earlier child, nil if there is none that is whole.
+// loadCached returns the code that an earlier child compiled, or nil if the file is missing or
+// unusable.
 func (c *wasmtimeCompiler) loadCached(file string) *wasmtime.Module {
 	if c.cache == "" {
 		return nil
@@ -78,15 +82,15 @@ func (c *wasmtimeCompiler) loadCached(file string) *wasmtime.Module {
 		return nil
 	}
 	m, err := wasmtime.NewModuleDeserializeFile(c.engine, file)
-	if err != nil { // of a machine with another processor
+	if err != nil { // for example, compiled for a different CPU
 		return nil
 	}
 	return m
 }
 
-// A file ends with the checksum of what stands before. It finds those that have rotted, not those that somebody has forged: only
-// the owner may write to the folder.
-var castagnoli = crc32.MakeTable(crc32.Castagnoli) // processors have an instruction for it
+// Each cache file ends with a CRC-32C of its contents. This detects corruption but not tampering,
+// so only the owner may be able to write to the directory.
+var castagnoli = crc32.MakeTable(crc32.Castagnoli) // CPUs have an instruction for it
 
 func checksumValid(file string) bool {
 	f, err := os.Open(file)
@@ -107,7 +111,7 @@ func checksumValid(file string) bool {
 	return err == nil && binary.BigEndian.Uint32(want) == sum.Sum32()
 }
 
-// keep writes a file that is there as a whole or not at all.
+// writeCached writes code and its checksum to a file atomically.
 func writeCached(file string, code []byte) error {
 	f, err := os.CreateTemp(filepath.Dir(file), filepath.Base(file)+".*.tmp")
 	if err != nil {
@@ -152,7 +156,7 @@ func (i *wasmtimeInstance) memory() memory {
 	if e == nil || e.Memory() == nil {
 		return nil
 	}
-	region := e.Memory().UnsafeData(i.store) // it never grows
+	region := e.Memory().UnsafeData(i.store) // the memory never grows
 	adviseHugePages(region)
 	return wasmtimeMemory(region)
 }
@@ -198,10 +202,11 @@ func (g wasmtimeGlobal) Get() uint64 { return integer(g.Global.Get(g.store).Get(
 type wasmtimeCounter struct{ wasmtimeGlobal }
 
 func (c wasmtimeCounter) Set(v uint64) {
-	_ = c.Global.Set(c.store, wasmtime.ValI64(int64(v))) // it fails for another type, which bind has ruled out
+	_ = c.Global.Set(c.store, wasmtime.ValI64(int64(v))) // fails only for another type, which bind has ruled out
 }
 
-// typeByte is how a module writes a type, 0 for those that the job interface does not have.
+// typeByte returns the binary encoding of a value type, or 0 for a type that the job interface does
+// not use.
 func typeByte(t *wasmtime.ValType) byte {
 	switch t.Kind() {
 	case wasmtime.KindI32:

@@ -11,15 +11,16 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-// memories is shared by compiler and interpreter: the memory that one has freed would be in the way of the other's.
+// sharedAllocator serves both the compiler and the interpreter. With separate allocators, the spare
+// region of one would use up address space that the other needs.
 var sharedAllocator = newAllocator()
 
-// wazeroCompiler is wazero's compiler or its interpreter.
+// wazeroCompiler wraps wazero's compiler or its interpreter.
 type wazeroCompiler struct {
 	runtime  wazero.Runtime
-	cache    wazero.CompilationCache // nil: none
-	plain    wazero.RuntimeConfig    // without the cache
-	uncached wazero.Runtime          // nil until the cache fails
+	cache    wazero.CompilationCache // nil if there is no cache
+	plain    wazero.RuntimeConfig    // the same configuration without the cache
+	uncached wazero.Runtime          // nil until a compilation with the cache fails
 }
 
 func newWazero(cfg childConfig) (compiler, error) {
@@ -55,7 +56,7 @@ func (c *wazeroCompiler) close() {
 
 func (c *wazeroCompiler) compile(_ [32]byte, module []byte) (code, error) {
 	compiled, err := c.compileWith(c.runtime, module)
-	if err != nil && c.cache != nil { // a full disk, or a file that has rotted, says nothing about the module
+	if err != nil && c.cache != nil { // a full disk or a corrupt cache file must not fail the module
 		if c.uncached == nil {
 			c.uncached = wazero.NewRuntimeWithConfig(context.Background(), c.plain)
 		}
@@ -85,7 +86,7 @@ func (c *wazeroCompiler) compileWith(runtime wazero.Runtime, module []byte) (m *
 }
 
 type wazeroCode struct {
-	runtime  wazero.Runtime // that compiled it
+	runtime  wazero.Runtime // the runtime that compiled it
 	compiled wazero.CompiledModule
 }
 
@@ -94,7 +95,7 @@ func (c *wazeroCode) close() { _ = c.compiled.Close(context.Background()) }
 func (c *wazeroCode) instantiate() (i instance, err error) {
 	defer func() {
 		if p := recover(); p != nil {
-			err = panicError(p, ErrMemory) // the allocator had nothing to give
+			err = panicError(p, ErrMemory) // wazero panics if the allocator returns no memory
 		}
 	}()
 	ctx := experimental.WithMemoryAllocator(context.Background(), sharedAllocator)
@@ -142,7 +143,8 @@ func (i wazeroInstance) function(name, params, results string) func(args ...uint
 	}
 }
 
-// wazeroFailure reads how a call ended: wazero's names of the traps are ours.
+// wazeroFailure converts the error of a call to a trap or a worker failure. The trap constants use
+// wazero's texts.
 func wazeroFailure(err error) error {
 	text, _, _ := strings.Cut(err.Error(), "\n")
 	text, _ = strings.CutPrefix(text, "wasm error: ")

@@ -1,7 +1,8 @@
-// Package browsertest lets tests look at pages with a real Chromium.
+// Package browsertest drives a real Chromium in tests of web pages.
 //
-// It promises that a test without a Chromium skips, and fails in CI, and that each browser has a profile of its own, which
-// its tabs share. It waits for what a page says, never for a time.
+// If Chromium is not installed, a test is skipped, or fails when running in CI. Each browser has
+// its own profile, which its tabs share. The helpers wait for conditions on the page, never for a
+// fixed time.
 package browsertest
 
 import (
@@ -17,25 +18,26 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// Card gives a browser a graphics card that is a program, and computes everywhere alike.
+// SoftwareGPU holds the flags that give a browser a software GPU, which behaves the same on every
+// machine.
 var SoftwareGPU = []chromedp.ExecAllocatorOption{
 	chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("use-webgpu-adapter", "swiftshader"),
 }
 
-// Need returns the path of Chromium, or skips the test.
+// Need returns the path of Chromium. If there is none, it skips the test, or fails it in CI.
 func Need(t testing.TB) string {
 	t.Helper()
 	path, err := headless.Find()
 	if err != nil {
 		if os.Getenv("CI") == "true" {
-			t.Fatalf("install it for the tests of pages: %v", err)
+			t.Fatalf("the page tests need Chromium: %v", err)
 		}
 		t.Skip(err)
 	}
 	return path
 }
 
-// Start starts Chromium with further flags ("name=value"). It ends with the test.
+// Start starts Chromium with the given additional flags, and stops it when the test ends.
 func Start(t testing.TB, flags ...chromedp.ExecAllocatorOption) context.Context {
 	t.Helper()
 	path := Need(t)
@@ -50,20 +52,20 @@ func Start(t testing.TB, flags ...chromedp.ExecAllocatorOption) context.Context 
 	return ctx
 }
 
-// Tab is a page in a browser.
+// Tab is an open browser tab. Its methods fail the test on error.
 type Tab struct {
 	testing.TB
 	Context context.Context
-	Timeout time.Duration // for what Await waits for
+	Timeout time.Duration // limit for each wait or action
 	close   func()
 }
 
-// Open opens a tab at an address.
+// Open opens a new tab and loads the given URL.
 func Open(t testing.TB, browser context.Context, address string, timeout time.Duration) *Tab {
 	t.Helper()
 	ctx, stop := chromedp.NewContext(browser)
 	t.Cleanup(stop)
-	if err := chromedp.Do(ctx); err != nil { // the tab lives as long as the context of its first step
+	if err := chromedp.Do(ctx); err != nil { // the tab lives as long as the context of its first action
 		t.Fatal(err)
 	}
 	b := &Tab{TB: t, Context: ctx, Timeout: timeout, close: stop}
@@ -71,10 +73,11 @@ func Open(t testing.TB, browser context.Context, address string, timeout time.Du
 	return b
 }
 
-// Close closes the tab, as its visitor does.
+// Close closes the tab, as a user would.
 func (b *Tab) Close() { b.close() }
 
-// Download runs a script that saves a file, and returns where that file is once it is whole.
+// Download runs a script that saves a file, waits for the download to finish, and returns the
+// file's path.
 func (b *Tab) Download(script, name string) string {
 	b.Helper()
 	dir := b.TempDir()
@@ -84,7 +87,7 @@ func (b *Tab) Download(script, name string) string {
 	Say[any](b, script+"; null")
 	file := filepath.Join(dir, name)
 	for end := time.Now().Add(b.Timeout); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
-		if _, err := os.Stat(file); err == nil { // until then it has another name
+		if _, err := os.Stat(file); err == nil { // an incomplete download has a different name
 			return file
 		}
 	}
@@ -92,7 +95,7 @@ func (b *Tab) Download(script, name string) string {
 	return ""
 }
 
-// Do takes steps that must succeed.
+// Do runs actions that must succeed.
 func (b *Tab) Do(steps ...chromedp.Action[chromedp.Void]) {
 	b.Helper()
 	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
@@ -102,7 +105,7 @@ func (b *Tab) Do(steps ...chromedp.Action[chromedp.Void]) {
 	}
 }
 
-// Say is the value of a script, which may be a promise.
+// Say evaluates a script and returns its value. If the value is a promise, Say awaits it.
 func Say[T any](b *Tab, script string) T {
 	b.Helper()
 	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
@@ -114,7 +117,7 @@ func Say[T any](b *Tab, script string) T {
 	return v
 }
 
-// Await waits until a script says true, also across a navigation.
+// Await polls until a script evaluates to true. It keeps polling across navigations.
 func (b *Tab) Await(script string) {
 	b.Helper()
 	ctx, stop := context.WithTimeout(b.Context, b.Timeout)
@@ -126,5 +129,5 @@ func (b *Tab) Await(script string) {
 			return
 		}
 	}
-	b.Fatalf("waited in vain for %s: %v\n%s", script, err, Say[string](b, "document.body.innerText"))
+	b.Fatalf("timed out waiting for %s: %v\n%s", script, err, Say[string](b, "document.body.innerText"))
 }

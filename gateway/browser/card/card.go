@@ -1,7 +1,8 @@
-// Package card runs kernels on this machine's graphics card, which an installed Chromium reaches for it.
+// Package card runs kernels on this machine's GPU through an installed Chromium.
 //
-// It promises that a result is the card's: whoever gets none hears why. The browser sees what it is given, and nothing else of
-// this program: a page on a loopback address, behind a name that was drawn.
+// Every output comes from the GPU, and a failure is returned with its cause. The browser has no
+// access to this program except for one page, with its module and input, which is served on a
+// loopback address under a random path.
 package card
 
 import (
@@ -24,22 +25,23 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// ErrNone means that there is a Chromium, and no card that it would compute on.
-var ErrNone = errors.New("no graphics card: Chromium offers none on this machine (chrome://gpu says why)")
+// ErrNone means that Chromium is installed but offers no GPU.
+var ErrNone = errors.New("no GPU is available in Chromium on this machine (see chrome://gpu for the reason)")
 
-// Card is a browser that was opened for its graphics card. One run at a time.
+// GPU is a browser that was started to give access to the GPU. It runs one kernel at a time, and is
+// not safe for concurrent use.
 type GPU struct {
-	Name string // as the browser says; may be empty
+	Name string // as reported by the browser; may be empty
 
 	browser  context.Context
 	cleanups []func()
 
-	mu            sync.Mutex // of what the page fetches and returns
+	mu            sync.Mutex // guards module, input and output
 	module, input []byte
 	output        []byte
 }
 
-// page has the threads of a worker's tab compute, and nothing else of it.
+// page runs kernels with the join page's Web Worker script. It uses no other part of the join page.
 const page = `<!doctype html><title>GPU</title><script>
 const thread = new Worker("thread.js"), get = async (name) => new Uint8Array(await (await fetch(name)).arrayBuffer());
 globalThis.adapterName = async () => {
@@ -60,7 +62,7 @@ globalThis.compute = async (fuel) => {
 };
 </script>`
 
-// Open opens the browser. Flags go after its own.
+// Open starts the browser and checks that it has a GPU. The flags are added after the default ones.
 func Open(ctx context.Context, flags ...chromedp.ExecAllocatorOption) (*GPU, error) {
 	c := &GPU{}
 	if err := c.open(ctx, flags); err != nil {
@@ -93,7 +95,7 @@ func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) er
 	}
 	name, err := chromedp.Run(c.browser, chromedp.Evaluate[string]("adapterName()", chromedp.EvalAwaitPromise))
 	if err != nil {
-		return fmt.Errorf("ask Chromium for a graphics card: %w", err)
+		return fmt.Errorf("ask Chromium for a GPU: %w", err)
 	}
 	if name == "" {
 		return ErrNone
@@ -102,7 +104,7 @@ func (c *GPU) open(ctx context.Context, flags []chromedp.ExecAllocatorOption) er
 	return nil
 }
 
-// Close ends the browser.
+// Close stops the browser.
 func (c *GPU) Close() {
 	for len(c.cleanups) > 0 {
 		last := len(c.cleanups) - 1
@@ -111,7 +113,8 @@ func (c *GPU) Close() {
 	}
 }
 
-// serve serves the page and what it computes with, to who knows the address.
+// serve starts a loopback server for the page and its data, and returns the page's URL. The random
+// path keeps other local programs out.
 func (c *GPU) serve(ctx context.Context) (address string, err error) {
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -123,7 +126,7 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 			w.Header().Set("Content-Type", kind)
 			c.mu.Lock()
 			defer c.mu.Unlock()
-			_, _ = w.Write(data()) // the browser is gone when this fails
+			_, _ = w.Write(data()) // fails only if the browser has disconnected
 		})
 	}
 	handle("{$}", "text/html", func() []byte { return []byte(page) })
@@ -141,15 +144,16 @@ func (c *GPU) serve(ctx context.Context) (address string, err error) {
 		c.output = data
 	})
 	server := &http.Server{Handler: mux, ReadHeaderTimeout: 10 * time.Second}
-	go func() { _ = server.Serve(listener) }() // ends with Close
+	go func() { _ = server.Serve(listener) }() // returns when the server is closed
 	c.cleanups = append(c.cleanups, func() { _ = server.Close() })
 	return "http://" + listener.Addr().String() + root, nil
 }
 
-// Run computes a kernel over an input of its length, and tells how long the card took.
+// Run runs k on an input of exactly k.Input() bytes, and returns the output and the time that the
+// GPU took.
 func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
-		return nil, 0, fmt.Errorf("the kernel takes %d bytes at a time, not %d", k.Input(), len(input))
+		return nil, 0, fmt.Errorf("the kernel needs an input of %d bytes, got %d", k.Input(), len(input))
 	}
 	_, module, _ := k.Twin()
 	c.mu.Lock()
@@ -164,12 +168,12 @@ func (c *GPU) Run(ctx context.Context, k *kernel.Kernel, input []byte) (output [
 	}
 	if err != nil {
 		why, _, _ := strings.Cut(err.Error(), "\n")
-		return nil, 0, fmt.Errorf("the graphics card: %s", why)
+		return nil, 0, fmt.Errorf("GPU run failed: %s", why)
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if len(c.output) != k.Output() {
-		return nil, 0, fmt.Errorf("the graphics card returned %d bytes, not %d", len(c.output), k.Output())
+		return nil, 0, fmt.Errorf("the GPU returned %d bytes, want %d", len(c.output), k.Output())
 	}
 	return c.output, time.Duration(ms * float64(time.Millisecond)), nil
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
-// TestCard has a card in software compute what the orchestrator would ask it, and then another kernel.
+// A software GPU passes the orchestrator's benchmark, and then runs another kernel.
 func TestSoftwareGPU(t *testing.T) {
 	browsertest.Need(t)
 	c, err := Open(t.Context(), append(browsertest.SoftwareGPU, chromedp.NoSandbox)...)
@@ -23,7 +23,7 @@ func TestSoftwareGPU(t *testing.T) {
 	}
 	defer c.Close()
 	if !strings.Contains(c.Name, "swiftshader") {
-		t.Errorf("the card is called %q", c.Name)
+		t.Errorf("the GPU's name is %q, want swiftshader in it", c.Name)
 	}
 	s, err := Measure(t.Context(), c)
 	if err != nil || !s.Agrees || s.Mops == 0 || s.Side < challenge.MinSide {
@@ -44,10 +44,10 @@ func TestSoftwareGPU(t *testing.T) {
 	}
 	input[0]++
 	if second, _, err := c.Run(t.Context(), k, input); err != nil || bytes.Equal(first, second) {
-		t.Errorf("another input gives the same: %v", err)
+		t.Errorf("a different input gave the same output (error: %v)", err)
 	}
 	if _, _, err := c.Run(t.Context(), k, input[1:]); err == nil {
-		t.Error("a short input is taken")
+		t.Error("a short input was accepted")
 	}
 }
 

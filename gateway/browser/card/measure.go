@@ -10,23 +10,24 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// Speed is what a card has shown.
+// Speed is the result of a GPU benchmark.
 type Speed struct {
-	Side   int // of the matrices that were multiplied fastest
+	Side   int // side length of the matrices in the fastest product
 	Took   time.Duration
-	Mops   uint64 // million operations on int8 a second
-	Agrees bool   // the rows that were computed again are the same
+	Mops   uint64 // million int8 operations per second
+	Agrees bool   // the rows that the CPU recomputed match
 }
 
-// rows is how many of each product are computed again.
+// checkedRows is the number of rows of each product that are recomputed on the CPU.
 const checkedRows = 16
 
-// Runner computes kernels on a card, and tells how long the card took.
+// Runner runs a kernel on a GPU, and returns the output and the time that the GPU took.
 type Runner interface {
 	Run(ctx context.Context, k *kernel.Kernel, input []byte) (output []byte, took time.Duration, err error)
 }
 
-// Measure asks a card what an orchestrator asks it, until an answer is wrong.
+// Measure runs the same GPU benchmark as an orchestrator, and returns the best speed. If a product
+// is wrong, it stops and returns that measurement with Agrees set to false.
 func Measure(ctx context.Context, c Runner) (best Speed, err error) {
 	for side := challenge.NextSide(0, 0); side > 0; {
 		k, err := challenge.GPUKernel(side)
@@ -34,7 +35,7 @@ func Measure(ctx context.Context, c Runner) (best Speed, err error) {
 			return best, err
 		}
 		var nonce [challenge.NonceSize]byte
-		if _, _, err := c.Run(ctx, k, nonce[:]); err != nil { // gets into its stride
+		if _, _, err := c.Run(ctx, k, nonce[:]); err != nil { // warm-up run
 			return best, err
 		}
 		_, _ = rand.Read(nonce[:]) // never fails

@@ -1,5 +1,5 @@
-// Package headless opens the page for workers in an installed Chromium that shows no window. So a machine without a screen lends
-// its graphics card, which this program reaches in no other way.
+// Package headless runs the join page in an installed Chromium without a window. This lets a
+// machine without a display contribute its GPU through the browser's WebGPU implementation.
 package headless
 
 import (
@@ -15,13 +15,13 @@ import (
 	"github.com/chromedp/chromedp"
 )
 
-// ErrNoBrowser is the answer where no Chromium is installed.
-var ErrNoBrowser = errors.New("no Chromium is installed: it is looked for as " + strings.Join(executableNames, ", "))
+// ErrNoBrowser means that no Chromium executable was found.
+var ErrNoBrowser = errors.New("Chromium is not installed: PATH contains none of " + strings.Join(executableNames, ", "))
 
-// ErrRoot refuses to start a browser that would have no sandbox.
-var ErrRoot = errors.New("root has no sandbox in Chromium: do this as another user")
+// ErrRoot means that the process runs as root, for which Chromium has no sandbox.
+var ErrRoot = errors.New("Chromium has no sandbox when run as root: run this command as another user")
 
-// Sandboxed returns ErrRoot for root.
+// Sandboxed returns ErrRoot if the process runs as root, and nil otherwise.
 func Sandboxed() error {
 	if os.Getuid() == 0 {
 		return ErrRoot
@@ -41,20 +41,20 @@ func Find() (string, error) {
 	return "", ErrNoBrowser
 }
 
-// Config of a browser. Server and Profile are needed.
+// Config configures a headless browser worker. Server and Profile are required.
 type Config struct {
-	Server  string // the orchestrator
-	Profile string // folder of the browser: the worker's key lies there
+	Server  string // the orchestrator's base URL
+	Profile string // the browser's profile directory, which holds the worker's key
 	Drain   time.Duration
 	Log     *slog.Logger
-	Flags   []chromedp.ExecAllocatorOption // after those of this package
+	Flags   []chromedp.ExecAllocatorOption // added after the default flags
 }
 
-// patience is how long the page may take until its button can be pressed.
+// loadTimeout is how long the page may take to enable its Start button.
 const loadTimeout = time.Minute
 
-// Run works until ctx ends, and then hands back what it has. An error says that the browser has ended, or why the page cannot
-// work.
+// Run runs the worker until ctx ends, and then waits at most cfg.Drain for it to finish or return
+// its tasks. It returns an error if the browser exits or the page cannot work.
 func Run(ctx context.Context, cfg Config) error {
 	path, err := Find()
 	if err != nil {
@@ -65,7 +65,7 @@ func Run(ctx context.Context, cfg Config) error {
 	browser, stop = chromedp.NewContext(browser)
 	defer stop()
 	if err := chromedp.Do(browser, chromedp.Navigate(cfg.Server+"/join")); err != nil {
-		return fmt.Errorf("open the page for workers: %w", err)
+		return fmt.Errorf("open the join page: %w", err)
 	}
 	if err := pressStart(ctx, browser); err != nil {
 		return err
@@ -76,7 +76,7 @@ func Run(ctx context.Context, cfg Config) error {
 	return pressStop(browser, cfg.Drain)
 }
 
-// Options are what it takes to have WebGPU without a window.
+// Options returns the flags that start Chromium with WebGPU and without a window.
 func Options(path, profile string) []chromedp.ExecAllocatorOption {
 	return append(chromedp.DefaultExecAllocatorOptions[:], chromedp.ExecPath(path), chromedp.UserDataDir(profile),
 		chromedp.Flag("enable-unsafe-webgpu", true), chromedp.Flag("enable-features", "Vulkan"), chromedp.Flag("disable-vulkan-surface", true))
@@ -84,7 +84,7 @@ func Options(path, profile string) []chromedp.ExecAllocatorOption {
 
 func options(path string, cfg Config) []chromedp.ExecAllocatorOption {
 	opts := Options(path, cfg.Profile)
-	if strings.HasPrefix(cfg.Server, "http:") { // pages without TLS have no cryptography otherwise
+	if strings.HasPrefix(cfg.Server, "http:") { // otherwise a page without TLS has no access to cryptography
 		opts = append(opts, chromedp.Flag("unsafely-treat-insecure-origin-as-secure", cfg.Server))
 	}
 	return opts
@@ -92,37 +92,37 @@ func options(path string, cfg Config) []chromedp.ExecAllocatorOption {
 
 const startedScript = `document.getElementById("go").textContent === "Stop"`
 
-// begin presses the button as soon as that is possible.
+// pressStart presses the Start button as soon as it is enabled.
 func pressStart(ctx, browser context.Context) error {
 	deadline, stop := context.WithTimeout(ctx, loadTimeout)
 	defer stop()
 	for {
 		ok, err := chromedp.Run(browser, chromedp.Evaluate[bool](`(b => { if (!b.disabled) b.click(); return !b.disabled })(document.getElementById("go"))`))
 		if err != nil {
-			return fmt.Errorf("the page for workers: %w", err)
+			return fmt.Errorf("start the worker on the join page: %w", err)
 		}
 		if ok {
 			return nil
 		}
 		if pause(deadline, 100*time.Millisecond) != nil {
 			why, err := chromedp.Run(browser, chromedp.Evaluate[string](statusScript))
-			return errors.Join(fmt.Errorf("the page for workers cannot work: %s", why), err)
+			return errors.Join(fmt.Errorf("the join page cannot start the worker: %s", why), err)
 		}
 	}
 }
 
 const statusScript = `document.getElementById("state-name").textContent + ": " + document.getElementById("state-why").textContent`
 
-// follow logs what the page says of itself, until ctx or the browser ends.
+// logStatus logs each change of the page's state, until ctx ends or the browser exits.
 func logStatus(ctx, browser context.Context, log *slog.Logger) error {
 	last := ""
 	for {
 		now, err := chromedp.Run(browser, chromedp.Evaluate[string](statusScript))
 		if err != nil {
-			return fmt.Errorf("the browser has ended: %w", err)
+			return fmt.Errorf("the browser exited: %w", err)
 		}
 		if state, _, _ := strings.Cut(now, ":"); state != last {
-			log.Info("browser", "says", now)
+			log.Info("browser state changed", "says", now)
 			last = state
 		}
 		if err := pause(ctx, time.Second); err != nil {
@@ -131,14 +131,14 @@ func logStatus(ctx, browser context.Context, log *slog.Logger) error {
 	}
 }
 
-// end presses the button again, and gives the page time to say goodbye.
+// pressStop presses the Stop button, and waits at most drain until the page has no tasks.
 func pressStop(browser context.Context, drain time.Duration) error {
 	deadline, stop := context.WithTimeout(browser, drain)
 	defer stop()
 	const script = `(b => { if (` + startedScript + `) b.click(); return document.getElementById("tasks").rows.length === 0 })(document.getElementById("go"))`
 	for {
 		if done, err := chromedp.Run(deadline, chromedp.Evaluate[bool](script)); err != nil || done {
-			return nil // what it still had is given to others as soon as its connection is closed
+			return nil // any remaining tasks are reassigned when the connection closes
 		}
 		if pause(deadline, 100*time.Millisecond) != nil {
 			return nil

@@ -39,7 +39,7 @@ func TestWorkerWithGPU(t *testing.T) {
 	if len(output) != 4 || binary.LittleEndian.Uint32(output) != 6542 {
 		t.Errorf("primes below 65,536: %v", output)
 	}
-	if logs := strings.Join(s.Group.LastLines("card", 500), "\n"); !strings.Contains(logs, "the graphics card computed a kernel") {
+	if logs := strings.Join(s.Group.LastLines("card", 500), "\n"); !strings.Contains(logs, "ran a kernel on the GPU") {
 		t.Error("the card computed nothing")
 	}
 	s.Stop()

@@ -1,12 +1,12 @@
-// node folder.mjs FOLDER: runs every NAME.wasm, a metered module, over NAME.in in V8, and prints the name, the SHA-256 of the output and
-// the fuel used.
+// Usage: node rundir.mjs DIR. Runs every metered module NAME.wasm in DIR on the input NAME.in in
+// V8, and prints the name, the SHA-256 of the output and the fuel used.
 import { createHash } from "node:crypto";
 import { readdirSync, readFileSync } from "node:fs";
 
-const folder = process.argv[2], limit = 1_000_000n;
-for (const file of readdirSync(folder).filter((f) => f.endsWith(".wasm"))) {
-  const name = file.slice(0, -5), input = readFileSync(`${folder}/${name}.in`);
-  const module = new WebAssembly.Module(readFileSync(`${folder}/${file}`));
+const dir = process.argv[2], limit = 1_000_000n;
+for (const file of readdirSync(dir).filter((f) => f.endsWith(".wasm"))) {
+  const name = file.slice(0, -5), input = readFileSync(`${dir}/${name}.in`);
+  const module = new WebAssembly.Module(readFileSync(`${dir}/${file}`));
   const { memory, shardy_alloc, shardy_run, __shardy_fuel } = new WebAssembly.Instance(module, {}).exports;
   __shardy_fuel.value = limit;
   const at = shardy_alloc(input.length);

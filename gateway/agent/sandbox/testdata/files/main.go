@@ -1,4 +1,4 @@
-// What a program sees of its files.
+// This program prints the files that it can see, and the results of reading and writing them.
 package main
 
 import (
@@ -35,7 +35,7 @@ func main() {
 		_, failed := f.ReadAt(first, 0)
 		fmt.Printf("%s: %q, %q at %d %v\n", name, first, rest, end, errors.Join(err, wrong, failed, f.Close()))
 	}
-	for range 1000 { // descriptors are given back
+	for range 1000 { // closed descriptors are reused
 		b, err := os.ReadFile("/data/words.txt")
 		if err != nil || len(b) != 11 {
 			fmt.Println(len(b), err)

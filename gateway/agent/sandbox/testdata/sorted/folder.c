@@ -4,8 +4,8 @@
 #include <sys/stat.h>
 
 int main(int argc, char **argv) {
-  DIR *folder = opendir("/data");
-  for (struct dirent *e; folder && (e = readdir(folder));) printf("%s %d\n", e->d_name, e->d_type == DT_REG);
+  DIR *dir = opendir("/data");
+  for (struct dirent *e; dir && (e = readdir(dir));) printf("%s %d\n", e->d_name, e->d_type == DT_REG);
   for (int i = 1; i < argc; i++) {
     struct stat s;
     FILE *f = fopen(argv[i], "r");
