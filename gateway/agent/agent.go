@@ -14,6 +14,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/crew"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -174,10 +175,7 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		pause := a.backoff(failures, err)
 		failures++
 		a.cfg.Log.Info("reconnecting after a pause", "pause", pause, "cause", err)
-		select {
-		case <-ctx.Done():
-		case <-time.After(pause):
-		}
+		_ = ctxtime.Sleep(ctx, pause) // the loop condition checks ctx
 	}
 	if s != nil {
 		_ = s.conn.Close()
@@ -273,10 +271,8 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 		}
 		pause := a.backoff(failures, err)
 		a.cfg.Log.Warn("this machine is too busy to measure its speed; retrying", "pause", pause, "cause", err)
-		select {
-		case <-ctx.Done():
+		if ctxtime.Sleep(ctx, pause) != nil {
 			return 0, err
-		case <-time.After(pause):
 		}
 	}
 }

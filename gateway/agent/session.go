@@ -267,11 +267,11 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 		run = s.agent.gpuRunner.runBenchmark
 	}
 	if err := s.agent.blobs.load(ctx, module); err != nil {
-		a.Failure = clip(err.Error())
+		a.Failure = failureText(err)
 	} else if onGPU || !c.GetPrepare() {
 		r, err := run(ctx, t)
 		if err != nil {
-			a.Failure = clip(err.Error())
+			a.Failure = failureText(err)
 		}
 		if !c.GetPrepare() {
 			sum := sha256.Sum256(r.Output)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -174,7 +175,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, err error) {
 	}
 	tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", err)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{
-		Token: it.assign.GetToken(), Detail: clip(err.Error()),
+		Token: it.assign.GetToken(), Detail: failureText(err),
 	}}})
 }
 
@@ -385,9 +386,5 @@ func (tt *taskTable) snapshotStats() Stats {
 	return s
 }
 
-func clip(s string) string {
-	if len(s) > 256 {
-		return s[:256]
-	}
-	return s
-}
+// failureText returns the text of err for a protocol message, limited to 256 bytes.
+func failureText(err error) string { return phrase.ClipBytes(err.Error(), 256) }

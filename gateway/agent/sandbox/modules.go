@@ -1,18 +1,20 @@
 package sandbox
 
 import (
-	"slices"
 	"sync"
+
+	"github.com/hashicorp/golang-lru/v2/simplelru"
 )
 
 // moduleSet is an LRU set of the loaded modules and their bytes. The parent keeps it so that it can
 // reload them into a replacement child. It is safe for concurrent use, also while a task runs.
 type moduleSet struct {
-	limit int // maximum number of modules; their total size is at most maxSetBytes, unless there is only one
+	// limit is the maximum number of modules. Their total size is at most maxSetBytes, unless there is
+	// only one.
+	limit int
 
-	mu    sync.Mutex
-	order [][32]byte
-	bytes map[[32]byte][]byte
+	mu  sync.Mutex
+	lru *simplelru.LRU[[32]byte, []byte] // guarded by mu
 }
 
 // maxSetBytes limits the total size of the modules that a child keeps compiled. The compiled code
@@ -20,65 +22,47 @@ type moduleSet struct {
 const maxSetBytes = 64 * mebibyte
 
 func newModuleSet(limit int) *moduleSet {
-	return &moduleSet{limit: limit, bytes: make(map[[32]byte][]byte, limit)}
+	lru, _ := simplelru.NewLRU[[32]byte, []byte](limit, nil) // Config.withDefaults makes limit positive
+	return &moduleSet{limit: limit, lru: lru}
 }
 
 func (m *moduleSet) has(name [32]byte) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	_, ok := m.bytes[name]
-	return ok
+	return m.lru.Contains(name)
 }
 
 // use returns a module and marks it as the most recently used.
 func (m *moduleSet) use(name [32]byte) ([]byte, bool) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	b, ok := m.bytes[name]
-	if ok {
-		m.drop(name)
-		m.order = append(m.order, name)
-		m.bytes[name] = b
-	}
-	return b, ok
+	return m.lru.Get(name)
 }
 
 // evictFor evicts the least recently used modules until one more of the given size fits.
 func (m *moduleSet) evictFor(name [32]byte, size int) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	if _, ok := m.bytes[name]; ok {
+	if m.lru.Contains(name) {
 		return
 	}
-	for _, b := range m.bytes {
+	for _, b := range m.lru.Values() {
 		size += len(b)
 	}
-	for len(m.order) > 0 && (len(m.order) >= m.limit || size > maxSetBytes) {
-		size -= len(m.bytes[m.order[0]])
-		m.drop(m.order[0])
+	for m.lru.Len() > 0 && (m.lru.Len() >= m.limit || size > maxSetBytes) {
+		_, evicted, _ := m.lru.RemoveOldest()
+		size -= len(evicted)
 	}
 }
 
 func (m *moduleSet) put(name [32]byte, module []byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.drop(name)
-	m.order = append(m.order, name)
-	m.bytes[name] = module
+	m.lru.Add(name, module)
 }
 
 func (m *moduleSet) remove(name [32]byte) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.drop(name)
-}
-
-// drop removes a module. The caller holds mu.
-func (m *moduleSet) drop(name [32]byte) {
-	if _, ok := m.bytes[name]; !ok {
-		return
-	}
-	delete(m.bytes, name)
-	at := slices.Index(m.order, name)
-	m.order = slices.Delete(m.order, at, at+1)
+	m.lru.Remove(name)
 }

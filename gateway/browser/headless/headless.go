@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"github.com/chromedp/chromedp"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // ErrNoBrowser means that no Chromium executable was found.
@@ -104,7 +106,7 @@ func pressStart(ctx, browser context.Context) error {
 		if ok {
 			return nil
 		}
-		if pause(deadline, 100*time.Millisecond) != nil {
+		if ctxtime.Sleep(deadline, 100*time.Millisecond) != nil {
 			why, err := chromedp.Run(browser, chromedp.Evaluate[string](statusScript))
 			return errors.Join(fmt.Errorf("the join page cannot start the worker: %s", why), err)
 		}
@@ -125,7 +127,7 @@ func logStatus(ctx, browser context.Context, log *slog.Logger) error {
 			log.Info("browser state changed", "says", now)
 			last = state
 		}
-		if err := pause(ctx, time.Second); err != nil {
+		if err := ctxtime.Sleep(ctx, time.Second); err != nil {
 			return err
 		}
 	}
@@ -140,17 +142,8 @@ func pressStop(browser context.Context, drain time.Duration) error {
 		if done, err := chromedp.Run(deadline, chromedp.Evaluate[bool](script)); err != nil || done {
 			return nil // any remaining tasks are reassigned when the connection closes
 		}
-		if pause(deadline, 100*time.Millisecond) != nil {
+		if ctxtime.Sleep(deadline, 100*time.Millisecond) != nil {
 			return nil
 		}
-	}
-}
-
-func pause(ctx context.Context, d time.Duration) error {
-	select {
-	case <-ctx.Done():
-		return ctx.Err()
-	case <-time.After(d):
-		return nil
 	}
 }
