@@ -17,6 +17,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
@@ -163,6 +164,8 @@ func TestConfig(t *testing.T) {
 
 // Without TLS, the page explains that it cannot work and names the addresses at which it can.
 func TestWithoutTLS(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := serve(t, nil)
 	port := s.URL[strings.LastIndex(s.URL, ":"):]
 	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("host-resolver-rules", "MAP shardy.test 127.0.0.1")), "http://shardy.test"+port+Path, pageTimeout)

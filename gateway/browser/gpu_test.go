@@ -15,6 +15,7 @@ import (
 	"github.com/evanw/esbuild/pkg/api"
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
@@ -151,9 +152,11 @@ var entry = regexp.MustCompile(`@workgroup_size\((.*)\)\nfn (\w+)\(@builtin\(glo
 // The GPU and the twin agree on random kernels. The GPU runs both the shader that module validation
 // generates and the original source, which shows that the two are equivalent.
 func TestRandomKernelsOnGPU(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := openWithGPU(t)
 	var shaders, texts [][]byte
-	for seed := uint64(100); seed < 160; seed++ {
+	for seed := uint64(100); seed < 160; seed += soaktest.Size[uint64](40, 40, 1) {
 		k, input := kernel.Sample(seed)
 		sample, entries := kernel.SampleText, []string{"first", "second"}
 		if seed >= 140 {
@@ -190,6 +193,8 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 // the nesting and memory limits, and on inputs of the wrong size. The page also copes with rejected
 // shaders and a lost device.
 func TestExampleKernelsOnGPU(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := openWithGPU(t)
 	var parts [][]byte
 	for _, name := range []string{"matmul", "hash", "primes", "deep", "tiles", "full", "operations"} {
@@ -271,6 +276,8 @@ fn main() {
 
 // The self-test detects a GPU that computes wrong results and one that cannot compile the shader.
 func TestFaultyGPUIsNotUsed(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := openWithGPU(t)
 	k, input := kernel.Sample(1)
 	_, twin, _ := k.Twin()
@@ -282,6 +289,13 @@ func TestFaultyGPUIsNotUsed(t *testing.T) {
 			t.Errorf("a GPU that adds %s has state %s, want %s", shader, got, want)
 		}
 	}
+}
+
+// The samples that the page is served pass on a correct GPU, and expose a driver that omits barriers.
+func TestSelfTestSamples(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
+	tab := openWithGPU(t)
 	served := unpack(packedSamples())
 	if got := browsertest.Say[string](tab, fmt.Sprintf("selfTest(%q)", pack(served...))); got != "ok " {
 		t.Errorf("a correct GPU has state %s", got)
@@ -296,6 +310,8 @@ func TestFaultyGPUIsNotUsed(t *testing.T) {
 
 // The page detects a browser without a GPU, which is the usual case for headless browsers.
 func TestNoGPU(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: gpuHarness, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
 	tab := browsertest.Open(t, browsertest.Start(t, chromedp.Flag("disable-features", "WebGPU")), serve(t, nil).URL+Path, pageTimeout)
 	browsertest.Say[any](tab, string(script)+";null")

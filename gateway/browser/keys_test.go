@@ -9,6 +9,7 @@ import (
 
 	"github.com/chromedp/chromedp"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
@@ -16,6 +17,8 @@ import (
 // The native worker can read a key file that the page saves, and the page can load the native
 // worker's key file.
 func TestKeyFiles(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
 	is := func(key string) string { return `document.getElementById("key").textContent === "` + key + `"` }
 	nameOf := func(file string) string {

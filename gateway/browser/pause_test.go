@@ -7,6 +7,7 @@ import (
 	"github.com/chromedp/cdproto/page"
 	"github.com/chromedp/chromedp"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
@@ -24,6 +25,8 @@ globalThis.WebSocket = class extends WebSocket { constructor(...how) { super(...
 
 // The worker pauses on battery power and in data-saving mode, unless the user allows it to run.
 func TestPausesOnBatteryAndDataSaving(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := browsertest.Open(t, browsertest.Start(t), serve(t, nil).URL+Path, pageTimeout)
 	if _, err := chromedp.Call(tab.Context, page.AddScriptToEvaluateOnNewDocument, page.AddScriptToEvaluateOnNewDocumentParams{Source: fakeConditions}); err != nil {
 		t.Fatal(err)

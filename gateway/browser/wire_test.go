@@ -15,6 +15,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -121,6 +122,8 @@ func (u decodedMessage) equal(o decodedMessage) bool {
 // The test gives the page's decoder intact and corrupted messages. It must decode every intact one,
 // agree with the protobuf library on tasks that both accept, and throw only Malformed.
 func TestDecoderAgreesWithProtobuf(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := openDecoder(t)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
@@ -173,6 +176,8 @@ func TestDecoderAgreesWithProtobuf(t *testing.T) {
 
 // The page's signed bytes, checksum and result message match those that the orchestrator expects.
 func TestSignedResult(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	tab := openDecoder(t)
 	d := rand.New(rand.NewPCG(1, 0))
 	for range 20 {

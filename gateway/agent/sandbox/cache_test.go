@@ -6,11 +6,14 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Compiled code is reused by the next child, and a corrupt cache file does not make the module
 // fail.
 func TestCacheKeepsCompiledCode(t *testing.T) {
+	soaktest.SkipShort(t)
 	dir := t.TempDir()
 	code := metered(t, echo)
 	run := func() {

@@ -14,15 +14,18 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Deferring the canonicalisation of NaNs gives the same results and fuel as canonicalising them
 // immediately, in every engine.
 func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
 	dir := t.TempDir()
 	want := map[string]string{}
-	for seed := range uint64(150) {
+	for seed := range soaktest.Size[uint64](10, 40, 150) {
 		code, input, r := lateNaNs(t, s, seed, 0)
 		if r.Status != OK {
 			continue
@@ -57,6 +60,8 @@ func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
 // Metering does not change a program's output. The test also shows that canonical NaNs are needed:
 // without them, the compiler and the interpreter disagree.
 func TestMeteredProgramsComputeTheSame(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
 	diverged := 0
 	for seed := range uint64(60) {

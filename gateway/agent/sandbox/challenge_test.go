@@ -6,6 +6,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // runChallenge runs a benchmark challenge and returns its result and duration.
@@ -30,6 +31,7 @@ func runChallenge(t *testing.T, s *Sandbox, q challenge.Question, interpreter bo
 // The rows that the orchestrator recomputes for the GPU benchmark match the output of the kernel's
 // twin.
 func TestGPUChallenge(t *testing.T) {
+	soaktest.SkipShort(t)
 	module, fuel, err := challenge.GPUModule(challenge.MinSide)
 	if err != nil {
 		t.Fatal(err)
@@ -53,6 +55,7 @@ func TestGPUChallenge(t *testing.T) {
 }
 
 func TestChallenges(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := sharedSandbox(t)
 	must := func(q challenge.Question, err error) challenge.Question {
 		t.Helper()

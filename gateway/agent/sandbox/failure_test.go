@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 var shared struct {
@@ -75,6 +76,8 @@ func childPID(t *testing.T, s *Sandbox) int {
 }
 
 func TestEndlessLoopIsKilledWithoutBlockingTheParent(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{})
 	name := load(t, s, spin.build())
 	pid := childPID(t, s)
@@ -97,6 +100,8 @@ func TestEndlessLoopIsKilledWithoutBlockingTheParent(t *testing.T) {
 }
 
 func TestCompileBombIsStopped(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	// The lint refuses a function with 20,000 loops. wazero's compiler would need half a minute and
 	// gigabytes for it.
 	loops, limit := 20_000, longTimeout
@@ -130,6 +135,8 @@ func TestModuleWithTooMuchMemoryIsRefused(t *testing.T) {
 }
 
 func TestStackOverflowIsAWorkerFailure(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	// shardy_run calls function 2, which calls itself. The lint refuses this module, but the engine
 	// must survive it too.
 	endless := assembler{run: append([]byte{0x10, 2}, output(0, 0)...), bodies: [][]byte{{0x10, 2}}}.build()
@@ -161,6 +168,8 @@ func TestInvalidModuleIsRefused(t *testing.T) {
 }
 
 func TestChildKilledFromOutside(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{})
 	name := load(t, s, spin.build())
 	victim := s.child
@@ -182,6 +191,8 @@ func TestChildKilledFromOutside(t *testing.T) {
 }
 
 func TestContextEndsATask(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{})
 	name := load(t, s, spin.build())
 	stopped := errors.New("not needed any more")
@@ -226,6 +237,7 @@ func TestCloseEndsATask(t *testing.T) {
 }
 
 func TestConcurrentCallsAreSerialised(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := open(t, Config{MaxModules: 2})
 	var wrong atomic.Int32
 	var group sync.WaitGroup
@@ -267,6 +279,8 @@ func TestWaitingCallCanBeCancelled(t *testing.T) {
 }
 
 func TestWrongChildCommandFailsToStart(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, command := range map[string][]string{
 		"missing": {"/no/such/program"},
 		"silent":  {"/bin/sleep", "100"},
@@ -282,6 +296,8 @@ func TestWrongChildCommandFailsToStart(t *testing.T) {
 }
 
 func TestTrial(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{})
 	original, rewritten := echo.build(), metered(t, echo)
 	canary, err := s.Trial(t.Context(), original, rewritten, []byte("tweet"), CanaryFuel)

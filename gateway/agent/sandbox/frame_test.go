@@ -9,6 +9,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestFramesRoundTrip(t *testing.T) {
@@ -79,6 +81,7 @@ func TestReadPayloadIsBounded(t *testing.T) {
 
 // A new child can use the cache directory of an earlier one.
 func TestCacheDirectory(t *testing.T) {
+	soaktest.SkipShort(t)
 	dir := t.TempDir()
 	for range 2 {
 		s := open(t, Config{CacheDir: dir})

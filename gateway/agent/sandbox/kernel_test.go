@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // runTwin runs a kernel's twin (its WebAssembly form) as workers do, and returns the output. The
@@ -51,6 +52,7 @@ func randomInput(k *kernel.Kernel) []byte {
 
 // The twin of the SHA-256 kernel agrees with crypto/sha256.
 func TestKernelSHA256(t *testing.T) {
+	soaktest.SkipShort(t)
 	k := testKernel(t, "hash")
 	input := randomInput(k)
 	out := runTwin(t, open(t, Config{}), k, input)
@@ -69,6 +71,8 @@ func TestKernelSHA256(t *testing.T) {
 }
 
 func TestKernelMatrixProduct(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s, k := open(t, Config{}), testKernel(t, "matmul")
 	input := randomInput(k)
 	out := runTwin(t, s, k, input)
@@ -90,12 +94,15 @@ func TestKernelMatrixProduct(t *testing.T) {
 }
 
 func TestKernelPrimes(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	if out := runTwin(t, open(t, Config{}), testKernel(t, "primes"), make([]byte, 4)); binary.LittleEndian.Uint32(out) != 6542 {
 		t.Fatalf("%v primes below 65536, want 6542", out)
 	}
 }
 
 func TestKernelReduction(t *testing.T) {
+	soaktest.SkipShort(t)
 	k := testKernel(t, "reduce")
 	input := randomInput(k)
 	var sum uint32
@@ -110,6 +117,8 @@ func TestKernelReduction(t *testing.T) {
 // Running only some workgroups gives the same values as the whole kernel in the words that they
 // write.
 func TestKernelPart(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{})
 	for _, name := range []string{"hash", "matmul", "tiles"} {
 		k := testKernel(t, name)
@@ -145,6 +154,7 @@ func TestKernelPart(t *testing.T) {
 
 // With an input of the wrong size or too little fuel, a kernel fails like any other module.
 func TestKernelFailures(t *testing.T) {
+	soaktest.SkipShort(t)
 	s, k := open(t, Config{}), testKernel(t, "primes")
 	runTwin(t, s, k, make([]byte, 4))
 	_, metered, _ := k.Twin()
@@ -166,8 +176,10 @@ func TestKernelFailures(t *testing.T) {
 // Every kernel that the lint accepts completes within the cost that the lint predicted, and gives
 // the same output when it is metered like an ordinary module.
 func TestKernelSamples(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
-	for seed := range uint64(150) {
+	for seed := range soaktest.Size[uint64](3, 40, 150) {
 		k, input := kernel.Sample(seed)
 		checkMeteredTwin(t, s, k, input, runTwin(t, s, k, input))
 	}
@@ -176,6 +188,8 @@ func TestKernelSamples(t *testing.T) {
 // Twins of kernels with barriers match the outputs that the kernel package's tests computed from
 // the source by interleaving invocations.
 func TestKernelBarriers(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	text, err := os.ReadFile("../../../actors/admission/kernel/testdata/shared.txt")
 	if err != nil {
 		t.Fatal(err)

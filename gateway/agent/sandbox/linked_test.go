@@ -10,10 +10,12 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // raceEnabled reports whether this binary, and therefore each child process, has the race detector.
@@ -25,11 +27,23 @@ func goProgram(t testing.TB, name string) []byte {
 	if raceEnabled {
 		t.Skip("compiling a Go program takes the engine minutes with the race detector; this test runs without it")
 	}
+	goPrograms.Lock()
+	defer goPrograms.Unlock()
+	if program, ok := goPrograms.byName[name]; ok {
+		return program
+	}
 	out := filepath.Join(t.TempDir(), "program.wasm")
 	cmd := exec.CommandContext(t.Context(), "go", "build", "-o", out, "./testdata/"+name)
 	cmd.Env = append(os.Environ(), "GOOS=wasip1", "GOARCH=wasm", "GOFLAGS=")
-	return compiled(t, cmd, out)
+	goPrograms.byName[name] = compiled(t, cmd, out)
+	return goPrograms.byName[name]
 }
+
+// goPrograms caches the results of goProgram. Tests must not modify them.
+var goPrograms = struct {
+	sync.Mutex
+	byName map[string][]byte
+}{byName: map[string][]byte{}}
 
 // cProgram compiles a file in testdata with wasi-libc, or skips the test if the toolchain is
 // missing.
@@ -86,9 +100,15 @@ func runLinked(t *testing.T, s *Sandbox, metered []byte, runs []linkedRun) {
 
 // A Go program gives the same results however often the linker makes it unwind its call stack.
 func TestLinkedGo(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	program := goProgram(t, "deep")
 	s := open(t, Config{})
-	for _, turn := range []uint32{12, link.DefaultTurn} {
+	intervals := []uint32{12}
+	if soaktest.Enabled() { // TestLinkedFuel always runs this program with the default
+		intervals = append(intervals, link.DefaultTurn)
+	}
+	for _, turn := range intervals {
 		plain, err := link.Link(program, turn)
 		if err != nil {
 			t.Fatal(err)
@@ -108,6 +128,8 @@ func TestLinkedGo(t *testing.T) {
 }
 
 func TestLinkedC(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	form, err := link.Prepare(cProgram(t, "sorted/sorted.c"), false)
 	if err != nil {
 		t.Fatal(err)
@@ -124,6 +146,8 @@ func TestLinkedC(t *testing.T) {
 
 // A program can read its files in /data, and nothing else.
 func TestLinkedFiles(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	files := []link.File{{Name: "words.txt", Data: []byte("hello world")}, {Name: "Ä b", Data: bytes.Repeat([]byte("0123456789"), 2<<20)}, {Name: "none"}}
 	long := make([]link.File, 300)
 	for i := range long {
@@ -187,6 +211,8 @@ open /data/new.txt: Read-only file system
 
 // Shared files are placed before the chunk, and are sent again to a replacement child.
 func TestLinkedSharedFiles(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	program, err := link.Bind(goProgram(t, "files"), link.Settings{
 		Args:  []string{"/data/large", "/data/words.txt", "/data/other"},
 		Files: []link.File{{Name: "large", Shared: 3_000_000}, {Name: "words.txt", Data: []byte("hello world")}, {Name: "other", Shared: 7}},
@@ -198,7 +224,7 @@ func TestLinkedSharedFiles(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, name, loads := open(t, Config{}), wasm.Name(form.Metered), 0
+	s, name, loads := open(t, Config{CacheDir: t.TempDir()}), wasm.Name(form.Metered), 0 // the cache saves the second child a compilation
 	if err := s.Load(t.Context(), name, form.Metered); err != nil {
 		t.Fatal(err)
 	}
@@ -236,6 +262,8 @@ func TestLinkedSharedFiles(t *testing.T) {
 // A worker with a raised memory limit runs a program with very large shared data. A worker with the
 // default limit refuses the module.
 func TestLinkedLargeFile(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	const part, parts = 8 * mebibyte, 65 // 520 MiB
 	program, err := link.Bind(goProgram(t, "files"), link.Settings{
 		Args: []string{"/data/large"}, Files: []link.File{{Name: "large", Shared: part * parts}, {Name: "words.txt", Data: []byte("hello world")}},
@@ -277,6 +305,8 @@ func TestLinkedLargeFile(t *testing.T) {
 // The compiler and the interpreter agree on a program's output and fuel, and the program stops when
 // its fuel runs out.
 func TestLinkedFuel(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	form, err := link.Prepare(goProgram(t, "deep"), false)
 	if err != nil {
 		t.Fatal(err)

@@ -9,10 +9,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A compiler that runs out of memory ends only the child process.
 func TestCompilerOutOfMemoryEndsOnlyTheChild(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", 8_000))
 	bomb := assembler{run: append(body, output(0, 0)...)}.build()
 	s := open(t, Config{CompileTimeout: time.Minute})
@@ -25,6 +28,7 @@ func TestCompilerOutOfMemoryEndsOnlyTheChild(t *testing.T) {
 }
 
 func TestMemoryHogMeetsTheLimitOfTheProcess(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := open(t, Config{})
 	hog := echo
 	hog.pages = 8192
@@ -37,6 +41,7 @@ func TestMemoryHogMeetsTheLimitOfTheProcess(t *testing.T) {
 
 // Linear memories of different sizes are released after each run, so they do not accumulate.
 func TestMemoriesAreReleased(t *testing.T) {
+	soaktest.SkipShort(t)
 	s := open(t, Config{})
 	checkUsable(t, s)
 	limitMemory(t, s.child.cmd.Process.Pid, 700<<20) // enough for each memory, but not for two

@@ -9,11 +9,13 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Each probe produces a NaN whose bits depend on the engine, and stores it. wazero's compiler and
 // interpreter differ on some of them. With canonical NaNs they agree with each other and with V8.
 func TestNaNsAreCanonical(t *testing.T) {
+	soaktest.SkipShort(t)
 	nan1 := "\x43\x01\x00\xc0\x7f" // f32.const with payload 1
 	nan2 := "\x43\x02\x00\xc0\xff" // negative, payload 2
 	zero, one := "\x43\x00\x00\x00\x00", "\x43\x00\x00\x80\x3f"

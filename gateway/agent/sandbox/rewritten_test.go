@@ -8,11 +8,14 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // A module that passes the lint and compiles also compiles after rewriting. The test uses the
 // example modules and random mutations of them, most of which the lint or the compiler rejects.
 func TestRewrittenModulesCompile(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	files, err := filepath.Glob("../../../cmd/shardy/examples/wasm/*.wasm")
 	if err != nil || len(files) == 0 {
 		t.Fatalf("no example modules: %v", err)

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // This file compares the WASI host that module validation links into programs with the hosts of
@@ -202,6 +204,8 @@ var deliberate = map[string]struct {
 }
 
 func compareHosts(t *testing.T, scenarios map[string][]wasiCall, other func(*testing.T, []byte) probeRun) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	for name, calls := range scenarios {
 		t.Run(name, func(t *testing.T) {
 			probe := buildProbe(t, calls)

@@ -11,11 +11,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/challenge"
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 )
 
 // A software GPU passes the orchestrator's benchmark, and then runs another kernel.
 func TestSoftwareGPU(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	browsertest.Need(t)
 	c, err := Open(t.Context(), append(browsertest.SoftwareGPU, chromedp.NoSandbox)...)
 	if err != nil {
@@ -52,6 +55,8 @@ func TestSoftwareGPU(t *testing.T) {
 }
 
 func TestNoGPU(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	browsertest.Need(t)
 	c, err := Open(t.Context(), chromedp.NoSandbox, chromedp.Flag("enable-unsafe-webgpu", false), chromedp.Flag("disable-features", "WebGPU"))
 	if !errors.Is(err, ErrNone) {
