@@ -16,7 +16,7 @@ import (
 )
 
 // Wasmtime is the name of the faster engine. It is included in builds with -tags wasmtime, which
-// need a C compiler, and its size is 65 MB.
+// need a C compiler and download an additional 65 MB.
 const Wasmtime = "wasmtime"
 
 func init() { compilers[Wasmtime] = newWasmtime }
