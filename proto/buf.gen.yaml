@@ -8,7 +8,7 @@ plugins:
     opt:
       - paths=source_relative
       - simple=true
-  - local: ["go", "tool", "-modfile=tools.mod", "protoc-gen-go-vtproto"] # encodes what every job writes: see events/marshal.go
+  - local: ["go", "tool", "-modfile=tools.mod", "protoc-gen-go-vtproto"] # fast encoders for the messages that every job writes; see events/marshal.go
     out: .
     types:
       - shardy.event.v1.SubmitJob

@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// TestGeneratedCodeIsFresh generates again into a copy and compares.
+// TestGeneratedCodeIsFresh regenerates the code in a temporary copy and compares it with the
+// committed code.
 func TestGeneratedCodeIsFresh(t *testing.T) {
 	buf, err := exec.LookPath("buf")
 	if err != nil {
@@ -28,7 +29,7 @@ func TestGeneratedCodeIsFresh(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// -modfile wants a module's root to stand in for.
+	// The -modfile flag works only inside a module, so the copy needs a go.mod.
 	if err := os.WriteFile(filepath.Join(dir, "go.mod"), []byte("module fresh\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}

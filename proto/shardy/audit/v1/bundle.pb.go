@@ -21,19 +21,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Bundle is everything that proves a verdict, in one file.
+// Bundle holds all the evidence for one verdict in a single file.
 //
-// The file is this message with its fields in the order of their numbers, so that sha256 stands in the last 34 bytes.
-// It says that the file is whole; what the file proves rests on the checkpoint's signature.
+// The file is this message with its fields encoded in numerical order, so sha256 occupies the last
+// 34 bytes. That hash only detects a damaged file. The evidence is authenticated by the
+// checkpoint's signature.
 type Bundle struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"` // 1
+	Format        uint32                 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"` // Format version, currently 1.
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Maker         *Maker                 `protobuf:"bytes,3,opt,name=maker,proto3" json:"maker,omitempty"`
-	Anchor        *Anchor                `protobuf:"bytes,4,opt,name=anchor,proto3" json:"anchor,omitempty"`     // absent: nothing says that these records are in a log
-	Records       []*Record              `protobuf:"bytes,5,rep,name=records,proto3" json:"records,omitempty"`   // of the job's stream and of its slots' streams, by position
-	Contents      []*Content             `protobuf:"bytes,6,rep,name=contents,proto3" json:"contents,omitempty"` // by sha256; may be left out, wholly or in part
-	Sha256        []byte                 `protobuf:"bytes,15,opt,name=sha256,proto3" json:"sha256,omitempty"`    // of all bytes of the file before this field
+	Anchor        *Anchor                `protobuf:"bytes,4,opt,name=anchor,proto3" json:"anchor,omitempty"`     // If unset, the bundle does not prove that the records are in a log.
+	Records       []*Record              `protobuf:"bytes,5,rep,name=records,proto3" json:"records,omitempty"`   // The records of the job's stream and its slots' streams, ordered by position.
+	Contents      []*Content             `protobuf:"bytes,6,rep,name=contents,proto3" json:"contents,omitempty"` // Ordered by sha256. Some or all contents may be omitted.
+	Sha256        []byte                 `protobuf:"bytes,15,opt,name=sha256,proto3" json:"sha256,omitempty"`    // Hash of all bytes of the file before this field.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -117,11 +118,11 @@ func (x *Bundle) GetSha256() []byte {
 	return nil
 }
 
-// Maker says what wrote the file. Nothing rests on it.
+// Maker identifies the software that wrote the file. It is informational and is not verified.
 type Maker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Software      string                 `protobuf:"bytes,1,opt,name=software,proto3" json:"software,omitempty"`
-	Rules         uint32                 `protobuf:"varint,2,opt,name=rules,proto3" json:"rules,omitempty"` // version of the decision code
+	Rules         uint32                 `protobuf:"varint,2,opt,name=rules,proto3" json:"rules,omitempty"` // Version of the decision code.
 	MadeUs        int64                  `protobuf:"varint,3,opt,name=made_us,json=madeUs,proto3" json:"made_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -178,11 +179,11 @@ func (x *Maker) GetMadeUs() int64 {
 	return 0
 }
 
-// Anchor ties the records to one signed state of the log.
+// Anchor ties the records to a signed checkpoint of the log.
 type Anchor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checkpoint    []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // signed note (C2SP tlog-checkpoint)
-	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`               // ed25519 public key of the orchestrator that signed it
+	Checkpoint    []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed note (C2SP tlog-checkpoint).
+	Key           []byte                 `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`               // The ed25519 public key of the orchestrator that signed it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -231,20 +232,20 @@ func (x *Anchor) GetKey() []byte {
 	return nil
 }
 
-// Record is one record as the log keeps it, with its proof of inclusion.
+// Record is a log record as stored, with its Merkle inclusion proof.
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
 	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // not under the tree: the leaf's index is
+	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // Not covered by the Merkle tree, which authenticates the leaf index instead.
 	Id            []byte                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	Type          string                 `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	Json          bool                   `protobuf:"varint,6,opt,name=json,proto3" json:"json,omitempty"`
 	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
 	Meta          []byte                 `protobuf:"bytes,8,opt,name=meta,proto3" json:"meta,omitempty"`
-	TimeNs        int64                  `protobuf:"varint,9,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // of the append, nanoseconds since 1970, UTC; not under the tree
-	Leaf          uint64                 `protobuf:"varint,10,opt,name=leaf,proto3" json:"leaf,omitempty"`                  // index in the tree
-	Path          [][]byte               `protobuf:"bytes,11,rep,name=path,proto3" json:"path,omitempty"`                   // hashes of 32 bytes, from the leaf up
+	TimeNs        int64                  `protobuf:"varint,9,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // Time of the append, in nanoseconds since the Unix epoch. Not covered by the Merkle tree.
+	Leaf          uint64                 `protobuf:"varint,10,opt,name=leaf,proto3" json:"leaf,omitempty"`                  // Index in the Merkle tree.
+	Path          [][]byte               `protobuf:"bytes,11,rep,name=path,proto3" json:"path,omitempty"`                   // The inclusion proof: 32-byte hashes, from the leaf upwards.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -356,7 +357,7 @@ func (x *Record) GetPath() [][]byte {
 	return nil
 }
 
-// Content is what a fact names by its SHA-256.
+// Content is a blob that a fact refers to by its SHA-256.
 type Content struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`

@@ -4,7 +4,7 @@
 // 	protoc        (unknown)
 // source: shardy/audit/v1/story.proto
 
-// What an audit says of one job.
+// The result of auditing one job.
 
 package auditv1
 
@@ -146,9 +146,9 @@ func (SlotPhase) EnumDescriptor() ([]byte, []int) {
 type AttemptEnd int32
 
 const (
-	AttemptEnd_ATTEMPT_END_UNSPECIFIED AttemptEnd = 0 // not ended
+	AttemptEnd_ATTEMPT_END_UNSPECIFIED AttemptEnd = 0 // The attempt has not ended.
 	AttemptEnd_ATTEMPT_END_RETURNED    AttemptEnd = 1
-	AttemptEnd_ATTEMPT_END_REJECTED    AttemptEnd = 2 // the result did not pass the door's checks
+	AttemptEnd_ATTEMPT_END_REJECTED    AttemptEnd = 2 // The result failed the gateway's checks.
 	AttemptEnd_ATTEMPT_END_STRIPPED    AttemptEnd = 3
 	AttemptEnd_ATTEMPT_END_CANCELLED   AttemptEnd = 4
 )
@@ -203,7 +203,7 @@ type SignatureState int32
 const (
 	SignatureState_SIGNATURE_STATE_UNSPECIFIED SignatureState = 0
 	SignatureState_SIGNATURE_STATE_ABSENT      SignatureState = 1
-	SignatureState_SIGNATURE_STATE_VERIFIED    SignatureState = 2 // the worker's, over this very result
+	SignatureState_SIGNATURE_STATE_VERIFIED    SignatureState = 2 // The worker signed exactly this result.
 	SignatureState_SIGNATURE_STATE_WRONG       SignatureState = 3
 )
 
@@ -250,25 +250,26 @@ func (SignatureState) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_audit_v1_story_proto_rawDescGZIP(), []int{3}
 }
 
-// Story is a job as its records tell it, with what was verified of them.
+// Story is a job's history as reconstructed from its records, with a summary of the checks made on
+// them.
 type Story struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Phase         JobPhase               `protobuf:"varint,2,opt,name=phase,proto3,enum=shardy.audit.v1.JobPhase" json:"phase,omitempty"`
-	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`     // without the answer of a ringer
-	Policy        *v1.JobPolicy          `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"` // resolved when the job was submitted
+	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`     // A ringer's known answer is omitted.
+	Policy        *v1.JobPolicy          `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"` // The policy as resolved when the job was submitted.
 	SubmittedUs   int64                  `protobuf:"varint,5,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
-	DecidedUs     int64                  `protobuf:"varint,6,opt,name=decided_us,json=decidedUs,proto3" json:"decided_us,omitempty"` // of the last verdict, 0 while open
+	DecidedUs     int64                  `protobuf:"varint,6,opt,name=decided_us,json=decidedUs,proto3" json:"decided_us,omitempty"` // Time of the latest verdict, or 0 while the job is open.
 	Rounds        []*Round               `protobuf:"bytes,7,rep,name=rounds,proto3" json:"rounds,omitempty"`
-	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`         // cancelled and discarded: who
-	Reason        string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"` // cancelled and discarded: why
+	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`         // The caller that cancelled or discarded the job.
+	Reason        string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"` // The reason for cancelling or discarding the job.
 	Evidence      *Evidence              `protobuf:"bytes,10,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	Unproven      []string               `protobuf:"bytes,11,rep,name=unproven,proto3" json:"unproven,omitempty"` // what the records do not prove, one sentence each
+	Unproven      []string               `protobuf:"bytes,11,rep,name=unproven,proto3" json:"unproven,omitempty"` // Statements that the records do not prove, one sentence each.
 	Records       uint64                 `protobuf:"varint,12,opt,name=records,proto3" json:"records,omitempty"`
 	FirstPosition uint64                 `protobuf:"varint,13,opt,name=first_position,json=firstPosition,proto3" json:"first_position,omitempty"`
 	LastPosition  uint64                 `protobuf:"varint,14,opt,name=last_position,json=lastPosition,proto3" json:"last_position,omitempty"`
-	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // discarded: the job that was edited out of it
-	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                      // results are left out: the reader may not see them, or not yet
+	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // For a job that was discarded by an edit, the id of its replacement.
+	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                      // Results are omitted because the caller may not see them, or not yet.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -415,16 +416,17 @@ func (x *Story) GetWithheld() bool {
 	return false
 }
 
-// Round is one try to decide a job: the first one, or one that a requeue opened.
+// Round is one try at deciding a job. Submission opens the first round, and each requeue opens
+// another.
 type Round struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Round         uint32                 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"` // from 1
+	Round         uint32                 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"` // Starts at 1.
 	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`         // from round 2 on: who requeued the job
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // from round 2 on: why
+	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`         // The caller that requeued the job. Empty in round 1.
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // The reason for the requeue. Empty in round 1.
 	Waves         []*Wave                `protobuf:"bytes,5,rep,name=waves,proto3" json:"waves,omitempty"`
-	Referee       *Referee               `protobuf:"bytes,6,opt,name=referee,proto3" json:"referee,omitempty"` // when one was asked
-	Verdict       *Verdict               `protobuf:"bytes,7,opt,name=verdict,proto3" json:"verdict,omitempty"` // when there is one
+	Referee       *Referee               `protobuf:"bytes,6,opt,name=referee,proto3" json:"referee,omitempty"` // Set if the referee was asked.
+	Verdict       *Verdict               `protobuf:"bytes,7,opt,name=verdict,proto3" json:"verdict,omitempty"` // Set if the round has a verdict.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,14 +510,14 @@ func (x *Round) GetVerdict() *Verdict {
 	return nil
 }
 
-// Wave is the replicas that were opened together.
+// Wave is a set of slots that were opened together.
 type Wave struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Wave          uint32                 `protobuf:"varint,1,opt,name=wave,proto3" json:"wave,omitempty"` // of the round, from 1
+	Wave          uint32                 `protobuf:"varint,1,opt,name=wave,proto3" json:"wave,omitempty"` // Number within the round, starting at 1.
 	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // empty: the round's first
+	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"` // The reason for opening the wave. Empty for a round's first wave.
 	Slots         []*Slot                `protobuf:"bytes,4,rep,name=slots,proto3" json:"slots,omitempty"`
-	Tally         *Tally                 `protobuf:"bytes,5,opt,name=tally,proto3" json:"tally,omitempty"` // once the wave has closed
+	Tally         *Tally                 `protobuf:"bytes,5,opt,name=tally,proto3" json:"tally,omitempty"` // Set once the wave has closed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -589,7 +591,7 @@ type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Phase         SlotPhase              `protobuf:"varint,2,opt,name=phase,proto3,enum=shardy.audit.v1.SlotPhase" json:"phase,omitempty"`
-	Failure       v1.SlotFailure         `protobuf:"varint,3,opt,name=failure,proto3,enum=shardy.event.v1.SlotFailure" json:"failure,omitempty"` // dead-lettered: why
+	Failure       v1.SlotFailure         `protobuf:"varint,3,opt,name=failure,proto3,enum=shardy.event.v1.SlotFailure" json:"failure,omitempty"` // The reason, if the slot was dead-lettered.
 	Attempts      []*Attempt             `protobuf:"bytes,4,rep,name=attempts,proto3" json:"attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -653,21 +655,21 @@ func (x *Slot) GetAttempts() []*Attempt {
 	return nil
 }
 
-// Attempt is one hand-over of a slot to a worker.
+// Attempt is one assignment of a slot to a worker.
 type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // from 1
-	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`    // ed25519 public key
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`      // identity group
+	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // Starts at 1.
+	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`    // The worker's ed25519 public key.
+	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`      // The worker's identity group.
 	DispatchedUs  int64                  `protobuf:"varint,4,opt,name=dispatched_us,json=dispatchedUs,proto3" json:"dispatched_us,omitempty"`
-	AckedUs       int64                  `protobuf:"varint,5,opt,name=acked_us,json=ackedUs,proto3" json:"acked_us,omitempty"` // 0: never
-	EndedUs       int64                  `protobuf:"varint,6,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"` // 0: not ended
+	AckedUs       int64                  `protobuf:"varint,5,opt,name=acked_us,json=ackedUs,proto3" json:"acked_us,omitempty"` // 0 if the task was never acknowledged.
+	EndedUs       int64                  `protobuf:"varint,6,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"` // 0 if the attempt has not ended.
 	End           AttemptEnd             `protobuf:"varint,7,opt,name=end,proto3,enum=shardy.audit.v1.AttemptEnd" json:"end,omitempty"`
 	Strip         v1.StripReason         `protobuf:"varint,8,opt,name=strip,proto3,enum=shardy.event.v1.StripReason" json:"strip,omitempty"`
 	Reject        v1.RejectReason        `protobuf:"varint,9,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
 	Detail        string                 `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
-	Counts        bool                   `protobuf:"varint,11,opt,name=counts,proto3" json:"counts,omitempty"` // a lost attempt that counts against the slot's deliveries
-	Result        *Result                `protobuf:"bytes,12,opt,name=result,proto3" json:"result,omitempty"`  // returned, or rejected
+	Counts        bool                   `protobuf:"varint,11,opt,name=counts,proto3" json:"counts,omitempty"` // The attempt failed and counts towards the slot's max_attempts.
+	Result        *Result                `protobuf:"bytes,12,opt,name=result,proto3" json:"result,omitempty"`  // Set if a result was returned or rejected.
 	Placement     *Placement             `protobuf:"bytes,13,opt,name=placement,proto3" json:"placement,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -798,9 +800,9 @@ type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Status        v1.ResultStatus        `protobuf:"varint,1,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,2,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Checksum      []byte                 `protobuf:"bytes,3,opt,name=checksum,proto3" json:"checksum,omitempty"` // over status, fuel and output
+	Checksum      []byte                 `protobuf:"bytes,3,opt,name=checksum,proto3" json:"checksum,omitempty"` // Covers status, fuel and output.
 	Output        *v1.BlobRef            `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
-	RunMs         uint32                 `protobuf:"varint,5,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // 0: not measured
+	RunMs         uint32                 `protobuf:"varint,5,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // 0 if the run time was not measured.
 	Signature     SignatureState         `protobuf:"varint,6,opt,name=signature,proto3,enum=shardy.audit.v1.SignatureState" json:"signature,omitempty"`
 	Misfit        v1.OutputMisfit        `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -886,13 +888,13 @@ func (x *Result) GetMisfit() v1.OutputMisfit {
 	return v1.OutputMisfit(0)
 }
 
-// Placement says how the worker was chosen.
+// Placement records how the worker was selected.
 type Placement struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Head          uint64                 `protobuf:"varint,1,opt,name=head,proto3" json:"head,omitempty"` // position of the log that the seed was drawn from
+	Head          uint64                 `protobuf:"varint,1,opt,name=head,proto3" json:"head,omitempty"` // The log position from which the seed was derived.
 	Seed          []byte                 `protobuf:"bytes,2,opt,name=seed,proto3" json:"seed,omitempty"`
-	Candidates    uint32                 `protobuf:"varint,3,opt,name=candidates,proto3" json:"candidates,omitempty"` // workers on the short list
-	Fault         string                 `protobuf:"bytes,4,opt,name=fault,proto3" json:"fault,omitempty"`            // empty: the seed picks this worker
+	Candidates    uint32                 `protobuf:"varint,3,opt,name=candidates,proto3" json:"candidates,omitempty"` // Number of workers on the shortlist.
+	Fault         string                 `protobuf:"bytes,4,opt,name=fault,proto3" json:"fault,omitempty"`            // Describes a discrepancy. Empty if the seed selects this worker.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -955,13 +957,13 @@ func (x *Placement) GetFault() string {
 	return ""
 }
 
-// Tally is the round's results as they stood when a wave had closed.
+// Tally summarises a round's results at the time a wave closed.
 type Tally struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Votes         []*v1.Vote             `protobuf:"bytes,1,rep,name=votes,proto3" json:"votes,omitempty"`    // most identity groups first
-	Lead          uint32                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`     // identity groups by which the first is ahead of the second
-	Margin        uint32                 `protobuf:"varint,3,opt,name=margin,proto3" json:"margin,omitempty"` // lead that decides
-	Failed        uint32                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"` // slots of the round that were given up
+	Votes         []*v1.Vote             `protobuf:"bytes,1,rep,name=votes,proto3" json:"votes,omitempty"`    // Ordered by number of identity groups, descending.
+	Lead          uint32                 `protobuf:"varint,2,opt,name=lead,proto3" json:"lead,omitempty"`     // Number of identity groups by which the first vote leads the second.
+	Margin        uint32                 `protobuf:"varint,3,opt,name=margin,proto3" json:"margin,omitempty"` // The lead needed for a verdict.
+	Failed        uint32                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"` // Number of failed slots in the round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1025,20 +1027,21 @@ func (x *Tally) GetFailed() uint32 {
 }
 
 type Referee struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	AskedUs       int64                  `protobuf:"varint,1,opt,name=asked_us,json=askedUs,proto3" json:"asked_us,omitempty"`
-	Why           string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
-	AnsweredUs    int64                  `protobuf:"varint,3,opt,name=answered_us,json=answeredUs,proto3" json:"answered_us,omitempty"` // 0: not yet
-	Outcome       v1.RefereeOutcome      `protobuf:"varint,4,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
-	Status        v1.ResultStatus        `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,6,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Checksum      []byte                 `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
-	Output        *v1.BlobRef            `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
-	Detail        string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit        v1.OutputMisfit        `protobuf:"varint,10,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Drawn         bool                   `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"`                                          // the votes had decided: this was a check
-	RefutedSlots  []uint32               `protobuf:"varint,12,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"` // whose results differ from a part of the chunk that it computed
-	Evidence      []string               `protobuf:"bytes,13,rep,name=evidence,proto3" json:"evidence,omitempty"`                                     // jobs in which workers said what they had in the midst of theirs
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	AskedUs    int64                  `protobuf:"varint,1,opt,name=asked_us,json=askedUs,proto3" json:"asked_us,omitempty"`
+	Why        string                 `protobuf:"bytes,2,opt,name=why,proto3" json:"why,omitempty"`
+	AnsweredUs int64                  `protobuf:"varint,3,opt,name=answered_us,json=answeredUs,proto3" json:"answered_us,omitempty"` // 0 if the referee has not answered yet.
+	Outcome    v1.RefereeOutcome      `protobuf:"varint,4,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
+	Status     v1.ResultStatus        `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Fuel       uint64                 `protobuf:"varint,6,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Checksum   []byte                 `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Output     *v1.BlobRef            `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
+	Detail     string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
+	Misfit     v1.OutputMisfit        `protobuf:"varint,10,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Drawn      bool                   `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"` // The votes had already decided, and the job was selected for a check.
+	// Slots whose results differ from the part of the chunk that the referee computed.
+	RefutedSlots  []uint32 `protobuf:"varint,12,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
+	Evidence      []string `protobuf:"bytes,13,rep,name=evidence,proto3" json:"evidence,omitempty"` // Ids of the check jobs in which workers reported their intermediate state.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,22 +1168,24 @@ func (x *Referee) GetEvidence() []string {
 }
 
 type Verdict struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	AtUs              int64                  `protobuf:"varint,1,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Position          uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"`                                                             // of the record that says so
-	Basis             v1.VerdictBasis        `protobuf:"varint,3,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`                                 // what the verdict rests on; unspecified for a job that was lost
-	DeadLetter        v1.DeadLetterReason    `protobuf:"varint,4,opt,name=dead_letter,json=deadLetter,proto3,enum=shardy.event.v1.DeadLetterReason" json:"dead_letter,omitempty"` // unspecified: verified
-	Detail            string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	Status            v1.ResultStatus        `protobuf:"varint,6,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // what was agreed on
-	Checksum          []byte                 `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
-	Output            *v1.BlobRef            `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel              uint64                 `protobuf:"varint,9,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Agreeing          []uint32               `protobuf:"varint,10,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`                                       // slots
-	Contradicted      []uint32               `protobuf:"varint,11,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                               // slots
-	KnownChecksum     []byte                 `protobuf:"bytes,12,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"`                // of a ringer: the answer that was known
-	Misfit            v1.OutputMisfit        `protobuf:"varint,13,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`                // of the output that was agreed on
-	CheckedPerMillion uint32                 `protobuf:"varint,14,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"` // how often the referee checks a verdict that rests on the same; 0: never
-	Corrects          *Verdict               `protobuf:"bytes,15,opt,name=corrects,proto3" json:"corrects,omitempty"`                                               // the verdict that stood before, and was wrong
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	AtUs     int64                  `protobuf:"varint,1,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	Position uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // Log position of the verdict's record.
+	// The basis of the verdict. Unspecified for a job that ended without a decided result.
+	Basis         v1.VerdictBasis     `protobuf:"varint,3,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
+	DeadLetter    v1.DeadLetterReason `protobuf:"varint,4,opt,name=dead_letter,json=deadLetter,proto3,enum=shardy.event.v1.DeadLetterReason" json:"dead_letter,omitempty"` // Unspecified if the job was verified.
+	Detail        string              `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	Status        v1.ResultStatus     `protobuf:"varint,6,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // The agreed status.
+	Checksum      []byte              `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
+	Output        *v1.BlobRef         `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel          uint64              `protobuf:"varint,9,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Agreeing      []uint32            `protobuf:"varint,10,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`                        // Slots whose results match the verdict.
+	Contradicted  []uint32            `protobuf:"varint,11,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                // Slots whose results differ from the verdict.
+	KnownChecksum []byte              `protobuf:"bytes,12,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For a ringer, the checksum of the known answer.
+	Misfit        v1.OutputMisfit     `protobuf:"varint,13,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // The output violation of the agreed output, if any.
+	// The rate at which the referee checks verdicts with the same backing. 0 means never.
+	CheckedPerMillion uint32   `protobuf:"varint,14,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"`
+	Corrects          *Verdict `protobuf:"bytes,15,opt,name=corrects,proto3" json:"corrects,omitempty"` // The earlier, wrong verdict that this one replaces.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -1320,16 +1325,16 @@ func (x *Verdict) GetCorrects() *Verdict {
 	return nil
 }
 
-// Evidence counts what was verified.
+// Evidence counts the checks that the audit made.
 type Evidence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Commands      uint64                 `protobuf:"varint,1,opt,name=commands,proto3" json:"commands,omitempty"`       // decided again
-	Undecidable   uint64                 `protobuf:"varint,2,opt,name=undecidable,proto3" json:"undecidable,omitempty"` // commands whose rules are gone
+	Commands      uint64                 `protobuf:"varint,1,opt,name=commands,proto3" json:"commands,omitempty"`       // Commands that were replayed.
+	Undecidable   uint64                 `protobuf:"varint,2,opt,name=undecidable,proto3" json:"undecidable,omitempty"` // Commands whose version of the decision code is no longer available.
 	Signatures    uint64                 `protobuf:"varint,3,opt,name=signatures,proto3" json:"signatures,omitempty"`
-	Unsigned      uint64                 `protobuf:"varint,4,opt,name=unsigned,proto3" json:"unsigned,omitempty"` // results without a signature, where the policy allows it
+	Unsigned      uint64                 `protobuf:"varint,4,opt,name=unsigned,proto3" json:"unsigned,omitempty"` // Results without a signature, where the policy allows that.
 	Placements    uint64                 `protobuf:"varint,5,opt,name=placements,proto3" json:"placements,omitempty"`
-	Checksums     uint64                 `protobuf:"varint,6,opt,name=checksums,proto3" json:"checksums,omitempty"` // verdicts held against their results
-	Faults        []*Fault               `protobuf:"bytes,7,rep,name=faults,proto3" json:"faults,omitempty"`        // the first ones
+	Checksums     uint64                 `protobuf:"varint,6,opt,name=checksums,proto3" json:"checksums,omitempty"` // Verdicts that were compared with their results.
+	Faults        []*Fault               `protobuf:"bytes,7,rep,name=faults,proto3" json:"faults,omitempty"`        // The first faults found. fault_count is the total.
 	FaultCount    uint64                 `protobuf:"varint,8,opt,name=fault_count,json=faultCount,proto3" json:"fault_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1421,7 +1426,7 @@ func (x *Evidence) GetFaultCount() uint64 {
 	return 0
 }
 
-// Fault is one place that is not what the records around it lead to.
+// Fault is a record that is inconsistent with the records around it.
 type Fault struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`

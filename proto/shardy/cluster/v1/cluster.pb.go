@@ -22,11 +22,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Parcel is one message from an actor of one process to an actor of another, of the same cluster and the same release.
+// Parcel is a message from an actor in one member to an actor in another member of the same
+// cluster. Both members run the same release.
 type Parcel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	To    string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`     // the actor's name there
-	From  string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // the actor that hears the answer; empty: nobody
+	To    string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`     // Name of the receiving actor.
+	From  string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // Name of the actor that receives the reply. Empty if there is none.
 	// Types that are valid to be assigned to Message:
 	//
 	//	*Parcel_Watch
@@ -393,7 +394,8 @@ func (*Parcel_Explain) isParcel_Message() {}
 
 func (*Parcel_Explained) isParcel_Message() {}
 
-// Watch asks to be told when the actor ends; from is who asks.
+// Watch asks for a Terminated message when the receiving actor stops. Parcel.from names the
+// watcher.
 type Watch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -466,10 +468,10 @@ func (*Unwatch) Descriptor() ([]byte, []int) {
 	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{2}
 }
 
-// Terminated says that the actor named in from has ended, or never was.
+// Terminated reports that the actor named in Parcel.from has stopped or never existed.
 type Terminated struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Unknown       bool                   `protobuf:"varint,1,opt,name=unknown,proto3" json:"unknown,omitempty"` // there was none of that name
+	Unknown       bool                   `protobuf:"varint,1,opt,name=unknown,proto3" json:"unknown,omitempty"` // No actor had that name.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,14 +513,14 @@ func (x *Terminated) GetUnknown() bool {
 	return false
 }
 
-// Beat says that a process is there. It is sent every half second and never written down.
+// Beat is a member's heartbeat. It is sent every 500 ms and is never stored.
 type Beat struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *v1.MemberId           `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
-	Hears         []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`                             // nodes whose beats came lately
-	LogAwayMs     uint64                 `protobuf:"varint,3,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"` // for so long the sender has not reached the log; 0: it does
-	Workers       uint32                 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`                        // that are connected to it
-	Addresses     []string               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                     // multiaddrs: who hears a stranger answers
+	Hears         []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`                             // Nodes whose heartbeats the sender has received recently.
+	LogAwayMs     uint64                 `protobuf:"varint,3,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"` // How long the sender has been unable to reach the event log. 0 if it can reach the log.
+	Workers       uint32                 `protobuf:"varint,4,opt,name=workers,proto3" json:"workers,omitempty"`                        // Number of workers connected to the sender.
+	Addresses     []string               `protobuf:"bytes,5,rep,name=addresses,proto3" json:"addresses,omitempty"`                     // The sender's multiaddrs, so that a receiver that does not know the sender can reply.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -588,15 +590,18 @@ func (x *Beat) GetAddresses() []string {
 	return nil
 }
 
-// Order is a command for an entity whose shard the receiver has.
+// Order is a request to execute a command on an entity whose shard the receiver owns. The field
+// room names the entity type.
 type Order struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Room          string                 `protobuf:"bytes,1,opt,name=room,proto3" json:"room,omitempty"`
-	Id            string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	CommandId     []byte                 `protobuf:"bytes,3,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"` // 16 bytes; the same when the order is repeated
-	Command       *v1.Command            `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
-	Prompt        bool                   `protobuf:"varint,5,opt,name=prompt,proto3" json:"prompt,omitempty"`     // the sender's caller waits: it does not outlast an outage of the log
-	Repeated      bool                   `protobuf:"varint,6,opt,name=repeated,proto3" json:"repeated,omitempty"` // it may have been carried out before: its facts are looked for first
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Room      string                 `protobuf:"bytes,1,opt,name=room,proto3" json:"room,omitempty"`
+	Id        string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
+	CommandId []byte                 `protobuf:"bytes,3,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"` // 16 bytes. A retried request has the same id.
+	Command   *v1.Command            `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
+	// Fail during an outage of the log instead of waiting, because the sender's caller is waiting for
+	// the reply.
+	Prompt        bool `protobuf:"varint,5,opt,name=prompt,proto3" json:"prompt,omitempty"`
+	Repeated      bool `protobuf:"varint,6,opt,name=repeated,proto3" json:"repeated,omitempty"` // The command may have been executed already, so the receiver first looks for its facts.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -673,13 +678,13 @@ func (x *Order) GetRepeated() bool {
 	return false
 }
 
-// Answer ends an order.
+// Answer is the reply to an Order.
 type Answer struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	CommandId []byte                 `protobuf:"bytes,1,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"`
-	Shard     uint32                 `protobuf:"varint,11,opt,name=shard,proto3" json:"shard,omitempty"`        // the order's
-	Elsewhere bool                   `protobuf:"varint,2,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // the receiver does not have the shard, or no longer: nothing was done
-	Refusal   *Refusal               `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`      // nothing else is set then
+	Shard     uint32                 `protobuf:"varint,11,opt,name=shard,proto3" json:"shard,omitempty"`        // The shard of the request's entity.
+	Elsewhere bool                   `protobuf:"varint,2,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // The receiver does not own the shard and did not execute the command.
+	Refusal   *Refusal               `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`      // If set, no other outcome is set.
 	// Types that are valid to be assigned to Reply:
 	//
 	//	*Answer_Job
@@ -868,7 +873,8 @@ func (*Answer_ModuleAdmitted) isAnswer_Reply() {}
 
 func (*Answer_ModuleRefused) isAnswer_Reply() {}
 
-// Refusal is an error of a room or of the host. The names say which ones it wraps.
+// Refusal is an error from an entity or from the host. The names identify the sentinel errors that
+// it wraps.
 type Refusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -1054,7 +1060,7 @@ type Admission struct {
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
 	Proven        *v1.Proven             `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`
 	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
-	Rejection     v1.RejectionReason     `protobuf:"varint,4,opt,name=rejection,proto3,enum=shardy.event.v1.RejectionReason" json:"rejection,omitempty"` // unspecified: admitted
+	Rejection     v1.RejectionReason     `protobuf:"varint,4,opt,name=rejection,proto3,enum=shardy.event.v1.RejectionReason" json:"rejection,omitempty"` // Unspecified if the worker was admitted.
 	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1177,10 +1183,10 @@ func (x *Returned) GetReject() v1.RejectReason {
 	return v1.RejectReason(0)
 }
 
-// Explain asks who dispatches a job why its slots wait.
+// Explain asks the member that dispatches a job why the job's slots are waiting.
 type Explain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // names it in the answer
+	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"` // Request id, repeated in Explained.
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1282,7 +1288,8 @@ func (x *Explained) GetLines() []string {
 	return nil
 }
 
-// Retire has a process hand over its shards and workers, and stay out until it is started anew.
+// Retire asks a member to hand over its shards and workers, and to stay out of the cluster until it
+// is restarted.
 type Retire struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1319,7 +1326,7 @@ func (*Retire) Descriptor() ([]byte, []int) {
 	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
-// Released says that the sender writes nothing more for these shards.
+// Released announces that the sender has stopped writing to these shards.
 type Released struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shards        []uint32               `protobuf:"varint,1,rep,packed,name=shards,proto3" json:"shards,omitempty"`
@@ -1364,11 +1371,12 @@ func (x *Released) GetShards() []uint32 {
 	return nil
 }
 
-// Borrow asks for workers, one for each of these slots. The one before is forgotten.
+// Borrow asks for one worker for each of the listed slots. It replaces the sender's previous
+// Borrow.
 type Borrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wants         []*Want                `protobuf:"bytes,1,rep,name=wants,proto3" json:"wants,omitempty"`
-	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // the receiver's loans that the sender still holds; naming a loan renews it
+	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // The receiver's loans that the sender still holds. Listing a loan renews it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1417,12 +1425,12 @@ func (x *Borrow) GetLoans() []uint64 {
 	return nil
 }
 
-// Want is a slot that nobody who is connected to the sender can take now.
+// Want is a slot that none of the sender's own workers can take at present.
 type Want struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // only what workers are chosen by
+	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // Has only the fields that are used to select a worker.
 	Barred        []*Party               `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`
 	SinceUs       int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1546,13 +1554,13 @@ func (x *Party) GetGroup() string {
 	return ""
 }
 
-// Lend hands over the right to give a worker one task.
+// Lend grants loans. Each loan is the right to assign one task to a worker.
 type Lend struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Loans         []*Loan                `protobuf:"bytes,1,rep,name=loans,proto3" json:"loans,omitempty"`
-	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`             // jobs among those wanted that somebody who is connected here may have, now or later
-	Gone          [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`           // workers that were lent and take nothing more
-	Ended         []uint64               `protobuf:"varint,4,rep,packed,name=ended,proto3" json:"ended,omitempty"` // loans that Borrow named, and that have expired or been withdrawn
+	May           []string               `protobuf:"bytes,2,rep,name=may,proto3" json:"may,omitempty"`             // Requested jobs for which one of the sender's workers is eligible, now or later.
+	Gone          [][]byte               `protobuf:"bytes,3,rep,name=gone,proto3" json:"gone,omitempty"`           // Lent workers that accept no more tasks.
+	Ended         []uint64               `protobuf:"varint,4,rep,packed,name=ended,proto3" json:"ended,omitempty"` // Loans listed in Borrow that have expired or been withdrawn.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1617,7 +1625,7 @@ func (x *Lend) GetEnded() []uint64 {
 
 type Loan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // the lender's
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // Assigned by the lender.
 	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
 	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
 	Tier          uint32                 `protobuf:"varint,4,opt,name=tier,proto3" json:"tier,omitempty"`
@@ -1731,6 +1739,7 @@ func (x *Loan) GetReferee() bool {
 	return false
 }
 
+// GiveBack returns loans to their lender.
 type GiveBack struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Loans         []uint64               `protobuf:"varint,1,rep,packed,name=loans,proto3" json:"loans,omitempty"`
@@ -1775,7 +1784,7 @@ func (x *GiveBack) GetLoans() []uint64 {
 	return nil
 }
 
-// Task is an attempt on its way to a worker that is connected to another process.
+// Task is an attempt for a worker that is connected to another member.
 type Task struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Job                string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1900,6 +1909,7 @@ func (x *Task) GetPolicy() *v1.JobPolicy {
 	return nil
 }
 
+// Deliver asks the receiver to send a task to one of its workers.
 type Deliver struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Task          *Task                  `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
@@ -1944,6 +1954,7 @@ func (x *Deliver) GetTask() *Task {
 	return nil
 }
 
+// Recall asks the receiver to cancel a task of one of its workers.
 type Recall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
@@ -2004,7 +2015,8 @@ func (x *Recall) GetReason() string {
 	return ""
 }
 
-// Restore asks whose worker has an attempt that the sender has taken over with its shard.
+// Restore asks which member is connected to the workers of these attempts, which the sender took
+// over with a shard.
 type Restore struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tasks         []*Task                `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
@@ -2049,11 +2061,12 @@ func (x *Restore) GetTasks() []*Task {
 	return nil
 }
 
-// Restored names the attempts of Restore whose workers are connected to the sender, which looks after them.
+// Restored is the reply to Restore. It lists the attempts whose workers are connected to the
+// sender, which now tracks them.
 type Restored struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tokens        []uint64               `protobuf:"varint,1,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
-	Asked         []uint64               `protobuf:"varint,2,rep,packed,name=asked,proto3" json:"asked,omitempty"` // all that Restore asked for
+	Asked         []uint64               `protobuf:"varint,2,rep,packed,name=asked,proto3" json:"asked,omitempty"` // All tokens that Restore asked about.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2102,12 +2115,13 @@ func (x *Restored) GetAsked() []uint64 {
 	return nil
 }
 
-// Resume asks for the attempts of a worker that has come to the sender: who had it lets it go.
+// Resume asks for the attempts of a worker that has reconnected to the sender. The worker's
+// previous member releases the worker.
 type Resume struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`   // the new one
-	Held          []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"` // tokens that the worker says it has
+	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`   // The worker's new session.
+	Held          []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"` // Tokens of the tasks that the worker claims to hold.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -80,7 +80,7 @@ func (SchemaInfo_Format) EnumDescriptor() ([]byte, []int) {
 type SchemaInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Format        SchemaInfo_Format      `protobuf:"varint,1,opt,name=format,proto3,enum=shardy.esdb.v1.SchemaInfo_Format" json:"format,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // the event's type
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"` // The event type.
 	Id            string                 `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -143,7 +143,7 @@ type AtomicRecord struct {
 	Properties    map[string]*structpb.Value `protobuf:"bytes,2,rep,name=properties,proto3" json:"properties,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	Schema        *SchemaInfo                `protobuf:"bytes,3,opt,name=schema,proto3" json:"schema,omitempty"`
 	Data          []byte                     `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
-	Stream        string                     `protobuf:"bytes,5,opt,name=stream,proto3" json:"stream,omitempty"` // of AppendRecords alone
+	Stream        string                     `protobuf:"bytes,5,opt,name=stream,proto3" json:"stream,omitempty"` // Used only by AppendRecords.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -213,7 +213,7 @@ func (x *AtomicRecord) GetStream() string {
 	return ""
 }
 
-// One stream's part of AppendSession.
+// SessionPart is the part of an AppendSession call that belongs to one stream.
 type SessionPart struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Stream           string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`

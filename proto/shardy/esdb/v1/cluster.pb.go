@@ -24,7 +24,7 @@ const (
 type MemberInfo_State int32
 
 const (
-	MemberInfo_STATE_UNSPECIFIED MemberInfo_State = 0 // initializing
+	MemberInfo_STATE_UNSPECIFIED MemberInfo_State = 0 // Initialising.
 	MemberInfo_STATE_LEADER      MemberInfo_State = 8
 )
 
@@ -226,7 +226,7 @@ func (x *ClusterInfo) GetMembers() []*MemberInfo {
 type MemberInfo struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	InstanceId    *UUID                  `protobuf:"bytes,1,opt,name=instance_id,json=instanceId,proto3" json:"instance_id,omitempty"`
-	TimeStamp     int64                  `protobuf:"varint,2,opt,name=time_stamp,json=timeStamp,proto3" json:"time_stamp,omitempty"` // 100 ns since 1970
+	TimeStamp     int64                  `protobuf:"varint,2,opt,name=time_stamp,json=timeStamp,proto3" json:"time_stamp,omitempty"` // In units of 100 ns since the Unix epoch.
 	State         MemberInfo_State       `protobuf:"varint,3,opt,name=state,proto3,enum=shardy.esdb.v1.MemberInfo_State" json:"state,omitempty"`
 	IsAlive       bool                   `protobuf:"varint,4,opt,name=is_alive,json=isAlive,proto3" json:"is_alive,omitempty"`
 	HttpEndPoint  *EndPoint              `protobuf:"bytes,5,opt,name=http_end_point,json=httpEndPoint,proto3" json:"http_end_point,omitempty"`

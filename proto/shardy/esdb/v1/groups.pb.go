@@ -24,7 +24,7 @@ const (
 type GroupReadRequest_Nack_Action int32
 
 const (
-	GroupReadRequest_Nack_ACTION_UNSPECIFIED GroupReadRequest_Nack_Action = 0 // the server chooses
+	GroupReadRequest_Nack_ACTION_UNSPECIFIED GroupReadRequest_Nack_Action = 0 // The server chooses the action.
 	GroupReadRequest_Nack_ACTION_PARK        GroupReadRequest_Nack_Action = 1
 	GroupReadRequest_Nack_ACTION_RETRY       GroupReadRequest_Nack_Action = 2
 	GroupReadRequest_Nack_ACTION_SKIP        GroupReadRequest_Nack_Action = 3
@@ -76,11 +76,11 @@ func (GroupReadRequest_Nack_Action) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_esdb_v1_groups_proto_rawDescGZIP(), []int{0, 2, 0}
 }
 
-// How the events are dealt out.
+// Strategy determines how events are distributed among consumers.
 type GroupSettings_Strategy int32
 
 const (
-	GroupSettings_STRATEGY_UNSPECIFIED GroupSettings_Strategy = 0 // to a single reader
+	GroupSettings_STRATEGY_UNSPECIFIED GroupSettings_Strategy = 0 // All events go to a single consumer.
 	GroupSettings_STRATEGY_ROUND_ROBIN GroupSettings_Strategy = 1
 	GroupSettings_STRATEGY_PINNED      GroupSettings_Strategy = 2
 )
@@ -306,7 +306,7 @@ func (*GroupReadResponse_Event) isGroupReadResponse_Content() {}
 
 func (*GroupReadResponse_Confirmation) isGroupReadResponse_Content() {}
 
-// Create and Update.
+// GroupSettingsRequest is the request of Create and Update.
 type GroupSettingsRequest struct {
 	state         protoimpl.MessageState        `protogen:"open.v1"`
 	Options       *GroupSettingsRequest_Options `protobuf:"bytes,1,opt,name=options,proto3" json:"options,omitempty"`
@@ -1099,7 +1099,8 @@ func (x *GroupListResponse) GetSubscriptions() []*GroupInfo {
 	return nil
 }
 
-// What the server keeps of all groups in its log: the last event of one stream.
+// GroupConfigs is the configuration of all groups. The server stores it as the last event of a
+// dedicated stream.
 type GroupConfigs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Groups        []*GroupConfig         `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
@@ -1146,9 +1147,9 @@ func (x *GroupConfigs) GetGroups() []*GroupConfig {
 
 type GroupConfig struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // stream; empty: the whole log
+	Source        string                 `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"` // The stream's name, or empty for the whole log.
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Start         uint64                 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"` // first revision, or position, to be delivered
+	Start         uint64                 `protobuf:"varint,3,opt,name=start,proto3" json:"start,omitempty"` // The first revision or position to deliver.
 	Filter        *Filter                `protobuf:"bytes,4,opt,name=filter,proto3" json:"filter,omitempty"`
 	Settings      *GroupSettings         `protobuf:"bytes,5,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1641,7 +1642,7 @@ type GroupSettingsRequest_Options struct {
 	//	*GroupSettingsRequest_Options_Stream
 	//	*GroupSettingsRequest_Options_All
 	Source           isGroupSettingsRequest_Options_Source `protobuf_oneof:"source"`
-	StreamIdentifier *StreamIdentifier                     `protobuf:"bytes,1,opt,name=stream_identifier,json=streamIdentifier,proto3" json:"stream_identifier,omitempty"` // all that some clients send for a stream
+	StreamIdentifier *StreamIdentifier                     `protobuf:"bytes,1,opt,name=stream_identifier,json=streamIdentifier,proto3" json:"stream_identifier,omitempty"` // Some clients identify a stream by this field alone.
 	GroupName        string                                `protobuf:"bytes,2,opt,name=group_name,json=groupName,proto3" json:"group_name,omitempty"`
 	Settings         *GroupSettings                        `protobuf:"bytes,3,opt,name=settings,proto3" json:"settings,omitempty"`
 	unknownFields    protoimpl.UnknownFields

@@ -21,11 +21,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// The server takes messages of 2 MiB at least. Two messages may be written as one: their fields one after the other.
+// LinkRequest is a message of the Append call. The server accepts messages up to a limit of at
+// least 2 MiB. Two encoded messages may be concatenated into one.
 type LinkRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Appends []*LinkAppend          `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // in no order: each is done as soon as it can be
-	// Kept beside the log before the appends of this and every later message begin. The call ends when one cannot be.
+	Appends []*LinkAppend          `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // Unordered. Each append is executed as soon as possible.
+	// The server stores these blobs before it starts the appends of this or any later message. The
+	// call fails if a blob cannot be stored.
 	Blobs         []*LinkBlob `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -129,8 +131,9 @@ func (x *LinkBlob) GetData() []byte {
 
 type FilteredReadRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // position
-	// Prefixes, of which the event has one of each kind. No prefixes of a kind: any will do.
+	After uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // Log position, exclusive.
+	// An event matches if its stream has one of the prefixes in streams and its type has one of the
+	// prefixes in types. An empty list matches every event.
 	Streams       []string `protobuf:"bytes,2,rep,name=streams,proto3" json:"streams,omitempty"`
 	Types         []string `protobuf:"bytes,3,rep,name=types,proto3" json:"types,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -234,7 +237,7 @@ func (x *StagedRequest) GetSha256() []byte {
 
 type StagedResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Blob          *LinkBlob              `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"` // absent: not there
+	Blob          *LinkBlob              `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"` // Unset if the blob was not found.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -276,13 +279,14 @@ func (x *StagedResponse) GetBlob() *LinkBlob {
 	return nil
 }
 
-// An append to one or several streams, all or none.
+// LinkAppend is an atomic append to one or more streams.
 type LinkAppend struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // names it in its answer
-	Parts         []*LinkPart            `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
-	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`                               // the next append of the call goes on with this one, under the same number
-	PatienceMs    uint32                 `protobuf:"varint,4,opt,name=patience_ms,json=patienceMs,proto3" json:"patience_ms,omitempty"` // after so long it must not begin any more; 0: as the server likes
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Number uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"` // Request id, repeated in LinkAnswer.
+	Parts  []*LinkPart            `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
+	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // The call's next LinkAppend has the same number and continues this one.
+	// The server must not start the append after this timeout. 0 leaves the timeout to the server.
+	PatienceMs    uint32 `protobuf:"varint,4,opt,name=patience_ms,json=patienceMs,proto3" json:"patience_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -345,10 +349,11 @@ func (x *LinkAppend) GetPatienceMs() uint32 {
 	return 0
 }
 
-// One stream's part. Without events it is a condition.
+// LinkPart is the part of an append that belongs to one stream. A part without events is only a
+// condition.
 type LinkPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // empty: more events of the append's last part
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // If empty, the events continue the append's previous part.
 	Expected      int64                  `protobuf:"zigzag64,2,opt,name=expected,proto3" json:"expected,omitempty"`
 	Events        []*LinkEvent           `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -408,7 +413,7 @@ func (x *LinkPart) GetEvents() []*LinkEvent {
 
 type LinkEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes.
 	Type          string                 `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
 	Json          bool                   `protobuf:"varint,3,opt,name=json,proto3" json:"json,omitempty"`
 	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
@@ -529,8 +534,8 @@ func (x *LinkResponse) GetAnswers() []*LinkAnswer {
 type LinkAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Places        []*LinkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`   // of each part, in their order
-	Refusal       *LinkRefusal           `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"` // nothing was written, unless the code leaves it open
+	Places        []*LinkPlace           `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`   // One entry for each part, in the same order.
+	Refusal       *LinkRefusal           `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"` // If set, nothing was written, unless the code means that the outcome is unknown.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -586,11 +591,11 @@ func (x *LinkAnswer) GetRefusal() *LinkRefusal {
 	return nil
 }
 
-// Where the last event of a part lies. Both are 0 for a condition.
+// LinkPlace is the location of a part's last event. Both fields are 0 for a condition.
 type LinkPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revision      uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // 0: of a repeated append whose events were deleted since
+	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // 0 for a repeated append whose events have since been deleted.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -641,9 +646,9 @@ func (x *LinkPlace) GetPosition() uint64 {
 
 type LinkRefusal struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Code          int32                  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"` // of gRPC
+	Code          int32                  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"` // A gRPC status code.
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
-	Exception     string                 `protobuf:"bytes,3,opt,name=exception,proto3" json:"exception,omitempty"` // as the trailer of that name in the other services
+	Exception     string                 `protobuf:"bytes,3,opt,name=exception,proto3" json:"exception,omitempty"` // Has the same values as the "exception" trailer of the other services.
 	Conflict      *LinkConflict          `protobuf:"bytes,4,opt,name=conflict,proto3" json:"conflict,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -707,7 +712,7 @@ func (x *LinkRefusal) GetConflict() *LinkConflict {
 	return nil
 }
 
-// The condition that did not hold.
+// LinkConflict describes the condition that failed.
 type LinkConflict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`

@@ -4,9 +4,10 @@
 // 	protoc        (unknown)
 // source: shardy/esdb/v1/shared.proto
 
-// The messages of EventStoreDB's gRPC protocol, in our words: the numbers and kinds of the fields are those that the
-// clients send and expect (their schema is Apache-2.0), the names are ours. The package is ours too, so that an
-// official client can be linked into the same binary. There are no services here: the server names them by hand.
+// This package defines the messages of EventStoreDB's gRPC protocol. Field numbers and types match
+// the official clients' schema, which is licensed under Apache-2.0. The message names and the
+// package name differ, so an official client can be linked into the same binary. The package
+// defines no services, because the server registers them manually.
 
 package esdbv1
 
@@ -187,7 +188,8 @@ func (x *StreamIdentifier) GetStreamName() []byte {
 	return nil
 }
 
-// A place in the whole log. Both numbers are the same for what a single append wrote.
+// Position is a position in the whole log. The two numbers are equal for events that a single
+// append wrote.
 type Position struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	CommitPosition  uint64                 `protobuf:"varint,1,opt,name=commit_position,json=commitPosition,proto3" json:"commit_position,omitempty"`
@@ -240,7 +242,7 @@ func (x *Position) GetPreparePosition() uint64 {
 	return 0
 }
 
-// Where to begin in one stream.
+// StreamFrom is a starting point in one stream.
 type StreamFrom struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	StreamIdentifier *StreamIdentifier      `protobuf:"bytes,1,opt,name=stream_identifier,json=streamIdentifier,proto3" json:"stream_identifier,omitempty"`
@@ -347,7 +349,7 @@ func (*StreamFrom_Start) isStreamFrom_From() {}
 
 func (*StreamFrom_End) isStreamFrom_From() {}
 
-// Where to begin in the whole log. The filter is used by groups alone.
+// AllFrom is a starting point in the whole log. Only groups use the filter.
 type AllFrom struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to From:
@@ -628,7 +630,7 @@ func (*Filter_Max) isFilter_Window() {}
 
 func (*Filter_Count) isFilter_Window() {}
 
-// How the reader wants ids written.
+// UUIDOption selects the encoding of ids in responses.
 type UUIDOption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Content:
@@ -718,11 +720,12 @@ type RecordedEvent struct {
 	StreamRevision   uint64                 `protobuf:"varint,3,opt,name=stream_revision,json=streamRevision,proto3" json:"stream_revision,omitempty"`
 	PreparePosition  uint64                 `protobuf:"varint,4,opt,name=prepare_position,json=preparePosition,proto3" json:"prepare_position,omitempty"`
 	CommitPosition   uint64                 `protobuf:"varint,5,opt,name=commit_position,json=commitPosition,proto3" json:"commit_position,omitempty"`
-	Metadata         map[string]string      `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // type, content-type, created (100 ns since 1970)
-	CustomMetadata   []byte                 `protobuf:"bytes,7,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
-	Data             []byte                 `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Has the keys type, content-type and created (in units of 100 ns since the Unix epoch).
+	Metadata       map[string]string `protobuf:"bytes,6,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	CustomMetadata []byte            `protobuf:"bytes,7,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
+	Data           []byte            `protobuf:"bytes,8,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *RecordedEvent) Reset() {
@@ -811,7 +814,7 @@ func (x *RecordedEvent) GetData() []byte {
 	return nil
 }
 
-// google.rpc.Status with an Any spelled out.
+// Status is google.rpc.Status, with the fields of google.protobuf.Any declared inline.
 type Status struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Code          int32                  `protobuf:"varint,1,opt,name=code,proto3" json:"code,omitempty"`
@@ -872,7 +875,7 @@ func (x *Status) GetDetails() []*Status_Detail {
 	return nil
 }
 
-// Details of a failed batch.
+// WrongExpectedVersion and the following messages are the error details of a failed batch append.
 type WrongExpectedVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Current:

@@ -26,7 +26,7 @@ const (
 type Direction int32
 
 const (
-	Direction_DIRECTION_UNSPECIFIED Direction = 0 // forwards
+	Direction_DIRECTION_UNSPECIFIED Direction = 0 // Forwards.
 	Direction_DIRECTION_BACKWARDS   Direction = 1
 )
 
@@ -513,7 +513,7 @@ func (*ReadResponse_CaughtUp_) isReadResponse_Content() {}
 
 func (*ReadResponse_FellBehind) isReadResponse_Content() {}
 
-// What a writer believes about a stream.
+// StreamExpectation is the state in which a writer expects a stream to be.
 type StreamExpectation struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	StreamIdentifier *StreamIdentifier      `protobuf:"bytes,1,opt,name=stream_identifier,json=streamIdentifier,proto3" json:"stream_identifier,omitempty"`
@@ -639,7 +639,7 @@ func (*StreamExpectation_StreamExists) isStreamExpectation_Expected() {}
 type ProposedMessage struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Id             *UUID                  `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Metadata       map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // type and content-type
+	Metadata       map[string]string      `protobuf:"bytes,2,rep,name=metadata,proto3" json:"metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // Has the keys type and content-type.
 	CustomMetadata []byte                 `protobuf:"bytes,3,opt,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty"`
 	Data           []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -1112,7 +1112,7 @@ func (*BatchAppendResponse_Any) isBatchAppendResponse_Expected() {}
 
 func (*BatchAppendResponse_StreamExists) isBatchAppendResponse_Expected() {}
 
-// Delete and Tombstone.
+// DeleteRequest is the request of Delete and Tombstone.
 type DeleteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Options       *StreamExpectation     `protobuf:"bytes,1,opt,name=options,proto3" json:"options,omitempty"`
@@ -1469,7 +1469,8 @@ func (x *ReadResponse_StreamNotFound) GetStreamIdentifier() *StreamIdentifier {
 	return nil
 }
 
-// What newer clients want to know; older ones skip the fields.
+// CaughtUp reports that a subscription has reached the end of its source. Older clients ignore
+// its fields.
 type ReadResponse_CaughtUp struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Timestamp      *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
@@ -1658,7 +1659,7 @@ func (*AppendResponse_Success_Position) isAppendResponse_Success_Place() {}
 
 func (*AppendResponse_Success_NoPosition) isAppendResponse_Success_Place() {}
 
-// Fields 1 to 5 are for clients of 2020 and left empty.
+// Fields 1 to 5 exist for clients from 2020 and are not set.
 type AppendResponse_WrongExpectedVersion struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Current:

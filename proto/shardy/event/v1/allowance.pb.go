@@ -21,13 +21,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Allowance is how many wrong results may still be accepted of a tenant's jobs with the same promise.
+// Allowance is the number of wrong results that may still be accepted among a tenant's jobs with
+// the same max_wrong_per_million.
 type Allowance struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Tenant             string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	MaxWrongPerMillion uint32                 `protobuf:"varint,2,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
-	Balances           []int64                `protobuf:"varint,3,rep,packed,name=balances,proto3" json:"balances,omitempty"` // billionths of a wrong result, by Backing
-	Full               bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`                // like one that nobody has used: the figures are left out
+	Balances           []int64                `protobuf:"varint,3,rep,packed,name=balances,proto3" json:"balances,omitempty"` // In billionths of a wrong result, indexed by Backing.
+	Full               bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`                // The accounts are in the same state as unused ones, so balances is omitted.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -90,11 +91,11 @@ func (x *Allowance) GetFull() bool {
 	return false
 }
 
-// DrawsOpened commits to the key of the draws that follow, and shows the one of those before.
+// DrawsOpened commits to the secret key of subsequent random draws and reveals the previous key.
 type DrawsOpened struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Commitment    []byte                 `protobuf:"bytes,1,opt,name=commitment,proto3" json:"commitment,omitempty"`          // SHA-256 of the key
-	LastKey       []byte                 `protobuf:"bytes,2,opt,name=last_key,json=lastKey,proto3" json:"last_key,omitempty"` // empty at the first, and when it was lost
+	Commitment    []byte                 `protobuf:"bytes,1,opt,name=commitment,proto3" json:"commitment,omitempty"`          // SHA-256 of the new key.
+	LastKey       []byte                 `protobuf:"bytes,2,opt,name=last_key,json=lastKey,proto3" json:"last_key,omitempty"` // The previous key. Empty if there was none or if it was lost.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -145,7 +146,7 @@ func (x *DrawsOpened) GetLastKey() []byte {
 
 type AllowanceNoted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Accounts      []*Allowance           `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"` // those that changed
+	Accounts      []*Allowance           `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"` // Only the accounts that changed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

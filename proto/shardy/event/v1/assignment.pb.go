@@ -21,6 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// StripReason is the reason why an attempt was revoked from its worker.
 type StripReason int32
 
 const (
@@ -28,13 +29,14 @@ const (
 	StripReason_STRIP_REASON_ACK_TIMEOUT       StripReason = 1
 	StripReason_STRIP_REASON_EXECUTION_TIMEOUT StripReason = 2
 	StripReason_STRIP_REASON_SOCKET_DROPPED    StripReason = 3
-	StripReason_STRIP_REASON_WORKER_FAILED     StripReason = 4 // the worker itself said that it could not run the task
+	StripReason_STRIP_REASON_WORKER_FAILED     StripReason = 4 // The worker reported that it could not run the task.
 	StripReason_STRIP_REASON_RESULT_REJECTED   StripReason = 5
-	StripReason_STRIP_REASON_PROTOCOL          StripReason = 6 // the session was closed for a breach of the wire protocol
+	StripReason_STRIP_REASON_PROTOCOL          StripReason = 6 // The session was closed because of a protocol violation.
 	StripReason_STRIP_REASON_BANNED            StripReason = 7
 	StripReason_STRIP_REASON_DRAINED           StripReason = 8
-	StripReason_STRIP_REASON_NOT_RESUMED       StripReason = 9  // after a restart of the orchestrator the worker did not have the task: does not count
-	StripReason_STRIP_REASON_UNDELIVERED       StripReason = 10 // the session was gone before delivery began: does not count
+	// The worker no longer had the task after the orchestrator restarted. The attempt does not count.
+	StripReason_STRIP_REASON_NOT_RESUMED StripReason = 9
+	StripReason_STRIP_REASON_UNDELIVERED StripReason = 10 // The session ended before delivery began. The attempt does not count.
 )
 
 // Enum value maps for StripReason.
@@ -105,7 +107,7 @@ const (
 	RejectReason_REJECT_REASON_SIGNATURE   RejectReason = 5
 	RejectReason_REJECT_REASON_FUEL        RejectReason = 6
 	RejectReason_REJECT_REASON_PROOF       RejectReason = 7
-	RejectReason_REJECT_REASON_STATUS      RejectReason = 8 // unknown status
+	RejectReason_REJECT_REASON_STATUS      RejectReason = 8 // The status is unknown.
 	RejectReason_REJECT_REASON_TOO_LARGE   RejectReason = 9
 )
 
@@ -166,19 +168,20 @@ func (RejectReason) EnumDescriptor() ([]byte, []int) {
 
 type AssignmentDispatched struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Attempt            uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // from 1
+	Attempt            uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // Starts at 1.
 	Worker             []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
 	Group              string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"` // fencing token of this attempt
+	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"` // The fencing token of this attempt.
 	AckDeadlineUs      int64                  `protobuf:"varint,5,opt,name=ack_deadline_us,json=ackDeadlineUs,proto3" json:"ack_deadline_us,omitempty"`
 	ExecutionTimeoutMs uint32                 `protobuf:"varint,6,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
 	MaxAttempts        uint32                 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	Candidates         [][]byte               `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"` // the short list, first 8 bytes of each key, in the order that the seed was applied to
-	Seed               []byte                 `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`             // H(log head, job, slot, attempt), 16 bytes
-	Head               uint64                 `protobuf:"varint,10,opt,name=head,proto3" json:"head,omitempty"`           // position of the log that went into the seed
-	Opening            uint32                 `protobuf:"varint,11,opt,name=opening,proto3" json:"opening,omitempty"`     // which of the node's keys made the seed; 0: none did
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The first 8 bytes of each shortlisted worker's key, in the order to which the seed was applied.
+	Candidates    [][]byte `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
+	Seed          []byte   `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`         // H(log head, job, slot, attempt), 16 bytes.
+	Head          uint64   `protobuf:"varint,10,opt,name=head,proto3" json:"head,omitempty"`       // The log position from which the seed was derived.
+	Opening       uint32   `protobuf:"varint,11,opt,name=opening,proto3" json:"opening,omitempty"` // Number of the node's draw key (see DrawsOpened) that produced the seed. 0 if no key was used.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AssignmentDispatched) Reset() {
@@ -428,11 +431,12 @@ func (x *ExecutionTimedOut) GetAttempt() uint32 {
 	return 0
 }
 
+// AssignmentStripped records that an attempt was revoked from its worker.
 type AssignmentStripped struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Reason        StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
-	Counts        bool                   `protobuf:"varint,3,opt,name=counts,proto3" json:"counts,omitempty"` // against MAX_DELIVERY_ATTEMPTS
+	Counts        bool                   `protobuf:"varint,3,opt,name=counts,proto3" json:"counts,omitempty"` // The attempt counts towards the slot's max_attempts.
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -497,16 +501,21 @@ func (x *AssignmentStripped) GetDetail() string {
 }
 
 type ResultReturned struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"`                          // ed25519 signature, empty where the policy allows it
-	Proof         []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`                                      // of a further proof system: SHA-256 of the proof blob
-	ProofSeed     []byte                 `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`             // Freivalds: the seed of the random vector, drawn after the result arrived
-	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`                        // from the acknowledgement to the result, as the orchestrator saw it, without the upload; 0: not measured
-	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // what the gateway measured; the worker signed the output as it is
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Attempt     uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	Status      ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output      *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel        uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Attestation []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's ed25519 signature. It may be empty if the policy allows that.
+	Proof       []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`             // SHA-256 of the proof blob, if the job requires a proof.
+	// For Freivalds' check, the seed of the random vector. It is drawn after the result has arrived.
+	ProofSeed []byte `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`
+	// Time from acknowledgement to result as measured by the orchestrator, excluding the upload. 0 if
+	// not measured.
+	RunMs uint32 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
+	// The output violation that the gateway found, if any. The worker's signature covers the output
+	// regardless.
+	Misfit        OutputMisfit `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -610,7 +619,7 @@ type ResultRejected struct {
 	Reason        RejectReason           `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.RejectReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	Status        ResultStatus           `protobuf:"varint,4,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"` // evidence: what the worker claimed
+	Output        *BlobRef               `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"` // The output that the worker claimed, kept as evidence.
 	Fuel          uint64                 `protobuf:"varint,6,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -944,21 +953,26 @@ func (x *AckTask) GetToken() uint64 {
 	return 0
 }
 
-// ReturnResult is a result that the gateway has measured: reject is what its checks found.
+// ReturnResult records a result that the gateway has checked. If a check failed, reject is the
+// reason.
 type ReturnResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"`
-	Proof         []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`
-	ProofSeed     []byte                 `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`
-	Reject        RejectReason           `protobuf:"varint,8,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
-	Detail        string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
-	TransferMs    uint32                 `protobuf:"varint,10,opt,name=transfer_ms,json=transferMs,proto3" json:"transfer_ms,omitempty"` // of the time since the acknowledgement: what went into uploading and checking, not computing
-	Misfit        OutputMisfit           `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	SinceAckMs    uint32                 `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"` // how long ago the worker acknowledged the task, if only the result is recorded; 0: else
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Token       uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Status      ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output      *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel        uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Attestation []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"`
+	Proof       []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`
+	ProofSeed   []byte                 `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`
+	Reject      RejectReason           `protobuf:"varint,8,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
+	Detail      string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
+	// The part of the time since the acknowledgement that was spent on uploading and checking rather
+	// than computing.
+	TransferMs uint32       `protobuf:"varint,10,opt,name=transfer_ms,json=transferMs,proto3" json:"transfer_ms,omitempty"`
+	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	// Time since the worker acknowledged the task, if the acknowledgement was not recorded
+	// separately. Otherwise 0.
+	SinceAckMs    uint32 `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1165,6 +1179,7 @@ func (x *ExpireExecution) GetAttempt() uint32 {
 	return 0
 }
 
+// StripSlot revokes the attempt with this token from its worker.
 type StripSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -1269,10 +1284,10 @@ func (x *CancelSlot) GetReason() string {
 	return ""
 }
 
-// AbandonSlot gives a waiting slot up.
+// AbandonSlot fails a slot that is waiting for a worker.
 type AbandonSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        SlotFailure            `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.SlotFailure" json:"reason,omitempty"` // no_eligible_worker: the other reasons are the slot's own
+	Reason        SlotFailure            `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.SlotFailure" json:"reason,omitempty"` // Always NO_ELIGIBLE_WORKER. The slot detects other failures itself.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1314,7 +1329,8 @@ func (x *AbandonSlot) GetReason() SlotFailure {
 	return SlotFailure_SLOT_FAILURE_UNSPECIFIED
 }
 
-// OpenSlot tells a slot that the job holds it open. It writes nothing: the slot repeats its effects.
+// OpenSlot notifies a slot that its job considers it open. It writes no fact, and the slot repeats
+// its effects.
 type OpenSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

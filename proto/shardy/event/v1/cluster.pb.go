@@ -21,12 +21,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// MemberId is one run of a process. The name is the operator's and places shards; the run tells a restart from the run
-// before.
+// MemberId identifies one run of an orchestrator process. The operator chooses the node name, which
+// determines shard placement. The run distinguishes a restarted process from its predecessor.
 type MemberId struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Run           uint64                 `protobuf:"fixed64,2,opt,name=run,proto3" json:"run,omitempty"` // drawn; never 0
+	Run           uint64                 `protobuf:"fixed64,2,opt,name=run,proto3" json:"run,omitempty"` // Random and never 0.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -78,11 +78,11 @@ func (x *MemberId) GetRun() uint64 {
 type MemberJoined struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *MemberId              `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
-	PeerId        string                 `protobuf:"bytes,2,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"` // libp2p's
-	Addresses     []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`         // multiaddrs for other members
-	ApiUrl        string                 `protobuf:"bytes,4,opt,name=api_url,json=apiUrl,proto3" json:"api_url,omitempty"` // for clients and for workers
-	Ledger        bool                   `protobuf:"varint,5,opt,name=ledger,proto3" json:"ledger,omitempty"`              // it speaks for the operator on the ledger
-	Lean          bool                   `protobuf:"varint,6,opt,name=lean,proto3" json:"lean,omitempty"`                  // it keeps no lists, screens and proofs: others answer for it
+	PeerId        string                 `protobuf:"bytes,2,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"` // The libp2p peer id.
+	Addresses     []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`         // Multiaddrs at which other members reach this one.
+	ApiUrl        string                 `protobuf:"bytes,4,opt,name=api_url,json=apiUrl,proto3" json:"api_url,omitempty"` // The URL for clients and workers.
+	Ledger        bool                   `protobuf:"varint,5,opt,name=ledger,proto3" json:"ledger,omitempty"`              // The member represents the operator on the ledger.
+	Lean          bool                   `protobuf:"varint,6,opt,name=lean,proto3" json:"lean,omitempty"`                  // The member keeps no lists, dashboard or proofs. Other members serve those requests.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -159,12 +159,13 @@ func (x *MemberJoined) GetLean() bool {
 	return false
 }
 
+// MemberDoubted records that one member (by) suspects that another (who) has failed.
 type MemberDoubted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *MemberId              `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
 	By            *MemberId              `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	Hears         []string               `protobuf:"bytes,3,rep,name=hears,proto3" json:"hears,omitempty"`  // nodes that the writer hears both ways, sorted
-	Works         bool                   `protobuf:"varint,4,opt,name=works,proto3" json:"works,omitempty"` // the writer has workers, or hears somebody who has
+	Hears         []string               `protobuf:"bytes,3,rep,name=hears,proto3" json:"hears,omitempty"`  // Sorted names of the nodes with which the writer exchanges heartbeats in both directions.
+	Works         bool                   `protobuf:"varint,4,opt,name=works,proto3" json:"works,omitempty"` // The writer has workers, or receives heartbeats from a member that has.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -227,7 +228,7 @@ func (x *MemberDoubted) GetWorks() bool {
 	return false
 }
 
-// MemberConfirmed answers a doubt: the member itself writes it.
+// MemberConfirmed is written by a suspected member to refute a MemberDoubted.
 type MemberConfirmed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *MemberId              `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
@@ -288,6 +289,7 @@ func (x *MemberConfirmed) GetWorks() bool {
 	return false
 }
 
+// MemberLost records that one member (by) has declared another (who) failed.
 type MemberLost struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *MemberId              `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
@@ -384,18 +386,19 @@ func (x *MemberLeft) GetWho() *MemberId {
 	return nil
 }
 
-// WatchMembers is what one process senses of the others. Times are its own and monotonic: no clock is ever compared.
+// WatchMembers carries one process's observations of the other members. All times are durations on
+// that process's monotonic clock, so the clocks of different machines are never compared.
 type WatchMembers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Me            *MemberId              `protobuf:"bytes,1,opt,name=me,proto3" json:"me,omitempty"`
-	Seat          *MemberJoined          `protobuf:"bytes,2,opt,name=seat,proto3" json:"seat,omitempty"`                               // what it joins with; not needed of a member
-	Members       []*SensedMember        `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                         // sorted by node; whom it leaves out it has never heard
-	AwakeMs       uint64                 `protobuf:"varint,4,opt,name=awake_ms,json=awakeMs,proto3" json:"awake_ms,omitempty"`         // since it last came out of a pause and had read the log to its head
-	LogBackMs     uint64                 `protobuf:"varint,5,opt,name=log_back_ms,json=logBackMs,proto3" json:"log_back_ms,omitempty"` // since it reached the log again after a second or more without it
-	ToldMs        uint64                 `protobuf:"varint,6,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`            // since it read its own newest doubt or answer
-	OutsideMs     uint64                 `protobuf:"varint,7,opt,name=outside_ms,json=outsideMs,proto3" json:"outside_ms,omitempty"`   // since it started, left or was lost
-	WaitMs        uint64                 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`            // for so long it stays outside
-	Works         bool                   `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`                            // it has workers, or hears somebody who has
+	Seat          *MemberJoined          `protobuf:"bytes,2,opt,name=seat,proto3" json:"seat,omitempty"`                               // The details with which the process joins. Not needed once it is a member.
+	Members       []*SensedMember        `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                         // Sorted by node. Members from which no heartbeat has ever arrived are omitted.
+	AwakeMs       uint64                 `protobuf:"varint,4,opt,name=awake_ms,json=awakeMs,proto3" json:"awake_ms,omitempty"`         // Time since the process last resumed from a pause and had read the log to its head.
+	LogBackMs     uint64                 `protobuf:"varint,5,opt,name=log_back_ms,json=logBackMs,proto3" json:"log_back_ms,omitempty"` // Time since the log became reachable again after an outage of at least one second.
+	ToldMs        uint64                 `protobuf:"varint,6,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`            // Time since the process read its own latest MemberDoubted or MemberConfirmed.
+	OutsideMs     uint64                 `protobuf:"varint,7,opt,name=outside_ms,json=outsideMs,proto3" json:"outside_ms,omitempty"`   // Time since the process started, left the cluster or was declared lost.
+	WaitMs        uint64                 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`            // How long the process stays outside the cluster before it joins.
+	Works         bool                   `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`                            // The process has workers, or receives heartbeats from a member that has.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -493,15 +496,16 @@ func (x *WatchMembers) GetWorks() bool {
 	return false
 }
 
+// SensedMember is one process's observation of another member.
 type SensedMember struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	SilentMs      uint64                 `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`      // since its last beat came
-	CutMs         uint64                 `protobuf:"varint,3,opt,name=cut_ms,json=cutMs,proto3" json:"cut_ms,omitempty"`               // since beats last went both ways
-	Broken        bool                   `protobuf:"varint,4,opt,name=broken,proto3" json:"broken,omitempty"`                          // the connection broke, and no beat came since
-	LogAwayMs     uint64                 `protobuf:"varint,5,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"` // for so long its beats have said that it does not reach the log; 0: it does
-	ReadMs        uint64                 `protobuf:"varint,6,opt,name=read_ms,json=readMs,proto3" json:"read_ms,omitempty"`            // since the newest fact about it was read
-	ToldMs        uint64                 `protobuf:"varint,7,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`            // since it was read whom it hears
+	SilentMs      uint64                 `protobuf:"varint,2,opt,name=silent_ms,json=silentMs,proto3" json:"silent_ms,omitempty"`      // Time since the member's last heartbeat arrived.
+	CutMs         uint64                 `protobuf:"varint,3,opt,name=cut_ms,json=cutMs,proto3" json:"cut_ms,omitempty"`               // Time since heartbeats last passed in both directions.
+	Broken        bool                   `protobuf:"varint,4,opt,name=broken,proto3" json:"broken,omitempty"`                          // The connection broke, and no heartbeat has arrived since.
+	LogAwayMs     uint64                 `protobuf:"varint,5,opt,name=log_away_ms,json=logAwayMs,proto3" json:"log_away_ms,omitempty"` // How long the member's heartbeats have reported that it cannot reach the log. 0 if it can.
+	ReadMs        uint64                 `protobuf:"varint,6,opt,name=read_ms,json=readMs,proto3" json:"read_ms,omitempty"`            // Time since the latest fact about the member was read.
+	ToldMs        uint64                 `protobuf:"varint,7,opt,name=told_ms,json=toldMs,proto3" json:"told_ms,omitempty"`            // Time since the member's latest list of reachable peers (hears) was read.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

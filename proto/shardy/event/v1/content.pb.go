@@ -21,7 +21,8 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ContentClaimed records that a caller sent the content's bytes, and may therefore name it by its hash.
+// ContentClaimed records that a caller uploaded the content and may therefore refer to it by its
+// hash.
 type ContentClaimed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The tenants of the caller's token, sorted and joined with commas; "*" for a module that every tenant may use.

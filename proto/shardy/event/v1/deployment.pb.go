@@ -27,7 +27,7 @@ const (
 	ModuleClass_MODULE_CLASS_UNSPECIFIED ModuleClass = 0
 	ModuleClass_MODULE_CLASS_INTEGER     ModuleClass = 1
 	ModuleClass_MODULE_CLASS_FLOAT       ModuleClass = 2
-	ModuleClass_MODULE_CLASS_VECTOR      ModuleClass = 3 // float SIMD
+	ModuleClass_MODULE_CLASS_VECTOR      ModuleClass = 3 // Uses floating-point SIMD.
 )
 
 // Enum value maps for ModuleClass.
@@ -73,15 +73,17 @@ func (ModuleClass) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_deployment_proto_rawDescGZIP(), []int{0}
 }
 
+// ModuleAdmitted records that a module passed validation. The field original is the SHA-256 of the
+// module as submitted.
 type ModuleAdmitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"`
-	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`          // SHA-256 of the rewritten bytes
-	Rewriter      uint32                 `protobuf:"varint,3,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // version
+	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`          // SHA-256 of the rewritten module. Jobs refer to the module by this hash.
+	Rewriter      uint32                 `protobuf:"varint,3,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // Version of the rewriter.
 	Class         ModuleClass            `protobuf:"varint,4,opt,name=class,proto3,enum=shardy.event.v1.ModuleClass" json:"class,omitempty"`
 	MemoryBytes   uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	CanaryFuel    uint64                 `protobuf:"varint,6,opt,name=canary_fuel,json=canaryFuel,proto3" json:"canary_fuel,omitempty"`
-	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"` // rewritten bytes
+	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"` // Size of the rewritten module in bytes.
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -176,9 +178,9 @@ func (x *ModuleAdmitted) GetCanonicalNan() bool {
 type ModuleRefused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // the typed reason
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // The machine-readable reason.
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
-	Rewriter      uint32                 `protobuf:"varint,4,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // version that refused it
+	Rewriter      uint32                 `protobuf:"varint,4,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // Version of the rewriter that refused the module.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -409,7 +411,8 @@ func (x *RefuseModule) GetRewriter() uint32 {
 	return 0
 }
 
-// Policy is the whole policy of a deployment (actors/policy documents the defaults).
+// Policy is the complete policy of a deployment. The Go package actors/policy documents the
+// defaults.
 type Policy struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
 	Standard              *JobPolicy             `protobuf:"bytes,1,opt,name=standard,proto3" json:"standard,omitempty"`
@@ -420,13 +423,15 @@ type Policy struct {
 	MaxFuel               uint64                 `protobuf:"varint,6,opt,name=max_fuel,json=maxFuel,proto3" json:"max_fuel,omitempty"`
 	MaxInputBytes         uint64                 `protobuf:"varint,7,opt,name=max_input_bytes,json=maxInputBytes,proto3" json:"max_input_bytes,omitempty"`
 	MaxOutputBytes        uint64                 `protobuf:"varint,8,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
-	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"` // lite_test jobs among a worker's standard jobs
+	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"` // Number of ringers (lite_test jobs) per million standard jobs of a worker.
 	RefereeCpuMsPerMinute uint64                 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"`
-	Tier1Standard         bool                   `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"`                    // tier 1 may take standard jobs whose min_tier says so
-	NoWorkerPatienceMs    uint32                 `protobuf:"varint,12,opt,name=no_worker_patience_ms,json=noWorkerPatienceMs,proto3" json:"no_worker_patience_ms,omitempty"` // how long a slot waits for somebody who may have it, once others have returned; 0: the default
-	Allowance             *AllowancePolicy       `protobuf:"bytes,13,opt,name=allowance,proto3" json:"allowance,omitempty"`                                                  // of jobs with a max_wrong_per_million
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	Tier1Standard         bool                   `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"` // Tier 1 workers may take standard jobs whose min_tier permits it.
+	// How long a slot waits for an eligible worker once other slots have returned results. 0 selects
+	// the default.
+	NoWorkerPatienceMs uint32           `protobuf:"varint,12,opt,name=no_worker_patience_ms,json=noWorkerPatienceMs,proto3" json:"no_worker_patience_ms,omitempty"`
+	Allowance          *AllowancePolicy `protobuf:"bytes,13,opt,name=allowance,proto3" json:"allowance,omitempty"` // Applies to jobs that have a max_wrong_per_million.
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *Policy) Reset() {
@@ -550,12 +555,17 @@ func (x *Policy) GetAllowance() *AllowancePolicy {
 	return nil
 }
 
-// AllowancePolicy says how the promise of max_wrong_per_million is kept. Zeros are the defaults.
+// AllowancePolicy configures how the bound max_wrong_per_million is enforced. A zero field selects
+// its default.
 type AllowancePolicy struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Span          uint64                 `protobuf:"varint,1,opt,name=span,proto3" json:"span,omitempty"`                         // jobs over which it counts
-	Caution       uint32                 `protobuf:"varint,2,opt,name=caution,proto3" json:"caution,omitempty"`                   // 1: fewest checks; more: single spans stray less from the promise
-	LookBack      uint32                 `protobuf:"varint,3,opt,name=look_back,json=lookBack,proto3" json:"look_back,omitempty"` // verdicts of a worker that are checked again when the referee has caught it with a lie
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Span  uint64                 `protobuf:"varint,1,opt,name=span,proto3" json:"span,omitempty"` // Number of jobs over which the bound applies.
+	// From 1 to 16; the default is 2. A higher value causes more checks and fewer spans that exceed
+	// the bound.
+	Caution uint32 `protobuf:"varint,2,opt,name=caution,proto3" json:"caution,omitempty"`
+	// Number of a worker's earlier verdicts that are rechecked when the referee finds one of its
+	// results wrong. The default is 20.
+	LookBack      uint32 `protobuf:"varint,3,opt,name=look_back,json=lookBack,proto3" json:"look_back,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -733,7 +743,7 @@ func (x *ChangePolicy) GetReason() string {
 
 type ShardTaken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // the fact's revision is the epoch
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // The new owner. The fact's revision is the shard's epoch.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -822,7 +832,7 @@ func (x *TakeShard) GetNode() string {
 // DeploymentIdentified gives a log its identity, once. The data directories and the bucket of the log store the same id.
 type DeploymentIdentified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 random bytes
+	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 random bytes.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

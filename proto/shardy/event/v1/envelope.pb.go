@@ -21,10 +21,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Command is what was asked of an entity, with the time and the dice that the decision saw.
+// Command is a request to an entity, together with the time and the random values that the decision
+// used.
 type Command struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	AtUs  int64                  `protobuf:"varint,1,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // microseconds since 1970, UTC
+	AtUs  int64                  `protobuf:"varint,1,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"` // Microseconds since the Unix epoch.
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*Command_SubmitJob
@@ -786,18 +787,19 @@ func (*Command_ClaimContent) isCommand_Kind() {}
 
 // Envelope is the metadata of every record.
 //
-// The record's event id is the command's id with the record's index in its last two bytes (big endian), which the
-// command's id has zero: so the id of the command that caused a record is the record's id with these bytes cleared.
+// The last two bytes of a command id are zero. A record's event id is the id of the command that
+// caused it, with the record's index in those two bytes (big-endian). Clearing them therefore
+// yields the command id.
 type Envelope struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`            // of this record within its decision
-	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`            // records of the decision
-	Command       *Command               `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`         // on index 0 only
-	Correlation   string                 `protobuf:"bytes,4,opt,name=correlation,proto3" json:"correlation,omitempty"` // the pipeline or job that this belongs to, where the stream's name does not say it
+	Index         uint32                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`            // Index of this record within its decision.
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`            // Number of records in the decision.
+	Command       *Command               `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`         // Set only at index 0.
+	Correlation   string                 `protobuf:"bytes,4,opt,name=correlation,proto3" json:"correlation,omitempty"` // The pipeline or job to which the record belongs, if the stream's name does not identify it.
 	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`  // of the shard
-	Rules         uint32                 `protobuf:"varint,7,opt,name=rules,proto3" json:"rules,omitempty"`  // version of the decision code
-	Digest        []byte                 `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"` // first 16 bytes of the SHA-256 of the record's data
+	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`  // The shard's epoch.
+	Rules         uint32                 `protobuf:"varint,7,opt,name=rules,proto3" json:"rules,omitempty"`  // Version of the decision code.
+	Digest        []byte                 `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"` // The first 16 bytes of the SHA-256 of the record's data.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

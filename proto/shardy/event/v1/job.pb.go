@@ -21,15 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// JobKind decides how a job is replicated and paid.
+// JobKind determines how a job is replicated and paid.
 type JobKind int32
 
 const (
-	JobKind_JOB_KIND_UNSPECIFIED JobKind = 0 // read as standard
-	JobKind_JOB_KIND_STANDARD    JobKind = 1 // replicated, verified, paid
-	JobKind_JOB_KIND_STRESS      JobKind = 2 // one replica, loads a worker, pays nothing
-	JobKind_JOB_KIND_LITE_TEST   JobKind = 3 // one replica, its answer is known: a ringer
-	JobKind_JOB_KIND_CHECK       JobKind = 4 // one replica: the referee's own run on a machine that the operator has named, or its question to a worker
+	JobKind_JOB_KIND_UNSPECIFIED JobKind = 0 // Treated as STANDARD.
+	JobKind_JOB_KIND_STANDARD    JobKind = 1 // The job is replicated, verified and paid.
+	JobKind_JOB_KIND_STRESS      JobKind = 2 // One unpaid replica that puts load on a worker.
+	JobKind_JOB_KIND_LITE_TEST   JobKind = 3 // A ringer: one replica of a job whose answer is already known.
+	// One replica that the referee requests: either its own run on a worker that the operator trusts,
+	// or a query for a worker's intermediate state.
+	JobKind_JOB_KIND_CHECK JobKind = 4
 )
 
 // Enum value maps for JobKind.
@@ -77,7 +79,8 @@ func (JobKind) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{0}
 }
 
-// ResultStatus is how a module ended. Every value is deterministic: the same on every machine.
+// ResultStatus describes how a module's run ended. The status is deterministic, so it is the same
+// on every machine.
 type ResultStatus int32
 
 const (
@@ -85,7 +88,7 @@ const (
 	ResultStatus_RESULT_STATUS_OK          ResultStatus = 1
 	ResultStatus_RESULT_STATUS_TRAP        ResultStatus = 2
 	ResultStatus_RESULT_STATUS_OUT_OF_FUEL ResultStatus = 3
-	ResultStatus_RESULT_STATUS_BAD_OUTPUT  ResultStatus = 4 // the module returned a range outside its memory, or more than the output limit
+	ResultStatus_RESULT_STATUS_BAD_OUTPUT  ResultStatus = 4 // The module returned a range outside its memory, or more bytes than the output limit.
 )
 
 // Enum value maps for ResultStatus.
@@ -136,7 +139,7 @@ func (ResultStatus) EnumDescriptor() ([]byte, []int) {
 type ElementType int32
 
 const (
-	ElementType_ELEMENT_TYPE_UNSPECIFIED ElementType = 0 // bytes without shape
+	ElementType_ELEMENT_TYPE_UNSPECIFIED ElementType = 0 // Raw bytes without a shape.
 	ElementType_ELEMENT_TYPE_U8          ElementType = 1
 	ElementType_ELEMENT_TYPE_I8          ElementType = 2
 	ElementType_ELEMENT_TYPE_U16         ElementType = 3
@@ -206,13 +209,14 @@ func (ElementType) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{2}
 }
 
-// OutputMisfit is how an output misses what its job asks for, although the module ended well.
+// OutputMisfit is an output violation: the module ran successfully, but its output does not match
+// the job's OutputSpec.
 type OutputMisfit int32
 
 const (
-	OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED OutputMisfit = 0 // none: it fits
-	OutputMisfit_OUTPUT_MISFIT_LENGTH      OutputMisfit = 1 // other than the bytes that shape and element type make
-	OutputMisfit_OUTPUT_MISFIT_NON_FINITE  OutputMisfit = 2 // NaN or infinity, and the job does not allow them
+	OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED OutputMisfit = 0 // The output matches.
+	OutputMisfit_OUTPUT_MISFIT_LENGTH      OutputMisfit = 1 // The length differs from the one that the shape and element type imply.
+	OutputMisfit_OUTPUT_MISFIT_NON_FINITE  OutputMisfit = 2 // The output contains NaN or infinity, which the job does not allow.
 )
 
 // Enum value maps for OutputMisfit.
@@ -259,9 +263,9 @@ func (OutputMisfit) EnumDescriptor() ([]byte, []int) {
 type ProofSystem int32
 
 const (
-	ProofSystem_PROOF_SYSTEM_UNSPECIFIED   ProofSystem = 0 // none beside the attestation
-	ProofSystem_PROOF_SYSTEM_FREIVALDS_I8  ProofSystem = 1 // the output is the product of two int8 matrices in the input
-	ProofSystem_PROOF_SYSTEM_GROTH16_BN254 ProofSystem = 2 // the output carries a snarkjs proof
+	ProofSystem_PROOF_SYSTEM_UNSPECIFIED   ProofSystem = 0 // No proof is required other than the attestation.
+	ProofSystem_PROOF_SYSTEM_FREIVALDS_I8  ProofSystem = 1 // Freivalds' check that the output is the product of two int8 matrices in the input.
+	ProofSystem_PROOF_SYSTEM_GROTH16_BN254 ProofSystem = 2 // The output comes with a Groth16 proof in snarkjs format.
 )
 
 // Enum value maps for ProofSystem.
@@ -308,7 +312,7 @@ func (ProofSystem) EnumDescriptor() ([]byte, []int) {
 type RefereeMode int32
 
 const (
-	RefereeMode_REFEREE_MODE_UNSPECIFIED  RefereeMode = 0 // on_no_quorum
+	RefereeMode_REFEREE_MODE_UNSPECIFIED  RefereeMode = 0 // Treated as ON_NO_QUORUM.
 	RefereeMode_REFEREE_MODE_NEVER        RefereeMode = 1
 	RefereeMode_REFEREE_MODE_ON_NO_QUORUM RefereeMode = 2
 )
@@ -354,13 +358,13 @@ func (RefereeMode) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
-// Backing is who stands behind a verdict. Each has an account of wrong results of its own.
+// Backing classifies the workers that support a verdict. Each class has its own allowance account.
 type Backing int32
 
 const (
-	Backing_BACKING_UNSPECIFIED Backing = 0 // strangers who agree
-	Backing_BACKING_KNOWN       Backing = 1 // at least one of those who agree passed ten checks in a row
-	Backing_BACKING_DISPUTED    Backing = 2 // results differed
+	Backing_BACKING_UNSPECIFIED Backing = 0 // The workers agree, and none of them is a known worker.
+	Backing_BACKING_KNOWN       Backing = 1 // At least one agreeing worker is known: it has passed ten checks in a row.
+	Backing_BACKING_DISPUTED    Backing = 2 // The results differed.
 )
 
 // Enum value maps for Backing.
@@ -409,7 +413,7 @@ type SlotFailure int32
 const (
 	SlotFailure_SLOT_FAILURE_UNSPECIFIED        SlotFailure = 0
 	SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED SlotFailure = 1
-	SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER SlotFailure = 2 // it waited, and nobody who is connected may have it
+	SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER SlotFailure = 2 // The slot timed out waiting, because no connected worker is eligible for it.
 )
 
 // Enum value maps for SlotFailure.
@@ -459,10 +463,13 @@ const (
 	RefereeOutcome_REFEREE_OUTCOME_UNSPECIFIED RefereeOutcome = 0
 	RefereeOutcome_REFEREE_OUTCOME_DECIDED     RefereeOutcome = 1
 	RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET   RefereeOutcome = 2
-	RefereeOutcome_REFEREE_OUTCOME_FAILED      RefereeOutcome = 3 // the sandbox overran or died: no verdict
-	RefereeOutcome_REFEREE_OUTCOME_SPARED      RefereeOutcome = 4 // the account had grown when the check's turn came, and the same draw wanted none
-	RefereeOutcome_REFEREE_OUTCOME_REFUTED     RefereeOutcome = 5 // it computed a part of the chunk, and results that differ there are wrong
-	RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT  RefereeOutcome = 6 // it computed drawn parts of a chunk whose verdict stands, and they are as in the result
+	RefereeOutcome_REFEREE_OUTCOME_FAILED      RefereeOutcome = 3 // The sandbox timed out or crashed, so the referee has no result.
+	// The check was skipped. By the time it reached the head of the queue, the balance had grown so
+	// that the same draw no longer selected it.
+	RefereeOutcome_REFEREE_OUTCOME_SPARED RefereeOutcome = 4
+	// The referee computed part of the chunk, and the results that differ in that part are wrong.
+	RefereeOutcome_REFEREE_OUTCOME_REFUTED    RefereeOutcome = 5
+	RefereeOutcome_REFEREE_OUTCOME_PART_RIGHT RefereeOutcome = 6 // A spot check of an existing verdict found that the selected parts match the result.
 )
 
 // Enum value maps for RefereeOutcome.
@@ -520,9 +527,9 @@ const (
 	VerdictBasis_VERDICT_BASIS_UNSPECIFIED  VerdictBasis = 0
 	VerdictBasis_VERDICT_BASIS_QUORUM       VerdictBasis = 1
 	VerdictBasis_VERDICT_BASIS_REFEREE      VerdictBasis = 2
-	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // stress: one replica, nothing to compare
-	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // lite_test
-	VerdictBasis_VERDICT_BASIS_KNOWN_WORKER VerdictBasis = 5 // one replica, of a worker that passed ten checks
+	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // A stress job has one replica, so nothing was compared.
+	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // A lite_test job matched its known answer.
+	VerdictBasis_VERDICT_BASIS_KNOWN_WORKER VerdictBasis = 5 // A single replica decided, because its worker had passed ten checks in a row.
 )
 
 // Enum value maps for VerdictBasis.
@@ -578,8 +585,9 @@ const (
 	DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED        DeadLetterReason = 0
 	DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED DeadLetterReason = 1
 	DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM          DeadLetterReason = 2
-	DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED         DeadLetterReason = 3 // replicas agree that the module fails, or on an output that the job does not allow
-	DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED      DeadLetterReason = 4 // a lite_test whose answer was wrong
+	// The replicas agree that the module fails, or agree on an output that the job does not allow.
+	DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED    DeadLetterReason = 3
+	DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED DeadLetterReason = 4 // A lite_test job returned a wrong answer.
 )
 
 // Enum value maps for DeadLetterReason.
@@ -627,11 +635,11 @@ func (DeadLetterReason) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
-// BlobRef names content by its SHA-256.
+// BlobRef identifies content by its SHA-256.
 type BlobRef struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // 32 bytes
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`    // bytes
+	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // 32 bytes.
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`    // In bytes.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -680,13 +688,14 @@ func (x *BlobRef) GetSize() uint64 {
 	return 0
 }
 
-// OutputSpec is what a result must look like before it is compared with others.
+// OutputSpec describes the output that a job expects. A result is checked against it before being
+// compared with other results.
 type OutputSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Dtype          ElementType            `protobuf:"varint,1,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
-	Shape          []uint64               `protobuf:"varint,2,rep,packed,name=shape,proto3" json:"shape,omitempty"`                                    // rank <= 8; empty: any shape
-	AllowNonFinite bool                   `protobuf:"varint,3,opt,name=allow_non_finite,json=allowNonFinite,proto3" json:"allow_non_finite,omitempty"` // floats only; default: NaN and infinities are refused
-	MaxBytes       uint64                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                     // 0: the deployment's limit
+	Shape          []uint64               `protobuf:"varint,2,rep,packed,name=shape,proto3" json:"shape,omitempty"`                                    // At most 8 dimensions. If empty, any shape is allowed.
+	AllowNonFinite bool                   `protobuf:"varint,3,opt,name=allow_non_finite,json=allowNonFinite,proto3" json:"allow_non_finite,omitempty"` // Allows NaN and infinities in floating-point output. By default they are refused.
+	MaxBytes       uint64                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                     // 0 selects the deployment's limit.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -749,11 +758,11 @@ func (x *OutputSpec) GetMaxBytes() uint64 {
 	return 0
 }
 
-// ProofSpec asks for a proof beside the attestation.
+// ProofSpec requires a proof in addition to the attestation.
 type ProofSpec struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	System          ProofSystem            `protobuf:"varint,1,opt,name=system,proto3,enum=shardy.event.v1.ProofSystem" json:"system,omitempty"`
-	VerificationKey *BlobRef               `protobuf:"bytes,2,opt,name=verification_key,json=verificationKey,proto3" json:"verification_key,omitempty"` // Groth16 only: snarkjs verification_key.json
+	VerificationKey *BlobRef               `protobuf:"bytes,2,opt,name=verification_key,json=verificationKey,proto3" json:"verification_key,omitempty"` // For Groth16 only, the verification_key.json of snarkjs.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -854,11 +863,11 @@ func (x *Label) GetValue() string {
 	return ""
 }
 
-// Party is a worker with its identity group.
+// Party is a worker and its identity group.
 type Party struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // ed25519 public key
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`   // empty: the worker stands for itself
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // An ed25519 public key.
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`   // If empty, the worker is a group of its own.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -907,32 +916,37 @@ func (x *Party) GetGroup() string {
 	return ""
 }
 
-// JobSpec is one chunk through one module.
+// JobSpec describes a job, which runs one module on one chunk of input.
 type JobSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Module         []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the admitted (rewritten) module
+	Module         []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the validated, rewritten module (ModuleAdmitted.name).
 	Input          *BlobRef               `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
 	FuelLimit      uint64                 `protobuf:"varint,3,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
 	Kind           JobKind                `protobuf:"varint,4,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
 	Output         *OutputSpec            `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
-	MinTier        uint32                 `protobuf:"varint,6,opt,name=min_tier,json=minTier,proto3" json:"min_tier,omitempty"` // 1..3
+	MinTier        uint32                 `protobuf:"varint,6,opt,name=min_tier,json=minTier,proto3" json:"min_tier,omitempty"` // The lowest worker tier that may run the job, from 1 to 3.
 	MinMemoryBytes uint64                 `protobuf:"varint,7,opt,name=min_memory_bytes,json=minMemoryBytes,proto3" json:"min_memory_bytes,omitempty"`
-	Priority       int32                  `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"` // higher first
+	Priority       int32                  `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"` // Jobs with a higher priority are dispatched first.
 	Tenant         string                 `protobuf:"bytes,9,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Pipeline       string                 `protobuf:"bytes,10,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // empty: submitted alone
+	Pipeline       string                 `protobuf:"bytes,10,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // Empty if the job is not part of a pipeline.
 	Stage          uint32                 `protobuf:"varint,11,opt,name=stage,proto3" json:"stage,omitempty"`
 	Chunk          uint32                 `protobuf:"varint,12,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Labels         []*Label               `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`
 	Proof          *ProofSpec             `protobuf:"bytes,14,opt,name=proof,proto3" json:"proof,omitempty"`
-	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"`  // lite_test only: the answer
-	RequestId      string                 `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`              // the client's idempotency key
-	Barred         []*Party               `protobuf:"bytes,17,rep,name=barred,proto3" json:"barred,omitempty"`                                     // lite_test only: who computed the original, and must not get it again
-	Replaces       string                 `protobuf:"bytes,18,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // an edited job: the dead letter that it stands in for
-	ReplacedRound  uint32                 `protobuf:"varint,19,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // the round that the dead letter ended in
-	Shared         []*BlobRef             `protobuf:"bytes,20,rep,name=shared,proto3" json:"shared,omitempty"`                                     // data of many jobs: the module is given these one after the other, and then the input
-	Only           []byte                 `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`                                         // check only: the worker that is to compute it; empty: a machine that the operator has named
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For lite_test only, the checksum of the known answer.
+	RequestId      string                 `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`             // The client's idempotency key.
+	// For lite_test only, the workers that computed the original job and must not receive it again.
+	Barred        []*Party `protobuf:"bytes,17,rep,name=barred,proto3" json:"barred,omitempty"`
+	Replaces      string   `protobuf:"bytes,18,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the dead letter that it replaces.
+	ReplacedRound uint32   `protobuf:"varint,19,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which that dead letter ended.
+	// Data that many jobs have in common. The module receives these blobs concatenated in order,
+	// followed by the input.
+	Shared []*BlobRef `protobuf:"bytes,20,rep,name=shared,proto3" json:"shared,omitempty"`
+	// For check only, the key of the worker that must run the job. If empty, a worker that the
+	// operator named as referee runs it.
+	Only          []byte `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
@@ -1112,27 +1126,34 @@ func (x *JobSpec) GetOnly() []byte {
 	return nil
 }
 
-// JobPolicy is the deployment's policy resolved for one job, so that a later change of policy cannot alter a replay.
+// JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
+// policy change cannot alter a replay.
 type JobPolicy struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
-	Redundancy            uint32                 `protobuf:"varint,1,opt,name=redundancy,proto3" json:"redundancy,omitempty"`                      // replicas of the first wave
-	Margin                uint32                 `protobuf:"varint,2,opt,name=margin,proto3" json:"margin,omitempty"`                              // lead over the runner-up that decides
-	MaxReplicas           uint32                 `protobuf:"varint,3,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"` // results per round before the referee is asked
-	MaxAttempts           uint32                 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // deliveries per slot
+	Redundancy            uint32                 `protobuf:"varint,1,opt,name=redundancy,proto3" json:"redundancy,omitempty"`                      // Number of replicas in the first wave.
+	Margin                uint32                 `protobuf:"varint,2,opt,name=margin,proto3" json:"margin,omitempty"`                              // Number of identity groups by which a result must lead every other result to win.
+	MaxReplicas           uint32                 `protobuf:"varint,3,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"` // Maximum number of results in a round before the referee is asked.
+	MaxAttempts           uint32                 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // Maximum number of attempts per slot.
 	AckTimeoutMs          uint32                 `protobuf:"varint,5,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`
 	MinExecutionTimeoutMs uint32                 `protobuf:"varint,6,opt,name=min_execution_timeout_ms,json=minExecutionTimeoutMs,proto3" json:"min_execution_timeout_ms,omitempty"`
 	MaxExecutionTimeoutMs uint32                 `protobuf:"varint,7,opt,name=max_execution_timeout_ms,json=maxExecutionTimeoutMs,proto3" json:"max_execution_timeout_ms,omitempty"`
-	ExecutionSlack        uint32                 `protobuf:"varint,8,opt,name=execution_slack,json=executionSlack,proto3" json:"execution_slack,omitempty"` // times the predicted run time
+	ExecutionSlack        uint32                 `protobuf:"varint,8,opt,name=execution_slack,json=executionSlack,proto3" json:"execution_slack,omitempty"` // The execution timeout as a multiple of the predicted run time.
 	RequireAttestation    bool                   `protobuf:"varint,9,opt,name=require_attestation,json=requireAttestation,proto3" json:"require_attestation,omitempty"`
 	Referee               RefereeMode            `protobuf:"varint,10,opt,name=referee,proto3,enum=shardy.event.v1.RefereeMode" json:"referee,omitempty"`
-	Version               uint64                 `protobuf:"varint,11,opt,name=version,proto3" json:"version,omitempty"`                                                     // revision of the policy stream plus one; 0: built-in defaults
-	OutputLimit           uint64                 `protobuf:"varint,12,opt,name=output_limit,json=outputLimit,proto3" json:"output_limit,omitempty"`                          // bytes, of a job that names none; 0: the deployment's max_output_bytes
-	MaxWrongPerMillion    uint32                 `protobuf:"varint,13,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"` // wrong results that may be accepted on average, whoever lies; 0: votes alone decide
-	Value                 uint32                 `protobuf:"varint,14,opt,name=value,proto3" json:"value,omitempty"`                                                         // what one wrong result of this job counts for; 0: 1
-	InTurn                bool                   `protobuf:"varint,15,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"`                                         // a replica is placed when the result before it is in, whatever the redundancy
-	KnownAlone            bool                   `protobuf:"varint,16,opt,name=known_alone,json=knownAlone,proto3" json:"known_alone,omitempty"`                             // the result of a worker that passed ten checks may be enough
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	Version               uint64                 `protobuf:"varint,11,opt,name=version,proto3" json:"version,omitempty"` // Revision of the policy stream plus one, or 0 for the built-in defaults.
+	// Maximum output size in bytes for a job that sets none. 0 selects the deployment's
+	// max_output_bytes.
+	OutputLimit uint64 `protobuf:"varint,12,opt,name=output_limit,json=outputLimit,proto3" json:"output_limit,omitempty"`
+	// Bound on the expected number of accepted wrong results per million jobs, even if every worker
+	// is dishonest. With 0, votes alone decide.
+	MaxWrongPerMillion uint32 `protobuf:"varint,13,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
+	Value              uint32 `protobuf:"varint,14,opt,name=value,proto3" json:"value,omitempty"`                 // Weight of one wrong result of this job, at most 1,000. 0 means 1.
+	InTurn             bool   `protobuf:"varint,15,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"` // Assigns each replica only after the previous result has arrived, regardless of redundancy.
+	// Allows a single result to decide if its worker has passed ten checks in a row. Requires
+	// max_wrong_per_million and in_turn.
+	KnownAlone    bool `protobuf:"varint,16,opt,name=known_alone,json=knownAlone,proto3" json:"known_alone,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobPolicy) Reset() {
@@ -1277,15 +1298,16 @@ func (x *JobPolicy) GetKnownAlone() bool {
 	return false
 }
 
-// Draw decides whether the referee runs a job before its verdict counts. It is made when the results are in.
+// Draw is the random draw that determines whether the referee checks a job before its verdict takes
+// effect. It is made after the results have arrived.
 type Draw struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`   // nobody who computes could foresee it
-	Balance       int64                  `protobuf:"varint,2,opt,name=balance,proto3" json:"balance,omitempty"` // of the account that answers for the verdict, in billionths of a wrong result
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`   // A random number that workers cannot predict.
+	Balance       int64                  `protobuf:"varint,2,opt,name=balance,proto3" json:"balance,omitempty"` // Balance of the account that covers the verdict, in billionths of a wrong result.
 	Caution       uint32                 `protobuf:"varint,3,opt,name=caution,proto3" json:"caution,omitempty"`
-	Opening       uint32                 `protobuf:"varint,4,opt,name=opening,proto3" json:"opening,omitempty"`                              // which of the node's keys made the number, from 1
-	Backing       Backing                `protobuf:"varint,5,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // whose account it is
-	Alone         bool                   `protobuf:"varint,6,opt,name=alone,proto3" json:"alone,omitempty"`                                  // no second opinion is wanted
+	Opening       uint32                 `protobuf:"varint,4,opt,name=opening,proto3" json:"opening,omitempty"`                              // Number of the node's draw key (see DrawsOpened) that produced the random number, starting at 1.
+	Backing       Backing                `protobuf:"varint,5,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the account.
+	Alone         bool                   `protobuf:"varint,6,opt,name=alone,proto3" json:"alone,omitempty"`                                  // No second replica is required.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1366,9 +1388,9 @@ type JobSubmitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *JobSpec               `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
 	Policy        *JobPolicy             `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
-	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"` // wave 1 opens slots first_slot..first_slot+slots-1
+	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"` // Wave 1 opens the slots from first_slot to first_slot+slots-1.
 	AtUs          int64                  `protobuf:"varint,4,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	FirstSlot     uint32                 `protobuf:"varint,5,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // 0 but for a ringer, whose number must not give it away
+	FirstSlot     uint32                 `protobuf:"varint,5,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // 0, except for a ringer, which must not be recognisable by its slot number.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1442,12 +1464,12 @@ type ReplicaReturned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // ed25519 public key
-	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`   // identity group
+	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's ed25519 public key.
+	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group.
 	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Output        *BlobRef               `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // from the acknowledgement to the result, as the orchestrator saw it; 0: not measured
+	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // Time from acknowledgement to result as measured by the orchestrator. 0 if not measured.
 	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1598,13 +1620,13 @@ func (x *ReplicaFailed) GetReason() SlotFailure {
 	return SlotFailure_SLOT_FAILURE_UNSPECIFIED
 }
 
-// Vote is one group of identical results.
+// Vote is a set of identical results.
 type Vote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Slots         []uint32               `protobuf:"varint,3,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"` // distinct identity groups in it: what counts
+	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"` // Number of distinct identity groups among the results. This is the vote's weight.
 	Misfit        OutputMisfit           `protobuf:"varint,5,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1678,7 +1700,7 @@ func (x *Vote) GetMisfit() OutputMisfit {
 type ConsensusMismatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wave          uint32                 `protobuf:"varint,1,opt,name=wave,proto3" json:"wave,omitempty"`
-	Votes         []*Vote                `protobuf:"bytes,2,rep,name=votes,proto3" json:"votes,omitempty"` // most groups first, then by checksum
+	Votes         []*Vote                `protobuf:"bytes,2,rep,name=votes,proto3" json:"votes,omitempty"` // Ordered by number of groups, descending, and then by checksum.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1796,15 +1818,19 @@ func (x *WaveOpened) GetWhy() string {
 }
 
 type RefereeRequested struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Why           string                 `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
-	Drawn         bool                   `protobuf:"varint,2,opt,name=drawn,proto3" json:"drawn,omitempty"`                                  // the votes had decided: this is a check
-	Price         int64                  `protobuf:"varint,3,opt,name=price,proto3" json:"price,omitempty"`                                  // what the account pays if they were wrong, in billionths of a wrong result
-	Backing       Backing                `protobuf:"varint,4,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // whose account pays
-	Again         bool                   `protobuf:"varint,5,opt,name=again,proto3" json:"again,omitempty"`                                  // the verdict stands, and is looked at again: one of those who agreed was caught with a lie
-	Draw          *Draw                  `protobuf:"bytes,6,opt,name=draw,proto3" json:"draw,omitempty"`                                     // that wanted the check
-	Whole         bool                   `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"`                                  // what the referee had refuted was not enough: it has to run the whole chunk
-	Spots         []byte                 `protobuf:"bytes,8,opt,name=spots,proto3" json:"spots,omitempty"`                                   // the verdict stands, and only the parts of the chunk are run that this seed draws
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Why     string                 `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
+	Drawn   bool                   `protobuf:"varint,2,opt,name=drawn,proto3" json:"drawn,omitempty"`                                  // The votes had already decided, and the job was selected for a check.
+	Price   int64                  `protobuf:"varint,3,opt,name=price,proto3" json:"price,omitempty"`                                  // The charge to the account if the votes were wrong, in billionths of a wrong result.
+	Backing Backing                `protobuf:"varint,4,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the account that is charged.
+	// An existing verdict is being rechecked, because an agreeing worker was caught returning a wrong
+	// result.
+	Again bool  `protobuf:"varint,5,opt,name=again,proto3" json:"again,omitempty"`
+	Draw  *Draw `protobuf:"bytes,6,opt,name=draw,proto3" json:"draw,omitempty"`    // The draw that selected the job for the check.
+	Whole bool  `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"` // The referee must run the whole chunk, because its partial check did not decide the job.
+	// If set, this is a spot check of an existing verdict. Only the parts of the chunk that this seed
+	// selects are run.
+	Spots         []byte `protobuf:"bytes,8,opt,name=spots,proto3" json:"spots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1896,18 +1922,21 @@ func (x *RefereeRequested) GetSpots() []byte {
 }
 
 type RefereeDecided struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcome       RefereeOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Confirms      bool                   `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"`                                     // the votes that were checked
-	Refutes       bool                   `protobuf:"varint,8,opt,name=refutes,proto3" json:"refutes,omitempty"`                                       // the votes that were checked: workers agreed on a wrong result
-	Again         bool                   `protobuf:"varint,9,opt,name=again,proto3" json:"again,omitempty"`                                           // as in RefereeRequested
-	RefutedSlots  []uint32               `protobuf:"varint,10,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"` // with the outcome REFUTED, ascending
-	Evidence      []string               `protobuf:"bytes,11,rep,name=evidence,proto3" json:"evidence,omitempty"`                                     // with the outcome REFUTED: jobs in which workers said what they had in the midst of theirs
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Outcome  RefereeOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
+	Status   ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output   *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel     uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Detail   string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	Misfit   OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Confirms bool                   `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"` // The referee confirmed the votes that it checked.
+	Refutes  bool                   `protobuf:"varint,8,opt,name=refutes,proto3" json:"refutes,omitempty"`   // The referee refuted the votes that it checked: workers had agreed on a wrong result.
+	Again    bool                   `protobuf:"varint,9,opt,name=again,proto3" json:"again,omitempty"`       // See RefereeRequested.again.
+	// With the outcome REFUTED, the slots whose results are wrong, in ascending order.
+	RefutedSlots []uint32 `protobuf:"varint,10,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
+	// With the outcome REFUTED, the ids of the check jobs in which workers reported their
+	// intermediate state.
+	Evidence      []string `protobuf:"bytes,11,rep,name=evidence,proto3" json:"evidence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2021,16 +2050,16 @@ func (x *RefereeDecided) GetEvidence() []string {
 
 type TaskVerified struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
-	Checksum          []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // canonical
+	Checksum          []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result.
 	Output            *BlobRef               `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel              uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Agreeing          []uint32               `protobuf:"varint,4,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`         // slots
-	Contradicted      []uint32               `protobuf:"varint,5,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"` // slots
+	Agreeing          []uint32               `protobuf:"varint,4,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`         // Slots whose results match the verdict.
+	Contradicted      []uint32               `protobuf:"varint,5,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"` // Slots whose results differ from the verdict.
 	Basis             VerdictBasis           `protobuf:"varint,6,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
 	AtUs              int64                  `protobuf:"varint,7,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	CheckedPerMillion uint32                 `protobuf:"varint,8,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"` // how often the referee checks a verdict that rests on the same; 0: never
+	CheckedPerMillion uint32                 `protobuf:"varint,8,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"` // The rate at which the referee checks verdicts with the same backing. 0 means never.
 	Backing           Backing                `protobuf:"varint,9,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"`
-	Corrects          bool                   `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"` // the round had a verdict, and it was wrong
+	Corrects          bool                   `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"` // This verdict replaces an earlier, wrong verdict of the same round.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2139,12 +2168,12 @@ type JobDeadLettered struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        DeadLetterReason       `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	Agreeing      []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"` // job_failed: slots that agree on the failure
+	Agreeing      []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"` // For JOB_FAILED, the slots that agree on the failure.
 	Contradicted  []uint32               `protobuf:"varint,4,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // job_failed: what they agree on
+	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // For JOB_FAILED, the agreed status.
 	AtUs          int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // job_failed with status ok: how the output that they agree on misses what the job asks for
-	Corrects      bool                   `protobuf:"varint,8,opt,name=corrects,proto3" json:"corrects,omitempty"`                               // the round had a verdict, and it was wrong
+	Misfit        OutputMisfit           `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // For JOB_FAILED with status OK, the output violation of the agreed output.
+	Corrects      bool                   `protobuf:"varint,8,opt,name=corrects,proto3" json:"corrects,omitempty"`                               // This outcome replaces an earlier, wrong verdict of the same round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2324,7 +2353,7 @@ type JobDiscarded struct {
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	ReplacedBy    string                 `protobuf:"bytes,4,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // the job that was edited out of it
+	ReplacedBy    string                 `protobuf:"bytes,4,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // If the job was discarded by an edit, the id of its replacement.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2518,7 +2547,7 @@ type RecordReplica struct {
 	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
 	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"` // of a job with an allowance, when this is the last result of its wave
+	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"` // Set if the job has an allowance and this is the last result of its wave.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2684,16 +2713,18 @@ func (x *RecordFailure) GetDraw() *Draw {
 }
 
 type RecordReferee struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcome       RefereeOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
-	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Output        *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Balance       int64                  `protobuf:"varint,7,opt,name=balance,proto3" json:"balance,omitempty"`                                      // of the account, with the outcome SPARED
-	RefutedSlots  []uint32               `protobuf:"varint,8,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"` // with the outcome REFUTED, ascending: all results but those that agree on one value, if any
-	Evidence      []string               `protobuf:"bytes,9,rep,name=evidence,proto3" json:"evidence,omitempty"`                                     // with the outcome REFUTED: as in RefereeDecided
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Outcome RefereeOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=shardy.event.v1.RefereeOutcome" json:"outcome,omitempty"`
+	Status  ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Output  *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel    uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Detail  string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
+	Misfit  OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Balance int64                  `protobuf:"varint,7,opt,name=balance,proto3" json:"balance,omitempty"` // With the outcome SPARED, the account's balance.
+	// With the outcome REFUTED, the wrong slots in ascending order. The remaining results, if any,
+	// all agree.
+	RefutedSlots  []uint32 `protobuf:"varint,8,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
+	Evidence      []string `protobuf:"bytes,9,rep,name=evidence,proto3" json:"evidence,omitempty"` // See RefereeDecided.evidence.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2847,7 +2878,7 @@ type RequeueJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"` // that the dead letter ended in; 0: whichever
+	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"` // The round in which the dead letter must have ended. 0 matches any round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2908,7 +2939,7 @@ type DiscardJob struct {
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	ReplacedBy    string                 `protobuf:"bytes,3,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`
-	Round         uint32                 `protobuf:"varint,4,opt,name=round,proto3" json:"round,omitempty"` // that the dead letter ended in; 0: whichever
+	Round         uint32                 `protobuf:"varint,4,opt,name=round,proto3" json:"round,omitempty"` // The round in which the dead letter must have ended. 0 matches any round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2971,11 +3002,11 @@ func (x *DiscardJob) GetRound() uint32 {
 	return 0
 }
 
-// ReseekSlot asks the job for another worker of an open slot. It writes nothing.
+// ReseekSlot asks the job to request another worker for an open slot. It writes no fact.
 type ReseekSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	Excluded      [][]byte               `protobuf:"bytes,2,rep,name=excluded,proto3" json:"excluded,omitempty"` // workers that had the slot
+	Excluded      [][]byte               `protobuf:"bytes,2,rep,name=excluded,proto3" json:"excluded,omitempty"` // Workers that have already had the slot.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3024,7 +3055,8 @@ func (x *ReseekSlot) GetExcluded() [][]byte {
 	return nil
 }
 
-// ReopenJob tells a job that its process restarted: every open effect is repeated. It writes nothing.
+// ReopenJob makes a job repeat its pending effects after its process has restarted. It writes no
+// fact.
 type ReopenJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -3061,12 +3093,15 @@ func (*ReopenJob) Descriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
-// ReviewJob has the referee look at a verdict again: because a worker agreed to it who was caught with a lie, or because the job
-// was drawn for a check of some parts. It changes nothing about verdicts that the referee has seen.
+// ReviewJob asks the referee to recheck a verdict, either because an agreeing worker was caught
+// returning a wrong result or because the job was selected for a spot check. It has no effect on a
+// verdict that the referee has already checked.
 type ReviewJob struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Lie           string                 `protobuf:"bytes,1,opt,name=lie,proto3" json:"lie,omitempty"`     // the job that the worker lied in
-	Spots         []byte                 `protobuf:"bytes,2,opt,name=spots,proto3" json:"spots,omitempty"` // instead: 32 bytes that draw the parts, unknown to everybody while the job was computed
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Lie   string                 `protobuf:"bytes,1,opt,name=lie,proto3" json:"lie,omitempty"` // Id of the job in which the worker returned a wrong result.
+	// Set instead of lie for a spot check: a 32-byte seed that selects the parts. The seed did not
+	// exist while the job was computed.
+	Spots         []byte `protobuf:"bytes,2,opt,name=spots,proto3" json:"spots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

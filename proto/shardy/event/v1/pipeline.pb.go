@@ -21,13 +21,13 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// StageFeed says where a stage's chunks come from.
+// StageFeed determines how a stage's chunks are made from the previous stage's outputs.
 type StageFeed int32
 
 const (
-	StageFeed_STAGE_FEED_UNSPECIFIED StageFeed = 0 // each
-	StageFeed_STAGE_FEED_EACH        StageFeed = 1 // chunk i of the stage before is chunk i of this one
-	StageFeed_STAGE_FEED_GATHER      StageFeed = 2 // outputs of the stage before, joined in order and cut anew by chunk_bytes
+	StageFeed_STAGE_FEED_UNSPECIFIED StageFeed = 0 // Treated as EACH.
+	StageFeed_STAGE_FEED_EACH        StageFeed = 1 // The output of chunk i of the previous stage is chunk i of this stage.
+	StageFeed_STAGE_FEED_GATHER      StageFeed = 2 // The previous stage's outputs are concatenated in order and split into chunks of chunk_bytes.
 )
 
 // Enum value maps for StageFeed.
@@ -74,10 +74,10 @@ func (StageFeed) EnumDescriptor() ([]byte, []int) {
 type StageSpec struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Template      *JobSpec               `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`                         // everything but input, pipeline, stage and chunk
-	Feed          StageFeed              `protobuf:"varint,3,opt,name=feed,proto3,enum=shardy.event.v1.StageFeed" json:"feed,omitempty"` // ignored for the first stage
-	ChunkBytes    uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // gather: 0 makes one chunk
-	Policy        *JobPolicy             `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                             // resolved
+	Template      *JobSpec               `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`                         // The spec of the stage's jobs, without input, pipeline, stage and chunk.
+	Feed          StageFeed              `protobuf:"varint,3,opt,name=feed,proto3,enum=shardy.event.v1.StageFeed" json:"feed,omitempty"` // Ignored for the first stage.
+	ChunkBytes    uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // Chunk size for GATHER. 0 produces a single chunk.
+	Policy        *JobPolicy             `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                             // The resolved policy. In a SubmitPipeline request, its fields are treated as overrides.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -152,10 +152,10 @@ type PipelineSpec struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Stages        []*StageSpec           `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"` // a ChunkManifest: the inputs of the first stage
+	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"` // Refers to a ChunkManifest with the inputs of the first stage.
 	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`
 	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"` // dead-lettered jobs that the pipeline tolerates before it fails
+	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"` // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,7 +239,7 @@ func (x *PipelineSpec) GetMaxFailures() uint32 {
 	return 0
 }
 
-// ChunkManifest is stored as a blob.
+// ChunkManifest lists the inputs of a stage. It is stored as a blob.
 type ChunkManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        []*BlobRef             `protobuf:"bytes,1,rep,name=chunks,proto3" json:"chunks,omitempty"`
@@ -284,19 +284,20 @@ func (x *ChunkManifest) GetChunks() []*BlobRef {
 	return nil
 }
 
+// SettledJob is the outcome of the job for one chunk.
 type SettledJob struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Chunk     uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Verified  bool                   `protobuf:"varint,2,opt,name=verified,proto3" json:"verified,omitempty"`
-	Output    *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`                                        // verified only
-	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // dead-lettered only
-	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // it had ended otherwise, which was wrong
-	// In commands alone, and only where they say something:
-	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`           // empty: the job that the pipeline itself submitted for the chunk
-	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`      // of the job; 0: 1
-	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"` // the job that it was edited out of
+	Output    *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`                                        // Set only for a verified job.
+	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // Set only for a dead letter.
+	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // This outcome replaces an earlier, wrong one.
+	// The remaining fields appear only in commands, and only if they differ from their defaults.
+	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`           // If empty, the job that the pipeline itself submitted for the chunk.
+	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`      // The job's round. 0 means 1.
+	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"` // For an edited job, the id of the job that it replaces.
 	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"`
-	Open          bool   `protobuf:"varint,9,opt,name=open,proto3" json:"open,omitempty"` // it is open again, or instead: wait for it
+	Open          bool   `protobuf:"varint,9,opt,name=open,proto3" json:"open,omitempty"` // The job was requeued or is a replacement, so the pipeline must wait for it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -407,7 +408,7 @@ type ReopenedChunk struct {
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"`
-	Hole          bool                   `protobuf:"varint,4,opt,name=hole,proto3" json:"hole,omitempty"` // it was settled, without an output
+	Hole          bool                   `protobuf:"varint,4,opt,name=hole,proto3" json:"hole,omitempty"` // The chunk had already been settled as failed, without an output.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -626,12 +627,12 @@ func (x *JobsSettled) GetJobs() []*SettledJob {
 	return nil
 }
 
-// ChunksReopened: what these chunks were settled with no longer counts.
+// ChunksReopened records that the earlier outcomes of these chunks no longer count.
 type ChunksReopened struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
 	Chunks        []*ReopenedChunk       `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"`
-	Unneeded      []string               `protobuf:"bytes,3,rep,name=unneeded,proto3" json:"unneeded,omitempty"` // jobs that are open for chunks which others stand for
+	Unneeded      []string               `protobuf:"bytes,3,rep,name=unneeded,proto3" json:"unneeded,omitempty"` // Open jobs that are cancelled because other jobs now cover their chunks.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1123,7 +1124,7 @@ func (x *CancelPipeline) GetReason() string {
 	return ""
 }
 
-// ReopenPipeline repeats the open effects of a pipeline. It writes nothing.
+// ReopenPipeline makes a pipeline repeat its pending effects. It writes no fact.
 type ReopenPipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -21,13 +21,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ChallengeKind is the resource that a benchmark measures.
 type ChallengeKind int32
 
 const (
 	ChallengeKind_CHALLENGE_KIND_UNSPECIFIED ChallengeKind = 0
 	ChallengeKind_CHALLENGE_KIND_COMPUTE     ChallengeKind = 1
 	ChallengeKind_CHALLENGE_KIND_MEMORY      ChallengeKind = 2
-	ChallengeKind_CHALLENGE_KIND_GPU         ChallengeKind = 3 // only for who claims a graphics card
+	ChallengeKind_CHALLENGE_KIND_GPU         ChallengeKind = 3 // Sent only to workers that claim a GPU.
 )
 
 // Enum value maps for ChallengeKind.
@@ -77,13 +78,13 @@ type RejectionReason int32
 
 const (
 	RejectionReason_REJECTION_REASON_UNSPECIFIED       RejectionReason = 0
-	RejectionReason_REJECTION_REASON_PROFILE_INVALID   RejectionReason = 1 // absurd or missing figures
+	RejectionReason_REJECTION_REASON_PROFILE_INVALID   RejectionReason = 1 // The profile has implausible or missing values.
 	RejectionReason_REJECTION_REASON_TOO_SLOW          RejectionReason = 2
 	RejectionReason_REJECTION_REASON_TOO_LITTLE_MEMORY RejectionReason = 3
-	RejectionReason_REJECTION_REASON_CHALLENGE_FAILED  RejectionReason = 4 // a wrong answer
+	RejectionReason_REJECTION_REASON_CHALLENGE_FAILED  RejectionReason = 4 // The worker's answer to a benchmark was wrong.
 	RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT RejectionReason = 5
 	RejectionReason_REJECTION_REASON_BANNED            RejectionReason = 6
-	RejectionReason_REJECTION_REASON_NO_PROOF          RejectionReason = 7 // proofs missing or expired
+	RejectionReason_REJECTION_REASON_NO_PROOF          RejectionReason = 7 // Benchmark results are missing or have expired.
 	RejectionReason_REJECTION_REASON_CAPACITY          RejectionReason = 8
 )
 
@@ -140,19 +141,19 @@ func (RejectionReason) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{1}
 }
 
-// Profile is profile_v2: what a worker says of itself. It is a claim.
+// Profile is a worker's unverified description of itself, sent in the profile_v2 message.
 type Profile struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Mflops             uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"`                                                     // milli-GFLOPS
-	MaxAllocationBytes uint64                 `protobuf:"varint,2,opt,name=max_allocation_bytes,json=maxAllocationBytes,proto3" json:"max_allocation_bytes,omitempty"` // largest stable allocation
-	ChunkBytes         uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`                           // preferred chunk size: a hint
+	Mflops             uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"`                                                     // In millions of floating-point operations per second.
+	MaxAllocationBytes uint64                 `protobuf:"varint,2,opt,name=max_allocation_bytes,json=maxAllocationBytes,proto3" json:"max_allocation_bytes,omitempty"` // The largest allocation that the worker can sustain.
+	ChunkBytes         uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`                           // Preferred chunk size, used as a hint.
 	Cores              uint32                 `protobuf:"varint,4,opt,name=cores,proto3" json:"cores,omitempty"`
-	Arch               string                 `protobuf:"bytes,5,opt,name=arch,proto3" json:"arch,omitempty"` // for example amd64
+	Arch               string                 `protobuf:"bytes,5,opt,name=arch,proto3" json:"arch,omitempty"` // For example, amd64.
 	Os                 string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
-	Engine             string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`                            // for example wazero/1.12.0
-	Agent              string                 `protobuf:"bytes,8,opt,name=agent,proto3" json:"agent,omitempty"`                              // software and version
-	SharedData         bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // takes jobs with shared data
-	Gpu                *Gpu                   `protobuf:"bytes,10,opt,name=gpu,proto3" json:"gpu,omitempty"`                                 // computes kernels on a graphics card; absent: it does not
+	Engine             string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`                            // For example, wazero/1.12.0.
+	Agent              string                 `protobuf:"bytes,8,opt,name=agent,proto3" json:"agent,omitempty"`                              // Name and version of the worker software.
+	SharedData         bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // The worker accepts jobs with shared data.
+	Gpu                *Gpu                   `protobuf:"bytes,10,opt,name=gpu,proto3" json:"gpu,omitempty"`                                 // Set if the worker runs kernels on a GPU.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -257,7 +258,7 @@ func (x *Profile) GetGpu() *Gpu {
 	return nil
 }
 
-// Gpu is a graphics card as the worker's browser names it; any of it may be empty.
+// Gpu describes a GPU as the worker's browser reports it. Any field may be empty.
 type Gpu struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Vendor        string                 `protobuf:"bytes,1,opt,name=vendor,proto3" json:"vendor,omitempty"`
@@ -318,14 +319,14 @@ func (x *Gpu) GetDescription() string {
 	return ""
 }
 
-// Proven is what the orchestrator measured.
+// Proven is a worker's capacity as measured by the orchestrator's benchmarks.
 type Proven struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mflops        uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"` // milli-GFLOPS, capped by the claim
+	Mflops        uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"` // In millions of floating-point operations per second, capped at the worker's claim.
 	MemoryBytes   uint64                 `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	FuelPerMs     uint64                 `protobuf:"varint,3,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"` // fuel rate of the compute challenge
+	FuelPerMs     uint64                 `protobuf:"varint,3,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"` // Fuel rate in the compute benchmark.
 	ExpiresUs     int64                  `protobuf:"varint,4,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
-	GpuMops       uint64                 `protobuf:"varint,5,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"` // of the graphics card: million operations on int8 a second; 0: none is proven
+	GpuMops       uint64                 `protobuf:"varint,5,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"` // GPU speed in millions of int8 operations per second. 0 if no GPU has been benchmarked.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -397,8 +398,8 @@ func (x *Proven) GetGpuMops() uint64 {
 
 type WorkerRegistered struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // ed25519 public key
-	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"` // owner key, empty if none
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`     // An ed25519 public key.
+	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"` // The owner's key, or empty if the worker has no owner.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -495,9 +496,9 @@ type ChallengePassed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          ChallengeKind          `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
 	Nonce         []byte                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Work          uint64                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"`                            // FLOP, bytes filled, or operations of a graphics card
-	ElapsedUs     uint64                 `protobuf:"varint,4,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"` // measured by the orchestrator, round trip deducted
-	Proven        *Proven                `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"`                         // what the worker has proven with this
+	Work          uint64                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"`                            // Floating-point operations, bytes filled or GPU operations, depending on kind.
+	ElapsedUs     uint64                 `protobuf:"varint,4,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"` // Measured by the orchestrator, minus the round-trip time.
+	Proven        *Proven                `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"`                         // The worker's measured capacity after this benchmark.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -639,7 +640,7 @@ type WorkerAdmitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
 	Proven        *Proven                `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`
-	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // derived by the orchestrator
+	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The chunk size that the orchestrator derived for the worker.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -750,7 +751,7 @@ func (x *AdmissionRejected) GetDetail() string {
 type TierChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	From          uint32                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`
-	To            uint32                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0: no tier until tested again
+	To            uint32                 `protobuf:"varint,2,opt,name=to,proto3" json:"to,omitempty"` // 0 means that the worker has no tier until it is benchmarked again.
 	Why           string                 `protobuf:"bytes,3,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -809,7 +810,7 @@ func (x *TierChanged) GetWhy() string {
 
 type WorkerConnected struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       []byte                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // 16 bytes
+	Session       []byte                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // 16 bytes.
 	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
 	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -919,7 +920,8 @@ func (x *WorkerDisconnected) GetWhy() string {
 	return ""
 }
 
-// Tally counts what became of a worker's results since the last record.
+// Tally counts the outcomes of a worker's tasks. In a fact, it covers the time since the previous
+// one.
 type Tally struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Agreed        uint64                 `protobuf:"varint,1,opt,name=agreed,proto3" json:"agreed,omitempty"`
@@ -928,10 +930,10 @@ type Tally struct {
 	TimedOut      uint64                 `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
 	Dropped       uint64                 `protobuf:"varint,5,opt,name=dropped,proto3" json:"dropped,omitempty"`
 	Failed        uint64                 `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"` // agreed work
+	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"` // Total fuel of the agreed results.
 	RingersPassed uint64                 `protobuf:"varint,8,opt,name=ringers_passed,json=ringersPassed,proto3" json:"ringers_passed,omitempty"`
 	RingersFailed uint64                 `protobuf:"varint,9,opt,name=ringers_failed,json=ringersFailed,proto3" json:"ringers_failed,omitempty"`
-	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"` // results that the referee confirmed
+	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"` // Results that the referee confirmed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1039,7 +1041,7 @@ func (x *Tally) GetChecksPassed() uint64 {
 type ReliabilityChanged struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Delta            *Tally                 `protobuf:"bytes,1,opt,name=delta,proto3" json:"delta,omitempty"`
-	FastestFuelPerMs uint64                 `protobuf:"varint,2,opt,name=fastest_fuel_per_ms,json=fastestFuelPerMs,proto3" json:"fastest_fuel_per_ms,omitempty"` // of the batch; 0: none long enough to be measured
+	FastestFuelPerMs uint64                 `protobuf:"varint,2,opt,name=fastest_fuel_per_ms,json=fastestFuelPerMs,proto3" json:"fastest_fuel_per_ms,omitempty"` // The highest fuel rate in this batch. 0 if no task ran long enough to be measured.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1371,9 +1373,9 @@ type RecordChallenge struct {
 	Work          uint64                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	ElapsedUs     uint64                 `protobuf:"varint,5,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"`
-	Failure       RejectionReason        `protobuf:"varint,6,opt,name=failure,proto3,enum=shardy.event.v1.RejectionReason" json:"failure,omitempty"` // unspecified: passed
+	Failure       RejectionReason        `protobuf:"varint,6,opt,name=failure,proto3,enum=shardy.event.v1.RejectionReason" json:"failure,omitempty"` // Unspecified if the worker passed.
 	Detail        string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
-	ProofTtlS     uint64                 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"` // how long a proof that begins with this one stands; 0: a day
+	ProofTtlS     uint64                 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"` // Validity, in seconds, of benchmark results that start with this one. 0 means one day.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1464,7 +1466,7 @@ func (x *RecordChallenge) GetProofTtlS() uint64 {
 	return 0
 }
 
-// AdmitWorker asks for the verdict on the worker's standing claim and proofs.
+// AdmitWorker admits or rejects a worker based on its current profile and benchmark results.
 type AdmitWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Policy        *AdmissionPolicy       `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
@@ -1509,10 +1511,10 @@ func (x *AdmitWorker) GetPolicy() *AdmissionPolicy {
 	return nil
 }
 
-// AdmissionPolicy is the part of the deployment's policy that admission reads.
+// AdmissionPolicy is the part of the deployment's policy that governs benchmarking and tiers.
 type AdmissionPolicy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tiers         []*TierFloor           `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"` // ascending
+	Tiers         []*TierFloor           `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"` // The minimum requirements of each tier, in ascending order.
 	ProofTtlS     uint64                 `protobuf:"varint,2,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"`
 	MaxChunkBytes uint64                 `protobuf:"varint,3,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3" json:"max_chunk_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1570,12 +1572,15 @@ func (x *AdmissionPolicy) GetMaxChunkBytes() uint64 {
 	return 0
 }
 
+// TierFloor is the minimum measured capacity for a tier.
 type TierFloor struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
-	Mflops        uint64                 `protobuf:"varint,2,opt,name=mflops,proto3" json:"mflops,omitempty"`
-	MemoryBytes   uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	GpuMops       uint64                 `protobuf:"varint,4,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"` // of a graphics card; 0: none is needed, as always in the first tier
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Tier        uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
+	Mflops      uint64                 `protobuf:"varint,2,opt,name=mflops,proto3" json:"mflops,omitempty"`
+	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
+	// In millions of int8 operations per second. 0 means that no GPU is required, which is always so
+	// for the first tier.
+	GpuMops       uint64 `protobuf:"varint,4,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

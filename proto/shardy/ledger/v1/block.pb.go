@@ -39,9 +39,9 @@ const (
 	ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN        ReceiptCode = 12
 	ReceiptCode_RECEIPT_CODE_NOT_APPROVED         ReceiptCode = 13
 	ReceiptCode_RECEIPT_CODE_WRONG_VERSION        ReceiptCode = 14
-	ReceiptCode_RECEIPT_CODE_NOT_ALLOWED          ReceiptCode = 15 // the sender may not do this
+	ReceiptCode_RECEIPT_CODE_NOT_ALLOWED          ReceiptCode = 15 // The sender is not permitted to perform the action.
 	ReceiptCode_RECEIPT_CODE_OVERFLOW             ReceiptCode = 16
-	ReceiptCode_RECEIPT_CODE_CONTRADICTS          ReceiptCode = 17 // a checkpoint that contradicts the anchored one
+	ReceiptCode_RECEIPT_CODE_CONTRADICTS          ReceiptCode = 17 // The checkpoint contradicts the one that is already anchored.
 	ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE         ReceiptCode = 18
 )
 
@@ -118,18 +118,19 @@ func (ReceiptCode) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_block_proto_rawDescGZIP(), []int{0}
 }
 
-// Header names a block and all it leads to. Its hash is the SHA-256 of "shardy/block/v1\0" and the stored bytes.
+// Header identifies a block and commits to its contents and its resulting state. The block's hash
+// is the SHA-256 of "shardy/block/v1\0" followed by the stored bytes of the header.
 type Header struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	ChainId           string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
-	Height            uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`               // genesis has 0
-	Parent            []byte                 `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`                // hash of the header before
-	Transactions      []byte                 `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`    // RFC 6962 root over the signed transactions
-	Results           []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`              // RFC 6962 root over the receipts
-	State             []byte                 `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                  // root of the trie after this block
-	TimeUs            int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // never before the parent's
+	Height            uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`               // The genesis block has height 0.
+	Parent            []byte                 `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`                // Hash of the previous header.
+	Transactions      []byte                 `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`    // RFC 6962 Merkle root of the signed transactions.
+	Results           []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`              // RFC 6962 Merkle root of the receipts.
+	State             []byte                 `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                  // Root of the state trie after this block.
+	TimeUs            int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // Never earlier than the parent's time.
 	Proposer          []byte                 `protobuf:"bytes,8,opt,name=proposer,proto3" json:"proposer,omitempty"`
-	ValidatorsVersion uint64                 `protobuf:"varint,9,opt,name=validators_version,json=validatorsVersion,proto3" json:"validators_version,omitempty"` // of the set that agrees on this block
+	ValidatorsVersion uint64                 `protobuf:"varint,9,opt,name=validators_version,json=validatorsVersion,proto3" json:"validators_version,omitempty"` // Version of the validator set that commits this block.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -227,11 +228,12 @@ func (x *Header) GetValidatorsVersion() uint64 {
 	return 0
 }
 
-// Block is a header with its transactions. Certificates travel beside it: they differ between validators.
+// Block is a header with its transactions. The certificate is kept separately, because it differs
+// between validators.
 type Block struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`             // an encoded Header
-	Transactions  [][]byte               `protobuf:"bytes,2,rep,name=transactions,proto3" json:"transactions,omitempty"` // encoded SignedTransactions
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`             // An encoded Header.
+	Transactions  [][]byte               `protobuf:"bytes,2,rep,name=transactions,proto3" json:"transactions,omitempty"` // Encoded SignedTransactions.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -284,10 +286,10 @@ func (x *Block) GetTransactions() [][]byte {
 type Certificate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Height        uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
-	Block         []byte                 `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"` // hash
+	Block         []byte                 `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"` // The block's hash.
 	View          uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
-	Metadata      []byte                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`     // the engine's own, at most 1 KiB
-	Signatures    []*ValidatorSignature  `protobuf:"bytes,5,rep,name=signatures,proto3" json:"signatures,omitempty"` // of the Votes that these fields make
+	Metadata      []byte                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`     // Private data of the consensus engine, at most 1 KiB.
+	Signatures    []*ValidatorSignature  `protobuf:"bytes,5,rep,name=signatures,proto3" json:"signatures,omitempty"` // Signatures of the Vote that is formed from these fields.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -360,7 +362,7 @@ func (x *Certificate) GetSignatures() []*ValidatorSignature {
 type CertifiedBlock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Block         *Block                 `protobuf:"bytes,1,opt,name=block,proto3" json:"block,omitempty"`
-	Certificate   *Certificate           `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // empty for genesis
+	Certificate   *Certificate           `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // Empty for the genesis block.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -409,13 +411,13 @@ func (x *CertifiedBlock) GetCertificate() *Certificate {
 	return nil
 }
 
-// Receipt is what became of one transaction.
+// Receipt is the outcome of one transaction.
 type Receipt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // id
+	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // The transaction's id.
 	Code          ReceiptCode            `protobuf:"varint,2,opt,name=code,proto3,enum=shardy.ledger.v1.ReceiptCode" json:"code,omitempty"`
-	Action        uint32                 `protobuf:"varint,3,opt,name=action,proto3" json:"action,omitempty"` // of a failure: index of the action that failed
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`  // for people; the same on every validator
+	Action        uint32                 `protobuf:"varint,3,opt,name=action,proto3" json:"action,omitempty"` // On failure, the index of the action that failed.
+	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`  // A human-readable explanation, identical on every validator.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

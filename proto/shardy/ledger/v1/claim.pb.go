@@ -21,24 +21,27 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Claim proves to whoever trusts a genesis that an orchestrator left a worker out: it signed that it had recorded the
-// worker's result, and then settled the job with that very result and without that worker. actors/ledger/claim checks it.
+// Claim proves that an orchestrator omitted a worker from a payment: the orchestrator signed a
+// receipt for the worker's result, and then settled the job with the same result but without that
+// worker. A verifier needs to trust only the genesis. The Go package actors/ledger/claim verifies
+// claims.
 type Claim struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator    []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`                               // key
-	Receipts        []byte                 `protobuf:"bytes,2,opt,name=receipts,proto3" json:"receipts,omitempty"`                                       // an encoded shardy.worker.v1.ReceiptsBody
-	Signature       []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`                                     // by orchestrator over "shardy/recorded/v1\0" and receipts
-	Result          uint32                 `protobuf:"varint,4,opt,name=result,proto3" json:"result,omitempty"`                                          // of receipts: which result it is about
-	Header          []byte                 `protobuf:"bytes,5,opt,name=header,proto3" json:"header,omitempty"`                                           // an encoded Header: of the block that holds the settlement
-	Certificate     []byte                 `protobuf:"bytes,6,opt,name=certificate,proto3" json:"certificate,omitempty"`                                 // an encoded Certificate
-	Changes         []*ValidatorsProof     `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`                                         // from the validators of genesis to those of header, in order; at most 1,024
-	Transaction     []byte                 `protobuf:"bytes,8,opt,name=transaction,proto3" json:"transaction,omitempty"`                                 // an encoded SignedTransaction, sent by orchestrator
-	Action          uint32                 `protobuf:"varint,9,opt,name=action,proto3" json:"action,omitempty"`                                          // of transaction: the settlement
-	Receipt         []byte                 `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`                                        // an encoded Receipt: the transaction was carried out
-	Index           uint32                 `protobuf:"varint,11,opt,name=index,proto3" json:"index,omitempty"`                                           // of transaction and receipt in the block
-	Size            uint32                 `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`                                             // transactions in the block
-	TransactionPath [][]byte               `protobuf:"bytes,13,rep,name=transaction_path,json=transactionPath,proto3" json:"transaction_path,omitempty"` // RFC 6962 inclusion proof in the header's transactions
-	ReceiptPath     [][]byte               `protobuf:"bytes,14,rep,name=receipt_path,json=receiptPath,proto3" json:"receipt_path,omitempty"`             // and in its results
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
+	Receipts     []byte                 `protobuf:"bytes,2,opt,name=receipts,proto3" json:"receipts,omitempty"`         // An encoded shardy.worker.v1.ReceiptsBody.
+	Signature    []byte                 `protobuf:"bytes,3,opt,name=signature,proto3" json:"signature,omitempty"`       // The orchestrator's signature over "shardy/recorded/v1\0" and receipts.
+	Result       uint32                 `protobuf:"varint,4,opt,name=result,proto3" json:"result,omitempty"`            // Index of the worker's result in receipts.
+	Header       []byte                 `protobuf:"bytes,5,opt,name=header,proto3" json:"header,omitempty"`             // The encoded Header of the block that contains the settlement.
+	Certificate  []byte                 `protobuf:"bytes,6,opt,name=certificate,proto3" json:"certificate,omitempty"`   // An encoded Certificate.
+	// The changes from the genesis validators to those of header, in order. At most 1,024.
+	Changes         []*ValidatorsProof `protobuf:"bytes,7,rep,name=changes,proto3" json:"changes,omitempty"`
+	Transaction     []byte             `protobuf:"bytes,8,opt,name=transaction,proto3" json:"transaction,omitempty"`                                 // An encoded SignedTransaction that the orchestrator sent.
+	Action          uint32             `protobuf:"varint,9,opt,name=action,proto3" json:"action,omitempty"`                                          // Index of the settlement among the transaction's actions.
+	Receipt         []byte             `protobuf:"bytes,10,opt,name=receipt,proto3" json:"receipt,omitempty"`                                        // An encoded Receipt that shows that the transaction succeeded.
+	Index           uint32             `protobuf:"varint,11,opt,name=index,proto3" json:"index,omitempty"`                                           // Index of the transaction and its receipt in the block.
+	Size            uint32             `protobuf:"varint,12,opt,name=size,proto3" json:"size,omitempty"`                                             // Number of transactions in the block.
+	TransactionPath [][]byte           `protobuf:"bytes,13,rep,name=transaction_path,json=transactionPath,proto3" json:"transaction_path,omitempty"` // RFC 6962 inclusion proof for Header.transactions.
+	ReceiptPath     [][]byte           `protobuf:"bytes,14,rep,name=receipt_path,json=receiptPath,proto3" json:"receipt_path,omitempty"`             // RFC 6962 inclusion proof for Header.results.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: shardy/ledger/v1/settle.proto
 
-// What an orchestrator remembers of the payments that it has still to make (actors/settle). It never leaves its process.
+// An orchestrator's state of pending payments (see the Go package actors/settle). These messages
+// are never sent to another process.
 
 package ledgerv1
 
@@ -24,6 +25,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// DeedKind is the type of a ledger operation.
 type DeedKind int32
 
 const (
@@ -82,19 +84,19 @@ func (DeedKind) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_settle_proto_rawDescGZIP(), []int{0}
 }
 
-// SettlerState is a checkpoint.
+// SettlerState is a checkpoint of the settlement state.
 type SettlerState struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`    // in the event log: everything up to here was heard
-	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`        // last block that was heard
-	Jobs          []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`             // by id
-	Queue         []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`           // to be sent, in order
-	Sent          []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`             // on the way, in order
-	Doubts        []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`         // slashes that wait for the referee
-	Checkpoint    []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // a signed log checkpoint that is to be anchored
-	Paid          uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`            // jobs
-	Refused       uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`      // deeds
-	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // verified jobs without enough attestations
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`    // All events up to this log position have been processed.
+	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`        // Height of the last block processed.
+	Jobs          []*PendingJob          `protobuf:"bytes,3,rep,name=jobs,proto3" json:"jobs,omitempty"`             // Ordered by id.
+	Queue         []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`           // Operations that have not been sent yet, in order.
+	Sent          []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`             // Transactions in flight, in order.
+	Doubts        []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`         // Slashes that wait for the referee's confirmation.
+	Checkpoint    []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed log checkpoint that is waiting to be anchored.
+	Paid          uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`            // Number of jobs paid.
+	Refused       uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`      // Number of operations that the ledger refused.
+	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // Number of verified jobs that had too few attestations to be paid.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -199,16 +201,16 @@ func (x *SettlerState) GetUnpaid() uint64 {
 	return 0
 }
 
-// PendingJob is a job that is not decided, or dead and not buried.
+// PendingJob is a job that is undecided, or is a dead letter that has not been discarded.
 type PendingJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Round         uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
 	Module        []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"`
 	Input         []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
-	Slots         []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"` // by number
+	Slots         []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"` // Ordered by slot number.
 	Escrowed      bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`
-	FirstSlot     uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // of the round
+	FirstSlot     uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // The first slot of the round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -295,7 +297,7 @@ func (x *PendingJob) GetFirstSlot() uint32 {
 type PendingSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"` // without attestation: it has not come
+	Result        *Result                `protobuf:"bytes,2,opt,name=result,proto3" json:"result,omitempty"` // Has no attestation until the result has arrived.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -344,20 +346,20 @@ func (x *PendingSlot) GetResult() *Result {
 	return nil
 }
 
-// Deed is what a transaction does about one job.
+// Deed is a ledger operation, such as the escrow, payment, slash or refund of one job.
 type Deed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          DeedKind               `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.ledger.v1.DeedKind" json:"kind,omitempty"`
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"`
-	Decision      *Decision              `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`                                    // pay and slash
-	Price         uint64                 `protobuf:"varint,5,opt,name=price,proto3" json:"price,omitempty"`                                         // pay
-	Escrow        uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // escrow; of pay: to be locked first, 0 if it is locked
-	Reason        v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // refund
-	Checkpoint    []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // anchor
+	Decision      *Decision              `protobuf:"bytes,4,opt,name=decision,proto3" json:"decision,omitempty"`                                    // For PAY and SLASH.
+	Price         uint64                 `protobuf:"varint,5,opt,name=price,proto3" json:"price,omitempty"`                                         // For PAY.
+	Escrow        uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // For ESCROW, the amount. For PAY, the amount to lock first, or 0 if it is already locked.
+	Reason        v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For REFUND.
+	Checkpoint    []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // For ANCHOR.
 	Tries         uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`
-	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // height
-	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                             // pay: the slash that the ledger takes only after it
+	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // A block height.
+	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                             // For PAY, a slash that the ledger accepts only after the payment.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -469,10 +471,10 @@ func (x *Deed) GetThen() *Deed {
 	return nil
 }
 
-// SentDeeds is a transaction on its way.
+// SentDeeds is a transaction in flight and the operations that it contains.
 type SentDeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // an encoded Transaction
+	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded Transaction.
 	ValidUntil    uint64                 `protobuf:"varint,2,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
 	Deeds         []*Deed                `protobuf:"bytes,3,rep,name=deeds,proto3" json:"deeds,omitempty"`
 	unknownFields protoimpl.UnknownFields

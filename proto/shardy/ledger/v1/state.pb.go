@@ -21,14 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Genesis is where a chain begins. Its encoded bytes are hashed into header 0: whoever has other bytes has another chain.
+// Genesis is the initial state of a chain. Its encoded bytes are hashed into header 0, so different
+// bytes define a different chain.
 type Genesis struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	ChainId       string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"` // 1 to 32 of a-z, 0-9 and dashes
+	ChainId       string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"` // 1 to 32 characters from a-z, 0-9 and "-".
 	TimeUs        int64                  `protobuf:"varint,2,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
 	Params        *Params                `protobuf:"bytes,3,opt,name=params,proto3" json:"params,omitempty"`
 	Endowments    []*Endowment           `protobuf:"bytes,4,rep,name=endowments,proto3" json:"endowments,omitempty"`
-	Validators    []*Validator           `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"` // 1, or 3f+1
+	Validators    []*Validator           `protobuf:"bytes,5,rep,name=validators,proto3" json:"validators,omitempty"` // Either 1 or 3f+1 validators.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -158,28 +159,32 @@ func (x *Endowment) GetStake() uint64 {
 	return 0
 }
 
-// Params are the rules of a chain that are numbers. Parts are in millionths.
+// Params are the numeric rules of a chain. Fields that end in _ppm are in parts per million, and
+// fields that end in _blocks are durations in blocks.
 type Params struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
-	WindowBlocks         uint64                 `protobuf:"varint,1,opt,name=window_blocks,json=windowBlocks,proto3" json:"window_blocks,omitempty"`          // how long a transaction may wait
-	UnbondingBlocks      uint64                 `protobuf:"varint,2,opt,name=unbonding_blocks,json=unbondingBlocks,proto3" json:"unbonding_blocks,omitempty"` // longer than evidence stays valid
+	WindowBlocks         uint64                 `protobuf:"varint,1,opt,name=window_blocks,json=windowBlocks,proto3" json:"window_blocks,omitempty"`          // How long a transaction may wait for inclusion.
+	UnbondingBlocks      uint64                 `protobuf:"varint,2,opt,name=unbonding_blocks,json=unbondingBlocks,proto3" json:"unbonding_blocks,omitempty"` // Delay before unstaked funds are released. It is longer than evidence stays valid.
 	EvidenceBlocks       uint64                 `protobuf:"varint,3,opt,name=evidence_blocks,json=evidenceBlocks,proto3" json:"evidence_blocks,omitempty"`
-	ClaimBlocks          uint64                 `protobuf:"varint,4,opt,name=claim_blocks,json=claimBlocks,proto3" json:"claim_blocks,omitempty"`    // between a refund and its effect
-	AppealBlocks         uint64                 `protobuf:"varint,5,opt,name=appeal_blocks,json=appealBlocks,proto3" json:"appeal_blocks,omitempty"` // between a slash and its effect
+	ClaimBlocks          uint64                 `protobuf:"varint,4,opt,name=claim_blocks,json=claimBlocks,proto3" json:"claim_blocks,omitempty"`    // Delay before a refund takes effect.
+	AppealBlocks         uint64                 `protobuf:"varint,5,opt,name=appeal_blocks,json=appealBlocks,proto3" json:"appeal_blocks,omitempty"` // Delay before a slash takes effect.
 	JailBlocks           uint64                 `protobuf:"varint,6,opt,name=jail_blocks,json=jailBlocks,proto3" json:"jail_blocks,omitempty"`
-	SlashWrongPpm        uint64                 `protobuf:"varint,7,opt,name=slash_wrong_ppm,json=slashWrongPpm,proto3" json:"slash_wrong_ppm,omitempty"` // of the stake, for a wrong result
+	SlashWrongPpm        uint64                 `protobuf:"varint,7,opt,name=slash_wrong_ppm,json=slashWrongPpm,proto3" json:"slash_wrong_ppm,omitempty"` // Fraction of the stake that is slashed for a wrong result.
 	SlashEquivocationPpm uint64                 `protobuf:"varint,8,opt,name=slash_equivocation_ppm,json=slashEquivocationPpm,proto3" json:"slash_equivocation_ppm,omitempty"`
-	CorrelationFactor    uint64                 `protobuf:"varint,9,opt,name=correlation_factor,json=correlationFactor,proto3" json:"correlation_factor,omitempty"` // times the part of all stake that was slashed in the window
-	CorrelationBlocks    uint64                 `protobuf:"varint,10,opt,name=correlation_blocks,json=correlationBlocks,proto3" json:"correlation_blocks,omitempty"`
-	StakeBonusPpm        uint64                 `protobuf:"varint,11,opt,name=stake_bonus_ppm,json=stakeBonusPpm,proto3" json:"stake_bonus_ppm,omitempty"` // B: the most that stake adds to the base price
-	StakeHalf            uint64                 `protobuf:"varint,12,opt,name=stake_half,json=stakeHalf,proto3" json:"stake_half,omitempty"`               // S0: the stake that earns half of the bonus
-	TreasuryPpm          uint64                 `protobuf:"varint,13,opt,name=treasury_ppm,json=treasuryPpm,proto3" json:"treasury_ppm,omitempty"`         // of every payment
-	MinValidatorStake    uint64                 `protobuf:"varint,14,opt,name=min_validator_stake,json=minValidatorStake,proto3" json:"min_validator_stake,omitempty"`
-	SlashOnQuorum        bool                   `protobuf:"varint,15,opt,name=slash_on_quorum,json=slashOnQuorum,proto3" json:"slash_on_quorum,omitempty"`             // a margin of two is enough; otherwise the referee must have confirmed
-	Fee                  uint64                 `protobuf:"varint,16,opt,name=fee,proto3" json:"fee,omitempty"`                                                        // of a transaction, to the treasury
-	ReputationJailPpm    uint64                 `protobuf:"varint,17,opt,name=reputation_jail_ppm,json=reputationJailPpm,proto3" json:"reputation_jail_ppm,omitempty"` // below this reputation a slashed worker is jailed
-	unknownFields        protoimpl.UnknownFields
-	sizeCache            protoimpl.SizeCache
+	// Multiplier for the fraction of all stake that was slashed in the last correlation_blocks.
+	CorrelationFactor uint64 `protobuf:"varint,9,opt,name=correlation_factor,json=correlationFactor,proto3" json:"correlation_factor,omitempty"`
+	CorrelationBlocks uint64 `protobuf:"varint,10,opt,name=correlation_blocks,json=correlationBlocks,proto3" json:"correlation_blocks,omitempty"`
+	StakeBonusPpm     uint64 `protobuf:"varint,11,opt,name=stake_bonus_ppm,json=stakeBonusPpm,proto3" json:"stake_bonus_ppm,omitempty"` // B, the maximum bonus that stake adds to the base price.
+	StakeHalf         uint64 `protobuf:"varint,12,opt,name=stake_half,json=stakeHalf,proto3" json:"stake_half,omitempty"`               // S0, the stake that earns half of the maximum bonus.
+	TreasuryPpm       uint64 `protobuf:"varint,13,opt,name=treasury_ppm,json=treasuryPpm,proto3" json:"treasury_ppm,omitempty"`         // The treasury's share of every payment.
+	MinValidatorStake uint64 `protobuf:"varint,14,opt,name=min_validator_stake,json=minValidatorStake,proto3" json:"min_validator_stake,omitempty"`
+	// If set, a lead of two votes suffices for a slash. Otherwise the referee must have confirmed the
+	// verdict.
+	SlashOnQuorum     bool   `protobuf:"varint,15,opt,name=slash_on_quorum,json=slashOnQuorum,proto3" json:"slash_on_quorum,omitempty"`
+	Fee               uint64 `protobuf:"varint,16,opt,name=fee,proto3" json:"fee,omitempty"`                                                        // The fee per transaction, paid to the treasury.
+	ReputationJailPpm uint64 `protobuf:"varint,17,opt,name=reputation_jail_ppm,json=reputationJailPpm,proto3" json:"reputation_jail_ppm,omitempty"` // A slashed worker is jailed if its reputation is below this value.
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Params) Reset() {
@@ -331,20 +336,20 @@ func (x *Params) GetReputationJailPpm() uint64 {
 	return 0
 }
 
-// Account is what belongs to one key.
+// Account is the state of one key.
 type Account struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Balance       uint64                 `protobuf:"varint,1,opt,name=balance,proto3" json:"balance,omitempty"`
 	Stake         uint64                 `protobuf:"varint,2,opt,name=stake,proto3" json:"stake,omitempty"`
-	Unbonding     []*Unbonding           `protobuf:"bytes,3,rep,name=unbonding,proto3" json:"unbonding,omitempty"`                               // by release height, at most 32
-	JailedUntil   uint64                 `protobuf:"varint,4,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`       // height
-	Tombstoned    bool                   `protobuf:"varint,5,opt,name=tombstoned,proto3" json:"tombstoned,omitempty"`                            // for good, after equivocation
-	ReputationPpm uint64                 `protobuf:"varint,6,opt,name=reputation_ppm,json=reputationPpm,proto3" json:"reputation_ppm,omitempty"` // moving average of its judged results
-	Settled       uint64                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"`                                  // paid replicas
-	Contradicted  uint64                 `protobuf:"varint,8,opt,name=contradicted,proto3" json:"contradicted,omitempty"`                        // slashed replicas
+	Unbonding     []*Unbonding           `protobuf:"bytes,3,rep,name=unbonding,proto3" json:"unbonding,omitempty"`                               // Ordered by release height. At most 32 entries.
+	JailedUntil   uint64                 `protobuf:"varint,4,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`       // A block height.
+	Tombstoned    bool                   `protobuf:"varint,5,opt,name=tombstoned,proto3" json:"tombstoned,omitempty"`                            // The account is permanently barred because of equivocation.
+	ReputationPpm uint64                 `protobuf:"varint,6,opt,name=reputation_ppm,json=reputationPpm,proto3" json:"reputation_ppm,omitempty"` // Moving average over the account's judged results.
+	Settled       uint64                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"`                                  // Number of replicas paid.
+	Contradicted  uint64                 `protobuf:"varint,8,opt,name=contradicted,proto3" json:"contradicted,omitempty"`                        // Number of replicas slashed.
 	Earned        uint64                 `protobuf:"varint,9,opt,name=earned,proto3" json:"earned,omitempty"`
 	Slashed       uint64                 `protobuf:"varint,10,opt,name=slashed,proto3" json:"slashed,omitempty"`
-	Key           []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"` // whose it is: its place in the trie is a hash
+	Key           []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"` // The account's key. It is stored because the trie is indexed by hash.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -459,7 +464,7 @@ func (x *Account) GetKey() []byte {
 type Unbonding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Release       uint64                 `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"` // height
+	Release       uint64                 `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"` // A block height.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -511,8 +516,8 @@ func (x *Unbonding) GetRelease() uint64 {
 type Escrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Opened        uint64                 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`                     // height
-	RefundAt      uint64                 `protobuf:"varint,3,opt,name=refund_at,json=refundAt,proto3" json:"refund_at,omitempty"` // height; 0: none asked for
+	Opened        uint64                 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`                     // A block height.
+	RefundAt      uint64                 `protobuf:"varint,3,opt,name=refund_at,json=refundAt,proto3" json:"refund_at,omitempty"` // The height at which the refund takes effect, or 0 if none was requested.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -568,14 +573,14 @@ func (x *Escrow) GetRefundAt() uint64 {
 	return 0
 }
 
-// Penalty is taken from a stake and not yet given away.
+// Penalty is an amount that was slashed from a stake and has not been distributed yet.
 type Penalty struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Amount         uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Due            uint64                 `protobuf:"varint,2,opt,name=due,proto3" json:"due,omitempty"`                                             // height
-	Beneficiaries  [][]byte               `protobuf:"bytes,3,rep,name=beneficiaries,proto3" json:"beneficiaries,omitempty"`                          // who were right
-	ReputationLost uint64                 `protobuf:"varint,4,opt,name=reputation_lost,json=reputationLost,proto3" json:"reputation_lost,omitempty"` // what a void gives back
-	JailedUntil    uint64                 `protobuf:"varint,5,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`          // height; 0: this slash did not jail
+	Due            uint64                 `protobuf:"varint,2,opt,name=due,proto3" json:"due,omitempty"`                                             // A block height.
+	Beneficiaries  [][]byte               `protobuf:"bytes,3,rep,name=beneficiaries,proto3" json:"beneficiaries,omitempty"`                          // The workers whose results were correct.
+	ReputationLost uint64                 `protobuf:"varint,4,opt,name=reputation_lost,json=reputationLost,proto3" json:"reputation_lost,omitempty"` // Restored if the slash is voided.
+	JailedUntil    uint64                 `protobuf:"varint,5,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`          // A block height, or 0 if this slash did not jail the worker.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -645,7 +650,7 @@ func (x *Penalty) GetJailedUntil() uint64 {
 	return 0
 }
 
-// Settled remembers that a job was paid for, for as long as evidence about it is taken.
+// Settled records that a job was paid. It is kept as long as evidence about the job is accepted.
 type Settled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"`
@@ -698,7 +703,7 @@ func (x *Settled) GetHeight() uint64 {
 	return 0
 }
 
-// Due is what happens by itself at a height.
+// Due is an action that is scheduled to run automatically at a given height.
 type Due struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -800,11 +805,11 @@ type isDue_Kind interface {
 }
 
 type Due_Forget struct {
-	Forget []byte `protobuf:"bytes,1,opt,name=forget,proto3,oneof"` // key in the trie: of a transaction, of evidence, or of what was settled
+	Forget []byte `protobuf:"bytes,1,opt,name=forget,proto3,oneof"` // The trie key of a transaction, evidence or Settled entry to delete.
 }
 
 type Due_Release struct {
-	Release []byte `protobuf:"bytes,2,opt,name=release,proto3,oneof"` // account whose unbonding money is free
+	Release []byte `protobuf:"bytes,2,opt,name=release,proto3,oneof"` // The account whose unbonding funds are released.
 }
 
 type Due_Refund struct {
@@ -816,7 +821,7 @@ type Due_Penalty struct {
 }
 
 type Due_Unslash struct {
-	Unslash uint64 `protobuf:"varint,5,opt,name=unslash,proto3,oneof"` // leaves the window of the correlation penalty
+	Unslash uint64 `protobuf:"varint,5,opt,name=unslash,proto3,oneof"` // A slashed amount that leaves the window of the correlation penalty.
 }
 
 func (*Due_Forget) isDue_Kind() {}
@@ -941,11 +946,12 @@ func (x *DuePenalty) GetJob() string {
 	return ""
 }
 
-// DueList is a page of what is due at one height. Full pages are never written again, whatever comes later.
+// DueList is one page of the actions scheduled for a height. A full page is never rewritten when
+// more actions are added.
 type DueList struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Dues          []*Due                 `protobuf:"bytes,1,rep,name=dues,proto3" json:"dues,omitempty"`    // at most 256
-	Pages         uint32                 `protobuf:"varint,2,opt,name=pages,proto3" json:"pages,omitempty"` // first page only: how many there are
+	Dues          []*Due                 `protobuf:"bytes,1,rep,name=dues,proto3" json:"dues,omitempty"`    // At most 256.
+	Pages         uint32                 `protobuf:"varint,2,opt,name=pages,proto3" json:"pages,omitempty"` // The number of pages. Set only on the first page.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -994,7 +1000,8 @@ func (x *DueList) GetPages() uint32 {
 	return 0
 }
 
-// DueCursor is the first page that is not done, when a block left some to the next.
+// DueCursor points to the first unprocessed page when a block has deferred some pages to the next
+// block.
 type DueCursor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Height        uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
@@ -1047,14 +1054,14 @@ func (x *DueCursor) GetPage() uint32 {
 	return 0
 }
 
-// Anchor is the last log checkpoint of an orchestrator.
+// Anchor is an orchestrator's latest anchored log checkpoint.
 type Anchor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Root          []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`
-	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`        // of the block
-	Checkpoint    []byte                 `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // the signed note
+	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`        // Height of the block that anchored it.
+	Checkpoint    []byte                 `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // The signed note.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1127,7 +1134,7 @@ func (x *Anchor) GetCheckpoint() []byte {
 type ValidatorSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
-	Validators    []*Validator           `protobuf:"bytes,2,rep,name=validators,proto3" json:"validators,omitempty"` // by key
+	Validators    []*Validator           `protobuf:"bytes,2,rep,name=validators,proto3" json:"validators,omitempty"` // Ordered by key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1176,17 +1183,17 @@ func (x *ValidatorSet) GetValidators() []*Validator {
 	return nil
 }
 
-// Supply is where all the money is. The sum never changes but for burned, which is part of it.
+// Supply accounts for all funds. The total is constant, because it includes the burned funds.
 type Supply struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Total           uint64                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
 	Balances        uint64                 `protobuf:"varint,2,opt,name=balances,proto3" json:"balances,omitempty"`
-	Stakes          uint64                 `protobuf:"varint,3,opt,name=stakes,proto3" json:"stakes,omitempty"` // and what is unbonding
+	Stakes          uint64                 `protobuf:"varint,3,opt,name=stakes,proto3" json:"stakes,omitempty"` // Includes unbonding funds.
 	Escrows         uint64                 `protobuf:"varint,4,opt,name=escrows,proto3" json:"escrows,omitempty"`
-	Penalties       uint64                 `protobuf:"varint,5,opt,name=penalties,proto3" json:"penalties,omitempty"` // frozen
+	Penalties       uint64                 `protobuf:"varint,5,opt,name=penalties,proto3" json:"penalties,omitempty"` // Slashed funds that are still frozen.
 	Treasury        uint64                 `protobuf:"varint,6,opt,name=treasury,proto3" json:"treasury,omitempty"`
 	Burned          uint64                 `protobuf:"varint,7,opt,name=burned,proto3" json:"burned,omitempty"`
-	SlashedInWindow uint64                 `protobuf:"varint,8,opt,name=slashed_in_window,json=slashedInWindow,proto3" json:"slashed_in_window,omitempty"` // for the correlation penalty
+	SlashedInWindow uint64                 `protobuf:"varint,8,opt,name=slashed_in_window,json=slashedInWindow,proto3" json:"slashed_in_window,omitempty"` // Used to compute the correlation penalty.
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1277,13 +1284,13 @@ func (x *Supply) GetSlashedInWindow() uint64 {
 	return 0
 }
 
-// TrieProof proves what the trie holds under a key, or that it holds nothing there.
+// TrieProof proves the value of a key in the state trie, or the key's absence.
 type TrieProof struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Key            []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                           // hashed
-	Value          []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                       // empty: nothing
-	Siblings       [][]byte               `protobuf:"bytes,3,rep,name=siblings,proto3" json:"siblings,omitempty"`                 // from the root down; an empty one is an empty subtree
-	OtherKey       []byte                 `protobuf:"bytes,4,opt,name=other_key,json=otherKey,proto3" json:"other_key,omitempty"` // of the leaf that lies where the key would; only when nothing is there
+	Key            []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                           // The hashed key.
+	Value          []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                       // Empty if the key is absent.
+	Siblings       [][]byte               `protobuf:"bytes,3,rep,name=siblings,proto3" json:"siblings,omitempty"`                 // Sibling hashes from the root downwards. An empty entry is an empty subtree.
+	OtherKey       []byte                 `protobuf:"bytes,4,opt,name=other_key,json=otherKey,proto3" json:"other_key,omitempty"` // If the key is absent, the key of the leaf that occupies its path.
 	OtherValueHash []byte                 `protobuf:"bytes,5,opt,name=other_value_hash,json=otherValueHash,proto3" json:"other_value_hash,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1354,12 +1361,13 @@ func (x *TrieProof) GetOtherValueHash() []byte {
 	return nil
 }
 
-// AccountProof lets someone who knows only genesis and the validators check an account.
+// AccountProof proves an account's state to a verifier that knows only the genesis and the
+// validators.
 type AccountProof struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // an encoded Header
-	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // an encoded Certificate
-	Account       []byte                 `protobuf:"bytes,3,opt,name=account,proto3" json:"account,omitempty"`         // key
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // An encoded Header.
+	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // An encoded Certificate.
+	Account       []byte                 `protobuf:"bytes,3,opt,name=account,proto3" json:"account,omitempty"`         // The account's key.
 	Proof         *TrieProof             `protobuf:"bytes,4,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1423,11 +1431,11 @@ func (x *AccountProof) GetProof() *TrieProof {
 	return nil
 }
 
-// ValidatorsProof proves which validators follow a block that those before them agreed on.
+// ValidatorsProof proves the validator set in force after a block that the previous set committed.
 type ValidatorsProof struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // an encoded Header
-	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // an encoded Certificate
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // An encoded Header.
+	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // An encoded Certificate.
 	Proof         *TrieProof             `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,7 +4,8 @@
 // 	protoc        (unknown)
 // source: shardy/ledger/v1/sync.proto
 
-// What orchestrators say to each other over libp2p streams and gossip. Every message is bounded before it is decoded.
+// The messages that orchestrators exchange over libp2p streams and gossip. The size of every
+// message is checked before it is decoded.
 
 package ledgerv1
 
@@ -81,10 +82,10 @@ func (SyncCode) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_sync_proto_rawDescGZIP(), []int{0}
 }
 
-// TransactionBatch is a message of topic shardy.blockchain.transactions.v1.
+// TransactionBatch is published on the topic shardy.blockchain.transactions.v1.
 type TransactionBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Transactions  [][]byte               `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"` // encoded SignedTransactions, at most 64
+	Transactions  [][]byte               `protobuf:"bytes,1,rep,name=transactions,proto3" json:"transactions,omitempty"` // At most 64 encoded SignedTransactions.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -126,11 +127,11 @@ func (x *TransactionBatch) GetTransactions() [][]byte {
 	return nil
 }
 
-// BlockAnnounce is a message of topic shardy.block.announce.v1.
+// BlockAnnounce is published on the topic shardy.block.announce.v1.
 type BlockAnnounce struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // an encoded Header
-	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // an encoded Certificate
+	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // An encoded Header.
+	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // An encoded Certificate.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -179,18 +180,18 @@ func (x *BlockAnnounce) GetCertificate() []byte {
 	return nil
 }
 
-// Presence is a message of topic shardy.presence.v1.
+// Presence announces a running orchestrator. It is published on the topic shardy.presence.v1.
 type Presence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // ascending
+	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // Increases with each announcement.
 	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`
-	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`           // the orchestrator's ed25519 key
-	Idle          []uint32               `protobuf:"varint,6,rep,packed,name=idle,proto3" json:"idle,omitempty"` // willing workers by tier, 1 to 3
+	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`           // The orchestrator's ed25519 public key.
+	Idle          []uint32               `protobuf:"varint,6,rep,packed,name=idle,proto3" json:"idle,omitempty"` // Number of idle workers in each of the tiers 1 to 3.
 	FreeCredits   uint64                 `protobuf:"varint,7,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"`
 	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	Addresses     []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"` // multiaddrs
+	Addresses     []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"` // Multiaddrs.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -288,7 +289,7 @@ func (x *Presence) GetAddresses() []string {
 	return nil
 }
 
-// BlockRequest is the first message of a stream /shardy/blocks/sync/1.0.0.
+// BlockRequest is the first message on a /shardy/blocks/sync/1.0.0 stream.
 type BlockRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -425,9 +426,9 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 
 type RangeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`                         // height
-	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`                       // at most 128
-	MaxBytes      uint32                 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // at most 4 MiB
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`                         // Height of the first block.
+	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`                       // At most 128.
+	MaxBytes      uint32                 `protobuf:"varint,3,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"` // At most 4 MiB.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -483,10 +484,10 @@ func (x *RangeRequest) GetMaxBytes() uint32 {
 	return 0
 }
 
-// ChangesRequest asks how the validators became those of today.
+// ChangesRequest asks for the changes that lead to the current validator set.
 type ChangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	AfterVersion  uint64                 `protobuf:"varint,1,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // of the set that is known
+	AfterVersion  uint64                 `protobuf:"varint,1,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // Version of the validator set that the requester already knows.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -528,7 +529,8 @@ func (x *ChangesRequest) GetAfterVersion() uint64 {
 	return 0
 }
 
-// BlockResponse answers: one status, or blocks in order and then an end, or changes.
+// BlockResponse answers a BlockRequest. The answer is one status, or blocks in order followed by an
+// end code, or validator changes.
 type BlockResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -643,10 +645,10 @@ func (*BlockResponse_End) isBlockResponse_Kind() {}
 
 func (*BlockResponse_Changes) isBlockResponse_Kind() {}
 
-// ValidatorChanges are in order, without a gap.
+// ValidatorChanges lists consecutive changes of the validator set, in order.
 type ValidatorChanges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*ValidatorsProof     `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // at most 64
+	Changes       []*ValidatorsProof     `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // At most 64.
 	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -700,9 +702,9 @@ type ChainStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Height         uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
 	Hash           []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
-	LowHeight      uint64                 `protobuf:"varint,3,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // first block that is kept
-	SnapshotHeight uint64                 `protobuf:"varint,4,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // 0: none
-	Genesis        []byte                 `protobuf:"bytes,5,opt,name=genesis,proto3" json:"genesis,omitempty"`                                      // hash
+	LowHeight      uint64                 `protobuf:"varint,3,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // Height of the oldest block that is retained.
+	SnapshotHeight uint64                 `protobuf:"varint,4,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // 0 if there is no snapshot.
+	Genesis        []byte                 `protobuf:"bytes,5,opt,name=genesis,proto3" json:"genesis,omitempty"`                                      // Hash of the genesis block.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -772,7 +774,7 @@ func (x *ChainStatus) GetGenesis() []byte {
 	return nil
 }
 
-// SnapshotRequest is the first message of a stream /shardy/state/snapshot/1.0.0.
+// SnapshotRequest is the first message on a /shardy/state/snapshot/1.0.0 stream.
 type SnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -1041,11 +1043,12 @@ func (*SnapshotResponse_Chunk) isSnapshotResponse_Kind() {}
 
 func (*SnapshotResponse_End) isSnapshotResponse_Kind() {}
 
-// SnapshotManifest describes the state after one block. Its header's state root is what the entries must lead to.
+// SnapshotManifest describes the state after one block. The entries must hash to the state root in
+// the block's header.
 type SnapshotManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Block         *CertifiedBlock        `protobuf:"bytes,1,opt,name=block,proto3" json:"block,omitempty"`
-	Chunks        [][]byte               `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"` // SHA-256 of each, at most 65,536
+	Chunks        [][]byte               `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"` // SHA-256 of each chunk. At most 65,536.
 	Entries       uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1102,7 +1105,7 @@ func (x *SnapshotManifest) GetEntries() uint64 {
 	return 0
 }
 
-// SnapshotChunk holds entries of the trie in the order of their hashed keys, 1 MiB at most.
+// SnapshotChunk holds at most 1 MiB of trie entries, ordered by hashed key.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
@@ -1157,7 +1160,7 @@ func (x *SnapshotChunk) GetEntries() []*SnapshotEntry {
 
 type SnapshotEntry struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // hashed
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"` // The hashed key.
 	Value         []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

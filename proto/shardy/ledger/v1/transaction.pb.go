@@ -4,10 +4,12 @@
 // 	protoc        (unknown)
 // source: shardy/ledger/v1/transaction.proto
 
-// The ledger that orchestrators share: who earned what, agreed on by validators that distrust each other.
+// The ledger that orchestrators share. It records earnings and stakes, and validators that do not
+// trust each other agree on it.
 //
-// Money is in micro-units. Keys are ed25519 public keys of 32 bytes, signatures have 64, digests are SHA-256. What is
-// signed is the stored bytes of a message, behind a domain tag: messages are never encoded again to be verified.
+// Amounts are in micro-units. Keys are 32-byte ed25519 public keys, signatures have 64 bytes, and
+// digests are SHA-256. A signature covers a domain tag followed by the stored bytes of a message,
+// so a message is never re-encoded for verification.
 
 package ledgerv1
 
@@ -27,11 +29,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// SignedTransaction is what travels and what a block holds. Its id is the SHA-256 of body.
+// SignedTransaction is a transaction as it is transmitted and stored in blocks. Its id is the
+// SHA-256 of body.
 type SignedTransaction struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // an encoded Transaction
-	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"` // by the sender over "shardy/transaction/v1\0" and body
+	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // An encoded Transaction.
+	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"` // The sender's signature over "shardy/transaction/v1\0" and body.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -81,12 +84,14 @@ func (x *SignedTransaction) GetSignature() []byte {
 }
 
 type Transaction struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ChainId       string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
-	Sender        []byte                 `protobuf:"bytes,2,opt,name=sender,proto3" json:"sender,omitempty"`
-	Salt          []byte                 `protobuf:"bytes,3,opt,name=salt,proto3" json:"salt,omitempty"`                                // 16 bytes: makes the id unique
-	ValidUntil    uint64                 `protobuf:"varint,4,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"` // height of the last block that may hold it; at most the window above the present one
-	Actions       []*Action              `protobuf:"bytes,5,rep,name=actions,proto3" json:"actions,omitempty"`                          // 1 to 64, all or none
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	ChainId string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
+	Sender  []byte                 `protobuf:"bytes,2,opt,name=sender,proto3" json:"sender,omitempty"`
+	Salt    []byte                 `protobuf:"bytes,3,opt,name=salt,proto3" json:"salt,omitempty"` // 16 bytes that make the id unique.
+	// Height of the last block that may include the transaction. At most Params.window_blocks above
+	// the current height.
+	ValidUntil    uint64    `protobuf:"varint,4,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
+	Actions       []*Action `protobuf:"bytes,5,rep,name=actions,proto3" json:"actions,omitempty"` // 1 to 64 actions, applied atomically.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -450,7 +455,8 @@ func (x *Transfer) GetAmount() uint64 {
 	return 0
 }
 
-// StakeSet binds money of the balance until the stake is this high. It never lowers a stake: Unstake does.
+// StakeSet moves funds from the balance until the stake reaches this amount. It never lowers a
+// stake; use Unstake for that.
 type StakeSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stake         uint64                 `protobuf:"varint,1,opt,name=stake,proto3" json:"stake,omitempty"`
@@ -495,7 +501,8 @@ func (x *StakeSet) GetStake() uint64 {
 	return 0
 }
 
-// Unstake takes money out of the stake. It can be slashed until it is released, unbonding_blocks later.
+// Unstake withdraws funds from the stake. They can still be slashed until they are released,
+// unbonding_blocks later.
 type Unstake struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
@@ -540,7 +547,7 @@ func (x *Unstake) GetAmount() uint64 {
 	return 0
 }
 
-// Unjail ends a jail whose time is over.
+// Unjail releases the sender from jail once its term has ended.
 type Unjail struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -577,7 +584,7 @@ func (*Unjail) Descriptor() ([]byte, []int) {
 	return file_shardy_ledger_v1_transaction_proto_rawDescGZIP(), []int{6}
 }
 
-// JobEscrow locks money of the sender for one job, which it alone settles.
+// JobEscrow locks some of the sender's funds for one job. Only the sender can settle that job.
 type JobEscrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -630,7 +637,8 @@ func (x *JobEscrow) GetAmount() uint64 {
 	return 0
 }
 
-// Result is one replica as its worker signed it (actors/proof, Statement), without what all replicas of a job share.
+// Result is one replica's result as its worker signed it (see Statement in the Go package
+// actors/proof), without the fields that all replicas of the job share.
 type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
@@ -638,7 +646,7 @@ type Result struct {
 	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
 	Status        v1.ResultStatus        `protobuf:"varint,4,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Output        []byte                 `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"` // SHA-256
+	Output        []byte                 `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"` // SHA-256 of the output.
 	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -723,20 +731,24 @@ func (x *Result) GetAttestation() []byte {
 	return nil
 }
 
-// Decision is what a job's orchestrator decided, with the signed results it decided from.
+// Decision is an orchestrator's verdict on a job, with the signed results on which it is based.
 type Decision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
-	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`     // SHA-256
-	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256
-	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // canonical (actors/proof, Checksum)
+	Module        []byte                 `protobuf:"bytes,2,opt,name=module,proto3" json:"module,omitempty"`     // SHA-256 of the module.
+	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256 of the input.
+	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/proof).
 	Basis         v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
 	Agreeing      []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`
 	Contradicted  []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"`
 	PolicyVersion uint64                 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"`
-	LogSize       uint64                 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`        // of a checkpoint of the orchestrator's log that holds the verdict; 0: none yet
-	Referee       bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`                      // the sender has computed the job itself and got this checksum
-	FirstSlot     uint32                 `protobuf:"varint,11,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // of the round that was decided: a requeue takes the voice from results of slots before it
+	// Size of a checkpoint of the orchestrator's log that includes the verdict, or 0 if there is none
+	// yet.
+	LogSize uint64 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`
+	Referee bool   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"` // The sender computed the job itself and obtained this checksum.
+	// The first slot of the decided round. Results of earlier slots predate a requeue and do not
+	// count as votes.
+	FirstSlot     uint32 `protobuf:"varint,11,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -848,11 +860,13 @@ func (x *Decision) GetFirstSlot() uint32 {
 	return 0
 }
 
-// Settlement pays the agreeing workers out of the sender's escrow for the job.
+// Settlement pays the agreeing workers from the sender's escrow for the job.
 type Settlement struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Decision      *Decision              `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"` // without contradicted results: they are a Slash
-	Price         uint64                 `protobuf:"varint,2,opt,name=price,proto3" json:"price,omitempty"`      // of each agreeing replica, before its multiplier; the escrow bounds the sum
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Decision *Decision              `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"` // Omits contradicted results, which are sent in a Slash.
+	// Price per agreeing replica, before the worker's multiplier is applied. The escrow limits the
+	// total.
+	Price         uint64 `protobuf:"varint,2,opt,name=price,proto3" json:"price,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -901,7 +915,8 @@ func (x *Settlement) GetPrice() uint64 {
 	return 0
 }
 
-// Refund gives the escrow of a job back to its sender, claim_blocks later: until then a Settlement still wins.
+// Refund returns a job's escrow to the sender after claim_blocks. Until then, a Settlement takes
+// precedence.
 type Refund struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -954,7 +969,8 @@ func (x *Refund) GetReason() v1.DeadLetterReason {
 	return v1.DeadLetterReason(0)
 }
 
-// Slash punishes the contradicted workers of a decision. The penalty is frozen for appeal_blocks.
+// Slash penalises the contradicted workers of a decision. The penalty stays frozen for
+// appeal_blocks.
 type Slash struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Decision      *Decision              `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"`
@@ -999,7 +1015,7 @@ func (x *Slash) GetDecision() *Decision {
 	return nil
 }
 
-// Equivocation is two signed statements of one key that cannot both be meant.
+// Equivocation is evidence that one key signed two conflicting statements.
 type Equivocation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -1098,7 +1114,7 @@ func (*Equivocation_Checkpoints) isEquivocation_Kind() {}
 
 func (*Equivocation_Results) isEquivocation_Kind() {}
 
-// VotePair is two commit votes of one validator for different blocks of one height and view.
+// VotePair is two commit votes of one validator for different blocks at the same height and view.
 type VotePair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Validator     []byte                 `protobuf:"bytes,1,opt,name=validator,proto3" json:"validator,omitempty"`
@@ -1159,14 +1175,15 @@ func (x *VotePair) GetSecond() *Vote {
 	return nil
 }
 
-// Vote is a validator's commit to a block. It signs "shardy/vote/v1\0", the chain id behind its length (two bytes), height
-// (8), view (8), block (32), metadata (32) and validators_version (8), numbers big endian.
+// Vote is a validator's commit vote for a block. The signature covers "shardy/vote/v1\0", the
+// length of the chain id (2 bytes), the chain id, height (8 bytes), view (8), block (32), metadata
+// (32) and validators_version (8). Numbers are big-endian.
 type Vote struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Height            uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
 	View              uint64                 `protobuf:"varint,2,opt,name=view,proto3" json:"view,omitempty"`
-	Block             []byte                 `protobuf:"bytes,3,opt,name=block,proto3" json:"block,omitempty"`       // hash
-	Metadata          []byte                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"` // SHA-256 of the engine's own
+	Block             []byte                 `protobuf:"bytes,3,opt,name=block,proto3" json:"block,omitempty"`       // The block's hash.
+	Metadata          []byte                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"` // SHA-256 of the consensus engine's private data.
 	ValidatorsVersion uint64                 `protobuf:"varint,5,opt,name=validators_version,json=validatorsVersion,proto3" json:"validators_version,omitempty"`
 	Signature         []byte                 `protobuf:"bytes,6,opt,name=signature,proto3" json:"signature,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -1245,11 +1262,12 @@ func (x *Vote) GetSignature() []byte {
 	return nil
 }
 
-// CheckpointPair is two signed checkpoints of one orchestrator's log with one size and different roots.
+// CheckpointPair is two signed checkpoints of one orchestrator's log with the same size and
+// different roots.
 type CheckpointPair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
-	First         []byte                 `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"` // a signed note, at most 1 KiB
+	First         []byte                 `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"` // A signed note of at most 1 KiB.
 	Second        []byte                 `protobuf:"bytes,3,opt,name=second,proto3" json:"second,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1306,7 +1324,7 @@ func (x *CheckpointPair) GetSecond() []byte {
 	return nil
 }
 
-// ResultPair is two attestations of one worker for one token with different checksums.
+// ResultPair is two attestations of one worker with the same token and different checksums.
 type ResultPair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -1383,10 +1401,11 @@ func (x *ResultPair) GetSecond() *Result {
 	return nil
 }
 
-// LogAnchor keeps the sender's latest log checkpoint, so that it cannot be denied later.
+// LogAnchor records the sender's latest log checkpoint, so that the sender cannot repudiate it
+// later.
 type LogAnchor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checkpoint    []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // a signed note, at most 1 KiB
+	Checkpoint    []byte                 `protobuf:"bytes,1,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed note of at most 1 KiB.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1430,10 +1449,10 @@ func (x *LogAnchor) GetCheckpoint() []byte {
 
 type Validator struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`             // signs votes; also the account that its stake is in
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`           // at most 64 characters
-	Peer          []byte                 `protobuf:"bytes,3,opt,name=peer,proto3" json:"peer,omitempty"`           // libp2p peer id
-	Addresses     []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"` // multiaddrs, at most 8
+	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`             // The key that signs votes. Its account holds the validator's stake.
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`           // At most 64 characters.
+	Peer          []byte                 `protobuf:"bytes,3,opt,name=peer,proto3" json:"peer,omitempty"`           // The libp2p peer id.
+	Addresses     []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"` // At most 8 multiaddrs.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1496,11 +1515,12 @@ func (x *Validator) GetAddresses() []string {
 	return nil
 }
 
-// ValidatorChange replaces the set of validators. A quorum of the present ones must sign it.
+// ValidatorChange changes the validator set. A quorum of the current validators must sign it.
 type ValidatorChange struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // an encoded ValidatorChangeBody
-	Approvals     []*ValidatorSignature  `protobuf:"bytes,2,rep,name=approvals,proto3" json:"approvals,omitempty"` // over "shardy/validators/v1\0", the chain id behind its length, and body
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Body  []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded ValidatorChangeBody.
+	// Signatures over "shardy/validators/v1\0", the length-prefixed chain id, and body.
+	Approvals     []*ValidatorSignature `protobuf:"bytes,2,rep,name=approvals,proto3" json:"approvals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1551,9 +1571,9 @@ func (x *ValidatorChange) GetApprovals() []*ValidatorSignature {
 
 type ValidatorChangeBody struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // of the set that it makes: the present one plus one
-	Add           []*Validator           `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`          // one with a key that is there replaces it
-	Remove        [][]byte               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`    // keys
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // Version of the resulting set, which is the current version plus one.
+	Add           []*Validator           `protobuf:"bytes,2,rep,name=add,proto3" json:"add,omitempty"`          // An entry replaces an existing validator with the same key.
+	Remove        [][]byte               `protobuf:"bytes,3,rep,name=remove,proto3" json:"remove,omitempty"`    // Keys of the validators to remove.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1609,11 +1629,12 @@ func (x *ValidatorChangeBody) GetRemove() [][]byte {
 	return nil
 }
 
-// SlashVoid gives a frozen penalty back. A quorum of the validators must sign it.
+// SlashVoid returns a frozen penalty to the worker. A quorum of the validators must sign it.
 type SlashVoid struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // an encoded SlashVoidBody
-	Approvals     []*ValidatorSignature  `protobuf:"bytes,2,rep,name=approvals,proto3" json:"approvals,omitempty"` // over "shardy/void/v1\0", the chain id behind its length, and body
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Body  []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded SlashVoidBody.
+	// Signatures over "shardy/void/v1\0", the length-prefixed chain id, and body.
+	Approvals     []*ValidatorSignature `protobuf:"bytes,2,rep,name=approvals,proto3" json:"approvals,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1664,7 +1685,7 @@ func (x *SlashVoid) GetApprovals() []*ValidatorSignature {
 
 type SlashVoidBody struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // who had it slashed
+	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator that submitted the slash.
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
 	unknownFields protoimpl.UnknownFields

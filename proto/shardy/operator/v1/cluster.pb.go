@@ -25,10 +25,10 @@ type MoveReason int32
 
 const (
 	MoveReason_MOVE_REASON_UNSPECIFIED MoveReason = 0
-	MoveReason_MOVE_REASON_FREE        MoveReason = 1 // nobody had it
-	MoveReason_MOVE_REASON_LOST        MoveReason = 2 // its owner did not answer
-	MoveReason_MOVE_REASON_LEFT        MoveReason = 3 // its owner drained or ended
-	MoveReason_MOVE_REASON_BALANCED    MoveReason = 4 // a process joined that it falls to
+	MoveReason_MOVE_REASON_FREE        MoveReason = 1 // The shard had no owner.
+	MoveReason_MOVE_REASON_LOST        MoveReason = 2 // The owner stopped responding.
+	MoveReason_MOVE_REASON_LEFT        MoveReason = 3 // The owner was drained or shut down.
+	MoveReason_MOVE_REASON_BALANCED    MoveReason = 4 // The shard was rebalanced to a member that had joined.
 )
 
 // Enum value maps for MoveReason.
@@ -112,15 +112,18 @@ func (*GetClusterRequest) Descriptor() ([]byte, []int) {
 	return file_shardy_operator_v1_cluster_proto_rawDescGZIP(), []int{0}
 }
 
-// GetClusterResponse is the cluster as one process sees it: what only the others know is left out.
+// GetClusterResponse is the responding process's view of the cluster. It omits information that
+// only other members have.
 type GetClusterResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`       // who answers
-	Member        bool                   `protobuf:"varint,2,opt,name=member,proto3" json:"member,omitempty"`  // it works as a member: it has joined, has not left, and is not isolated from the log or the others
-	Members       []*ClusterMember       `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"` // oldest first
-	Shards        []*ClusterShard        `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`   // all, by number
-	Counters      *ClusterCounters       `protobuf:"bytes,5,opt,name=counters,proto3" json:"counters,omitempty"`
-	Moves         []*ClusterMove         `protobuf:"bytes,6,rep,name=moves,proto3" json:"moves,omitempty"` // the last ones, newest first
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"` // Name of the responding process.
+	// The responding process is an active member: it has joined, has not left, and is not isolated
+	// from the log or the other members.
+	Member        bool             `protobuf:"varint,2,opt,name=member,proto3" json:"member,omitempty"`
+	Members       []*ClusterMember `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"` // Oldest first.
+	Shards        []*ClusterShard  `protobuf:"bytes,4,rep,name=shards,proto3" json:"shards,omitempty"`   // All shards, ordered by number.
+	Counters      *ClusterCounters `protobuf:"bytes,5,opt,name=counters,proto3" json:"counters,omitempty"`
+	Moves         []*ClusterMove   `protobuf:"bytes,6,rep,name=moves,proto3" json:"moves,omitempty"` // The most recent shard moves, newest first.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -198,22 +201,25 @@ func (x *GetClusterResponse) GetMoves() []*ClusterMove {
 }
 
 type ClusterMember struct {
-	state            protoimpl.MessageState `protogen:"open.v1"`
-	Node             string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	Run              uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`                                                      // tells a restart from the run before
-	Url              string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                                                       // of its API
-	PeerId           string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`                                   // libp2p's
-	SinceUs          int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`                               // it joined
-	Doubted          bool                   `protobuf:"varint,6,opt,name=doubted,proto3" json:"doubted,omitempty"`                                              // somebody does not hear it, and it has not answered yet
-	DoubtedBy        string                 `protobuf:"bytes,7,opt,name=doubted_by,json=doubtedBy,proto3" json:"doubted_by,omitempty"`                          // node
-	Heard            bool                   `protobuf:"varint,8,opt,name=heard,proto3" json:"heard,omitempty"`                                                  // by who answers; true for itself
-	Works            bool                   `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`                                                  // it has workers
-	Workers          *uint32                `protobuf:"varint,10,opt,name=workers,proto3,oneof" json:"workers,omitempty"`                                       // how many, if who answers knows
-	Shards           uint32                 `protobuf:"varint,11,opt,name=shards,proto3" json:"shards,omitempty"`                                               // that it has
-	Ledger           bool                   `protobuf:"varint,12,opt,name=ledger,proto3" json:"ledger,omitempty"`                                               // it speaks for all on the ledger
-	Draining         bool                   `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`                                           // it hands over and leaves
-	Lean             bool                   `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`                                                   // it keeps no lists, screens and proofs: others answer for it
-	LogUnavailableMs uint64                 `protobuf:"varint,15,opt,name=log_unavailable_ms,json=logUnavailableMs,proto3" json:"log_unavailable_ms,omitempty"` // for how long it has been unable to reach the event log; 0: it reaches the log
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Node      string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Run       uint64                 `protobuf:"varint,2,opt,name=run,proto3" json:"run,omitempty"`                             // Distinguishes a restarted process from its predecessor.
+	Url       string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`                              // URL of the member's API.
+	PeerId    string                 `protobuf:"bytes,4,opt,name=peer_id,json=peerId,proto3" json:"peer_id,omitempty"`          // The libp2p peer id.
+	SinceUs   int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`      // Time at which the member joined.
+	Doubted   bool                   `protobuf:"varint,6,opt,name=doubted,proto3" json:"doubted,omitempty"`                     // Another member misses this member's heartbeats and suspects it, and it has not responded yet.
+	DoubtedBy string                 `protobuf:"bytes,7,opt,name=doubted_by,json=doubtedBy,proto3" json:"doubted_by,omitempty"` // Name of the member that suspects this one.
+	// The responding process receives this member's heartbeats. Always true for the responding
+	// process itself.
+	Heard    bool    `protobuf:"varint,8,opt,name=heard,proto3" json:"heard,omitempty"`
+	Works    bool    `protobuf:"varint,9,opt,name=works,proto3" json:"works,omitempty"`            // The member has workers.
+	Workers  *uint32 `protobuf:"varint,10,opt,name=workers,proto3,oneof" json:"workers,omitempty"` // Number of connected workers, if the responding process knows it.
+	Shards   uint32  `protobuf:"varint,11,opt,name=shards,proto3" json:"shards,omitempty"`         // Number of shards that the member owns.
+	Ledger   bool    `protobuf:"varint,12,opt,name=ledger,proto3" json:"ledger,omitempty"`         // The member represents the cluster on the ledger.
+	Draining bool    `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`     // The member is handing over its work in order to leave.
+	Lean     bool    `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`             // The member keeps no lists, dashboard or proofs. Other members serve those requests.
+	// How long the member has been unable to reach the event log. 0 if it can reach the log.
+	LogUnavailableMs uint64 `protobuf:"varint,15,opt,name=log_unavailable_ms,json=logUnavailableMs,proto3" json:"log_unavailable_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -356,10 +362,10 @@ func (x *ClusterMember) GetLogUnavailableMs() uint64 {
 type ClusterShard struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint32                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`              // node; empty: nobody has taken it yet
-	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`             // revision of the newest ShardTaken
-	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`                // node that it is on its way to; empty: it stays
-	Entities      *uint32                `protobuf:"varint,5,opt,name=entities,proto3,oneof" json:"entities,omitempty"` // in memory, if who answers knows
+	Owner         string                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`              // Name of the owning member. Empty if the shard has never been taken.
+	Epoch         uint64                 `protobuf:"varint,3,opt,name=epoch,proto3" json:"epoch,omitempty"`             // Revision of the shard's latest ShardTaken fact.
+	Next          string                 `protobuf:"bytes,4,opt,name=next,proto3" json:"next,omitempty"`                // The member to which the shard is moving. Empty if it is not moving.
+	Entities      *uint32                `protobuf:"varint,5,opt,name=entities,proto3,oneof" json:"entities,omitempty"` // Number of entities in memory, if the responding process knows it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -429,13 +435,13 @@ func (x *ClusterShard) GetEntities() uint32 {
 	return 0
 }
 
-// ClusterCounters count what the process that answers has seen since it started.
+// ClusterCounters counts the events that the responding process has observed since it started.
 type ClusterCounters struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	SinceUs           int64                  `protobuf:"varint,1,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
-	Takeovers         uint64                 `protobuf:"varint,2,opt,name=takeovers,proto3" json:"takeovers,omitempty"`                                            // shards that were taken from a process that did not answer
-	Moved             uint64                 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`                                                    // shards that were handed over
-	LateWritesRefused uint64                 `protobuf:"varint,4,opt,name=late_writes_refused,json=lateWritesRefused,proto3" json:"late_writes_refused,omitempty"` // appends of a process that no longer had the shard
+	Takeovers         uint64                 `protobuf:"varint,2,opt,name=takeovers,proto3" json:"takeovers,omitempty"`                                            // Shards that were taken from an unresponsive member.
+	Moved             uint64                 `protobuf:"varint,3,opt,name=moved,proto3" json:"moved,omitempty"`                                                    // Shards that were handed over.
+	LateWritesRefused uint64                 `protobuf:"varint,4,opt,name=late_writes_refused,json=lateWritesRefused,proto3" json:"late_writes_refused,omitempty"` // Appends that were refused because the writer no longer owned the shard.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -501,11 +507,11 @@ func (x *ClusterCounters) GetLateWritesRefused() uint64 {
 type ClusterMove struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Shard         uint32                 `protobuf:"varint,1,opt,name=shard,proto3" json:"shard,omitempty"`
-	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // node; empty: nobody had it
+	From          string                 `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"` // The previous owner. Empty if the shard had none.
 	To            string                 `protobuf:"bytes,3,opt,name=to,proto3" json:"to,omitempty"`
 	AtUs          int64                  `protobuf:"varint,4,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	Reason        MoveReason             `protobuf:"varint,5,opt,name=reason,proto3,enum=shardy.operator.v1.MoveReason" json:"reason,omitempty"`
-	WaitedUs      int64                  `protobuf:"varint,6,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"` // orders for the shard waited for so long, if who answers knows
+	WaitedUs      int64                  `protobuf:"varint,6,opt,name=waited_us,json=waitedUs,proto3" json:"waited_us,omitempty"` // How long requests for the shard had to wait, if the responding process knows it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -628,8 +634,8 @@ func (x *DrainNodeRequest) GetNode() string {
 
 type DrainNodeResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shards        uint32                 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`   // that are handed over
-	Workers       uint32                 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"` // that are sent to other processes
+	Shards        uint32                 `protobuf:"varint,1,opt,name=shards,proto3" json:"shards,omitempty"`   // Number of shards that are being handed over.
+	Workers       uint32                 `protobuf:"varint,2,opt,name=workers,proto3" json:"workers,omitempty"` // Number of workers that are being redirected to other members.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -61,19 +61,19 @@ func (*GetLedgerRequest) Descriptor() ([]byte, []int) {
 type GetLedgerResponse struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	ChainId        string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
-	Genesis        []byte                 `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"` // hash of the header of block 0
+	Genesis        []byte                 `protobuf:"bytes,2,opt,name=genesis,proto3" json:"genesis,omitempty"` // Hash of the header of block 0.
 	Height         uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`
-	Block          []byte                 `protobuf:"bytes,4,opt,name=block,proto3" json:"block,omitempty"`                                          // hash of the last header
-	State          []byte                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`                                          // root after the last block
-	TimeUs         int64                  `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                         // of the last block
-	LowHeight      uint64                 `protobuf:"varint,7,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // of the first block that is kept here, beside genesis
-	SnapshotHeight uint64                 `protobuf:"varint,8,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // of the newest snapshot kept here; 0: none
+	Block          []byte                 `protobuf:"bytes,4,opt,name=block,proto3" json:"block,omitempty"`                                          // Hash of the latest header.
+	State          []byte                 `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`                                          // The state root after the latest block.
+	TimeUs         int64                  `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                         // Time of the latest block.
+	LowHeight      uint64                 `protobuf:"varint,7,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // Height of the oldest block that this node retains, apart from genesis.
+	SnapshotHeight uint64                 `protobuf:"varint,8,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // Height of this node's newest snapshot, or 0 if it has none.
 	Params         *v1.Params             `protobuf:"bytes,9,opt,name=params,proto3" json:"params,omitempty"`
 	Supply         *v1.Supply             `protobuf:"bytes,10,opt,name=supply,proto3" json:"supply,omitempty"`
 	Validators     *v1.ValidatorSet       `protobuf:"bytes,11,opt,name=validators,proto3" json:"validators,omitempty"`
 	Accounts       uint64                 `protobuf:"varint,12,opt,name=accounts,proto3" json:"accounts,omitempty"`
 	Consensus      *ConsensusStatus       `protobuf:"bytes,13,opt,name=consensus,proto3" json:"consensus,omitempty"`
-	Settlement     *SettlementStatus      `protobuf:"bytes,14,opt,name=settlement,proto3" json:"settlement,omitempty"` // unset: this orchestrator settles nothing
+	Settlement     *SettlementStatus      `protobuf:"bytes,14,opt,name=settlement,proto3" json:"settlement,omitempty"` // Unset if this orchestrator does not settle jobs.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -206,15 +206,15 @@ func (x *GetLedgerResponse) GetSettlement() *SettlementStatus {
 	return nil
 }
 
-// ConsensusStatus is this orchestrator's part in the making of blocks.
+// ConsensusStatus describes this orchestrator's part in producing blocks.
 type ConsensusStatus struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`          // starting, validator, observer or failed
-	Leader        []byte                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`      // key; empty when this one does not vote
-	Pending       uint64                 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`   // transactions accepted here that are in no block yet
-	Restarts      uint64                 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"` // of the ordering, since the start
-	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`    // why the engine gave up
-	Key           []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`            // of this orchestrator
+	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`          // One of starting, validator, observer and failed.
+	Leader        []byte                 `protobuf:"bytes,2,opt,name=leader,proto3" json:"leader,omitempty"`      // The leader's key. Empty if this orchestrator does not vote.
+	Pending       uint64                 `protobuf:"varint,3,opt,name=pending,proto3" json:"pending,omitempty"`   // Transactions that this node has accepted and that are not in a block yet.
+	Restarts      uint64                 `protobuf:"varint,4,opt,name=restarts,proto3" json:"restarts,omitempty"` // Restarts of the ordering protocol since the process started.
+	Failure       string                 `protobuf:"bytes,5,opt,name=failure,proto3" json:"failure,omitempty"`    // The error that stopped the consensus engine.
+	Key           []byte                 `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`            // This orchestrator's key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -291,23 +291,26 @@ func (x *ConsensusStatus) GetKey() []byte {
 	return nil
 }
 
-// SettlementStatus is how far this orchestrator's verdicts have become transactions.
+// SettlementStatus reports the progress of turning this orchestrator's verdicts into ledger
+// transactions.
 type SettlementStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // in the log, up to which all was heard
-	LogHead       uint64                 `protobuf:"varint,2,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"`
-	Paid          uint64                 `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`       // jobs
-	Refused       uint64                 `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // payments and slashes that the ledger refused for good
-	Unpaid        uint64                 `protobuf:"varint,5,opt,name=unpaid,proto3" json:"unpaid,omitempty"`   // verified jobs with too few attested results
-	Open          uint64                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`       // jobs that are not decided
-	Waiting       uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"` // payments and slashes that are in no transaction yet
-	Sent          uint64                 `protobuf:"varint,8,opt,name=sent,proto3" json:"sent,omitempty"`       // transactions on their way
-	Doubts        uint64                 `protobuf:"varint,9,opt,name=doubts,proto3" json:"doubts,omitempty"`   // slashes that wait for the referee
-	LastRefusal   string                 `protobuf:"bytes,10,opt,name=last_refusal,json=lastRefusal,proto3" json:"last_refusal,omitempty"`
-	Trouble       string                 `protobuf:"bytes,11,opt,name=trouble,proto3" json:"trouble,omitempty"`       // why payments wait, or why there are none any more; empty: they go on
-	Passed        uint64                 `protobuf:"varint,12,opt,name=passed,proto3" json:"passed,omitempty"`        // events from before the ledger's memory, which are not paid
-	Anchored      uint64                 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"`    // size of the log that the ledger has anchored
-	Unanchored    string                 `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"` // why the log is not anchored any more; empty: it is, or will be
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Position    uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // All events up to this log position have been processed.
+	LogHead     uint64                 `protobuf:"varint,2,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"`
+	Paid        uint64                 `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`       // Number of jobs paid.
+	Refused     uint64                 `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // Payments and slashes that the ledger refused permanently.
+	Unpaid      uint64                 `protobuf:"varint,5,opt,name=unpaid,proto3" json:"unpaid,omitempty"`   // Verified jobs that had too few attested results to be paid.
+	Open        uint64                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`       // Undecided jobs.
+	Waiting     uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"` // Payments and slashes that are not in a transaction yet.
+	Sent        uint64                 `protobuf:"varint,8,opt,name=sent,proto3" json:"sent,omitempty"`       // Transactions in flight.
+	Doubts      uint64                 `protobuf:"varint,9,opt,name=doubts,proto3" json:"doubts,omitempty"`   // Slashes that wait for the referee's confirmation.
+	LastRefusal string                 `protobuf:"bytes,10,opt,name=last_refusal,json=lastRefusal,proto3" json:"last_refusal,omitempty"`
+	Trouble     string                 `protobuf:"bytes,11,opt,name=trouble,proto3" json:"trouble,omitempty"` // The reason why payments are delayed or have stopped. Empty in normal operation.
+	// Events that were skipped without payment because they are older than the history that the
+	// ledger retains.
+	Passed        uint64 `protobuf:"varint,12,opt,name=passed,proto3" json:"passed,omitempty"`
+	Anchored      uint64 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"`    // Size of the log at the latest checkpoint that the ledger has anchored.
+	Unanchored    string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"` // The reason why the log is no longer being anchored. Empty in normal operation.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -478,7 +481,7 @@ func (*GetGenesisRequest) Descriptor() ([]byte, []int) {
 
 type GetGenesisResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Genesis       []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // an encoded shardy.ledger.v1.Genesis
+	Genesis       []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // An encoded shardy.ledger.v1.Genesis.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -651,7 +654,7 @@ type isGetProofRequest_Place interface {
 }
 
 type GetProofRequest_Account struct {
-	Account []byte `protobuf:"bytes,1,opt,name=account,proto3,oneof"` // key
+	Account []byte `protobuf:"bytes,1,opt,name=account,proto3,oneof"` // An account's key.
 }
 
 type GetProofRequest_Validators struct {
@@ -659,7 +662,7 @@ type GetProofRequest_Validators struct {
 }
 
 type GetProofRequest_Anchor struct {
-	Anchor []byte `protobuf:"bytes,3,opt,name=anchor,proto3,oneof"` // key of an orchestrator
+	Anchor []byte `protobuf:"bytes,3,opt,name=anchor,proto3,oneof"` // An orchestrator's key.
 }
 
 type GetProofRequest_Settled struct {
@@ -698,6 +701,7 @@ func (*GetProofRequest_Params) isGetProofRequest_Place() {}
 
 func (*GetProofRequest_Penalty) isGetProofRequest_Place() {}
 
+// JobPlace identifies a job's settlement or escrow entry in the state.
 type JobPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
@@ -750,6 +754,7 @@ func (x *JobPlace) GetJob() string {
 	return ""
 }
 
+// PenaltyPlace identifies a penalty entry in the state.
 type PenaltyPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
@@ -811,10 +816,12 @@ func (x *PenaltyPlace) GetJob() string {
 }
 
 type GetProofResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Header        []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // an encoded shardy.ledger.v1.Header
-	Certificate   []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // an encoded shardy.ledger.v1.Certificate; empty for genesis
-	Proof         *v1.TrieProof          `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`             // its value is an encoded message of shardy.ledger.v1, or empty: there is nothing
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Header      []byte                 `protobuf:"bytes,1,opt,name=header,proto3" json:"header,omitempty"`           // An encoded shardy.ledger.v1.Header.
+	Certificate []byte                 `protobuf:"bytes,2,opt,name=certificate,proto3" json:"certificate,omitempty"` // An encoded shardy.ledger.v1.Certificate. Empty for the genesis block.
+	// The proof's value is an encoded message of shardy.ledger.v1, or empty if the entry does not
+	// exist.
+	Proof         *v1.TrieProof `protobuf:"bytes,3,opt,name=proof,proto3" json:"proof,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -872,7 +879,7 @@ func (x *GetProofResponse) GetProof() *v1.TrieProof {
 
 type ListAccountsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	PageSize      uint32                 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // at most 500; 0: 50
+	PageSize      uint32                 `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // The default is 50, and the maximum is 500.
 	PageToken     string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -924,7 +931,7 @@ func (x *ListAccountsRequest) GetPageToken() string {
 
 type ListAccountsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Accounts      []*v1.Account          `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"` // in the order of the hashes of their keys
+	Accounts      []*v1.Account          `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"` // Ordered by the hash of the key.
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	Height        uint64                 `protobuf:"varint,3,opt,name=height,proto3" json:"height,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1057,7 +1064,7 @@ type GetBlockRequest_Height struct {
 }
 
 type GetBlockRequest_Hash struct {
-	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3,oneof"` // of its header; only the last 10,000 are found
+	Hash []byte `protobuf:"bytes,2,opt,name=hash,proto3,oneof"` // Hash of the block's header. Only the latest 10,000 blocks can be found by hash.
 }
 
 func (*GetBlockRequest_Height) isGetBlockRequest_Which() {}
@@ -1066,9 +1073,9 @@ func (*GetBlockRequest_Hash) isGetBlockRequest_Which() {}
 
 type GetBlockResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"` // of the header
+	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"` // Hash of the block's header.
 	Block         *v1.CertifiedBlock     `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"`
-	Receipts      []*v1.Receipt          `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"` // one for each transaction
+	Receipts      []*v1.Receipt          `protobuf:"bytes,3,rep,name=receipts,proto3" json:"receipts,omitempty"` // One receipt for each transaction.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1126,8 +1133,8 @@ func (x *GetBlockResponse) GetReceipts() []*v1.Receipt {
 
 type GetBlocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`   // height
-	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // at most 256; 0: 256
+	From          uint64                 `protobuf:"varint,1,opt,name=from,proto3" json:"from,omitempty"`   // Height of the first block.
+	Limit         uint32                 `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"` // The default and the maximum are 256.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1178,7 +1185,7 @@ func (x *GetBlocksRequest) GetLimit() uint32 {
 
 type GetBlocksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Blocks        []*GetBlockResponse    `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"` // at least one
+	Blocks        []*GetBlockResponse    `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"` // At least one block.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1222,8 +1229,8 @@ func (x *GetBlocksResponse) GetBlocks() []*GetBlockResponse {
 
 type ListBlocksRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`                     // height; 0: from the last one
-	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // at most 128; 0: 20
+	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`                     // Lists blocks below this height. 0 starts at the latest block.
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // The default is 20, and the maximum is 128.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1275,7 +1282,7 @@ func (x *ListBlocksRequest) GetPageSize() uint32 {
 type ListBlocksResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Blocks        []*BlockSummary        `protobuf:"bytes,1,rep,name=blocks,proto3" json:"blocks,omitempty"`
-	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // 0: there are no more
+	NextBefore    uint64                 `protobuf:"varint,2,opt,name=next_before,json=nextBefore,proto3" json:"next_before,omitempty"` // The value of before for the next page, or 0 on the last page.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1329,8 +1336,8 @@ type BlockSummary struct {
 	Hash          []byte                 `protobuf:"bytes,1,opt,name=hash,proto3" json:"hash,omitempty"`
 	Header        *v1.Header             `protobuf:"bytes,2,opt,name=header,proto3" json:"header,omitempty"`
 	Transactions  uint32                 `protobuf:"varint,3,opt,name=transactions,proto3" json:"transactions,omitempty"`
-	Failed        uint32                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`         // of them
-	Signatures    uint32                 `protobuf:"varint,5,opt,name=signatures,proto3" json:"signatures,omitempty"` // in the certificate
+	Failed        uint32                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`         // Number of transactions that failed.
+	Signatures    uint32                 `protobuf:"varint,5,opt,name=signatures,proto3" json:"signatures,omitempty"` // Number of signatures in the certificate.
 	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1496,16 +1503,16 @@ func (x *GetTransactionResponse) GetTransaction() *TransactionView {
 	return nil
 }
 
-// TransactionView is a transaction and what became of it.
+// TransactionView is a transaction and its outcome.
 type TransactionView struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Encoded       []byte                 `protobuf:"bytes,2,opt,name=encoded,proto3" json:"encoded,omitempty"` // SignedTransaction
+	Encoded       []byte                 `protobuf:"bytes,2,opt,name=encoded,proto3" json:"encoded,omitempty"` // The encoded SignedTransaction.
 	Body          *v1.Transaction        `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
-	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"` // of the block that holds it
+	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"` // Height of the block that contains the transaction.
 	Index         uint32                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	Receipt       *v1.Receipt            `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
-	TimeUs        int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // of the block
+	TimeUs        int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // Time of that block.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1590,11 +1597,13 @@ func (x *TransactionView) GetTimeUs() int64 {
 }
 
 type ListTransactionsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Account       []byte                 `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`                    // sender, receiver, paid or punished; empty: all
-	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`                            // of which it speaks; empty: any
-	PageSize      uint32                 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // at most 256; 0: 20
-	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Matches transactions in which this account is the sender or the recipient, or is paid or
+	// slashed. Empty matches all.
+	Account       []byte `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
+	Job           string `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`                            // Matches transactions that concern this job. Empty matches all.
+	PageSize      uint32 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // The default is 20, and the maximum is 256.
+	PageToken     string `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1710,9 +1719,11 @@ func (x *ListTransactionsResponse) GetNextPageToken() string {
 }
 
 type SubmitTransactionRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Transaction   []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"`      // an encoded SignedTransaction, at most 64 KiB
-	WaitMs        uint32                 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"` // for the block that holds it, at most 60,000; 0: not at all
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Transaction []byte                 `protobuf:"bytes,1,opt,name=transaction,proto3" json:"transaction,omitempty"` // An encoded SignedTransaction of at most 64 KiB.
+	// How long to wait for the transaction to appear in a block, at most 60,000. With 0, the call
+	// does not wait.
+	WaitMs        uint32 `protobuf:"varint,2,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1764,8 +1775,8 @@ func (x *SubmitTransactionRequest) GetWaitMs() uint32 {
 type SubmitTransactionResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`  // of the block; 0: in none yet
-	Receipt       *v1.Receipt            `protobuf:"bytes,3,opt,name=receipt,proto3" json:"receipt,omitempty"` // with height
+	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`  // Height of the block that contains the transaction, or 0 if it is not in a block yet.
+	Receipt       *v1.Receipt            `protobuf:"bytes,3,opt,name=receipt,proto3" json:"receipt,omitempty"` // Set if height is set.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1823,7 +1834,7 @@ func (x *SubmitTransactionResponse) GetReceipt() *v1.Receipt {
 
 type ListValidatorChangesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	AfterVersion  uint64                 `protobuf:"varint,1,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // of the set that is known
+	AfterVersion  uint64                 `protobuf:"varint,1,opt,name=after_version,json=afterVersion,proto3" json:"after_version,omitempty"` // Version of the validator set that the caller already knows.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1867,7 +1878,7 @@ func (x *ListValidatorChangesRequest) GetAfterVersion() uint64 {
 
 type ListValidatorChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Changes       []*v1.ValidatorsProof  `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // in order, at most 64
+	Changes       []*v1.ValidatorsProof  `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // At most 64 changes, in order.
 	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1917,13 +1928,15 @@ func (x *ListValidatorChangesResponse) GetMore() bool {
 	return false
 }
 
-// ProofFile proves, to somebody who has nothing but the genesis, what lay at a place of the state after a block.
+// ProofFile proves the value of a state entry after a given block to a verifier that has only the
+// genesis.
 type ProofFile struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Genesis       []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // hash of the header of block 0
-	Place         *GetProofRequest       `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
-	Changes       []*v1.ValidatorsProof  `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"` // from the validators of genesis to those who agreed on the block
-	State         *GetProofResponse      `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Genesis []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // Hash of the header of block 0.
+	Place   *GetProofRequest       `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	// The changes from the genesis validators to those that committed the block.
+	Changes       []*v1.ValidatorsProof `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
+	State         *GetProofResponse     `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1986,7 +1999,7 @@ func (x *ProofFile) GetState() *GetProofResponse {
 	return nil
 }
 
-// Petition travels between validators until enough of them have approved it.
+// Petition is a proposal that is passed between validators until a quorum has signed it.
 type Petition struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	ChainId string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`

@@ -59,24 +59,24 @@ func (*GetMeshRequest) Descriptor() ([]byte, []int) {
 
 type GetMeshResponse struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
-	Peer              string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // libp2p peer id of this orchestrator
+	Peer              string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"` // This orchestrator's libp2p peer id.
 	ChainId           string                 `protobuf:"bytes,2,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
 	Node              string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	Version           string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
 	SinceUs           int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
 	Validator         bool                   `protobuf:"varint,6,opt,name=validator,proto3" json:"validator,omitempty"`
 	Height            uint64                 `protobuf:"varint,7,opt,name=height,proto3" json:"height,omitempty"`
-	Listen            []string               `protobuf:"bytes,8,rep,name=listen,proto3" json:"listen,omitempty"` // multiaddrs with /p2p
+	Listen            []string               `protobuf:"bytes,8,rep,name=listen,proto3" json:"listen,omitempty"` // Listen addresses, as multiaddrs with a /p2p component.
 	Peers             []*MeshPeer            `protobuf:"bytes,9,rep,name=peers,proto3" json:"peers,omitempty"`
 	Topics            []*MeshTopic           `protobuf:"bytes,10,rep,name=topics,proto3" json:"topics,omitempty"`
-	Orchestrators     []*MeshOrchestrator    `protobuf:"bytes,11,rep,name=orchestrators,proto3" json:"orchestrators,omitempty"`                                   // that say they live, others than this
-	Validators        uint32                 `protobuf:"varint,12,opt,name=validators,proto3" json:"validators,omitempty"`                                        // of the present set
-	ValidatorsReached uint32                 `protobuf:"varint,13,opt,name=validators_reached,json=validatorsReached,proto3" json:"validators_reached,omitempty"` // of these, others that are connected
-	Routes            uint32                 `protobuf:"varint,14,opt,name=routes,proto3" json:"routes,omitempty"`                                                // peers in the Kademlia table
-	Known             uint32                 `protobuf:"varint,15,opt,name=known,proto3" json:"known,omitempty"`                                                  // peers in the book
-	Refused           uint64                 `protobuf:"varint,16,opt,name=refused,proto3" json:"refused,omitempty"`                                              // connections, dials and streams by the gate
-	Cut               uint64                 `protobuf:"varint,17,opt,name=cut,proto3" json:"cut,omitempty"`                                                      // gossip messages beyond their sender's allowance
-	Queued            uint64                 `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"`                                                // transactions that wait to be sent
+	Orchestrators     []*MeshOrchestrator    `protobuf:"bytes,11,rep,name=orchestrators,proto3" json:"orchestrators,omitempty"`                                   // Other orchestrators that currently announce themselves.
+	Validators        uint32                 `protobuf:"varint,12,opt,name=validators,proto3" json:"validators,omitempty"`                                        // Size of the current validator set.
+	ValidatorsReached uint32                 `protobuf:"varint,13,opt,name=validators_reached,json=validatorsReached,proto3" json:"validators_reached,omitempty"` // Number of other validators that are connected.
+	Routes            uint32                 `protobuf:"varint,14,opt,name=routes,proto3" json:"routes,omitempty"`                                                // Number of peers in the Kademlia routing table.
+	Known             uint32                 `protobuf:"varint,15,opt,name=known,proto3" json:"known,omitempty"`                                                  // Number of peers in the peer store.
+	Refused           uint64                 `protobuf:"varint,16,opt,name=refused,proto3" json:"refused,omitempty"`                                              // Connections, dials and streams that the connection gater refused.
+	Cut               uint64                 `protobuf:"varint,17,opt,name=cut,proto3" json:"cut,omitempty"`                                                      // Gossip messages that were dropped because their sender exceeded its rate limit.
+	Queued            uint64                 `protobuf:"varint,18,opt,name=queued,proto3" json:"queued,omitempty"`                                                // Transactions that are waiting to be sent.
 	BytesIn           uint64                 `protobuf:"varint,19,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
 	BytesOut          uint64                 `protobuf:"varint,20,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -256,14 +256,14 @@ func (x *GetMeshResponse) GetBytesOut() uint64 {
 type MeshPeer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
-	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // as it calls itself
+	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // The name that the peer reports.
 	Validator     bool                   `protobuf:"varint,3,opt,name=validator,proto3" json:"validator,omitempty"`
 	Addresses     []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Direction     string                 `protobuf:"bytes,5,opt,name=direction,proto3" json:"direction,omitempty"` // inbound or outbound
+	Direction     string                 `protobuf:"bytes,5,opt,name=direction,proto3" json:"direction,omitempty"` // Either inbound or outbound.
 	SinceUs       int64                  `protobuf:"varint,6,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
-	LatencyUs     int64                  `protobuf:"varint,7,opt,name=latency_us,json=latencyUs,proto3" json:"latency_us,omitempty"` // 0: not measured yet
-	Score         float64                `protobuf:"fixed64,8,opt,name=score,proto3" json:"score,omitempty"`                         // of gossip
-	Height        uint64                 `protobuf:"varint,9,opt,name=height,proto3" json:"height,omitempty"`                        // as it says
+	LatencyUs     int64                  `protobuf:"varint,7,opt,name=latency_us,json=latencyUs,proto3" json:"latency_us,omitempty"` // 0 if not measured yet.
+	Score         float64                `protobuf:"fixed64,8,opt,name=score,proto3" json:"score,omitempty"`                         // The peer's gossip score.
+	Height        uint64                 `protobuf:"varint,9,opt,name=height,proto3" json:"height,omitempty"`                        // The block height that the peer reports.
 	Agent         string                 `protobuf:"bytes,10,opt,name=agent,proto3" json:"agent,omitempty"`
 	Protocols     []string               `protobuf:"bytes,11,rep,name=protocols,proto3" json:"protocols,omitempty"`
 	BytesIn       uint64                 `protobuf:"varint,12,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
@@ -397,15 +397,15 @@ type MeshTopic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Peers         uint32                 `protobuf:"varint,2,opt,name=peers,proto3" json:"peers,omitempty"`
-	Accepted      uint64                 `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"` // from others
+	Accepted      uint64                 `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"` // Messages accepted from other peers.
 	Published     uint64                 `protobuf:"varint,4,opt,name=published,proto3" json:"published,omitempty"`
-	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // of those accepted
+	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // Total size of the accepted messages.
 	Duplicates    uint64                 `protobuf:"varint,6,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
-	Rejected      uint64                 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"` // provably wrong: cost the sender score
-	Ignored       uint64                 `protobuf:"varint,8,opt,name=ignored,proto3" json:"ignored,omitempty"`   // old, known, not wanted
+	Rejected      uint64                 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"` // Provably invalid messages. They lower the sender's score.
+	Ignored       uint64                 `protobuf:"varint,8,opt,name=ignored,proto3" json:"ignored,omitempty"`   // Messages that were outdated, already known or not needed.
 	Throttled     uint64                 `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
-	Overflowed    uint64                 `protobuf:"varint,10,opt,name=overflowed,proto3" json:"overflowed,omitempty"`          // accepted, but the reader was too slow
-	NotSent       uint64                 `protobuf:"varint,11,opt,name=not_sent,json=notSent,proto3" json:"not_sent,omitempty"` // to a peer whose queue was full
+	Overflowed    uint64                 `protobuf:"varint,10,opt,name=overflowed,proto3" json:"overflowed,omitempty"`          // Accepted messages that were dropped because the local subscriber was too slow.
+	NotSent       uint64                 `protobuf:"varint,11,opt,name=not_sent,json=notSent,proto3" json:"not_sent,omitempty"` // Messages that were not sent to a peer because its queue was full.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -517,7 +517,8 @@ func (x *MeshTopic) GetNotSent() uint64 {
 	return 0
 }
 
-// MeshOrchestrator is what one that lives says of itself. Peer, key and validator are known for certain.
+// MeshOrchestrator is a running orchestrator's announcement. Only peer, key and validator are
+// verified; the other fields are self-reported.
 type MeshOrchestrator struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Peer          string                 `protobuf:"bytes,1,opt,name=peer,proto3" json:"peer,omitempty"`
@@ -526,7 +527,7 @@ type MeshOrchestrator struct {
 	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	Height        uint64                 `protobuf:"varint,6,opt,name=height,proto3" json:"height,omitempty"`
-	Idle          []uint32               `protobuf:"varint,7,rep,packed,name=idle,proto3" json:"idle,omitempty"` // willing workers of tiers 1 to 3
+	Idle          []uint32               `protobuf:"varint,7,rep,packed,name=idle,proto3" json:"idle,omitempty"` // Number of idle workers in each of the tiers 1 to 3.
 	FreeCredits   uint64                 `protobuf:"varint,8,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"`
 	SeenUs        int64                  `protobuf:"varint,9,opt,name=seen_us,json=seenUs,proto3" json:"seen_us,omitempty"`
 	unknownFields protoimpl.UnknownFields

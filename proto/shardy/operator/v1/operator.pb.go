@@ -4,7 +4,11 @@
 // 	protoc        (unknown)
 // source: shardy/operator/v1/operator.proto
 
-// The operator API: Connect, gRPC, gRPC-Web and JSON over HTTP from one schema.
+// The operator API. It is served as Connect, gRPC, gRPC-Web and JSON over HTTP.
+//
+// A field whose name ends in _us is a time in microseconds since the Unix epoch. To read the next
+// page of a list, repeat the request with page_token set to the response's next_page_token, which
+// is empty on the last page.
 
 package operatorv1
 
@@ -138,7 +142,9 @@ func (PipelineState) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{1}
 }
 
-// PolicyOverrides are a job's wishes; each is bounded by the deployment's policy. Zero means: as deployed.
+// PolicyOverrides changes the policy for one job, within the bounds of the deployment's policy. A
+// zero field keeps the deployment's value. See shardy.event.v1.JobPolicy for the meaning of the
+// fields.
 type PolicyOverrides struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
 	Redundancy            uint32                 `protobuf:"varint,1,opt,name=redundancy,proto3" json:"redundancy,omitempty"`
@@ -149,7 +155,7 @@ type PolicyOverrides struct {
 	MaxExecutionTimeoutMs uint32                 `protobuf:"varint,6,opt,name=max_execution_timeout_ms,json=maxExecutionTimeoutMs,proto3" json:"max_execution_timeout_ms,omitempty"`
 	MaxWrongPerMillion    uint32                 `protobuf:"varint,7,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
 	Value                 uint32                 `protobuf:"varint,8,opt,name=value,proto3" json:"value,omitempty"`
-	InTurn                bool                   `protobuf:"varint,9,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"` // the next replica is placed when the result before it is in
+	InTurn                bool                   `protobuf:"varint,9,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"` // Assigns each replica only after the previous result has arrived.
 	unknownFields         protoimpl.UnknownFields
 	sizeCache             protoimpl.SizeCache
 }
@@ -249,8 +255,8 @@ func (x *PolicyOverrides) GetInTurn() bool {
 
 type NewJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Spec          *v1.JobSpec            `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`       // input may be empty when payload is given
-	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"` // stored as the input, at most the deployment's max_input_bytes
+	Spec          *v1.JobSpec            `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`       // Its input may be unset if payload is given.
+	Payload       []byte                 `protobuf:"bytes,2,opt,name=payload,proto3" json:"payload,omitempty"` // Stored as the job's input. At most the deployment's max_input_bytes.
 	Overrides     *PolicyOverrides       `protobuf:"bytes,3,opt,name=overrides,proto3" json:"overrides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -353,7 +359,7 @@ func (x *SubmitJobsRequest) GetJobs() []*NewJob {
 
 type SubmitJobsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*SubmittedJob        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // in the order of the request
+	Jobs          []*SubmittedJob        `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // In the same order as the request.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -398,7 +404,7 @@ func (x *SubmitJobsResponse) GetJobs() []*SubmittedJob {
 type SubmittedJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Code          uint32                 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"` // Connect code of a refusal; 0: accepted
+	Code          uint32                 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"` // The Connect error code if the job was refused, or 0 if it was accepted.
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -459,7 +465,7 @@ type Job struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	State         JobState               `protobuf:"varint,2,opt,name=state,proto3,enum=shardy.operator.v1.JobState" json:"state,omitempty"`
-	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // known_checksum is never shown
+	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // known_checksum is always omitted.
 	Policy        *v1.JobPolicy          `protobuf:"bytes,4,opt,name=policy,proto3" json:"policy,omitempty"`
 	SubmittedUs   int64                  `protobuf:"varint,5,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
 	DecidedUs     int64                  `protobuf:"varint,6,opt,name=decided_us,json=decidedUs,proto3" json:"decided_us,omitempty"`
@@ -467,11 +473,11 @@ type Job struct {
 	DeadLetter    *v1.JobDeadLettered    `protobuf:"bytes,8,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"`
 	Wave          uint32                 `protobuf:"varint,9,opt,name=wave,proto3" json:"wave,omitempty"`
 	Round         uint32                 `protobuf:"varint,10,opt,name=round,proto3" json:"round,omitempty"`
-	Replicas      []*v1.ReplicaReturned  `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"` // output hidden until the job is decided
+	Replicas      []*v1.ReplicaReturned  `protobuf:"bytes,11,rep,name=replicas,proto3" json:"replicas,omitempty"` // Outputs are omitted until the job is decided.
 	Slots         []*Slot                `protobuf:"bytes,12,rep,name=slots,proto3" json:"slots,omitempty"`
-	ReplacedBy    string                 `protobuf:"bytes,13,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`    // discarded: the job that was edited out of it
-	EndedBy       string                 `protobuf:"bytes,14,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`             // cancelled and discarded: who
-	EndedReason   string                 `protobuf:"bytes,15,opt,name=ended_reason,json=endedReason,proto3" json:"ended_reason,omitempty"` // and why
+	ReplacedBy    string                 `protobuf:"bytes,13,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`    // For a job that was discarded by an edit, the id of its replacement.
+	EndedBy       string                 `protobuf:"bytes,14,opt,name=ended_by,json=endedBy,proto3" json:"ended_by,omitempty"`             // The caller that cancelled or discarded the job.
+	EndedReason   string                 `protobuf:"bytes,15,opt,name=ended_reason,json=endedReason,proto3" json:"ended_reason,omitempty"` // The reason for cancelling or discarding the job.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -776,19 +782,21 @@ func (x *GetJobResponse) GetJob() *Job {
 }
 
 type ListJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	State         JobState               `protobuf:"varint,1,opt,name=state,proto3,enum=shardy.operator.v1.JobState" json:"state,omitempty"` // unspecified: all
-	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Pipeline      string                 `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
-	Kind          v1.JobKind             `protobuf:"varint,4,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
-	PageSize      uint32                 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // default 50, at most 500
-	PageToken     string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	States        []JobState             `protobuf:"varint,7,rep,packed,name=states,proto3,enum=shardy.operator.v1.JobState" json:"states,omitempty"` // any of them, state among them if it is given
-	Module        []byte                 `protobuf:"bytes,8,opt,name=module,proto3" json:"module,omitempty"`                                          // SHA-256 of the admitted module
-	Worker        []byte                 `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`                                          // jobs that were ever handed to it, in the order in which it got them
-	FromUs        int64                  `protobuf:"varint,10,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`                          // submitted at or after
-	UntilUs       int64                  `protobuf:"varint,11,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`                       // submitted before; 0: no end
-	Counts        bool                   `protobuf:"varint,12,opt,name=counts,proto3" json:"counts,omitempty"`                                        // count too
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	State     JobState               `protobuf:"varint,1,opt,name=state,proto3,enum=shardy.operator.v1.JobState" json:"state,omitempty"` // Unspecified matches all states.
+	Tenant    string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
+	Pipeline  string                 `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	Kind      v1.JobKind             `protobuf:"varint,4,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
+	PageSize  uint32                 `protobuf:"varint,5,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // The default is 50, and the maximum is 500.
+	PageToken string                 `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
+	States    []JobState             `protobuf:"varint,7,rep,packed,name=states,proto3,enum=shardy.operator.v1.JobState" json:"states,omitempty"` // Matches any of these states. If state is set, it is added to the list.
+	Module    []byte                 `protobuf:"bytes,8,opt,name=module,proto3" json:"module,omitempty"`                                          // SHA-256 of the validated module.
+	// Matches jobs that were ever assigned to this worker. The list is then ordered by time of
+	// assignment.
+	Worker        []byte `protobuf:"bytes,9,opt,name=worker,proto3" json:"worker,omitempty"`
+	FromUs        int64  `protobuf:"varint,10,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`    // Matches jobs submitted at or after this time.
+	UntilUs       int64  `protobuf:"varint,11,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"` // Matches jobs submitted before this time. 0 means no limit.
+	Counts        bool   `protobuf:"varint,12,opt,name=counts,proto3" json:"counts,omitempty"`                  // Also return the counts of matching jobs.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -922,8 +930,8 @@ type JobRow struct {
 	Chunk         uint32                 `protobuf:"varint,11,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Module        []byte                 `protobuf:"bytes,12,opt,name=module,proto3" json:"module,omitempty"`
 	Round         uint32                 `protobuf:"varint,13,opt,name=round,proto3" json:"round,omitempty"`
-	Attempts      uint32                 `protobuf:"varint,14,opt,name=attempts,proto3" json:"attempts,omitempty"`         // hand-overs in all rounds
-	Contradicted  uint32                 `protobuf:"varint,15,opt,name=contradicted,proto3" json:"contradicted,omitempty"` // slots whose result the verdict contradicts
+	Attempts      uint32                 `protobuf:"varint,14,opt,name=attempts,proto3" json:"attempts,omitempty"`         // Number of attempts in all rounds.
+	Contradicted  uint32                 `protobuf:"varint,15,opt,name=contradicted,proto3" json:"contradicted,omitempty"` // Number of slots whose results differ from the verdict.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1065,9 +1073,9 @@ func (x *JobRow) GetContradicted() uint32 {
 
 type ListJobsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*JobRow              `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // the newest first
+	Jobs          []*JobRow              `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // Newest first.
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	Counts        []*JobCount            `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // of all pages
+	Counts        []*JobCount            `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // Totals over all pages.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1123,8 +1131,8 @@ func (x *ListJobsResponse) GetCounts() []*JobCount {
 	return nil
 }
 
-// JobCount is how many jobs of a state pass the filters. Filters beside state, kind, tenant and pipeline make 10,000 mean
-// so many or more.
+// JobCount is the number of matching jobs in one state. With a filter other than state, kind,
+// tenant or pipeline, counting stops at 10,000, which then means "at least 10,000".
 type JobCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         JobState               `protobuf:"varint,1,opt,name=state,proto3,enum=shardy.operator.v1.JobState" json:"state,omitempty"`
@@ -1178,9 +1186,10 @@ func (x *JobCount) GetCount() uint64 {
 }
 
 type WatchJobsRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`            // at most 10,000; empty: every job of the token's tenants from now on
-	After         *uint64                `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"` // every job, from behind this position of the log on: to go on with a watch that broke
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ids   []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"` // At most 10,000 ids. If empty, all jobs of the token's tenants are watched from now on.
+	// Watches all jobs, starting after this log position. Use it to resume an interrupted watch.
+	After         *uint64 `protobuf:"varint,2,opt,name=after,proto3,oneof" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1298,9 +1307,11 @@ func (x *JobUpdate) GetDeadLetter() *v1.JobDeadLettered {
 }
 
 type WatchJobsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Updates       []*JobUpdate           `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`    // the first response is empty: the watch is established. So are those of a quiet watch
-	Position      uint64                 `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // of a request with after: up to here all is told
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Empty in the first response, which confirms the watch, and in the keep-alive responses of an
+	// idle watch.
+	Updates       []*JobUpdate `protobuf:"bytes,1,rep,name=updates,proto3" json:"updates,omitempty"`
+	Position      uint64       `protobuf:"varint,2,opt,name=position,proto3" json:"position,omitempty"` // If the request set after, all updates up to this log position have been sent.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1615,8 +1626,8 @@ func (x *DownloadResultResponse) GetData() []byte {
 
 type SubmitPipelineRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Spec          *v1.PipelineSpec       `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`     // manifest may be empty when chunks are given
-	Chunks        []*v1.BlobRef          `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"` // inputs of the first stage, at most 100,000
+	Spec          *v1.PipelineSpec       `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`     // Its manifest may be unset if chunks is given.
+	Chunks        []*v1.BlobRef          `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"` // The inputs of the first stage, at most 100,000.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1717,8 +1728,8 @@ type Pipeline struct {
 	Tenant        string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`
 	Stages        uint32                 `protobuf:"varint,6,opt,name=stages,proto3" json:"stages,omitempty"`
-	Settled       uint32                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"` // jobs of the current stage
-	Chunks        uint32                 `protobuf:"varint,8,opt,name=chunks,proto3" json:"chunks,omitempty"`   // of the current stage
+	Settled       uint32                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"` // Number of finished jobs in the current stage.
+	Chunks        uint32                 `protobuf:"varint,8,opt,name=chunks,proto3" json:"chunks,omitempty"`   // Number of chunks in the current stage.
 	Failed        uint32                 `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`
 	SubmittedUs   int64                  `protobuf:"varint,10,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
 	EndedUs       int64                  `protobuf:"varint,11,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
@@ -1943,10 +1954,10 @@ type ListPipelinesRequest struct {
 	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	PageSize      uint32                 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	States        []PipelineState        `protobuf:"varint,5,rep,packed,name=states,proto3,enum=shardy.operator.v1.PipelineState" json:"states,omitempty"` // any of them, state among them if it is given
-	FromUs        int64                  `protobuf:"varint,6,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`                                // submitted at or after
-	UntilUs       int64                  `protobuf:"varint,7,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`                             // submitted before; 0: no end
-	Counts        bool                   `protobuf:"varint,8,opt,name=counts,proto3" json:"counts,omitempty"`                                              // count too
+	States        []PipelineState        `protobuf:"varint,5,rep,packed,name=states,proto3,enum=shardy.operator.v1.PipelineState" json:"states,omitempty"` // Matches any of these states. If state is set, it is added to the list.
+	FromUs        int64                  `protobuf:"varint,6,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`                                // Matches pipelines submitted at or after this time.
+	UntilUs       int64                  `protobuf:"varint,7,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`                             // Matches pipelines submitted before this time. 0 means no limit.
+	Counts        bool                   `protobuf:"varint,8,opt,name=counts,proto3" json:"counts,omitempty"`                                              // Also return the counts of matching pipelines.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2039,9 +2050,9 @@ func (x *ListPipelinesRequest) GetCounts() bool {
 
 type ListPipelinesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Pipelines     []*Pipeline            `protobuf:"bytes,1,rep,name=pipelines,proto3" json:"pipelines,omitempty"` // the newest first
+	Pipelines     []*Pipeline            `protobuf:"bytes,1,rep,name=pipelines,proto3" json:"pipelines,omitempty"` // Newest first.
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	Counts        []*PipelineCount       `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // of all pages
+	Counts        []*PipelineCount       `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // Totals over all pages.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2097,7 +2108,8 @@ func (x *ListPipelinesResponse) GetCounts() []*PipelineCount {
 	return nil
 }
 
-// PipelineCount is how many pipelines of a state pass the filters. With from_us or until_us 10,000 means so many or more.
+// PipelineCount is the number of matching pipelines in one state. With from_us or until_us,
+// counting stops at 10,000, which then means "at least 10,000".
 type PipelineCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	State         PipelineState          `protobuf:"varint,1,opt,name=state,proto3,enum=shardy.operator.v1.PipelineState" json:"state,omitempty"`
@@ -2329,7 +2341,7 @@ func (*CancelPipelineResponse) Descriptor() ([]byte, []int) {
 type DownloadOutputRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // how many bytes of the output are there already: what follows is sent
+	From          uint64                 `protobuf:"varint,2,opt,name=from,proto3" json:"from,omitempty"` // The byte offset at which to start. Use it to resume a download.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2382,7 +2394,7 @@ type DownloadOutputResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // where data begins in the output
+	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"` // The byte offset of data in the whole output.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2439,9 +2451,11 @@ func (x *DownloadOutputResponse) GetAt() uint64 {
 }
 
 type PutBlobRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
-	Sha256        []byte                 `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"` // in place of data: answers if that content is there (for a client: if it uploaded it), and with BLOB_UNKNOWN if not
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	// Set instead of data to check that a blob is already stored (for a client, that the client
+	// uploaded it). If it is not, the call fails with BLOB_UNKNOWN.
+	Sha256        []byte `protobuf:"bytes,2,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2536,9 +2550,9 @@ func (x *PutBlobResponse) GetRef() *v1.BlobRef {
 
 type AdmitModuleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`      // original bytes of a module or a program, at most 32 MiB
-	Canary        []byte                 `protobuf:"bytes,2,opt,name=canary,proto3" json:"canary,omitempty"`      // an input for the trial run, at most 64 KiB
-	Reviewed      bool                   `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"` // needs the admin role: float SIMD without canonical NaN
+	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`      // The original bytes of a module or program, at most 32 MiB.
+	Canary        []byte                 `protobuf:"bytes,2,opt,name=canary,proto3" json:"canary,omitempty"`      // The input for the trial run, at most 64 KiB.
+	Reviewed      bool                   `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"` // Allows floating-point SIMD without NaN canonicalisation. Requires the admin role.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2745,7 +2759,7 @@ func (x *ListModulesResponse) GetNextPageToken() string {
 type Worker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // connected, disconnected, rejected, draining, banned
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // One of connected, disconnected, rejected, draining and banned.
 	Tier          uint32                 `protobuf:"varint,3,opt,name=tier,proto3" json:"tier,omitempty"`
 	Claim         *v1.Profile            `protobuf:"bytes,4,opt,name=claim,proto3" json:"claim,omitempty"`
 	Proven        *v1.Proven             `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"`
@@ -2868,12 +2882,12 @@ func (x *Worker) GetDetail() string {
 
 type ListWorkersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"` // 0: all
+	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"` // 0 matches all tiers.
 	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	PageSize      uint32                 `protobuf:"varint,3,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string                 `protobuf:"bytes,4,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Search        string                 `protobuf:"bytes,5,opt,name=search,proto3" json:"search,omitempty"`  // the key in hex begins so; the order is that of the keys then
-	Counts        bool                   `protobuf:"varint,6,opt,name=counts,proto3" json:"counts,omitempty"` // count too
+	Search        string                 `protobuf:"bytes,5,opt,name=search,proto3" json:"search,omitempty"`  // Matches workers whose hexadecimal key has this prefix. The list is then ordered by key.
+	Counts        bool                   `protobuf:"varint,6,opt,name=counts,proto3" json:"counts,omitempty"` // Also return the counts of matching workers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2952,9 +2966,9 @@ func (x *ListWorkersRequest) GetCounts() bool {
 
 type ListWorkersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Workers       []*Worker              `protobuf:"bytes,1,rep,name=workers,proto3" json:"workers,omitempty"` // those known last first
+	Workers       []*Worker              `protobuf:"bytes,1,rep,name=workers,proto3" json:"workers,omitempty"` // Most recently registered first.
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	Counts        []*WorkerCount         `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // of all pages
+	Counts        []*WorkerCount         `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"` // Totals over all pages.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3010,10 +3024,11 @@ func (x *ListWorkersResponse) GetCounts() []*WorkerCount {
 	return nil
 }
 
-// WorkerCount is how many workers of a tier and a state pass the filters. With search 10,000 are looked at.
+// WorkerCount is the number of matching workers with one tier and state. With search, at most
+// 10,000 workers are counted.
 type WorkerCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"` // 0: none
+	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"` // 0 for workers without a tier.
 	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
 	Count         uint64                 `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3425,16 +3440,16 @@ func (*ReinstateWorkerResponse) Descriptor() ([]byte, []int) {
 
 type DeadLetter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the job
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // The job's id.
 	Reason        v1.DeadLetterReason    `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	Tenant        string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Pipeline      string                 `protobuf:"bytes,5,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	AtUs          int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Round         uint32                 `protobuf:"varint,7,opt,name=round,proto3" json:"round,omitempty"` // that it ended in
+	Round         uint32                 `protobuf:"varint,7,opt,name=round,proto3" json:"round,omitempty"` // The round in which the job ended.
 	Kind          v1.JobKind             `protobuf:"varint,8,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
 	Module        []byte                 `protobuf:"bytes,9,opt,name=module,proto3" json:"module,omitempty"`
-	Stage         uint32                 `protobuf:"varint,10,opt,name=stage,proto3" json:"stage,omitempty"` // of the pipeline
+	Stage         uint32                 `protobuf:"varint,10,opt,name=stage,proto3" json:"stage,omitempty"` // The stage of the job's pipeline.
 	Chunk         uint32                 `protobuf:"varint,11,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3547,16 +3562,16 @@ func (x *DeadLetter) GetChunk() uint32 {
 	return 0
 }
 
-// DeadLetterFilter narrows; a field that is not set does not.
+// DeadLetterFilter selects dead letters. An unset field matches all of them.
 type DeadLetterFilter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reasons       []v1.DeadLetterReason  `protobuf:"varint,1,rep,packed,name=reasons,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reasons,omitempty"` // any of them
+	Reasons       []v1.DeadLetterReason  `protobuf:"varint,1,rep,packed,name=reasons,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reasons,omitempty"` // Matches any of these reasons.
 	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Pipeline      string                 `protobuf:"bytes,3,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
 	Kind          v1.JobKind             `protobuf:"varint,4,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
-	Module        []byte                 `protobuf:"bytes,5,opt,name=module,proto3" json:"module,omitempty"`                   // SHA-256 of the admitted module
-	FromUs        int64                  `protobuf:"varint,6,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`    // dead-lettered then or later
-	UntilUs       int64                  `protobuf:"varint,7,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"` // dead-lettered before; 0: no end
+	Module        []byte                 `protobuf:"bytes,5,opt,name=module,proto3" json:"module,omitempty"`                   // SHA-256 of the validated module.
+	FromUs        int64                  `protobuf:"varint,6,opt,name=from_us,json=fromUs,proto3" json:"from_us,omitempty"`    // Matches jobs dead-lettered at or after this time.
+	UntilUs       int64                  `protobuf:"varint,7,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"` // Matches jobs dead-lettered before this time. 0 means no limit.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3643,9 +3658,9 @@ func (x *DeadLetterFilter) GetUntilUs() int64 {
 type ListDeadLettersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Filter        *DeadLetterFilter      `protobuf:"bytes,1,opt,name=filter,proto3" json:"filter,omitempty"`
-	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // default 50, at most 500
+	PageSize      uint32                 `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"` // The default is 50, and the maximum is 500.
 	PageToken     string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	Counts        bool                   `protobuf:"varint,4,opt,name=counts,proto3" json:"counts,omitempty"` // count too
+	Counts        bool                   `protobuf:"varint,4,opt,name=counts,proto3" json:"counts,omitempty"` // Also return the counts of matching dead letters.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3710,9 +3725,9 @@ func (x *ListDeadLettersRequest) GetCounts() bool {
 
 type ListDeadLettersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	DeadLetters   []*DeadLetter          `protobuf:"bytes,1,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`         // the newest first
-	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // a page may be short, or empty, although there are more
-	Counts        []*DeadLetterCount     `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"`                                      // of all pages
+	DeadLetters   []*DeadLetter          `protobuf:"bytes,1,rep,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`         // Newest first.
+	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // A page may be short or empty even though more pages follow.
+	Counts        []*DeadLetterCount     `protobuf:"bytes,3,rep,name=counts,proto3" json:"counts,omitempty"`                                      // Totals over all pages.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3768,8 +3783,8 @@ func (x *ListDeadLettersResponse) GetCounts() []*DeadLetterCount {
 	return nil
 }
 
-// DeadLetterCount is how many dead letters of a reason pass the filter. Filters beside reason and tenant make 10,000 mean
-// so many or more.
+// DeadLetterCount is the number of matching dead letters with one reason. With a filter other than
+// reasons or tenant, counting stops at 10,000, which then means "at least 10,000".
 type DeadLetterCount struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        v1.DeadLetterReason    `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
@@ -3942,17 +3957,18 @@ func (x *DescribeDeadLetterResponse) GetPayloads() []*DeadLetterPayload {
 	return nil
 }
 
-// DeadLetterRound is one life of a job.
+// DeadLetterRound is one round of a job. Submission opens the first round, and each requeue opens
+// another.
 type DeadLetterRound struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Round         uint32                 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
 	OpenedUs      int64                  `protobuf:"varint,2,opt,name=opened_us,json=openedUs,proto3" json:"opened_us,omitempty"`
-	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`         // who requeued it; empty for round 1
-	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // why it was requeued
+	By            string                 `protobuf:"bytes,3,opt,name=by,proto3" json:"by,omitempty"`         // The caller that requeued the job. Empty for round 1.
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // The reason for the requeue.
 	FirstSlot     uint32                 `protobuf:"varint,5,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
-	Slots         uint32                 `protobuf:"varint,6,opt,name=slots,proto3" json:"slots,omitempty"` // opened in all waves
+	Slots         uint32                 `protobuf:"varint,6,opt,name=slots,proto3" json:"slots,omitempty"` // Number of slots opened in all waves.
 	Waves         uint32                 `protobuf:"varint,7,opt,name=waves,proto3" json:"waves,omitempty"`
-	End           *v1.JobDeadLettered    `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"` // not set: the round is open
+	End           *v1.JobDeadLettered    `protobuf:"bytes,8,opt,name=end,proto3" json:"end,omitempty"` // Unset while the round is open.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4043,12 +4059,12 @@ func (x *DeadLetterRound) GetEnd() *v1.JobDeadLettered {
 	return nil
 }
 
-// DeadLetterPayload is content that belongs to a dead letter.
+// DeadLetterPayload describes a dead letter's input or one of its outputs.
 type DeadLetterPayload struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Input         bool                   `protobuf:"varint,1,opt,name=input,proto3" json:"input,omitempty"` // otherwise what a slot returned
+	Input         bool                   `protobuf:"varint,1,opt,name=input,proto3" json:"input,omitempty"` // True for the input, false for a slot's output.
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Ref           *v1.BlobRef            `protobuf:"bytes,3,opt,name=ref,proto3" json:"ref,omitempty"` // only of what the caller may read
+	Ref           *v1.BlobRef            `protobuf:"bytes,3,opt,name=ref,proto3" json:"ref,omitempty"` // Set only if the caller may read the content.
 	Readable      bool                   `protobuf:"varint,4,opt,name=readable,proto3" json:"readable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4115,7 +4131,7 @@ func (x *DeadLetterPayload) GetReadable() bool {
 type DownloadPayloadRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Slot          *uint32                `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"` // what this slot returned; not set: the input
+	Slot          *uint32                `protobuf:"varint,2,opt,name=slot,proto3,oneof" json:"slot,omitempty"` // Selects this slot's output. If unset, the input is downloaded.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4258,11 +4274,13 @@ type RequeueDeadLettersRequest struct {
 	//
 	//	*RequeueDeadLettersRequest_Ids
 	//	*RequeueDeadLettersRequest_Filter
-	Which         isRequeueDeadLettersRequest_Which `protobuf_oneof:"which"`
-	Reason        string                            `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                        // for the record
-	DryRun        bool                              `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`         // nothing is written
-	Limit         uint32                            `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`                         // of a filter: at most so many in this call; default 1,000, at most 10,000
-	PageToken     string                            `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // of a filter: go on where a call with the same filter ended
+	Which  isRequeueDeadLettersRequest_Which `protobuf_oneof:"which"`
+	Reason string                            `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`                // Recorded in the event log.
+	DryRun bool                              `protobuf:"varint,4,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // Reports the outcomes without changing anything.
+	// With a filter, the maximum number of dead letters for this call. The default is 1,000, and the
+	// maximum is 10,000.
+	Limit         uint32 `protobuf:"varint,5,opt,name=limit,proto3" json:"limit,omitempty"`
+	PageToken     string `protobuf:"bytes,6,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"` // Continues an earlier call with the same filter.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4355,11 +4373,11 @@ type isRequeueDeadLettersRequest_Which interface {
 }
 
 type RequeueDeadLettersRequest_Ids struct {
-	Ids *DeadLetterIds `protobuf:"bytes,1,opt,name=ids,proto3,oneof"` // at most 10,000
+	Ids *DeadLetterIds `protobuf:"bytes,1,opt,name=ids,proto3,oneof"` // At most 10,000.
 }
 
 type RequeueDeadLettersRequest_Filter struct {
-	Filter *DeadLetterFilter `protobuf:"bytes,2,opt,name=filter,proto3,oneof"` // an empty one: all that the caller sees
+	Filter *DeadLetterFilter `protobuf:"bytes,2,opt,name=filter,proto3,oneof"` // An empty filter selects all dead letters that the caller can see.
 }
 
 func (*RequeueDeadLettersRequest_Ids) isRequeueDeadLettersRequest_Which() {}
@@ -4367,10 +4385,11 @@ func (*RequeueDeadLettersRequest_Ids) isRequeueDeadLettersRequest_Which() {}
 func (*RequeueDeadLettersRequest_Filter) isRequeueDeadLettersRequest_Which() {}
 
 type RequeueDeadLettersResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Outcomes      []*DeadLetterOutcome   `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"` // in the order of the ids, or of the list
-	Matched       uint32                 `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`
-	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // not empty: there are more
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In the order of the ids or, with a filter, in the order of ListDeadLetters.
+	Outcomes      []*DeadLetterOutcome `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
+	Matched       uint32               `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`
+	NextPageToken string               `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // Set if more dead letters remain.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4600,14 +4619,15 @@ func (x *DiscardDeadLettersResponse) GetNextPageToken() string {
 	return ""
 }
 
-// DeadLetterOutcome is what became of one, or with dry_run what would.
+// DeadLetterOutcome is the outcome for one dead letter. With dry_run, it is the outcome that the
+// call would have had.
 type DeadLetterOutcome struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Code          uint32                 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"`    // Connect code of a refusal; 0: accepted
-	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // typed, of a refusal: for example PIPELINE_ENDED
+	Code          uint32                 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"`    // The Connect error code if the action was refused, or 0 if it was accepted.
+	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"` // The machine-readable reason for a refusal, for example PIPELINE_ENDED.
 	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	DeadLetter    *DeadLetter            `protobuf:"bytes,5,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"` // as it was found
+	DeadLetter    *DeadLetter            `protobuf:"bytes,5,opt,name=dead_letter,json=deadLetter,proto3" json:"dead_letter,omitempty"` // The dead letter as it was before the call.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4721,21 +4741,23 @@ func (x *LabelList) GetLabels() []*v1.Label {
 	return nil
 }
 
-// DeadLetterEdit changes what is set and leaves the rest as it was.
+// DeadLetterEdit lists changes to a job. Unset fields keep their values.
 type DeadLetterEdit struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Module         []byte                 `protobuf:"bytes,1,opt,name=module,proto3,oneof" json:"module,omitempty"`
-	Input          *v1.BlobRef            `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`     // content in the store
-	Payload        []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // or content to be stored as the input
+	Input          *v1.BlobRef            `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`     // A stored blob to use as the input.
+	Payload        []byte                 `protobuf:"bytes,3,opt,name=payload,proto3" json:"payload,omitempty"` // Alternatively, content to store as the input.
 	FuelLimit      *uint64                `protobuf:"varint,4,opt,name=fuel_limit,json=fuelLimit,proto3,oneof" json:"fuel_limit,omitempty"`
 	MinTier        *uint32                `protobuf:"varint,5,opt,name=min_tier,json=minTier,proto3,oneof" json:"min_tier,omitempty"`
 	MinMemoryBytes *uint64                `protobuf:"varint,6,opt,name=min_memory_bytes,json=minMemoryBytes,proto3,oneof" json:"min_memory_bytes,omitempty"`
 	Priority       *int32                 `protobuf:"zigzag32,7,opt,name=priority,proto3,oneof" json:"priority,omitempty"`
-	Labels         *LabelList             `protobuf:"bytes,8,opt,name=labels,proto3" json:"labels,omitempty"` // all of them
+	Labels         *LabelList             `protobuf:"bytes,8,opt,name=labels,proto3" json:"labels,omitempty"` // Replaces all labels.
 	Output         *v1.OutputSpec         `protobuf:"bytes,9,opt,name=output,proto3" json:"output,omitempty"`
-	Overrides      *PolicyOverrides       `protobuf:"bytes,10,opt,name=overrides,proto3" json:"overrides,omitempty"` // on the policy as it is deployed now; not set: the dead letter's own policy
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Applied to the deployment's current policy. If unset, the new job keeps the dead letter's
+	// policy.
+	Overrides     *PolicyOverrides `protobuf:"bytes,10,opt,name=overrides,proto3" json:"overrides,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *DeadLetterEdit) Reset() {
@@ -4908,7 +4930,7 @@ func (x *EditDeadLetterRequest) GetDryRun() bool {
 
 type EditDeadLetterResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // of the new job; with dry_run of the one that would be
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // The id of the new job. With dry_run, the id that it would have.
 	Spec          *v1.JobSpec            `protobuf:"bytes,2,opt,name=spec,proto3" json:"spec,omitempty"`
 	Policy        *v1.JobPolicy          `protobuf:"bytes,3,opt,name=policy,proto3" json:"policy,omitempty"`
 	Changes       []*FieldChange         `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
@@ -4976,7 +4998,7 @@ func (x *EditDeadLetterResponse) GetChanges() []*FieldChange {
 
 type FieldChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"` // for example fuel_limit
+	Field         string                 `protobuf:"bytes,1,opt,name=field,proto3" json:"field,omitempty"` // For example, fuel_limit.
 	Before        string                 `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
 	After         string                 `protobuf:"bytes,3,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -5034,7 +5056,7 @@ func (x *FieldChange) GetAfter() string {
 	return ""
 }
 
-// Attempt is one hand-over of a slot, for people.
+// Attempt is a human-readable summary of one assignment of a slot to a worker.
 type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -5129,12 +5151,12 @@ func (x *Attempt) GetRejected() v1.RejectReason {
 
 type ReadEventsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`  // empty: the whole log
-	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`   // position (whole log), exclusive
-	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`     // revision (one stream), inclusive
-	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // 0: no limit
-	Follow        bool                   `protobuf:"varint,5,opt,name=follow,proto3" json:"follow,omitempty"` // whole log or one stream: wait for more
-	Types         []string               `protobuf:"bytes,6,rep,name=types,proto3" json:"types,omitempty"`    // prefixes, whole log only
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`  // If empty, the whole log is read.
+	After         uint64                 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`   // For the whole log, the position after which to start.
+	From          uint64                 `protobuf:"varint,3,opt,name=from,proto3" json:"from,omitempty"`     // For one stream, the first revision to read.
+	Limit         uint32                 `protobuf:"varint,4,opt,name=limit,proto3" json:"limit,omitempty"`   // Maximum number of events. 0 means no limit.
+	Follow        bool                   `protobuf:"varint,5,opt,name=follow,proto3" json:"follow,omitempty"` // Wait for new events at the end of the stream or log.
+	Types         []string               `protobuf:"bytes,6,rep,name=types,proto3" json:"types,omitempty"`    // Prefixes of the event types to return. Applies only to the whole log.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5420,8 +5442,8 @@ type GetStatusResponse struct {
 	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	ServerKey     []byte                 `protobuf:"bytes,3,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"`
-	Head          uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"` // position of the log
-	Lag           uint64                 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`   // of the open-work projection, in positions
+	Head          uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"` // Position of the log's latest record.
+	Lag           uint64                 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`   // Number of log positions by which the projection of open work is behind.
 	OpenJobs      uint64                 `protobuf:"varint,6,opt,name=open_jobs,json=openJobs,proto3" json:"open_jobs,omitempty"`
 	WaitingSlots  uint64                 `protobuf:"varint,7,opt,name=waiting_slots,json=waitingSlots,proto3" json:"waiting_slots,omitempty"`
 	InFlight      uint64                 `protobuf:"varint,8,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
@@ -5568,8 +5590,8 @@ type TierCount struct {
 	Tier      uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
 	Connected uint32                 `protobuf:"varint,2,opt,name=connected,proto3" json:"connected,omitempty"`
 	Idle      uint32                 `protobuf:"varint,3,opt,name=idle,proto3" json:"idle,omitempty"`
-	// The largest memory of a module, and the largest input, that one of them takes; 0: not known, as in a cluster, whose other
-	// processes have workers too.
+	// The largest module memory and the largest input that any of these workers accepts. 0 means
+	// unknown, as in a cluster, where other members have workers too.
 	MaxMemoryBytes uint64 `protobuf:"varint,4,opt,name=max_memory_bytes,json=maxMemoryBytes,proto3" json:"max_memory_bytes,omitempty"`
 	MaxInputBytes  uint64 `protobuf:"varint,5,opt,name=max_input_bytes,json=maxInputBytes,proto3" json:"max_input_bytes,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -5643,7 +5665,7 @@ func (x *TierCount) GetMaxInputBytes() uint64 {
 
 type Counter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // for example stale_results
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // For example, stale_results.
 	Value         uint64                 `protobuf:"varint,2,opt,name=value,proto3" json:"value,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5908,7 +5930,7 @@ func (x *ExplainVerdictRequest) GetId() string {
 type ExplainVerdictResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Story         *v11.Story             `protobuf:"bytes,1,opt,name=story,proto3" json:"story,omitempty"`
-	Lines         []string               `protobuf:"bytes,2,rep,name=lines,proto3" json:"lines,omitempty"` // the same in words
+	Lines         []string               `protobuf:"bytes,2,rep,name=lines,proto3" json:"lines,omitempty"` // The same history as human-readable text.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5960,7 +5982,7 @@ func (x *ExplainVerdictResponse) GetLines() []string {
 type GetBundleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	NoContent     bool                   `protobuf:"varint,2,opt,name=no_content,json=noContent,proto3" json:"no_content,omitempty"` // leave module, input and outputs out; their hashes stay
+	NoContent     bool                   `protobuf:"varint,2,opt,name=no_content,json=noContent,proto3" json:"no_content,omitempty"` // Omits the module, input and outputs. Their hashes are still included.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6011,7 +6033,7 @@ func (x *GetBundleRequest) GetNoContent() bool {
 
 type GetBundleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // the next part of the file
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // The next part of the file.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -23,7 +23,7 @@ const (
 
 type RunJobsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Jobs          []*NewJob              `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // at most 256, and 4 MiB
+	Jobs          []*NewJob              `protobuf:"bytes,1,rep,name=jobs,proto3" json:"jobs,omitempty"` // At most 256 jobs and 4 MiB.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -65,11 +65,14 @@ func (x *RunJobsRequest) GetJobs() []*NewJob {
 	return nil
 }
 
-// The first response is empty: the call is established. So are those of a quiet call.
+// RunJobsResponse reports submissions and outcomes. The first response is empty and confirms the
+// call. An idle call receives empty responses as keep-alives.
 type RunJobsResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Submitted     []*SubmittedJob        `protobuf:"bytes,1,rep,name=submitted,proto3" json:"submitted,omitempty"` // one for every job, in the order in which they were sent
-	Ended         []*EndedJob            `protobuf:"bytes,2,rep,name=ended,proto3" json:"ended,omitempty"`         // one for every job that was accepted, in the response that says so or in a later one
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Submitted []*SubmittedJob        `protobuf:"bytes,1,rep,name=submitted,proto3" json:"submitted,omitempty"` // One entry for every job, in the order in which the jobs were sent.
+	// One entry for every accepted job, in the response that reports its acceptance or in a later
+	// one.
+	Ended         []*EndedJob `protobuf:"bytes,2,rep,name=ended,proto3" json:"ended,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -120,8 +123,8 @@ func (x *RunJobsResponse) GetEnded() []*EndedJob {
 
 type EndedJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`  // of the job among all that the call has sent, from 0
-	Update        *JobUpdate             `protobuf:"bytes,2,opt,name=update,proto3" json:"update,omitempty"` // verified, dead-lettered, cancelled or discarded
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`  // Index of the job among all jobs sent in this call, starting at 0.
+	Update        *JobUpdate             `protobuf:"bytes,2,opt,name=update,proto3" json:"update,omitempty"` // The state is verified, dead-lettered, cancelled or discarded.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -21,11 +21,12 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// KeptReceipt is what a worker keeps of what orchestrators have signed about it. It never leaves its machine as such.
+// KeptReceipt is a worker's local record of a statement that an orchestrator signed about it. The
+// message itself is never transmitted.
 type KeptReceipt struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // key
-	Worker       []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`             // key
+	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
+	Worker       []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`             // The worker's public key.
 	KeptUs       int64                  `protobuf:"varint,3,opt,name=kept_us,json=keptUs,proto3" json:"kept_us,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
@@ -135,7 +136,7 @@ type KeptReceipt_Refused struct {
 }
 
 type KeptReceipt_Rejected struct {
-	Rejected *Rejected `protobuf:"bytes,6,opt,name=rejected,proto3,oneof"` // an admission
+	Rejected *Rejected `protobuf:"bytes,6,opt,name=rejected,proto3,oneof"` // The orchestrator refused to admit the worker.
 }
 
 func (*KeptReceipt_Recorded) isKeptReceipt_Kind() {}
@@ -144,11 +145,11 @@ func (*KeptReceipt_Refused) isKeptReceipt_Kind() {}
 
 func (*KeptReceipt_Rejected) isKeptReceipt_Kind() {}
 
-// RefusedResult is a result that the orchestrator did not take.
+// RefusedResult is a result that the orchestrator rejected.
 type RefusedResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Settled       *TaskSettled           `protobuf:"bytes,1,opt,name=settled,proto3" json:"settled,omitempty"` // of one token, with receipt
-	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`         // as the worker was told; the receipt names the token only
+	Settled       *TaskSettled           `protobuf:"bytes,1,opt,name=settled,proto3" json:"settled,omitempty"` // Has a single token and a receipt.
+	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`         // The job id from the assignment. The receipt covers only the token.
 	Slot          uint32                 `protobuf:"varint,3,opt,name=slot,proto3" json:"slot,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

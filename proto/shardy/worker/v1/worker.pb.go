@@ -4,11 +4,12 @@
 // 	protoc        (unknown)
 // source: shardy/worker/v1/worker.proto
 
-// The worker wire: WebSocket GET /ws/worker, subprotocol "shardy.worker.v1", binary messages only.
+// The worker protocol. A worker opens a WebSocket with GET /ws/worker and the subprotocol
+// "shardy.worker.v1". All messages are binary.
 //
-// Every message is an encoded FromWorker or FromOrchestrator, except that TaskAssign (down) and TaskResult (up) are
-// each followed by exactly one raw binary message: the payload, whose length and SHA-256 the meta message names. A
-// payload of length zero is sent too, as an empty message.
+// Every message is an encoded FromWorker or FromOrchestrator, with one exception: each TaskAssign
+// and each TaskResult is followed by exactly one raw message, the payload, whose length and SHA-256
+// it specifies. An empty payload is sent as an empty message.
 
 package workerv1
 
@@ -32,10 +33,10 @@ type TaskOutcome int32
 
 const (
 	TaskOutcome_TASK_OUTCOME_UNSPECIFIED TaskOutcome = 0
-	TaskOutcome_TASK_OUTCOME_RECORDED    TaskOutcome = 1 // the result is in the log
-	TaskOutcome_TASK_OUTCOME_STALE       TaskOutcome = 2 // the token no longer counts; nothing was written
+	TaskOutcome_TASK_OUTCOME_RECORDED    TaskOutcome = 1 // The result is in the event log.
+	TaskOutcome_TASK_OUTCOME_STALE       TaskOutcome = 2 // The token is no longer valid, and nothing was written.
 	TaskOutcome_TASK_OUTCOME_DUPLICATE   TaskOutcome = 3
-	TaskOutcome_TASK_OUTCOME_REJECTED    TaskOutcome = 4 // see reason
+	TaskOutcome_TASK_OUTCOME_REJECTED    TaskOutcome = 4 // TaskSettled.reason gives the cause.
 )
 
 // Enum value maps for TaskOutcome.
@@ -87,17 +88,17 @@ type ErrorCode int32
 
 const (
 	ErrorCode_ERROR_CODE_UNSPECIFIED      ErrorCode = 0
-	ErrorCode_ERROR_CODE_MALFORMED        ErrorCode = 1 // not a message of this protocol
+	ErrorCode_ERROR_CODE_MALFORMED        ErrorCode = 1 // The message is not valid in this protocol.
 	ErrorCode_ERROR_CODE_OUT_OF_ORDER     ErrorCode = 2
 	ErrorCode_ERROR_CODE_VERSION          ErrorCode = 3
 	ErrorCode_ERROR_CODE_SIGNATURE        ErrorCode = 4
 	ErrorCode_ERROR_CODE_TOO_LARGE        ErrorCode = 5
 	ErrorCode_ERROR_CODE_PAYLOAD_MISSING  ErrorCode = 6
-	ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH ErrorCode = 7 // length or SHA-256
+	ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH ErrorCode = 7 // The payload's length or SHA-256 is wrong.
 	ErrorCode_ERROR_CODE_TIMEOUT          ErrorCode = 8
 	ErrorCode_ERROR_CODE_SLOW_READER      ErrorCode = 9
 	ErrorCode_ERROR_CODE_RATE             ErrorCode = 10
-	ErrorCode_ERROR_CODE_REPLACED         ErrorCode = 11 // the same key connected again
+	ErrorCode_ERROR_CODE_REPLACED         ErrorCode = 11 // Another session connected with the same key.
 	ErrorCode_ERROR_CODE_BANNED           ErrorCode = 12
 	ErrorCode_ERROR_CODE_UNAVAILABLE      ErrorCode = 13
 	ErrorCode_ERROR_CODE_DRAINING         ErrorCode = 14
@@ -168,7 +169,7 @@ func (ErrorCode) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{1}
 }
 
-// FromWorker is what a worker says.
+// FromWorker is a message from a worker to the orchestrator.
 type FromWorker struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -320,23 +321,23 @@ type isFromWorker_Kind interface {
 }
 
 type FromWorker_Hello struct {
-	Hello *Hello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"` // first
+	Hello *Hello `protobuf:"bytes,1,opt,name=hello,proto3,oneof"` // The first message.
 }
 
 type FromWorker_Proof struct {
-	Proof *Proof `protobuf:"bytes,2,opt,name=proof,proto3,oneof"` // answers Challenge
+	Proof *Proof `protobuf:"bytes,2,opt,name=proof,proto3,oneof"` // The reply to Challenge.
 }
 
 type FromWorker_ProfileV2 struct {
-	ProfileV2 *ProfileV2 `protobuf:"bytes,3,opt,name=profile_v2,json=profileV2,proto3,oneof"` // answers Welcome
+	ProfileV2 *ProfileV2 `protobuf:"bytes,3,opt,name=profile_v2,json=profileV2,proto3,oneof"` // The reply to Welcome.
 }
 
 type FromWorker_BenchmarkAnswer struct {
-	BenchmarkAnswer *BenchmarkAnswer `protobuf:"bytes,4,opt,name=benchmark_answer,json=benchmarkAnswer,proto3,oneof"` // answers BenchmarkChallenge
+	BenchmarkAnswer *BenchmarkAnswer `protobuf:"bytes,4,opt,name=benchmark_answer,json=benchmarkAnswer,proto3,oneof"` // The reply to BenchmarkChallenge.
 }
 
 type FromWorker_Credits struct {
-	Credits *Credits `protobuf:"bytes,5,opt,name=credits,proto3,oneof"` // after Admitted, and whenever it changes
+	Credits *Credits `protobuf:"bytes,5,opt,name=credits,proto3,oneof"` // Sent after Admitted, and whenever the number changes.
 }
 
 type FromWorker_TaskAck struct {
@@ -348,7 +349,7 @@ type FromWorker_TaskProgress struct {
 }
 
 type FromWorker_TaskResult struct {
-	TaskResult *TaskResult `protobuf:"bytes,8,opt,name=task_result,json=taskResult,proto3,oneof"` // followed by the payload
+	TaskResult *TaskResult `protobuf:"bytes,8,opt,name=task_result,json=taskResult,proto3,oneof"` // Followed by the payload.
 }
 
 type FromWorker_TaskFailed struct {
@@ -379,7 +380,7 @@ func (*FromWorker_TaskFailed) isFromWorker_Kind() {}
 
 func (*FromWorker_Drain) isFromWorker_Kind() {}
 
-// FromOrchestrator is what the orchestrator says.
+// FromOrchestrator is a message from the orchestrator to a worker.
 type FromOrchestrator struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Kind:
@@ -541,15 +542,16 @@ type isFromOrchestrator_Kind interface {
 }
 
 type FromOrchestrator_Challenge struct {
-	Challenge *Challenge `protobuf:"bytes,1,opt,name=challenge,proto3,oneof"` // answers Hello
+	Challenge *Challenge `protobuf:"bytes,1,opt,name=challenge,proto3,oneof"` // The reply to Hello.
 }
 
 type FromOrchestrator_Welcome struct {
-	Welcome *Welcome `protobuf:"bytes,2,opt,name=welcome,proto3,oneof"` // answers Proof
+	Welcome *Welcome `protobuf:"bytes,2,opt,name=welcome,proto3,oneof"` // The reply to Proof.
 }
 
 type FromOrchestrator_BenchmarkChallenge struct {
-	BenchmarkChallenge *BenchmarkChallenge `protobuf:"bytes,3,opt,name=benchmark_challenge,json=benchmarkChallenge,proto3,oneof"` // answers ProfileV2, unless a proof on record is still valid
+	// The reply to ProfileV2, unless an earlier benchmark result is still valid.
+	BenchmarkChallenge *BenchmarkChallenge `protobuf:"bytes,3,opt,name=benchmark_challenge,json=benchmarkChallenge,proto3,oneof"`
 }
 
 type FromOrchestrator_Admitted struct {
@@ -557,11 +559,11 @@ type FromOrchestrator_Admitted struct {
 }
 
 type FromOrchestrator_Rejected struct {
-	Rejected *Rejected `protobuf:"bytes,5,opt,name=rejected,proto3,oneof"` // followed by a close
+	Rejected *Rejected `protobuf:"bytes,5,opt,name=rejected,proto3,oneof"` // The orchestrator then closes the connection.
 }
 
 type FromOrchestrator_TaskAssign struct {
-	TaskAssign *TaskAssign `protobuf:"bytes,6,opt,name=task_assign,json=taskAssign,proto3,oneof"` // followed by the payload
+	TaskAssign *TaskAssign `protobuf:"bytes,6,opt,name=task_assign,json=taskAssign,proto3,oneof"` // Followed by the payload.
 }
 
 type FromOrchestrator_TaskCancel struct {
@@ -577,7 +579,7 @@ type FromOrchestrator_Drain struct {
 }
 
 type FromOrchestrator_Error struct {
-	Error *Error `protobuf:"bytes,10,opt,name=error,proto3,oneof"` // followed by a close
+	Error *Error `protobuf:"bytes,10,opt,name=error,proto3,oneof"` // The orchestrator then closes the connection.
 }
 
 type FromOrchestrator_Receipts struct {
@@ -608,9 +610,9 @@ func (*FromOrchestrator_Receipts) isFromOrchestrator_Kind() {}
 
 type Hello struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	PublicKey     []byte                 `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // ed25519, 32 bytes: the worker's identity
-	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`                     // of this protocol: 1
-	OwnerKey      []byte                 `protobuf:"bytes,3,opt,name=owner_key,json=ownerKey,proto3" json:"owner_key,omitempty"`    // optional: the key that owns several workers
+	PublicKey     []byte                 `protobuf:"bytes,1,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"` // The 32-byte ed25519 key that identifies the worker.
+	Version       uint32                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`                     // The protocol version, currently 1.
+	OwnerKey      []byte                 `protobuf:"bytes,3,opt,name=owner_key,json=ownerKey,proto3" json:"owner_key,omitempty"`    // Optional key of the owner of several workers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -668,8 +670,8 @@ func (x *Hello) GetOwnerKey() []byte {
 
 type Challenge struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Nonce         []byte                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`                          // 32 bytes
-	ServerKey     []byte                 `protobuf:"bytes,2,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // the orchestrator's ed25519 key: signs receipts
+	Nonce         []byte                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`                          // 32 bytes.
+	ServerKey     []byte                 `protobuf:"bytes,2,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // The orchestrator's ed25519 public key, which signs receipts.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -719,10 +721,12 @@ func (x *Challenge) GetServerKey() []byte {
 }
 
 type Proof struct {
-	state          protoimpl.MessageState `protogen:"open.v1"`
-	Signature      []byte                 `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"`                                 // by public_key over "shardy/hello/v1\0" nonce server_key public_key owner_key
-	OwnerSignature []byte                 `protobuf:"bytes,2,opt,name=owner_signature,json=ownerSignature,proto3" json:"owner_signature,omitempty"` // by owner_key over "shardy/owner/v1\0" nonce server_key public_key; required with owner_key
-	Held           []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`                                   // tokens of tasks that the worker still has from an earlier session
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Signature []byte                 `protobuf:"bytes,1,opt,name=signature,proto3" json:"signature,omitempty"` // Signature by public_key over "shardy/hello/v1\0" nonce server_key public_key owner_key.
+	// Signature by owner_key over "shardy/owner/v1\0" nonce server_key public_key. Required if
+	// owner_key is set.
+	OwnerSignature []byte   `protobuf:"bytes,2,opt,name=owner_signature,json=ownerSignature,proto3" json:"owner_signature,omitempty"`
+	Held           []uint64 `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"` // Tokens of the tasks that the worker still holds from an earlier session.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -783,9 +787,11 @@ type Limits struct {
 	MaxFrameBytes    uint64                 `protobuf:"varint,1,opt,name=max_frame_bytes,json=maxFrameBytes,proto3" json:"max_frame_bytes,omitempty"`
 	MaxCredits       uint32                 `protobuf:"varint,2,opt,name=max_credits,json=maxCredits,proto3" json:"max_credits,omitempty"`
 	MaxBytesInFlight uint64                 `protobuf:"varint,3,opt,name=max_bytes_in_flight,json=maxBytesInFlight,proto3" json:"max_bytes_in_flight,omitempty"`
-	PingIntervalMs   uint32                 `protobuf:"varint,4,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"` // the orchestrator pings this often and closes after two and a half times of silence
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// The orchestrator pings at this interval, and closes the connection after 2.5 intervals of
+	// silence.
+	PingIntervalMs uint32 `protobuf:"varint,4,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -847,11 +853,14 @@ func (x *Limits) GetPingIntervalMs() uint32 {
 }
 
 type Welcome struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Session       []byte                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // 16 bytes
-	Limits        *Limits                `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
-	Resume        []uint64               `protobuf:"varint,3,rep,packed,name=resume,proto3" json:"resume,omitempty"` // of the tokens held: those that still count, or may; the worker drops all others
-	Doors         []string               `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`           // WebSocket URLs of the same operator's other orchestrators, for when this one is away
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Session []byte                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // 16 bytes.
+	Limits  *Limits                `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
+	// The tokens from Proof.held that are, or may be, still valid. The worker drops all other tasks.
+	Resume []uint64 `protobuf:"varint,3,rep,packed,name=resume,proto3" json:"resume,omitempty"`
+	// Gateway addresses (WebSocket URLs) of the same operator's other orchestrators. The worker fails
+	// over to them if this one is unavailable.
+	Doors         []string `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -958,16 +967,21 @@ func (x *ProfileV2) GetProfile() *v1.Profile {
 	return nil
 }
 
-// BenchmarkChallenge is timed by the orchestrator from sending to receiving, the connection's round trip deducted.
+// BenchmarkChallenge asks the worker to run a benchmark. The orchestrator measures the time until
+// the answer arrives, minus the connection's round-trip time.
 type BenchmarkChallenge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          v1.ChallengeKind       `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
-	Nonce         []byte                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Module        []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"` // SHA-256; GET /blob/{sha256}
-	Input         []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
-	FuelLimit     uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
-	Prepare       bool                   `protobuf:"varint,6,opt,name=prepare,proto3" json:"prepare,omitempty"` // true: fetch and compile the module, then answer with an empty digest; input comes with the next one
-	Again         string                 `protobuf:"bytes,7,opt,name=again,proto3" json:"again,omitempty"`      // for people: why the worker is tested again, and when; empty: it is not
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      v1.ChallengeKind       `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
+	Nonce     []byte                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Module    []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the module, which is available at GET /blob/{sha256}.
+	Input     []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
+	FuelLimit uint64                 `protobuf:"varint,5,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	// If set, the worker only fetches and compiles the module and answers with an empty digest. The
+	// input follows in the next challenge.
+	Prepare bool `protobuf:"varint,6,opt,name=prepare,proto3" json:"prepare,omitempty"`
+	// A human-readable explanation of why and when the benchmark is repeated. Empty if it is not a
+	// repetition.
+	Again         string `protobuf:"bytes,7,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1054,10 +1068,10 @@ func (x *BenchmarkChallenge) GetAgain() string {
 type BenchmarkAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Nonce         []byte                 `protobuf:"bytes,1,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // SHA-256 of the module's output
+	Digest        []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"` // SHA-256 of the module's output.
 	Fuel          uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"` // the worker could not run it
-	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`   // the module's output, for CHALLENGE_KIND_GPU alone: at most 64 KiB
+	Failure       string                 `protobuf:"bytes,4,opt,name=failure,proto3" json:"failure,omitempty"` // The error, if the worker could not run the benchmark.
+	Output        []byte                 `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`   // The module's output, at most 64 KiB. Set only for CHALLENGE_KIND_GPU.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1195,14 +1209,18 @@ func (x *Admitted) GetMaxCredits() uint32 {
 	return 0
 }
 
-// Rejected is a receipt: the worker can prove how it was treated.
+// Rejected refuses to admit a worker. It is signed, so the worker can prove the refusal.
 type Rejected struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        v1.RejectionReason     `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.RejectionReason" json:"reason,omitempty"`
-	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Receipt       []byte                 `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`                               // by server_key over "shardy/rejected/v1\0" public_key reason(u32 BE) at_us(u64 BE) SHA-256(detail)
-	RetryAfterS   uint32                 `protobuf:"varint,5,opt,name=retry_after_s,json=retryAfterS,proto3" json:"retry_after_s,omitempty"` // when another connection is worth a try; 0: not before the reason is gone
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason v1.RejectionReason     `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.RejectionReason" json:"reason,omitempty"`
+	Detail string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
+	AtUs   int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	// Signature by server_key over "shardy/rejected/v1\0" public_key reason(u32 BE) at_us(u64 BE)
+	// SHA-256(detail).
+	Receipt []byte `protobuf:"bytes,4,opt,name=receipt,proto3" json:"receipt,omitempty"`
+	// Seconds to wait before reconnecting. 0 means that a retry is pointless until the cause is
+	// resolved.
+	RetryAfterS   uint32 `protobuf:"varint,5,opt,name=retry_after_s,json=retryAfterS,proto3" json:"retry_after_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1272,7 +1290,8 @@ func (x *Rejected) GetRetryAfterS() uint32 {
 	return 0
 }
 
-// Credits is absolute: how many tasks the worker is willing to hold at once.
+// Credits sets the number of tasks that the worker is willing to hold at once. The value is
+// absolute, not an increment.
 type Credits struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Credits       uint32                 `protobuf:"varint,1,opt,name=credits,proto3" json:"credits,omitempty"`
@@ -1319,22 +1338,24 @@ func (x *Credits) GetCredits() uint32 {
 
 type TaskAssign struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Token              uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // of this attempt; names the task from here on
+	Token              uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token. Later messages identify the task by it.
 	Job                string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	Slot               uint32                 `protobuf:"varint,3,opt,name=slot,proto3" json:"slot,omitempty"`
 	Attempt            uint32                 `protobuf:"varint,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Module             []byte                 `protobuf:"bytes,5,opt,name=module,proto3" json:"module,omitempty"` // SHA-256; GET /blob/{sha256}
+	Module             []byte                 `protobuf:"bytes,5,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the module, which is available at GET /blob/{sha256}.
 	InputSha256        []byte                 `protobuf:"bytes,6,opt,name=input_sha256,json=inputSha256,proto3" json:"input_sha256,omitempty"`
-	InputSize          uint64                 `protobuf:"varint,7,opt,name=input_size,json=inputSize,proto3" json:"input_size,omitempty"` // of the payload that follows
+	InputSize          uint64                 `protobuf:"varint,7,opt,name=input_size,json=inputSize,proto3" json:"input_size,omitempty"` // Size in bytes of the payload that follows.
 	FuelLimit          uint64                 `protobuf:"varint,8,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
 	Output             *v1.OutputSpec         `protobuf:"bytes,9,opt,name=output,proto3" json:"output,omitempty"`
 	MinMemoryBytes     uint64                 `protobuf:"varint,10,opt,name=min_memory_bytes,json=minMemoryBytes,proto3" json:"min_memory_bytes,omitempty"`
 	AckTimeoutMs       uint32                 `protobuf:"varint,11,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`
 	ExecutionTimeoutMs uint32                 `protobuf:"varint,12,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
 	Proof              *v1.ProofSpec          `protobuf:"bytes,13,opt,name=proof,proto3" json:"proof,omitempty"`
-	Shared             []*SharedData          `protobuf:"bytes,14,rep,name=shared,proto3" json:"shared,omitempty"` // goes before the payload; only to workers whose profile says shared_data
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Precedes the payload in the module's input. Sent only to workers whose profile sets
+	// shared_data.
+	Shared        []*SharedData `protobuf:"bytes,14,rep,name=shared,proto3" json:"shared,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskAssign) Reset() {
@@ -1468,9 +1489,9 @@ func (x *TaskAssign) GetShared() []*SharedData {
 // SharedData is content that many tasks have in common.
 type SharedData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // GET /blob/{sha256}?ticket={ticket}
+	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // The content is available at GET /blob/{sha256}?ticket={ticket}.
 	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Ticket        string                 `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"` // good for a day or more
+	Ticket        string                 `protobuf:"bytes,3,opt,name=ticket,proto3" json:"ticket,omitempty"` // Authorises the download. Valid for at least a day.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1628,11 +1649,11 @@ type TaskResult struct {
 	Status        v1.ResultStatus        `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	OutputSha256  []byte                 `protobuf:"bytes,4,opt,name=output_sha256,json=outputSha256,proto3" json:"output_sha256,omitempty"`
-	OutputSize    uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // of the payload that follows
+	OutputSize    uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // Size in bytes of the payload that follows.
 	Dtype         v1.ElementType         `protobuf:"varint,6,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
 	Shape         []uint64               `protobuf:"varint,7,rep,packed,name=shape,proto3" json:"shape,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"` // docs/verdicts.md#attestation
-	Proof         []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`             // of a further proof system, at most 64 KiB
+	Attestation   []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's signature of the result. See docs/verdicts.md#attestation.
+	Proof         []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`             // The proof that TaskAssign.proof requires, at most 64 KiB.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1730,7 +1751,8 @@ func (x *TaskResult) GetProof() []byte {
 	return nil
 }
 
-// TaskFailed says that this worker could not run the task (out of memory, overrun, draining): no verdict on the module.
+// TaskFailed reports that this worker could not run the task, for example because it ran out of
+// memory or time, or is draining. It implies nothing about the module.
 type TaskFailed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
@@ -1835,15 +1857,18 @@ func (x *TaskCancel) GetReason() string {
 	return ""
 }
 
-// TaskSettled leaves after the result is durable. Rejections carry a receipt.
+// TaskSettled acknowledges results. It is sent after they are durable. A rejection carries a
+// receipt.
 type TaskSettled struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tokens        []uint64               `protobuf:"varint,1,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
-	Outcome       TaskOutcome            `protobuf:"varint,2,opt,name=outcome,proto3,enum=shardy.worker.v1.TaskOutcome" json:"outcome,omitempty"`
-	Reason        uint32                 `protobuf:"varint,3,opt,name=reason,proto3" json:"reason,omitempty"` // shardy.event.v1.RejectReason
-	Detail        string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
-	AtUs          int64                  `protobuf:"varint,5,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Receipt       []byte                 `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"` // by server_key over "shardy/refused/v1\0" public_key token(u64 BE) reason(u32 BE) at_us(u64 BE)
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Tokens  []uint64               `protobuf:"varint,1,rep,packed,name=tokens,proto3" json:"tokens,omitempty"`
+	Outcome TaskOutcome            `protobuf:"varint,2,opt,name=outcome,proto3,enum=shardy.worker.v1.TaskOutcome" json:"outcome,omitempty"`
+	Reason  uint32                 `protobuf:"varint,3,opt,name=reason,proto3" json:"reason,omitempty"` // A shardy.event.v1.RejectReason.
+	Detail  string                 `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	AtUs    int64                  `protobuf:"varint,5,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	// Signature by server_key over "shardy/refused/v1\0" public_key token(u64 BE) reason(u32 BE)
+	// at_us(u64 BE).
+	Receipt       []byte `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1920,12 +1945,13 @@ func (x *TaskSettled) GetReceipt() []byte {
 	return nil
 }
 
-// Receipts is the orchestrator's word that it has recorded results. It follows their TaskSettled within seconds, so that
-// a worker which is not paid for them can prove it. Every recorded result is in one, unless the connection ends before.
+// Receipts is the orchestrator's signed statement that it has recorded results. A worker can use it
+// to prove that it was left unpaid. It follows the results' TaskSettled within seconds. Every
+// recorded result gets a receipt, unless the connection ends first.
 type Receipts struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // an encoded ReceiptsBody
-	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"` // by server_key over "shardy/recorded/v1\0" and body
+	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`           // An encoded ReceiptsBody.
+	Signature     []byte                 `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"` // Signature by server_key over "shardy/recorded/v1\0" and body.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1976,9 +2002,9 @@ func (x *Receipts) GetSignature() []byte {
 
 type ReceiptsBody struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // public key
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
 	AtUs          int64                  `protobuf:"varint,2,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Results       []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"` // at most 256
+	Results       []*RecordedResult      `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"` // At most 256.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2039,8 +2065,8 @@ type RecordedResult struct {
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
-	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // actors/proof, Checksum: what a verdict compares
-	Attested      bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // it came with a valid attestation: the ledger pays for no other
+	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/proof).
+	Attested      bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // The result had a valid attestation. The ledger pays only for attested results.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2111,9 +2137,10 @@ func (x *RecordedResult) GetAttested() bool {
 }
 
 type Drain struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	Doors         []string               `protobuf:"bytes,2,rep,name=doors,proto3" json:"doors,omitempty"` // from an orchestrator that closes: where to go on, as in Welcome
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// When the orchestrator is shutting down, the gateway addresses to reconnect to, as in Welcome.
+	Doors         []string `protobuf:"bytes,2,rep,name=doors,proto3" json:"doors,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

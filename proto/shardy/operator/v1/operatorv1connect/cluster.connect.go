@@ -43,9 +43,10 @@ const (
 
 // ClusterServiceClient is a client for the shardy.operator.v1.ClusterService service.
 type ClusterServiceClient interface {
+	// GetCluster returns the cluster's members and the owners of its shards.
 	GetCluster(context.Context, *v1.GetClusterRequest) (*v1.GetClusterResponse, error)
-	// DrainNode has a process hand over its shards and workers. It stays out until it is started anew. A repetition changes
-	// nothing.
+	// DrainNode asks a member to hand over its shards and workers. The member stays out of the
+	// cluster until it is restarted. The call is idempotent.
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
 }
 
@@ -102,9 +103,10 @@ func (c *clusterServiceClient) DrainNode(ctx context.Context, req *v1.DrainNodeR
 
 // ClusterServiceHandler is an implementation of the shardy.operator.v1.ClusterService service.
 type ClusterServiceHandler interface {
+	// GetCluster returns the cluster's members and the owners of its shards.
 	GetCluster(context.Context, *v1.GetClusterRequest) (*v1.GetClusterResponse, error)
-	// DrainNode has a process hand over its shards and workers. It stays out until it is started anew. A repetition changes
-	// nothing.
+	// DrainNode asks a member to hand over its shards and workers. The member stays out of the
+	// cluster until it is restarted. The call is idempotent.
 	DrainNode(context.Context, *v1.DrainNodeRequest) (*v1.DrainNodeResponse, error)
 }
 

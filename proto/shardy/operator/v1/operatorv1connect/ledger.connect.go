@@ -66,26 +66,35 @@ const (
 
 // LedgerServiceClient is a client for the shardy.operator.v1.LedgerService service.
 type LedgerServiceClient interface {
+	// GetLedger returns the current status of the ledger.
 	GetLedger(context.Context, *v1.GetLedgerRequest) (*v1.GetLedgerResponse, error)
-	// GetGenesis answers the bytes that the chain begins with. Compare their hash with one that you trust.
+	// GetGenesis returns the chain's encoded genesis. Compare its hash with one that you trust.
 	GetGenesis(context.Context, *v1.GetGenesisRequest) (*v1.GetGenesisResponse, error)
-	// GetProof proves what lies at a place of the state after the last block, or that nothing does.
+	// GetProof proves the value of an entry in the state after the latest block, or the entry's
+	// absence.
 	GetProof(context.Context, *v1.GetProofRequest) (*v1.GetProofResponse, error)
+	// ListAccounts lists accounts. A page may be empty even though more pages follow.
 	ListAccounts(context.Context, *v1.ListAccountsRequest) (*v1.ListAccountsResponse, error)
+	// GetBlock returns a block with the receipts of its transactions.
 	GetBlock(context.Context, *v1.GetBlockRequest) (*v1.GetBlockResponse, error)
-	// GetBlocks answers blocks that follow each other, the oldest first, for whoever reads them all: the block asked for,
-	// which it refuses as GetBlock does, and those after it. It ends early: with the last block, before 4 MiB unless the
-	// first one is larger, or before one that GetBlock would refuse. Ask for the next one then.
+	// GetBlocks returns consecutive blocks, oldest first, for clients that read the whole chain. It
+	// fails like GetBlock if the first block is not available.
+	//
+	// The response may have fewer blocks than requested. It ends at the latest block, before a block
+	// that GetBlock would refuse, or before it would exceed 4 MiB (the first block is always
+	// included). Call again with the next height to continue.
 	GetBlocks(context.Context, *v1.GetBlocksRequest) (*v1.GetBlocksResponse, error)
-	// ListBlocks answers the newest first.
+	// ListBlocks lists blocks, newest first.
 	ListBlocks(context.Context, *v1.ListBlocksRequest) (*v1.ListBlocksResponse, error)
+	// GetTransaction returns a recent transaction and its receipt.
 	GetTransaction(context.Context, *v1.GetTransactionRequest) (*v1.GetTransactionResponse, error)
-	// ListTransactions answers the newest first. It looks at no more than 256 blocks a call: an empty answer with a page
-	// token says that there may be more.
+	// ListTransactions lists transactions, newest first. One call scans at most 256 blocks, so an
+	// empty page with a page token means that more may follow.
 	ListTransactions(context.Context, *v1.ListTransactionsRequest) (*v1.ListTransactionsResponse, error)
-	// SubmitTransaction takes a signed transaction to the validators. Repeating it changes nothing.
+	// SubmitTransaction forwards a signed transaction to the validators. The call is idempotent.
 	SubmitTransaction(context.Context, *v1.SubmitTransactionRequest) (*v1.SubmitTransactionResponse, error)
-	// ListValidatorChanges proves, one after the other, how the validators of genesis became those of today.
+	// ListValidatorChanges returns proofs of the successive changes that lead from the genesis
+	// validators to the current ones.
 	ListValidatorChanges(context.Context, *v1.ListValidatorChangesRequest) (*v1.ListValidatorChangesResponse, error)
 }
 
@@ -295,26 +304,35 @@ func (c *ledgerServiceClient) ListValidatorChanges(ctx context.Context, req *v1.
 
 // LedgerServiceHandler is an implementation of the shardy.operator.v1.LedgerService service.
 type LedgerServiceHandler interface {
+	// GetLedger returns the current status of the ledger.
 	GetLedger(context.Context, *v1.GetLedgerRequest) (*v1.GetLedgerResponse, error)
-	// GetGenesis answers the bytes that the chain begins with. Compare their hash with one that you trust.
+	// GetGenesis returns the chain's encoded genesis. Compare its hash with one that you trust.
 	GetGenesis(context.Context, *v1.GetGenesisRequest) (*v1.GetGenesisResponse, error)
-	// GetProof proves what lies at a place of the state after the last block, or that nothing does.
+	// GetProof proves the value of an entry in the state after the latest block, or the entry's
+	// absence.
 	GetProof(context.Context, *v1.GetProofRequest) (*v1.GetProofResponse, error)
+	// ListAccounts lists accounts. A page may be empty even though more pages follow.
 	ListAccounts(context.Context, *v1.ListAccountsRequest) (*v1.ListAccountsResponse, error)
+	// GetBlock returns a block with the receipts of its transactions.
 	GetBlock(context.Context, *v1.GetBlockRequest) (*v1.GetBlockResponse, error)
-	// GetBlocks answers blocks that follow each other, the oldest first, for whoever reads them all: the block asked for,
-	// which it refuses as GetBlock does, and those after it. It ends early: with the last block, before 4 MiB unless the
-	// first one is larger, or before one that GetBlock would refuse. Ask for the next one then.
+	// GetBlocks returns consecutive blocks, oldest first, for clients that read the whole chain. It
+	// fails like GetBlock if the first block is not available.
+	//
+	// The response may have fewer blocks than requested. It ends at the latest block, before a block
+	// that GetBlock would refuse, or before it would exceed 4 MiB (the first block is always
+	// included). Call again with the next height to continue.
 	GetBlocks(context.Context, *v1.GetBlocksRequest) (*v1.GetBlocksResponse, error)
-	// ListBlocks answers the newest first.
+	// ListBlocks lists blocks, newest first.
 	ListBlocks(context.Context, *v1.ListBlocksRequest) (*v1.ListBlocksResponse, error)
+	// GetTransaction returns a recent transaction and its receipt.
 	GetTransaction(context.Context, *v1.GetTransactionRequest) (*v1.GetTransactionResponse, error)
-	// ListTransactions answers the newest first. It looks at no more than 256 blocks a call: an empty answer with a page
-	// token says that there may be more.
+	// ListTransactions lists transactions, newest first. One call scans at most 256 blocks, so an
+	// empty page with a page token means that more may follow.
 	ListTransactions(context.Context, *v1.ListTransactionsRequest) (*v1.ListTransactionsResponse, error)
-	// SubmitTransaction takes a signed transaction to the validators. Repeating it changes nothing.
+	// SubmitTransaction forwards a signed transaction to the validators. The call is idempotent.
 	SubmitTransaction(context.Context, *v1.SubmitTransactionRequest) (*v1.SubmitTransactionResponse, error)
-	// ListValidatorChanges proves, one after the other, how the validators of genesis became those of today.
+	// ListValidatorChanges returns proofs of the successive changes that lead from the genesis
+	// validators to the current ones.
 	ListValidatorChanges(context.Context, *v1.ListValidatorChangesRequest) (*v1.ListValidatorChangesResponse, error)
 }
 

@@ -39,6 +39,7 @@ const (
 
 // MeshServiceClient is a client for the shardy.operator.v1.MeshService service.
 type MeshServiceClient interface {
+	// GetMesh returns this orchestrator's peers and connections.
 	GetMesh(context.Context, *v1.GetMeshRequest) (*v1.GetMeshResponse, error)
 }
 
@@ -79,6 +80,7 @@ func (c *meshServiceClient) GetMesh(ctx context.Context, req *v1.GetMeshRequest)
 
 // MeshServiceHandler is an implementation of the shardy.operator.v1.MeshService service.
 type MeshServiceHandler interface {
+	// GetMesh returns this orchestrator's peers and connections.
 	GetMesh(context.Context, *v1.GetMeshRequest) (*v1.GetMeshResponse, error)
 }
 

@@ -2,7 +2,11 @@
 //
 // Source: shardy/operator/v1/operator.proto
 
-// The operator API: Connect, gRPC, gRPC-Web and JSON over HTTP from one schema.
+// The operator API. It is served as Connect, gRPC, gRPC-Web and JSON over HTTP.
+//
+// A field whose name ends in _us is a time in microseconds since the Unix epoch. To read the next
+// page of a list, repeat the request with page_token set to the response's next_page_token, which
+// is empty on the last page.
 package operatorv1connect
 
 import (
@@ -138,14 +142,20 @@ const (
 
 // JobServiceClient is a client for the shardy.operator.v1.JobService service.
 type JobServiceClient interface {
-	// SubmitJobs accepts up to 256 jobs at once; each is accepted or refused on its own.
+	// SubmitJobs submits up to 256 jobs. Each job is accepted or refused independently.
 	SubmitJobs(context.Context, *v1.SubmitJobsRequest) (*v1.SubmitJobsResponse, error)
+	// GetJob returns a job with its slots.
 	GetJob(context.Context, *v1.GetJobRequest) (*v1.GetJobResponse, error)
+	// ListJobs lists the jobs that match the request's filters, newest first.
 	ListJobs(context.Context, *v1.ListJobsRequest) (*v1.ListJobsResponse, error)
-	// WatchJobs streams verdicts, newest state first for the jobs named, then as they change.
+	// WatchJobs streams the current state of the named jobs, followed by every verdict, cancellation,
+	// discard and requeue. An update may be sent twice. A client that falls too far behind gets
+	// RESOURCE_EXHAUSTED.
 	WatchJobs(context.Context, *v1.WatchJobsRequest) (*connect.ServerStreamForClient[v1.WatchJobsResponse], error)
+	// CancelJob cancels an open job. It fails for a dead letter, which must be requeued or discarded
+	// instead.
 	CancelJob(context.Context, *v1.CancelJobRequest) (*v1.CancelJobResponse, error)
-	// ExplainJob says why a job is where it is.
+	// ExplainJob describes a job's history so far and, for an open job, why it is still waiting.
 	ExplainJob(context.Context, *v1.ExplainJobRequest) (*v1.ExplainJobResponse, error)
 	// DownloadResult streams a verified job's output.
 	DownloadResult(context.Context, *v1.DownloadResultRequest) (*connect.ServerStreamForClient[v1.DownloadResultResponse], error)
@@ -278,14 +288,20 @@ func (c *jobServiceClient) DownloadResult(ctx context.Context, req *v1.DownloadR
 
 // JobServiceHandler is an implementation of the shardy.operator.v1.JobService service.
 type JobServiceHandler interface {
-	// SubmitJobs accepts up to 256 jobs at once; each is accepted or refused on its own.
+	// SubmitJobs submits up to 256 jobs. Each job is accepted or refused independently.
 	SubmitJobs(context.Context, *v1.SubmitJobsRequest) (*v1.SubmitJobsResponse, error)
+	// GetJob returns a job with its slots.
 	GetJob(context.Context, *v1.GetJobRequest) (*v1.GetJobResponse, error)
+	// ListJobs lists the jobs that match the request's filters, newest first.
 	ListJobs(context.Context, *v1.ListJobsRequest) (*v1.ListJobsResponse, error)
-	// WatchJobs streams verdicts, newest state first for the jobs named, then as they change.
+	// WatchJobs streams the current state of the named jobs, followed by every verdict, cancellation,
+	// discard and requeue. An update may be sent twice. A client that falls too far behind gets
+	// RESOURCE_EXHAUSTED.
 	WatchJobs(context.Context, *v1.WatchJobsRequest, *connect.ServerStream[v1.WatchJobsResponse]) error
+	// CancelJob cancels an open job. It fails for a dead letter, which must be requeued or discarded
+	// instead.
 	CancelJob(context.Context, *v1.CancelJobRequest) (*v1.CancelJobResponse, error)
-	// ExplainJob says why a job is where it is.
+	// ExplainJob describes a job's history so far and, for an open job, why it is still waiting.
 	ExplainJob(context.Context, *v1.ExplainJobRequest) (*v1.ExplainJobResponse, error)
 	// DownloadResult streams a verified job's output.
 	DownloadResult(context.Context, *v1.DownloadResultRequest, *connect.ServerStream[v1.DownloadResultResponse]) error
@@ -398,12 +414,19 @@ func (UnimplementedJobServiceHandler) DownloadResult(context.Context, *v1.Downlo
 
 // PipelineServiceClient is a client for the shardy.operator.v1.PipelineService service.
 type PipelineServiceClient interface {
+	// SubmitPipeline validates all stages and submits the pipeline.
 	SubmitPipeline(context.Context, *v1.SubmitPipelineRequest) (*v1.SubmitPipelineResponse, error)
+	// GetPipeline returns a pipeline's current state.
 	GetPipeline(context.Context, *v1.GetPipelineRequest) (*v1.GetPipelineResponse, error)
+	// ListPipelines lists the pipelines that match the request's filters, newest first.
 	ListPipelines(context.Context, *v1.ListPipelinesRequest) (*v1.ListPipelinesResponse, error)
+	// WatchPipeline sends a pipeline's state immediately and after every change, until the pipeline
+	// has ended.
 	WatchPipeline(context.Context, *v1.WatchPipelineRequest) (*connect.ServerStreamForClient[v1.WatchPipelineResponse], error)
+	// CancelPipeline cancels a pipeline and its open jobs.
 	CancelPipeline(context.Context, *v1.CancelPipelineRequest) (*v1.CancelPipelineResponse, error)
-	// DownloadOutput streams the outputs of the last stage, joined in the order of the chunks.
+	// DownloadOutput streams the outputs of the last stage in chunk order. Chunks that failed within
+	// the pipeline's max_failures are skipped.
 	DownloadOutput(context.Context, *v1.DownloadOutputRequest) (*connect.ServerStreamForClient[v1.DownloadOutputResponse], error)
 }
 
@@ -517,12 +540,19 @@ func (c *pipelineServiceClient) DownloadOutput(ctx context.Context, req *v1.Down
 
 // PipelineServiceHandler is an implementation of the shardy.operator.v1.PipelineService service.
 type PipelineServiceHandler interface {
+	// SubmitPipeline validates all stages and submits the pipeline.
 	SubmitPipeline(context.Context, *v1.SubmitPipelineRequest) (*v1.SubmitPipelineResponse, error)
+	// GetPipeline returns a pipeline's current state.
 	GetPipeline(context.Context, *v1.GetPipelineRequest) (*v1.GetPipelineResponse, error)
+	// ListPipelines lists the pipelines that match the request's filters, newest first.
 	ListPipelines(context.Context, *v1.ListPipelinesRequest) (*v1.ListPipelinesResponse, error)
+	// WatchPipeline sends a pipeline's state immediately and after every change, until the pipeline
+	// has ended.
 	WatchPipeline(context.Context, *v1.WatchPipelineRequest, *connect.ServerStream[v1.WatchPipelineResponse]) error
+	// CancelPipeline cancels a pipeline and its open jobs.
 	CancelPipeline(context.Context, *v1.CancelPipelineRequest) (*v1.CancelPipelineResponse, error)
-	// DownloadOutput streams the outputs of the last stage, joined in the order of the chunks.
+	// DownloadOutput streams the outputs of the last stage in chunk order. Chunks that failed within
+	// the pipeline's max_failures are skipped.
 	DownloadOutput(context.Context, *v1.DownloadOutputRequest, *connect.ServerStream[v1.DownloadOutputResponse]) error
 }
 
@@ -620,10 +650,13 @@ func (UnimplementedPipelineServiceHandler) DownloadOutput(context.Context, *v1.D
 
 // ModuleServiceClient is a client for the shardy.operator.v1.ModuleService service.
 type ModuleServiceClient interface {
-	// PutBlob stores content (at most 16 MiB) and answers with its name.
+	// PutBlob stores a blob of at most 16 MiB and returns its reference.
 	PutBlob(context.Context, *v1.PutBlobRequest) (*v1.PutBlobResponse, error)
-	// AdmitModule lints, rewrites and tries a WebAssembly module; a repeated admission answers the first verdict.
+	// AdmitModule validates a WebAssembly module: it lints the module, rewrites it and runs it once.
+	// Submitting the same module again returns the original outcome.
 	AdmitModule(context.Context, *v1.AdmitModuleRequest) (*v1.AdmitModuleResponse, error)
+	// ListModules lists validated modules. A client sees those that its tenants have submitted or
+	// run.
 	ListModules(context.Context, *v1.ListModulesRequest) (*v1.ListModulesResponse, error)
 }
 
@@ -696,10 +729,13 @@ func (c *moduleServiceClient) ListModules(ctx context.Context, req *v1.ListModul
 
 // ModuleServiceHandler is an implementation of the shardy.operator.v1.ModuleService service.
 type ModuleServiceHandler interface {
-	// PutBlob stores content (at most 16 MiB) and answers with its name.
+	// PutBlob stores a blob of at most 16 MiB and returns its reference.
 	PutBlob(context.Context, *v1.PutBlobRequest) (*v1.PutBlobResponse, error)
-	// AdmitModule lints, rewrites and tries a WebAssembly module; a repeated admission answers the first verdict.
+	// AdmitModule validates a WebAssembly module: it lints the module, rewrites it and runs it once.
+	// Submitting the same module again returns the original outcome.
 	AdmitModule(context.Context, *v1.AdmitModuleRequest) (*v1.AdmitModuleResponse, error)
+	// ListModules lists validated modules. A client sees those that its tenants have submitted or
+	// run.
 	ListModules(context.Context, *v1.ListModulesRequest) (*v1.ListModulesResponse, error)
 }
 
@@ -760,10 +796,15 @@ func (UnimplementedModuleServiceHandler) ListModules(context.Context, *v1.ListMo
 
 // WorkerServiceClient is a client for the shardy.operator.v1.WorkerService service.
 type WorkerServiceClient interface {
+	// ListWorkers lists the workers that match the request's filters.
 	ListWorkers(context.Context, *v1.ListWorkersRequest) (*v1.ListWorkersResponse, error)
+	// GetWorker returns a worker's current state.
 	GetWorker(context.Context, *v1.GetWorkerRequest) (*v1.GetWorkerResponse, error)
+	// DrainWorker lets a worker finish its current tasks and stops assigning new ones to it.
 	DrainWorker(context.Context, *v1.DrainWorkerRequest) (*v1.DrainWorkerResponse, error)
+	// BanWorker revokes a worker's tasks and refuses the worker from now on.
 	BanWorker(context.Context, *v1.BanWorkerRequest) (*v1.BanWorkerResponse, error)
+	// ReinstateWorker ends a drain or a ban.
 	ReinstateWorker(context.Context, *v1.ReinstateWorkerRequest) (*v1.ReinstateWorkerResponse, error)
 }
 
@@ -869,10 +910,15 @@ func (c *workerServiceClient) ReinstateWorker(ctx context.Context, req *v1.Reins
 
 // WorkerServiceHandler is an implementation of the shardy.operator.v1.WorkerService service.
 type WorkerServiceHandler interface {
+	// ListWorkers lists the workers that match the request's filters.
 	ListWorkers(context.Context, *v1.ListWorkersRequest) (*v1.ListWorkersResponse, error)
+	// GetWorker returns a worker's current state.
 	GetWorker(context.Context, *v1.GetWorkerRequest) (*v1.GetWorkerResponse, error)
+	// DrainWorker lets a worker finish its current tasks and stops assigning new ones to it.
 	DrainWorker(context.Context, *v1.DrainWorkerRequest) (*v1.DrainWorkerResponse, error)
+	// BanWorker revokes a worker's tasks and refuses the worker from now on.
 	BanWorker(context.Context, *v1.BanWorkerRequest) (*v1.BanWorkerResponse, error)
+	// ReinstateWorker ends a drain or a ban.
 	ReinstateWorker(context.Context, *v1.ReinstateWorkerRequest) (*v1.ReinstateWorkerResponse, error)
 }
 
@@ -958,16 +1004,19 @@ func (UnimplementedWorkerServiceHandler) ReinstateWorker(context.Context, *v1.Re
 
 // DeadLetterServiceClient is a client for the shardy.operator.v1.DeadLetterService service.
 type DeadLetterServiceClient interface {
+	// ListDeadLetters lists dead letters, newest first.
 	ListDeadLetters(context.Context, *v1.ListDeadLettersRequest) (*v1.ListDeadLettersResponse, error)
-	// DescribeDeadLetter shows a dead letter, or one that was discarded, with its whole history.
+	// DescribeDeadLetter returns a current or discarded dead letter with its complete history.
 	DescribeDeadLetter(context.Context, *v1.DescribeDeadLetterRequest) (*v1.DescribeDeadLetterResponse, error)
-	// DownloadPayload streams the input of a dead letter, or what a slot returned.
+	// DownloadPayload streams the input of a dead letter, or the output of one of its slots.
 	DownloadPayload(context.Context, *v1.DownloadPayloadRequest) (*connect.ServerStreamForClient[v1.DownloadPayloadResponse], error)
-	// RequeueDeadLetters opens a new round for each; results of earlier rounds have no voice in it.
+	// RequeueDeadLetters opens a new round for each selected dead letter. Results of earlier rounds
+	// do not count as votes in it.
 	RequeueDeadLetters(context.Context, *v1.RequeueDeadLettersRequest) (*v1.RequeueDeadLettersResponse, error)
-	// DiscardDeadLetters gives each up for good.
+	// DiscardDeadLetters permanently discards each selected dead letter.
 	DiscardDeadLetters(context.Context, *v1.DiscardDeadLettersRequest) (*v1.DiscardDeadLettersResponse, error)
-	// EditDeadLetter submits a new job in the place of a dead letter, which is discarded. Repeating it changes nothing.
+	// EditDeadLetter submits a modified copy of a dead letter as a new job and discards the dead
+	// letter. The call is idempotent.
 	EditDeadLetter(context.Context, *v1.EditDeadLetterRequest) (*v1.EditDeadLetterResponse, error)
 }
 
@@ -1086,16 +1135,19 @@ func (c *deadLetterServiceClient) EditDeadLetter(ctx context.Context, req *v1.Ed
 // DeadLetterServiceHandler is an implementation of the shardy.operator.v1.DeadLetterService
 // service.
 type DeadLetterServiceHandler interface {
+	// ListDeadLetters lists dead letters, newest first.
 	ListDeadLetters(context.Context, *v1.ListDeadLettersRequest) (*v1.ListDeadLettersResponse, error)
-	// DescribeDeadLetter shows a dead letter, or one that was discarded, with its whole history.
+	// DescribeDeadLetter returns a current or discarded dead letter with its complete history.
 	DescribeDeadLetter(context.Context, *v1.DescribeDeadLetterRequest) (*v1.DescribeDeadLetterResponse, error)
-	// DownloadPayload streams the input of a dead letter, or what a slot returned.
+	// DownloadPayload streams the input of a dead letter, or the output of one of its slots.
 	DownloadPayload(context.Context, *v1.DownloadPayloadRequest, *connect.ServerStream[v1.DownloadPayloadResponse]) error
-	// RequeueDeadLetters opens a new round for each; results of earlier rounds have no voice in it.
+	// RequeueDeadLetters opens a new round for each selected dead letter. Results of earlier rounds
+	// do not count as votes in it.
 	RequeueDeadLetters(context.Context, *v1.RequeueDeadLettersRequest) (*v1.RequeueDeadLettersResponse, error)
-	// DiscardDeadLetters gives each up for good.
+	// DiscardDeadLetters permanently discards each selected dead letter.
 	DiscardDeadLetters(context.Context, *v1.DiscardDeadLettersRequest) (*v1.DiscardDeadLettersResponse, error)
-	// EditDeadLetter submits a new job in the place of a dead letter, which is discarded. Repeating it changes nothing.
+	// EditDeadLetter submits a modified copy of a dead letter as a new job and discards the dead
+	// letter. The call is idempotent.
 	EditDeadLetter(context.Context, *v1.EditDeadLetterRequest) (*v1.EditDeadLetterResponse, error)
 }
 
@@ -1193,7 +1245,8 @@ func (UnimplementedDeadLetterServiceHandler) EditDeadLetter(context.Context, *v1
 
 // EventServiceClient is a client for the shardy.operator.v1.EventService service.
 type EventServiceClient interface {
-	// ReadEvents streams a stream's events, or those of the whole log, and follows it on demand.
+	// ReadEvents streams the events of one stream or of the whole log. If follow is set, it then
+	// waits for new events.
 	ReadEvents(context.Context, *v1.ReadEventsRequest) (*connect.ServerStreamForClient[v1.ReadEventsResponse], error)
 }
 
@@ -1229,7 +1282,8 @@ func (c *eventServiceClient) ReadEvents(ctx context.Context, req *v1.ReadEventsR
 
 // EventServiceHandler is an implementation of the shardy.operator.v1.EventService service.
 type EventServiceHandler interface {
-	// ReadEvents streams a stream's events, or those of the whole log, and follows it on demand.
+	// ReadEvents streams the events of one stream or of the whole log. If follow is set, it then
+	// waits for new events.
 	ReadEvents(context.Context, *v1.ReadEventsRequest, *connect.ServerStream[v1.ReadEventsResponse]) error
 }
 
@@ -1265,9 +1319,11 @@ func (UnimplementedEventServiceHandler) ReadEvents(context.Context, *v1.ReadEven
 
 // AuditServiceClient is a client for the shardy.operator.v1.AuditService service.
 type AuditServiceClient interface {
-	// ExplainVerdict tells a job's story from its records alone, with what was verified of them.
+	// ExplainVerdict reconstructs a job's history from its records alone, and reports the checks made
+	// on them.
 	ExplainVerdict(context.Context, *v1.ExplainVerdictRequest) (*v1.ExplainVerdictResponse, error)
-	// GetBundle streams the file that proves a job's verdict offline: a shardy.audit.v1.Bundle.
+	// GetBundle streams an encoded shardy.audit.v1.Bundle, the file with which a job's verdict can be
+	// verified offline.
 	GetBundle(context.Context, *v1.GetBundleRequest) (*connect.ServerStreamForClient[v1.GetBundleResponse], error)
 }
 
@@ -1320,9 +1376,11 @@ func (c *auditServiceClient) GetBundle(ctx context.Context, req *v1.GetBundleReq
 
 // AuditServiceHandler is an implementation of the shardy.operator.v1.AuditService service.
 type AuditServiceHandler interface {
-	// ExplainVerdict tells a job's story from its records alone, with what was verified of them.
+	// ExplainVerdict reconstructs a job's history from its records alone, and reports the checks made
+	// on them.
 	ExplainVerdict(context.Context, *v1.ExplainVerdictRequest) (*v1.ExplainVerdictResponse, error)
-	// GetBundle streams the file that proves a job's verdict offline: a shardy.audit.v1.Bundle.
+	// GetBundle streams an encoded shardy.audit.v1.Bundle, the file with which a job's verdict can be
+	// verified offline.
 	GetBundle(context.Context, *v1.GetBundleRequest, *connect.ServerStream[v1.GetBundleResponse]) error
 }
 
@@ -1371,8 +1429,11 @@ func (UnimplementedAuditServiceHandler) GetBundle(context.Context, *v1.GetBundle
 
 // SystemServiceClient is a client for the shardy.operator.v1.SystemService service.
 type SystemServiceClient interface {
+	// GetStatus returns the status of the responding process.
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
+	// GetPolicy returns the current policy.
 	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
+	// ChangePolicy replaces the policy. Jobs that were already submitted keep their policy.
 	ChangePolicy(context.Context, *v1.ChangePolicyRequest) (*v1.ChangePolicyResponse, error)
 }
 
@@ -1446,8 +1507,11 @@ func (c *systemServiceClient) ChangePolicy(ctx context.Context, req *v1.ChangePo
 
 // SystemServiceHandler is an implementation of the shardy.operator.v1.SystemService service.
 type SystemServiceHandler interface {
+	// GetStatus returns the status of the responding process.
 	GetStatus(context.Context, *v1.GetStatusRequest) (*v1.GetStatusResponse, error)
+	// GetPolicy returns the current policy.
 	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
+	// ChangePolicy replaces the policy. Jobs that were already submitted keep their policy.
 	ChangePolicy(context.Context, *v1.ChangePolicyRequest) (*v1.ChangePolicyResponse, error)
 }
 

@@ -40,9 +40,12 @@ const (
 
 // JobStreamServiceClient is a client for the shardy.operator.v1.JobStreamService service.
 type JobStreamServiceClient interface {
-	// RunJobs takes jobs as SubmitJobs does, and tells how each ends. When the client has closed its side, the call ends with
-	// the last job. While 10,000 jobs of a call have not ended, no more are read. Jobs go on when their call breaks: sent
-	// again with the same request ids they count once, and their ends are told again.
+	// RunJobs accepts jobs like SubmitJobs and reports the outcome of each. After the client has
+	// closed its side of the stream, the call ends when the last job has ended. The server stops
+	// reading while 10,000 jobs of the call are open.
+	//
+	// Jobs keep running if the call is interrupted. Sending them again with the same request ids
+	// creates no duplicates, and their outcomes are reported again.
 	RunJobs(context.Context) (*connect.BidiStreamForClientSimple[v1.RunJobsRequest, v1.RunJobsResponse], error)
 }
 
@@ -78,9 +81,12 @@ func (c *jobStreamServiceClient) RunJobs(ctx context.Context) (*connect.BidiStre
 
 // JobStreamServiceHandler is an implementation of the shardy.operator.v1.JobStreamService service.
 type JobStreamServiceHandler interface {
-	// RunJobs takes jobs as SubmitJobs does, and tells how each ends. When the client has closed its side, the call ends with
-	// the last job. While 10,000 jobs of a call have not ended, no more are read. Jobs go on when their call breaks: sent
-	// again with the same request ids they count once, and their ends are told again.
+	// RunJobs accepts jobs like SubmitJobs and reports the outcome of each. After the client has
+	// closed its side of the stream, the call ends when the last job has ended. The server stops
+	// reading while 10,000 jobs of the call are open.
+	//
+	// Jobs keep running if the call is interrupted. Sending them again with the same request ids
+	// creates no duplicates, and their outcomes are reported again.
 	RunJobs(context.Context, *connect.BidiStream[v1.RunJobsRequest, v1.RunJobsResponse]) error
 }
 
