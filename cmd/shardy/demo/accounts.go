@@ -35,7 +35,7 @@ func (f *federation) stake(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.screen.say("every worker has staked %d of its %d units: what a lie can cost it", workerStake/unit, workerPurse/unit)
+	f.console.printf("every worker has staked %d of its %d units: what a lie can cost it", workerStake/unit, workerBalance/unit)
 	return nil
 }
 
@@ -63,9 +63,9 @@ func (o *operator) stake(ctx context.Context, chain string, key ed25519.PrivateK
 }
 
 // settle waits until every verdict has become a payment or a punishment.
-func (f *federation) settle(ctx context.Context) error {
-	f.screen.say("verdicts become transactions, transactions become blocks")
-	ctx, cancel := context.WithTimeoutCause(ctx, settlementWait, errors.New("not all verdicts were settled in time"))
+func (f *federation) awaitSettlement(ctx context.Context) error {
+	f.console.printf("verdicts become transactions, transactions become blocks")
+	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("not all verdicts were settled in time"))
 	defer cancel()
 	return f.each(ctx, func(ctx context.Context, o *operator) error {
 		status, err := o.client.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
@@ -93,8 +93,8 @@ func (f *federation) settle(ctx context.Context) error {
 
 // agree waits until all orchestrators have come to one height and holds their blocks against each other. Then it believes
 // none of them: every balance is read with its proof, by a light client that knows nothing but the genesis.
-func (f *federation) agree(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, settlementWait, errors.New("the orchestrators do not come to one height"))
+func (f *federation) awaitAgreement(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("the orchestrators do not come to one height"))
 	defer cancel()
 	for {
 		same, err := f.compareHeads(ctx)
@@ -110,8 +110,8 @@ func (f *federation) agree(ctx context.Context) error {
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	f.screen.say("all %d orchestrators have the same block %d", len(f.operators), f.sum.Height)
-	return f.balances(ctx)
+	f.console.printf("all %d orchestrators have the same block %d", len(f.operators), f.sum.Height)
+	return f.verifyBalances(ctx)
 }
 
 // compareHeads looks at every chain, and reports whether all are at one height. At one height there is one block.
@@ -141,19 +141,19 @@ func (f *federation) compareHeads(ctx context.Context) (same bool, err error) {
 	return true, nil
 }
 
-func (f *federation) balances(ctx context.Context) error {
-	client, err := f.light(ctx, f.operators[len(f.operators)-1])
+func (f *federation) verifyBalances(ctx context.Context) error {
+	client, err := f.newLightClient(ctx, f.operators[len(f.operators)-1])
 	if err != nil {
 		return err
 	}
 	for i, o := range f.operators {
 		// Ask somebody else than the one whose workers these are.
 		from := f.operators[(i+1)%len(f.operators)]
-		if err := f.balance(ctx, client, from, Holder{Name: o.node, Kind: "orchestrator", Key: hex.EncodeToString(o.key)}); err != nil {
+		if err := f.verifyBalance(ctx, client, from, Holder{Name: o.node, Kind: "orchestrator", Key: hex.EncodeToString(o.key)}); err != nil {
 			return err
 		}
 		for _, w := range o.workers {
-			if err := f.balance(ctx, client, from, Holder{Name: o.node + " " + w.name, Kind: string(w.kind), Key: w.key}); err != nil {
+			if err := f.verifyBalance(ctx, client, from, Holder{Name: o.node + " " + w.name, Kind: string(w.kind), Key: w.key}); err != nil {
 				return err
 			}
 		}
@@ -162,7 +162,7 @@ func (f *federation) balances(ctx context.Context) error {
 }
 
 // light makes a client of the genesis that was written here, and follows the validators from there.
-func (f *federation) light(ctx context.Context, o *operator) (*light.Client, error) {
+func (f *federation) newLightClient(ctx context.Context, o *operator) (*light.Client, error) {
 	begin, _, err := ledger.Genesis(f.genesis)
 	if err != nil {
 		return nil, err
@@ -185,7 +185,7 @@ func (f *federation) light(ctx context.Context, o *operator) (*light.Client, err
 }
 
 // balance asks one orchestrator for an account, and takes its word for nothing.
-func (f *federation) balance(ctx context.Context, c *light.Client, from *operator, h Holder) error {
+func (f *federation) verifyBalance(ctx context.Context, c *light.Client, from *operator, h Holder) error {
 	key, err := hex.DecodeString(h.Key)
 	if err != nil {
 		return err

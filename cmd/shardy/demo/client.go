@@ -39,7 +39,7 @@ func newClient(address string) *client {
 }
 
 // submit admits the program's module, stores the chunks and submits the pipeline.
-func (d *show) submit(ctx context.Context, p *piece) error {
+func (d *session) submit(ctx context.Context, p *workload) error {
 	chunks := p.program.Chunks()
 	module, err := d.client.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{
 		Module: examples.Module(p.program.Module()), Canary: canary(chunks[0]),
@@ -73,7 +73,7 @@ func (d *show) submit(ctx context.Context, p *piece) error {
 	}
 	p.pipeline, p.chunks = res.Id, len(chunks)
 	d.sum.Jobs += len(chunks)
-	d.screen.say("%s: %d jobs of module %s, pipeline %s", p.title, len(chunks), p.program.Module(), p.pipeline)
+	d.console.printf("%s: %d jobs of module %s, pipeline %s", p.title, len(chunks), p.program.Module(), p.pipeline)
 	return nil
 }
 
@@ -94,7 +94,7 @@ func canary(chunk []byte) []byte {
 }
 
 // collect downloads a pipeline's outputs and cuts them as the program says.
-func (d *show) collect(ctx context.Context, p *piece) error {
+func (d *session) collect(ctx context.Context, p *workload) error {
 	stream, err := d.client.pipelines.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: p.pipeline})
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (d *show) collect(ctx context.Context, p *piece) error {
 		return err
 	}
 	p.output = all.Bytes()
-	outputs, err := cut(p.output, p.program.OutputSizes())
+	outputs, err := splitOutput(p.output, p.program.OutputSizes())
 	if err != nil {
 		return err
 	}
@@ -116,7 +116,7 @@ func (d *show) collect(ctx context.Context, p *piece) error {
 	return err
 }
 
-func cut(data []byte, sizes []int) ([][]byte, error) {
+func splitOutput(data []byte, sizes []int) ([][]byte, error) {
 	outputs := make([][]byte, len(sizes))
 	for i, n := range sizes {
 		if n > len(data) {
@@ -131,8 +131,8 @@ func cut(data []byte, sizes []int) ([][]byte, error) {
 }
 
 // keep writes the picture and notes the accuracy.
-func (d *show) keep(pieces []*piece) error {
-	for _, p := range pieces {
+func (d *session) saveResults(workloads []*workload) error {
+	for _, p := range workloads {
 		switch program := p.program.(type) {
 		case examples.Picture:
 			png, err := program.PNG(p.assembled)

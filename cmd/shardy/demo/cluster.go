@@ -37,11 +37,11 @@ type member struct {
 }
 
 // freeze is how long one process stands still.
-const freeze = 5 * time.Second
+const freezeDuration = 5 * time.Second
 
 // startMembers runs the orchestrator as the processes of a cluster that share the log of these flags. The first one is the
 // one that clients of the demo talk to.
-func (d *show) startMembers(ctx context.Context) error {
+func (d *session) startMembers(ctx context.Context) error {
 	secrets, err := identity.NewCluster("")
 	if err != nil {
 		return err
@@ -66,16 +66,16 @@ func (d *show) startMembers(ctx context.Context) error {
 		return err
 	}
 	d.server, d.client = d.members[0].proc, newClient(d.members[0].address)
-	if err := d.whole(ctx); err != nil {
+	if err := d.awaitMembers(ctx); err != nil {
 		return err
 	}
-	d.screen.say("%d processes share the work, and the log of a server of its own: shardy cluster status --address %s", len(d.members), d.client.address)
+	d.console.printf("%d processes share the work, and the log of a server of its own: shardy cluster status --address %s", len(d.members), d.client.address)
 	return nil
 }
 
 // whole waits until every process is a member.
-func (d *show) whole(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startWait, errors.New("the processes did not find each other in time"))
+func (d *session) awaitMembers(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the processes did not find each other in time"))
 	defer cancel()
 	for {
 		now, err := d.members[0].cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
@@ -93,26 +93,26 @@ func (d *show) whole(ctx context.Context) error {
 }
 
 // killMember ends the last process at once, with its jobs, deadlines and workers' connections in its hands.
-func (d *show) killMember(ctx context.Context) error {
+func (d *session) killMember(ctx context.Context) error {
 	m := d.members[len(d.members)-1]
 	at := time.Now()
 	m.proc.Kill()
-	d.screen.say("killed %s (pid %d), the orchestrator of every %s job", m.name, m.proc.Pid(), ordinal(len(d.members)))
-	return d.taken(ctx, m, at)
+	d.console.printf("killed %s (pid %d), the orchestrator of every %s job", m.name, m.proc.Pid(), ordinal(len(d.members)))
+	return d.awaitTakeover(ctx, m, at)
 }
 
 // freezeMember stops the second process for a while. It wakes up and believes that it still has its work.
-func (d *show) freezeMember(ctx context.Context) error {
+func (d *session) freezeMember(ctx context.Context) error {
 	m := d.members[1]
 	at := time.Now()
 	m.proc.Signal(syscall.SIGSTOP)
 	defer m.proc.Signal(syscall.SIGCONT)
-	d.screen.say("froze %s (pid %d) for %s", m.name, m.proc.Pid(), freeze)
-	if err := d.taken(ctx, m, at); err != nil {
+	d.console.printf("froze %s (pid %d) for %s", m.name, m.proc.Pid(), freezeDuration)
+	if err := d.awaitTakeover(ctx, m, at); err != nil {
 		return err
 	}
 	select {
-	case <-time.After(time.Until(at.Add(freeze))):
+	case <-time.After(time.Until(at.Add(freezeDuration))):
 	case <-ctx.Done():
 		return ctx.Err()
 	}
@@ -123,7 +123,7 @@ func (d *show) freezeMember(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 		if !now.Member {
-			d.screen.say("%s woke up and learned that its work is others' now", m.name)
+			d.console.printf("%s woke up and learned that its work is others' now", m.name)
 			return nil
 		}
 		select {
@@ -140,7 +140,7 @@ func ordinal(n int) string {
 
 // taken waits until the first process has opened what it got of a process that stopped answering, and notes how long that
 // took.
-func (d *show) taken(ctx context.Context, lost *member, at time.Time) error {
+func (d *session) awaitTakeover(ctx context.Context, lost *member, at time.Time) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("nobody took over from %s", lost.name))
 	defer cancel()
 	for {
@@ -163,7 +163,7 @@ func (d *show) taken(ctx context.Context, lost *member, at time.Time) error {
 		if waiting == 0 && !opened.IsZero() {
 			took := opened.Sub(at)
 			d.sum.TakeoverMs = max(d.sum.TakeoverMs, int(took.Milliseconds()))
-			d.screen.say("%.1f s later the others have its shards", took.Seconds())
+			d.console.printf("%.1f s later the others have its shards", took.Seconds())
 			return nil
 		}
 		select {
@@ -174,7 +174,7 @@ func (d *show) taken(ctx context.Context, lost *member, at time.Time) error {
 }
 
 // tellCluster counts what the processes that are left saw.
-func (d *show) tellCluster(ctx context.Context) error {
+func (d *session) collectClusterStats(ctx context.Context) error {
 	for i, m := range d.members[:len(d.members)-1] {
 		now, err := m.cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
 		if err != nil {
@@ -189,7 +189,7 @@ func (d *show) tellCluster(ctx context.Context) error {
 }
 
 // stopMembers ends all processes but the first.
-func (d *show) stopMembers(ctx context.Context) error {
+func (d *session) stopMembers(ctx context.Context) error {
 	if len(d.members) == 0 {
 		return nil
 	}

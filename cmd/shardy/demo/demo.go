@@ -101,7 +101,7 @@ type Summary struct {
 }
 
 // show is a demo under way.
-type show struct {
+type session struct {
 	cfg     Config
 	begin   time.Time
 	dir     string
@@ -113,7 +113,7 @@ type show struct {
 	flags   []string         // of it, beside those of its log
 	logURL  string           // of a log that is read over the network
 	client  *client
-	screen  *screen
+	console *console
 	sum     Summary
 }
 
@@ -133,7 +133,7 @@ const (
 )
 
 // piece is one pipeline of the demo.
-type piece struct {
+type workload struct {
 	title     string
 	program   examples.Program
 	pipeline  string
@@ -151,17 +151,17 @@ func Run(ctx context.Context, cfg Config) (sum Summary, err error) {
 	if err := cfg.Validate(); err != nil {
 		return Summary{}, err
 	}
-	d := &show{cfg: cfg, begin: time.Now(), screen: newScreen(cfg.Err, cfg.Terminal), node: "demo"}
+	d := &session{cfg: cfg, begin: time.Now(), console: newConsole(cfg.Err, cfg.Terminal), node: "demo"}
 	if err := d.prepare(); err != nil {
 		return Summary{}, err
 	}
 	defer d.group.Stop(5 * time.Second)
 	defer func() {
 		if err != nil && !errors.Is(err, ErrWrong) {
-			d.screen.trouble(d.group, d.server.Name)
+			d.console.printLogTail(d.group, d.server.Name)
 		}
 	}()
-	if err := d.play(ctx); err != nil {
+	if err := d.run(ctx); err != nil {
 		return d.sum, err
 	}
 	d.sum.Seconds = float64(time.Since(d.begin).Milliseconds()) / 1000
@@ -175,7 +175,7 @@ func Run(ctx context.Context, cfg Config) (sum Summary, err error) {
 	return d.sum, nil
 }
 
-func (d *show) prepare() error {
+func (d *session) prepare() error {
 	d.dir = d.cfg.DataDir
 	if d.dir == "" {
 		dir, err := os.MkdirTemp("", "shardy-demo-")
@@ -197,7 +197,7 @@ func (d *show) prepare() error {
 	return nil
 }
 
-func (d *show) play(ctx context.Context) error {
+func (d *session) run(ctx context.Context) error {
 	if err := d.startServer(ctx); err != nil {
 		return err
 	}
@@ -208,45 +208,45 @@ func (d *show) play(ctx context.Context) error {
 	if err := d.awaitWorkers(ctx); err != nil {
 		return err
 	}
-	pieces := []*piece{
+	workloads := []*workload{
 		{title: "picture", program: examples.NewPicture(d.cfg.Quick)},
 		{title: "neural network", program: examples.NewCNN(d.cfg.Quick)},
 	}
-	for _, p := range pieces {
+	for _, p := range workloads {
 		if err := d.submit(ctx, p); err != nil {
 			return fmt.Errorf("submit the %s: %w", p.title, err)
 		}
 	}
-	if err := d.watch(ctx, pieces); err != nil {
+	if err := d.watch(ctx, workloads); err != nil {
 		return err
 	}
 	if d.members != nil {
-		if err := d.tellCluster(ctx); err != nil {
+		if err := d.collectClusterStats(ctx); err != nil {
 			return err
 		}
 	}
-	for _, p := range pieces {
+	for _, p := range workloads {
 		if err := d.collect(ctx, p); err != nil {
 			return fmt.Errorf("collect the %s: %w", p.title, err)
 		}
 	}
-	if err := d.tally(ctx); err != nil {
+	if err := d.countEvents(ctx); err != nil {
 		return err
 	}
-	if err := d.compare(ctx, pieces); err != nil {
+	if err := d.compare(ctx, workloads); err != nil {
 		return err
 	}
-	if err := d.keep(pieces); err != nil {
+	if err := d.saveResults(workloads); err != nil {
 		return err
 	}
 	return d.audit(ctx)
 }
 
 // startWait is how long a process may take to serve on a busy machine.
-const startWait = 2 * time.Minute
+const startTimeout = 2 * time.Minute
 
 // startServer runs the orchestrator and waits for its address.
-func (d *show) startServer(ctx context.Context) error {
+func (d *session) startServer(ctx context.Context) error {
 	flags, err := d.startStore(ctx)
 	if err != nil {
 		return err
@@ -261,12 +261,12 @@ func (d *show) startServer(ctx context.Context) error {
 		return err
 	}
 	d.client = newClient(at)
-	d.screen.say("%s: orchestrator is up at %s, its files in %s", d.node, at, d.dir)
+	d.console.printf("%s: orchestrator is up at %s, its files in %s", d.node, at, d.dir)
 	return nil
 }
 
 // startProcess runs an orchestrator's process and waits for its address.
-func (d *show) startProcess(ctx context.Context, name string, flags ...string) (p *process.Process, at string, err error) {
+func (d *session) startProcess(ctx context.Context, name string, flags ...string) (p *process.Process, at string, err error) {
 	address := filepath.Join(d.dir, "processes", name+".address")
 	if err := os.RemoveAll(address); err != nil {
 		return nil, "", err
@@ -275,7 +275,7 @@ func (d *show) startProcess(ctx context.Context, name string, flags ...string) (
 	if err != nil {
 		return nil, "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startWait) // a process that ends is noticed at once
+	ctx, cancel := context.WithTimeout(ctx, startTimeout) // a process that ends is noticed at once
 	defer cancel()
 	if at, err = p.AwaitFile(ctx, address); err != nil {
 		return nil, "", fmt.Errorf("%s: %w", name, err)
@@ -283,15 +283,15 @@ func (d *show) startProcess(ctx context.Context, name string, flags ...string) (
 	return p, "http://" + at, nil
 }
 
-func (d *show) startWorkers() error {
-	for i, w := range d.crew() {
+func (d *session) startWorkers() error {
+	for i, w := range d.planWorkers() {
 		key, err := agent.LoadKey(d.keyFile(w.name)) // made here, so that the demo knows whose key is whose
 		if err != nil {
 			return err
 		}
 		w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
 		args := []string{
-			"worker", "--server", d.door(i), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
+			"worker", "--server", d.gatewayAddress(i), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
 			// Modest claims, quickly proven: the jobs accept tier 1, and all workers share this machine.
 			"--mflops", "400", "--memory", "64", "--nice", "0",
 		}
@@ -306,13 +306,13 @@ func (d *show) startWorkers() error {
 		}
 		d.workers = append(d.workers, w)
 	}
-	d.screen.say("%d workers join %s: %d honest, %d that lie, %d that drop their socket in mid-task",
+	d.console.printf("%d workers join %s: %d honest, %d that lie, %d that drop their socket in mid-task",
 		len(d.workers), d.node, d.cfg.Workers, d.cfg.Liars, d.cfg.Droppers)
 	return nil
 }
 
 // door is where the i-th worker joins: they are spread over the processes.
-func (d *show) door(i int) string {
+func (d *session) gatewayAddress(i int) string {
 	if d.members == nil {
 		return d.client.address
 	}
@@ -320,7 +320,7 @@ func (d *show) door(i int) string {
 }
 
 // crew plans the workers.
-func (d *show) crew() []*worker {
+func (d *session) planWorkers() []*worker {
 	var all []*worker
 	for _, k := range []struct {
 		n    int
@@ -333,6 +333,6 @@ func (d *show) crew() []*worker {
 	return all
 }
 
-func (d *show) keyFile(worker string) string {
+func (d *session) keyFile(worker string) string {
 	return filepath.Join(d.dir, "processes", worker+".key")
 }

@@ -44,12 +44,12 @@ func (c FederationConfig) Validate() error {
 
 // What genesis gives, in micro-units.
 const (
-	unit           = 1_000_000
-	operatorPurse  = 50_000 * unit
-	operatorStake  = 20_000 * unit
-	workerPurse    = 1_000 * unit
-	workerStake    = 500 * unit
-	settlementWait = 5 * time.Minute
+	unit              = 1_000_000
+	operatorBalance   = 50_000 * unit
+	operatorStake     = 20_000 * unit
+	workerBalance     = 1_000 * unit
+	workerStake       = 500 * unit
+	settlementTimeout = 5 * time.Minute
 )
 
 // federation is a demo of several operators under way.
@@ -59,16 +59,16 @@ type federation struct {
 	dir       string
 	chain     string
 	genesis   []byte
-	screen    *screen
+	console   *console
 	operators []*operator
 	sum       FederationSummary
 }
 
 // operator is one of them: an orchestrator with workers and work of its own.
 type operator struct {
-	*show
-	key    ed25519.PublicKey
-	pieces []*piece
+	*session
+	key       ed25519.PublicKey
+	workloads []*workload
 }
 
 // RunFederation shows several operators' orchestrators that agree on who earned what.
@@ -76,28 +76,28 @@ func RunFederation(ctx context.Context, cfg FederationConfig) (sum FederationSum
 	if err := cfg.Validate(); err != nil {
 		return sum, err
 	}
-	f := &federation{cfg: cfg, begin: time.Now(), chain: "demo", screen: newScreen(cfg.Err, cfg.Terminal)}
+	f := &federation{cfg: cfg, begin: time.Now(), chain: "demo", console: newConsole(cfg.Err, cfg.Terminal)}
 	defer func() {
 		for _, o := range f.operators {
 			o.group.Stop(5 * time.Second)
 		}
 	}()
-	if err := f.play(ctx); err != nil {
+	if err := f.run(ctx); err != nil {
 		for _, o := range f.operators {
 			if !errors.Is(err, ErrWrong) {
-				f.screen.say("%s:", o.node)
-				f.screen.trouble(o.group, "orchestrator")
+				f.console.printf("%s:", o.node)
+				f.console.printLogTail(o.group, "orchestrator")
 			}
 		}
 		return f.sum, err
 	}
 	f.sum.Seconds = float64(time.Since(f.begin).Milliseconds()) / 1000
-	return f.sum, errors.Join(f.report(), f.sum.verdict())
+	return f.sum, errors.Join(f.report(), f.sum.check())
 }
 
-func (f *federation) play(ctx context.Context) error {
+func (f *federation) run(ctx context.Context) error {
 	for _, step := range []func(context.Context) error{
-		f.prepare, f.start, f.stake, f.work, f.settle, f.agree, f.audit,
+		f.prepare, f.start, f.stake, f.runWorkloads, f.awaitSettlement, f.awaitAgreement, f.audit,
 	} {
 		if err := step(ctx); err != nil {
 			return err
@@ -121,10 +121,10 @@ func (f *federation) prepare(context.Context) (err error) {
 			return err
 		}
 		program := works[i%len(works)](o.cfg.Quick)
-		o.pieces = []*piece{{title: fmt.Sprintf("%s of %s", program.Module(), o.node), program: program}}
+		o.workloads = []*workload{{title: fmt.Sprintf("%s of %s", program.Module(), o.node), program: program}}
 		f.operators = append(f.operators, o)
 	}
-	return f.endow()
+	return f.writeGenesis()
 }
 
 func picture(quick bool) examples.Program       { return examples.NewPicture(quick) }
@@ -154,23 +154,23 @@ func (f *federation) newOperator(i int) (*operator, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &operator{key: key.Public().(ed25519.PublicKey), show: &show{
-		cfg: cfg, dir: dir, screen: f.screen, node: name, group: &process.Group{Binary: f.cfg.Binary, LogDir: logs},
+	return &operator{key: key.Public().(ed25519.PublicKey), session: &session{
+		cfg: cfg, dir: dir, console: f.console, node: name, group: &process.Group{Binary: f.cfg.Binary, LogDir: logs},
 	}}, nil
 }
 
 // endow writes the genesis: every operator is a validator, and every worker has money to stake.
-func (f *federation) endow() error {
+func (f *federation) writeGenesis() error {
 	g := &ledgerv1.Genesis{ChainId: f.chain, TimeUs: f.begin.UnixMicro(), Params: ledger.DefaultParams()}
 	for _, o := range f.operators {
 		g.Validators = append(g.Validators, &ledgerv1.Validator{Key: o.key, Name: o.node})
-		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: o.key, Balance: operatorPurse, Stake: operatorStake})
-		for _, w := range o.crew() {
+		g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: o.key, Balance: operatorBalance, Stake: operatorStake})
+		for _, w := range o.planWorkers() {
 			key, err := agent.LoadKey(o.keyFile(w.name))
 			if err != nil {
 				return err
 			}
-			g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: key.Public().(ed25519.PublicKey), Balance: workerPurse})
+			g.Endowments = append(g.Endowments, &ledgerv1.Endowment{Key: key.Public().(ed25519.PublicKey), Balance: workerBalance})
 		}
 	}
 	var err error
@@ -219,9 +219,9 @@ func (f *federation) each(ctx context.Context, do func(context.Context, *operato
 }
 
 // work has every orchestrator do its own, at the same time, and holds every output against its reference.
-func (f *federation) work(ctx context.Context) error {
+func (f *federation) runWorkloads(ctx context.Context) error {
 	err := f.each(ctx, func(ctx context.Context, o *operator) error {
-		for _, p := range o.pieces {
+		for _, p := range o.workloads {
 			if err := o.submit(ctx, p); err != nil {
 				return err
 			}
@@ -232,13 +232,13 @@ func (f *federation) work(ctx context.Context) error {
 				return err
 			}
 		}
-		return o.tally(ctx)
+		return o.countEvents(ctx)
 	})
 	if err != nil {
 		return err
 	}
 	for _, o := range f.operators {
-		if err := o.compare(ctx, o.pieces); err != nil {
+		if err := o.compare(ctx, o.workloads); err != nil {
 			return err
 		}
 	}
@@ -248,7 +248,7 @@ func (f *federation) work(ctx context.Context) error {
 // audit ends every orchestrator and decides all that it decided once more.
 func (f *federation) audit(ctx context.Context) error {
 	for _, o := range f.operators {
-		if err := o.show.audit(ctx); err != nil {
+		if err := o.session.audit(ctx); err != nil {
 			return fmt.Errorf("%s: %w", o.node, err)
 		}
 		f.sum.add(o.sum)

@@ -66,7 +66,7 @@ func (s *FederationSummary) add(o Summary) {
 }
 
 // verdict is ErrWrong unless all is as it has to be: every job verified and paid, every liar slashed, nobody else.
-func (s *FederationSummary) verdict() error {
+func (s *FederationSummary) check() error {
 	if s.WrongResults > 0 || s.DeadLettered > 0 || s.Verified != s.Jobs || s.Divergences > 0 {
 		return fmt.Errorf("%w: %d of %d jobs verified, %d wrong, %d divergences in the replay", ErrWrong, s.Verified, s.Jobs, s.WrongResults, s.Divergences)
 	}
@@ -75,7 +75,7 @@ func (s *FederationSummary) verdict() error {
 	}
 	for _, h := range s.Accounts {
 		if lied := h.Kind == string(liar); lied != (h.Slashed > 0) {
-			return fmt.Errorf("%w: %s, who is %s, was slashed by %s", ErrWrong, h.Name, h.Kind, money(h.Slashed))
+			return fmt.Errorf("%w: %s, who is %s, was slashed by %s", ErrWrong, h.Name, h.Kind, formatAmount(h.Slashed))
 		}
 	}
 	return nil
@@ -107,7 +107,7 @@ func (f *federation) report() error {
 	w = tabwriter.NewWriter(&b, 0, 8, 2, ' ', tabwriter.AlignRight)
 	fmt.Fprintln(w, "account\tbalance\tstake\tearned\tslashed\tresults\treputation\tproven at block\t")
 	for _, h := range s.Accounts {
-		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f %%\t%d, %d signatures\t\n", h.Name, money(h.Balance), money(h.Stake), money(h.Earned), money(h.Slashed),
+		fmt.Fprintf(w, "%s\t%s\t%s\t%s\t%s\t%d\t%.1f %%\t%d, %d signatures\t\n", h.Name, formatAmount(h.Balance), formatAmount(h.Stake), formatAmount(h.Earned), formatAmount(h.Slashed),
 			h.Settled, float64(h.ReputationPPM)/1e4, h.ProvenAt, h.Signatures)
 	}
 	if err := w.Flush(); err != nil {
@@ -122,4 +122,4 @@ func (f *federation) report() error {
 }
 
 // money writes micro-units as units.
-func money(micro uint64) string { return fmt.Sprintf("%d.%06d", micro/unit, micro%unit) }
+func formatAmount(micro uint64) string { return fmt.Sprintf("%d.%06d", micro/unit, micro%unit) }

@@ -11,23 +11,23 @@ import (
 )
 
 // screen tells people how far the demo is. On a terminal the bars are drawn in place, else a line every tenth.
-type screen struct {
+type console struct {
 	out      io.Writer
 	terminal bool
 
-	mu    sync.Mutex
-	order []string
-	bars  map[string]bar
-	drawn int // lines of bars on the terminal, above the cursor
+	mu     sync.Mutex
+	titles []string
+	bars   map[string]bar
+	drawn  int // lines of bars on the terminal, above the cursor
 }
 
-type bar struct{ done, of, said int }
+type bar struct{ done, total, lastTenth int }
 
-func newScreen(out io.Writer, terminal bool) *screen {
-	return &screen{out: out, terminal: terminal, bars: map[string]bar{}}
+func newConsole(out io.Writer, terminal bool) *console {
+	return &console{out: out, terminal: terminal, bars: map[string]bar{}}
 }
 
-func (s *screen) say(format string, args ...any) {
+func (s *console) printf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.erase()
@@ -35,20 +35,20 @@ func (s *screen) say(format string, args ...any) {
 	s.draw()
 }
 
-func (s *screen) progress(title string, done, of int) {
+func (s *console) progress(title string, done, of int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	b, known := s.bars[title]
 	if !known {
-		s.order = append(s.order, title)
+		s.titles = append(s.titles, title)
 	}
 	if known && done == b.done {
 		return
 	}
-	b.done, b.of = done, of
-	if !s.terminal && of > 0 && (done == of || done*10/of > b.said) {
-		b.said = done * 10 / of
-		fmt.Fprintln(s.out, line(title, b))
+	b.done, b.total = done, of
+	if !s.terminal && of > 0 && (done == of || done*10/of > b.lastTenth) {
+		b.lastTenth = done * 10 / of
+		fmt.Fprintln(s.out, formatBar(title, b))
 	}
 	s.bars[title] = b
 	if s.terminal {
@@ -57,42 +57,42 @@ func (s *screen) progress(title string, done, of int) {
 	}
 }
 
-func (s *screen) erase() {
+func (s *console) erase() {
 	if s.drawn > 0 {
 		fmt.Fprintf(s.out, "\x1b[%dA\x1b[J", s.drawn)
 		s.drawn = 0
 	}
 }
 
-func (s *screen) draw() {
+func (s *console) draw() {
 	if !s.terminal {
 		return
 	}
-	for _, title := range s.order {
-		fmt.Fprintln(s.out, line(title, s.bars[title]))
+	for _, title := range s.titles {
+		fmt.Fprintln(s.out, formatBar(title, s.bars[title]))
 	}
-	s.drawn = len(s.order)
+	s.drawn = len(s.titles)
 }
 
-func line(title string, b bar) string {
+func formatBar(title string, b bar) string {
 	const width = 40
 	full := 0
-	if b.of > 0 {
-		full = b.done * width / b.of
+	if b.total > 0 {
+		full = b.done * width / b.total
 	}
-	return fmt.Sprintf("%-15s [%s%s] %d/%d verified", title, strings.Repeat("#", full), strings.Repeat(".", width-full), b.done, b.of)
+	return fmt.Sprintf("%-15s [%s%s] %d/%d verified", title, strings.Repeat("#", full), strings.Repeat(".", width-full), b.done, b.total)
 }
 
 // trouble shows the end of a process's log.
-func (s *screen) trouble(g *process.Group, name string) {
-	s.say("the last lines of %s:", name)
+func (s *console) printLogTail(g *process.Group, name string) {
+	s.printf("the last lines of %s:", name)
 	for _, l := range g.LastLines(name, 15) {
-		s.say("  %s", l)
+		s.printf("  %s", l)
 	}
 }
 
 // report prints the summary: for people, or as one line of JSON.
-func (d *show) report() error {
+func (d *session) report() error {
 	if d.cfg.JSON {
 		line, err := json.Marshal(d.sum)
 		if err != nil {
@@ -125,7 +125,7 @@ func (d *show) report() error {
 			c.Processes, c.Takeovers, float64(c.TakeoverMs)/1000, c.Refused)
 	}
 	fmt.Fprintf(&b, "The log holds %d events; %d recorded commands were decided again from it: %d divergences.\n\n", s.Events, s.Replayed, s.Divergences)
-	b.WriteString(d.next())
+	b.WriteString(d.nextSteps())
 	_, err := io.WriteString(d.cfg.Out, b.String())
 	return err
 }

@@ -24,7 +24,7 @@ const (
 )
 
 // startStore starts what the log needs beside the orchestrator, and returns the orchestrator's flags.
-func (d *show) startStore(ctx context.Context) ([]string, error) {
+func (d *session) startStore(ctx context.Context) ([]string, error) {
 	address := filepath.Join(d.dir, "log-address")
 	switch d.cfg.Log {
 	case Memory:
@@ -35,7 +35,7 @@ func (d *show) startStore(ctx context.Context) ([]string, error) {
 		if err != nil {
 			return nil, err
 		}
-		ctx, cancel := context.WithTimeout(ctx, startWait)
+		ctx, cancel := context.WithTimeout(ctx, startTimeout)
 		defer cancel()
 		at, err := p.AwaitFile(ctx, address)
 		if err != nil {
@@ -53,7 +53,7 @@ func plainURL(address string) string { return "esdb://" + address + "?tls=false"
 
 // audit decides everything again from the log: from the disk or the log server once the orchestrator has stopped, or
 // from its memory while it still runs.
-func (d *show) audit(ctx context.Context) (err error) {
+func (d *session) audit(ctx context.Context) (err error) {
 	if d.cfg.Log == Memory {
 		at, err := d.server.AwaitFile(ctx, filepath.Join(d.dir, "log-address"))
 		if err != nil {
@@ -82,7 +82,7 @@ func (d *show) audit(ctx context.Context) (err error) {
 }
 
 // next tells how to look into what the demo leaves behind.
-func (d *show) next() string {
+func (d *session) nextSteps() string {
 	dir := d.sum.DataDir
 	switch d.cfg.Log {
 	case Memory:

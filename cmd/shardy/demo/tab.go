@@ -12,7 +12,7 @@ import (
 
 // openTab lets a tab of an installed Chromium work, too. The demo does without it where there is none, or where it would have
 // no sandbox because root runs it.
-func (d *show) openTab(ctx context.Context) (closeTab func()) {
+func (d *session) openTab(ctx context.Context) (closeTab func()) {
 	if _, err := headless.Find(); err != nil || d.cfg.Quick || os.Getuid() == 0 {
 		return func() {}
 	}
@@ -21,13 +21,13 @@ func (d *show) openTab(ctx context.Context) (closeTab func()) {
 	go func() {
 		defer close(ended)
 		err := headless.Run(ctx, headless.Config{
-			Server: d.door(0), Profile: filepath.Join(d.dir, "processes", "tab"), Drain: time.Second, Log: slog.New(slog.DiscardHandler),
+			Server: d.gatewayAddress(0), Profile: filepath.Join(d.dir, "processes", "tab"), Drain: time.Second, Log: slog.New(slog.DiscardHandler),
 		})
 		if err != nil && ctx.Err() == nil {
-			d.screen.say("the browser tab does not work: %v", err)
+			d.console.printf("the browser tab does not work: %v", err)
 		}
 	}()
-	d.screen.say("a tab of Chromium joins them")
+	d.console.printf("a tab of Chromium joins them")
 	return func() {
 		stop()
 		<-ended

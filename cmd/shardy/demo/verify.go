@@ -22,14 +22,14 @@ import (
 
 // compare holds every output against a reference that the network had no part in: the unmodified module in a fresh
 // sandbox on this machine, and the committed hash of the whole.
-func (d *show) compare(ctx context.Context, pieces []*piece) error {
-	for _, p := range pieces {
-		d.screen.say("%s: computing the reference apart from the network", p.title)
+func (d *session) compare(ctx context.Context, workloads []*workload) error {
+	for _, p := range workloads {
+		d.console.printf("%s: computing the reference apart from the network", p.title)
 		want, err := reference(ctx, p.program)
 		if err != nil {
 			return fmt.Errorf("reference of the %s: %w", p.title, err)
 		}
-		outputs, err := cut(p.output, p.program.OutputSizes())
+		outputs, err := splitOutput(p.output, p.program.OutputSizes())
 		if err != nil {
 			return err
 		}
@@ -56,8 +56,8 @@ func reference(ctx context.Context, program examples.Program) ([][]byte, error) 
 	chunks := program.Chunks()
 	outputs := make([][]byte, len(chunks))
 	group, ctx := errgroup.WithContext(ctx)
-	lanes := min(runtime.GOMAXPROCS(0), len(chunks))
-	for lane := range lanes {
+	parallelism := min(runtime.GOMAXPROCS(0), len(chunks))
+	for first := range parallelism {
 		group.Go(func() error {
 			box, err := sandbox.New(sandbox.Config{})
 			if err != nil {
@@ -67,7 +67,7 @@ func reference(ctx context.Context, program examples.Program) ([][]byte, error) 
 			if err := box.Load(ctx, name, module); err != nil {
 				return err
 			}
-			for i := lane; i < len(chunks); i += lanes {
+			for i := first; i < len(chunks); i += parallelism {
 				res, err := box.Run(ctx, sandbox.Task{Module: name, Input: chunks[i], Unmetered: true})
 				if err != nil {
 					return fmt.Errorf("chunk %d: %w", i, err)
@@ -84,13 +84,13 @@ func reference(ctx context.Context, program examples.Program) ([][]byte, error) 
 }
 
 // tally reads the log over the API and counts what happened to whom.
-func (d *show) tally(ctx context.Context) error {
+func (d *session) countEvents(ctx context.Context) error {
 	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{})
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
-	c := newCount(d.workers)
+	c := newEventCounts(d.workers)
 	for stream.Receive() {
 		for _, e := range stream.Msg().Events {
 			if err := c.add(e); err != nil {
@@ -109,7 +109,7 @@ func (d *show) tally(ctx context.Context) error {
 
 // count folds the facts that the summary tells of. Of jobs it counts those of the demo's pipelines, and not the ringers
 // among them: the orchestrator's own tests of its workers.
-type count struct {
+type eventCounts struct {
 	own          map[string]bool              // streams of the pipelines' jobs
 	kinds        map[string]kind              // by key, hex
 	replicas     map[string]map[uint32]string // job -> slot -> key
@@ -122,15 +122,15 @@ type count struct {
 	contradicted map[kind]int
 }
 
-func newCount(workers []*worker) *count {
-	c := &count{own: map[string]bool{}, kinds: map[string]kind{}, replicas: map[string]map[uint32]string{}, contradicted: map[kind]int{}}
+func newEventCounts(workers []*worker) *eventCounts {
+	c := &eventCounts{own: map[string]bool{}, kinds: map[string]kind{}, replicas: map[string]map[uint32]string{}, contradicted: map[kind]int{}}
 	for _, w := range workers {
 		c.kinds[w.key] = w.kind
 	}
 	return c
 }
 
-func (c *count) add(e *operatorv1.Event) error {
+func (c *eventCounts) add(e *operatorv1.Event) error {
 	f, err := events.NewFact(e.Type)
 	if err != nil {
 		return err
@@ -169,7 +169,7 @@ func (c *count) add(e *operatorv1.Event) error {
 	return nil
 }
 
-func (c *count) blame(stream string, slots []uint32) {
+func (c *eventCounts) blame(stream string, slots []uint32) {
 	for _, slot := range slots {
 		k := c.kinds[c.replicas[stream][slot]]
 		if k == dropper { // droppers compute honestly
@@ -180,7 +180,7 @@ func (c *count) blame(stream string, slots []uint32) {
 }
 
 // names lists the workers of a kind.
-func (d *show) names(k kind) []string {
+func (d *session) names(k kind) []string {
 	var names []string
 	for _, w := range d.workers {
 		if w.kind == k {
