@@ -18,7 +18,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// stake has every worker bind money: one transaction each, signed with its own key, handed to its orchestrator.
+// stake submits one staking transaction for each worker, signed with the worker's key and sent to
+// its orchestrator.
 func (f *federation) stake(ctx context.Context) error {
 	err := f.each(ctx, func(ctx context.Context, o *operator) error {
 		for _, w := range o.workers {
@@ -27,7 +28,7 @@ func (f *federation) stake(ctx context.Context) error {
 				return err
 			}
 			if err := o.stake(ctx, f.chain, key); err != nil {
-				return fmt.Errorf("stake of %s: %w", w.name, err)
+				return fmt.Errorf("stake for %s: %w", w.name, err)
 			}
 		}
 		return nil
@@ -35,7 +36,7 @@ func (f *federation) stake(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	f.console.printf("every worker has staked %d of its %d units: what a lie can cost it", workerStake/unit, workerBalance/unit)
+	f.console.printf("each worker has staked %d of its %d units; wrong results are penalised from this stake", workerStake/unit, workerBalance/unit)
 	return nil
 }
 
@@ -45,7 +46,7 @@ func (o *operator) stake(ctx context.Context, chain string, key ed25519.PrivateK
 		return err
 	}
 	salt := make([]byte, 16)
-	rand.Read(salt) // never fails
+	rand.Read(salt) // Read never fails.
 	res, err := o.client.ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{
 		WaitMs: 30_000,
 		Transaction: ledger.Sign(&ledgerv1.Transaction{
@@ -62,10 +63,10 @@ func (o *operator) stake(ctx context.Context, chain string, key ed25519.PrivateK
 	return nil
 }
 
-// settle waits until every verdict has become a payment or a punishment.
+// awaitSettlement waits until every verdict has been settled on the ledger as a payment or a slash.
 func (f *federation) awaitSettlement(ctx context.Context) error {
-	f.console.printf("verdicts become transactions, transactions become blocks")
-	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("not all verdicts were settled in time"))
+	f.console.printf("waiting for the verdicts to be settled on the ledger")
+	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("timed out waiting for settlement"))
 	defer cancel()
 	return f.each(ctx, func(ctx context.Context, o *operator) error {
 		status, err := o.client.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
@@ -83,7 +84,7 @@ func (f *federation) awaitSettlement(ctx context.Context) error {
 			}
 			select {
 			case <-ctx.Done():
-				return fmt.Errorf("%w: at %d of %d events, %d jobs open, %d payments wait, %d are under way, %d punishments wait for the referee: %s",
+				return fmt.Errorf("%w: processed %d of %d events, %d jobs open, %d payments queued, %d transactions in flight, %d slashes waiting for the referee: %s",
 					context.Cause(ctx), s.GetPosition(), head, s.GetOpen(), s.GetWaiting(), s.GetSent(), s.GetDoubts(), s.GetLastRefusal())
 			case <-time.After(100 * time.Millisecond):
 			}
@@ -91,10 +92,10 @@ func (f *federation) awaitSettlement(ctx context.Context) error {
 	})
 }
 
-// agree waits until all orchestrators have come to one height and holds their blocks against each other. Then it believes
-// none of them: every balance is read with its proof, by a light client that knows nothing but the genesis.
+// awaitAgreement waits until all orchestrators are at the same height and compares their blocks. It
+// then verifies every balance with a light client that trusts only the genesis.
 func (f *federation) awaitAgreement(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("the orchestrators do not come to one height"))
+	ctx, cancel := context.WithTimeoutCause(ctx, settlementTimeout, errors.New("timed out waiting for the orchestrators to reach the same block height"))
 	defer cancel()
 	for {
 		same, err := f.compareHeads(ctx)
@@ -110,11 +111,12 @@ func (f *federation) awaitAgreement(ctx context.Context) error {
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
-	f.console.printf("all %d orchestrators have the same block %d", len(f.operators), f.sum.Height)
+	f.console.printf("all %d orchestrators agree on block %d", len(f.operators), f.sum.Height)
 	return f.verifyBalances(ctx)
 }
 
-// compareHeads looks at every chain, and reports whether all are at one height. At one height there is one block.
+// compareHeads reports whether all orchestrators are at the same height. It returns an error if two
+// of them have different blocks at that height.
 func (f *federation) compareHeads(ctx context.Context) (same bool, err error) {
 	f.sum.Chains, f.sum.Paid, f.sum.Refused = nil, 0, 0
 	for _, o := range f.operators {
@@ -147,7 +149,7 @@ func (f *federation) verifyBalances(ctx context.Context) error {
 		return err
 	}
 	for i, o := range f.operators {
-		// Ask somebody else than the one whose workers these are.
+		// Request the proofs from an orchestrator other than the workers' own.
 		from := f.operators[(i+1)%len(f.operators)]
 		if err := f.verifyBalance(ctx, client, from, Holder{Name: o.node, Kind: "orchestrator", Key: hex.EncodeToString(o.key)}); err != nil {
 			return err
@@ -161,7 +163,8 @@ func (f *federation) verifyBalances(ctx context.Context) error {
 	return nil
 }
 
-// light makes a client of the genesis that was written here, and follows the validators from there.
+// newLightClient returns a light client that starts from the demo's genesis and has applied all
+// validator changes since.
 func (f *federation) newLightClient(ctx context.Context, o *operator) (*light.Client, error) {
 	begin, _, err := ledger.Genesis(f.genesis)
 	if err != nil {
@@ -175,7 +178,7 @@ func (f *federation) newLightClient(ctx context.Context, o *operator) (*light.Cl
 		}
 		for _, p := range res.Changes {
 			if err := c.Change(p.Header, p.Certificate, p.Proof); err != nil {
-				return nil, fmt.Errorf("%w: change of validators: %w", ErrWrong, err)
+				return nil, fmt.Errorf("%w: verify validator change: %w", ErrWrong, err)
 			}
 		}
 		if !res.More {
@@ -184,7 +187,8 @@ func (f *federation) newLightClient(ctx context.Context, o *operator) (*light.Cl
 	}
 }
 
-// balance asks one orchestrator for an account, and takes its word for nothing.
+// verifyBalance fetches an account from one orchestrator, verifies its proof and adds it to the
+// summary.
 func (f *federation) verifyBalance(ctx context.Context, c *light.Client, from *operator, h Holder) error {
 	key, err := hex.DecodeString(h.Key)
 	if err != nil {
@@ -192,11 +196,11 @@ func (f *federation) verifyBalance(ctx context.Context, c *light.Client, from *o
 	}
 	p, err := from.client.ledger.GetProof(ctx, &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}})
 	if err != nil {
-		return fmt.Errorf("%s: account of %s: %w", from.node, h.Name, err)
+		return fmt.Errorf("%s: get the account of %s: %w", from.node, h.Name, err)
 	}
 	a, header, err := c.Account(&ledgerv1.AccountProof{Header: p.Header, Certificate: p.Certificate, Account: key, Proof: p.Proof})
 	if err != nil {
-		return fmt.Errorf("%w: account of %s, as %s proves it: %w", ErrWrong, h.Name, from.node, err)
+		return fmt.Errorf("%w: verify the account of %s with the proof from %s: %w", ErrWrong, h.Name, from.node, err)
 	}
 	certificate := new(ledgerv1.Certificate)
 	if err := proto.Unmarshal(p.Certificate, certificate); err != nil {

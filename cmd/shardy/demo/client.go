@@ -15,7 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// client speaks the operator API.
+// client bundles the clients of the operator API's services.
 type client struct {
 	address   string
 	pipelines operatorv1connect.PipelineServiceClient
@@ -38,14 +38,14 @@ func newClient(address string) *client {
 	}
 }
 
-// submit admits the program's module, stores the chunks and submits the pipeline.
+// submit validates the workload's module, uploads its chunks and submits its pipeline.
 func (d *session) submit(ctx context.Context, p *workload) error {
 	chunks := p.program.Chunks()
 	module, err := d.client.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{
 		Module: examples.Module(p.program.Module()), Canary: canary(chunks[0]),
 	})
 	if err != nil {
-		return fmt.Errorf("admit module: %w", err)
+		return fmt.Errorf("validate module: %w", err)
 	}
 	refs := make([]*eventv1.BlobRef, len(chunks))
 	for i, c := range chunks {
@@ -73,11 +73,11 @@ func (d *session) submit(ctx context.Context, p *workload) error {
 	}
 	p.pipeline, p.chunks = res.Id, len(chunks)
 	d.sum.Jobs += len(chunks)
-	d.console.printf("%s: %d jobs of module %s, pipeline %s", p.title, len(chunks), p.program.Module(), p.pipeline)
+	d.console.printf("%s: submitted %d jobs of module %s as pipeline %s", p.title, len(chunks), p.program.Module(), p.pipeline)
 	return nil
 }
 
-// labels tell the dashboard that the outputs of a program are tiles of a picture.
+// labels returns the job labels that make the dashboard preview an image's outputs as tiles.
 func labels(program examples.Program) []*eventv1.Label {
 	if _, ok := program.(examples.Picture); !ok {
 		return nil
@@ -85,7 +85,8 @@ func labels(program examples.Program) []*eventv1.Label {
 	return []*eventv1.Label{{Key: dashboard.PreviewLabel, Value: dashboard.PreviewTiles}}
 }
 
-// canary is an input for the trial run: a chunk that is small enough to travel with the module, else none.
+// canary returns chunk as the input for the module's trial run, or nil if it exceeds the API's size
+// limit.
 func canary(chunk []byte) []byte {
 	if len(chunk) > 64<<10 {
 		return nil
@@ -93,7 +94,7 @@ func canary(chunk []byte) []byte {
 	return chunk
 }
 
-// collect downloads a pipeline's outputs and cuts them as the program says.
+// collect downloads a pipeline's output, splits it by chunk and assembles the workload's result.
 func (d *session) collect(ctx context.Context, p *workload) error {
 	stream, err := d.client.pipelines.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: p.pipeline})
 	if err != nil {
@@ -120,17 +121,17 @@ func splitOutput(data []byte, sizes []int) ([][]byte, error) {
 	outputs := make([][]byte, len(sizes))
 	for i, n := range sizes {
 		if n > len(data) {
-			return nil, fmt.Errorf("%w: output ends in chunk %d", ErrWrong, i)
+			return nil, fmt.Errorf("%w: output is truncated in chunk %d", ErrWrong, i)
 		}
 		outputs[i], data = data[:n], data[n:]
 	}
 	if len(data) > 0 {
-		return nil, fmt.Errorf("%w: %d bytes too many", ErrWrong, len(data))
+		return nil, fmt.Errorf("%w: output has %d extra bytes", ErrWrong, len(data))
 	}
 	return outputs, nil
 }
 
-// keep writes the picture and notes the accuracy.
+// saveResults writes the image to a file and records the neural network's accuracy.
 func (d *session) saveResults(workloads []*workload) error {
 	for _, p := range workloads {
 		switch program := p.program.(type) {

@@ -17,18 +17,20 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// MaxProcesses bounds the orchestrator's processes.
+// MaxProcesses is the largest number of cluster members in a demo.
 const MaxProcesses = 7
 
-// ClusterSummary tells what several processes of one orchestrator went through.
+// ClusterSummary reports the failovers in a demo with several members.
 type ClusterSummary struct {
-	Processes  int `json:"processes"`
-	Takeovers  int `json:"takeovers"`           // shards that were taken from a process that did not answer
-	TakeoverMs int `json:"takeover_ms"`         // from the fault until the last of them was open again at the process that is asked
-	Refused    int `json:"late_writes_refused"` // what a process wrote for shards that others had taken
+	Processes int `json:"processes"`
+	Takeovers int `json:"takeovers"` // shards taken over from an unresponsive member
+	// TakeoverMs is the longest time from a fault until the first member had opened all shards that
+	// it took over.
+	TakeoverMs int `json:"takeover_ms"`
+	Refused    int `json:"late_writes_refused"` // appends refused because another member had taken the shard
 }
 
-// member is one process of the orchestrator.
+// member is one orchestrator process of the cluster.
 type member struct {
 	name    string
 	proc    *process.Process
@@ -36,11 +38,11 @@ type member struct {
 	cluster operatorv1connect.ClusterServiceClient
 }
 
-// freeze is how long one process stands still.
+// freezeDuration is how long one member is suspended.
 const freezeDuration = 5 * time.Second
 
-// startMembers runs the orchestrator as the processes of a cluster that share the log of these flags. The first one is the
-// one that clients of the demo talk to.
+// startMembers starts the cluster's members, which share the log at d.logURL. The demo's client
+// talks to the first one.
 func (d *session) startMembers(ctx context.Context) error {
 	secrets, err := identity.NewCluster("")
 	if err != nil {
@@ -69,13 +71,13 @@ func (d *session) startMembers(ctx context.Context) error {
 	if err := d.awaitMembers(ctx); err != nil {
 		return err
 	}
-	d.console.printf("%d processes share the work, and the log of a server of its own: shardy cluster status --address %s", len(d.members), d.client.address)
+	d.console.printf("started a cluster of %d processes that share a log server; inspect it with: shardy cluster status --address %s", len(d.members), d.client.address)
 	return nil
 }
 
-// whole waits until every process is a member.
+// awaitMembers waits until every process has joined the cluster.
 func (d *session) awaitMembers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the processes did not find each other in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("timed out waiting for all processes to join the cluster"))
 	defer cancel()
 	for {
 		now, err := d.members[0].cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
@@ -92,22 +94,24 @@ func (d *session) awaitMembers(ctx context.Context) error {
 	}
 }
 
-// killMember ends the last process at once, with its jobs, deadlines and workers' connections in its hands.
+// killMember kills the last member while it has jobs, timers and worker connections, and waits for
+// the takeover.
 func (d *session) killMember(ctx context.Context) error {
 	m := d.members[len(d.members)-1]
 	at := time.Now()
 	m.proc.Kill()
-	d.console.printf("killed %s (pid %d), the orchestrator of every %s job", m.name, m.proc.Pid(), ordinal(len(d.members)))
+	d.console.printf("killed %s (pid %d), which owned every %s job", m.name, m.proc.Pid(), ordinal(len(d.members)))
 	return d.awaitTakeover(ctx, m, at)
 }
 
-// freezeMember stops the second process for a while. It wakes up and believes that it still has its work.
+// freezeMember suspends the second member for freezeDuration. When it resumes, it still assumes
+// that it owns its shards; freezeMember waits until it has noticed the takeover.
 func (d *session) freezeMember(ctx context.Context) error {
 	m := d.members[1]
 	at := time.Now()
 	m.proc.Signal(syscall.SIGSTOP)
 	defer m.proc.Signal(syscall.SIGCONT)
-	d.console.printf("froze %s (pid %d) for %s", m.name, m.proc.Pid(), freezeDuration)
+	d.console.printf("suspended %s (pid %d) for %s", m.name, m.proc.Pid(), freezeDuration)
 	if err := d.awaitTakeover(ctx, m, at); err != nil {
 		return err
 	}
@@ -123,7 +127,7 @@ func (d *session) freezeMember(ctx context.Context) error {
 			return fmt.Errorf("%s: %w", m.name, err)
 		}
 		if !now.Member {
-			d.console.printf("%s woke up and learned that its work is others' now", m.name)
+			d.console.printf("%s resumed and detected that other processes have taken over its shards", m.name)
 			return nil
 		}
 		select {
@@ -138,10 +142,10 @@ func ordinal(n int) string {
 	return [...]string{"", "", "second", "third", "fourth", "fifth", "sixth", "seventh"}[n]
 }
 
-// taken waits until the first process has opened what it got of a process that stopped answering, and notes how long that
-// took.
+// awaitTakeover waits until the first member has opened the shards that it took over from lost, and
+// records the time since at.
 func (d *session) awaitTakeover(ctx context.Context, lost *member, at time.Time) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("nobody took over from %s", lost.name))
+	ctx, cancel := context.WithTimeoutCause(ctx, time.Minute, fmt.Errorf("timed out waiting for another process to take over from %s", lost.name))
 	defer cancel()
 	for {
 		now, err := d.members[0].cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
@@ -163,7 +167,7 @@ func (d *session) awaitTakeover(ctx context.Context, lost *member, at time.Time)
 		if waiting == 0 && !opened.IsZero() {
 			took := opened.Sub(at)
 			d.sum.TakeoverMs = max(d.sum.TakeoverMs, int(took.Milliseconds()))
-			d.console.printf("%.1f s later the others have its shards", took.Seconds())
+			d.console.printf("the other processes took over its shards after %.1f s", took.Seconds())
 			return nil
 		}
 		select {
@@ -173,7 +177,7 @@ func (d *session) awaitTakeover(ctx context.Context, lost *member, at time.Time)
 	}
 }
 
-// tellCluster counts what the processes that are left saw.
+// collectClusterStats adds the counters of the surviving members to the summary.
 func (d *session) collectClusterStats(ctx context.Context) error {
 	for i, m := range d.members[:len(d.members)-1] {
 		now, err := m.cluster.GetCluster(ctx, &operatorv1.GetClusterRequest{})
@@ -188,7 +192,7 @@ func (d *session) collectClusterStats(ctx context.Context) error {
 	return nil
 }
 
-// stopMembers ends all processes but the first.
+// stopMembers stops the surviving members except the first.
 func (d *session) stopMembers(ctx context.Context) error {
 	if len(d.members) == 0 {
 		return nil

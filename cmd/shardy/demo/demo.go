@@ -1,9 +1,13 @@
-// Package demo shows the whole system on one machine: an orchestrator and workers as processes of their own, a picture
-// and a neural network computed by workers that lie, vanish and die, and every output held against a reference; or several
-// operators with a ledger in common (federation.go), whose blocks are compared and whose balances are proven.
+// Package demo runs the whole system on one machine, with the orchestrator and the workers as
+// separate processes.
 //
-// It promises an error unless every output is right. It shows nothing that the product does not do: the demo is a
-// client of the operator API like any other.
+// [Run] renders an image and evaluates a neural network on workers that return wrong results,
+// disconnect and crash. [RunFederation] runs several operators that share a ledger, compares their
+// blocks and verifies their balances. Both compare every output with a reference and return an
+// error unless all are correct.
+//
+// The demo has no privileged access to the running orchestrator. It is an ordinary client of the
+// operator API.
 package demo
 
 import (
@@ -25,59 +29,66 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent"
 )
 
-// The demo's failures.
+// ErrFlags reports an invalid configuration. ErrWrong reports an output or balance that failed
+// verification.
 var (
-	ErrFlags = errors.New("impossible demo")
-	ErrWrong = errors.New("an output is wrong")
+	ErrFlags = errors.New("invalid demo settings")
+	ErrWrong = errors.New("demo verification failed")
 )
 
-// Config of a demo. Validate names the limits.
+// Config configures a demo. See Validate for the limits.
 type Config struct {
-	DataDir  string // without a log; kept afterwards; empty: a new temporary folder, also kept
-	Workers  int    // honest workers
-	Liars    int    // workers that sign wrong results
-	Droppers int    // workers that drop their socket in mid-task
-	Log      Store  // where the log is; default Embedded
-	// Processes of the orchestrator: more than one share the work, and a log server's log. Default 1.
+	// DataDir must not contain an event log. If it is empty, a new temporary directory is used. The
+	// directory is kept afterwards.
+	DataDir  string
+	Workers  int   // number of honest workers
+	Liars    int   // number of workers that sign wrong results
+	Droppers int   // number of workers that disconnect during a task
+	Log      Store // location of the event log; the default is Embedded
+	// Processes is the number of orchestrator processes, by default 1. Several processes form a
+	// cluster and require a log server.
 	Processes int
-	Quick     bool // smaller picture: ends within 30 s on two cores
+	Quick     bool // use smaller workloads, which take at most 30 s on two cores
 	JSON      bool
-	Out       io.Writer // the result
-	Err       io.Writer // progress
-	Terminal  bool      // Err is a terminal: progress is drawn in place
+	Out       io.Writer // receives the summary
+	Err       io.Writer // receives progress messages
+	Terminal  bool      // Err is a terminal, so progress bars are redrawn in place
 
-	Binary string // of orchestrator and workers; default: the running executable
+	// Binary is the executable for the orchestrator and the workers. The default is the running
+	// executable.
+	Binary string
 }
 
-// MaxWorkers bounds the processes of one demo.
+// MaxWorkers is the largest number of worker processes in a demo.
 const MaxWorkers = 32
 
-// Validate refuses what cannot end well: a verdict needs two honest workers, and with one liar a third to break the
-// tie by two votes; liars that lie each in their own way need no more than that, but they must not fill the waves of a
-// job (seven replicas), or the referee has to decide everything.
+// Validate rejects configurations with which the demo cannot succeed. One honest worker is killed,
+// and a verdict needs two others, or three to outvote a dishonest worker by two. Dishonest workers
+// return different wrong results, so more of them do not require more honest ones. But they must
+// leave enough of a job's seven replicas, or the referee would have to decide every job.
 func (c Config) Validate() error {
 	switch {
 	case c.Log != Embedded && c.Log != Memory && c.Log != Server:
-		return fmt.Errorf("%w: --log %q: %s, %s or %s", ErrFlags, c.Log, Embedded, Memory, Server)
+		return fmt.Errorf("%w: --log %q: must be %s, %s or %s", ErrFlags, c.Log, Embedded, Memory, Server)
 	case c.Workers < 0 || c.Liars < 0 || c.Droppers < 0:
 		return fmt.Errorf("%w: the number of workers cannot be negative", ErrFlags)
 	case c.Workers < 3:
-		return fmt.Errorf("%w: --workers %d: one of the honest workers is killed on the way, and a verdict needs two more", ErrFlags, c.Workers)
+		return fmt.Errorf("%w: --workers %d: must be at least 3, because the demo kills one honest worker and a verdict needs two", ErrFlags, c.Workers)
 	case c.Liars > 0 && c.Workers < 4:
-		return fmt.Errorf("%w: --liars %d: a third honest worker must be left to outvote a liar, so --workers must be at least 4", ErrFlags, c.Liars)
+		return fmt.Errorf("%w: --liars %d: --workers must be at least 4, because the demo kills one honest worker and three are needed to outvote a dishonest one", ErrFlags, c.Liars)
 	case c.Liars > 4:
-		return fmt.Errorf("%w: --liars %d: more than 4 can fill the 7 replicas of a job", ErrFlags, c.Liars)
+		return fmt.Errorf("%w: --liars %d: must be at most 4, so that 3 of a job's 7 replicas are left for honest workers", ErrFlags, c.Liars)
 	case c.Processes != 1 && c.Processes < 3 || c.Processes > MaxProcesses:
-		return fmt.Errorf("%w: --processes %d: 3 to %d; one is killed and one frozen, and another must be left", ErrFlags, c.Processes, MaxProcesses)
+		return fmt.Errorf("%w: --processes %d: must be 1, or 3 to %d, because the demo kills one process and suspends another", ErrFlags, c.Processes, MaxProcesses)
 	case c.Processes > 1 && c.Log != Server:
-		return fmt.Errorf("%w: --log %s: several processes need a log server's log", ErrFlags, c.Log)
+		return fmt.Errorf("%w: --log %s: several processes require --log server", ErrFlags, c.Log)
 	case c.Workers+c.Liars+c.Droppers > MaxWorkers:
-		return fmt.Errorf("%w: %d processes, at most %d", ErrFlags, c.Workers+c.Liars+c.Droppers, MaxWorkers)
+		return fmt.Errorf("%w: %d workers in total; the maximum is %d", ErrFlags, c.Workers+c.Liars+c.Droppers, MaxWorkers)
 	}
 	return nil
 }
 
-// Summary is the last line of `shardy demo --json`.
+// Summary is the result of a demo. `shardy demo --json` prints it as its last line.
 type Summary struct {
 	Jobs               int     `json:"jobs"`
 	Verified           int     `json:"verified"`
@@ -88,30 +99,30 @@ type Summary struct {
 	AckTimeouts        int     `json:"ack_timeouts"`
 	HonestContradicted int     `json:"honest_contradicted"`
 	LiarsContradicted  int     `json:"liars_contradicted"`
-	Referee            int     `json:"referee"` // verdicts that the referee gave
+	Referee            int     `json:"referee"` // verdicts decided by the referee
 	Accuracy           float64 `json:"accuracy"`
-	Picture            string  `json:"picture"` // path
+	Picture            string  `json:"picture"` // path of the rendered image
 	Events             int     `json:"events"`
 	Replayed           int     `json:"replayed_commands"`
 	Divergences        int     `json:"divergences"`
 	Seconds            float64 `json:"seconds"`
 	DataDir            string  `json:"data_dir"`
-	Killed             string  `json:"killed"` // the worker that was killed in mid-task
-	*ClusterSummary            // nil: one process
+	Killed             string  `json:"killed"` // name of the worker that was killed during a task
+	*ClusterSummary            // nil with a single process
 }
 
-// show is a demo under way.
+// session is the state of a running demo.
 type session struct {
 	cfg     Config
 	begin   time.Time
 	dir     string
 	group   *process.Group
 	workers []*worker
-	server  *process.Process // the one that the demo talks to
-	members []*member        // of a cluster, the server first; nil: there is one process
-	node    string           // name of the orchestrator
-	flags   []string         // of it, beside those of its log
-	logURL  string           // of a log that is read over the network
+	server  *process.Process // the orchestrator process that client talks to
+	members []*member        // cluster members, starting with server; nil without a cluster
+	node    string           // the orchestrator's node name
+	flags   []string         // orchestrator flags other than those for the log
+	logURL  string           // set if the log is read over the network
 	client  *client
 	console *console
 	sum     Summary
@@ -121,7 +132,7 @@ type worker struct {
 	name string
 	kind kind
 	proc *process.Process
-	key  string // hex of the public key
+	key  string // public key in hexadecimal
 }
 
 type kind string
@@ -132,7 +143,7 @@ const (
 	dropper kind = "dropper"
 )
 
-// piece is one pipeline of the demo.
+// workload is one pipeline of the demo and its results.
 type workload struct {
 	title     string
 	program   examples.Program
@@ -142,7 +153,8 @@ type workload struct {
 	assembled []byte
 }
 
-// Run shows the demo and returns its figures. The error is ErrWrong when an output differs from its reference.
+// Run runs the demo and returns its summary. The error wraps ErrWrong if an output differs from its
+// reference.
 func Run(ctx context.Context, cfg Config) (sum Summary, err error) {
 	cfg.Processes = cmp.Or(cfg.Processes, 1)
 	if cfg.Log == "" {
@@ -185,7 +197,7 @@ func (d *session) prepare() error {
 		d.dir = dir
 	}
 	if _, err := os.Stat(orchestrator.LogDir(d.dir)); err == nil {
-		return fmt.Errorf("%w: --data-dir %s holds a log already, and figures are told of a new one; to look into it: shardy serve --data-dir %s",
+		return fmt.Errorf("%w: --data-dir %s holds a log already; choose a new directory, or inspect this one with: shardy serve --data-dir %s",
 			ErrFlags, d.dir, d.dir)
 	}
 	logs := filepath.Join(d.dir, "processes")
@@ -209,7 +221,7 @@ func (d *session) run(ctx context.Context) error {
 		return err
 	}
 	workloads := []*workload{
-		{title: "picture", program: examples.NewPicture(d.cfg.Quick)},
+		{title: "image", program: examples.NewPicture(d.cfg.Quick)},
 		{title: "neural network", program: examples.NewCNN(d.cfg.Quick)},
 	}
 	for _, p := range workloads {
@@ -242,10 +254,10 @@ func (d *session) run(ctx context.Context) error {
 	return d.audit(ctx)
 }
 
-// startWait is how long a process may take to serve on a busy machine.
+// startTimeout is how long a process may take to start serving. It allows for a busy machine.
 const startTimeout = 2 * time.Minute
 
-// startServer runs the orchestrator and waits for its address.
+// startServer starts the orchestrator and waits until it is listening.
 func (d *session) startServer(ctx context.Context) error {
 	flags, err := d.startStore(ctx)
 	if err != nil {
@@ -261,11 +273,11 @@ func (d *session) startServer(ctx context.Context) error {
 		return err
 	}
 	d.client = newClient(at)
-	d.console.printf("%s: orchestrator is up at %s, its files in %s", d.node, at, d.dir)
+	d.console.printf("%s: orchestrator is up at %s with data directory %s", d.node, at, d.dir)
 	return nil
 }
 
-// startProcess runs an orchestrator's process and waits for its address.
+// startProcess starts an orchestrator process, waits until it is listening, and returns its URL.
 func (d *session) startProcess(ctx context.Context, name string, flags ...string) (p *process.Process, at string, err error) {
 	address := filepath.Join(d.dir, "processes", name+".address")
 	if err := os.RemoveAll(address); err != nil {
@@ -275,7 +287,7 @@ func (d *session) startProcess(ctx context.Context, name string, flags ...string
 	if err != nil {
 		return nil, "", err
 	}
-	ctx, cancel := context.WithTimeout(ctx, startTimeout) // a process that ends is noticed at once
+	ctx, cancel := context.WithTimeout(ctx, startTimeout) // AwaitFile returns early if the process exits.
 	defer cancel()
 	if at, err = p.AwaitFile(ctx, address); err != nil {
 		return nil, "", fmt.Errorf("%s: %w", name, err)
@@ -285,14 +297,15 @@ func (d *session) startProcess(ctx context.Context, name string, flags ...string
 
 func (d *session) startWorkers() error {
 	for i, w := range d.planWorkers() {
-		key, err := agent.LoadKey(d.keyFile(w.name)) // made here, so that the demo knows whose key is whose
+		key, err := agent.LoadKey(d.keyFile(w.name)) // Create the key here, so that the demo can map keys to workers.
 		if err != nil {
 			return err
 		}
 		w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
 		args := []string{
 			"worker", "--server", d.gatewayAddress(i), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
-			// Modest claims, quickly proven: the jobs accept tier 1, and all workers share this machine.
+			// Small claims keep the benchmarks short. The jobs accept tier 1, and all workers share
+			// this machine.
 			"--mflops", "400", "--memory", "64", "--nice", "0",
 		}
 		switch w.kind {
@@ -306,12 +319,13 @@ func (d *session) startWorkers() error {
 		}
 		d.workers = append(d.workers, w)
 	}
-	d.console.printf("%d workers join %s: %d honest, %d that lie, %d that drop their socket in mid-task",
+	d.console.printf("started %d workers for %s: %d honest, %d returning wrong results, %d disconnecting during tasks",
 		len(d.workers), d.node, d.cfg.Workers, d.cfg.Liars, d.cfg.Droppers)
 	return nil
 }
 
-// door is where the i-th worker joins: they are spread over the processes.
+// gatewayAddress returns the address to which the i-th worker connects. Workers are spread evenly
+// over the members.
 func (d *session) gatewayAddress(i int) string {
 	if d.members == nil {
 		return d.client.address
@@ -319,7 +333,7 @@ func (d *session) gatewayAddress(i int) string {
 	return d.members[i%len(d.members)].address
 }
 
-// crew plans the workers.
+// planWorkers returns the configured workers without starting them.
 func (d *session) planWorkers() []*worker {
 	var all []*worker
 	for _, k := range []struct {

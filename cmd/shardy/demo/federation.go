@@ -21,28 +21,28 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// FederationConfig of a demo of several operators. Validate names the limits.
+// FederationConfig configures a demo with several operators. See Validate for the limits.
 type FederationConfig struct {
 	Config
 	Orchestrators int
 }
 
-// MaxOrchestrators bounds the processes of one demo.
+// MaxOrchestrators is the largest number of orchestrators in a demo.
 const MaxOrchestrators = 7
 
-// Validate refuses what cannot end well: three orchestrators stand no liar among them, and with two workers each a
-// verdict needs both.
+// Validate rejects configurations that the demo does not support. Two or three orchestrators cannot
+// tolerate a faulty one.
 func (c FederationConfig) Validate() error {
 	switch {
 	case c.Orchestrators != 1 && c.Orchestrators < 4 || c.Orchestrators > MaxOrchestrators:
-		return fmt.Errorf("%w: --orchestrators %d: 4 to %d; to stand f liars it takes 3f+1", ErrFlags, c.Orchestrators, MaxOrchestrators)
+		return fmt.Errorf("%w: --orchestrators %d: must be 1, or 4 to %d, because tolerating f faulty validators requires 3f+1", ErrFlags, c.Orchestrators, MaxOrchestrators)
 	case c.Log != "" && c.Log != Embedded:
-		return fmt.Errorf("%w: --log %q: each operator keeps its own log in its folder", ErrFlags, c.Log)
+		return fmt.Errorf("%w: --log %q: not supported with several orchestrators; each keeps its log in its own data directory", ErrFlags, c.Log)
 	}
 	return nil
 }
 
-// What genesis gives, in micro-units.
+// Initial balances and stakes, in micro-units, and the timeout for settlement.
 const (
 	unit              = 1_000_000
 	operatorBalance   = 50_000 * unit
@@ -52,7 +52,7 @@ const (
 	settlementTimeout = 5 * time.Minute
 )
 
-// federation is a demo of several operators under way.
+// federation is the state of a running demo with several operators.
 type federation struct {
 	cfg       FederationConfig
 	begin     time.Time
@@ -64,14 +64,15 @@ type federation struct {
 	sum       FederationSummary
 }
 
-// operator is one of them: an orchestrator with workers and work of its own.
+// operator is one orchestrator of a federation, with its own workers and workloads.
 type operator struct {
 	*session
 	key       ed25519.PublicKey
 	workloads []*workload
 }
 
-// RunFederation shows several operators' orchestrators that agree on who earned what.
+// RunFederation runs a demo in which the orchestrators of several operators agree on their workers'
+// earnings through a shared ledger.
 func RunFederation(ctx context.Context, cfg FederationConfig) (sum FederationSummary, err error) {
 	if err := cfg.Validate(); err != nil {
 		return sum, err
@@ -106,7 +107,7 @@ func (f *federation) run(ctx context.Context) error {
 	return nil
 }
 
-// prepare makes every folder and key, and the genesis that names them.
+// prepare creates the directories, the keys and the genesis.
 func (f *federation) prepare(context.Context) (err error) {
 	if f.dir = f.cfg.DataDir; f.dir == "" {
 		if f.dir, err = os.MkdirTemp("", "shardy-demo-"); err != nil {
@@ -132,7 +133,8 @@ func primes(quick bool) examples.Program        { return examples.NewPrimes(quic
 func monteCarlo(quick bool) examples.Program    { return examples.NewMonteCarlo(quick) }
 func neuralNetwork(quick bool) examples.Program { return examples.NewCNN(quick) }
 
-// newOperator plans one orchestrator. The first has the liar, and a third honest worker, so that it is outvoted by two.
+// newOperator prepares the i-th orchestrator. The first one gets the dishonest worker, and a third
+// honest worker to outvote it by two.
 func (f *federation) newOperator(i int) (*operator, error) {
 	name := fmt.Sprintf("operator-%d", i+1)
 	cfg := f.cfg.Config
@@ -144,7 +146,7 @@ func (f *federation) newOperator(i int) (*operator, error) {
 	}
 	dir := filepath.Join(f.dir, name)
 	if _, err := os.Stat(orchestrator.LogDir(dir)); err == nil {
-		return nil, fmt.Errorf("%w: --data-dir %s holds a demo already", ErrFlags, f.dir)
+		return nil, fmt.Errorf("%w: --data-dir %s holds a demo already; choose a new directory", ErrFlags, f.dir)
 	}
 	logs := filepath.Join(dir, "processes")
 	if err := os.MkdirAll(logs, 0o700); err != nil {
@@ -159,7 +161,8 @@ func (f *federation) newOperator(i int) (*operator, error) {
 	}}, nil
 }
 
-// endow writes the genesis: every operator is a validator, and every worker has money to stake.
+// writeGenesis writes a genesis in which every operator is a validator and every worker has funds
+// to stake.
 func (f *federation) writeGenesis() error {
 	g := &ledgerv1.Genesis{ChainId: f.chain, TimeUs: f.begin.UnixMicro(), Params: ledger.DefaultParams()}
 	for _, o := range f.operators {
@@ -185,7 +188,7 @@ func (f *federation) writeGenesis() error {
 
 func (f *federation) genesisFile() string { return filepath.Join(f.dir, "genesis") }
 
-// start runs the orchestrators, and then all workers at once.
+// start starts the orchestrators one by one, and then all workers concurrently.
 func (f *federation) start(ctx context.Context) error {
 	for i, o := range f.operators {
 		o.flags = []string{"--mesh", "--mesh-genesis", f.genesisFile(), "--mesh-listen", "/ip4/127.0.0.1/tcp/0"}
@@ -204,7 +207,7 @@ func (f *federation) start(ctx context.Context) error {
 	})
 }
 
-// each does something for all operators at once.
+// each calls do for all operators concurrently and returns the first error.
 func (f *federation) each(ctx context.Context, do func(context.Context, *operator) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	for _, o := range f.operators {
@@ -218,7 +221,8 @@ func (f *federation) each(ctx context.Context, do func(context.Context, *operato
 	return group.Wait()
 }
 
-// work has every orchestrator do its own, at the same time, and holds every output against its reference.
+// runWorkloads runs the operators' workloads concurrently and compares every output with its
+// reference.
 func (f *federation) runWorkloads(ctx context.Context) error {
 	err := f.each(ctx, func(ctx context.Context, o *operator) error {
 		for _, p := range o.workloads {
@@ -245,7 +249,7 @@ func (f *federation) runWorkloads(ctx context.Context) error {
 	return nil
 }
 
-// audit ends every orchestrator and decides all that it decided once more.
+// audit stops each orchestrator and replays its log.
 func (f *federation) audit(ctx context.Context) error {
 	for _, o := range f.operators {
 		if err := o.session.audit(ctx); err != nil {

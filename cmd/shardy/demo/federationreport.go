@@ -8,7 +8,8 @@ import (
 	"text/tabwriter"
 )
 
-// FederationSummary is the last line of `shardy demo --orchestrators 4 --json`.
+// FederationSummary is the result of a demo with several operators. `shardy demo --orchestrators 4
+// --json` prints it as its last line.
 type FederationSummary struct {
 	Orchestrators int      `json:"orchestrators"`
 	Jobs          int      `json:"jobs"`
@@ -18,17 +19,17 @@ type FederationSummary struct {
 	Mismatches    int      `json:"mismatches"`
 	Replayed      int      `json:"replayed_commands"`
 	Divergences   int      `json:"divergences"`
-	Height        uint64   `json:"height"`     // of the block that was compared
-	StateRoot     string   `json:"state_root"` // of it, the same everywhere
-	Paid          uint64   `json:"paid"`       // jobs
-	Refused       uint64   `json:"refused"`    // payments and slashes
+	Height        uint64   `json:"height"`     // height of the block that was compared
+	StateRoot     string   `json:"state_root"` // that block's state root, equal on all orchestrators
+	Paid          uint64   `json:"paid"`       // number of jobs paid
+	Refused       uint64   `json:"refused"`    // payments and slashes that the ledger refused
 	Chains        []Chain  `json:"chains"`
 	Accounts      []Holder `json:"accounts"`
 	Seconds       float64  `json:"seconds"`
 	DataDir       string   `json:"data_dir"`
 }
 
-// Chain is the ledger as one orchestrator has it.
+// Chain is the head of one orchestrator's copy of the ledger.
 type Chain struct {
 	Name      string `json:"name"`
 	Role      string `json:"role"`
@@ -37,7 +38,7 @@ type Chain struct {
 	StateRoot string `json:"state_root"`
 }
 
-// Holder is an account as its proof shows it. Money is in micro-units.
+// Holder is a ledger account whose proof has been verified. Amounts are in micro-units.
 type Holder struct {
 	Name          string `json:"name"`
 	Kind          string `json:"kind"`
@@ -46,14 +47,14 @@ type Holder struct {
 	Stake         uint64 `json:"stake"`
 	Earned        uint64 `json:"earned"`
 	Slashed       uint64 `json:"slashed"`
-	Settled       uint64 `json:"settled"`      // paid results
-	Contradicted  uint64 `json:"contradicted"` // punished results
+	Settled       uint64 `json:"settled"`      // number of results paid
+	Contradicted  uint64 `json:"contradicted"` // number of results slashed
 	ReputationPPM uint64 `json:"reputation_ppm"`
-	ProvenAt      uint64 `json:"proven_at"`  // height
-	Signatures    int    `json:"signatures"` // of validators, under that block
+	ProvenAt      uint64 `json:"proven_at"`  // block height of the proof
+	Signatures    int    `json:"signatures"` // number of validators that signed that block
 }
 
-// add counts what one orchestrator did.
+// add adds one orchestrator's totals to s.
 func (s *FederationSummary) add(o Summary) {
 	s.Orchestrators++
 	s.Jobs += o.Jobs
@@ -65,23 +66,24 @@ func (s *FederationSummary) add(o Summary) {
 	s.Divergences += o.Divergences
 }
 
-// verdict is ErrWrong unless all is as it has to be: every job verified and paid, every liar slashed, nobody else.
+// check returns ErrWrong unless every job was verified and paid, and exactly the dishonest workers
+// were slashed.
 func (s *FederationSummary) check() error {
 	if s.WrongResults > 0 || s.DeadLettered > 0 || s.Verified != s.Jobs || s.Divergences > 0 {
 		return fmt.Errorf("%w: %d of %d jobs verified, %d wrong, %d divergences in the replay", ErrWrong, s.Verified, s.Jobs, s.WrongResults, s.Divergences)
 	}
 	if s.Paid < uint64(s.Jobs) || s.Refused > 0 {
-		return fmt.Errorf("%w: %d of %d jobs paid, the ledger refused %d deeds", ErrWrong, s.Paid, s.Jobs, s.Refused)
+		return fmt.Errorf("%w: %d of %d jobs paid, and the ledger refused %d operations", ErrWrong, s.Paid, s.Jobs, s.Refused)
 	}
 	for _, h := range s.Accounts {
 		if lied := h.Kind == string(liar); lied != (h.Slashed > 0) {
-			return fmt.Errorf("%w: %s, who is %s, was slashed by %s", ErrWrong, h.Name, h.Kind, formatAmount(h.Slashed))
+			return fmt.Errorf("%w: unexpected penalty for %s (%s): slashed %s", ErrWrong, h.Name, h.Kind, formatAmount(h.Slashed))
 		}
 	}
 	return nil
 }
 
-// report prints the summary: for people, or as one line of JSON.
+// report prints the summary as text or as one line of JSON.
 func (f *federation) report() error {
 	if f.cfg.JSON {
 		line, err := json.Marshal(f.sum)
@@ -94,7 +96,7 @@ func (f *federation) report() error {
 	s := f.sum
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%d orchestrators of different operators: %d jobs, %d verified, %d paid, in %.1f s.\n", s.Orchestrators, s.Jobs, s.Verified, s.Paid, s.Seconds)
-	fmt.Fprintf(&b, "Every output equals its reference; %d of their own decisions were made again from the logs: %d divergences.\n\n", s.Replayed, s.Divergences)
+	fmt.Fprintf(&b, "All outputs match the reference. Replayed %d commands from the event logs with %d divergences.\n\n", s.Replayed, s.Divergences)
 	w := tabwriter.NewWriter(&b, 0, 8, 2, ' ', 0)
 	fmt.Fprintln(w, "orchestrator\trole\theight\tstate root")
 	for _, c := range s.Chains {
@@ -113,13 +115,12 @@ func (f *federation) report() error {
 	if err := w.Flush(); err != nil {
 		return err
 	}
-	fmt.Fprintf(&b, "\nEach line was proven to a client that knows the genesis and nothing else. What a liar loses stays frozen until the\n"+
-		"time for appeals is over; then half is burned and half goes to those who were right.\n\n")
+	fmt.Fprintf(&b, "\nEach account was verified by a light client that trusts only the genesis. Slashed funds stay frozen until the appeal\nperiod ends; then half is burned and half goes to the workers whose results were correct.\n\n")
 	first := f.operators[0].dir
-	fmt.Fprintf(&b, "Where to look next:\n  shardy serve --mesh --data-dir %[1]s      then open http://127.0.0.1:7420/ledger\n  shardy audit replay --data-dir %[1]s\n", first)
+	fmt.Fprintf(&b, "Next steps:\n  shardy serve --mesh --data-dir %[1]s      then open http://127.0.0.1:7420/ledger\n  shardy audit replay --data-dir %[1]s\n", first)
 	_, err := io.WriteString(f.cfg.Out, b.String())
 	return err
 }
 
-// money writes micro-units as units.
+// formatAmount formats an amount of micro-units in units.
 func formatAmount(micro uint64) string { return fmt.Sprintf("%d.%06d", micro/unit, micro%unit) }

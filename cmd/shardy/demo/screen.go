@@ -10,7 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 )
 
-// screen tells people how far the demo is. On a terminal the bars are drawn in place, else a line every tenth.
+// console prints the demo's progress. On a terminal it redraws the progress bars in place.
+// Otherwise it prints a line for every 10%.
 type console struct {
 	out      io.Writer
 	terminal bool
@@ -18,7 +19,7 @@ type console struct {
 	mu     sync.Mutex
 	titles []string
 	bars   map[string]bar
-	drawn  int // lines of bars on the terminal, above the cursor
+	drawn  int // number of bars currently drawn above the cursor
 }
 
 type bar struct{ done, total, lastTenth int }
@@ -83,15 +84,15 @@ func formatBar(title string, b bar) string {
 	return fmt.Sprintf("%-15s [%s%s] %d/%d verified", title, strings.Repeat("#", full), strings.Repeat(".", width-full), b.done, b.total)
 }
 
-// trouble shows the end of a process's log.
+// printLogTail prints the last lines of a process's output.
 func (s *console) printLogTail(g *process.Group, name string) {
-	s.printf("the last lines of %s:", name)
+	s.printf("last log lines of %s:", name)
 	for _, l := range g.LastLines(name, 15) {
 		s.printf("  %s", l)
 	}
 }
 
-// report prints the summary: for people, or as one line of JSON.
+// report prints the summary as text or as one line of JSON.
 func (d *session) report() error {
 	if d.cfg.JSON {
 		line, err := json.Marshal(d.sum)
@@ -105,26 +106,25 @@ func (d *session) report() error {
 	var b strings.Builder
 	fmt.Fprintf(&b, "\n%d jobs, %d verified by consensus, %d dead-lettered, in %.1f s.\n", s.Jobs, s.Verified, s.DeadLettered, s.Seconds)
 	if wrong := s.WrongResults; wrong == 0 {
-		b.WriteString("Every output equals the reference that was computed apart from the network.\n")
+		b.WriteString("All outputs match the reference, which was computed locally without the workers.\n")
 	} else {
 		fmt.Fprintf(&b, "%d outputs DIFFER from the reference.\n", wrong)
 	}
-	fmt.Fprintf(&b, "Neural network: %.2f %% of the images recognised.\nPicture: %s\n\n", 100*s.Accuracy, s.Picture)
+	fmt.Fprintf(&b, "Neural network: %.2f %% of the images classified correctly.\nRendered image: %s\n\n", 100*s.Accuracy, s.Picture)
 	if n := len(d.names(liar)); n > 0 {
-		fmt.Fprintf(&b, "What %s did: signed %d wrong results. Each differed from the other replica's checksum (%d mismatches), so more\n"+
-			"workers were asked until one answer led by two; %d wrong results were contradicted, %d honest ones.\n",
+		fmt.Fprintf(&b, "Dishonest workers (%s) signed %d wrong results. These caused %d checksum mismatches, so the jobs ran on more workers\nuntil one result led by two votes. The verdicts contradicted %d dishonest and %d honest results.\n",
 			strings.Join(d.names(liar), ", "), s.LiarsContradicted, s.Mismatches, s.LiarsContradicted, s.HonestContradicted)
 	}
 	if s.Referee > 0 {
-		fmt.Fprintf(&b, "The referee decided %d of them.\n", s.Referee)
+		fmt.Fprintf(&b, "The referee decided %d jobs.\n", s.Referee)
 	}
-	fmt.Fprintf(&b, "%d tasks were lost on the way (dropped sockets, %s killed in mid-task, %d ack timeouts) and went to another worker.\n",
+	fmt.Fprintf(&b, "%d tasks were interrupted and reassigned (dropped connections, %s killed during a task, %d acknowledgement timeouts).\n",
 		s.Reassigned, s.Killed, s.AckTimeouts)
 	if c := s.ClusterSummary; c != nil {
-		fmt.Fprintf(&b, "%d processes: one was killed and one frozen; %d shards were taken over, within %.1f s, and %d late writes refused.\n",
+		fmt.Fprintf(&b, "Of %d processes, one was killed and one suspended. %d shards were taken over within %.1f s, and %d stale writes were refused.\n",
 			c.Processes, c.Takeovers, float64(c.TakeoverMs)/1000, c.Refused)
 	}
-	fmt.Fprintf(&b, "The log holds %d events; %d recorded commands were decided again from it: %d divergences.\n\n", s.Events, s.Replayed, s.Divergences)
+	fmt.Fprintf(&b, "The event log has %d events. Replayed its %d commands with %d divergences.\n\n", s.Events, s.Replayed, s.Divergences)
 	b.WriteString(d.nextSteps())
 	_, err := io.WriteString(d.cfg.Out, b.String())
 	return err

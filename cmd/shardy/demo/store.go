@@ -13,17 +13,18 @@ import (
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
-// Store is where the demo's event log lives.
+// Store is the location of the demo's event log.
 type Store string
 
-// The places of a log.
+// The supported locations.
 const (
-	Embedded Store = "embedded" // in the orchestrator's data folder
-	Memory   Store = "memory"   // in the orchestrator's memory, read by others over EventStoreDB's protocol
-	Server   Store = "server"   // on a log server of its own, over the same protocol
+	Embedded Store = "embedded" // in the orchestrator's data directory
+	Memory   Store = "memory"   // in the orchestrator's memory, served over EventStoreDB's protocol
+	Server   Store = "server"   // on a separate log server, over the same protocol
 )
 
-// startStore starts what the log needs beside the orchestrator, and returns the orchestrator's flags.
+// startStore starts the log server, if the demo uses one, and returns the orchestrator's flags for
+// the log.
 func (d *session) startStore(ctx context.Context) ([]string, error) {
 	address := filepath.Join(d.dir, "log-address")
 	switch d.cfg.Log {
@@ -48,11 +49,11 @@ func (d *session) startStore(ctx context.Context) ([]string, error) {
 	}
 }
 
-// plainURL is the connection string of a log server on this machine.
+// plainURL returns the connection string for a local log server without TLS.
 func plainURL(address string) string { return "esdb://" + address + "?tls=false" }
 
-// audit decides everything again from the log: from the disk or the log server once the orchestrator has stopped, or
-// from its memory while it still runs.
+// audit replays the event log. It stops the orchestrator first, unless the log is in the
+// orchestrator's memory.
 func (d *session) audit(ctx context.Context) (err error) {
 	if d.cfg.Log == Memory {
 		at, err := d.server.AwaitFile(ctx, filepath.Join(d.dir, "log-address"))
@@ -81,15 +82,15 @@ func (d *session) audit(ctx context.Context) (err error) {
 	return nil
 }
 
-// next tells how to look into what the demo leaves behind.
+// nextSteps returns the text that explains how to inspect the demo's data.
 func (d *session) nextSteps() string {
 	dir := d.sum.DataDir
 	switch d.cfg.Log {
 	case Memory:
-		return "The log was in memory and is gone; the picture is kept.\n"
+		return "The event log was held in memory and has been discarded. The image file remains.\n"
 	case Server:
-		return fmt.Sprintf("Where to look next:\n  shardy audit replay --data-dir %[1]s\n  shardy log serve --data-dir %[1]s      then any client of EventStoreDB\n", filepath.Join(dir, "log-server"))
+		return fmt.Sprintf("Next steps:\n  shardy audit replay --data-dir %[1]s\n  shardy log serve --data-dir %[1]s      then connect with any EventStoreDB client\n", filepath.Join(dir, "log-server"))
 	default:
-		return fmt.Sprintf("Where to look next:\n  shardy audit replay --data-dir %[1]s\n  shardy serve --data-dir %[1]s      then open http://127.0.0.1:7420, or: shardy job list, shardy event read\n", dir)
+		return fmt.Sprintf("Next steps:\n  shardy audit replay --data-dir %[1]s\n  shardy serve --data-dir %[1]s      then open http://127.0.0.1:7420, or run shardy job list or shardy event read\n", dir)
 	}
 }

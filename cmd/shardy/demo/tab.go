@@ -10,8 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// openTab lets a tab of an installed Chromium work, too. The demo does without it where there is none, or where it would have
-// no sandbox because root runs it.
+// openTab starts a headless Chromium tab as an additional worker. It does nothing in a quick demo,
+// if Chromium is not installed, or if the demo runs as root, because Chromium then has no sandbox.
 func (d *session) openTab(ctx context.Context) (closeTab func()) {
 	if _, err := headless.Find(); err != nil || d.cfg.Quick || os.Getuid() == 0 {
 		return func() {}
@@ -24,10 +24,10 @@ func (d *session) openTab(ctx context.Context) (closeTab func()) {
 			Server: d.gatewayAddress(0), Profile: filepath.Join(d.dir, "processes", "tab"), Drain: time.Second, Log: slog.New(slog.DiscardHandler),
 		})
 		if err != nil && ctx.Err() == nil {
-			d.console.printf("the browser tab does not work: %v", err)
+			d.console.printf("the browser worker failed: %v", err)
 		}
 	}()
-	d.console.printf("a tab of Chromium joins them")
+	d.console.printf("started a Chromium tab as an additional worker")
 	return func() {
 		stop()
 		<-ended

@@ -20,14 +20,14 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// compare holds every output against a reference that the network had no part in: the unmodified module in a fresh
-// sandbox on this machine, and the committed hash of the whole.
+// compare checks every output against two references that do not depend on the workers: the
+// unmodified module run in a fresh local sandbox, and the committed hash of the assembled result.
 func (d *session) compare(ctx context.Context, workloads []*workload) error {
 	for _, p := range workloads {
-		d.console.printf("%s: computing the reference apart from the network", p.title)
+		d.console.printf("%s: computing the reference output locally", p.title)
 		want, err := reference(ctx, p.program)
 		if err != nil {
-			return fmt.Errorf("reference of the %s: %w", p.title, err)
+			return fmt.Errorf("compute the reference for the %s: %w", p.title, err)
 		}
 		outputs, err := splitOutput(p.output, p.program.OutputSizes())
 		if err != nil {
@@ -43,13 +43,13 @@ func (d *session) compare(ctx context.Context, workloads []*workload) error {
 			return err
 		}
 		if examples.Digest(p.assembled) != committed {
-			return fmt.Errorf("%w: the %s is not the one whose hash is committed", ErrWrong, p.title)
+			return fmt.Errorf("%w: the %s does not match the expected hash", ErrWrong, p.title)
 		}
 	}
 	return nil
 }
 
-// reference runs the program's unmodified module, one sandbox child per processor.
+// reference runs the program's unmodified module on all chunks, with one sandbox process per CPU.
 func reference(ctx context.Context, program examples.Program) ([][]byte, error) {
 	module := examples.Module(program.Module())
 	name := sha256.Sum256(module)
@@ -83,7 +83,8 @@ func reference(ctx context.Context, program examples.Program) ([][]byte, error) 
 	return outputs, group.Wait()
 }
 
-// tally reads the log over the API and counts what happened to whom.
+// countEvents reads the event log through the API and adds the outcomes of jobs and tasks to the
+// summary.
 func (d *session) countEvents(ctx context.Context) error {
 	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{})
 	if err != nil {
@@ -107,12 +108,12 @@ func (d *session) countEvents(ctx context.Context) error {
 	return nil
 }
 
-// count folds the facts that the summary tells of. Of jobs it counts those of the demo's pipelines, and not the ringers
-// among them: the orchestrator's own tests of its workers.
+// eventCounts accumulates the facts that the summary reports. It counts only the jobs of the demo's
+// pipelines, and not the ringers with which the orchestrator tests its workers.
 type eventCounts struct {
 	own          map[string]bool              // streams of the pipelines' jobs
-	kinds        map[string]kind              // by key, hex
-	replicas     map[string]map[uint32]string // job -> slot -> key
+	kinds        map[string]kind              // by hexadecimal worker key
+	replicas     map[string]map[uint32]string // worker key by job stream and slot
 	verified     int
 	deadLettered int
 	mismatches   int
@@ -172,14 +173,14 @@ func (c *eventCounts) add(e *operatorv1.Event) error {
 func (c *eventCounts) blame(stream string, slots []uint32) {
 	for _, slot := range slots {
 		k := c.kinds[c.replicas[stream][slot]]
-		if k == dropper { // droppers compute honestly
+		if k == dropper { // Workers that disconnect still compute correct results.
 			k = honest
 		}
 		c.contradicted[k]++
 	}
 }
 
-// names lists the workers of a kind.
+// names returns the sorted names of the workers of kind k.
 func (d *session) names(k kind) []string {
 	var names []string
 	for _, w := range d.workers {

@@ -16,12 +16,14 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// admission is how long all workers together may take to prove their hardware, one after another, on a busy machine.
+// admissionTimeout is how long the benchmarks of all workers may take in total. They run one after
+// another, possibly on a busy machine.
 const admissionTimeout = 5 * time.Minute
 
-// awaitWorkers waits until every worker is admitted: work that is done before the liars have joined shows nothing.
+// awaitWorkers waits until every worker is admitted. Jobs that finished before the dishonest
+// workers joined would demonstrate nothing.
 func (d *session) awaitWorkers(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, admissionTimeout, errors.New("not all workers were admitted in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, admissionTimeout, errors.New("timed out waiting for all workers to be admitted"))
 	defer cancel()
 	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{Follow: true, Types: []string{"WorkerAdmitted", "AdmissionRejected"}})
 	if err != nil {
@@ -29,32 +31,33 @@ func (d *session) awaitWorkers(ctx context.Context) error {
 	}
 	defer stream.Close()
 	admitted := map[string]bool{}
-	var refused error // the last one
+	var refused error // the most recent rejection
 	for stream.Receive() {
 		for _, e := range stream.Msg().Events {
-			if e.Type == "AdmissionRejected" { // it comes again by itself: other work may have kept it from its answer
+			// The worker retries automatically. Other load may have delayed its answer.
+			if e.Type == "AdmissionRejected" {
 				refused = fmt.Errorf("%s was not admitted: %s", e.Stream, e.DataJson)
-				d.console.printf("%v; it tries again", refused)
+				d.console.printf("%v; the worker will retry", refused)
 				continue
 			}
 			admitted[e.Stream] = true
 		}
 		if len(admitted) >= len(d.workers) {
-			d.console.printf("all workers of %s have proven their hardware", d.node)
+			d.console.printf("all workers of %s have proven their capacity in a benchmark", d.node)
 			return nil
 		}
 	}
 	return errors.Join(context.Cause(ctx), refused, stream.Err())
 }
 
-// fault is something bad that happens when a quarter, two or three of a pipeline are done.
+// fault is a failure to inject once the given number of quarters of a pipeline is done.
 type fault struct {
 	quarters int
 	inject   func(context.Context) error
 }
 
-// watch draws the pipelines' progress, and kills a worker when a quarter of the picture is done. Of several processes one
-// is killed and one frozen.
+// watch shows the pipelines' progress and kills a worker when a quarter of the image is done. In a
+// cluster it also kills one member and suspends another.
 func (d *session) watch(ctx context.Context, workloads []*workload) error {
 	faults := map[*workload][]fault{workloads[0]: {{1, d.killWorker}}}
 	if d.members != nil {
@@ -104,7 +107,8 @@ func (d *session) follow(ctx context.Context, p *workload, each func(settled uin
 	return fmt.Errorf("watch the %s: the stream ended early", p.title)
 }
 
-// kill waits until some honest worker has acked a task and ends its process at once, with the task in its hands.
+// killWorker waits until an honest worker has acknowledged a task, and kills its process while it
+// holds the task.
 func (d *session) killWorker(ctx context.Context) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -117,7 +121,7 @@ func (d *session) killWorker(ctx context.Context) error {
 	for _, w := range d.workers {
 		byKey[w.key] = w
 	}
-	holder := map[string]string{} // slot -> key
+	holder := map[string]string{} // worker key by assignment stream
 	live := false
 	for stream.Receive() {
 		live = live || stream.Msg().Live
@@ -136,7 +140,7 @@ func (d *session) killWorker(ctx context.Context) error {
 			}
 			w.proc.Kill()
 			d.sum.Killed = w.name
-			d.console.printf("killed %s (pid %d) with %s in its hands", w.name, w.proc.Pid(), e.Stream)
+			d.console.printf("killed %s (pid %d) while it was running %s", w.name, w.proc.Pid(), e.Stream)
 			return nil
 		}
 	}

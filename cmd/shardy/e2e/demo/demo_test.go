@@ -127,7 +127,7 @@ func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
 	if _, err := os.Stat("/proc/self/environ"); err != nil {
 		t.Skip("needs /proc to see whose child a process is")
 	}
-	for i, trigger := range []string{"orchestrator is up", "have proven", "picture         ["} {
+	for i, trigger := range []string{"orchestrator is up", "have proven", "image           ["} {
 		t.Run(trigger, func(t *testing.T) {
 			mark := fmt.Sprintf("SHARDY_E2E_MARK=%d-%d-%d", os.Getpid(), time.Now().UnixNano(), i)
 			c := exec.Command(site.Binary, "demo", "--quick", "--data-dir", filepath.Join(t.TempDir(), "demo"))
