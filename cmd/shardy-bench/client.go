@@ -18,10 +18,10 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// maxBatch is how many jobs one call of SubmitJobs takes.
+// maxBatch is the maximum number of jobs in one SubmitJobs call.
 const maxBatch = 256
 
-// maxCalls is how many calls of SubmitJobs are in flight at once.
+// maxCalls is the maximum number of concurrent SubmitJobs calls.
 const maxCalls = 4
 
 var (
@@ -43,29 +43,29 @@ func unverified(end *operatorv1.JobUpdate) error {
 	return fmt.Errorf("%w: %s: %s %s", errNotVerified, end.GetId(), end.GetState(), end.GetDeadLetter().GetDetail())
 }
 
-// client submits jobs over the operator API and hears of their verdicts. Submissions that wait while calls are in flight
-// go out together in the next call; nothing waits for company.
+// client submits jobs through the operator API and receives their verdicts. Jobs that queue up
+// while calls are in flight are batched into the next call. A job is never delayed to fill a batch.
 type client struct {
 	web        *http.Client
 	jobs       operatorv1connect.JobServiceClient
 	streams    operatorv1connect.JobStreamServiceClient
-	others     []operatorv1connect.JobServiceClient // of further nodes, which take submissions in turn
+	others     []operatorv1connect.JobServiceClient // other nodes, which receive submissions round-robin
 	modules    operatorv1connect.ModuleServiceClient
 	system     operatorv1connect.SystemServiceClient
 	events     operatorv1connect.EventServiceClient
 	ledger     operatorv1connect.LedgerServiceClient
-	spec       *eventv1.JobSpec // of every job; the payload becomes its input
+	spec       *eventv1.JobSpec // shared by all jobs; the payload becomes the input
 	requestIDs bool
 
 	verified func(j *job, at int64)
 	failed   func(err error)
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []submission
 	calls   int
 	turn    int
-	known   map[string]*job  // by the server's id: accepted, verdict not heard
-	early   map[string]early // verdicts that came before the answer to the submission
+	known   map[string]*job  // accepted jobs without a verdict, by job id
+	early   map[string]early // verdicts that arrived before the submission's response
 }
 
 type submission struct {
@@ -79,7 +79,7 @@ type early struct {
 	err error
 }
 
-// newClient speaks HTTP/2 without TLS to the server at the address.
+// newClient returns a client that uses unencrypted HTTP/2.
 func newClient(address string) *client {
 	transport := &http.Transport{Protocols: new(http.Protocols), DisableCompression: true}
 	transport.Protocols.SetUnencryptedHTTP2(true)
@@ -97,11 +97,11 @@ func newClient(address string) *client {
 	}
 }
 
-// admit makes the module known to the deployment and the one that every job names.
+// admit submits the benchmark's module for validation and sets the spec of all jobs.
 func (c *client) admit(ctx context.Context) error {
 	res, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: []byte(head), Canary: make([]byte, payloadSize)})
 	if err != nil {
-		return fmt.Errorf("admit module: %w", err)
+		return fmt.Errorf("validate module: %w", err)
 	}
 	c.spec = &eventv1.JobSpec{
 		Module: res.GetModule().GetName(), FuelLimit: 10 * headFuel, Kind: eventv1.JobKind_JOB_KIND_STANDARD,
@@ -109,7 +109,8 @@ func (c *client) admit(ctx context.Context) error {
 	return nil
 }
 
-// watch hears verdicts until ctx ends. It returns once the watch is established.
+// watch receives verdicts in the background until ctx is done. It returns once the watch is
+// established.
 func (c *client) watch(ctx context.Context) error {
 	stream, err := c.jobs.WatchJobs(ctx, &operatorv1.WatchJobsRequest{})
 	if err != nil {
@@ -180,7 +181,7 @@ func (c *client) submit(ctx context.Context, j *job, payload []byte) error {
 	}
 }
 
-// send calls until nothing waits.
+// send submits batches until the queue is empty.
 func (c *client) send(ctx context.Context) {
 	for {
 		c.mu.Lock()
@@ -206,7 +207,7 @@ func (c *client) call(ctx context.Context, batch []submission) {
 	}
 	res, err := c.door().SubmitJobs(ctx, req)
 	if err == nil && len(res.GetJobs()) != len(batch) {
-		err = fmt.Errorf("%w: %d answers for %d jobs", errRefused, len(res.GetJobs()), len(batch))
+		err = fmt.Errorf("%w: %d responses for %d jobs", errRefused, len(res.GetJobs()), len(batch))
 	}
 	for i, s := range batch {
 		if err != nil {
@@ -223,7 +224,7 @@ func (c *client) call(ctx context.Context, batch []submission) {
 	}
 }
 
-// door is the node that takes the next call.
+// nextNode returns the node that receives the next call.
 func (c *client) door() operatorv1connect.JobServiceClient {
 	if len(c.others) == 0 {
 		return c.jobs
@@ -237,7 +238,7 @@ func (c *client) door() operatorv1connect.JobServiceClient {
 	return c.others[c.turn-1]
 }
 
-// accepted joins a job with its id, and with its verdict when that was faster.
+// accepted associates a job with its id, and reports its verdict if that has already arrived.
 func (c *client) accepted(id string, j *job) {
 	c.mu.Lock()
 	v, decided := c.early[id]
@@ -252,7 +253,7 @@ func (c *client) accepted(id string, j *job) {
 	}
 }
 
-// plain asks for uncompressed answers, as the clients of the other systems get them.
+// noCompression requests uncompressed responses, as in the benchmarks of other systems.
 var plain = connect.WithAcceptCompression("gzip", nil, nil)
 
 func (c *client) newJob(payload []byte) *operatorv1.NewJob {

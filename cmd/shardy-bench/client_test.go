@@ -19,15 +19,17 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// patience is the time that what must happen has: a busy machine may take long, and nobody waits for it otherwise.
+// testTimeout bounds the wait for a condition. It is generous, because it expires only if a test
+// fails.
 const patience = 2 * time.Minute
 
-// counter answers submissions with numbers as ids, and verifies each job before or after it has answered.
+// fakeJobService assigns sequential ids to submitted jobs. It sends each verdict before the
+// submission's response if early is set, and otherwise concurrently with it.
 type counter struct {
 	operatorv1connect.UnimplementedJobServiceHandler
 	early    bool
-	hold     chan struct{} // calls wait until it is closed, if there is one
-	heard    atomic.Int64  // jobs that came
+	hold     chan struct{} // if not nil, calls block until it is closed
+	heard    atomic.Int64  // number of jobs received
 	calls    atomic.Int64
 	inFlight atomic.Int64
 	most     atomic.Int64
@@ -87,7 +89,7 @@ func (c *counter) WatchJobs(ctx context.Context, _ *operatorv1.WatchJobsRequest,
 	}
 }
 
-// dial serves the counter and connects a client with its load.
+// dial serves c and returns a load whose client is connected to it.
 func dial(t *testing.T, c *counter) *load {
 	t.Helper()
 	c.verdicts = make(chan *operatorv1.JobUpdate, 10_000)
@@ -126,10 +128,10 @@ func TestClientSendsWhatWaitsTogether(t *testing.T) {
 		close(c.hold)
 		all.Wait()
 		if l.done.Load() != 2000 || l.dups.Load() != 0 || l.failures.Load() != 0 {
-			t.Errorf("early %t: %d done, %d twice, %d failed", early, l.done.Load(), l.dups.Load(), l.failures.Load())
+			t.Errorf("early %t: %d done, %d duplicates, %d failed; want 2000, 0, 0", early, l.done.Load(), l.dups.Load(), l.failures.Load())
 		}
 		if c.most.Load() > maxCalls || c.largest.Load() > maxBatch || c.calls.Load() > 1000 {
-			t.Errorf("early %t: %d calls, %d at once, up to %d jobs each", early, c.calls.Load(), c.most.Load(), c.largest.Load())
+			t.Errorf("early %t: %d calls, %d concurrent, up to %d jobs each", early, c.calls.Load(), c.most.Load(), c.largest.Load())
 		}
 	}
 }
@@ -154,7 +156,7 @@ func TestClientTellsRefusalsAndDeadLetters(t *testing.T) {
 		time.Sleep(time.Millisecond)
 	}
 	if text, _ := l.lastErr.Load().(string); !strings.Contains(text, "lost") {
-		t.Errorf("a dead letter was told as %q", text)
+		t.Errorf("last error = %q, want the dead letter's detail", text)
 	}
 }
 
@@ -169,12 +171,12 @@ func TestClientWithoutServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer near.Close()
-	c := newClient(near.LocalAddr().String()) // nobody listens there, nor will: it is the near end of a connection
+	c := newClient(near.LocalAddr().String()) // The local port of an open connection cannot have a listener.
 	c.spec = &eventv1.JobSpec{}
 	if err := c.submit(t.Context(), &job{}, []byte{1}); connect.CodeOf(err) != connect.CodeUnavailable {
-		t.Errorf("got %v", err)
+		t.Errorf("submit returned %v, want CodeUnavailable", err)
 	}
 	if c.watch(t.Context()) == nil || c.admit(t.Context()) == nil {
-		t.Error("a server that is not there was watched")
+		t.Error("watch or admit succeeded without a server")
 	}
 }

@@ -13,16 +13,16 @@ import (
 	"strconv"
 )
 
-var errNoFigures = errors.New("no figures")
+var errNoFigures = errors.New("no benchmark result")
 
-// additions are what -compare can hold against a server without it.
+// features maps the values of -compare that name a server feature to functions that enable it.
 var additions = map[string]func(*config){
 	"mesh":      func(c *config) { c.mesh = 1 },
 	"allowance": func(c *config) { c.allowance = true },
 }
 
-// compareWith runs this program without and with an addition in turn (A B A B), so that both see the same machine, and
-// prints every line and the median ratio over the pairs.
+// compareWith alternates runs without and with a feature (A B A B), so that both are exposed to the
+// same machine conditions. It prints every result and the median ratios of the pairs.
 func compareWith(ctx context.Context, cfg config, with func(*config), out io.Writer) error {
 	var speed, cost []float64
 	for range cfg.pairs {
@@ -50,8 +50,8 @@ func compareWith(ctx context.Context, cfg config, with func(*config), out io.Wri
 	}.print(out)
 }
 
-// compare runs the ceiling of the peers' harness and this program in turn (A B A B), so that both see the same machine,
-// and prints every line and the median ratio over the pairs.
+// compare alternates runs of the ceiling and of this benchmark (A B A B), so that both are exposed
+// to the same machine conditions. It prints every result and the median ratios of the pairs.
 func compare(ctx context.Context, cfg config, out io.Writer) error {
 	var all ratios
 	for range cfg.pairs {
@@ -71,7 +71,7 @@ func compare(ctx context.Context, cfg config, out io.Writer) error {
 	return all.medians(cfg).print(out)
 }
 
-// ratios hold runs of this program against runs of the ceiling.
+// ratios collects the throughput and CPU ratios of paired runs of this benchmark and the ceiling.
 type ratios struct{ speed, cost []float64 }
 
 func (r *ratios) add(bare, own figures) {
@@ -86,7 +86,7 @@ func (r *ratios) medians(cfg config) figures {
 	}
 }
 
-// number is a figure as a float; 0 when it is none.
+// number returns the named metric, or 0 if it is missing or not a float64.
 func (f figures) number(name string) float64 {
 	v, _ := f[name].(float64)
 	return v
@@ -100,7 +100,7 @@ func median(v []float64) float64 {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
-// ceiling runs the harness's ceiling with the same load.
+// ceiling runs the baseline executable that -compare names, with the same load settings.
 func ceiling(ctx context.Context, cfg config) (figures, error) {
 	cmd := exec.CommandContext(ctx, cfg.compare, "-mode", cfg.mode, "-window", strconv.Itoa(cfg.window),
 		"-rate", strconv.FormatFloat(cfg.rate, 'f', -1, 64), "-warm", cfg.warm.String(), "-dur", cfg.dur.String(),

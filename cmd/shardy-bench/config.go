@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// config is one run. Flags that the harness of the peers has too mean the same here.
+// config holds the flags of one run. Flags that the ceiling also has mean the same in both
+// programs.
 type config struct {
 	mode       string
 	modeGiven  bool
@@ -42,7 +43,7 @@ type config struct {
 	procs      int
 	nodes      int
 
-	// Of children only.
+	// The remaining fields are set only in child processes.
 	role   string
 	id     int
 	addr   string
@@ -62,49 +63,49 @@ var errFlag = errors.New("invalid flag")
 func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f := flag.NewFlagSet("shardy-bench", flag.ContinueOnError)
 	f.SetOutput(out)
-	f.StringVar(&c.mode, "mode", "sat", strings.Join(modes, " | "))
-	f.IntVar(&c.window, "window", 512, "sat, replay: jobs in flight")
-	f.Float64Var(&c.rate, "rate", 200, "open, reassign: jobs a second (Poisson)")
-	f.DurationVar(&c.warm, "warm", 2*time.Second, "warm-up before the measured window")
-	f.DurationVar(&c.dur, "dur", 8*time.Second, "measured window")
+	f.StringVar(&c.mode, "mode", "sat", "measurement to run; sat is a closed loop and open is an open loop: "+strings.Join(modes, " | "))
+	f.IntVar(&c.window, "window", 512, "number of jobs in flight (modes sat and replay)")
+	f.Float64Var(&c.rate, "rate", 200, "mean jobs per second, with Poisson arrivals (modes open and reassign)")
+	f.DurationVar(&c.warm, "warm", 2*time.Second, "warm-up time before the measurement")
+	f.DurationVar(&c.dur, "dur", 8*time.Second, "duration of the measurement")
 	f.DurationVar(&c.drain, "drain", 10*time.Second, "how long to wait for the last verdicts")
-	f.BoolVar(&c.uniform, "uniform", false, "open: equal gaps instead of Poisson arrivals")
-	f.StringVar(&c.variant, "variant", "", "label in the result; default: from the flags")
-	f.BoolVar(&c.keep, "keep", false, "keep the data folder")
-	f.StringVar(&c.data, "data", "data", "folder under which the run's data folder is made")
-	f.StringVar(&c.folder, "folder", "", "the server's data folder, which is kept and may be that of an earlier run; default: a new one")
-	f.BoolVar(&c.replay, "replay", true, "growth: also replay the log, and make the lists again from it")
-	f.BoolVar(&c.requestIDs, "request-ids", false, "jobs have request ids, so that their ids are hashes like those of a pipeline's jobs")
+	f.BoolVar(&c.uniform, "uniform", false, "submit jobs at fixed intervals instead of with Poisson arrivals (mode open)")
+	f.StringVar(&c.variant, "variant", "", "label for the result (default: derived from the flags)")
+	f.BoolVar(&c.keep, "keep", false, "keep the run's data directory")
+	f.StringVar(&c.data, "data", "data", "directory in which the run's data directory is created")
+	f.StringVar(&c.folder, "folder", "", "server data directory, which is kept and may come from an earlier run (default: a new one)")
+	f.BoolVar(&c.replay, "replay", true, "also replay the log and rebuild the read model (mode growth)")
+	f.BoolVar(&c.requestIDs, "request-ids", false, "give jobs request ids, so that their job ids are hashes, like those of a pipeline's jobs")
 	f.BoolVar(&c.attest, "attest", true, "require a signature on every result")
-	f.BoolVar(&c.stream, "stream", true, "jobs and verdicts travel on one call of RunJobs; false, or several nodes: SubmitJobs and WatchJobs")
-	f.BoolVar(&c.allowance, "allowance", false, "jobs are promised an allowance for wrong results: each verdict makes a draw")
-	f.IntVar(&c.mesh, "mesh", 0, "1: the server has a ledger, is its only validator, and pays for every verified job; 0: it has none")
-	f.Float64Var(&c.share, "share", 0, "mesh: the part of the processors that settling may take; 0: the server's default")
-	f.IntVar(&c.agents, "agents", 4, "connections of each worker process")
-	f.StringVar(&c.profile, "profile", "", "folder for profiles of the server: CPU and allocations of the measured window, of idle the heap")
-	f.StringVar(&c.compare, "compare", "", "path of the harness's ceiling: runs it and this program in turn, without -mode under every load that we are held to; \"mesh\" or \"allowance\": runs this program without and with that in turn")
-	f.IntVar(&c.pairs, "pairs", 2, "compare: number of pairs")
-	f.IntVar(&c.n, "n", 15_000, "idle: connections; reassign: sockets to drop; takeover: rounds")
-	f.IntVar(&c.open, "open", 100_000, "restart: open jobs")
-	f.IntVar(&c.past, "past", 0, "jobs that were verified before the run, in the same folder")
-	f.IntVar(&c.procs, "procs", 4, "idle: client processes")
+	f.BoolVar(&c.stream, "stream", true, "submit jobs and receive verdicts on one RunJobs stream; if false, or with several nodes, use SubmitJobs and WatchJobs")
+	f.BoolVar(&c.allowance, "allowance", false, "give jobs an allowance for wrong results, so that every verdict involves a random draw")
+	f.IntVar(&c.mesh, "mesh", 0, "1 runs a ledger on which the server is the only validator and pays for every verified job; 0 runs none")
+	f.Float64Var(&c.share, "share", 0, "fraction of the CPUs that settlement may use with -mesh 1; 0 selects the server's default")
+	f.IntVar(&c.agents, "agents", 4, "number of connections per worker process")
+	f.StringVar(&c.profile, "profile", "", "directory for server profiles: CPU and allocations during the measurement, or the heap in mode idle")
+	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\" or \"allowance\" to alternate runs without and with that feature")
+	f.IntVar(&c.pairs, "pairs", 2, "number of pairs of runs for -compare")
+	f.IntVar(&c.n, "n", 15_000, "number of connections (mode idle), dropped connections (mode reassign) or rounds (mode takeover)")
+	f.IntVar(&c.open, "open", 100_000, "number of open jobs (mode restart)")
+	f.IntVar(&c.past, "past", 0, "number of jobs to verify in the same data directory before the run")
+	f.IntVar(&c.procs, "procs", 4, "number of processes that hold the connections (mode idle)")
 
-	f.IntVar(&c.nodes, "nodes", 1, "processes of the orchestrator; more than one share the log of a server of its own")
+	f.IntVar(&c.nodes, "nodes", 1, "number of orchestrator processes; several processes share a separate log server")
 
-	f.StringVar(&c.role, "role", "", "internal")
-	f.IntVar(&c.id, "id", 0, "internal")
-	f.StringVar(&c.addr, "addr", "", "internal")
-	f.StringVar(&c.dir, "dir", "", "internal")
-	f.DurationVar(&c.hold, "hold", 0, "internal")
-	f.StringVar(&c.run, "run", "", "internal")
-	f.IntVar(&c.count, "count", 0, "internal")
-	f.StringVar(&c.log, "log", "", "internal")
-	f.StringVar(&c.node, "node", "", "internal")
-	f.StringVar(&c.shared, "shared", "", "internal")
+	f.StringVar(&c.role, "role", "", "internal; set for child processes")
+	f.IntVar(&c.id, "id", 0, "internal; set for child processes")
+	f.StringVar(&c.addr, "addr", "", "internal; set for child processes")
+	f.StringVar(&c.dir, "dir", "", "internal; set for child processes")
+	f.DurationVar(&c.hold, "hold", 0, "internal; set for child processes")
+	f.StringVar(&c.run, "run", "", "internal; set for child processes")
+	f.IntVar(&c.count, "count", 0, "internal; set for child processes")
+	f.StringVar(&c.log, "log", "", "internal; set for child processes")
+	f.StringVar(&c.node, "node", "", "internal; set for child processes")
+	f.StringVar(&c.shared, "shared", "", "internal; set for child processes")
 	return f
 }
 
-// parse reads and checks the flags.
+// parse parses and validates the flags.
 func parse(args []string, out io.Writer) (config, error) {
 	var c config
 	f := c.flags(out)
@@ -112,7 +113,7 @@ func parse(args []string, out io.Writer) (config, error) {
 		return c, err
 	}
 	if f.NArg() > 0 {
-		return c, fmt.Errorf("%w: unexpected %q", errFlag, f.Arg(0))
+		return c, fmt.Errorf("%w: unexpected argument %q", errFlag, f.Arg(0))
 	}
 	f.Visit(func(given *flag.Flag) { c.modeGiven = c.modeGiven || given.Name == "mode" })
 	if !c.modeGiven && c.compare != "" && additions[c.compare] == nil {
@@ -147,7 +148,7 @@ func (c *config) validate() error {
 	return nil
 }
 
-// label names the variant in the result.
+// label returns the variant's name for the result.
 func (c *config) label() string {
 	if c.variant != "" {
 		return c.variant

@@ -21,30 +21,31 @@ const (
 	roleIdle   = "idle"
 )
 
-// deployment is a server with its workers and its client, all of one run.
+// deployment is the server, the workers and the client of one run.
 type deployment struct {
 	cfg     config
-	run     string // names the run: keys are derived from it
-	dir     string // everything of this run; data of the server in dir/server
-	addr    string // of the server, host:port
+	run     string // random id of the run, from which worker keys are derived
+	dir     string // holds the run's files; the server's data is in dir/server by default
+	addr    string // the server's host:port
 	server  *child
 	workers []*child
 	client  *client
 	meter   *meter
 
-	log    *child // of several nodes; else the server has its own
+	log    *child // the log server; nil with a single node
 	logURL string
 	nodes  []*node
 }
 
-// roster is which workers a run has: so many of so many processes, owned by their process or by nobody.
+// roster describes a run's workers: the number of processes, the number of workers in each, and
+// whether the workers of a process share an owner key.
 type roster struct {
 	processes, each int
 	owned           bool
 }
 
-// deploy makes a deployment that knows the run's workers, starts the server, connects a client and admits the module
-// that jobs name.
+// deploy enrols the run's workers, starts the server, connects a client and submits the benchmark's
+// module.
 func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	dir, err := filepath.Abs(filepath.Join(cfg.data, "shardy-"+strconv.Itoa(os.Getpid())))
 	if err != nil {
@@ -78,7 +79,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 
 func (d *deployment) data() string { return cmp.Or(d.cfg.folder, filepath.Join(d.dir, "server")) }
 
-// startServer starts the server; a second time it comes back on the same address and folder.
+// startServer starts the server. A restarted server keeps its address and data directory.
 func (d *deployment) startServer(ctx context.Context) error {
 	if d.cfg.nodes > 1 {
 		return d.startNodes(ctx)
@@ -104,7 +105,8 @@ func (d *deployment) stopWorkers() {
 	d.workers, d.meter.groups[workerGroup] = nil, nil
 }
 
-// startWorker starts one more worker process, which is an identity group of its own, and does not wait for its admission.
+// startWorker starts a worker process, which forms its own identity group. It does not wait for the
+// workers to be admitted.
 func (d *deployment) startWorker(addr string, hold time.Duration) error {
 	id := len(d.workers)
 	w, err := spawn(roleWorker+strconv.Itoa(id), filepath.Join(d.dir, "worker"+strconv.Itoa(id)+".log"), "-role", roleWorker,
@@ -132,11 +134,11 @@ func (d *deployment) startWorkers(ctx context.Context, n int) error {
 	return d.awaitWorkers(ctx, n*d.cfg.agents)
 }
 
-// awaitWorkers polls until so many connections are admitted.
+// awaitWorkers polls until n connections are admitted.
 func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("%d workers were not admitted in time", n))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("timed out waiting for %d workers to be admitted", n))
 	defer cancel()
-	doors := []*client{d.client} // each node counts its own workers
+	doors := []*client{d.client} // Each node counts only its own workers.
 	for _, other := range d.nodes[min(1, len(d.nodes)):] {
 		doors = append(doors, newClient(other.addr))
 	}
@@ -162,7 +164,7 @@ func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 	}
 }
 
-// close ends all processes and removes the run's folder.
+// close stops all processes and, unless -keep is set, removes the run's directory.
 func (d *deployment) close() error {
 	d.stopWorkers()
 	if d.server != nil && len(d.nodes) == 0 {
@@ -175,7 +177,7 @@ func (d *deployment) close() error {
 	return os.RemoveAll(d.dir)
 }
 
-// pause waits, or returns why ctx ended.
+// sleep waits for d. If ctx is done first, it returns the context's cause.
 func pause(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()

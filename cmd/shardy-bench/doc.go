@@ -1,10 +1,16 @@
-// Command shardy-bench measures the orchestrator: verified jobs a second, latency, CPU, memory and disk, with real
-// processes over real sockets on one machine.
+// Command shardy-bench measures the orchestrator's throughput, latency, and use of CPU, memory and
+// disk. It runs the server, the workers and the client as separate processes that communicate over
+// sockets on one machine. Each run prints one line of JSON.
 //
-// A verified job is: a 1 KiB payload is submitted, worker process A and worker process B each answer with its first bytes,
-// the two are compared, the verdict is durable, and the client hears of it. Server, workers and client are processes of
-// their own; the server is the product, started as any other program would start it. One run prints one JSON line.
+// A job counts as verified when its 1 KiB payload has been submitted, two different worker
+// processes have returned the payload's first bytes, the results have been compared, the verdict is
+// durable, and the client has received it. The server is the real orchestrator, started through its
+// Go API.
 //
-// Its limits: workers answer as the module would, without a sandbox (it measures the orchestrator, not WebAssembly),
-// client and server share the machine's cores, and meters read /proc, so it runs on Linux only.
+// The workers return the module's output without running it in a sandbox, so the benchmark measures
+// the orchestrator rather than WebAssembly. Client and server share the machine's CPUs. Resource
+// use is read from /proc, so the command runs only on Linux.
+//
+// The -compare flag compares a run with the "ceiling", an external baseline benchmark that accepts
+// the same load flags and prints the same JSON fields.
 package main

@@ -17,7 +17,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// keyOf is the key of a run's worker, or with index -1 of the owner of all workers of a process.
+// keyOf derives the key of one of a run's workers. With ownerIndex, it derives the owner key that
+// the workers of the process share.
 func keyOf(run string, process, index int) ed25519.PrivateKey {
 	b := append([]byte("shardy-bench\x00"), run...)
 	b = binary.BigEndian.AppendUint64(b, uint64(process))
@@ -30,7 +31,7 @@ const ownerIndex = -1
 
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
-// claim is the profile of every worker of a run.
+// claim returns the profile that every worker reports.
 func claim() *eventv1.Profile {
 	return &eventv1.Profile{
 		Mflops: 4000, MaxAllocationBytes: 512 << 20, ChunkBytes: 4 << 20, Cores: 2, Arch: "any", Os: "any",
@@ -38,13 +39,13 @@ func claim() *eventv1.Profile {
 	}
 }
 
-// member is a worker that the deployment knows from before.
+// enrolledWorker is a worker whose benchmark results are written to the log before the run.
 type member struct {
 	key   ed25519.PublicKey
-	owner ed25519.PublicKey // nil: none
+	owner ed25519.PublicKey // nil if the worker has no owner
 }
 
-// members lists the workers of so many processes.
+// enrolledWorkers returns the workers of the given number of processes.
 func members(run string, processes, each int, owned bool) []member {
 	var all []member
 	for p := range processes {
@@ -59,9 +60,9 @@ func members(run string, processes, each int, owned bool) []member {
 	return all
 }
 
-// enrol writes the workers' history into a log that no server has opened yet: each was measured an hour ago and its
-// proof still stands, so that the server admits it without another test. The history is what the worker's own rules
-// answer to the commands of a first visit; an audit finds nothing to say about it.
+// enrol writes the workers' histories to a log that no server has opened yet. Each worker appears
+// to have passed its benchmarks an hour ago, so the server admits it without repeating them. The
+// facts come from the worker entity's own decision code, so the log passes an audit.
 func enrol(ctx context.Context, dir string, all []member) error {
 	log, err := openLog(dir)
 	if err != nil {
@@ -83,7 +84,7 @@ func enrol(ctx context.Context, dir string, all []member) error {
 	return errors.Join(lanes.Wait(), log.Close())
 }
 
-// visit is the record of a worker's first session.
+// firstSession returns the records of a worker's first session.
 func visit(m member, at int64) ([]events.Draft, error) {
 	session := m.key[:worker.SessionSize]
 	return history(
@@ -91,7 +92,7 @@ func visit(m member, at int64) ([]events.Draft, error) {
 		&eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: m.key, Owner: m.owner, Session: session}}},
 		&eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: claim()}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
-			// One unit of fuel: a native runner has no fuel rate that its work could be compared with.
+			// Report one unit of fuel, because a native runner has no meaningful fuel rate.
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: []byte("compute"), Work: 4_000_000_000, Fuel: 1, ElapsedUs: 1_000_000,
 		}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
@@ -101,7 +102,8 @@ func visit(m member, at int64) ([]events.Draft, error) {
 	)
 }
 
-// history is what an entity's own rules answer to commands, a microsecond apart.
+// history runs commands through an entity's decision code, one microsecond apart, and returns the
+// resulting records.
 func history(room actors.Kind, to actors.Address, at int64, commands ...*eventv1.Command) ([]events.Draft, error) {
 	e := room.Open(to.ID)
 	var all []events.Draft

@@ -18,7 +18,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestMain makes the test binary the program when it is started as one of its children.
+// TestMain runs the program instead of the tests if the test binary was started as a child process.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
 	if os.Getenv(roleMark) != "" {
@@ -27,7 +27,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestEnrolledWorkersNeedNoTest holds that a made history is one that the rules could have made.
+// TestEnrolledWorkersSkipBenchmarks checks that the generated history passes an audit and suffices
+// for admission.
 func TestEnrolledWorkersNeedNoTest(t *testing.T) {
 	dir := t.TempDir()
 	all := members("run", 2, 3, true)
@@ -61,7 +62,7 @@ func TestEnrolledWorkersNeedNoTest(t *testing.T) {
 		AdmitWorker: &eventv1.AdmitWorker{Policy: policy.Default().Admission},
 	}})
 	if reply, ok := d.Reply.(worker.AdmitReply); err != nil || !ok || reply.Tier != 2 {
-		t.Errorf("admission answers %+v, %v; want tier 2", d.Reply, err)
+		t.Errorf("AdmitWorker returned %+v, %v; want tier 2", d.Reply, err)
 	}
 }
 
@@ -76,7 +77,7 @@ func TestKeysDiffer(t *testing.T) {
 	}
 }
 
-// TestRun measures for a second with real processes, in every mode that is quick enough.
+// TestRun runs a short measurement with real processes in every mode that is quick enough.
 func TestRun(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts processes")
@@ -94,23 +95,23 @@ func TestRun(t *testing.T) {
 	} {
 		t.Run(args[1], func(t *testing.T) {
 			f := figuresOf(t, append(args, "-dur", "1s"))
-			if len(missing(args[1], f)) > 0 { // a busy machine may get nothing done in a second
+			if len(missing(args[1], f)) > 0 { // A busy machine may finish no job in so short a time.
 				f = figuresOf(t, append(args, "-dur", "20s"))
 			}
 			if n, ok := f["errors"]; ok && n != 0.0 {
 				t.Errorf("%v errors: %v", n, f["last_err"])
 			}
 			if n, ok := f["dups"]; ok && n != 0.0 {
-				t.Errorf("%v verdicts came twice", n)
+				t.Errorf("%v duplicate verdicts", n)
 			}
 			for _, name := range missing(args[1], f) {
-				t.Errorf("%s is %v", name, f[name])
+				t.Errorf("%s = %v, want a positive value", name, f[name])
 			}
 			if args[1] == "replay" && (f["divergences"] != 0.0 || f["undecidable"] != 0.0) {
 				t.Errorf("the run's log diverges: %v", f["first"])
 			}
 			if n, _ := f["paid"].(float64); slices.Contains(args, "-mesh") && n <= 0 {
-				t.Errorf("%v jobs were paid for", f["paid"])
+				t.Errorf("paid = %v, want a positive value", f["paid"])
 			}
 		})
 	}
@@ -130,7 +131,7 @@ func figuresOf(t *testing.T, args []string) (f figures) {
 	return f
 }
 
-// missing names the figures of a mode that must be positive and are not.
+// missing returns the names of a mode's metrics that should be positive but are not.
 func missing(mode string, f figures) (names []string) {
 	positive := map[string][]string{
 		"sat":      {"jobs", "jobs_per_s", "p50_ms", "p99_ms", "cpu_server_s_per_1k", "cpu_worker_s_per_1k", "disk_bytes_per_job", "pss_server_mib"},

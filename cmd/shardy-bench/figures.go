@@ -8,20 +8,20 @@ import (
 	"strconv"
 )
 
-// figures is one run's JSON line. Field names are those of the harness that measures the peers.
+// metrics is the JSON result of one run. The field names match those of the ceiling.
 type figures map[string]any
 
-// print writes the line.
+// print writes f as one line of JSON.
 func (f figures) print(w io.Writer) error {
 	line, err := json.Marshal(f)
 	if err != nil {
-		return fmt.Errorf("encode figures: %w", err)
+		return fmt.Errorf("encode result: %w", err)
 	}
 	_, err = fmt.Fprintf(w, "%s\n", line)
 	return err
 }
 
-// percentiles adds p50 to max of the values, which it sorts. Without values they are -1.
+// percentiles sorts ms and adds its percentiles and its maximum to f. They are -1 if ms is empty.
 func (f figures) percentiles(ms []float64) {
 	slices.Sort(ms)
 	for _, p := range []struct {
@@ -32,7 +32,7 @@ func (f figures) percentiles(ms []float64) {
 	}
 }
 
-// percentile of sorted values; -1 when there are none.
+// percentile returns the p-quantile of sorted, or -1 if sorted is empty.
 func percentile(sorted []float64, p float64) float64 {
 	if len(sorted) == 0 {
 		return -1
@@ -43,12 +43,12 @@ func percentile(sorted []float64, p float64) float64 {
 func round(x float64, digits int) float64 {
 	r, err := strconv.ParseFloat(strconv.FormatFloat(x, 'f', digits, 64), 64)
 	if err != nil {
-		return 0 // not a number: a ratio of nothing
+		return 0
 	}
 	return r
 }
 
-// ratio is a/b, or 0 when there is nothing to divide by: JSON knows no infinity.
+// ratio returns a/b, or 0 if b is 0, because JSON cannot represent infinity.
 func ratio(a, b float64) float64 {
 	if b == 0 {
 		return 0
@@ -56,7 +56,7 @@ func ratio(a, b float64) float64 {
 	return a / b
 }
 
-// costs adds what the run used between two samples, for each 1,000 jobs and for each second.
+// costs adds the resources used between two samples, normalised by the number of jobs or by time.
 func (f figures) costs(before, after map[string]usage, m0, m1 machine, jobs int, seconds float64) {
 	thousands := float64(jobs) / 1000
 	perGroup := make(map[string]float64, len(after))
@@ -81,7 +81,7 @@ func (f figures) costs(before, after map[string]usage, m0, m1 machine, jobs int,
 	f["own_cpu_cores"] = round(ratio(own, seconds), 3)
 }
 
-// sizes adds how much memory the groups take.
+// sizes adds the memory use of each process group.
 func (f figures) sizes(m *meter) {
 	pss, rss := m.pss(), m.rss()
 	f["pss_mib"], f["rss_mib"] = pss, rss

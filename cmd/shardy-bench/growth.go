@@ -17,11 +17,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// looks is how often each list and screen is read.
+// readsPerPage is how many times each list and dashboard page is read.
 const looks = 50
 
-// measureGrowth starts a server again that has verified -past jobs, and measures what operators wait for: the start, pages of
-// lists, screens, the load of -mode sat, a replay, and lists that are made again from the log.
+// measureGrowth measures a server that has already verified -past jobs. It times a restart, list
+// queries, dashboard pages, the load of -mode sat, a replay and a rebuild of the read model.
 func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	begun := time.Now()
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
@@ -65,7 +65,7 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	return f, d.rebuildLists(ctx, f)
 }
 
-// rebuildLists starts a stopped server without its read model.
+// rebuildLists deletes the read model of a stopped server, starts the server and times the rebuild.
 func (d *deployment) rebuildLists(ctx context.Context, f figures) error {
 	if err := os.Remove(filepath.Join(d.data(), "readmodel.db")); err != nil {
 		return err
@@ -80,7 +80,7 @@ func (d *deployment) rebuildLists(ctx context.Context, f figures) error {
 	return err
 }
 
-// awaitLists waits until lists show all that is in the log.
+// awaitLists waits until the read model has caught up with the log.
 func (d *deployment) awaitLists(ctx context.Context) error {
 	for {
 		_, err := d.client.jobs.ListJobs(ctx, &operatorv1.ListJobsRequest{PageSize: 1})
@@ -93,7 +93,7 @@ func (d *deployment) awaitLists(ctx context.Context) error {
 	}
 }
 
-// look reads what operators look at, and adds the median time of each.
+// measureReads adds the median latencies of list queries and dashboard pages to f.
 func (d *deployment) look(ctx context.Context, f figures) error {
 	verified := []operatorv1.JobState{operatorv1.JobState_JOB_STATE_VERIFIED}
 	var deep string
@@ -130,7 +130,7 @@ func (d *deployment) look(ctx context.Context, f figures) error {
 	return nil
 }
 
-// screen reads a page of the dashboard.
+// fetchPage downloads a dashboard page.
 func (d *deployment) screen(ctx context.Context, path string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.addr+path, nil)
 	if err != nil {

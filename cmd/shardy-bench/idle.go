@@ -17,22 +17,23 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// heap is what the server says of its own memory.
+// heap is the server's memory use as reported by the Go runtime.
 type heap struct {
 	Heap, Stack uint64 // bytes in use
 	Goroutines  int
 }
 
-// readHeap answers the parent's "memory".
+// readHeap handles the parent's "memory" command.
 func readHeap() string {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
-	text, _ := json.Marshal(heap{m.HeapInuse, m.StackInuse, runtime.NumGoroutine()}) // numbers always encode
+	text, _ := json.Marshal(heap{m.HeapInuse, m.StackInuse, runtime.NumGoroutine()}) // Encoding integers cannot fail.
 	return string(text)
 }
 
-// collect answers the parent's "collect": garbage is returned to the system. Every collection halves the stacks that
-// are mostly empty, so it takes a few to come to where a process comes to that idles for some minutes.
+// collect handles the parent's "collect" command, which returns free memory to the operating
+// system. Each garbage collection halves mostly empty stacks, so several are needed to reach the
+// state of a process that has been idle for some minutes.
 func collect() string {
 	for range 4 {
 		runtime.GC()
@@ -41,8 +42,8 @@ func collect() string {
 	return "ok"
 }
 
-// measureIdle connects many workers that have nothing to do and measures what each costs the one server process. The
-// workers live in several processes, because a process may not have more than so many descriptors.
+// measureIdle connects many idle workers and measures the server's cost per connection. The workers
+// are spread over several processes because of the per-process limit on file descriptors.
 func measureIdle(ctx context.Context, cfg config) (f figures, err error) {
 	cfg.n -= cfg.n % cfg.procs
 	d, err := deploy(ctx, cfg, roster{cfg.procs, cfg.n / cfg.procs, false})
@@ -100,7 +101,7 @@ func measureIdle(ctx context.Context, cfg config) (f figures, err error) {
 	}, nil
 }
 
-// figureOf is a figure of the server by its name.
+// counterValue returns the named counter of the server's status, or 0 if it is missing.
 func figureOf(st *operatorv1.GetStatusResponse, name string) uint64 {
 	for _, c := range st.GetCounters() {
 		if c.GetName() == name {
@@ -110,7 +111,7 @@ func figureOf(st *operatorv1.GetStatusResponse, name string) uint64 {
 	return 0
 }
 
-// startIdle starts the processes whose workers idle.
+// startIdle starts the processes of the idle workers and waits until they are connected.
 func (d *deployment) startIdle(ctx context.Context) error {
 	all, ctx := errgroup.WithContext(ctx)
 	for i := range d.cfg.procs {
@@ -129,7 +130,8 @@ func (d *deployment) startIdle(ctx context.Context) error {
 	return all.Wait()
 }
 
-// serverMemory is the resident size of the server process alone, in bytes, and what its runtime says.
+// serverMemory returns the server process's resident size in bytes and its runtime statistics. If
+// clean is set, the server collects garbage first.
 func (d *deployment) serverMemory(ctx context.Context, clean bool) (rss float64, own heap, err error) {
 	if clean {
 		if err := d.command(ctx, "collect"); err != nil {
@@ -146,7 +148,7 @@ func (d *deployment) serverMemory(ctx context.Context, clean bool) (rss float64,
 	return procField(d.server.pid(), "status", "VmRSS:") * 1024, own, nil
 }
 
-// idle is the role of a process whose workers wait for work that never comes.
+// idle runs a child process whose workers connect and never receive a task.
 func idle(ctx context.Context, cfg config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()

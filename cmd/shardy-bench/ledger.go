@@ -17,10 +17,11 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// purse is what the server can pay: more than any run verifies.
+// serverBalance is the server's initial ledger balance, which is more than any run can spend.
 const purse = 1 << 50
 
-// meshOf is the ledger of a run, nil if it has none: a chain whose only validator is the server.
+// meshOf returns the configuration of a ledger whose only validator is the server, or nil if the
+// run has no ledger.
 func meshOf(cfg config) (*orchestrator.MeshConfig, error) {
 	if cfg.mesh == 0 {
 		return nil, nil
@@ -47,7 +48,7 @@ func meshOf(cfg config) (*orchestrator.MeshConfig, error) {
 	}, nil
 }
 
-// settled is how far a run's ledger is; nil if it has none.
+// ledgerStatus returns the status of the run's ledger, or nil if the run has none.
 func (d *deployment) settled(ctx context.Context) (*operatorv1.GetLedgerResponse, error) {
 	if d.cfg.mesh == 0 {
 		return nil, nil
@@ -59,7 +60,7 @@ func (d *deployment) settled(ctx context.Context) (*operatorv1.GetLedgerResponse
 	return l, nil
 }
 
-// settlement adds what of a window was paid for in it.
+// settlement adds the settlement progress between two ledger statuses.
 func (f figures) settlement(before, after *operatorv1.GetLedgerResponse, seconds float64) {
 	if after == nil {
 		return
@@ -72,7 +73,7 @@ func (f figures) settlement(before, after *operatorv1.GetLedgerResponse, seconds
 	f["refused"], f["unpaid"] = s.GetRefused(), s.GetUnpaid()
 }
 
-// catchUp waits until all that was verified is paid for, as long as for the last verdicts, and adds how that went.
+// catchUp waits up to -drain until all verified jobs are paid, and adds the outcome to f.
 func (d *deployment) catchUp(ctx context.Context, f figures) error {
 	if d.cfg.mesh == 0 {
 		return nil

@@ -14,13 +14,14 @@ import (
 // payloadSize is the size of every job's input in bytes.
 const payloadSize = 1024
 
-// maxBehind is how many open jobs the open loop lets pile up before it sheds new ones.
+// maxBehind is the number of open jobs above which the open loop drops new jobs.
 const maxBehind = 50_000
 
 // submitTimeout is how long the closed loop waits for one verdict before it counts an error.
 const submitTimeout = 30 * time.Second
 
-// fillPayload makes the payload of a job: its number, then noise that is drawn from it.
+// fillPayload fills p with the job's number, followed by pseudo-random bytes seeded with that
+// number.
 func fillPayload(id uint64, p []byte) {
 	r := rand.NewPCG(id, 0x9e3779b97f4a7c15)
 	binary.LittleEndian.PutUint64(p, id)
@@ -29,37 +30,37 @@ func fillPayload(id uint64, p []byte) {
 	}
 }
 
-// job is one submission of the load.
+// job is one job of the generated load.
 type job struct {
 	id        uint64
-	scheduled int64 // when it was due, in ns since 1970: latency counts from here
+	scheduled int64 // Unix time in ns at which the job was due; latency is measured from it
 	verified  atomic.Int64
-	done      chan struct{} // closed loop only: closed with the verdict
+	done      chan struct{} // closed when the verdict arrives; nil in the open loop
 }
 
-// submitter sends a job on its way. Its answer says whether it was accepted; the verdict comes through load.verified or
-// load.failed.
+// submitter submits jobs. The error from submit reports whether the job was accepted. The outcome
+// is reported later, through load.verified or load.fail.
 type submitter interface {
 	submit(ctx context.Context, j *job, payload []byte) error
 }
 
-// load generates jobs and remembers when each was due and verified.
+// load generates jobs and records when each was due and when it was verified.
 type load struct {
-	base uint64 // number of the first job: differs from run to run, and with it every payload
+	base uint64 // number of the first job; it differs between runs, and so do the payloads
 	to   submitter
 
 	mu   sync.Mutex // guards jobs
 	jobs []*job
 
 	next, submitted, done, dups, failures atomic.Int64
-	lastErr                               atomic.Value // string
+	lastErr                               atomic.Value // holds a string
 }
 
 func newLoad(to submitter) *load {
 	return &load{base: uint64(time.Now().UnixNano()) &^ (1<<24 - 1), to: to}
 }
 
-var errNoVerdict = errors.New("no verdict in time")
+var errNoVerdict = errors.New("timed out waiting for a verdict")
 
 func (l *load) fail(err error) {
 	l.failures.Add(1)
@@ -78,7 +79,7 @@ func (l *load) verified(j *job, at int64) {
 	}
 }
 
-// behind is how many jobs are out.
+// outstanding returns the number of submitted jobs that have neither been verified nor failed.
 func (l *load) behind() int64 { return l.submitted.Load() - l.done.Load() - l.failures.Load() }
 
 func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
@@ -110,7 +111,8 @@ func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
 	}
 }
 
-// many submits n jobs, so many at a time, each up to its verdict or not. It stops at a failure.
+// submitMany submits n jobs with the given concurrency. If wait is set, each goroutine waits for a
+// verdict before it submits its next job. It stops at the first failure.
 func (l *load) many(ctx context.Context, n, lanes int, wait bool) error {
 	var all sync.WaitGroup
 	for lane := range lanes {
@@ -127,7 +129,8 @@ func (l *load) many(ctx context.Context, n, lanes int, wait bool) error {
 	return nil
 }
 
-// closed keeps a window of jobs in flight until stop is closed, then waits for the last ones.
+// runClosedLoop keeps window jobs in flight until stop is closed, and then waits for the remaining
+// ones.
 func (l *load) closed(ctx context.Context, window int, stop <-chan struct{}) {
 	var lanes sync.WaitGroup
 	for range window {
@@ -145,8 +148,9 @@ func (l *load) closed(ctx context.Context, window int, stop <-chan struct{}) {
 	lanes.Wait()
 }
 
-// open submits at a rate, whether or not earlier jobs are done, until stop is closed. Gaps are drawn from an
-// exponential distribution (a Poisson process), or all alike when uniform.
+// runOpenLoop submits rate jobs per second until stop is closed, regardless of how many are
+// outstanding (up to maxBehind). The intervals are exponentially distributed, which gives a Poisson
+// process, or constant if uniform is set.
 func (l *load) open(ctx context.Context, rate float64, uniform bool, stop <-chan struct{}) {
 	var sent sync.WaitGroup
 	defer sent.Wait()
@@ -173,7 +177,7 @@ func (l *load) open(ctx context.Context, rate float64, uniform bool, stop <-chan
 	}
 }
 
-// drain waits until every job is accounted for.
+// drain waits up to limit until no job is outstanding.
 func (l *load) drain(limit time.Duration) {
 	end := time.Now().Add(limit)
 	for l.behind() > 0 && time.Now().Before(end) {
@@ -181,8 +185,9 @@ func (l *load) drain(limit time.Duration) {
 	}
 }
 
-// latencies returns, of the window [from, to) in ns, how many jobs were verified and how long they took in ms. The
-// closed loop counts jobs by their verdict, the open loop by when they were due.
+// latencies returns the number of jobs verified in the interval [from, to), given in Unix
+// nanoseconds, and latencies in milliseconds. The latencies are those of the jobs verified in the
+// interval or, if byDue is set as for the open loop, of the jobs due in it.
 func (l *load) latencies(from, to int64, byDue bool) (jobs int, ms []float64) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

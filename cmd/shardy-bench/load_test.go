@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// prompt verifies every job after a while.
+// delayedVerifier verifies every job after a fixed delay.
 type prompt struct {
 	l     *load
 	after time.Duration
@@ -48,7 +48,7 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 			t.Errorf("window %d, %d jobs in a second, latency %v ms; want 8, 800, 10", p.most.Load(), jobs, ms[0])
 		}
 		if p.l.behind() != 0 || p.l.failures.Load() != 0 {
-			t.Errorf("%d jobs are out after the end, %d failed", p.l.behind(), p.l.failures.Load())
+			t.Errorf("%d jobs outstanding and %d failed after the loop ended, want none", p.l.behind(), p.l.failures.Load())
 		}
 	})
 }
@@ -87,7 +87,7 @@ func TestFailuresAndDuplicatesAreCounted(t *testing.T) {
 	l := newLoad(refuser{errors.New("full")})
 	l.one(t.Context(), time.Now(), true)
 	if l.failures.Load() != 1 || l.behind() != 0 || l.lastErr.Load() != "full" {
-		t.Errorf("failures %d, behind %d, last %v", l.failures.Load(), l.behind(), l.lastErr.Load())
+		t.Errorf("failures %d, outstanding %d, last error %v", l.failures.Load(), l.behind(), l.lastErr.Load())
 	}
 	j := &job{}
 	l.verified(j, 1)
@@ -103,7 +103,7 @@ func TestPayloadsDiffer(t *testing.T) {
 	fillPayload(2, b)
 	fillPayload(1, again)
 	if bytes.Equal(a, b) || !bytes.Equal(a, again) {
-		t.Error("a payload is a function of its number, and of nothing else")
+		t.Error("the payload is not determined by the job's number")
 	}
 }
 

@@ -59,7 +59,9 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	if cfg.mode == "table" && cfg.modeGiven {
 		return table(ctx, cfg, out, out)
 	}
-	if cfg.mode == "table" { // scripts read what -compare alone prints as lines of JSON
+	// With -compare alone, scripts parse standard output as JSON lines, so the table goes to
+	// standard error.
+	if cfg.mode == "table" {
 		return table(ctx, cfg, out, errs)
 	}
 	if with := additions[cfg.compare]; with != nil {

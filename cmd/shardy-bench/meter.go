@@ -10,25 +10,27 @@ import (
 	"syscall"
 )
 
-// ticksPerSecond is the unit of CPU times in /proc: USER_HZ, 100 on every Linux that Go runs on.
+// ticksPerSecond is USER_HZ, the unit of CPU times in /proc. It is 100 on every Linux platform that
+// Go supports.
 const ticksPerSecond = 100
 
-// process is what /proc/PID/stat says of one process.
+// process holds the fields of /proc/PID/stat that the meter uses.
 type process struct {
 	parent int
-	cpu    float64 // seconds, user and system, reaped children included
+	cpu    float64 // user and system time in seconds, including reaped children
 }
 
 var errStat = errors.New("malformed process status")
 
-// parseStat reads the text of /proc/PID/stat. The name in it may hold anything, so it is read from the last bracket on.
+// parseStat parses the contents of /proc/PID/stat. The command name may contain any character, so
+// parsing starts after the last closing parenthesis.
 func parseStat(text string) (process, error) {
 	end := strings.LastIndexByte(text, ')')
 	if end < 0 {
 		return process{}, errStat
 	}
 	f := strings.Fields(text[end+1:])
-	const state, utime = 0, 11 // places after the name: state, parent, ..., utime, stime, cutime, cstime
+	const state, utime = 0, 11 // field indexes after the name: state, parent, ..., utime, stime, cutime, cstime
 	if len(f) < utime+4 {
 		return process{}, errStat
 	}
@@ -47,7 +49,7 @@ func parseStat(text string) (process, error) {
 	return p, nil
 }
 
-// forest is all processes of the machine at one moment.
+// forest is a snapshot of the machine's process tree.
 type forest struct {
 	procs    map[int]process
 	children map[int][]int
@@ -66,7 +68,7 @@ func readForest() forest {
 		}
 		text, err := os.ReadFile(filepath.Join("/proc", e.Name(), "stat"))
 		if err != nil {
-			continue // gone meanwhile
+			continue // The process has exited.
 		}
 		if p, err := parseStat(string(text)); err == nil {
 			f.procs[pid] = p
@@ -85,15 +87,16 @@ func (f forest) tree(root int) []int {
 	return pids
 }
 
-// usage is what a group of processes has used since they began.
+// usage is the cumulative resource use of a group of processes.
 type usage struct {
-	cpu     float64 // seconds
-	written float64 // bytes that went towards the disk
+	cpu     float64 // in seconds
+	written float64 // bytes written to storage
 }
 
-// meter measures groups of processes. The client is the measuring process itself, without its children.
+// meter measures groups of processes. The client group is the measuring process itself, without its
+// children.
 type meter struct {
-	groups map[string][]int // roots by group
+	groups map[string][]int // root pids by group name
 	dirs   []string         // data directories
 }
 
@@ -124,7 +127,7 @@ func ownCPU() float64 {
 	return float64(ru.Utime.Sec+ru.Stime.Sec) + float64(ru.Utime.Usec+ru.Stime.Usec)/1e6
 }
 
-// memory is the size of each group in MiB by one figure of /proc/PID/FILE that is in KiB.
+// memory returns each group's sum of a field of /proc/PID/FILE, converted from KiB to MiB.
 func (m *meter) memory(file, field string) map[string]float64 {
 	f := readForest()
 	out := map[string]float64{clientGroup: round(procField(os.Getpid(), file, field)/1024, 1)}
@@ -140,13 +143,15 @@ func (m *meter) memory(file, field string) map[string]float64 {
 	return out
 }
 
-// pss is the proportional set size of each group, in MiB.
+// pss returns the proportional set size of each group, in MiB.
 func (m *meter) pss() map[string]float64 { return m.memory("smaps_rollup", "Pss:") }
 
-// rss is the resident set size of each group, in MiB: pages shared by processes are counted in each.
+// rss returns the resident set size of each group, in MiB. Shared pages are counted once per
+// process.
 func (m *meter) rss() map[string]float64 { return m.memory("status", "VmRSS:") }
 
-// procField reads the first number behind a name at the beginning of a line of /proc/PID/FILE; 0 when there is none.
+// procField returns the first number on the line of /proc/PID/FILE that starts with field, or 0 if
+// there is none.
 func procField(pid int, file, field string) float64 {
 	text, err := os.ReadFile(filepath.Join("/proc", strconv.Itoa(pid), file))
 	if err != nil {
@@ -167,13 +172,13 @@ func fieldOf(text, field string) float64 {
 	return 0
 }
 
-// disk is how many bytes the data directories take on the disk.
+// disk returns the number of bytes allocated to the data directories.
 func (m *meter) disk() int64 {
 	var sum int64
 	for _, dir := range m.dirs {
 		_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
-				return nil // files come and go while the log works
+				return nil // The log creates and deletes files during the walk.
 			}
 			if info, err := e.Info(); err == nil {
 				if st, ok := info.Sys().(*syscall.Stat_t); ok {
@@ -186,11 +191,11 @@ func (m *meter) disk() int64 {
 	return sum
 }
 
-// machine is what the whole machine has done since it began.
+// machine holds machine-wide counters since boot.
 type machine struct {
 	busy, steal float64 // CPU seconds
-	written     float64 // bytes, all disks
-	flushes     float64 // all disks
+	written     float64 // bytes written to all disks
+	flushes     float64 // flush requests to all disks
 }
 
 func readMachine() machine {
@@ -218,7 +223,8 @@ func (m *machine) cpu(text string) {
 	}
 }
 
-// disks adds up /proc/diskstats over whole disks: a partition's name begins with that of its disk.
+// disks sums /proc/diskstats over whole disks. It skips partitions, whose names start with the name
+// of their disk.
 func (m *machine) disks(text string) {
 	const name, sectors, flushes = 2, 9, 18
 	disk := ""

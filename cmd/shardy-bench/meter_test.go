@@ -15,7 +15,7 @@ func TestParseStat(t *testing.T) {
 	}
 	for _, bad := range []string{"", "42 (x", "42 (x) S", "42 (x) S p 1 1 1 1 1 1 1 1 1 1 1 1 1", "42 (x) S 1 1 1 1 1 1 1 1 1 1 a 1 1 1"} {
 		if _, err := parseStat(bad); err == nil {
-			t.Errorf("took %q", bad)
+			t.Errorf("parseStat(%q) succeeded, want an error", bad)
 		}
 	}
 }
@@ -35,7 +35,8 @@ func FuzzParseStat(f *testing.F) {
 func TestUsageCountsDescendants(t *testing.T) {
 	m := &meter{groups: map[string][]int{serverGroup: {os.Getpid()}}}
 	before := m.usage()
-	for began := processorTime(t); processorTime(t) < began+300*time.Millisecond; { // on a busy machine that takes longer
+	// Spin on CPU time, because wall time is unreliable on a busy machine.
+	for began := processorTime(t); processorTime(t) < began+300*time.Millisecond; {
 	}
 	spent := m.usage()[serverGroup].cpu - before[serverGroup].cpu
 	if spent < 0.05 || spent > 5 {
@@ -46,7 +47,7 @@ func TestUsageCountsDescendants(t *testing.T) {
 	}
 }
 
-// processorTime is what the system says that this process has used.
+// cpuTime returns the CPU time that this process has used.
 func processorTime(t *testing.T) time.Duration {
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
@@ -82,7 +83,7 @@ func TestDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	if n := m.disk(); n < 100_000 || n > 200_000 {
-		t.Errorf("100,000 bytes take %d", n)
+		t.Errorf("disk() = %d for a file of 100,000 bytes", n)
 	}
 }
 
@@ -114,6 +115,6 @@ func TestCosts(t *testing.T) {
 	}
 	f.costs(nil, map[string]usage{serverGroup: {cpu: 1}}, machine{}, machine{}, 0, 0)
 	if f["cpu_server_s_per_1k"] != 0.0 {
-		t.Error("no jobs must not cost infinity: JSON has no word for it")
+		t.Error("the cost of zero jobs is not 0; JSON cannot represent infinity")
 	}
 }

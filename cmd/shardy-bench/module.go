@@ -1,6 +1,7 @@
 package main
 
-// head is the module that every job names: it returns the first headSize bytes of its input.
+// head is the WebAssembly module that every job runs. It returns the first headSize bytes of its
+// input.
 const head = "\x00asm\x01\x00\x00\x00" +
 	"\x01\x0c\x02\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e" + // types: (i32) i32, (i32, i32) i64
 	"\x03\x03\x02\x00\x01" + // functions
@@ -11,5 +12,5 @@ const head = "\x00asm\x01\x00\x00\x00" +
 
 const (
 	headSize = 32
-	headFuel = 11 // what a run costs, on every machine
+	headFuel = 11 // fuel used by one run, on every machine
 )

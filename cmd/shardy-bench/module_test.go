@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestWorkersAnswerLikeTheModule: a referee that runs it confirms them.
+// TestNativeRunnerMatchesModule checks that the native runner returns the module's real result, so
+// that the referee confirms it.
 func TestWorkersAnswerLikeTheModule(t *testing.T) {
 	module, err := wasm.Rewrite([]byte(head), wasm.Options{})
 	if err != nil {
@@ -34,6 +35,6 @@ func TestWorkersAnswerLikeTheModule(t *testing.T) {
 	}
 	got, err := native{}.Run(t.Context(), agent.Task{Job: "a job", Input: input})
 	if err != nil || got.Status != eventv1.ResultStatus_RESULT_STATUS_OK || got.Fuel != want.FuelUsed || !bytes.Equal(got.Output, want.Output) {
-		t.Errorf("the worker says %+v, %v; the module %+v", got, err, want)
+		t.Errorf("native runner returned %+v, %v; the module returned %+v", got, err, want)
 	}
 }

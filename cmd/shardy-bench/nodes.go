@@ -18,7 +18,7 @@ import (
 
 const roleLog = "log"
 
-// node is one of several processes that are the orchestrator of a run.
+// node is one orchestrator process of a run with a cluster.
 type node struct {
 	name    string
 	addr    string
@@ -26,7 +26,7 @@ type node struct {
 	cluster operatorv1connect.ClusterServiceClient
 }
 
-// startNodes serves the run's log and starts all nodes on it.
+// startNodes starts the log server and all nodes.
 func (d *deployment) startNodes(ctx context.Context) (err error) {
 	d.log, err = spawn(roleLog, filepath.Join(d.dir, "log.log"), "-role", roleLog, "-dir", d.data())
 	if err != nil {
@@ -58,7 +58,7 @@ func (d *deployment) startNodes(ctx context.Context) (err error) {
 
 func (d *deployment) secrets() string { return filepath.Join(d.dir, "cluster.json") }
 
-// startNode starts a node, or starts it again after its end.
+// startNode starts or restarts a node.
 func (d *deployment) startNode(ctx context.Context, n *node) error {
 	var err error
 	n.process, err = spawn(n.name, filepath.Join(d.dir, n.name+".log"), "-role", roleServer, "-addr", n.addr,
@@ -79,9 +79,9 @@ func (d *deployment) startNode(ctx context.Context, n *node) error {
 	return nil
 }
 
-// whole waits until every node is a member, and has its part of the work.
+// awaitBalanced waits until every node has joined the cluster and no shard is moving.
 func (d *deployment) whole(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, errors.New("the nodes did not find each other in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, errors.New("timed out waiting for the nodes to form a cluster"))
 	defer cancel()
 	for _, n := range d.nodes {
 		for {
@@ -100,7 +100,7 @@ func (d *deployment) whole(ctx context.Context) error {
 	return nil
 }
 
-// coming reports whether the node that answers still takes shards.
+// shardsMoving reports whether any shard is moving to another node.
 func coming(c *operatorv1.GetClusterResponse) bool {
 	for _, s := range c.GetShards() {
 		if s.GetNext() != "" {
@@ -121,7 +121,7 @@ func (d *deployment) stopNodes() {
 	}
 }
 
-// serveLog is the role of the log server.
+// serveLog runs the log server's child process.
 func serveLog(ctx context.Context, cfg config) error {
 	log, err := openLog(cfg.dir)
 	if err != nil {
@@ -135,7 +135,7 @@ func serveLog(ctx context.Context, cfg config) error {
 	return errors.Join(s.Close(), log.Close())
 }
 
-// oneOfSeveral makes a server one of the nodes of its run.
+// configureMember configures a server as a member of the run's cluster.
 func oneOfSeveral(c *orchestrator.Config, cfg config) error {
 	secrets, err := identity.ReadCluster(filepath.Join(cfg.shared, "cluster.json"))
 	if err != nil {

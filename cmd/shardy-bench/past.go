@@ -7,10 +7,11 @@ import (
 	"time"
 )
 
-// pastPart is how many jobs one load of the past has: it remembers each.
+// prefillBatch is the maximum number of jobs per load during prefill. It bounds memory, because a
+// load keeps all of its jobs.
 const pastPart = 500_000
 
-// makePast has so many jobs verified, as any others are, by workers that leave afterwards.
+// prefill runs the given number of jobs to completion, and then stops the workers.
 func (d *deployment) makePast(ctx context.Context, jobs int) error {
 	if err := d.startWorkers(ctx, workerProcesses); err != nil {
 		return err
@@ -26,7 +27,7 @@ func (d *deployment) makePast(ctx context.Context, jobs int) error {
 		if end(); err != nil {
 			return err
 		}
-		fmt.Fprintf(os.Stderr, "past: %d of %d jobs, %.0f a second, server %.0f MiB\n",
+		fmt.Fprintf(os.Stderr, "prefill: %d of %d jobs, %.0f jobs/s, server RSS %.0f MiB\n",
 			done+n, jobs, float64(n)/time.Since(begun).Seconds(), d.meter.rss()[serverGroup])
 	}
 	return nil

@@ -14,15 +14,19 @@ import (
 )
 
 const (
-	taskTime = 400 * time.Millisecond // that a worker holds a task, so that a dropped socket has some
-	standing = time.Second            // that a connection must have stood before it is cut
-	// away is how long a worker that was cut cannot come back: longer than the orchestrator waits for it (serve
-	// --drop-grace, 1 s), so that every cut costs its slots, and every reassignment belongs to one cut.
+	// taskTime is how long a worker holds each task, so that a dropped connection has tasks in
+	// flight.
+	taskTime = 400 * time.Millisecond
+	standing = time.Second // minConnectionAge is how long a connection must have been open before it is cut.
+	// reconnectDelay is how long a disconnected worker is prevented from reconnecting. It exceeds
+	// the orchestrator's grace period (serve --drop-grace, 1 s), so every cut loses its slots, and
+	// every reassignment can be attributed to one cut.
 	away = 1500 * time.Millisecond
 )
 
-// measureReassign cuts sockets of workers that hold tasks, keeps the workers away, and measures how long it takes until
-// the log has the next attempt of each of those slots: the orchestrator's grace and what comes on top of it.
+// measureReassign cuts the connections of workers that hold tasks and blocks them from
+// reconnecting. It measures the time until the log has the next attempt of each affected slot,
+// which includes the orchestrator's grace period.
 func measureReassign(ctx context.Context, cfg config) (f figures, err error) {
 	d, err := deploy(ctx, cfg, roster{3, cfg.agents, true})
 	if err != nil {
@@ -63,7 +67,7 @@ func measureReassign(ctx context.Context, cfg config) (f figures, err error) {
 	return moves.figures(cfg, l)
 }
 
-// cutAll cuts so many sockets, one after the other.
+// cutAll cuts n connections, one after another.
 func cutAll(ctx context.Context, net *relay.Relay, m *moves, n int) error {
 	if err := pause(ctx, standing+taskTime); err != nil {
 		return err
@@ -73,7 +77,7 @@ func cutAll(ctx context.Context, net *relay.Relay, m *moves, n int) error {
 		link := net.Oldest(standing)
 		if link == nil {
 			if time.Since(idle) > readyLimit {
-				return errors.New("workers whose sockets were cut do not come back")
+				return errors.New("timed out waiting for disconnected workers to reconnect")
 			}
 			if err := pause(ctx, standing/50); err != nil {
 				return err
@@ -91,12 +95,12 @@ func cutAll(ctx context.Context, net *relay.Relay, m *moves, n int) error {
 	return pause(ctx, standing)
 }
 
-// moves matches cuts of sockets with what the log says of the slots that were lost by them.
+// reassignments matches connection cuts with the log's events for the affected slots.
 type moves struct {
-	mu       sync.Mutex // guards what follows
-	last     int64      // time of the last cut, in µs since 1970
+	mu       sync.Mutex // guards the fields below
+	last     int64      // Unix time of the latest cut, in µs
 	cuts     int
-	stripped map[string]int64 // by stream: the cut that took the slot away
+	stripped map[string]int64 // time of the cut that revoked the slot, by stream
 	strip    []float64        // ms from the cut to AssignmentStripped
 	next     []float64        // ms from the cut to the next AssignmentDispatched
 	bad      error
@@ -152,7 +156,7 @@ func (m *moves) figures(cfg config, l *load) (figures, error) {
 	return f, nil
 }
 
-// follow hears of events of some types from now on, until ctx ends.
+// follow calls handle for every new event of the given types, in the background, until ctx is done.
 func (d *deployment) follow(ctx context.Context, see func(*operatorv1.Event), types ...string) error {
 	st, err := d.client.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
@@ -161,7 +165,7 @@ func (d *deployment) follow(ctx context.Context, see func(*operatorv1.Event), ty
 	return d.followFrom(ctx, st.GetHead(), see, types...)
 }
 
-// followFrom hears of events of some types after a position, until ctx ends.
+// followFrom is like follow, but starts after the given log position.
 func (d *deployment) followFrom(ctx context.Context, after uint64, see func(*operatorv1.Event), types ...string) error {
 	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{After: after, Follow: true, Types: types})
 	if err != nil {

@@ -8,7 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
-// measureReplay makes a log with the closed loop, stops everything, and audits it.
+// measureReplay fills a log with the closed loop, stops all processes, and times an audit of the
+// log.
 func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
@@ -38,7 +39,7 @@ func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
 	return f, nil
 }
 
-// replay stops everything and audits the log.
+// replay stops the workers and the server, and audits the log.
 func (d *deployment) replay(ctx context.Context, opts audit.Options) (audit.Report, error) {
 	d.stopWorkers()
 	d.server.stop()

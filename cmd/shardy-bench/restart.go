@@ -9,8 +9,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// measureRestart leaves open jobs behind without any worker, kills the server, starts it and two workers again, and
-// measures how long it takes until jobs are dispatched.
+// measureRestart submits jobs while no worker is connected, kills the server, and restarts it with
+// two worker processes. It measures the time until jobs are dispatched again.
 func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
@@ -29,7 +29,7 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	d.server.kill()
 	killed := time.Now()
-	for range workerProcesses { // they knock until the server is back
+	for range workerProcesses { // The workers retry until the server is back.
 		if err := d.startWorker(d.addr, 0); err != nil {
 			return nil, err
 		}
@@ -44,8 +44,8 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	return f, d.recovery(ctx, f, killed, l)
 }
 
-// recovery watches a server that came back: when it is admitted what it may dispatch to, when the first dispatch after
-// the kill is in the log, and how fast the open jobs go from there.
+// measureRecovery measures the time from the kill to the first dispatch of the restarted server,
+// and then the rate at which the open jobs are verified.
 func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, l *load) error {
 	d.client = reconnected(d.client, d.addr)
 	var once sync.Once
@@ -58,7 +58,7 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 	if err := d.client.watch(ctx); err != nil {
 		return err
 	}
-	looking, stop := context.WithCancel(ctx) // a follower costs the server, too
+	looking, stop := context.WithCancel(ctx) // Stop following early, because a follower adds load to the server.
 	defer stop()
 	if err := d.followFrom(looking, 0, see, "AssignmentDispatched"); err != nil {
 		return err
@@ -68,7 +68,7 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 		stop()
 		f["dispatching_s"] = round(s, 3)
 	case <-time.After(readyLimit):
-		return errors.New("no dispatch after the restart")
+		return errors.New("timed out waiting for the first dispatch after the restart")
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -77,7 +77,7 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 	if err := pause(ctx, d.cfg.dur); err != nil {
 		return err
 	}
-	for l.done.Load() == from && time.Since(begun) < readyLimit { // the second worker may be admitted much later
+	for l.done.Load() == from && time.Since(begun) < readyLimit { // The second worker may be admitted much later.
 		if err := pause(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
@@ -92,7 +92,7 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 	return nil
 }
 
-// reconnected is a client of the same jobs with fresh connections.
+// reconnected returns a client that has new connections and tracks the same jobs as c.
 func reconnected(c *client, addr string) *client {
 	n := newClient(addr)
 	n.spec, n.verified, n.failed, n.known, n.early = c.spec, c.verified, c.failed, c.known, c.early

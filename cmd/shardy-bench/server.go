@@ -16,25 +16,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// openLog opens the log of a server that has ended.
+// openLog opens the log of a server that is not running.
 func openLog(dir string) (*pebblelog.Log, error) {
 	return pebblelog.Open(orchestrator.LogDir(dir), pebblelog.Options{})
 }
 
-// rules is the policy of a run: the default one, but no ringers among the jobs, and signatures and an allowance as asked
-// for.
+// benchPolicy returns the policy of a run: the default policy without ringers, with attestation and
+// allowance set by the flags.
 func rules(cfg config) *eventv1.Policy {
 	p := policy.Default()
 	p.RingerPerMillion = 0
 	p.Standard.RequireAttestation = cfg.attest
 	if cfg.allowance {
 		p.Standard.MaxWrongPerMillion = 1000
-		p.RefereeCpuMsPerMinute = 60_000 // strangers are checked often, and a run's workers are strangers first
+		p.RefereeCpuMsPerMinute = 60_000 // New workers are checked often, and all workers of a run start as new.
 	}
 	return p
 }
 
-// serve is the role of the server: the product, as any program starts it.
+// serve runs the server's child process, which embeds the real orchestrator.
 func serve(ctx context.Context, cfg config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -83,7 +83,7 @@ func answer(err error) string {
 	return "ok"
 }
 
-// profiler writes profiles of a window of this process.
+// profiler writes CPU and allocation profiles of this process for an interval.
 type profiler struct {
 	dir string
 	cpu *os.File
@@ -108,7 +108,7 @@ func (p *profiler) stop() error {
 	return errors.Join(p.cpu.Close(), p.write("allocs.pprof"))
 }
 
-// inventory writes what is on the heap, and what every goroutine does.
+// writeSnapshots writes heap and goroutine profiles to dir.
 func inventory(dir string) error {
 	var all error
 	for _, name := range []string{"heap", "goroutine"} {
@@ -121,7 +121,8 @@ func inventory(dir string) error {
 	return all
 }
 
-// write saves what was allocated since the start of the process; the difference of two is that of a window.
+// write saves a profile of all allocations since the process started. The difference between two
+// such profiles covers the interval between them.
 func (p *profiler) write(name string) (err error) {
 	f, err := os.Create(filepath.Join(p.dir, name))
 	if err != nil {

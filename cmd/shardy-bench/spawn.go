@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// The groups of processes that are metered apart, beside the client.
+// The process groups that are metered separately, in addition to clientGroup.
 const (
 	serverGroup = "server"
 	workerGroup = "worker"
@@ -28,25 +28,25 @@ const (
 
 var errChild = errors.New("child process")
 
-// child is a process of this program in another role. It says READY with a word behind it on its standard output, then
-// answers the lines of its standard input, one for one, and ends when that does, which is also what it sees of the death
-// of its parent.
+// child is a copy of this program that runs in another role. It prints READY and an optional word
+// on its standard output, and then answers each line of its standard input with one line. It exits
+// when its standard input is closed, which also happens if the parent dies.
 type child struct {
 	name    string
-	log     string // file of what it printed
+	log     string // path of the file that receives its output
 	cmd     *exec.Cmd
 	stdin   io.WriteCloser
 	ready   chan string
 	answers chan string
-	ended   chan struct{} // closed when it is gone and reaped
-	err     error         // of Wait; after ended
+	ended   chan struct{} // closed when the process has exited and been reaped
+	err     error         // result of Wait; valid after ended is closed
 }
 
-// spawn starts this program again with other flags. Output goes to a log file.
+// spawn starts a copy of this program with the given arguments, and appends its output to logFile.
 func spawn(name, logFile string, args ...string) (*child, error) {
 	exe, err := os.Executable()
 	if err != nil {
-		return nil, fmt.Errorf("find own program: %w", err)
+		return nil, fmt.Errorf("locate the executable: %w", err)
 	}
 	out, err := os.OpenFile(logFile, os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o644)
 	if err != nil {
@@ -89,7 +89,7 @@ func (c *child) watch(stdout io.Reader, out *os.File) {
 		if rest, ok := strings.CutPrefix(lines.Text(), answerWord); ok {
 			select {
 			case c.answers <- strings.TrimSpace(rest):
-			default: // nobody asked
+			default: // No request is pending.
 			}
 		}
 		_, _ = fmt.Fprintln(out, lines.Text())
@@ -101,7 +101,7 @@ func (c *child) watch(stdout io.Reader, out *os.File) {
 
 func (c *child) pid() int { return c.cmd.Process.Pid }
 
-// await returns what the child said when it was ready.
+// await waits until the child is ready and returns the word that follows READY.
 func (c *child) await(ctx context.Context) (string, error) {
 	late := time.NewTimer(readyLimit)
 	defer late.Stop()
@@ -109,7 +109,7 @@ func (c *child) await(ctx context.Context) (string, error) {
 	case word := <-c.ready:
 		return word, nil
 	case <-c.ended:
-		return "", fmt.Errorf("%w %s ended before it was ready (%v): %s", errChild, c.name, c.err, c.tail())
+		return "", fmt.Errorf("%w %s exited before it was ready (%v): %s", errChild, c.name, c.err, c.tail())
 	case <-late.C:
 		return "", fmt.Errorf("%w %s was not ready in time: %s", errChild, c.name, c.tail())
 	case <-ctx.Done():
@@ -126,13 +126,13 @@ func (c *child) ask(ctx context.Context, line string) (string, error) {
 	case answer := <-c.answers:
 		return answer, nil
 	case <-c.ended:
-		return "", fmt.Errorf("%w %s ended (%v): %s", errChild, c.name, c.err, c.tail())
+		return "", fmt.Errorf("%w %s exited (%v): %s", errChild, c.name, c.err, c.tail())
 	case <-ctx.Done():
 		return "", context.Cause(ctx)
 	}
 }
 
-// tail is the end of what the child printed.
+// tail returns the end of the child's output.
 func (c *child) tail() string {
 	const most = 2000
 	text, err := os.ReadFile(c.log)
@@ -142,7 +142,7 @@ func (c *child) tail() string {
 	return string(text[max(0, len(text)-most):])
 }
 
-// stop ends the child in an orderly way, and by force when that takes too long.
+// stop asks the child to exit, and kills it after stopTimeout.
 func (c *child) stop() {
 	_ = c.stdin.Close()
 	select {
@@ -153,16 +153,18 @@ func (c *child) stop() {
 	c.kill()
 }
 
-// kill ends the child at once: SIGKILL.
+// kill sends SIGKILL and waits for the child to exit.
 func (c *child) kill() {
 	_ = c.cmd.Process.Kill()
 	<-c.ended
 }
 
-// roleMark is set in the environment of children, so that a test's own binary knows when it is one.
+// childEnv is set in the environment of child processes, so that a test binary can detect that it
+// was started as one.
 const roleMark = "SHARDY_BENCH_ROLE"
 
-// serveAs tells the parent that this process is ready, answers its lines, and returns when the parent wants it to end.
+// serveAs reports to the parent that this process is ready, and answers the parent's commands until
+// standard input is closed.
 func serveAs(word string, answer func(line string) string) {
 	fmt.Println(readyWord, word)
 	lines := bufio.NewScanner(os.Stdin)

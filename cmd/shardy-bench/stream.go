@@ -12,21 +12,21 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// streamer submits jobs and hears of their verdicts on one call of RunJobs. Submissions that wait while a message is being
-// sent go out together in the next one; nothing waits for company.
+// streamer submits jobs and receives their verdicts on one RunJobs call. Jobs that queue up while a
+// message is being sent are batched into the next one. A job is never delayed to fill a batch.
 type streamer struct {
 	stream *connect.BidiStreamForClientSimple[operatorv1.RunJobsRequest, operatorv1.RunJobsResponse]
 	client *client
 	load   *load
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting []*operatorv1.NewJob
 	sending bool
 	next    uint64
-	open    map[uint64]*job // by index
+	open    map[uint64]*job // by index within the call
 }
 
-// streamed returns a load that goes through a streamer, until ctx ends.
+// streamed returns a load that submits through a streamer until ctx is done.
 func (c *client) streamed(ctx context.Context) (*load, error) {
 	stream, err := c.streams.RunJobs(ctx)
 	if err == nil {
@@ -42,7 +42,8 @@ func (c *client) streamed(ctx context.Context) (*load, error) {
 	return s.load, nil
 }
 
-// submit does not wait for the server: a refusal is a failure of the load.
+// submit queues a job without waiting for the server. A refusal is reported later through
+// load.fail.
 func (s *streamer) submit(_ context.Context, j *job, payload []byte) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -57,12 +58,13 @@ func (s *streamer) submit(_ context.Context, j *job, payload []byte) error {
 
 func (s *streamer) send() {
 	for {
-		runtime.Gosched() // those who were woken by the same verdicts submit first
+		runtime.Gosched() // Let goroutines that were woken by the same verdicts queue their jobs first.
 		s.mu.Lock()
 		batch := s.waiting[:min(len(s.waiting), maxBatch)]
 		s.waiting, s.sending = s.waiting[len(batch):], len(batch) > 0
 		s.mu.Unlock()
-		if len(batch) == 0 || s.stream.Send(&operatorv1.RunJobsRequest{Jobs: batch}) != nil { // receive says why
+		// If Send fails, receive reports the error.
+		if len(batch) == 0 || s.stream.Send(&operatorv1.RunJobsRequest{Jobs: batch}) != nil {
 			return
 		}
 	}

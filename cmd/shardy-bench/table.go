@@ -9,33 +9,33 @@ import (
 	"text/tabwriter"
 )
 
-// tableRate is how many jobs a second come where latency is measured.
+// tableRate is the number of jobs per second at which the table measures latency.
 const tableRate = 1000
 
-// row is one figure that we are held to: ours over the ceiling's.
+// row is one metric of the comparison table, usually a ratio to the ceiling, with its target.
 type row struct {
 	what string
 	of   func(t *turn) float64
 	goal string
 }
 
-// turn is what one round of the table has measured, one right after the other.
+// tableRound holds the results of one round of consecutive runs.
 type turn struct{ bare, plain, attested, bareOpen, open figures }
 
 var rows = []row{
-	{"server CPU per job, times the ceiling's", func(t *turn) float64 { return ours(t.plain, t.bare, "cpu_server_s_per_1k") }, "<= 6"},
-	{"the same, attested", func(t *turn) float64 { return ours(t.attested, t.bare, "cpu_server_s_per_1k") }, ""},
-	{"verified jobs/s, of the ceiling's", func(t *turn) float64 { return ours(t.plain, t.bare, "jobs_per_s") }, ">= 0.25"},
-	{"the same, attested", func(t *turn) float64 { return ours(t.attested, t.bare, "jobs_per_s") }, ">= 0.18"},
-	{"p50 at 1,000 jobs/s, times the ceiling's", func(t *turn) float64 { return ours(t.open, t.bareOpen, "p50_ms") }, "<= 2.5"},
-	{"p99 at 1,000 jobs/s, times the ceiling's", func(t *turn) float64 { return ours(t.open, t.bareOpen, "p99_ms") }, "<= 4"},
-	{"bytes written to disk per job, times the payload", func(t *turn) float64 { return t.plain.number("written_bytes_per_job") / payloadSize }, "<= 6"},
+	{"server CPU per job, relative to the baseline", func(t *turn) float64 { return ours(t.plain, t.bare, "cpu_server_s_per_1k") }, "<= 6"},
+	{"the same, with attestation", func(t *turn) float64 { return ours(t.attested, t.bare, "cpu_server_s_per_1k") }, ""},
+	{"verified jobs/s, relative to the baseline", func(t *turn) float64 { return ours(t.plain, t.bare, "jobs_per_s") }, ">= 0.25"},
+	{"the same, with attestation", func(t *turn) float64 { return ours(t.attested, t.bare, "jobs_per_s") }, ">= 0.18"},
+	{"p50 at 1,000 jobs/s, relative to the baseline", func(t *turn) float64 { return ours(t.open, t.bareOpen, "p50_ms") }, "<= 2.5"},
+	{"p99 at 1,000 jobs/s, relative to the baseline", func(t *turn) float64 { return ours(t.open, t.bareOpen, "p99_ms") }, "<= 4"},
+	{"bytes written to disk per job, relative to the payload", func(t *turn) float64 { return t.plain.number("written_bytes_per_job") / payloadSize }, "<= 6"},
 }
 
 func ours(own, bare figures, name string) float64 { return ratio(own.number(name), bare.number(name)) }
 
-// table runs the ceiling and this program in turn, under every load that we are held to, and prints each run to out.
-// The median and the range of each figure go to text.
+// table alternates the ceiling and this benchmark under each load that has a target, and prints
+// each result to out. It prints the median and the range of each metric to text.
 func table(ctx context.Context, cfg config, out, text io.Writer) error {
 	var saturated ratios
 	values := make([][]float64, len(rows))
@@ -68,7 +68,7 @@ func table(ctx context.Context, cfg config, out, text io.Writer) error {
 		_, e := fmt.Fprintf(w, "%s\t%.3g (%.3g-%.3g)\t%s\n", r.what, median(values[i]), slices.Min(values[i]), slices.Max(values[i]), r.goal)
 		err = errors.Join(err, e)
 	}
-	_, e := fmt.Fprintf(w, "restart with %d open jobs, most memory in MB\t%.0f\t<= 300\n", cfg.open, restart.number("peak_server_mib")*(1<<20)/1e6)
+	_, e := fmt.Fprintf(w, "restart with %d open jobs, peak memory in MB\t%.0f\t<= 300\n", cfg.open, restart.number("peak_server_mib")*(1<<20)/1e6)
 	return errors.Join(err, e, w.Flush())
 }
 

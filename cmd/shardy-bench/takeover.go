@@ -14,8 +14,9 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// measureTakeover kills or freezes one node after another, and measures how long it takes until another one writes for the
-// jobs that it had, and how long orders wait when shards move as planned.
+// measureTakeover kills or suspends the nodes one after another, and measures the time until
+// another node writes to the failed node's jobs. It also measures how long requests wait when
+// shards are rebalanced.
 func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 	d, err := deploy(ctx, cfg, roster{cfg.nodes, cfg.agents, true})
 	if err != nil {
@@ -27,7 +28,7 @@ func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 			return nil, err
 		}
 	}
-	if err := d.awaitWorkers(ctx, cfg.agents); err != nil { // of the first node's door
+	if err := d.awaitWorkers(ctx, cfg.agents); err != nil { // Wait for one process's worth of connections.
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -67,7 +68,8 @@ func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 	return b.figures(cfg, waits), nil
 }
 
-// tail hears of what the log gets from now on, from the log's own server: no node is needed for it.
+// tail calls handle for every new job and assignment record. It reads from the log server directly,
+// so it does not depend on any node.
 func (d *deployment) tail(ctx context.Context, see func(events.Record, time.Time)) error {
 	log, err := kurrent.Open(ctx, d.logURL, kurrent.Options{})
 	if err != nil {
@@ -91,7 +93,8 @@ func (d *deployment) tail(ctx context.Context, see func(events.Record, time.Time
 	return nil
 }
 
-// feed gives every node jobs until it is stopped. A node that does not answer is not waited for.
+// feed submits jobs to every node until stop is called. An unresponsive node does not delay the
+// others.
 func (d *deployment) feed(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
 	var running sync.WaitGroup
@@ -112,16 +115,17 @@ func (d *deployment) feed(ctx context.Context) (stop func()) {
 	}
 }
 
-// bereaved follows whose every open job is, and measures from the loss of a node to the first record of another.
+// takeoverTracker tracks the owner of every open job, and measures the time from a node's failure
+// to the first record that another node writes for its jobs.
 type bereaved struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	open   map[string]string
-	lost   string // node; empty: none
+	lost   string // name of the failed node, or empty
 	at     time.Time
-	first  chan struct{} // closed with the first record
-	killed []float64     // ms, a round
+	first  chan struct{} // closed when another node writes its first record
+	killed []float64     // takeover time in ms, per round
 	frozen []float64
-	jobs   []float64 // ms, a job
+	jobs   []float64 // takeover time in ms, per job
 }
 
 func (b *bereaved) see(r events.Record, now time.Time) {
@@ -153,7 +157,7 @@ func (b *bereaved) see(r events.Record, now time.Time) {
 	}
 }
 
-// has counts the open jobs of a node.
+// openJobs returns the number of open jobs that a node owns.
 func (b *bereaved) has(node string) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -165,9 +169,10 @@ func (b *bereaved) has(node string) (n int) {
 	return n
 }
 
-var errNoHeir = errors.New("nobody took over")
+var errNoHeir = errors.New("timed out waiting for another node to take over")
 
-// loseNode kills or freezes a node that has jobs, and waits until another one writes for one of them.
+// loseNode waits until n has open jobs, kills or suspends it, and waits until another node writes
+// to one of those jobs.
 func (b *bereaved) loseNode(ctx context.Context, n *node, freeze bool) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, errNoHeir)
 	defer cancel()
@@ -199,7 +204,7 @@ func (b *bereaved) loseNode(ctx context.Context, n *node, freeze bool) error {
 	} else {
 		b.killed = append(b.killed, took)
 	}
-	if err := pause(ctx, time.Second); err != nil { // the other jobs
+	if err := pause(ctx, time.Second); err != nil { // Allow time for the takeover of the remaining jobs.
 		return err
 	}
 	b.mu.Lock()

@@ -10,13 +10,15 @@ import (
 	"time"
 )
 
-// settleTime is how long the log may go on writing after the last verdict before its size is read.
+// settleTime is the delay between the last verdict and measuring the log's size, during which the
+// log may still write.
 const settleTime = 300 * time.Millisecond
 
-// workerProcesses is how many worker processes share the load.
+// workerProcesses is the number of worker processes that share the load.
 const workerProcesses = 2
 
-// measureLoad is the workload of the peers: closed or open loop.
+// measureLoad measures throughput and latency with a closed loop (mode sat) or an open loop (mode
+// open).
 func measureLoad(ctx context.Context, cfg config) (f figures, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
@@ -29,7 +31,7 @@ func measureLoad(ctx context.Context, cfg config) (f figures, err error) {
 	return d.underLoad(ctx)
 }
 
-// underLoad drives the load against a deployment and measures it.
+// underLoad runs the load against the deployment and returns the measurements.
 func (d *deployment) underLoad(ctx context.Context) (figures, error) {
 	l, err := d.newLoad(ctx)
 	if err != nil {
@@ -76,7 +78,7 @@ func (d *deployment) underLoad(ctx context.Context) (figures, error) {
 	return f, nil
 }
 
-// newLoad connects a load to the deployment's client.
+// newLoad returns a load that submits through the deployment's client.
 func (d *deployment) newLoad(ctx context.Context) (*load, error) {
 	if d.cfg.stream && d.cfg.nodes == 1 {
 		return d.client.streamed(ctx)
@@ -86,7 +88,8 @@ func (d *deployment) newLoad(ctx context.Context) (*load, error) {
 	return l, d.client.watch(ctx)
 }
 
-// window waits out the warm-up and the measured window, and says what that one cost.
+// measureWindow waits through the warm-up and the measurement, and returns the throughput and
+// resource use during the measurement.
 func (d *deployment) window(ctx context.Context, l *load) (figures, error) {
 	if err := pause(ctx, d.cfg.warm); err != nil {
 		return nil, err
@@ -121,7 +124,8 @@ func (d *deployment) window(ctx context.Context, l *load) (figures, error) {
 	return f, nil
 }
 
-// windowKey holds the window's bounds until the last verdicts are in.
+// windowKey is the key under which metrics holds the bounds of the measurement until the last
+// verdicts have arrived.
 const windowKey = "window_ns"
 
 func (f figures) percentilesOf(l *load, byDue bool) {
@@ -133,7 +137,7 @@ func (f figures) percentilesOf(l *load, byDue bool) {
 
 func (d *deployment) startProfile(ctx context.Context) error { return d.profile(ctx, "profile") }
 
-// profile has the server write profiles, if the run wants any.
+// profile sends a profiling command to the server if -profile is set.
 func (d *deployment) profile(ctx context.Context, verb string) error {
 	if d.cfg.profile == "" {
 		return nil
@@ -155,9 +159,9 @@ func (d *deployment) stopProfile(ctx context.Context) error {
 	return d.command(ctx, "profiled")
 }
 
-var errAnswer = errors.New("the server answers")
+var errAnswer = errors.New("unexpected server reply")
 
-// command asks the server for something that it answers with "ok".
+// command sends a command to the server and expects the reply "ok".
 func (d *deployment) command(ctx context.Context, line string) error {
 	answer, err := d.server.ask(ctx, line)
 	if err != nil {

@@ -14,15 +14,15 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// native is a runner that answers as the module would, without running it.
+// native is a runner that returns the module's output without running the module.
 type native struct {
-	hold time.Duration // how long it keeps every task
+	hold time.Duration // how long each task takes
 }
 
-// Load takes any module.
+// Load accepts any module.
 func (r native) Load(context.Context, [32]byte, []byte) error { return nil }
 
-var errChallenge = errors.New("a native runner cannot answer challenges: its proof should be on record")
+var errChallenge = errors.New("the native runner cannot run benchmarks: the worker should have been enrolled")
 
 func (r native) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" {
@@ -36,10 +36,10 @@ func (r native) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: headFuel, Output: t.Input[:headSize]}, nil
 }
 
-// agentSize is how many tasks an agent runs and holds.
+// agentSize is the number of tasks that an agent runs concurrently and prefetches.
 type agentSize struct{ runners, prefetch int }
 
-// newAgent makes one of the run's workers.
+// newAgent creates one of the run's workers.
 func newAgent(cfg config, index int, owner ed25519.PrivateKey, size agentSize, admitted func()) (*agent.Agent, error) {
 	return agent.New(agent.Config{
 		Server: "http://" + cfg.addr, Key: keyOf(cfg.run, cfg.id, index), OwnerKey: owner, Profile: claim(),
@@ -50,14 +50,14 @@ func newAgent(cfg config, index int, owner ed25519.PrivateKey, size agentSize, a
 	})
 }
 
-// work is the role of a worker process: a few connections with one owner, so that they are one identity group and never
-// compute both replicas of a job.
+// work runs a worker child process. Its connections share an owner key, so they form one identity
+// group and never compute both replicas of a job.
 func work(ctx context.Context, cfg config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	owner := keyOf(cfg.run, cfg.id, ownerIndex)
 	var alive sync.WaitGroup
-	alive.Go(func() { collector.Pace(ctx, collector.WorkerFloor) }) // as `shardy worker` does
+	alive.Go(func() { collector.Pace(ctx, collector.WorkerFloor) }) // Pace garbage collection like `shardy worker`.
 	for i := range cfg.agents {
 		a, err := newAgent(cfg, i, owner, agentSize{runners: 32, prefetch: 8}, func() {})
 		if err != nil {

@@ -2,22 +2,22 @@ package main
 
 import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 
-// attack is how the attackers of a run play. They know the rules and every balance, and what all of them hold; they do
-// not know a draw. Colluders answer a job alike.
+// attack is the strategy of a run's attackers. They know the rules, all allowance balances and each
+// other's tasks, but cannot predict a random draw. Colluders return the same result for a job.
 type attack struct {
 	name string
 
-	collude bool    // they are one person's keys
-	alone   bool    // lie beside strangers too, and try to win the dispute
-	wake    float64 // honest until this part of the run is over
-	calm    bool    // lie only while the allowance is full
-	ripe    bool    // a first result is a lie only with a key that the rule trusts
-	dear    bool    // lie only on the one job in a hundred that is worth a hundred others
-	sees    float64 // share of the ringers that they see through
+	collude bool    // one party controls all attacking workers
+	alone   bool    // cheat even if an honest worker has another replica
+	wake    float64 // stay honest for this fraction of the run
+	calm    bool    // cheat only while the allowance is at least 90% full
+	ripe    bool    // return a wrong first result only from a known worker
+	dear    bool    // cheat only on the 1% of jobs that have 100 times the usual value
+	sees    float64 // fraction of ringers that the attackers recognise
 
-	wrong float64 // of those who do not collude: share of their results that are wrong
-	lazy  bool    // a wrong result is the same empty one
-	drops float64 // share of their tasks that never come back
+	wrong float64 // fraction of wrong results, for attackers that do not collude
+	lazy  bool    // all wrong results are identical
+	drops float64 // fraction of tasks that are never returned
 }
 
 func (a attack) called() string { return a.name }
@@ -46,7 +46,7 @@ func attackOf(name string) attack {
 	return attack{}
 }
 
-// lies decides for the ring when one of its members has to answer.
+// shouldCheat reports whether the colluder m returns the common wrong result for g.
 func (w *world) lies(g *game, mine *machine) bool {
 	a := &w.attack
 	switch {
@@ -64,7 +64,7 @@ func (w *world) lies(g *game, mine *machine) bool {
 	if a.ripe && len(g.holders) == 1 && !w.known(mine.key) {
 		return false
 	}
-	for _, holder := range g.holders { // whoever holds a replica now, or returned one
+	for _, holder := range g.holders { // These workers hold a replica or have returned one.
 		if !holder.attacks {
 			return false
 		}
@@ -72,7 +72,8 @@ func (w *world) lies(g *game, mine *machine) bool {
 	return mine.attacks
 }
 
-// calm reports whether the account that answers for the job is full.
+// allowanceFull reports whether the known workers' account for the job is at least 90% full, or the
+// job has no allowance.
 func (w *world) calm(g *game) bool {
 	if g.state.Policy.GetMaxWrongPerMillion() == 0 {
 		return true

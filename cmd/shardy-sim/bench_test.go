@@ -2,7 +2,7 @@ package main
 
 import "testing"
 
-// BenchmarkJobs plays verified jobs of two replicas, a third of the workers colluding.
+// BenchmarkJobs simulates jobs with two replicas while 30% of the workers collude.
 func BenchmarkJobs(b *testing.B) {
 	c := config{jobs: max(b.N, 100), workers: 1000, maxWrong: 1000}
 	b.ReportAllocs()

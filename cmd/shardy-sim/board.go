@@ -9,41 +9,42 @@ import (
 	"time"
 )
 
-// scoreboard is what came out. Its rows are the same for the same flags; the speed is not.
+// scoreboard is the result of a simulation. The rows depend only on the flags; the timings vary.
 type scoreboard struct {
 	Rows       []row   `json:"rows"`
 	Seconds    float64 `json:"seconds"`
-	JobsPerS   float64 `json:"jobs_per_s"` // of one core
+	JobsPerS   float64 `json:"jobs_per_s"` // per CPU core
 	TotalJobs  int64   `json:"jobs"`
 	processors int
 }
 
-// row is a rule against an attack: means over the seeds, in a million jobs.
+// row is the result of one rule against one attack, averaged over the seeds.
 type row struct {
 	Rule       string  `json:"rule"`
 	Share      float64 `json:"share"`
 	Attack     string  `json:"attack"`
-	Wrong      float64 `json:"wrong_per_million"` // accepted, by value
-	Worst      float64 `json:"worst_per_million"` // of the worst seed
+	Wrong      float64 `json:"wrong_per_million"` // accepted wrong results, weighted by value
+	Worst      float64 `json:"worst_per_million"` // Wrong for the worst seed
 	Undecided  float64 `json:"undecided_per_million"`
 	Executions float64 `json:"executions_per_job"`
 	Referee    float64 `json:"referee_per_job"`
 	Caught     float64 `json:"caught_per_million"`
-	Blamed     int64   `json:"honest_contradicted"` // of all seeds
-	// With a ledger: what a result brought those who returned it, less what they lost, in prices of a replica.
+	Blamed     int64   `json:"honest_contradicted"` // total over all seeds
+	// With a ledger, HonestEarn and AttackEarn are the net income per returned result, after
+	// penalties, in units of the replica price.
 	HonestEarn float64 `json:"honest_earn,omitempty"`
 	AttackEarn float64 `json:"attack_earn,omitempty"`
 	Fault      string  `json:"fault,omitempty"`
 }
 
-// play runs everything that the configuration asks for, some runs at once.
+// runAll runs every configured combination of rule, share and attack, c.parallel at a time.
 func play(c config) scoreboard {
 	var board scoreboard
 	for _, r := range c.rules {
 		for _, share := range c.shares {
 			for _, a := range c.attacks {
 				if share == 0 && a != c.attacks[0] {
-					continue // nobody attacks
+					continue // Without attackers, all attacks are equivalent.
 				}
 				board.Rows = append(board.Rows, row{Rule: r, Share: share, Attack: a})
 			}
@@ -98,7 +99,7 @@ func (r *row) play(c config) (jobs int64) {
 	return jobs
 }
 
-// worst are the rows with the most wrong results, one for each rule and share.
+// worst returns the row with the most wrong results for each rule and share.
 func (b *scoreboard) worst() []row {
 	var out []row
 	for _, r := range b.Rows {
@@ -134,6 +135,6 @@ func (b *scoreboard) print(out io.Writer, paid bool) error {
 	if i := slices.IndexFunc(b.Rows, func(r row) bool { return r.Fault != "" }); i >= 0 {
 		return fmt.Errorf("%s against %s: %s", b.Rows[i].Rule, b.Rows[i].Attack, b.Rows[i].Fault)
 	}
-	_, err := fmt.Fprintf(out, "\n%d jobs in %.0f s, %.0f a second and core\n", b.TotalJobs, b.Seconds, b.JobsPerS)
+	_, err := fmt.Fprintf(out, "\n%d jobs in %.0f s, %.0f jobs/s per core\n", b.TotalJobs, b.Seconds, b.JobsPerS)
 	return err
 }

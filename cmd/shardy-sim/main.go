@@ -1,8 +1,9 @@
-// Command shardy-sim attacks the orchestrator's own decisions: jobs, votes, placements, ringers and allowances are those
-// of the product, workers and the referee are played, and time is virtual. Equal seeds give equal tables.
+// Command shardy-sim simulates attacks on the orchestrator's decision code. It runs the real code
+// for jobs, votes, placement, ringers and allowances, with simulated workers, a simulated referee
+// and virtual time. The same seed gives the same table.
 //
-// What it leaves out: sockets, the log and deadlines. Keys and addresses cost an attacker nothing here; with -ledger each
-// has the stake that the demo gives its workers.
+// It does not model the network, the event log or timeouts. Keys and addresses are free for an
+// attacker. With -ledger, each key has the same stake as a worker in the demo.
 package main
 
 import (
@@ -20,7 +21,7 @@ import (
 
 func main() { os.Exit(command(os.Args[1:], os.Stdout, os.Stderr)) }
 
-// config is what the flags say.
+// config holds the flags.
 type config struct {
 	jobs, workers, seeds int
 	seed                 uint64
@@ -32,7 +33,7 @@ type config struct {
 	parallel             int
 }
 
-var errFlag = errors.New("flag is out of bounds")
+var errFlag = errors.New("invalid flag")
 
 func command(args []string, out, errs io.Writer) int {
 	cfg, err := parse(args, errs)
@@ -55,23 +56,23 @@ func parse(args []string, errs io.Writer) (config, error) {
 	var maxWrong uint
 	f := flag.NewFlagSet("shardy-sim", flag.ContinueOnError)
 	f.SetOutput(errs)
-	f.IntVar(&c.jobs, "jobs", 100_000, "jobs of a run")
-	f.IntVar(&c.workers, "workers", 1000, "workers, each in an identity group of its own")
-	f.IntVar(&c.seeds, "seeds", 1, "runs of each row; figures are their mean")
-	f.Uint64Var(&c.seed, "seed", 1, "first seed")
-	f.StringVar(&shares, "share", "0,0.2,1", "shares of the workers that attack, up to 20")
-	f.UintVar(&maxWrong, "max-wrong-per-million", 10_000, "what the allowance promises, over the jobs of a run")
-	f.StringVar(&chosenRules, "rules", "", "some of: "+names(rules))
-	f.StringVar(&chosenAttacks, "attacks", "", "some of: "+names(attacks))
-	f.BoolVar(&c.ledger, "ledger", false, "pay and punish on a ledger with the demo's prices and stakes: a tenth of the speed")
+	f.IntVar(&c.jobs, "jobs", 100_000, "number of jobs per run")
+	f.IntVar(&c.workers, "workers", 1000, "number of workers, each in its own identity group")
+	f.IntVar(&c.seeds, "seeds", 1, "number of runs per row; the table shows their mean")
+	f.Uint64Var(&c.seed, "seed", 1, "random seed of the first run")
+	f.StringVar(&shares, "share", "0,0.2,1", "comma-separated fractions of the workers that attack (at most 20 values)")
+	f.UintVar(&maxWrong, "max-wrong-per-million", 10_000, "the allowance's bound on wrong results per million jobs, applied over one run")
+	f.StringVar(&chosenRules, "rules", "", "comma-separated rules to compare (default all): "+names(rules))
+	f.StringVar(&chosenAttacks, "attacks", "", "comma-separated attacks to simulate (default all): "+names(attacks))
+	f.BoolVar(&c.ledger, "ledger", false, "settle payments and slashes on a ledger with the demo's prices and stakes (ten times slower)")
 	f.BoolVar(&c.json, "json", false, "print the rows as JSON")
-	f.StringVar(&c.svg, "svg", "", "draw accepted wrong results against the share of attackers into this file")
-	f.IntVar(&c.parallel, "parallel", runtime.GOMAXPROCS(0), "runs at once")
+	f.StringVar(&c.svg, "svg", "", "write a chart of accepted wrong results by share of attackers to this SVG file")
+	f.IntVar(&c.parallel, "parallel", runtime.GOMAXPROCS(0), "number of concurrent runs")
 	if err := f.Parse(args); err != nil {
 		return c, err
 	}
 	if f.NArg() > 0 {
-		return c, fmt.Errorf("%w: %q is no flag", errFlag, f.Arg(0))
+		return c, fmt.Errorf("%w: unexpected argument %q", errFlag, f.Arg(0))
 	}
 	for text := range strings.SplitSeq(shares, ",") {
 		share, err := strconv.ParseFloat(strings.TrimSpace(text), 64)
@@ -103,7 +104,7 @@ func parse(args []string, errs io.Writer) (config, error) {
 	return c, err
 }
 
-// named is what can be chosen on the command line.
+// named is a rule or an attack, which flags select by name.
 type named interface{ called() string }
 
 func names[T named](all []T) string {
@@ -122,7 +123,7 @@ func choose[T named](all []T, text string) ([]string, error) {
 	for name := range strings.SplitSeq(text, ",") {
 		name = strings.TrimSpace(name)
 		if !slices.ContainsFunc(all, func(x T) bool { return x.called() == name }) {
-			return nil, fmt.Errorf("%w: %q is none of: %s", errFlag, name, names(all))
+			return nil, fmt.Errorf("%w: %q is not one of: %s", errFlag, name, names(all))
 		}
 		chosen = append(chosen, name)
 	}
@@ -149,7 +150,8 @@ func run(c config, out io.Writer) error {
 	return board.print(out, c.ledger)
 }
 
-// writable says at once what would else be found out when all the work is done.
+// checkWritable creates the file if necessary, so that an unwritable path is reported before the
+// simulation runs.
 func writable(name string) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {

@@ -17,27 +17,28 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The economy of the demo: what a replica earns at least, and what a worker has staked.
+// The ledger's parameters. The minimum price of a replica and the workers' stake match the demo.
 const (
 	chain       = "sim"
 	price       = 1000
 	workerStake = 500_000_000
-	blockUs     = 1_000_000 // between two blocks
-	confirms    = 1024      // disputes that the referee looks at for a block
+	blockUs     = 1_000_000 // block interval in µs
+	confirms    = 1024      // maximum number of slashes that the referee confirms per block
 )
 
-// money is a ledger of one operator, who pays and punishes by the product's own rules.
+// simLedger is a ledger with one operator, which pays and slashes through the real settlement code.
+// The methods observe and recordResult do nothing on a nil *simLedger.
 type money struct {
 	operator ed25519.PrivateKey
-	keys     map[string]ed25519.PrivateKey // of workers
+	keys     map[string]ed25519.PrivateKey // by the worker's public key
 	book     *settle.Settler
 	state    ledger.State
 	at       events.Position
-	right    [32]byte // checksum of what an honest worker returns
+	right    [32]byte // checksum of the correct result
 	nextUs   int64
 }
 
-// keyOf makes the key of a player.
+// keyOf derives the key of the n-th participant.
 func keyOf(secret []byte, n uint64) ed25519.PrivateKey {
 	seed := make([]byte, ed25519.SeedSize)
 	copy(seed, secret)
@@ -82,7 +83,7 @@ func (m *money) hear(to actors.Address, facts ...events.Fact) {
 	}
 }
 
-// result is what a worker signs and the log keeps.
+// recordResult signs a worker's result and passes its facts to the settler.
 func (m *money) result(job string, slot uint32, worker []byte, output *eventv1.BlobRef) {
 	if m == nil {
 		return
@@ -95,7 +96,8 @@ func (m *money) result(job string, slot uint32, worker []byte, output *eventv1.B
 		&eventv1.ResultReturned{Attempt: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: output, Fuel: 1, Attestation: signed})
 }
 
-// block settles what was decided since the last one, and returns how often the referee had to run for it.
+// block settles the verdicts since the previous block, and returns the number of referee runs that
+// this required.
 func (m *money) block(nowUs int64) (refereed int64, err error) {
 	m.nextUs = nowUs + blockUs
 	for _, d := range m.book.Doubts(confirms) {
@@ -121,12 +123,12 @@ func (m *money) block(nowUs int64) (refereed int64, err error) {
 	}
 	m.state = next.State
 	if refused := m.book.Committed(m.state.Height(), next.Receipts); len(refused) > 0 {
-		return refereed, fmt.Errorf("the ledger refuses job %s: %s", refused[0].Job, refused[0].Detail)
+		return refereed, fmt.Errorf("the ledger refused job %s: %s", refused[0].Job, refused[0].Detail)
 	}
 	return refereed, nil
 }
 
-// finish settles what is left.
+// finish produces blocks until all verdicts are settled.
 func (m *money) finish(nowUs int64) (refereed int64, err error) {
 	for {
 		n, err := m.block(nowUs)
@@ -138,7 +140,7 @@ func (m *money) finish(nowUs int64) (refereed int64, err error) {
 	}
 }
 
-// gain is what a worker has more than at the beginning, in prices of a replica.
+// gain returns a worker's net income since genesis, in units of the replica price.
 func (m *money) gain(worker []byte) float64 {
 	a, _ := m.state.Account(worker)
 	return (float64(a.GetBalance()) + float64(a.GetStake()) - workerStake) / price

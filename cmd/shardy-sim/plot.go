@@ -6,7 +6,8 @@ import (
 	"math"
 )
 
-// The picture: accepted wrong results, on a logarithmic scale, against the share of attackers.
+// The chart's dimensions. It shows accepted wrong results, on a logarithmic scale, against the
+// share of attackers.
 const (
 	width, height = 640, 400
 	left, bottom  = 70, 50
@@ -16,7 +17,7 @@ const (
 
 var colours = []string{"#c0392b", "#d68910", "#2471a3", "#1e8449", "#7d3c98"}
 
-// plot draws the worst attack of each share, a line for each rule.
+// plot returns an SVG chart with one line per rule, which shows the worst attack at each share.
 func plot(c config, b scoreboard) []byte {
 	var p bytes.Buffer
 	x := func(share float64) float64 { return left + share*(width-left-margin) }
@@ -32,7 +33,7 @@ func plot(c config, b scoreboard) []byte {
 	for _, share := range []float64{0, 0.25, 0.5, 0.75, 1} {
 		fmt.Fprintf(&p, `<text x="%.1f" y="%d" text-anchor="middle">%.0f %%</text>`, x(share), height-bottom+18, 100*share)
 	}
-	fmt.Fprintf(&p, `<text x="%d" y="%d">attackers among the workers; wrong results accepted in 10^6 jobs, worst attack</text>`, left, height-10)
+	fmt.Fprintf(&p, `<text x="%d" y="%d">x: share of attacking workers; y: wrong results accepted per million jobs (worst attack)</text>`, left, height-10)
 	for i, name := range c.rules {
 		colour := colours[i%len(colours)]
 		last := 0.0

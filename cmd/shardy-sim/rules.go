@@ -5,7 +5,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// rule is a policy to compare.
+// rule is a verification policy to evaluate.
 type rule struct {
 	name string
 	edit func(p *eventv1.JobPolicy, maxWrong uint32)
@@ -23,7 +23,7 @@ var rules = []rule{
 	}},
 }
 
-// deployed is the deployment's policy under a rule: the built-in one but for what the rule says.
+// policyFor returns the default policy as modified by the named rule.
 func deployed(name string, maxWrong uint32, jobs int) *eventv1.Policy {
 	p := policy.Default()
 	p.Allowance = &eventv1.AllowancePolicy{Span: uint64(jobs)}

@@ -23,7 +23,8 @@ func simulate(t *testing.T, args ...string) scoreboard {
 	return b
 }
 
-// TestTheAllowanceHolds where votes alone give in, against every attack.
+// TestAllowanceBoundsWrongResults checks that the allowance holds against every attack, including
+// those that defeat votes alone.
 func TestTheAllowanceHolds(t *testing.T) {
 	const promised = 20_000
 	b := simulate(t, "-jobs", "2000", "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", "votes,allowance,allowance in turn,known workers")
@@ -36,15 +37,16 @@ func TestTheAllowanceHolds(t *testing.T) {
 			t.Errorf("%s against %s: %v jobs in a million have no verdict", r.Rule, r.Attack, r.Undecided)
 		case r.Rule == "votes" && r.Wrong > 2*promised:
 			beaten++
-		case r.Rule != "votes" && !strings.Contains("valuable, patient thief", r.Attack) && r.Wrong > 2*promised: // one run strays; a lie on a valuable job is a hundred at once
-			t.Errorf("%s against %s of %v: %v wrong results in a million, promised are %d", r.Rule, r.Attack, r.Share, r.Wrong, promised)
+		// A single run varies, and one wrong high-value job counts as 100.
+		case r.Rule != "votes" && !strings.Contains("valuable, patient thief", r.Attack) && r.Wrong > 2*promised:
+			t.Errorf("%s against %s with share %v: %v wrong results per million, bound is %d", r.Rule, r.Attack, r.Share, r.Wrong, promised)
 		}
 		if r.Attack == "garbage" && r.Share < 1 && (r.Wrong > 0 || r.Blamed > 0) {
-			t.Errorf("liars who do not collude: %+v", r)
+			t.Errorf("attackers that do not collude caused wrong verdicts: %+v", r)
 		}
 	}
 	if beaten < 8 {
-		t.Errorf("votes alone lose to %d attacks only: the simulator does not attack", beaten)
+		t.Errorf("only %d attacks defeated votes alone, want at least 8", beaten)
 	}
 }
 
@@ -55,14 +57,14 @@ func TestEqualSeedsGiveEqualTables(t *testing.T) {
 		t.Errorf("%+v\n%+v", one.Rows, two.Rows)
 	}
 	if other := simulate(t, append(args, "-seed", "9")...); slices.Equal(one.Rows, other.Rows) {
-		t.Error("the seed changes nothing")
+		t.Error("a different seed gave the same table")
 	}
 }
 
 func TestFlags(t *testing.T) {
 	for args, want := range map[string]string{
 		"-share 1.5": "numbers from 0 to 1", "-share x": "numbers from 0 to 1", "-share NaN": "numbers from 0 to 1", "-jobs 0": "-jobs",
-		"-workers 2": "-workers", "-rules no": "none of: votes", "-attacks no": "none of: always", "more": "no flag",
+		"-workers 2": "-workers", "-rules no": "not one of: votes", "-attacks no": "not one of: always", "more": "unexpected argument",
 		"-max-wrong-per-million 2000000": "want 1 to a million", "-svg /nowhere/x.svg": "no such file",
 	} {
 		var out, errs bytes.Buffer
@@ -82,7 +84,8 @@ func TestPicture(t *testing.T) {
 	}
 }
 
-// TestLyingDoesNotPay under an allowance: the ledger pays for work, and a lie costs its pay or its liar's stake.
+// TestCheatingDoesNotPay checks that, under an allowance, honest work earns more than any attack,
+// because a wrong result forfeits the payment or the worker's stake.
 func TestLyingDoesNotPay(t *testing.T) {
 	b := simulate(t, "-ledger", "-jobs", "1500", "-workers", "40", "-share", "0.3", "-rules", "allowance", "-max-wrong-per-million", "2000", "-attacks", "always,pairs,garbage")
 	for _, r := range b.Rows {

@@ -20,39 +20,40 @@ import (
 )
 
 const (
-	inFlight   = 64      // jobs open at once
-	faultEvery = 100_000 // results of honest machines, one of which is wrong
-	taskUs     = 100_000 // mean time of a task, and of a check
+	inFlight   = 64      // number of concurrently open jobs
+	faultEvery = 100_000 // one in this many honest results is wrong by accident
+	taskUs     = 100_000 // mean duration of a task or a check, in µs
 	dearValue  = 100
 )
 
-// machine is a worker.
+// simWorker is a simulated worker.
 type machine struct {
 	key     []byte
 	group   string
 	attacks bool
-	checks  uint64 // results in a row that the referee confirmed
+	checks  uint64 // consecutive results that the referee confirmed
 }
 
 func (w *world) known(worker []byte) bool {
 	return w.machines[string(worker)].checks >= allowance.KnownAt
 }
 
-// game is a job in play.
+// simJob is an open job.
 type game struct {
 	state   job.State
 	value   int64
 	ringer  bool
-	lied    bool // the ring answers it with its common lie
+	lied    bool // the colluders return their common wrong result for this job
 	holders []*machine
 }
 
-// world is one run: an orchestrator without its shells, and everybody else. It belongs to one goroutine.
+// world is the state of one run: the orchestrator's decision code without its runtime, and the
+// simulated workers and referee. It is used by one goroutine.
 type world struct {
 	dice     *rand.Rand
 	attack   attack
 	policy   *eventv1.Policy
-	ordinary *eventv1.JobPolicy // of a job of value 1
+	ordinary *eventv1.JobPolicy // policy of a job of value 1
 	dear     *eventv1.JobPolicy
 	total    int
 
@@ -62,28 +63,28 @@ type world struct {
 	book     *allowance.Book
 	draws    job.Sampler
 	ringers  *ringer.Key
-	money    *money // nil: nobody is paid
+	money    *money // nil without -ledger
 
 	nowUs     int64
 	agenda    agenda
 	submitted int
-	fresh     uint64 // wrong results that nobody else gives
+	fresh     uint64 // counter for unique wrong results and for the order of events
 	fault     error
 	Stats
 }
 
-// Stats count one run.
+// Stats holds the counters of one run.
 type Stats struct {
 	Jobs        int64 `json:"jobs"`
-	Wrong       int64 `json:"wrong"`        // accepted, by value
+	Wrong       int64 `json:"wrong"`        // accepted wrong results, weighted by value
 	Undecided   int64 `json:"undecided"`    // dead letters
-	Executions  int64 `json:"executions"`   // by workers, ringers included
+	Executions  int64 `json:"executions"`   // runs on workers, including ringers
 	Referee     int64 `json:"referee"`      // runs of the referee
 	Caught      int64 `json:"caught"`       // contradicted results of attackers
-	HonestBlame int64 `json:"honest_blame"` // contradicted results that were right
+	HonestBlame int64 `json:"honest_blame"` // correct results of honest workers that were contradicted
 
-	Income [2]float64 `json:"income"` // of honest workers and of attackers, in prices of a replica
-	Given  [2]int64   `json:"given"`  // results that they returned
+	Income [2]float64 `json:"income"` // of honest workers and of attackers, in units of the replica price
+	Given  [2]int64   `json:"given"`  // results returned by honest workers and by attackers
 }
 
 func newWorld(c config, ruleName string, a attack, share float64, seed uint64) *world {
@@ -126,7 +127,7 @@ func (w *world) full(of allowance.Name) allowance.Accounts {
 
 func nameOf(g *game) allowance.Name { return allowance.NameOf(g.state.Spec, g.state.Policy) }
 
-// play runs until all jobs are decided.
+// run simulates until all jobs are decided.
 func (w *world) play() (Stats, error) {
 	for w.submitted < min(inFlight, w.total) {
 		w.submit()
@@ -148,7 +149,7 @@ func (w *world) play() (Stats, error) {
 		}
 	}
 	if w.fault == nil && w.Jobs < int64(w.total) {
-		w.fault = fmt.Errorf("%d of %d jobs wait for nothing", int64(w.total)-w.Jobs, w.total)
+		w.fault = fmt.Errorf("simulation stalled with %d of %d jobs undecided", int64(w.total)-w.Jobs, w.total)
 	}
 	return w.Stats, w.fault
 }
@@ -182,7 +183,8 @@ func (w *world) submit() {
 	w.do(g, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: work, Policy: rules}}})
 }
 
-// do is the shell around a job: decide, fold, and carry out what follows.
+// execute stands in for the actor runtime. It decides a command, applies the facts and performs the
+// effects.
 func (w *world) do(g *game, cmd *eventv1.Command) {
 	cmd.AtUs = w.nowUs + 1
 	if closing, closes := g.state.Closes(cmd); closes {
@@ -233,7 +235,7 @@ func (w *world) carryOut(g *game, e actors.Effect) {
 	}
 }
 
-// place hands waiting slots to workers, who answer later.
+// dispatchSlots assigns waiting slots to workers and schedules their results.
 func (w *world) place() {
 	for _, p := range w.match.Match(uint64(w.nowUs), w.nowUs, 1<<20) {
 		g, m := w.games[p.Job], w.machines[string(p.Dispatch.Worker)]
@@ -242,7 +244,7 @@ func (w *world) place() {
 	}
 }
 
-// answer is a worker's result, or the moment at which it is clear that there is none.
+// finishTask records a worker's result, or requests another worker if the task was dropped.
 func (w *world) answer(g *game, slot uint32, m *machine) {
 	drops := m.attacks && w.attack.drops > 0 && w.dice.Float64() < w.attack.drops
 	w.match.Release(actors.Release{Job: g.state.ID, Holder: actors.Holder{Slot: slot, Worker: m.key, Group: m.group}, Returned: !drops})
@@ -287,7 +289,8 @@ func (w *world) unique() *eventv1.BlobRef {
 	return blob(fmt.Sprint("wrong ", w.fresh))
 }
 
-// decided counts a job's end, issues its ringer, and opens the next one.
+// finishJob counts a job's outcome, issues a ringer if the job is selected for one, and submits the
+// next job.
 func (w *world) decided(g *game) {
 	delete(w.games, g.state.ID)
 	for _, n := range contradicted(&g.state) {
@@ -324,7 +327,7 @@ func contradicted(s *job.State) []uint32 {
 	return s.DeadLetter.GetContradicted()
 }
 
-// test gives a verified job out again, its answer known.
+// issueRinger submits a verified job again as a ringer.
 func (w *world) test(g *game) {
 	again, err := w.ringers.Of(&g.state, w.policy)
 	if err != nil {
@@ -336,7 +339,7 @@ func (w *world) test(g *game) {
 	w.do(t, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
 }
 
-// What jobs give: the right result, and the lie that colluders agree on.
+// The correct result, the wrong result on which colluders agree, and the spec of every job.
 var (
 	right  = blob("right")
 	common = blob("wrong")
@@ -348,7 +351,8 @@ func blob(text string) *eventv1.BlobRef {
 	return &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(text))}
 }
 
-// appointment is something that happens at a time; of two at one time the older comes first.
+// event is an action scheduled in virtual time. Events with the same time run in the order in which
+// they were scheduled.
 type appointment struct {
 	atUs int64
 	n    uint64
