@@ -60,12 +60,12 @@ type client struct {
 	verified func(j *job, at int64)
 	failed   func(err error)
 
-	mu      sync.Mutex // guards the fields below
-	waiting []submission
-	calls   int
-	turn    int
-	known   map[string]*job  // accepted jobs without a verdict, by job id
-	early   map[string]early // verdicts that arrived before the submission's response
+	mu        sync.Mutex // guards the fields below
+	waiting   []submission
+	calls     int
+	nextIndex int
+	known     map[string]*job    // accepted jobs without a verdict, by job id
+	early     map[string]verdict // verdicts that arrived before the submission's response
 }
 
 type submission struct {
@@ -74,7 +74,7 @@ type submission struct {
 	answer  chan error
 }
 
-type early struct {
+type verdict struct {
 	at  int64
 	err error
 }
@@ -86,14 +86,14 @@ func newClient(address string) *client {
 	web, base := &http.Client{Transport: transport}, "http://"+address
 	return &client{
 		web:     web,
-		jobs:    operatorv1connect.NewJobServiceClient(web, base, plain),
-		streams: operatorv1connect.NewJobStreamServiceClient(web, base, plain),
-		modules: operatorv1connect.NewModuleServiceClient(web, base, plain),
-		system:  operatorv1connect.NewSystemServiceClient(web, base, plain),
-		events:  operatorv1connect.NewEventServiceClient(web, base, plain),
-		ledger:  operatorv1connect.NewLedgerServiceClient(web, base, plain),
+		jobs:    operatorv1connect.NewJobServiceClient(web, base, noCompression),
+		streams: operatorv1connect.NewJobStreamServiceClient(web, base, noCompression),
+		modules: operatorv1connect.NewModuleServiceClient(web, base, noCompression),
+		system:  operatorv1connect.NewSystemServiceClient(web, base, noCompression),
+		events:  operatorv1connect.NewEventServiceClient(web, base, noCompression),
+		ledger:  operatorv1connect.NewLedgerServiceClient(web, base, noCompression),
 		known:   make(map[string]*job),
-		early:   make(map[string]early),
+		early:   make(map[string]verdict),
 	}
 }
 
@@ -119,10 +119,10 @@ func (c *client) watch(ctx context.Context) error {
 	if !stream.Receive() {
 		return fmt.Errorf("watch jobs: %w", errors.Join(stream.Err(), stream.Close()))
 	}
-	c.updates(stream.Msg())
+	c.handleUpdates(stream.Msg())
 	go func() {
 		for stream.Receive() {
-			c.updates(stream.Msg())
+			c.handleUpdates(stream.Msg())
 		}
 		if err := stream.Err(); err != nil && ctx.Err() == nil {
 			c.failed(fmt.Errorf("watch jobs: %w", err))
@@ -132,7 +132,7 @@ func (c *client) watch(ctx context.Context) error {
 	return nil
 }
 
-func (c *client) updates(m *operatorv1.WatchJobsResponse) {
+func (c *client) handleUpdates(m *operatorv1.WatchJobsResponse) {
 	at := time.Now().UnixNano()
 	for _, u := range m.GetUpdates() {
 		if u.GetState() == operatorv1.JobState_JOB_STATE_OPEN {
@@ -142,17 +142,17 @@ func (c *client) updates(m *operatorv1.WatchJobsResponse) {
 		c.mu.Lock()
 		j := c.known[u.GetId()]
 		if j == nil {
-			c.early[u.GetId()] = early{at, err}
+			c.early[u.GetId()] = verdict{at, err}
 		}
 		delete(c.known, u.GetId())
 		c.mu.Unlock()
 		if j != nil {
-			c.settle(j, early{at, err})
+			c.report(j, verdict{at, err})
 		}
 	}
 }
 
-func (c *client) settle(j *job, v early) {
+func (c *client) report(j *job, v verdict) {
 	if v.err != nil {
 		c.failed(v.err)
 		return
@@ -205,7 +205,7 @@ func (c *client) call(ctx context.Context, batch []submission) {
 	for i, s := range batch {
 		req.Jobs[i] = c.newJob(s.payload)
 	}
-	res, err := c.door().SubmitJobs(ctx, req)
+	res, err := c.nextNode().SubmitJobs(ctx, req)
 	if err == nil && len(res.GetJobs()) != len(batch) {
 		err = fmt.Errorf("%w: %d responses for %d jobs", errRefused, len(res.GetJobs()), len(batch))
 	}
@@ -225,17 +225,17 @@ func (c *client) call(ctx context.Context, batch []submission) {
 }
 
 // nextNode returns the node that receives the next call.
-func (c *client) door() operatorv1connect.JobServiceClient {
+func (c *client) nextNode() operatorv1connect.JobServiceClient {
 	if len(c.others) == 0 {
 		return c.jobs
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.turn = (c.turn + 1) % (len(c.others) + 1)
-	if c.turn == 0 {
+	c.nextIndex = (c.nextIndex + 1) % (len(c.others) + 1)
+	if c.nextIndex == 0 {
 		return c.jobs
 	}
-	return c.others[c.turn-1]
+	return c.others[c.nextIndex-1]
 }
 
 // accepted associates a job with its id, and reports its verdict if that has already arrived.
@@ -249,12 +249,12 @@ func (c *client) accepted(id string, j *job) {
 	}
 	c.mu.Unlock()
 	if decided {
-		c.settle(j, v)
+		c.report(j, v)
 	}
 }
 
 // noCompression requests uncompressed responses, as in the benchmarks of other systems.
-var plain = connect.WithAcceptCompression("gzip", nil, nil)
+var noCompression = connect.WithAcceptCompression("gzip", nil, nil)
 
 func (c *client) newJob(payload []byte) *operatorv1.NewJob {
 	spec := c.spec

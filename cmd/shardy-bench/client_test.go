@@ -21,15 +21,15 @@ import (
 
 // testTimeout bounds the wait for a condition. It is generous, because it expires only if a test
 // fails.
-const patience = 2 * time.Minute
+const testTimeout = 2 * time.Minute
 
 // fakeJobService assigns sequential ids to submitted jobs. It sends each verdict before the
 // submission's response if early is set, and otherwise concurrently with it.
-type counter struct {
+type fakeJobService struct {
 	operatorv1connect.UnimplementedJobServiceHandler
 	early    bool
 	hold     chan struct{} // if not nil, calls block until it is closed
-	heard    atomic.Int64  // number of jobs received
+	received atomic.Int64  // number of jobs received
 	calls    atomic.Int64
 	inFlight atomic.Int64
 	most     atomic.Int64
@@ -38,12 +38,12 @@ type counter struct {
 	verdicts chan *operatorv1.JobUpdate
 }
 
-func (c *counter) SubmitJobs(_ context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
+func (c *fakeJobService) SubmitJobs(_ context.Context, req *operatorv1.SubmitJobsRequest) (*operatorv1.SubmitJobsResponse, error) {
 	c.calls.Add(1)
 	raise(&c.most, c.inFlight.Add(1))
 	defer c.inFlight.Add(-1)
 	raise(&c.largest, int64(len(req.Jobs)))
-	c.heard.Add(int64(len(req.Jobs)))
+	c.received.Add(int64(len(req.Jobs)))
 	if c.hold != nil {
 		<-c.hold
 	}
@@ -73,7 +73,7 @@ func raise(most *atomic.Int64, n int64) {
 	}
 }
 
-func (c *counter) WatchJobs(ctx context.Context, _ *operatorv1.WatchJobsRequest, out *connect.ServerStream[operatorv1.WatchJobsResponse]) error {
+func (c *fakeJobService) WatchJobs(ctx context.Context, _ *operatorv1.WatchJobsRequest, out *connect.ServerStream[operatorv1.WatchJobsResponse]) error {
 	if err := out.Send(&operatorv1.WatchJobsResponse{}); err != nil {
 		return err
 	}
@@ -90,7 +90,7 @@ func (c *counter) WatchJobs(ctx context.Context, _ *operatorv1.WatchJobsRequest,
 }
 
 // dial serves c and returns a load whose client is connected to it.
-func dial(t *testing.T, c *counter) *load {
+func dial(t *testing.T, c *fakeJobService) *load {
 	t.Helper()
 	c.verdicts = make(chan *operatorv1.JobUpdate, 10_000)
 	mux := http.NewServeMux()
@@ -114,15 +114,15 @@ func dial(t *testing.T, c *counter) *load {
 	return l
 }
 
-func TestClientSendsWhatWaitsTogether(t *testing.T) {
+func TestClientBatchesQueuedJobs(t *testing.T) {
 	for _, early := range []bool{true, false} {
-		c := &counter{early: early, hold: make(chan struct{})}
+		c := &fakeJobService{early: early, hold: make(chan struct{})}
 		l := dial(t, c)
 		var all sync.WaitGroup
 		for range 2000 {
-			all.Go(func() { l.one(t.Context(), time.Now(), true) })
+			all.Go(func() { l.submitOne(t.Context(), time.Now(), true) })
 		}
-		for end := time.Now().Add(patience); waiting(l)+int(c.heard.Load()) < 2000 && time.Now().Before(end); {
+		for end := time.Now().Add(testTimeout); waiting(l)+int(c.received.Load()) < 2000 && time.Now().Before(end); {
 			time.Sleep(time.Millisecond)
 		}
 		close(c.hold)
@@ -143,8 +143,8 @@ func waiting(l *load) int {
 	return len(c.waiting)
 }
 
-func TestClientTellsRefusalsAndDeadLetters(t *testing.T) {
-	l := dial(t, &counter{})
+func TestClientReportsRefusalsAndDeadLetters(t *testing.T) {
+	l := dial(t, &fakeJobService{})
 	j := &job{done: make(chan struct{})}
 	if err := l.to.submit(t.Context(), j, []byte{1}); !errors.Is(err, errRefused) || !strings.Contains(err.Error(), "busy") {
 		t.Errorf("got %v, want the refusal", err)
@@ -152,7 +152,7 @@ func TestClientTellsRefusalsAndDeadLetters(t *testing.T) {
 	if err := l.to.submit(t.Context(), j, []byte{1, 2}); err != nil {
 		t.Fatal(err)
 	}
-	for end := time.Now().Add(patience); l.failures.Load() == 0 && time.Now().Before(end); {
+	for end := time.Now().Add(testTimeout); l.failures.Load() == 0 && time.Now().Before(end); {
 		time.Sleep(time.Millisecond)
 	}
 	if text, _ := l.lastErr.Load().(string); !strings.Contains(text, "lost") {

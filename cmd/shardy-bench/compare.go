@@ -13,10 +13,10 @@ import (
 	"strconv"
 )
 
-var errNoFigures = errors.New("no benchmark result")
+var errNoResult = errors.New("no benchmark result")
 
 // features maps the values of -compare that name a server feature to functions that enable it.
-var additions = map[string]func(*config){
+var features = map[string]func(*config){
 	"mesh":      func(c *config) { c.mesh = 1 },
 	"allowance": func(c *config) { c.allowance = true },
 }
@@ -26,7 +26,7 @@ var additions = map[string]func(*config){
 func compareWith(ctx context.Context, cfg config, with func(*config), out io.Writer) error {
 	var speed, cost []float64
 	for range cfg.pairs {
-		var pair [2]figures
+		var pair [2]metrics
 		for i := range pair {
 			one := cfg
 			if i == 1 {
@@ -44,7 +44,7 @@ func compareWith(ctx context.Context, cfg config, with func(*config), out io.Wri
 		speed = append(speed, ratio(pair[1].number("jobs_per_s"), pair[0].number("jobs_per_s")))
 		cost = append(cost, ratio(pair[1].number("cpu_server_s_per_1k"), pair[0].number("cpu_server_s_per_1k")))
 	}
-	return figures{
+	return metrics{
 		"pairs": cfg.pairs, "mode": cfg.mode, "variant": cfg.label(),
 		cfg.compare + "_to_none_jobs_per_s": round(median(speed), 3), cfg.compare + "_to_none_server_cpu": round(median(cost), 3),
 	}.print(out)
@@ -74,20 +74,20 @@ func compare(ctx context.Context, cfg config, out io.Writer) error {
 // ratios collects the throughput and CPU ratios of paired runs of this benchmark and the ceiling.
 type ratios struct{ speed, cost []float64 }
 
-func (r *ratios) add(bare, own figures) {
+func (r *ratios) add(bare, own metrics) {
 	r.speed = append(r.speed, ratio(bare.number("jobs_per_s"), own.number("jobs_per_s")))
-	r.cost = append(r.cost, ours(own, bare, "cpu_server_s_per_1k"))
+	r.cost = append(r.cost, relativeTo(own, bare, "cpu_server_s_per_1k"))
 }
 
-func (r *ratios) medians(cfg config) figures {
-	return figures{
+func (r *ratios) medians(cfg config) metrics {
+	return metrics{
 		"pairs": cfg.pairs, "mode": cfg.mode, "variant": cfg.label(),
 		"ceiling_to_shardy_jobs_per_s": round(median(r.speed), 2), "shardy_to_ceiling_server_cpu": round(median(r.cost), 2),
 	}
 }
 
 // number returns the named metric, or 0 if it is missing or not a float64.
-func (f figures) number(name string) float64 {
+func (f metrics) number(name string) float64 {
 	v, _ := f[name].(float64)
 	return v
 }
@@ -101,7 +101,7 @@ func median(v []float64) float64 {
 }
 
 // ceiling runs the baseline executable that -compare names, with the same load settings.
-func ceiling(ctx context.Context, cfg config) (figures, error) {
+func ceiling(ctx context.Context, cfg config) (metrics, error) {
 	cmd := exec.CommandContext(ctx, cfg.compare, "-mode", cfg.mode, "-window", strconv.Itoa(cfg.window),
 		"-rate", strconv.FormatFloat(cfg.rate, 'f', -1, 64), "-warm", cfg.warm.String(), "-dur", cfg.dur.String(),
 		"-commit", "group", "-coalesce", "-uniform="+strconv.FormatBool(cfg.uniform), "-data", cfg.data)
@@ -111,10 +111,10 @@ func ceiling(ctx context.Context, cfg config) (figures, error) {
 		return nil, fmt.Errorf("run %s: %w", cfg.compare, err)
 	}
 	for line := range bytes.Lines(text) {
-		f := figures{}
+		f := metrics{}
 		if json.Unmarshal(line, &f) == nil && f["jobs_per_s"] != nil {
 			return f, nil
 		}
 	}
-	return nil, fmt.Errorf("%w from %s", errNoFigures, cfg.compare)
+	return nil, fmt.Errorf("%w from %s", errNoResult, cfg.compare)
 }

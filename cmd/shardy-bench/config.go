@@ -25,7 +25,7 @@ type config struct {
 	variant    string
 	keep       bool
 	data       string
-	folder     string
+	serverDir  string
 	replay     bool
 	requestIDs bool
 	attest     bool
@@ -73,7 +73,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.StringVar(&c.variant, "variant", "", "label for the result (default: derived from the flags)")
 	f.BoolVar(&c.keep, "keep", false, "keep the run's data directory")
 	f.StringVar(&c.data, "data", "data", "directory in which the run's data directory is created")
-	f.StringVar(&c.folder, "folder", "", "server data directory, which is kept and may come from an earlier run (default: a new one)")
+	f.StringVar(&c.serverDir, "folder", "", "server data directory, which is kept and may come from an earlier run (default: a new one)")
 	f.BoolVar(&c.replay, "replay", true, "also replay the log and rebuild the read model (mode growth)")
 	f.BoolVar(&c.requestIDs, "request-ids", false, "give jobs request ids, so that their job ids are hashes, like those of a pipeline's jobs")
 	f.BoolVar(&c.attest, "attest", true, "require a signature on every result")
@@ -116,7 +116,7 @@ func parse(args []string, out io.Writer) (config, error) {
 		return c, fmt.Errorf("%w: unexpected argument %q", errFlag, f.Arg(0))
 	}
 	f.Visit(func(given *flag.Flag) { c.modeGiven = c.modeGiven || given.Name == "mode" })
-	if !c.modeGiven && c.compare != "" && additions[c.compare] == nil {
+	if !c.modeGiven && c.compare != "" && features[c.compare] == nil {
 		c.mode = "table"
 	}
 	if c.mode == "takeover" && c.nodes == 1 {
@@ -135,11 +135,11 @@ func (c *config) validate() error {
 		"share":  c.share != 0 && !(c.share >= 0.01 && c.share <= 1),
 		"agents": c.agents < 1 || c.agents > 1000,
 		"pairs":  c.pairs < 1,
-		"folder": c.folder != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
+		"folder": c.serverDir != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
 		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover"}, c.mode)),
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
 		"compare": c.compare != "" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
-			c.mode == "table" && (c.compare == "" || additions[c.compare] != nil),
+			c.mode == "table" && (c.compare == "" || features[c.compare] != nil),
 	} {
 		if bad {
 			return fmt.Errorf("%w: -%s", errFlag, name)

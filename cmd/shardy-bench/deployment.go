@@ -56,7 +56,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	}
 	d := &deployment{cfg: cfg, run: rand.Text(), dir: dir, addr: "127.0.0.1:0", meter: &meter{groups: map[string][]int{}}}
 	d.meter.dirs = []string{d.data()}
-	err = enrol(ctx, d.data(), members(d.run, r.processes, r.each, r.owned))
+	err = enrol(ctx, d.data(), enrolledWorkers(d.run, r.processes, r.each, r.owned))
 	if err == nil {
 		err = d.startServer(ctx)
 	}
@@ -69,7 +69,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 		d.client.others = append(d.client.others, newClient(n.addr).jobs)
 	}
 	if err = d.client.admit(ctx); err == nil && cfg.past > 0 {
-		err = d.makePast(ctx, cfg.past)
+		err = d.prefill(ctx, cfg.past)
 	}
 	if err != nil {
 		return nil, errors.Join(err, d.close())
@@ -77,7 +77,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	return d, nil
 }
 
-func (d *deployment) data() string { return cmp.Or(d.cfg.folder, filepath.Join(d.dir, "server")) }
+func (d *deployment) data() string { return cmp.Or(d.cfg.serverDir, filepath.Join(d.dir, "server")) }
 
 // startServer starts the server. A restarted server keeps its address and data directory.
 func (d *deployment) startServer(ctx context.Context) error {
@@ -136,16 +136,16 @@ func (d *deployment) startWorkers(ctx context.Context, n int) error {
 
 // awaitWorkers polls until n connections are admitted.
 func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, fmt.Errorf("timed out waiting for %d workers to be admitted", n))
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, fmt.Errorf("timed out waiting for %d workers to be admitted", n))
 	defer cancel()
-	doors := []*client{d.client} // Each node counts only its own workers.
+	clients := []*client{d.client} // Each node counts only its own workers.
 	for _, other := range d.nodes[min(1, len(d.nodes)):] {
-		doors = append(doors, newClient(other.addr))
+		clients = append(clients, newClient(other.addr))
 	}
 	for {
 		connected := 0
-		for _, door := range doors {
-			st, err := door.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+		for _, c := range clients {
+			st, err := c.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 			if err != nil {
 				return fmt.Errorf("get status: %w", errors.Join(err, context.Cause(ctx)))
 			}
@@ -158,7 +158,7 @@ func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 		if connected >= n {
 			return nil
 		}
-		if err := pause(ctx, 20*time.Millisecond); err != nil {
+		if err := sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -178,7 +178,7 @@ func (d *deployment) close() error {
 }
 
 // sleep waits for d. If ctx is done first, it returns the context's cause.
-func pause(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

@@ -40,21 +40,21 @@ func claim() *eventv1.Profile {
 }
 
 // enrolledWorker is a worker whose benchmark results are written to the log before the run.
-type member struct {
+type enrolledWorker struct {
 	key   ed25519.PublicKey
 	owner ed25519.PublicKey // nil if the worker has no owner
 }
 
 // enrolledWorkers returns the workers of the given number of processes.
-func members(run string, processes, each int, owned bool) []member {
-	var all []member
+func enrolledWorkers(run string, processes, each int, owned bool) []enrolledWorker {
+	var all []enrolledWorker
 	for p := range processes {
 		var owner ed25519.PublicKey
 		if owned {
 			owner = public(keyOf(run, p, ownerIndex))
 		}
 		for i := range each {
-			all = append(all, member{public(keyOf(run, p, i)), owner})
+			all = append(all, enrolledWorker{public(keyOf(run, p, i)), owner})
 		}
 	}
 	return all
@@ -63,17 +63,17 @@ func members(run string, processes, each int, owned bool) []member {
 // enrol writes the workers' histories to a log that no server has opened yet. Each worker appears
 // to have passed its benchmarks an hour ago, so the server admits it without repeating them. The
 // facts come from the worker entity's own decision code, so the log passes an audit.
-func enrol(ctx context.Context, dir string, all []member) error {
+func enrol(ctx context.Context, dir string, all []enrolledWorker) error {
 	log, err := openLog(dir)
 	if err != nil {
 		return err
 	}
 	at := time.Now().Add(-time.Hour).UnixMicro()
-	lanes, ctx := errgroup.WithContext(ctx)
-	lanes.SetLimit(512)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(512)
 	for _, m := range all {
-		lanes.Go(func() error {
-			drafts, err := visit(m, at)
+		group.Go(func() error {
+			drafts, err := firstSession(m, at)
 			if err != nil {
 				return fmt.Errorf("enrol worker %x: %w", m.key, err)
 			}
@@ -81,11 +81,11 @@ func enrol(ctx context.Context, dir string, all []member) error {
 			return err
 		})
 	}
-	return errors.Join(lanes.Wait(), log.Close())
+	return errors.Join(group.Wait(), log.Close())
 }
 
 // firstSession returns the records of a worker's first session.
-func visit(m member, at int64) ([]events.Draft, error) {
+func firstSession(m enrolledWorker, at int64) ([]events.Draft, error) {
 	session := m.key[:worker.SessionSize]
 	return history(
 		&worker.EntityType, actors.WorkerAddress(m.key), at,
@@ -104,8 +104,8 @@ func visit(m member, at int64) ([]events.Draft, error) {
 
 // history runs commands through an entity's decision code, one microsecond apart, and returns the
 // resulting records.
-func history(room actors.Kind, to actors.Address, at int64, commands ...*eventv1.Command) ([]events.Draft, error) {
-	e := room.Open(to.ID)
+func history(entityType actors.Kind, to actors.Address, at int64, commands ...*eventv1.Command) ([]events.Draft, error) {
+	e := entityType.Open(to.ID)
 	var all []events.Draft
 	for i, cmd := range commands {
 		cmd.AtUs = at + int64(i)

@@ -21,7 +21,7 @@ import (
 // TestMain runs the program instead of the tests if the test binary was started as a child process.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
-	if os.Getenv(roleMark) != "" {
+	if os.Getenv(childEnv) != "" {
 		os.Exit(command(context.Background(), os.Args[1:], os.Stdout, os.Stderr))
 	}
 	os.Exit(m.Run())
@@ -29,9 +29,9 @@ func TestMain(m *testing.M) {
 
 // TestEnrolledWorkersSkipBenchmarks checks that the generated history passes an audit and suffices
 // for admission.
-func TestEnrolledWorkersNeedNoTest(t *testing.T) {
+func TestEnrolledWorkersSkipBenchmarks(t *testing.T) {
 	dir := t.TempDir()
-	all := members("run", 2, 3, true)
+	all := enrolledWorkers("run", 2, 3, true)
 	if err := enrol(t.Context(), dir, all); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestEnrolledWorkersNeedNoTest(t *testing.T) {
 
 func TestKeysDiffer(t *testing.T) {
 	seen := map[string]bool{}
-	for _, m := range append(members("run", 3, 4, true), members("other", 3, 4, true)...) {
+	for _, m := range append(enrolledWorkers("run", 3, 4, true), enrolledWorkers("other", 3, 4, true)...) {
 		seen[string(m.key)] = true
 		seen[string(m.owner)] = true
 	}
@@ -94,9 +94,9 @@ func TestRun(t *testing.T) {
 		{"-mode", "sat", "-window", "64", "-folder", kept, "-request-ids"},
 	} {
 		t.Run(args[1], func(t *testing.T) {
-			f := figuresOf(t, append(args, "-dur", "1s"))
+			f := runBench(t, append(args, "-dur", "1s"))
 			if len(missing(args[1], f)) > 0 { // A busy machine may finish no job in so short a time.
-				f = figuresOf(t, append(args, "-dur", "20s"))
+				f = runBench(t, append(args, "-dur", "20s"))
 			}
 			if n, ok := f["errors"]; ok && n != 0.0 {
 				t.Errorf("%v errors: %v", n, f["last_err"])
@@ -117,7 +117,7 @@ func TestRun(t *testing.T) {
 	}
 }
 
-func figuresOf(t *testing.T, args []string) (f figures) {
+func runBench(t *testing.T, args []string) (f metrics) {
 	t.Helper()
 	var out bytes.Buffer
 	args = append(args, "-warm", "300ms", "-drain", "2m", "-data", t.TempDir())
@@ -132,7 +132,7 @@ func figuresOf(t *testing.T, args []string) (f figures) {
 }
 
 // missing returns the names of a mode's metrics that should be positive but are not.
-func missing(mode string, f figures) (names []string) {
+func missing(mode string, f metrics) (names []string) {
 	positive := map[string][]string{
 		"sat":      {"jobs", "jobs_per_s", "p50_ms", "p99_ms", "cpu_server_s_per_1k", "cpu_worker_s_per_1k", "disk_bytes_per_job", "pss_server_mib"},
 		"open":     {"jobs", "p50_ms", "p99_ms", "verified"},

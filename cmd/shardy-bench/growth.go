@@ -18,18 +18,18 @@ import (
 )
 
 // readsPerPage is how many times each list and dashboard page is read.
-const looks = 50
+const readsPerPage = 50
 
 // measureGrowth measures a server that has already verified -past jobs. It times a restart, list
 // queries, dashboard pages, the load of -mode sat, a replay and a rebuild of the read model.
-func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
+func measureGrowth(ctx context.Context, cfg config) (f metrics, err error) {
 	begun := time.Now()
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, d.close()) }()
-	f = figures{"written_s": round(time.Since(begun).Seconds(), 1)}
+	f = metrics{"written_s": round(time.Since(begun).Seconds(), 1)}
 	d.server.stop()
 	begun = time.Now()
 	if err := d.startServer(ctx); err != nil {
@@ -42,7 +42,7 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	f["start_with_lists_s"] = round(time.Since(begun).Seconds(), 3)
 	f["start_rss_mib"] = round(d.meter.rss()[serverGroup], 0)
-	if err := d.look(ctx, f); err != nil {
+	if err := d.measureReads(ctx, f); err != nil {
 		return nil, err
 	}
 	if err := d.startWorkers(ctx, workerProcesses); err != nil {
@@ -66,7 +66,7 @@ func measureGrowth(ctx context.Context, cfg config) (f figures, err error) {
 }
 
 // rebuildLists deletes the read model of a stopped server, starts the server and times the rebuild.
-func (d *deployment) rebuildLists(ctx context.Context, f figures) error {
+func (d *deployment) rebuildLists(ctx context.Context, f metrics) error {
 	if err := os.Remove(filepath.Join(d.data(), "readmodel.db")); err != nil {
 		return err
 	}
@@ -87,14 +87,14 @@ func (d *deployment) awaitLists(ctx context.Context) error {
 		if connect.CodeOf(err) != connect.CodeUnavailable {
 			return err
 		}
-		if err := pause(ctx, 50*time.Millisecond); err != nil {
+		if err := sleep(ctx, 50*time.Millisecond); err != nil {
 			return err
 		}
 	}
 }
 
 // measureReads adds the median latencies of list queries and dashboard pages to f.
-func (d *deployment) look(ctx context.Context, f figures) error {
+func (d *deployment) measureReads(ctx context.Context, f metrics) error {
 	verified := []operatorv1.JobState{operatorv1.JobState_JOB_STATE_VERIFIED}
 	var deep string
 	for range 20 {
@@ -114,11 +114,11 @@ func (d *deployment) look(ctx context.Context, f figures) error {
 		"list_ms":         list(&operatorv1.ListJobsRequest{}),
 		"list_deep_ms":    list(&operatorv1.ListJobsRequest{PageToken: deep}),
 		"list_counted_ms": list(&operatorv1.ListJobsRequest{States: verified, Counts: true}),
-		"overview_ms":     func() error { return d.screen(ctx, "/") },
-		"jobs_screen_ms":  func() error { return d.screen(ctx, "/jobs") },
+		"overview_ms":     func() error { return d.fetchPage(ctx, "/") },
+		"jobs_screen_ms":  func() error { return d.fetchPage(ctx, "/jobs") },
 	} {
 		var ms []float64
-		for range looks {
+		for range readsPerPage {
 			begun := time.Now()
 			if err := read(); err != nil {
 				return fmt.Errorf("%s: %w", name, err)
@@ -131,7 +131,7 @@ func (d *deployment) look(ctx context.Context, f figures) error {
 }
 
 // fetchPage downloads a dashboard page.
-func (d *deployment) screen(ctx context.Context, path string) error {
+func (d *deployment) fetchPage(ctx context.Context, path string) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+d.addr+path, nil)
 	if err != nil {
 		return err

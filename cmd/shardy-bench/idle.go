@@ -44,7 +44,7 @@ func collect() string {
 
 // measureIdle connects many idle workers and measures the server's cost per connection. The workers
 // are spread over several processes because of the per-process limit on file descriptors.
-func measureIdle(ctx context.Context, cfg config) (f figures, err error) {
+func measureIdle(ctx context.Context, cfg config) (f metrics, err error) {
 	cfg.n -= cfg.n % cfg.procs
 	d, err := deploy(ctx, cfg, roster{cfg.procs, cfg.n / cfg.procs, false})
 	if err != nil {
@@ -65,11 +65,11 @@ func measureIdle(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	connecting := time.Since(begun).Seconds()
 	spent := d.meter.usage()[serverGroup].cpu - cpu
-	if err := pause(ctx, cfg.warm); err != nil {
+	if err := sleep(ctx, cfg.warm); err != nil {
 		return nil, err
 	}
 	cpu, begun = d.meter.usage()[serverGroup].cpu, time.Now()
-	if err := pause(ctx, cfg.dur); err != nil {
+	if err := sleep(ctx, cfg.dur); err != nil {
 		return nil, err
 	}
 	idle := (d.meter.usage()[serverGroup].cpu - cpu) / time.Since(begun).Seconds()
@@ -89,20 +89,20 @@ func measureIdle(ctx context.Context, cfg config) (f figures, err error) {
 		return nil, fmt.Errorf("get status: %w", err)
 	}
 	n := float64(cfg.n)
-	return figures{
+	return metrics{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "n": cfg.n, "procs": cfg.procs,
 		"connect_s": round(connecting, 2), "connects_per_s": round(n/connecting, 1),
 		"server_cpu_us_per_connect": round(spent*1e6/n, 1), "server_cpu_cores_idle": round(idle, 4),
 		"rss_base_mib": round(base/1048576, 1), "rss_mib_steady": round(steady/1048576, 1), "rss_mib_after_gc": round(clean/1048576, 1),
 		"rss_bytes_per_conn_steady": round((steady-base)/n, 0), "rss_bytes_per_conn_after_gc": round((clean-base)/n, 0),
 		"heap_inuse_per_conn": round((float64(own.Heap)-float64(bare.Heap))/n, 0), "stack_inuse_per_conn": round((float64(own.Stack)-float64(bare.Stack))/n, 0),
-		"entities":            figureOf(st, "entities"),
+		"entities":            counterValue(st, "entities"),
 		"goroutines_per_conn": round(float64(own.Goroutines-bare.Goroutines)/n, 2),
 	}, nil
 }
 
 // counterValue returns the named counter of the server's status, or 0 if it is missing.
-func figureOf(st *operatorv1.GetStatusResponse, name string) uint64 {
+func counterValue(st *operatorv1.GetStatusResponse, name string) uint64 {
 	for _, c := range st.GetCounters() {
 		if c.GetName() == name {
 			return c.GetValue()
@@ -153,14 +153,14 @@ func idle(ctx context.Context, cfg config) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	const connecting = 64
-	turn := make(chan struct{}, connecting)
+	slots := make(chan struct{}, connecting)
 	var alive, connected sync.WaitGroup
 	connected.Add(cfg.count)
 	for i := range cfg.count {
-		turn <- struct{}{}
+		slots <- struct{}{}
 		var once sync.Once
 		a, err := newAgent(cfg, i, nil, agentSize{runners: 1, prefetch: 1}, func() {
-			once.Do(func() { <-turn; connected.Done() })
+			once.Do(func() { <-slots; connected.Done() })
 		})
 		if err != nil {
 			return err

@@ -18,7 +18,7 @@ import (
 )
 
 // serverBalance is the server's initial ledger balance, which is more than any run can spend.
-const purse = 1 << 50
+const serverBalance = 1 << 50
 
 // meshOf returns the configuration of a ledger whose only validator is the server, or nil if the
 // run has no ledger.
@@ -37,7 +37,7 @@ func meshOf(cfg config) (*orchestrator.MeshConfig, error) {
 	rules := ledger.DefaultParams()
 	genesis, err := proto.MarshalOptions{Deterministic: true}.Marshal(&ledgerv1.Genesis{
 		ChainId: "bench", TimeUs: 1, Params: rules, Validators: []*ledgerv1.Validator{{Key: own}},
-		Endowments: []*ledgerv1.Endowment{{Key: own, Balance: purse, Stake: rules.MinValidatorStake}},
+		Endowments: []*ledgerv1.Endowment{{Key: own, Balance: serverBalance, Stake: rules.MinValidatorStake}},
 	})
 	if err != nil {
 		return nil, fmt.Errorf("genesis: %w", err)
@@ -49,7 +49,7 @@ func meshOf(cfg config) (*orchestrator.MeshConfig, error) {
 }
 
 // ledgerStatus returns the status of the run's ledger, or nil if the run has none.
-func (d *deployment) settled(ctx context.Context) (*operatorv1.GetLedgerResponse, error) {
+func (d *deployment) ledgerStatus(ctx context.Context) (*operatorv1.GetLedgerResponse, error) {
 	if d.cfg.mesh == 0 {
 		return nil, nil
 	}
@@ -61,7 +61,7 @@ func (d *deployment) settled(ctx context.Context) (*operatorv1.GetLedgerResponse
 }
 
 // settlement adds the settlement progress between two ledger statuses.
-func (f figures) settlement(before, after *operatorv1.GetLedgerResponse, seconds float64) {
+func (f metrics) settlement(before, after *operatorv1.GetLedgerResponse, seconds float64) {
 	if after == nil {
 		return
 	}
@@ -74,13 +74,13 @@ func (f figures) settlement(before, after *operatorv1.GetLedgerResponse, seconds
 }
 
 // catchUp waits up to -drain until all verified jobs are paid, and adds the outcome to f.
-func (d *deployment) catchUp(ctx context.Context, f figures) error {
+func (d *deployment) catchUp(ctx context.Context, f metrics) error {
 	if d.cfg.mesh == 0 {
 		return nil
 	}
 	begin := time.Now()
 	for {
-		l, err := d.settled(ctx)
+		l, err := d.ledgerStatus(ctx)
 		if err != nil {
 			return err
 		}
@@ -90,7 +90,7 @@ func (d *deployment) catchUp(ctx context.Context, f figures) error {
 			f["paid"], f["caught_up"], f["catch_up_s"] = s.GetPaid(), done, round(waited.Seconds(), 1)
 			return nil
 		}
-		if err := pause(ctx, 200*time.Millisecond); err != nil {
+		if err := sleep(ctx, 200*time.Millisecond); err != nil {
 			return err
 		}
 	}

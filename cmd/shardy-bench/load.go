@@ -80,9 +80,9 @@ func (l *load) verified(j *job, at int64) {
 }
 
 // outstanding returns the number of submitted jobs that have neither been verified nor failed.
-func (l *load) behind() int64 { return l.submitted.Load() - l.done.Load() - l.failures.Load() }
+func (l *load) outstanding() int64 { return l.submitted.Load() - l.done.Load() - l.failures.Load() }
 
-func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
+func (l *load) submitOne(ctx context.Context, scheduled time.Time, wait bool) {
 	j := &job{id: l.base + uint64(l.next.Add(1)-1), scheduled: scheduled.UnixNano()}
 	if wait {
 		j.done = make(chan struct{})
@@ -113,12 +113,12 @@ func (l *load) one(ctx context.Context, scheduled time.Time, wait bool) {
 
 // submitMany submits n jobs with the given concurrency. If wait is set, each goroutine waits for a
 // verdict before it submits its next job. It stops at the first failure.
-func (l *load) many(ctx context.Context, n, lanes int, wait bool) error {
+func (l *load) submitMany(ctx context.Context, n, concurrency int, wait bool) error {
 	var all sync.WaitGroup
-	for lane := range lanes {
+	for first := range concurrency {
 		all.Go(func() {
-			for i := lane; i < n && l.failures.Load() == 0; i += lanes {
-				l.one(ctx, time.Now(), wait)
+			for i := first; i < n && l.failures.Load() == 0; i += concurrency {
+				l.submitOne(ctx, time.Now(), wait)
 			}
 		})
 	}
@@ -131,56 +131,56 @@ func (l *load) many(ctx context.Context, n, lanes int, wait bool) error {
 
 // runClosedLoop keeps window jobs in flight until stop is closed, and then waits for the remaining
 // ones.
-func (l *load) closed(ctx context.Context, window int, stop <-chan struct{}) {
-	var lanes sync.WaitGroup
+func (l *load) runClosedLoop(ctx context.Context, window int, stop <-chan struct{}) {
+	var wg sync.WaitGroup
 	for range window {
-		lanes.Go(func() {
+		wg.Go(func() {
 			for {
 				select {
 				case <-stop:
 					return
 				default:
-					l.one(ctx, time.Now(), true)
+					l.submitOne(ctx, time.Now(), true)
 				}
 			}
 		})
 	}
-	lanes.Wait()
+	wg.Wait()
 }
 
 // runOpenLoop submits rate jobs per second until stop is closed, regardless of how many are
 // outstanding (up to maxBehind). The intervals are exponentially distributed, which gives a Poisson
 // process, or constant if uniform is set.
-func (l *load) open(ctx context.Context, rate float64, uniform bool, stop <-chan struct{}) {
+func (l *load) runOpenLoop(ctx context.Context, rate float64, uniform bool, stop <-chan struct{}) {
 	var sent sync.WaitGroup
 	defer sent.Wait()
 	due := time.Now()
-	pause := time.NewTimer(0)
-	defer pause.Stop()
+	timer := time.NewTimer(0)
+	defer timer.Stop()
 	for {
 		gap := 1 / rate
 		if !uniform {
 			gap = rand.ExpFloat64() / rate
 		}
 		due = due.Add(time.Duration(gap * float64(time.Second)))
-		pause.Reset(time.Until(due))
+		timer.Reset(time.Until(due))
 		select {
 		case <-stop:
 			return
-		case <-pause.C:
+		case <-timer.C:
 		}
-		if l.behind() > maxBehind {
+		if l.outstanding() > maxBehind {
 			continue
 		}
 		scheduled := due
-		sent.Go(func() { l.one(ctx, scheduled, false) })
+		sent.Go(func() { l.submitOne(ctx, scheduled, false) })
 	}
 }
 
 // drain waits up to limit until no job is outstanding.
 func (l *load) drain(limit time.Duration) {
 	end := time.Now().Add(limit)
-	for l.behind() > 0 && time.Now().Before(end) {
+	for l.outstanding() > 0 && time.Now().Before(end) {
 		time.Sleep(20 * time.Millisecond)
 	}
 }

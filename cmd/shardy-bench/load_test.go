@@ -12,14 +12,14 @@ import (
 )
 
 // delayedVerifier verifies every job after a fixed delay.
-type prompt struct {
+type delayedVerifier struct {
 	l     *load
 	after time.Duration
 	in    atomic.Int64
 	most  atomic.Int64
 }
 
-func (p *prompt) submit(_ context.Context, j *job, _ []byte) error {
+func (p *delayedVerifier) submit(_ context.Context, j *job, _ []byte) error {
 	n := p.in.Add(1)
 	for m := p.most.Load(); n > m && !p.most.CompareAndSwap(m, n); m = p.most.Load() {
 	}
@@ -33,12 +33,12 @@ func (p *prompt) submit(_ context.Context, j *job, _ []byte) error {
 
 func TestClosedLoopKeepsItsWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := &prompt{after: 10 * time.Millisecond}
+		p := &delayedVerifier{after: 10 * time.Millisecond}
 		p.l = newLoad(p)
 		stop := make(chan struct{})
 		from := time.Now().UnixNano()
 		var done sync.WaitGroup
-		done.Go(func() { p.l.closed(t.Context(), 8, stop) })
+		done.Go(func() { p.l.runClosedLoop(t.Context(), 8, stop) })
 		time.Sleep(time.Second)
 		to := time.Now().UnixNano()
 		close(stop)
@@ -47,8 +47,8 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 		if p.most.Load() != 8 || jobs < 790 || jobs > 800 || len(ms) != jobs || ms[0] != 10 {
 			t.Errorf("window %d, %d jobs in a second, latency %v ms; want 8, 800, 10", p.most.Load(), jobs, ms[0])
 		}
-		if p.l.behind() != 0 || p.l.failures.Load() != 0 {
-			t.Errorf("%d jobs outstanding and %d failed after the loop ended, want none", p.l.behind(), p.l.failures.Load())
+		if p.l.outstanding() != 0 || p.l.failures.Load() != 0 {
+			t.Errorf("%d jobs outstanding and %d failed after the loop ended, want none", p.l.outstanding(), p.l.failures.Load())
 		}
 	})
 }
@@ -56,12 +56,12 @@ func TestClosedLoopKeepsItsWindow(t *testing.T) {
 func TestOpenLoopHoldsItsRateAndCountsFromTheSchedule(t *testing.T) {
 	for _, uniform := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
-			p := &prompt{after: 50 * time.Millisecond}
+			p := &delayedVerifier{after: 50 * time.Millisecond}
 			p.l = newLoad(p)
 			stop := make(chan struct{})
 			from := time.Now().UnixNano()
 			var done sync.WaitGroup
-			done.Go(func() { p.l.open(t.Context(), 1000, uniform, stop) })
+			done.Go(func() { p.l.runOpenLoop(t.Context(), 1000, uniform, stop) })
 			time.Sleep(10 * time.Second)
 			close(stop)
 			done.Wait()
@@ -85,9 +85,9 @@ func (r refuser) submit(context.Context, *job, []byte) error { return r.err }
 
 func TestFailuresAndDuplicatesAreCounted(t *testing.T) {
 	l := newLoad(refuser{errors.New("full")})
-	l.one(t.Context(), time.Now(), true)
-	if l.failures.Load() != 1 || l.behind() != 0 || l.lastErr.Load() != "full" {
-		t.Errorf("failures %d, outstanding %d, last error %v", l.failures.Load(), l.behind(), l.lastErr.Load())
+	l.submitOne(t.Context(), time.Now(), true)
+	if l.failures.Load() != 1 || l.outstanding() != 0 || l.lastErr.Load() != "full" {
+		t.Errorf("failures %d, outstanding %d, last error %v", l.failures.Load(), l.outstanding(), l.lastErr.Load())
 	}
 	j := &job{}
 	l.verified(j, 1)

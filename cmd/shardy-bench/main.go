@@ -64,7 +64,7 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	if cfg.mode == "table" {
 		return table(ctx, cfg, out, errs)
 	}
-	if with := additions[cfg.compare]; with != nil {
+	if with := features[cfg.compare]; with != nil {
 		return compareWith(ctx, cfg, with, out)
 	}
 	if cfg.compare != "" {
@@ -77,7 +77,7 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	return f.print(out)
 }
 
-func measure(ctx context.Context, cfg config) (figures, error) {
+func measure(ctx context.Context, cfg config) (metrics, error) {
 	switch cfg.mode {
 	case "idle":
 		return measureIdle(ctx, cfg)

@@ -36,7 +36,7 @@ func TestUsageCountsDescendants(t *testing.T) {
 	m := &meter{groups: map[string][]int{serverGroup: {os.Getpid()}}}
 	before := m.usage()
 	// Spin on CPU time, because wall time is unreliable on a busy machine.
-	for began := processorTime(t); processorTime(t) < began+300*time.Millisecond; {
+	for began := cpuTime(t); cpuTime(t) < began+300*time.Millisecond; {
 	}
 	spent := m.usage()[serverGroup].cpu - before[serverGroup].cpu
 	if spent < 0.05 || spent > 5 {
@@ -48,7 +48,7 @@ func TestUsageCountsDescendants(t *testing.T) {
 }
 
 // cpuTime returns the CPU time that this process has used.
-func processorTime(t *testing.T) time.Duration {
+func cpuTime(t *testing.T) time.Duration {
 	var used syscall.Rusage
 	if err := syscall.Getrusage(syscall.RUSAGE_SELF, &used); err != nil {
 		t.Fatal(err)
@@ -88,7 +88,7 @@ func TestDisk(t *testing.T) {
 }
 
 func TestPercentiles(t *testing.T) {
-	f := figures{}
+	f := metrics{}
 	f.percentiles([]float64{3, 1, 2, 4})
 	if f["p50_ms"] != 3.0 || f["max_ms"] != 4.0 {
 		t.Errorf("got %v", f)
@@ -100,11 +100,11 @@ func TestPercentiles(t *testing.T) {
 }
 
 func TestCosts(t *testing.T) {
-	f := figures{}
+	f := metrics{}
 	f.costs(map[string]usage{serverGroup: {cpu: 1}, workerGroup: {}, clientGroup: {}},
 		map[string]usage{serverGroup: {cpu: 2, written: 4000}, workerGroup: {cpu: 0.5}, clientGroup: {cpu: 0.25}},
 		machine{}, machine{busy: 3, written: 8000, flushes: 10}, 2000, 2)
-	want := figures{
+	want := metrics{
 		"cpu_server_s_per_1k": 0.5, "cpu_worker_s_per_1k": 0.25, "written_bytes_per_job": 2.0,
 		"dev_written_bytes_per_job": 4.0, "dev_flushes_per_s": 5.0, "own_cpu_cores": 0.875, "other_cpu_cores": 0.625,
 	}

@@ -13,7 +13,7 @@ import (
 
 // TestNativeRunnerMatchesModule checks that the native runner returns the module's real result, so
 // that the referee confirms it.
-func TestWorkersAnswerLikeTheModule(t *testing.T) {
+func TestNativeRunnerMatchesModule(t *testing.T) {
 	module, err := wasm.Rewrite([]byte(head), wasm.Options{})
 	if err != nil {
 		t.Fatal(err)

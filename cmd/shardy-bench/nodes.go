@@ -53,7 +53,7 @@ func (d *deployment) startNodes(ctx context.Context) (err error) {
 		}
 	}
 	d.server, d.addr = d.nodes[0].process, d.nodes[0].addr
-	return d.whole(ctx)
+	return d.awaitBalanced(ctx)
 }
 
 func (d *deployment) secrets() string { return filepath.Join(d.dir, "cluster.json") }
@@ -80,8 +80,8 @@ func (d *deployment) startNode(ctx context.Context, n *node) error {
 }
 
 // awaitBalanced waits until every node has joined the cluster and no shard is moving.
-func (d *deployment) whole(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, errors.New("timed out waiting for the nodes to form a cluster"))
+func (d *deployment) awaitBalanced(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errors.New("timed out waiting for the nodes to form a cluster"))
 	defer cancel()
 	for _, n := range d.nodes {
 		for {
@@ -89,10 +89,10 @@ func (d *deployment) whole(ctx context.Context) error {
 			if err != nil {
 				return fmt.Errorf("%s: %w", n.name, errors.Join(err, context.Cause(ctx)))
 			}
-			if len(c.GetMembers()) == len(d.nodes) && !coming(c) {
+			if len(c.GetMembers()) == len(d.nodes) && !shardsMoving(c) {
 				break
 			}
-			if err := pause(ctx, 20*time.Millisecond); err != nil {
+			if err := sleep(ctx, 20*time.Millisecond); err != nil {
 				return err
 			}
 		}
@@ -101,7 +101,7 @@ func (d *deployment) whole(ctx context.Context) error {
 }
 
 // shardsMoving reports whether any shard is moving to another node.
-func coming(c *operatorv1.GetClusterResponse) bool {
+func shardsMoving(c *operatorv1.GetClusterResponse) bool {
 	for _, s := range c.GetShards() {
 		if s.GetNext() != "" {
 			return true
@@ -136,7 +136,7 @@ func serveLog(ctx context.Context, cfg config) error {
 }
 
 // configureMember configures a server as a member of the run's cluster.
-func oneOfSeveral(c *orchestrator.Config, cfg config) error {
+func configureMember(c *orchestrator.Config, cfg config) error {
 	secrets, err := identity.ReadCluster(filepath.Join(cfg.shared, "cluster.json"))
 	if err != nil {
 		return err

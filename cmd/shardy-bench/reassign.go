@@ -16,18 +16,18 @@ import (
 const (
 	// taskTime is how long a worker holds each task, so that a dropped connection has tasks in
 	// flight.
-	taskTime = 400 * time.Millisecond
-	standing = time.Second // minConnectionAge is how long a connection must have been open before it is cut.
+	taskTime         = 400 * time.Millisecond
+	minConnectionAge = time.Second // minConnectionAge is how long a connection must have been open before it is cut.
 	// reconnectDelay is how long a disconnected worker is prevented from reconnecting. It exceeds
 	// the orchestrator's grace period (serve --drop-grace, 1 s), so every cut loses its slots, and
 	// every reassignment can be attributed to one cut.
-	away = 1500 * time.Millisecond
+	reconnectDelay = 1500 * time.Millisecond
 )
 
 // measureReassign cuts the connections of workers that hold tasks and blocks them from
 // reconnecting. It measures the time until the log has the next attempt of each affected slot,
 // which includes the orchestrator's grace period.
-func measureReassign(ctx context.Context, cfg config) (f figures, err error) {
+func measureReassign(ctx context.Context, cfg config) (f metrics, err error) {
 	d, err := deploy(ctx, cfg, roster{3, cfg.agents, true})
 	if err != nil {
 		return nil, err
@@ -50,53 +50,53 @@ func measureReassign(ctx context.Context, cfg config) (f figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	moves := &moves{stripped: make(map[string]int64)}
-	if err := d.follow(ctx, moves.see, "AssignmentStripped", "AssignmentDispatched"); err != nil {
+	tracker := &reassignments{stripped: make(map[string]int64)}
+	if err := d.follow(ctx, tracker.observe, "AssignmentStripped", "AssignmentDispatched"); err != nil {
 		return nil, err
 	}
 	stop := make(chan struct{})
 	var running sync.WaitGroup
-	running.Go(func() { l.open(ctx, cfg.rate, cfg.uniform, stop) })
-	err = cutAll(ctx, net, moves, cfg.n)
+	running.Go(func() { l.runOpenLoop(ctx, cfg.rate, cfg.uniform, stop) })
+	err = cutAll(ctx, net, tracker, cfg.n)
 	close(stop)
 	running.Wait()
 	if err != nil {
 		return nil, err
 	}
 	l.drain(cfg.drain)
-	return moves.figures(cfg, l)
+	return tracker.result(cfg, l)
 }
 
 // cutAll cuts n connections, one after another.
-func cutAll(ctx context.Context, net *relay.Relay, m *moves, n int) error {
-	if err := pause(ctx, standing+taskTime); err != nil {
+func cutAll(ctx context.Context, net *relay.Relay, m *reassignments, n int) error {
+	if err := sleep(ctx, minConnectionAge+taskTime); err != nil {
 		return err
 	}
 	idle := time.Now()
 	for done := 0; done < n; {
-		link := net.Oldest(standing)
+		link := net.Oldest(minConnectionAge)
 		if link == nil {
-			if time.Since(idle) > readyLimit {
+			if time.Since(idle) > readyTimeout {
 				return errors.New("timed out waiting for disconnected workers to reconnect")
 			}
-			if err := pause(ctx, standing/50); err != nil {
+			if err := sleep(ctx, minConnectionAge/50); err != nil {
 				return err
 			}
 			continue
 		}
-		net.Bar(away)
+		net.Bar(reconnectDelay)
 		m.cut(link.Cut())
 		done++
 		idle = time.Now()
-		if err := pause(ctx, away); err != nil {
+		if err := sleep(ctx, reconnectDelay); err != nil {
 			return err
 		}
 	}
-	return pause(ctx, standing)
+	return sleep(ctx, minConnectionAge)
 }
 
 // reassignments matches connection cuts with the log's events for the affected slots.
-type moves struct {
+type reassignments struct {
 	mu       sync.Mutex // guards the fields below
 	last     int64      // Unix time of the latest cut, in µs
 	cuts     int
@@ -106,14 +106,14 @@ type moves struct {
 	bad      error
 }
 
-func (m *moves) cut(at time.Time) {
+func (m *reassignments) cut(at time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.last = at.UnixMicro()
 	m.cuts++
 }
 
-func (m *moves) see(e *operatorv1.Event) {
+func (m *reassignments) observe(e *operatorv1.Event) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	f, err := events.Decode(events.Record{Draft: events.Draft{Type: e.GetType(), Data: e.GetData()}, Stream: e.GetStream(), Rev: e.GetRevision()})
@@ -135,13 +135,13 @@ func (m *moves) see(e *operatorv1.Event) {
 	}
 }
 
-func (m *moves) figures(cfg config, l *load) (figures, error) {
+func (m *reassignments) result(cfg config, l *load) (metrics, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	if m.bad != nil {
 		return nil, m.bad
 	}
-	f := figures{
+	f := metrics{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "rate": cfg.rate, "cuts": m.cuts, "slots_lost": len(m.strip),
 		"slots_reassigned": len(m.next), "slots_not_reassigned": len(m.stripped),
 		"submitted": l.submitted.Load(), "verified": l.done.Load(), "errors": l.failures.Load(), "dups": l.dups.Load(),
@@ -150,23 +150,23 @@ func (m *moves) figures(cfg config, l *load) (figures, error) {
 		f["last_err"] = text
 	}
 	f.percentiles(m.next)
-	stripped := figures{}
+	stripped := metrics{}
 	stripped.percentiles(m.strip)
 	f["strip_p50_ms"], f["strip_p99_ms"] = stripped["p50_ms"], stripped["p99_ms"]
 	return f, nil
 }
 
 // follow calls handle for every new event of the given types, in the background, until ctx is done.
-func (d *deployment) follow(ctx context.Context, see func(*operatorv1.Event), types ...string) error {
+func (d *deployment) follow(ctx context.Context, handle func(*operatorv1.Event), types ...string) error {
 	st, err := d.client.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 	if err != nil {
 		return fmt.Errorf("get status: %w", err)
 	}
-	return d.followFrom(ctx, st.GetHead(), see, types...)
+	return d.followFrom(ctx, st.GetHead(), handle, types...)
 }
 
 // followFrom is like follow, but starts after the given log position.
-func (d *deployment) followFrom(ctx context.Context, after uint64, see func(*operatorv1.Event), types ...string) error {
+func (d *deployment) followFrom(ctx context.Context, after uint64, handle func(*operatorv1.Event), types ...string) error {
 	stream, err := d.client.events.ReadEvents(ctx, &operatorv1.ReadEventsRequest{After: after, Follow: true, Types: types})
 	if err != nil {
 		return fmt.Errorf("read events: %w", err)
@@ -174,7 +174,7 @@ func (d *deployment) followFrom(ctx context.Context, after uint64, see func(*ope
 	go func() {
 		for stream.Receive() {
 			for _, e := range stream.Msg().GetEvents() {
-				see(e)
+				handle(e)
 			}
 		}
 		_ = stream.Close()

@@ -10,7 +10,7 @@ import (
 
 // measureReplay fills a log with the closed loop, stops all processes, and times an audit of the
 // log.
-func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
+func measureReplay(ctx context.Context, cfg config) (f metrics, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
 		return nil, err
@@ -27,7 +27,7 @@ func measureReplay(ctx context.Context, cfg config) (f figures, err error) {
 	if err != nil {
 		return nil, err
 	}
-	f = figures{
+	f = metrics{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "verified": run["verified"], "jobs_per_s": run["jobs_per_s"],
 		"streams": report.Streams, "events": report.Events, "commands": report.Commands, "divergences": report.Divergences,
 		"undecidable": report.Undecidable, "seconds": round(report.Seconds, 3), "events_per_s": round(report.EventsPerS, 0),

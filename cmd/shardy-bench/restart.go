@@ -11,7 +11,7 @@ import (
 
 // measureRestart submits jobs while no worker is connected, kills the server, and restarts it with
 // two worker processes. It measures the time until jobs are dispatched again.
-func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
+func measureRestart(ctx context.Context, cfg config) (f metrics, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
 		return nil, err
@@ -20,10 +20,10 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	l := newLoad(d.client)
 	d.client.verified, d.client.failed = l.verified, l.fail
 	begun := time.Now()
-	if err := l.many(ctx, cfg.open, cfg.window, false); err != nil {
+	if err := l.submitMany(ctx, cfg.open, cfg.window, false); err != nil {
 		return nil, err
 	}
-	f = figures{
+	f = metrics{
 		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "open": cfg.open,
 		"accepted_per_s": round(float64(cfg.open)/time.Since(begun).Seconds(), 1), "disk_bytes_per_open_job": round(float64(d.meter.disk())/float64(cfg.open), 0),
 	}
@@ -41,16 +41,16 @@ func measureRestart(ctx context.Context, cfg config) (f figures, err error) {
 	if err := d.startProfile(ctx); err != nil {
 		return nil, err
 	}
-	return f, d.recovery(ctx, f, killed, l)
+	return f, d.measureRecovery(ctx, f, killed, l)
 }
 
 // measureRecovery measures the time from the kill to the first dispatch of the restarted server,
 // and then the rate at which the open jobs are verified.
-func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, l *load) error {
+func (d *deployment) measureRecovery(ctx context.Context, f metrics, killed time.Time, l *load) error {
 	d.client = reconnected(d.client, d.addr)
 	var once sync.Once
 	first := make(chan float64, 1)
-	see := func(e *operatorv1.Event) {
+	onDispatch := func(e *operatorv1.Event) {
 		if s := time.UnixMicro(e.GetTimeUs()).Sub(killed).Seconds(); s > 0 {
 			once.Do(func() { first <- s })
 		}
@@ -58,27 +58,27 @@ func (d *deployment) recovery(ctx context.Context, f figures, killed time.Time, 
 	if err := d.client.watch(ctx); err != nil {
 		return err
 	}
-	looking, stop := context.WithCancel(ctx) // Stop following early, because a follower adds load to the server.
+	followCtx, stop := context.WithCancel(ctx) // Stop following early, because a follower adds load to the server.
 	defer stop()
-	if err := d.followFrom(looking, 0, see, "AssignmentDispatched"); err != nil {
+	if err := d.followFrom(followCtx, 0, onDispatch, "AssignmentDispatched"); err != nil {
 		return err
 	}
 	select {
 	case s := <-first:
 		stop()
 		f["dispatching_s"] = round(s, 3)
-	case <-time.After(readyLimit):
+	case <-time.After(readyTimeout):
 		return errors.New("timed out waiting for the first dispatch after the restart")
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	from := l.done.Load()
 	begun := time.Now()
-	if err := pause(ctx, d.cfg.dur); err != nil {
+	if err := sleep(ctx, d.cfg.dur); err != nil {
 		return err
 	}
-	for l.done.Load() == from && time.Since(begun) < readyLimit { // The second worker may be admitted much later.
-		if err := pause(ctx, 10*time.Millisecond); err != nil {
+	for l.done.Load() == from && time.Since(begun) < readyTimeout { // The second worker may be admitted much later.
+		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
 	}

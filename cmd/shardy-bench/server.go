@@ -23,7 +23,7 @@ func openLog(dir string) (*pebblelog.Log, error) {
 
 // benchPolicy returns the policy of a run: the default policy without ringers, with attestation and
 // allowance set by the flags.
-func rules(cfg config) *eventv1.Policy {
+func benchPolicy(cfg config) *eventv1.Policy {
 	p := policy.Default()
 	p.RingerPerMillion = 0
 	p.Standard.RequireAttestation = cfg.attest
@@ -42,13 +42,13 @@ func serve(ctx context.Context, cfg config) error {
 	if err != nil {
 		return err
 	}
-	whole := orchestrator.Config{DataDir: cfg.dir, Listen: cfg.addr, Policy: rules(cfg), Version: "shardy-bench", Mesh: mesh}
+	serverCfg := orchestrator.Config{DataDir: cfg.dir, Listen: cfg.addr, Policy: benchPolicy(cfg), Version: "shardy-bench", Mesh: mesh}
 	if cfg.node != "" {
-		if err := oneOfSeveral(&whole, cfg); err != nil {
+		if err := configureMember(&serverCfg, cfg); err != nil {
 			return err
 		}
 	}
-	o, err := orchestrator.New(ctx, whole)
+	o, err := orchestrator.New(ctx, serverCfg)
 	if err != nil {
 		return err
 	}
@@ -65,7 +65,7 @@ func serve(ctx context.Context, cfg config) error {
 		case "profile":
 			return answer(p.start(rest))
 		case "inventory":
-			return answer(inventory(rest))
+			return answer(writeSnapshots(rest))
 		case "profiled":
 			return answer(p.stop())
 		default:
@@ -109,7 +109,7 @@ func (p *profiler) stop() error {
 }
 
 // writeSnapshots writes heap and goroutine profiles to dir.
-func inventory(dir string) error {
+func writeSnapshots(dir string) error {
 	var all error
 	for _, name := range []string{"heap", "goroutine"} {
 		f, err := os.Create(filepath.Join(dir, name+".pprof"))

@@ -20,10 +20,10 @@ const (
 )
 
 const (
-	readyWord  = "READY"
-	answerWord = "ANSWER"
-	readyLimit = 60 * time.Second
-	stopLimit  = 15 * time.Second
+	readyWord    = "READY"
+	answerWord   = "ANSWER"
+	readyTimeout = 60 * time.Second
+	stopTimeout  = 15 * time.Second
 )
 
 var errChild = errors.New("child process")
@@ -57,7 +57,7 @@ func spawn(name, logFile string, args ...string) (*child, error) {
 		ready: make(chan string, 1), answers: make(chan string, 1), ended: make(chan struct{}),
 	}
 	c.cmd.Stderr = out
-	c.cmd.Env = append(os.Environ(), roleMark+"=1")
+	c.cmd.Env = append(os.Environ(), childEnv+"=1")
 	stdout, err := c.pipes()
 	if err == nil {
 		err = c.cmd.Start()
@@ -103,7 +103,7 @@ func (c *child) pid() int { return c.cmd.Process.Pid }
 
 // await waits until the child is ready and returns the word that follows READY.
 func (c *child) await(ctx context.Context) (string, error) {
-	late := time.NewTimer(readyLimit)
+	late := time.NewTimer(readyTimeout)
 	defer late.Stop()
 	select {
 	case word := <-c.ready:
@@ -148,7 +148,7 @@ func (c *child) stop() {
 	select {
 	case <-c.ended:
 		return
-	case <-time.After(stopLimit):
+	case <-time.After(stopTimeout):
 	}
 	c.kill()
 }
@@ -161,7 +161,7 @@ func (c *child) kill() {
 
 // childEnv is set in the environment of child processes, so that a test binary can detect that it
 // was started as one.
-const roleMark = "SHARDY_BENCH_ROLE"
+const childEnv = "SHARDY_BENCH_ROLE"
 
 // serveAs reports to the parent that this process is ready, and answers the parent's commands until
 // standard input is closed.

@@ -17,7 +17,7 @@ import (
 // measureTakeover kills or suspends the nodes one after another, and measures the time until
 // another node writes to the failed node's jobs. It also measures how long requests wait when
 // shards are rebalanced.
-func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
+func measureTakeover(ctx context.Context, cfg config) (f metrics, err error) {
 	d, err := deploy(ctx, cfg, roster{cfg.nodes, cfg.agents, true})
 	if err != nil {
 		return nil, err
@@ -33,8 +33,8 @@ func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	b := &bereaved{open: map[string]string{}}
-	if err := d.tail(ctx, b.see); err != nil {
+	b := &takeoverTracker{open: map[string]string{}}
+	if err := d.tail(ctx, b.observe); err != nil {
 		return nil, err
 	}
 	waits := []float64{}
@@ -50,7 +50,7 @@ func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 		if err := d.startNode(ctx, n); err != nil {
 			return nil, err
 		}
-		if err := d.whole(ctx); err != nil {
+		if err := d.awaitBalanced(ctx); err != nil {
 			return nil, err
 		}
 		for _, x := range d.nodes {
@@ -65,12 +65,12 @@ func measureTakeover(ctx context.Context, cfg config) (f figures, err error) {
 			}
 		}
 	}
-	return b.figures(cfg, waits), nil
+	return b.result(cfg, waits), nil
 }
 
 // tail calls handle for every new job and assignment record. It reads from the log server directly,
 // so it does not depend on any node.
-func (d *deployment) tail(ctx context.Context, see func(events.Record, time.Time)) error {
+func (d *deployment) tail(ctx context.Context, handle func(events.Record, time.Time)) error {
 	log, err := kurrent.Open(ctx, d.logURL, kurrent.Options{})
 	if err != nil {
 		return err
@@ -86,7 +86,7 @@ func (d *deployment) tail(ctx context.Context, see func(events.Record, time.Time
 				return
 			}
 			if tick.Event != nil {
-				see(*tick.Event, time.Now())
+				handle(*tick.Event, time.Now())
 			}
 		}
 	}()
@@ -105,7 +105,7 @@ func (d *deployment) feed(ctx context.Context) (stop func()) {
 			for id := uint64(time.Now().UnixNano()) + uint64(i); ctx.Err() == nil; id += uint64(len(d.nodes)) {
 				fillPayload(id, payload)
 				_, _ = jobs.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{Spec: d.client.spec, Payload: payload}}})
-				_ = pause(ctx, time.Second/20)
+				_ = sleep(ctx, time.Second/20)
 			}
 		})
 	}
@@ -117,7 +117,7 @@ func (d *deployment) feed(ctx context.Context) (stop func()) {
 
 // takeoverTracker tracks the owner of every open job, and measures the time from a node's failure
 // to the first record that another node writes for its jobs.
-type bereaved struct {
+type takeoverTracker struct {
 	mu     sync.Mutex // guards the fields below
 	open   map[string]string
 	lost   string // name of the failed node, or empty
@@ -128,13 +128,13 @@ type bereaved struct {
 	jobs   []float64 // takeover time in ms, per job
 }
 
-func (b *bereaved) see(r events.Record, now time.Time) {
+func (b *takeoverTracker) observe(r events.Record, now time.Time) {
 	env, err := events.DecodeEnvelope(r)
 	if err != nil {
 		return
 	}
-	room, id, _ := strings.Cut(r.Stream, "-")
-	if room == actors.AssignmentType {
+	entityType, id, _ := strings.Cut(r.Stream, "-")
+	if entityType == actors.AssignmentType {
 		if id, _, err = actors.ParseSlotID(id); err != nil {
 			return
 		}
@@ -158,7 +158,7 @@ func (b *bereaved) see(r events.Record, now time.Time) {
 }
 
 // openJobs returns the number of open jobs that a node owns.
-func (b *bereaved) has(node string) (n int) {
+func (b *takeoverTracker) openJobs(node string) (n int) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	for _, owner := range b.open {
@@ -169,15 +169,15 @@ func (b *bereaved) has(node string) (n int) {
 	return n
 }
 
-var errNoHeir = errors.New("timed out waiting for another node to take over")
+var errNoTakeover = errors.New("timed out waiting for another node to take over")
 
 // loseNode waits until n has open jobs, kills or suspends it, and waits until another node writes
 // to one of those jobs.
-func (b *bereaved) loseNode(ctx context.Context, n *node, freeze bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, readyLimit, errNoHeir)
+func (b *takeoverTracker) loseNode(ctx context.Context, n *node, freeze bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errNoTakeover)
 	defer cancel()
-	for b.has(n.name) < 4 {
-		if err := pause(ctx, time.Millisecond); err != nil {
+	for b.openJobs(n.name) < 4 {
+		if err := sleep(ctx, time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -204,7 +204,7 @@ func (b *bereaved) loseNode(ctx context.Context, n *node, freeze bool) error {
 	} else {
 		b.killed = append(b.killed, took)
 	}
-	if err := pause(ctx, time.Second); err != nil { // Allow time for the takeover of the remaining jobs.
+	if err := sleep(ctx, time.Second); err != nil { // Allow time for the takeover of the remaining jobs.
 		return err
 	}
 	b.mu.Lock()
@@ -214,12 +214,12 @@ func (b *bereaved) loseNode(ctx context.Context, n *node, freeze bool) error {
 	return nil
 }
 
-func (b *bereaved) figures(cfg config, waits []float64) figures {
+func (b *takeoverTracker) result(cfg config, waits []float64) metrics {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	f := figures{"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "rounds": cfg.n, "planned_moves": len(waits)}
+	f := metrics{"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "rounds": cfg.n, "planned_moves": len(waits)}
 	for name, ms := range map[string][]float64{"killed": b.killed, "frozen": b.frozen, "job": b.jobs, "planned": waits} {
-		x := figures{}
+		x := metrics{}
 		x.percentiles(ms)
 		f[name+"_p50_ms"], f[name+"_p99_ms"], f[name+"_max_ms"] = x["p50_ms"], x["p99_ms"], x["max_ms"]
 	}

@@ -19,7 +19,7 @@ const workerProcesses = 2
 
 // measureLoad measures throughput and latency with a closed loop (mode sat) or an open loop (mode
 // open).
-func measureLoad(ctx context.Context, cfg config) (f figures, err error) {
+func measureLoad(ctx context.Context, cfg config) (f metrics, err error) {
 	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
 	if err != nil {
 		return nil, err
@@ -32,7 +32,7 @@ func measureLoad(ctx context.Context, cfg config) (f figures, err error) {
 }
 
 // underLoad runs the load against the deployment and returns the measurements.
-func (d *deployment) underLoad(ctx context.Context) (figures, error) {
+func (d *deployment) underLoad(ctx context.Context) (metrics, error) {
 	l, err := d.newLoad(ctx)
 	if err != nil {
 		return nil, err
@@ -43,19 +43,19 @@ func (d *deployment) underLoad(ctx context.Context) (figures, error) {
 	var running sync.WaitGroup
 	running.Go(func() {
 		if d.cfg.mode == "open" {
-			l.open(ctx, d.cfg.rate, d.cfg.uniform, stop)
+			l.runOpenLoop(ctx, d.cfg.rate, d.cfg.uniform, stop)
 			return
 		}
-		l.closed(ctx, d.cfg.window, stop)
+		l.runClosedLoop(ctx, d.cfg.window, stop)
 	})
-	f, err := d.window(ctx, l)
+	f, err := d.measureWindow(ctx, l)
 	close(stop)
 	l.drain(d.cfg.drain)
 	if err != nil {
 		return nil, err
 	}
 	running.Wait()
-	if err := pause(ctx, settleTime); err != nil {
+	if err := sleep(ctx, settleTime); err != nil {
 		return nil, err
 	}
 	if err := d.catchUp(ctx, f); err != nil {
@@ -90,30 +90,30 @@ func (d *deployment) newLoad(ctx context.Context) (*load, error) {
 
 // measureWindow waits through the warm-up and the measurement, and returns the throughput and
 // resource use during the measurement.
-func (d *deployment) window(ctx context.Context, l *load) (figures, error) {
-	if err := pause(ctx, d.cfg.warm); err != nil {
+func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error) {
+	if err := sleep(ctx, d.cfg.warm); err != nil {
 		return nil, err
 	}
 	if err := d.startProfile(ctx); err != nil {
 		return nil, err
 	}
-	paid, err := d.settled(ctx)
+	paid, err := d.ledgerStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
 	before, m0, from := d.meter.usage(), readMachine(), time.Now().UnixNano()
-	if err := pause(ctx, d.cfg.dur); err != nil {
+	if err := sleep(ctx, d.cfg.dur); err != nil {
 		return nil, err
 	}
 	to, m1, after := time.Now().UnixNano(), readMachine(), d.meter.usage()
-	paidAfter, err := d.settled(ctx)
+	paidAfter, err := d.ledgerStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if err := d.stopProfile(ctx); err != nil {
 		return nil, err
 	}
-	f := figures{"peer": "shardy", "variant": d.cfg.label(), "mode": d.cfg.mode, "attest": d.cfg.attest}
+	f := metrics{"peer": "shardy", "variant": d.cfg.label(), "mode": d.cfg.mode, "attest": d.cfg.attest}
 	f.sizes(d.meter)
 	f[windowKey] = [2]int64{from, to}
 	seconds := float64(to-from) / 1e9
@@ -128,7 +128,7 @@ func (d *deployment) window(ctx context.Context, l *load) (figures, error) {
 // verdicts have arrived.
 const windowKey = "window_ns"
 
-func (f figures) percentilesOf(l *load, byDue bool) {
+func (f metrics) percentilesOf(l *load, byDue bool) {
 	w, _ := f[windowKey].([2]int64)
 	delete(f, windowKey)
 	_, ms := l.latencies(w[0], w[1], byDue)

@@ -29,7 +29,7 @@ func (r native) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 		return agent.Result{}, errChallenge
 	}
 	if r.hold > 0 {
-		if err := pause(ctx, r.hold); err != nil {
+		if err := sleep(ctx, r.hold); err != nil {
 			return agent.Result{}, err
 		}
 	}

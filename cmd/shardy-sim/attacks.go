@@ -7,31 +7,31 @@ import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 type attack struct {
 	name string
 
-	collude bool    // one party controls all attacking workers
-	alone   bool    // cheat even if an honest worker has another replica
-	wake    float64 // stay honest for this fraction of the run
-	calm    bool    // cheat only while the allowance is at least 90% full
-	ripe    bool    // return a wrong first result only from a known worker
-	dear    bool    // cheat only on the 1% of jobs that have 100 times the usual value
-	sees    float64 // fraction of ringers that the attackers recognise
+	collude         bool    // one party controls all attacking workers
+	besideHonest    bool    // cheat even if an honest worker has another replica
+	honestUntil     float64 // stay honest for this fraction of the run
+	onlyWhenFull    bool    // cheat only while the allowance is at least 90% full
+	onlyKnown       bool    // return a wrong first result only from a known worker
+	onlyHighValue   bool    // cheat only on the 1% of jobs that have 100 times the usual value
+	ringerDetection float64 // fraction of ringers that the attackers recognise
 
 	wrong float64 // fraction of wrong results, for attackers that do not collude
 	lazy  bool    // all wrong results are identical
 	drops float64 // fraction of tasks that are never returned
 }
 
-func (a attack) called() string { return a.name }
+func (a attack) label() string { return a.name }
 
 var attacks = []attack{
-	{name: "always", collude: true, alone: true, sees: 0.5},
-	{name: "pairs", collude: true, sees: 0.5},
-	{name: "sleepers", collude: true, wake: 0.3, sees: 0.9},
-	{name: "last strike", collude: true, wake: 0.9, sees: 1},
-	{name: "ripe keys", collude: true, ripe: true, sees: 0.9},
-	{name: "careful", collude: true, calm: true, sees: 1},
-	{name: "valuable", collude: true, dear: true, sees: 1},
-	{name: "patient thief", collude: true, wake: 0.3, calm: true, dear: true, sees: 1},
-	{name: "loud when calm", collude: true, alone: true, calm: true, sees: 1},
+	{name: "always", collude: true, besideHonest: true, ringerDetection: 0.5},
+	{name: "pairs", collude: true, ringerDetection: 0.5},
+	{name: "sleepers", collude: true, honestUntil: 0.3, ringerDetection: 0.9},
+	{name: "last strike", collude: true, honestUntil: 0.9, ringerDetection: 1},
+	{name: "ripe keys", collude: true, onlyKnown: true, ringerDetection: 0.9},
+	{name: "careful", collude: true, onlyWhenFull: true, ringerDetection: 1},
+	{name: "valuable", collude: true, onlyHighValue: true, ringerDetection: 1},
+	{name: "patient thief", collude: true, honestUntil: 0.3, onlyWhenFull: true, onlyHighValue: true, ringerDetection: 1},
+	{name: "loud when calm", collude: true, besideHonest: true, onlyWhenFull: true, ringerDetection: 1},
 	{name: "garbage", wrong: 0.3},
 	{name: "lazy", wrong: 0.3, lazy: true},
 	{name: "flapping", drops: 0.3},
@@ -47,21 +47,21 @@ func attackOf(name string) attack {
 }
 
 // shouldCheat reports whether the colluder m returns the common wrong result for g.
-func (w *world) lies(g *game, mine *machine) bool {
+func (w *world) shouldCheat(g *simJob, m *simWorker) bool {
 	a := &w.attack
 	switch {
-	case g.lied:
+	case g.cheated:
 		return true
-	case float64(w.Jobs) < a.wake*float64(w.total), a.dear && g.value == 1:
+	case float64(w.Jobs) < a.honestUntil*float64(w.total), a.onlyHighValue && g.value == 1:
 		return false
-	case a.calm && !w.calm(g):
+	case a.onlyWhenFull && !w.allowanceFull(g):
 		return false
-	case g.ringer && w.dice.Float64() < a.sees:
+	case g.ringer && w.rng.Float64() < a.ringerDetection:
 		return false
-	case a.alone:
+	case a.besideHonest:
 		return true
 	}
-	if a.ripe && len(g.holders) == 1 && !w.known(mine.key) {
+	if a.onlyKnown && len(g.holders) == 1 && !w.known(m.key) {
 		return false
 	}
 	for _, holder := range g.holders { // These workers hold a replica or have returned one.
@@ -69,15 +69,15 @@ func (w *world) lies(g *game, mine *machine) bool {
 			return false
 		}
 	}
-	return mine.attacks
+	return m.attacks
 }
 
 // allowanceFull reports whether the known workers' account for the job is at least 90% full, or the
 // job has no allowance.
-func (w *world) calm(g *game) bool {
+func (w *world) allowanceFull(g *simJob) bool {
 	if g.state.Policy.GetMaxWrongPerMillion() == 0 {
 		return true
 	}
 	of, full := nameOf(g), w.full(nameOf(g))
-	return w.book.Balance(of, eventv1.Backing_BACKING_KNOWN) >= full.Of(eventv1.Backing_BACKING_KNOWN).Cap*9/10
+	return w.accounts.Balance(of, eventv1.Backing_BACKING_KNOWN) >= full.Of(eventv1.Backing_BACKING_KNOWN).Cap*9/10
 }

@@ -105,12 +105,12 @@ func parse(args []string, errs io.Writer) (config, error) {
 }
 
 // named is a rule or an attack, which flags select by name.
-type named interface{ called() string }
+type named interface{ label() string }
 
 func names[T named](all []T) string {
 	list := make([]string, len(all))
 	for i, x := range all {
-		list[i] = x.called()
+		list[i] = x.label()
 	}
 	return strings.Join(list, ", ")
 }
@@ -122,7 +122,7 @@ func choose[T named](all []T, text string) ([]string, error) {
 	var chosen []string
 	for name := range strings.SplitSeq(text, ",") {
 		name = strings.TrimSpace(name)
-		if !slices.ContainsFunc(all, func(x T) bool { return x.called() == name }) {
+		if !slices.ContainsFunc(all, func(x T) bool { return x.label() == name }) {
 			return nil, fmt.Errorf("%w: %q is not one of: %s", errFlag, name, names(all))
 		}
 		chosen = append(chosen, name)
@@ -132,11 +132,11 @@ func choose[T named](all []T, text string) ([]string, error) {
 
 func run(c config, out io.Writer) error {
 	if c.svg != "" {
-		if err := writable(c.svg); err != nil {
+		if err := checkWritable(c.svg); err != nil {
 			return err
 		}
 	}
-	board := play(c)
+	board := runAll(c)
 	if c.svg != "" {
 		if err := os.WriteFile(c.svg, plot(c, board), 0o644); err != nil {
 			return err
@@ -152,7 +152,7 @@ func run(c config, out io.Writer) error {
 
 // checkWritable creates the file if necessary, so that an unwritable path is reported before the
 // simulation runs.
-func writable(name string) error {
+func checkWritable(name string) error {
 	f, err := os.OpenFile(name, os.O_WRONLY|os.O_CREATE, 0o644)
 	if err != nil {
 		return err

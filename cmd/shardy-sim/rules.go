@@ -11,7 +11,7 @@ type rule struct {
 	edit func(p *eventv1.JobPolicy, maxWrong uint32)
 }
 
-func (r rule) called() string { return r.name }
+func (r rule) label() string { return r.name }
 
 var rules = []rule{
 	{"votes", func(*eventv1.JobPolicy, uint32) {}},
@@ -24,7 +24,7 @@ var rules = []rule{
 }
 
 // policyFor returns the default policy as modified by the named rule.
-func deployed(name string, maxWrong uint32, jobs int) *eventv1.Policy {
+func policyFor(name string, maxWrong uint32, jobs int) *eventv1.Policy {
 	p := policy.Default()
 	p.Allowance = &eventv1.AllowancePolicy{Span: uint64(jobs)}
 	for _, r := range rules {

@@ -25,7 +25,7 @@ func simulate(t *testing.T, args ...string) scoreboard {
 
 // TestAllowanceBoundsWrongResults checks that the allowance holds against every attack, including
 // those that defeat votes alone.
-func TestTheAllowanceHolds(t *testing.T) {
+func TestAllowanceBoundsWrongResults(t *testing.T) {
 	const promised = 20_000
 	b := simulate(t, "-jobs", "2000", "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", "votes,allowance,allowance in turn,known workers")
 	beaten := 0
@@ -74,7 +74,7 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-func TestPicture(t *testing.T) {
+func TestSVGChart(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "wrong.svg")
 	var out, errs bytes.Buffer
 	code := command([]string{"-jobs", "500", "-workers", "20", "-attacks", "always", "-svg", name}, &out, &errs)
@@ -86,7 +86,7 @@ func TestPicture(t *testing.T) {
 
 // TestCheatingDoesNotPay checks that, under an allowance, honest work earns more than any attack,
 // because a wrong result forfeits the payment or the worker's stake.
-func TestLyingDoesNotPay(t *testing.T) {
+func TestCheatingDoesNotPay(t *testing.T) {
 	b := simulate(t, "-ledger", "-jobs", "1500", "-workers", "40", "-share", "0.3", "-rules", "allowance", "-max-wrong-per-million", "2000", "-attacks", "always,pairs,garbage")
 	for _, r := range b.Rows {
 		if r.Fault != "" || r.HonestEarn < 1 || r.HonestEarn > 2 {

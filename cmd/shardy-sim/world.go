@@ -23,11 +23,11 @@ const (
 	inFlight   = 64      // number of concurrently open jobs
 	faultEvery = 100_000 // one in this many honest results is wrong by accident
 	taskUs     = 100_000 // mean duration of a task or a check, in µs
-	dearValue  = 100
+	highValue  = 100
 )
 
 // simWorker is a simulated worker.
-type machine struct {
+type simWorker struct {
 	key     []byte
 	group   string
 	attacks bool
@@ -35,41 +35,41 @@ type machine struct {
 }
 
 func (w *world) known(worker []byte) bool {
-	return w.machines[string(worker)].checks >= allowance.KnownAt
+	return w.workers[string(worker)].checks >= allowance.KnownAt
 }
 
 // simJob is an open job.
-type game struct {
+type simJob struct {
 	state   job.State
 	value   int64
 	ringer  bool
-	lied    bool // the colluders return their common wrong result for this job
-	holders []*machine
+	cheated bool // the colluders return their common wrong result for this job
+	holders []*simWorker
 }
 
 // world is the state of one run: the orchestrator's decision code without its runtime, and the
 // simulated workers and referee. It is used by one goroutine.
 type world struct {
-	dice     *rand.Rand
-	attack   attack
-	policy   *eventv1.Policy
-	ordinary *eventv1.JobPolicy // policy of a job of value 1
-	dear     *eventv1.JobPolicy
-	total    int
+	rng             *rand.Rand
+	attack          attack
+	policy          *eventv1.Policy
+	normalPolicy    *eventv1.JobPolicy // policy of a job of value 1
+	highValuePolicy *eventv1.JobPolicy
+	total           int
 
 	match    *dispatch.Matcher
-	machines map[string]*machine
-	games    map[string]*game
-	book     *allowance.Book
+	workers  map[string]*simWorker
+	jobs     map[string]*simJob
+	accounts *allowance.Book
 	draws    job.Sampler
 	ringers  *ringer.Key
-	money    *money // nil without -ledger
+	ledger   *simLedger // nil without -ledger
 
 	nowUs     int64
-	agenda    agenda
+	queue     eventQueue
 	submitted int
-	fresh     uint64 // counter for unique wrong results and for the order of events
-	fault     error
+	sequence  uint64 // counter for unique wrong results and for the order of events
+	err       error
 	Stats
 }
 
@@ -89,19 +89,19 @@ type Stats struct {
 
 func newWorld(c config, ruleName string, a attack, share float64, seed uint64) *world {
 	w := &world{
-		dice: rand.New(rand.NewPCG(seed, 1)), attack: a, policy: deployed(ruleName, c.maxWrong, c.jobs), total: c.jobs,
-		match: dispatch.New(dispatch.Config{}), machines: map[string]*machine{}, games: map[string]*game{},
+		rng: rand.New(rand.NewPCG(seed, 1)), attack: a, policy: policyFor(ruleName, c.maxWrong, c.jobs), total: c.jobs,
+		match: dispatch.New(dispatch.Config{}), workers: map[string]*simWorker{}, jobs: map[string]*simJob{},
 	}
 	secret := binary.BigEndian.AppendUint64(nil, seed)
-	w.book, w.ringers = allowance.NewBook(w.full), ringer.NewKey(secret)
+	w.accounts, w.ringers = allowance.NewBook(w.full), ringer.NewKey(secret)
 	w.draws = job.Sampler{
-		Book: w.book, Key: allowance.KeyOf(secret, "sim", 1), Opening: 1, Caution: allowance.Caution(w.policy.Allowance), Known: w.known,
+		Book: w.accounts, Key: allowance.KeyOf(secret, "sim", 1), Opening: 1, Caution: allowance.Caution(w.policy.Allowance), Known: w.known,
 	}
 	w.match.UseKey(w.draws.Key, 1)
-	w.ordinary, w.dear = w.policy.Standard, proto.CloneOf(w.policy.Standard)
-	w.dear.Value = dearValue
+	w.normalPolicy, w.highValuePolicy = w.policy.Standard, proto.CloneOf(w.policy.Standard)
+	w.highValuePolicy.Value = highValue
 	attackers := int(share*float64(c.workers) + 0.5)
-	order := w.dice.Perm(c.workers)
+	order := w.rng.Perm(c.workers)
 	var keys []ed25519.PrivateKey
 	for i, at := range order {
 		key := sha256.Sum256(binary.BigEndian.AppendUint64(secret, uint64(i)))
@@ -109,14 +109,14 @@ func newWorld(c config, ruleName string, a attack, share float64, seed uint64) *
 			keys = append(keys, keyOf(secret, uint64(i)))
 			key = [32]byte(keys[i].Public().(ed25519.PublicKey))
 		}
-		m := &machine{key: key[:], group: fmt.Sprint(i), attacks: at < attackers}
-		w.machines[string(m.key)] = m
+		m := &simWorker{key: key[:], group: fmt.Sprint(i), attacks: at < attackers}
+		w.workers[string(m.key)] = m
 		w.match.Ready(dispatch.Worker{
 			Key: m.key, Group: m.group, Tier: 3, MemoryBytes: 1 << 30, ChunkBytes: 1 << 20, MFlops: 1, FuelPerMs: 1, Credits: 1,
 		})
 	}
 	if c.ledger {
-		w.money, w.fault = newMoney(secret, keys)
+		w.ledger, w.err = newSimLedger(secret, keys)
 	}
 	return w
 }
@@ -125,44 +125,44 @@ func (w *world) full(of allowance.Name) allowance.Accounts {
 	return allowance.Promise(of.MaxWrong, w.policy.Allowance, 1, 1)
 }
 
-func nameOf(g *game) allowance.Name { return allowance.NameOf(g.state.Spec, g.state.Policy) }
+func nameOf(g *simJob) allowance.Name { return allowance.NameOf(g.state.Spec, g.state.Policy) }
 
 // run simulates until all jobs are decided.
-func (w *world) play() (Stats, error) {
+func (w *world) run() (Stats, error) {
 	for w.submitted < min(inFlight, w.total) {
 		w.submit()
 	}
-	w.place()
-	for len(w.agenda) > 0 && w.fault == nil {
-		next := heap.Pop(&w.agenda).(appointment)
+	w.dispatchSlots()
+	for len(w.queue) > 0 && w.err == nil {
+		next := heap.Pop(&w.queue).(event)
 		w.nowUs = next.atUs
 		next.do()
-		w.place()
-		if w.money != nil && w.nowUs >= w.money.nextUs && w.fault == nil {
-			w.settle(w.money.block)
+		w.dispatchSlots()
+		if w.ledger != nil && w.nowUs >= w.ledger.nextUs && w.err == nil {
+			w.settle(w.ledger.block)
 		}
 	}
-	if w.money != nil && w.fault == nil {
-		w.settle(w.money.finish)
-		for _, m := range w.machines {
-			w.Income[side(m)] += w.money.gain(m.key)
+	if w.ledger != nil && w.err == nil {
+		w.settle(w.ledger.finish)
+		for _, m := range w.workers {
+			w.Income[side(m)] += w.ledger.gain(m.key)
 		}
 	}
-	if w.fault == nil && w.Jobs < int64(w.total) {
-		w.fault = fmt.Errorf("simulation stalled with %d of %d jobs undecided", int64(w.total)-w.Jobs, w.total)
+	if w.err == nil && w.Jobs < int64(w.total) {
+		w.err = fmt.Errorf("simulation stalled with %d of %d jobs undecided", int64(w.total)-w.Jobs, w.total)
 	}
-	return w.Stats, w.fault
+	return w.Stats, w.err
 }
 
 func (w *world) settle(how func(int64) (int64, error)) {
 	refereed, err := how(w.nowUs)
 	w.Referee += refereed
 	if err != nil {
-		w.fault = err
+		w.err = err
 	}
 }
 
-func side(m *machine) int {
+func side(m *simWorker) int {
 	if m.attacks {
 		return 1
 	}
@@ -172,20 +172,20 @@ func side(m *machine) int {
 // submit opens the next job.
 func (w *world) submit() {
 	w.submitted++
-	g := &game{value: 1}
-	rules := w.ordinary
-	if w.attack.dear && w.dice.IntN(dearValue) == 0 {
-		g.value, rules = dearValue, w.dear
+	g := &simJob{value: 1}
+	rules := w.normalPolicy
+	if w.attack.onlyHighValue && w.rng.IntN(highValue) == 0 {
+		g.value, rules = highValue, w.highValuePolicy
 	}
 	id := fmt.Sprintf("%026d", w.submitted)
 	g.state = job.EntityType.Zero(id)
-	w.games[id] = g
-	w.do(g, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: work, Policy: rules}}})
+	w.jobs[id] = g
+	w.execute(g, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: work, Policy: rules}}})
 }
 
 // execute stands in for the actor runtime. It decides a command, applies the facts and performs the
 // effects.
-func (w *world) do(g *game, cmd *eventv1.Command) {
+func (w *world) execute(g *simJob, cmd *eventv1.Command) {
 	cmd.AtUs = w.nowUs + 1
 	if closing, closes := g.state.Closes(cmd); closes {
 		job.SetDraw(cmd, g.state.Draw(closing, &w.draws))
@@ -197,27 +197,27 @@ func (w *world) do(g *game, cmd *eventv1.Command) {
 		}
 	}
 	if err != nil {
-		w.fault = fmt.Errorf("job %s: %w", g.state.ID, err)
+		w.err = fmt.Errorf("job %s: %w", g.state.ID, err)
 		return
 	}
-	g.state.Book(w.book, d.Facts)
-	w.money.hear(actors.JobAddress(g.state.ID), d.Facts...)
+	g.state.Book(w.accounts, d.Facts)
+	w.ledger.observe(actors.JobAddress(g.state.ID), d.Facts...)
 	for _, e := range append(job.React(g.state, d.Facts), d.Effects...) {
-		w.carryOut(g, e)
+		w.perform(g, e)
 	}
 	if g.state.Phase > job.Open {
-		w.decided(g)
+		w.finishJob(g)
 	}
 }
 
-func (w *world) carryOut(g *game, e actors.Effect) {
+func (w *world) perform(g *simJob, e actors.Effect) {
 	switch e := e.(type) {
 	case actors.Seek:
 		w.match.Seek(e)
 	case actors.Forget:
 		w.match.Forget(e.Job)
 	case actors.CountWork:
-		m := w.machines[string(e.Worker)]
+		m := w.workers[string(e.Worker)]
 		m.checks += e.Delta.GetChecksPassed()
 		if e.Delta.GetContradicted() > 0 {
 			m.checks = 0
@@ -225,10 +225,10 @@ func (w *world) carryOut(g *game, e actors.Effect) {
 	case actors.Referee:
 		w.Referee++
 		if e.Check != nil {
-			w.book.Hold(e.Job, nameOf(g), e.Check.Price, e.Check.Backing)
+			w.accounts.Hold(e.Job, nameOf(g), e.Check.Price, e.Check.Backing)
 		}
-		w.later(taskUs, func() {
-			w.do(g, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
+		w.schedule(taskUs, func() {
+			w.execute(g, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: &eventv1.RecordReferee{
 				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: right, Fuel: 1,
 			}}})
 		})
@@ -236,66 +236,66 @@ func (w *world) carryOut(g *game, e actors.Effect) {
 }
 
 // dispatchSlots assigns waiting slots to workers and schedules their results.
-func (w *world) place() {
+func (w *world) dispatchSlots() {
 	for _, p := range w.match.Match(uint64(w.nowUs), w.nowUs, 1<<20) {
-		g, m := w.games[p.Job], w.machines[string(p.Dispatch.Worker)]
+		g, m := w.jobs[p.Job], w.workers[string(p.Dispatch.Worker)]
 		g.holders = append(g.holders, m)
-		w.later(taskUs/2+w.dice.Int64N(taskUs), func() { w.answer(g, p.Slot, m) })
+		w.schedule(taskUs/2+w.rng.Int64N(taskUs), func() { w.finishTask(g, p.Slot, m) })
 	}
 }
 
 // finishTask records a worker's result, or requests another worker if the task was dropped.
-func (w *world) answer(g *game, slot uint32, m *machine) {
-	drops := m.attacks && w.attack.drops > 0 && w.dice.Float64() < w.attack.drops
+func (w *world) finishTask(g *simJob, slot uint32, m *simWorker) {
+	drops := m.attacks && w.attack.drops > 0 && w.rng.Float64() < w.attack.drops
 	w.match.Release(actors.Release{Job: g.state.ID, Holder: actors.Holder{Slot: slot, Worker: m.key, Group: m.group}, Returned: !drops})
 	if g.state.Phase != job.Open {
 		return
 	}
 	if drops {
-		g.holders = slices.DeleteFunc(g.holders, func(x *machine) bool { return x == m })
-		w.do(g, &eventv1.Command{Kind: &eventv1.Command_ReseekSlot{ReseekSlot: &eventv1.ReseekSlot{Slot: slot, Excluded: [][]byte{m.key}}}})
+		g.holders = slices.DeleteFunc(g.holders, func(x *simWorker) bool { return x == m })
+		w.execute(g, &eventv1.Command{Kind: &eventv1.Command_ReseekSlot{ReseekSlot: &eventv1.ReseekSlot{Slot: slot, Excluded: [][]byte{m.key}}}})
 		return
 	}
 	w.Executions++
 	w.Given[side(m)]++
 	output := w.output(g, m)
-	w.money.result(g.state.ID, slot, m.key, output)
-	w.do(g, &eventv1.Command{Kind: &eventv1.Command_RecordReplica{RecordReplica: &eventv1.RecordReplica{
+	w.ledger.recordResult(g.state.ID, slot, m.key, output)
+	w.execute(g, &eventv1.Command{Kind: &eventv1.Command_RecordReplica{RecordReplica: &eventv1.RecordReplica{
 		Slot: slot, Attempt: 1, Worker: m.key, Group: m.group, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: output, Fuel: 1,
 	}}})
 }
 
-func (w *world) output(g *game, m *machine) *eventv1.BlobRef {
+func (w *world) output(g *simJob, m *simWorker) *eventv1.BlobRef {
 	switch {
 	case m.attacks && w.attack.collude:
-		if w.lies(g, m) {
-			g.lied = true
+		if w.shouldCheat(g, m) {
+			g.cheated = true
 			return common
 		}
-	case m.attacks && w.dice.Float64() < w.attack.wrong:
+	case m.attacks && w.rng.Float64() < w.attack.wrong:
 		if w.attack.lazy {
 			return common
 		}
 		return w.unique()
 	}
-	if w.dice.IntN(faultEvery) == 0 {
+	if w.rng.IntN(faultEvery) == 0 {
 		return w.unique()
 	}
 	return right
 }
 
 func (w *world) unique() *eventv1.BlobRef {
-	w.fresh++
-	return blob(fmt.Sprint("wrong ", w.fresh))
+	w.sequence++
+	return blob(fmt.Sprint("wrong ", w.sequence))
 }
 
 // finishJob counts a job's outcome, issues a ringer if the job is selected for one, and submits the
 // next job.
-func (w *world) decided(g *game) {
-	delete(w.games, g.state.ID)
+func (w *world) finishJob(g *simJob) {
+	delete(w.jobs, g.state.ID)
 	for _, n := range contradicted(&g.state) {
 		r := &g.state.Slots[n-g.state.First].Result
-		switch attacks := w.machines[string(r.Worker)].attacks; {
+		switch attacks := w.workers[string(r.Worker)].attacks; {
 		case attacks && r.Output != right:
 			w.Caught++
 		case !attacks && r.Output == right:
@@ -313,7 +313,7 @@ func (w *world) decided(g *game) {
 		w.Wrong += g.value
 	}
 	if ringer.Fits(&g.state) && w.ringers.Chooses(g.state.ID, w.policy.RingerPerMillion) {
-		w.test(g)
+		w.issueRinger(g)
 	}
 	if w.submitted < w.total {
 		w.submit()
@@ -328,15 +328,15 @@ func contradicted(s *job.State) []uint32 {
 }
 
 // issueRinger submits a verified job again as a ringer.
-func (w *world) test(g *game) {
+func (w *world) issueRinger(g *simJob) {
 	again, err := w.ringers.Of(&g.state, w.policy)
 	if err != nil {
-		w.fault = err
+		w.err = err
 		return
 	}
-	t := &game{state: job.EntityType.Zero(again.ID), value: 1, ringer: true}
-	w.games[again.ID] = t
-	w.do(t, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
+	t := &simJob{state: job.EntityType.Zero(again.ID), value: 1, ringer: true}
+	w.jobs[again.ID] = t
+	w.execute(t, &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: again.Submit}})
 }
 
 // The correct result, the wrong result on which colluders agree, and the spec of every job.
@@ -353,29 +353,29 @@ func blob(text string) *eventv1.BlobRef {
 
 // event is an action scheduled in virtual time. Events with the same time run in the order in which
 // they were scheduled.
-type appointment struct {
+type event struct {
 	atUs int64
 	n    uint64
 	do   func()
 }
 
-type agenda []appointment
+type eventQueue []event
 
-func (w *world) later(us int64, do func()) {
-	w.fresh++
-	heap.Push(&w.agenda, appointment{w.nowUs + us, w.fresh, do})
+func (w *world) schedule(us int64, do func()) {
+	w.sequence++
+	heap.Push(&w.queue, event{w.nowUs + us, w.sequence, do})
 }
 
-func (a agenda) Len() int { return len(a) }
-func (a agenda) Less(i, j int) bool {
+func (a eventQueue) Len() int { return len(a) }
+func (a eventQueue) Less(i, j int) bool {
 	return a[i].atUs < a[j].atUs || a[i].atUs == a[j].atUs && a[i].n < a[j].n
 }
-func (a agenda) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
-func (a *agenda) Push(x any)   { *a = append(*a, x.(appointment)) }
-func (a *agenda) Pop() any {
+func (a eventQueue) Swap(i, j int) { a[i], a[j] = a[j], a[i] }
+func (a *eventQueue) Push(x any)   { *a = append(*a, x.(event)) }
+func (a *eventQueue) Pop() any {
 	last := len(*a) - 1
 	x := (*a)[last]
-	(*a)[last] = appointment{}
+	(*a)[last] = event{}
 	*a = (*a)[:last]
 	return x
 }

@@ -11,11 +11,11 @@ import (
 
 // scoreboard is the result of a simulation. The rows depend only on the flags; the timings vary.
 type scoreboard struct {
-	Rows       []row   `json:"rows"`
-	Seconds    float64 `json:"seconds"`
-	JobsPerS   float64 `json:"jobs_per_s"` // per CPU core
-	TotalJobs  int64   `json:"jobs"`
-	processors int
+	Rows      []row   `json:"rows"`
+	Seconds   float64 `json:"seconds"`
+	JobsPerS  float64 `json:"jobs_per_s"` // per CPU core
+	TotalJobs int64   `json:"jobs"`
+	cpus      int
 }
 
 // row is the result of one rule against one attack, averaged over the seeds.
@@ -38,7 +38,7 @@ type row struct {
 }
 
 // runAll runs every configured combination of rule, share and attack, c.parallel at a time.
-func play(c config) scoreboard {
+func runAll(c config) scoreboard {
 	var board scoreboard
 	for _, r := range c.rules {
 		for _, share := range c.shares {
@@ -52,13 +52,13 @@ func play(c config) scoreboard {
 	}
 	begun := time.Now()
 	var all sync.WaitGroup
-	turns := make(chan struct{}, c.parallel)
+	slots := make(chan struct{}, c.parallel)
 	var mu sync.Mutex
 	for i := range board.Rows {
-		turns <- struct{}{}
+		slots <- struct{}{}
 		all.Go(func() {
-			defer func() { <-turns }()
-			jobs := board.Rows[i].play(c)
+			defer func() { <-slots }()
+			jobs := board.Rows[i].run(c)
 			mu.Lock()
 			defer mu.Unlock()
 			board.TotalJobs += jobs
@@ -66,17 +66,17 @@ func play(c config) scoreboard {
 	}
 	all.Wait()
 	board.Seconds = time.Since(begun).Seconds()
-	board.processors = min(c.parallel, len(board.Rows))
-	board.JobsPerS = float64(board.TotalJobs) / board.Seconds / float64(board.processors)
+	board.cpus = min(c.parallel, len(board.Rows))
+	board.JobsPerS = float64(board.TotalJobs) / board.Seconds / float64(board.cpus)
 	return board
 }
 
-func (r *row) play(c config) (jobs int64) {
+func (r *row) run(c config) (jobs int64) {
 	if r.Share == 0 {
 		r.Attack = "-"
 	}
 	for seed := range uint64(c.seeds) {
-		s, err := newWorld(c, r.Rule, attackOf(r.Attack), r.Share, c.seed+seed).play()
+		s, err := newWorld(c, r.Rule, attackOf(r.Attack), r.Share, c.seed+seed).run()
 		if err != nil {
 			r.Fault = err.Error()
 			return jobs

@@ -9,10 +9,10 @@ import (
 )
 
 // metrics is the JSON result of one run. The field names match those of the ceiling.
-type figures map[string]any
+type metrics map[string]any
 
 // print writes f as one line of JSON.
-func (f figures) print(w io.Writer) error {
+func (f metrics) print(w io.Writer) error {
 	line, err := json.Marshal(f)
 	if err != nil {
 		return fmt.Errorf("encode result: %w", err)
@@ -22,7 +22,7 @@ func (f figures) print(w io.Writer) error {
 }
 
 // percentiles sorts ms and adds its percentiles and its maximum to f. They are -1 if ms is empty.
-func (f figures) percentiles(ms []float64) {
+func (f metrics) percentiles(ms []float64) {
 	slices.Sort(ms)
 	for _, p := range []struct {
 		name string
@@ -57,7 +57,7 @@ func ratio(a, b float64) float64 {
 }
 
 // costs adds the resources used between two samples, normalised by the number of jobs or by time.
-func (f figures) costs(before, after map[string]usage, m0, m1 machine, jobs int, seconds float64) {
+func (f metrics) costs(before, after map[string]usage, m0, m1 machine, jobs int, seconds float64) {
 	thousands := float64(jobs) / 1000
 	perGroup := make(map[string]float64, len(after))
 	var own, server, written float64
@@ -82,7 +82,7 @@ func (f figures) costs(before, after map[string]usage, m0, m1 machine, jobs int,
 }
 
 // sizes adds the memory use of each process group.
-func (f figures) sizes(m *meter) {
+func (f metrics) sizes(m *meter) {
 	pss, rss := m.pss(), m.rss()
 	f["pss_mib"], f["rss_mib"] = pss, rss
 	f["pss_server_mib"], f["rss_server_mib"] = pss[serverGroup], rss[serverGroup]

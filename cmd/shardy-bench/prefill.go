@@ -9,20 +9,20 @@ import (
 
 // prefillBatch is the maximum number of jobs per load during prefill. It bounds memory, because a
 // load keeps all of its jobs.
-const pastPart = 500_000
+const prefillBatch = 500_000
 
 // prefill runs the given number of jobs to completion, and then stops the workers.
-func (d *deployment) makePast(ctx context.Context, jobs int) error {
+func (d *deployment) prefill(ctx context.Context, jobs int) error {
 	if err := d.startWorkers(ctx, workerProcesses); err != nil {
 		return err
 	}
 	defer d.stopWorkers()
-	for done := 0; done < jobs; done += pastPart {
-		n, begun := min(jobs-done, pastPart), time.Now()
+	for done := 0; done < jobs; done += prefillBatch {
+		n, begun := min(jobs-done, prefillBatch), time.Now()
 		part, end := context.WithCancel(ctx)
 		l, err := d.client.streamed(part)
 		if err == nil {
-			err = l.many(part, n, d.cfg.window, true)
+			err = l.submitMany(part, n, d.cfg.window, true)
 		}
 		if end(); err != nil {
 			return err

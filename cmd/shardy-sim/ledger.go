@@ -28,10 +28,10 @@ const (
 
 // simLedger is a ledger with one operator, which pays and slashes through the real settlement code.
 // The methods observe and recordResult do nothing on a nil *simLedger.
-type money struct {
+type simLedger struct {
 	operator ed25519.PrivateKey
 	keys     map[string]ed25519.PrivateKey // by the worker's public key
-	book     *settle.Settler
+	settler  *settle.Settler
 	state    ledger.State
 	at       events.Position
 	right    [32]byte // checksum of the correct result
@@ -46,8 +46,8 @@ func keyOf(secret []byte, n uint64) ed25519.PrivateKey {
 	return ed25519.NewKeyFromSeed(seed)
 }
 
-func newMoney(secret []byte, workers []ed25519.PrivateKey) (*money, error) {
-	m := &money{operator: keyOf(secret, 1<<63), keys: map[string]ed25519.PrivateKey{}}
+func newSimLedger(secret []byte, workers []ed25519.PrivateKey) (*simLedger, error) {
+	m := &simLedger{operator: keyOf(secret, 1<<63), keys: map[string]ed25519.PrivateKey{}}
 	m.right = proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, 1, [32]byte(right.Sha256))
 	sender := m.operator.Public().(ed25519.PublicKey)
 	p := ledger.DefaultParams()
@@ -67,24 +67,24 @@ func newMoney(secret []byte, workers []ed25519.PrivateKey) (*money, error) {
 	if m.state, _, err = ledger.Genesis(b); err != nil {
 		return nil, err
 	}
-	m.book, err = settle.New(settle.Config{
+	m.settler, err = settle.New(settle.Config{
 		Chain: chain, Sender: sender, Prices: settle.Schedule{PerMegafuel: 10, Least: price}, BonusPpm: p.StakeBonusPpm,
 	})
 	return m, err
 }
 
-func (m *money) hear(to actors.Address, facts ...events.Fact) {
+func (m *simLedger) observe(to actors.Address, facts ...events.Fact) {
 	if m == nil {
 		return
 	}
 	for _, f := range facts {
 		m.at++
-		m.book.Hear(m.at, to.Stream(), f)
+		m.settler.Hear(m.at, to.Stream(), f)
 	}
 }
 
 // recordResult signs a worker's result and passes its facts to the settler.
-func (m *money) result(job string, slot uint32, worker []byte, output *eventv1.BlobRef) {
+func (m *simLedger) recordResult(job string, slot uint32, worker []byte, output *eventv1.BlobRef) {
 	if m == nil {
 		return
 	}
@@ -92,21 +92,21 @@ func (m *money) result(job string, slot uint32, worker []byte, output *eventv1.B
 		Job: job, Slot: slot, Token: 1, Module: [32]byte(work.Module), Input: [32]byte(work.Input.Sha256),
 		Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 1, Output: [32]byte(output.Sha256),
 	}.Sign(m.keys[string(worker)])
-	m.hear(actors.SlotAddress(job, slot), &eventv1.AssignmentDispatched{Attempt: 1, Worker: worker, Token: 1},
+	m.observe(actors.SlotAddress(job, slot), &eventv1.AssignmentDispatched{Attempt: 1, Worker: worker, Token: 1},
 		&eventv1.ResultReturned{Attempt: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: output, Fuel: 1, Attestation: signed})
 }
 
 // block settles the verdicts since the previous block, and returns the number of referee runs that
 // this required.
-func (m *money) block(nowUs int64) (refereed int64, err error) {
+func (m *simLedger) block(nowUs int64) (refereed int64, err error) {
 	m.nextUs = nowUs + blockUs
-	for _, d := range m.book.Doubts(confirms) {
-		m.book.Confirm(d.Job, m.right)
+	for _, d := range m.settler.Doubts(confirms) {
+		m.settler.Confirm(d.Job, m.right)
 		refereed++
 	}
-	m.book.Seal()
+	m.settler.Seal()
 	var pool []ledger.Checked
-	for _, body := range m.book.Sent() {
+	for _, body := range m.settler.Sent() {
 		b, err := proto.Marshal(seal.SignTransaction(body, m.operator))
 		if err != nil {
 			return refereed, err
@@ -122,18 +122,18 @@ func (m *money) block(nowUs int64) (refereed int64, err error) {
 		return refereed, err
 	}
 	m.state = next.State
-	if refused := m.book.Committed(m.state.Height(), next.Receipts); len(refused) > 0 {
+	if refused := m.settler.Committed(m.state.Height(), next.Receipts); len(refused) > 0 {
 		return refereed, fmt.Errorf("the ledger refused job %s: %s", refused[0].Job, refused[0].Detail)
 	}
 	return refereed, nil
 }
 
 // finish produces blocks until all verdicts are settled.
-func (m *money) finish(nowUs int64) (refereed int64, err error) {
+func (m *simLedger) finish(nowUs int64) (refereed int64, err error) {
 	for {
 		n, err := m.block(nowUs)
 		refereed += n
-		if _, waiting, sent := m.book.Open(); err != nil || waiting+sent == 0 {
+		if _, waiting, sent := m.settler.Open(); err != nil || waiting+sent == 0 {
 			return refereed, err
 		}
 		nowUs += blockUs
@@ -141,7 +141,7 @@ func (m *money) finish(nowUs int64) (refereed int64, err error) {
 }
 
 // gain returns a worker's net income since genesis, in units of the replica price.
-func (m *money) gain(worker []byte) float64 {
+func (m *simLedger) gain(worker []byte) float64 {
 	a, _ := m.state.Account(worker)
 	return (float64(a.GetBalance()) + float64(a.GetStake()) - workerStake) / price
 }
