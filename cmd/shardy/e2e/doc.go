@@ -1,8 +1,18 @@
-// Package e2e tries the whole product as its users meet it: the built binary, real processes, real sockets, a log on
-// disk; and what may happen to them.
+// Package e2e holds the end-to-end tests. They run the built binary as real processes, with real
+// sockets and a log on disk, and inject faults into them.
 //
-// What lives here: single (one orchestrator and its workers, by the commands that people use), demo (the shows), faults
-// (kill -9, silent networks, full disks, a log server that dies), cluster (several processes on one log), federation (several operators on one ledger), released
-// (folders that a release stored), and site, which they share. They take minutes, so -short leaves them out; each test
-// prints the seed of what it drew. No package needs more than three minutes on two quiet processors.
+// The tests are in these packages:
+//
+//   - single: one orchestrator and its workers, driven through the command line.
+//   - demo: the demo command in each of its modes.
+//   - faults: kill -9, silent networks, full disks and log server crashes.
+//   - cluster: several orchestrator processes that share one log.
+//   - federation: several operators that share one ledger.
+//   - tab: browser tabs as workers.
+//   - released: data directories written by a released version.
+//   - site: the support code that the other packages share.
+//
+// The -short flag skips all of these tests and builds no binary. A normal run includes the quick
+// tests and representative fault tests with few rounds. SHARDY_SOAK=1 runs every test at full size.
+// A randomised test logs its seed, and the -seed flag repeats its random choices.
 package e2e

@@ -13,7 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 )
 
-// load is a stream of jobs and a pipeline that go on while something happens to the processes.
+// load is a stream of jobs and a pipeline that run while a test injects faults.
 type load struct {
 	cluster  *testCluster
 	tasks    []*site.Task
@@ -33,7 +33,8 @@ func (c *testCluster) startLoad(t *testing.T, batches int) *load {
 	return l
 }
 
-// done waits until everything is verified, stops all processes, and holds the log against what was asked for.
+// finish waits until all work is verified, stops the cluster, and compares the log with the
+// submitted work.
 func (l *load) finish() *site.History {
 	c := l.cluster
 	c.Helper()
@@ -51,14 +52,15 @@ func (l *load) finish() *site.History {
 	if h.Pipelines[l.pipeline] != 1 {
 		c.Errorf("the pipeline completed %d times", h.Pipelines[l.pipeline])
 	}
-	c.Logf("records %v", h.Counts)
+	c.Logf("event counts: %v", h.Counts)
 	return h
 }
 
-// TestProcessesDieAndFreeze kills and freezes one process after another, at moments that the dice choose.
+// TestMembersKilledAndPaused kills or pauses random members, one at a time and at random moments.
 func TestMembersKilledAndPaused(t *testing.T) { killAndPauseMembers(t, false, 6) }
 
-// TestProcessesDieAndFreezeOnAPlainLog does so on a log that cannot refuse what a process writes late.
+// TestMembersKilledAndPausedOnPlainLog is like TestMembersKilledAndPaused, but uses a log without
+// fencing, which cannot reject a former owner's late writes.
 func TestMembersKilledAndPausedOnPlainLog(t *testing.T) { killAndPauseMembers(t, true, 4) }
 
 func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
@@ -72,19 +74,19 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 		x := c.nodes[rng.IntN(len(c.nodes))]
 		switch {
 		case round == 3:
-			t.Logf("%s stands still for 15 s", x.name)
+			t.Logf("pausing %s for 15 s", x.name)
 			x.Signal(syscall.SIGSTOP)
 			time.Sleep(15 * time.Second)
 			x.Signal(syscall.SIGCONT)
 		case rng.IntN(2) == 0:
 			pause := time.Duration(rng.IntN(5000)) * time.Millisecond
-			t.Logf("%s stands still for %s", x.name, pause)
+			t.Logf("pausing %s for %s", x.name, pause)
 			x.Signal(syscall.SIGSTOP)
 			time.Sleep(pause)
 			x.Signal(syscall.SIGCONT)
 		default:
 			pause := time.Duration(rng.IntN(2000)) * time.Millisecond
-			t.Logf("%s is killed, and started %s later", x.name, pause)
+			t.Logf("killing %s and restarting it after %s", x.name, pause)
 			x.Kill()
 			time.Sleep(pause)
 			c.startNode(x)
@@ -93,7 +95,8 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 	l.finish()
 }
 
-// TestRollingRestart restarts every process in turn. Clients and workers notice nothing but the way.
+// TestRollingRestart restarts each member in turn. Clients and workers switch to other members, and
+// no call fails. It also checks that a member name cannot be used twice.
 func TestRollingRestart(t *testing.T) {
 	c := startCluster(t, 3, false)
 	c.startWorkers(3)
@@ -102,7 +105,7 @@ func TestRollingRestart(t *testing.T) {
 	duplicate.addr = "127.0.0.1:0"
 	r := site.Command(t, nil, append([]string{"serve", "--node", duplicate.name, "--data-dir", t.TempDir(), "--listen", duplicate.addr}, duplicate.flags...)...)
 	if r.Code == 0 || !strings.Contains(r.ErrOut, "another process of the cluster has this name") {
-		t.Errorf("a second %s: exit %d\n%s", duplicate.name, r.Code, r.ErrOut)
+		t.Errorf("starting a second member named %s: exit %d, want a duplicate name error\n%s", duplicate.name, r.Code, r.ErrOut)
 	}
 
 	l := c.startLoad(t, 60)
@@ -113,7 +116,7 @@ func TestRollingRestart(t *testing.T) {
 			t.Errorf("%s: %v", x.name, err)
 		}
 		cancel()
-		t.Logf("%s ended after %s", x.name, time.Since(begin).Round(time.Millisecond))
+		t.Logf("%s stopped after %s", x.name, time.Since(begin).Round(time.Millisecond))
 		c.startNode(x)
 		c.awaitFullMembership()
 	}
@@ -122,12 +125,13 @@ func TestRollingRestart(t *testing.T) {
 	}
 	h := l.finish()
 	if n := h.Counts["MemberLost"]; n > 0 {
-		t.Errorf("%d processes that ended in order were taken for dead", n)
+		t.Errorf("%d members were declared lost although they shut down gracefully", n)
 	}
 }
 
-// TestCuts: two processes that do not hear each other but both reach the log, and one that does not reach the log. One of
-// the two leaves and comes back; nothing is decided twice.
+// TestNetworkPartitions first partitions two members from each other while both can reach the log,
+// and then cuts one of them off from the log. In each case one member leaves the cluster and
+// rejoins after the partition heals. No job may be decided twice.
 func TestNetworkPartitions(t *testing.T) {
 	c := newCluster(t, false)
 	toLog, err := relay.Start(c.logAddr)
@@ -151,7 +155,7 @@ func TestNetworkPartitions(t *testing.T) {
 	for _, r := range relays {
 		r.Freeze()
 	}
-	c.Poll("one has left", func() bool {
+	c.Poll("one member has left", func() bool {
 		names, _ := first.members(t.Context())
 		return len(names) == 1
 	})
@@ -161,7 +165,7 @@ func TestNetworkPartitions(t *testing.T) {
 	c.awaitFullMembership()
 
 	toLog.Freeze()
-	c.Poll("the one without a log was given up", func() bool {
+	c.Poll("the member that cannot reach the log is removed", func() bool {
 		names, _ := first.members(t.Context())
 		return slices.Equal(names, []string{first.name})
 	})
@@ -170,7 +174,8 @@ func TestNetworkPartitions(t *testing.T) {
 	l.finish()
 }
 
-// TestTheLogServerIsRestarted: everything waits, nobody is taken for dead, nothing is lost.
+// TestLogServerRestart kills and restarts the log server. The members must wait for it without
+// declaring each other lost, and no work may be lost.
 func TestLogServerRestart(t *testing.T) {
 	c := startCluster(t, 3, false)
 	c.startWorkers(3)
@@ -183,6 +188,6 @@ func TestLogServerRestart(t *testing.T) {
 	}
 	h := l.finish()
 	if n := h.Counts["MemberLost"]; n > 0 {
-		t.Errorf("%d processes were taken for dead while nobody had a log", n)
+		t.Errorf("%d members were declared lost while the log server was down", n)
 	}
 }

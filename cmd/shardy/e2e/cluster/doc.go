@@ -1,3 +1,4 @@
-// Package cluster tries one orchestrator that runs as several processes on one log: they are killed, frozen, cut off from
-// each other and from the log, and restarted in turn, while clients and workers go on.
+// Package cluster tests an orchestrator that runs as several processes on one log. The members are
+// killed, paused, partitioned from each other and from the log, and restarted one by one, while
+// clients and workers keep running.
 package cluster

@@ -9,8 +9,9 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestMemberWithoutLogHandsOverItsWorkers cuts the member that has all workers off from the log. The work must finish during
-// the cut, and the member must get its share of the workers back afterwards.
+// TestMemberWithoutLogHandsOverItsWorkers partitions the member that has all the workers from the
+// log. The work must finish during the partition, and the member must get its share of the workers
+// back afterwards.
 func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
 	c := newCluster(t, false)
 	toLog, err := relay.Start(c.logAddr)
@@ -24,10 +25,10 @@ func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
 
 	toLog.Freeze()
 	c.Poll("the member reports that it is not ready", func() bool { return !cut.ready(t) })
-	c.Poll("all workers are at the other member", func() bool { return healthy.workers(t) == 3 })
+	c.Poll("all workers are connected to the other member", func() bool { return healthy.workers(t) == 3 })
 	status := c.Shardy("--address", "http://"+cut.addr, "cluster", "status")
 	if !strings.Contains(status.Out, "cannot reach the log") || !strings.Contains(status.Out, "currently not a member") {
-		t.Errorf("cluster status at the member without a log:\n%s%s", status.Out, status.ErrOut)
+		t.Errorf("unexpected cluster status from the member that cannot reach the log:\n%s%s", status.Out, status.ErrOut)
 	}
 	c.AwaitPipeline(l.pipeline)
 
@@ -46,7 +47,7 @@ func (x *node) ready(t *testing.T) bool {
 	return res.StatusCode == http.StatusOK
 }
 
-// workers is the number of workers that are connected to the process, by its own account.
+// workers returns the number of connected workers that the member reports for itself.
 func (x *node) workers(t *testing.T) uint32 {
 	t.Helper()
 	res, err := x.cluster.GetCluster(t.Context(), &operatorv1.GetClusterRequest{})

@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// TestALeanProcess asks a process that keeps no lists for everything that is made of them, also when nobody else is there.
+// TestLeanMember sends queries that need the read model to a lean member, which keeps none. They
+// succeed while a full member is running and fail with a clear error afterwards.
 func TestLeanMember(t *testing.T) {
 	tc := newCluster(t, false)
 	full, lean := tc.addNode(), tc.addNode("--lean")
@@ -34,11 +35,11 @@ func TestLeanMember(t *testing.T) {
 		{"", []string{"dlq", "list"}},
 	} {
 		if r := runOnLean(c.args...); r.Code != 0 || !strings.Contains(r.Out, c.want) {
-			t.Errorf("%q: exit %d, no %q in\n%s%s", c.args, r.Code, c.want, r.Out, r.ErrOut)
+			t.Errorf("%q: exit %d, want 0 and output containing %q\n%s%s", c.args, r.Code, c.want, r.Out, r.ErrOut)
 		}
 	}
 	for page, want := range map[string]string{"/": "<html", "/checkpoint": "\n"} {
-		tc.Poll(page, func() bool { // the first checkpoint is signed some time after the first record
+		tc.Poll(page, func() bool { // The first checkpoint is signed some time after the first record.
 			res, err := http.Get("http://" + lean.addr + page)
 			tc.Must(err)
 			text, err := io.ReadAll(res.Body)
@@ -49,15 +50,15 @@ func TestLeanMember(t *testing.T) {
 	}
 
 	full.Kill()
-	tc.Poll("the lean one is alone", func() bool {
+	tc.Poll("only the lean member remains", func() bool {
 		names, _ := lean.members(t.Context())
 		return len(names) == 1
 	})
 	if r := runOnLean("job", "list"); r.Code == 0 || !strings.Contains(r.ErrOut, "no other cluster member is available to serve lists") {
-		t.Errorf("without a keeper: exit %d\n%s", r.Code, r.ErrOut)
+		t.Errorf("job list without a full member: exit %d, want an error that names the cause\n%s", r.Code, r.ErrOut)
 	}
 	if r := runOnLean("job", "describe", tasks[0].ID); r.Code != 0 {
-		t.Errorf("a job needs no keeper: exit %d\n%s", r.Code, r.ErrOut)
+		t.Errorf("job describe without a full member: exit %d, want 0\n%s", r.Code, r.ErrOut)
 	}
 	tc.startNode(full)
 	tc.awaitFullMembership()

@@ -53,10 +53,10 @@ func TestUploadOwnershipIsVisibleOnEveryMember(t *testing.T) {
 			return res.Jobs[0]
 		}
 		if job := submit(name); job.Code != 0 {
-			t.Errorf("%s's own content on the other member: %v", name, job)
+			t.Errorf("%s could not use its own upload on the other member: %v", name, job)
 		}
 		if job := submit([]string{"bob", "ann"}[i]); connect.Code(job.Code) != connect.CodeFailedPrecondition {
-			t.Errorf("%s's content, named by another tenant: %v", name, job)
+			t.Errorf("another tenant submitted %s's upload: got %v, want FailedPrecondition", name, job)
 		}
 	}
 	c.stopAndCheck()

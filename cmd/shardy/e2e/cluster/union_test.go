@@ -19,19 +19,22 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// union is an orchestrator of several processes. Its clients go to the next process when one does not answer, as those of
-// the command line do.
+// testCluster is an orchestrator that consists of several processes, together with their log
+// server. Like the command line, its API clients fail over to the next member when one does not
+// respond.
 type testCluster struct {
 	*site.Site
 	nodes      []*node
 	log        *process.Process
 	logAddr    string
-	logDataDir string // of the log server
-	plain      bool   // its log offers only what EventStoreDB does: no conditions on other streams
-	transport  *failoverTransport
+	logDataDir string // the log server's data directory
+	// The log offers only EventStoreDB's features, so an append cannot be conditional on another
+	// stream.
+	plain     bool
+	transport *failoverTransport
 }
 
-// node is one process, with an address that stays.
+// node is a member process with a fixed address.
 type node struct {
 	*process.Process
 	name, addr string
@@ -39,7 +42,7 @@ type node struct {
 	cluster    operatorv1connect.ClusterServiceClient
 }
 
-// open starts a log server and n processes that share its log.
+// startCluster starts a log server and n members that share its log.
 func startCluster(t *testing.T, n int, plain bool) *testCluster {
 	t.Helper()
 	c := newCluster(t, plain)
@@ -59,7 +62,7 @@ func newCluster(t *testing.T, plain bool) *testCluster {
 	return c
 }
 
-// add plans one more process.
+// addNode configures another member without starting it.
 func (c *testCluster) addNode(flags ...string) *node {
 	x := &node{name: fmt.Sprintf("node-%c", 'a'+len(c.nodes)), addr: site.FreeAddress(c)}
 	x.flags = append([]string{
@@ -82,7 +85,7 @@ func (c *testCluster) start() {
 	c.UseHTTPClient(&http.Client{Transport: c.transport})
 }
 
-// run starts a process, at the same address each time.
+// startNode starts a member. Its address is the same on every start.
 func (c *testCluster) startNode(x *node) {
 	c.Helper()
 	address := filepath.Join(c.LogDir, x.name+".address")
@@ -99,7 +102,7 @@ func (c *testCluster) startNode(x *node) {
 	x.cluster = operatorv1connect.NewClusterServiceClient(http.DefaultClient, "http://"+x.addr)
 }
 
-// runLog starts the log server, at the same address each time.
+// startLogServer starts the log server. Its address is the same on every start.
 func (c *testCluster) startLogServer() {
 	c.Helper()
 	address := filepath.Join(c.LogDir, "log-address")
@@ -114,7 +117,8 @@ func (c *testCluster) startLogServer() {
 	}
 }
 
-// members are those that a process sees, and whether it is one itself.
+// members returns the names of the members that x knows, and whether x is currently a member
+// itself.
 func (x *node) members(ctx context.Context) (names []string, self bool) {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
@@ -128,10 +132,10 @@ func (x *node) members(ctx context.Context) (names []string, self bool) {
 	return names, res.Member
 }
 
-// whole waits until every process sees all as members.
+// awaitFullMembership waits until every process reports all processes as members.
 func (c *testCluster) awaitFullMembership() {
 	c.Helper()
-	c.Poll("all are members", func() bool {
+	c.Poll("all processes are members", func() bool {
 		for _, x := range c.nodes {
 			if names, self := x.members(c.Context()); !self || len(names) != len(c.nodes) {
 				return false
@@ -141,7 +145,7 @@ func (c *testCluster) awaitFullMembership() {
 	})
 }
 
-// crew starts workers, spread over the processes, and waits for their admission.
+// startWorkers starts n workers, spread over the members, and waits until they are admitted.
 func (c *testCluster) startWorkers(n int, args ...string) (all []*site.Worker) {
 	c.Helper()
 	for i := range n {
@@ -151,17 +155,17 @@ func (c *testCluster) startWorkers(n int, args ...string) (all []*site.Worker) {
 	return all
 }
 
-// end stops everything and reads what the log says of it all.
+// stopAndCheck stops the members and the log server, audits the log and returns its history.
 func (c *testCluster) stopAndCheck() *site.History {
 	c.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context()), site.Timeout(30*time.Second))
 	defer cancel()
 	for _, x := range c.nodes {
 		if err := x.Stop(ctx); err != nil {
-			c.Errorf("stop of %s: %v", x.name, err)
+			c.Errorf("stopping %s: %v", x.name, err)
 		}
 	}
-	if c.plain { // what its replay may find depends on what the log can do
+	if c.plain { // Replay through the server, because the acceptable findings depend on the log's capabilities.
 		r := c.Shardy("audit", "replay", "--log", "esdb://"+c.logAddr+"?tls=false", "--json")
 		if r.Code != 0 {
 			c.Errorf("audit replay: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
@@ -169,7 +173,7 @@ func (c *testCluster) stopAndCheck() *site.History {
 		c.Log(r.Out)
 	}
 	if err := c.log.Stop(ctx); err != nil {
-		c.Errorf("stop of the log server: %v", err)
+		c.Errorf("stopping the log server: %v", err)
 	}
 	logSite := *c.Site
 	logSite.Dir = c.logDataDir
@@ -179,12 +183,13 @@ func (c *testCluster) stopAndCheck() *site.History {
 	return logSite.ReadHistory()
 }
 
-// way leads clients to a process that answers.
+// failoverTransport sends each request to the current member, and moves on to the next member if
+// that one is unreachable or unavailable.
 type failoverTransport struct {
 	nodes    []*node
 	base     *http.Transport
 	current  atomic.Int64
-	failures atomic.Int64 // calls that no process answered
+	failures atomic.Int64 // number of requests that no member answered
 }
 
 func (w *failoverTransport) RoundTrip(req *http.Request) (res *http.Response, err error) {

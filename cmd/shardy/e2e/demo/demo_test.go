@@ -17,7 +17,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// TestTheQuickDemo runs it as a newcomer does, and again on the same folder.
+// TestQuickDemo runs the quick demo, checks its summary, and checks that a second run in the same
+// directory is rejected.
 func TestQuickDemo(t *testing.T) {
 	site.SkipShort(t)
 	dir := filepath.Join(t.TempDir(), "demo")
@@ -33,7 +34,7 @@ func TestQuickDemo(t *testing.T) {
 	for name := range strings.FieldsSeq("jobs verified dead_lettered wrong_results mismatches reassigned ack_timeouts " +
 		"honest_contradicted liars_contradicted accuracy picture events seconds") {
 		if _, ok := sum[name]; !ok {
-			t.Errorf("no field %s", name)
+			t.Errorf("the summary has no field %s", name)
 		}
 	}
 	for name, good := range map[string]func(n float64) bool{
@@ -50,7 +51,7 @@ func TestQuickDemo(t *testing.T) {
 		"divergences":         func(n float64) bool { return n == 0 },
 	} {
 		if n, ok := sum[name].(float64); !ok || !good(n) {
-			t.Errorf("%s is %v", name, sum[name])
+			t.Errorf("summary field %s has the unexpected value %v", name, sum[name])
 		}
 	}
 	imageData, err := os.ReadFile(fmt.Sprint(sum["picture"]))
@@ -58,22 +59,22 @@ func TestQuickDemo(t *testing.T) {
 		t.Fatal(err)
 	}
 	if img, err := png.Decode(bytes.NewReader(imageData)); err != nil || img.Bounds().Dx() != 640 {
-		t.Errorf("picture: %v", err)
+		t.Errorf("the image is not a PNG of width 640: %v", err)
 	}
 	again := site.Command(t, nil, "demo", "--quick", "--data-dir", dir)
 	if again.Code != 2 || !strings.Contains(again.ErrOut, "holds a log already") || again.Out != "" {
-		t.Errorf("again on the same folder: exit %d\n%s%s", again.Code, again.Out, again.ErrOut)
+		t.Errorf("second run in the same directory: exit %d, want 2\n%s%s", again.Code, again.Out, again.ErrOut)
 	}
 	if r := site.Command(t, nil, "audit", "replay", "--data-dir", dir, "--json"); r.Code != 0 {
-		t.Errorf("the folder's audit: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
+		t.Errorf("audit replay: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
 	}
 }
 
-// TestTheQuickDemoOnALogServer is the show with its log on the far side of the wire.
+// TestQuickDemoOnLogServer runs the quick demo with its log on a separate log server.
 func TestQuickDemoOnLogServer(t *testing.T) {
 	site.SkipShort(t)
 	if site.RaceEnabled {
-		t.Skip("a minute of what the other tests look for races in")
+		t.Skip("too slow under the race detector; other tests cover the same code")
 	}
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--log", "server", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 	if r.Code != 0 {
@@ -92,10 +93,11 @@ func TestQuickDemoOnLogServer(t *testing.T) {
 	}
 }
 
-// BenchmarkTheQuickDemo measures what a newcomer waits for: half a minute at most on two quiet processors.
+// BenchmarkQuickDemo measures the duration of the quick demo, which should be at most 30 seconds on
+// two idle CPUs.
 func BenchmarkQuickDemo(b *testing.B) {
 	if testing.Short() {
-		b.Skip("runs processes; not with -short")
+		b.Skip("starts processes; skipped with -short")
 	}
 	for b.Loop() {
 		if r := site.Command(b, nil, "demo", "--quick", "--data-dir", filepath.Join(b.TempDir(), "demo")); r.Code != 0 {
@@ -116,16 +118,17 @@ func TestDemoRejectsInvalidFlags(t *testing.T) {
 			t.Errorf("demo %s: exit %d\n%s%s", args, r.Code, r.Out, r.ErrOut)
 		}
 		if _, err := os.Stat(dir); err == nil {
-			t.Errorf("demo %s: left a folder", args)
+			t.Errorf("demo %s: the data directory was created", args)
 		}
 	}
 }
 
-// TestAnInterruptedDemoLeavesNoProcess interrupts it at some moments of its life.
+// TestInterruptedDemoLeavesNoProcess sends SIGINT to the demo at several stages and checks that all
+// of its child processes exit.
 func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
 	site.SkipShort(t)
 	if _, err := os.Stat("/proc/self/environ"); err != nil {
-		t.Skip("needs /proc to see whose child a process is")
+		t.Skip("needs /proc to find the demo's child processes")
 	}
 	for i, trigger := range []string{"orchestrator is up", "have proven", "image           ["} {
 		t.Run(trigger, func(t *testing.T) {
@@ -150,7 +153,7 @@ func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
 				if !interrupted && strings.Contains(all.String(), trigger) {
 					interrupted = true
 					if n := len(markedProcesses(t, mark)); n < 2 {
-						t.Errorf("only %d processes: the search for them finds nothing", n)
+						t.Errorf("found %d processes of the running demo, want at least 2", n)
 					}
 					if err := c.Process.Signal(syscall.SIGINT); err != nil {
 						t.Fatal(err)
@@ -161,10 +164,10 @@ func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
 				}
 			}
 			if err := c.Wait(); err == nil {
-				t.Error("an interrupted demo says that all is well")
+				t.Error("the interrupted demo exited with code 0")
 			}
 			if !interrupted {
-				t.Errorf("it never said %q:\n%s", trigger, all.String())
+				t.Errorf("the demo never printed %q:\n%s", trigger, all.String())
 			}
 			var left []string
 			for end := time.Now().Add(site.Timeout(30 * time.Second)); time.Now().Before(end); time.Sleep(20 * time.Millisecond) {
@@ -172,12 +175,12 @@ func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
 					return
 				}
 			}
-			t.Errorf("left behind: %v\n%s", left, all.String())
+			t.Errorf("processes still running: %v\n%s", left, all.String())
 		})
 	}
 }
 
-// marked lists the processes that inherited the mark.
+// markedProcesses returns the PID and command line of each process whose environment contains mark.
 func markedProcesses(t *testing.T, mark string) []string {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")
@@ -191,7 +194,7 @@ func markedProcesses(t *testing.T, mark string) []string {
 		}
 		env, err := os.ReadFile(filepath.Join("/proc", e.Name(), "environ"))
 		if err != nil || !bytes.Contains(env, []byte(mark)) {
-			continue // not ours, or gone
+			continue // The process is unrelated or has exited.
 		}
 		line, _ := os.ReadFile(filepath.Join("/proc", e.Name(), "cmdline"))
 		found = append(found, e.Name()+" "+string(bytes.ReplaceAll(line, []byte{0}, []byte{' '})))
@@ -199,7 +202,7 @@ func markedProcesses(t *testing.T, mark string) []string {
 	return found
 }
 
-// TestVersionAndCompletion need no orchestrator.
+// TestVersionAndCompletion checks two commands that need no orchestrator.
 func TestVersionAndCompletion(t *testing.T) {
 	site.SkipShort(t)
 	r := site.Command(t, nil, "version", "--json")
@@ -214,7 +217,8 @@ func TestVersionAndCompletion(t *testing.T) {
 	}
 }
 
-// TestTheDemoOfACluster loses two of the orchestrator's three processes, one after the other.
+// TestClusterDemo runs the demo on a cluster of three members, two of which fail one after the
+// other.
 func TestClusterDemo(t *testing.T) {
 	site.SkipShort(t)
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--processes", "3", "--data-dir", filepath.Join(t.TempDir(), "demo"))

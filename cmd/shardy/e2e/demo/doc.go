@@ -1,3 +1,3 @@
-// Package demo tries the shows that a newcomer runs first: one operator, several operators, a log server; and that an
-// interrupted one leaves nothing behind.
+// Package demo tests the demo command in each of its modes: one orchestrator, a log server, a
+// cluster and a federation. It also checks that an interrupted demo leaves no process behind.
 package demo

@@ -10,12 +10,12 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// TestTheDemoOfSeveralOperators runs it as a newcomer does and holds its last line against what it promises: one chain,
-// every job paid for by its operator, the liar poorer and nobody else.
+// TestFederationDemo runs the demo with four operators and checks its summary: there is one chain,
+// every job is paid for by its operator, and only the dishonest worker is slashed.
 func TestFederationDemo(t *testing.T) {
 	site.SkipShort(t)
 	if site.RaceEnabled {
-		t.Skip("a minute of what the other tests look for races in")
+		t.Skip("too slow under the race detector; other tests cover the same code")
 	}
 	dir := filepath.Join(t.TempDir(), "demo")
 	r := site.Command(t, nil, "demo", "--orchestrators", "4", "--quick", "--json", "--data-dir", dir)
@@ -29,7 +29,7 @@ func TestFederationDemo(t *testing.T) {
 		sum.WrongResults+sum.DeadLettered+sum.Divergences != 0 || sum.Mismatches == 0 || sum.Height == 0 || len(sum.StateRoot) != 64 {
 		t.Errorf("%s", r.Out)
 	}
-	const initialBalance = 50_000 * 1_000_000 // micro-units that an orchestrator begins with
+	const initialBalance = 50_000 * 1_000_000 // of an orchestrator, in micro-units
 	kinds := map[string]int{}
 	var results, spent, earned uint64
 	for _, h := range sum.Accounts {
@@ -40,27 +40,27 @@ func TestFederationDemo(t *testing.T) {
 			spent += initialBalance - h.Balance
 		}
 		if liar := h.Kind == "liar"; liar != (h.Slashed > 0) || liar != (h.Contradicted > 0) {
-			t.Errorf("%s, %s: %+v", h.Name, h.Kind, h)
+			t.Errorf("%s (%s): exactly the dishonest worker must be contradicted and slashed: %+v", h.Name, h.Kind, h)
 		}
 		if worked := h.Kind == "honest"; worked != (h.Settled > 0) || worked != (h.Earned > 0) {
-			t.Errorf("%s, %s: %+v", h.Name, h.Kind, h)
+			t.Errorf("%s (%s): exactly the honest workers must be paid: %+v", h.Name, h.Kind, h)
 		}
 		if h.Signatures < 3 || h.ProvenAt == 0 {
-			t.Errorf("%s: proven at %d with %d signatures", h.Name, h.ProvenAt, h.Signatures)
+			t.Errorf("%s: account proven at height %d with %d signatures, want a block with at least 3", h.Name, h.ProvenAt, h.Signatures)
 		}
 	}
 	if kinds["orchestrator"] != 4 || kinds["liar"] != 1 || kinds["honest"] < 8 {
-		t.Errorf("the accounts are of %v", kinds)
+		t.Errorf("unexpected number of accounts by kind: %v", kinds)
 	}
-	if results < 2*uint64(sum.Jobs) { // two agreeing replicas of every job at least
-		t.Errorf("%d results of %d jobs were paid for", results, sum.Jobs)
+	if results < 2*uint64(sum.Jobs) { // Every job has at least two agreeing replicas.
+		t.Errorf("only %d results were paid for in %d jobs", results, sum.Jobs)
 	}
-	if earned == 0 || spent <= earned { // the treasury has a part of it
+	if earned == 0 || spent <= earned { // The treasury receives a share of each payment.
 		t.Errorf("orchestrators spent %d, workers earned %d", spent, earned)
 	}
 	again := site.Command(t, nil, "demo", "--orchestrators", "4", "--quick", "--data-dir", dir)
 	if again.Code != 2 || !strings.Contains(again.ErrOut, "holds a demo already") || again.Out != "" {
-		t.Errorf("again on the same folder: exit %d\n%s%s", again.Code, again.Out, again.ErrOut)
+		t.Errorf("second run in the same directory: exit %d, want 2\n%s%s", again.Code, again.Out, again.ErrOut)
 	}
 }
 
@@ -73,7 +73,7 @@ func TestFederationDemoRejectsInvalidFlags(t *testing.T) {
 			t.Errorf("demo --orchestrators %s: exit %d\n%s%s", args, r.Code, r.Out, r.ErrOut)
 		}
 		if _, err := os.Stat(dir); err == nil {
-			t.Errorf("demo --orchestrators %s: left a folder", args)
+			t.Errorf("demo --orchestrators %s: the data directory was created", args)
 		}
 	}
 }

@@ -10,8 +10,9 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 )
 
-// TestTheOrchestratorIsKilledAgainAndAgain sends a stream of jobs and a pipeline to an orchestrator that is killed at
-// random moments. Whatever was accepted is verified once, and the workers, the same processes, come back by themselves.
+// TestOrchestratorKilledRepeatedly submits a stream of jobs and a pipeline to an orchestrator that
+// is killed at random moments. Every accepted job must be verified exactly once, and the worker
+// processes must reconnect without being restarted.
 func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	rng := site.Rand(t)
@@ -27,16 +28,17 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	defer cancel()
 	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, batch) }()
 	for i := range kills {
-		// The moment is measured from when the address answers: some kills hit the recovery, most hit the work.
+		// The delay starts when the orchestrator begins to serve. Some kills interrupt recovery,
+		// but most interrupt normal work.
 		pause := time.Duration(rng.IntN(1500)) * time.Millisecond
 		select {
 		case <-time.After(pause):
 		case <-s.Server.Done():
-			t.Fatal("the orchestrator ended by itself")
+			t.Fatal("the orchestrator exited unexpectedly")
 		}
 		s.Server.Kill()
 		t.Logf("kill %d, %s after the start", i+1, pause)
-		if rng.IntN(2) == 0 { // and again while it reads its folder
+		if rng.IntN(2) == 0 { // Kill it again while it loads its data directory.
 			s.KillDuringStartup(time.Duration(rng.IntN(200)) * time.Millisecond)
 		}
 		s.Start()
@@ -50,7 +52,7 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	for _, w := range workers {
 		select {
 		case <-w.Done():
-			t.Errorf("%s ended", w.Name)
+			t.Errorf("%s exited", w.Name)
 		default:
 		}
 	}
@@ -65,21 +67,22 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	}
 	for _, w := range workers {
 		if n := h.Connected[w.Key]; n < 2 {
-			t.Errorf("%s connected %d times", w.Name, n)
+			t.Errorf("%s connected %d times, want at least 2", w.Name, n)
 		}
 	}
-	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
+	t.Logf("event counts: %v; stripped assignments: %v", h.Counts, h.Stripped)
 	s.CheckLog()
 }
 
-// TestWorkersThatNobodySawLeave: a worker that went while its orchestrator was dead is not shown as connected for ever.
+// TestWorkerLostDuringDowntimeIsShownDisconnected checks that a worker that exits while the
+// orchestrator is down does not stay listed as connected.
 func TestWorkerLostDuringDowntimeIsShownDisconnected(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	workers := s.StartWorkers(2)
 	s.Server.Kill()
 	workers[0].Kill()
 	s.Start()
-	s.Poll("the worker that went is shown as gone", func() bool {
+	s.Poll("only the killed worker is listed as disconnected", func() bool {
 		disconnected := s.Shardy("worker", "list", "--state", "disconnected", "--json").Out
 		connected := s.Shardy("worker", "list", "--state", "connected", "--json").Out
 		return strings.Contains(disconnected, workers[0].Key) && strings.Contains(connected, workers[1].Key)

@@ -19,14 +19,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// cramped are two ways to run the orchestrator on a disk that fills up. Each is a shell script that execs or runs its
-// arguments; KEEP is the data folder.
+// diskLimits lists two ways to run the orchestrator with limited disk space. Each is a shell script
+// that runs its arguments as a command. The variable KEEP names the data directory.
 var diskLimits = []struct {
 	name, script string
-	namespace    bool // in a mount namespace of its own
+	namespace    bool // whether the script needs its own mount namespace
 }{
-	{"a limit on the size of files", `ulimit -f 6000; exec "$@"`, false}, // 512-byte or 1 KiB blocks
-	{"a full file system", `
+	// in blocks of 512 bytes or 1 KiB, depending on the shell
+	{"file size limit", `ulimit -f 6000; exec "$@"`, false},
+	{"full file system", `
 		mount -t tmpfs -o size=24m shardy "$KEEP.small" || exit 77
 		(cd "$KEEP" 2>/dev/null && cp -a . "$KEEP.small")
 		mount --bind "$KEEP.small" "$KEEP" || exit 77
@@ -35,8 +36,9 @@ var diskLimits = []struct {
 		exit $code`, true},
 }
 
-// TestAFullDiskStopsItCleanly fills the disk of an orchestrator with work: it says so, ends with an error, and has
-// damaged nothing. On a larger disk it finishes everything that it had accepted.
+// TestFullDiskStopsOrchestratorCleanly submits work until the disk is full. The orchestrator must
+// report the cause and exit with an error, leaving the log intact. After a restart with enough
+// space, it must finish every job that it had accepted.
 func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 	site.SkipShort(t)
 	for _, c := range diskLimits {
@@ -51,12 +53,12 @@ func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 			code := awaitExitCode(s, cmd)
 			t.Logf("exit %d: %s", code, site.Tail(stderr.String(), 400))
 			if code != 1 {
-				t.Errorf("exit %d\n%s", code, stderr)
+				t.Errorf("exit %d, want 1\n%s", code, stderr)
 			}
 			if text := stderr.String(); !strings.Contains(text, "shardy: event log stopped") ||
 				!strings.Contains(text, "file too large") && !strings.Contains(text, "no space left") ||
 				strings.Contains(text, "goroutine ") {
-				t.Errorf("it said:\n%s", text)
+				t.Errorf("stderr must report the full disk, without a stack trace:\n%s", text)
 			}
 			if _, err := pebblelog.Fsck(orchestrator.LogDir(s.Dir)); err != nil {
 				t.Errorf("fsck: %v", err)
@@ -72,7 +74,8 @@ func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
 	}
 }
 
-// cramp starts the orchestrator below a script and waits for its address.
+// startWithDiskLimit starts the orchestrator through script and waits until it serves. It returns
+// the command and its stderr.
 func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd, *bytes.Buffer) {
 	s.Helper()
 	args, address := s.ServeArgs()
@@ -85,11 +88,11 @@ func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd,
 		cmd.SysProcAttr.UidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getuid(), Size: 1}}
 		cmd.SysProcAttr.GidMappings = []syscall.SysProcIDMap{{ContainerID: 0, HostID: os.Getgid(), Size: 1}}
 	}
-	runtime.LockOSThread() // the death signal comes with the end of the thread that forks
+	runtime.LockOSThread() // Pdeathsig is sent when the forking thread exits, so keep that thread alive.
 	s.Cleanup(runtime.UnlockOSThread)
 	if err := cmd.Start(); err != nil {
 		if namespace && (errors.Is(err, syscall.EPERM) || errors.Is(err, syscall.EINVAL) || errors.Is(err, syscall.ENOSPC)) {
-			s.Skipf("this system gives no mount namespace: %v", err)
+			s.Skipf("cannot create a mount namespace: %v", err)
 		}
 		s.Fatal(err)
 	}
@@ -102,17 +105,18 @@ func startWithDiskLimit(s *site.Site, script string, namespace bool) (*exec.Cmd,
 		var status syscall.WaitStatus
 		if pid, _ := syscall.Wait4(cmd.Process.Pid, &status, syscall.WNOHANG, nil); pid != 0 {
 			if status.ExitStatus() == 77 {
-				s.Skip("this system mounts nothing for us")
+				s.Skip("mounting is not permitted on this system")
 			}
-			s.Fatalf("it ended with %d at once: %s", status.ExitStatus(), stderr)
+			s.Fatalf("the orchestrator exited with code %d during startup: %s", status.ExitStatus(), stderr)
 		}
 		if time.Now().After(end) {
-			s.Fatalf("it does not serve: %s", stderr)
+			s.Fatalf("timed out waiting for the orchestrator to serve: %s", stderr)
 		}
 	}
 }
 
-// fill submits jobs between contents of 60 KiB until the orchestrator is gone, and returns the jobs that it accepted.
+// fillDisk alternately submits jobs and uploads 60 KiB blobs until both fail. It returns the jobs
+// that were accepted.
 func fillDisk(s *site.Site, module []byte) []*site.Task {
 	s.Helper()
 	var accepted []*site.Task
@@ -142,6 +146,6 @@ func awaitExitCode(s *site.Site, cmd *exec.Cmd) int {
 	s.Helper()
 	timer := time.AfterFunc(site.Timeout(30*time.Second), func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) })
 	defer timer.Stop()
-	_ = cmd.Wait() // the state says it all
+	_ = cmd.Wait() // The caller needs only the exit code.
 	return cmd.ProcessState.ExitCode()
 }

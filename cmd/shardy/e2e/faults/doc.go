@@ -1,3 +1,3 @@
-// Package faults tries what may happen to one orchestrator, its workers and its log server: kill -9, stopped processes,
-// silent networks, full disks.
+// Package faults injects faults into a single orchestrator, its workers and its log server: kill
+// -9, paused processes, silent networks and full disks.
 package faults

@@ -12,7 +12,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// victim is a worker behind a network of its own.
+// victim is a worker that connects through its own relay, so that a test can disrupt its network.
 type victim struct {
 	*site.Worker
 	link *relay.Relay
@@ -26,11 +26,11 @@ func newVictim(s *site.Site, name string) *victim {
 	return &victim{Worker: s.StartWorker(name, r.Addr()), link: r}
 }
 
-// fault is something that happens to a worker, and how it ends.
+// fault is a failure of a worker, together with its recovery.
 type fault struct {
 	name   string
 	inject func(v *victim)
-	heal   func(v *victim) // nil: it does not come back
+	heal   func(v *victim) // nil if the worker does not recover
 }
 
 var faults = []fault{
@@ -39,12 +39,12 @@ var faults = []fault{
 	{"silent", func(v *victim) { v.link.Freeze() }, func(v *victim) { v.link.Thaw() }},
 }
 
-// phase is how far the victim's task is when the fault strikes.
+// phase is the point in the victim's task at which a fault is injected.
 type phase struct {
 	name    string
-	hold    func(s *site.Site, v *victim)                    // makes the victim stay in the phase once it is in it
-	wait    func(s *site.Site, v *victim, after uint64) bool // false: it was missed
-	release func(v *victim)                                  // undoes the trap, after the fault
+	hold    func(s *site.Site, v *victim)                    // keeps the victim in the phase once it gets there
+	wait    func(s *site.Site, v *victim, after uint64) bool // waits for the phase; returns false if it was missed
+	release func(v *victim)                                  // undoes hold after the fault is injected
 }
 
 var phases = []phase{
@@ -61,14 +61,14 @@ var phases = []phase{
 		func(*victim) {},
 	},
 	{
-		"while the result is on its way",
+		"while the result is in transit",
 		func(*site.Site, *victim) {},
 		func(s *site.Site, v *victim, after uint64) bool {
 			awaitTask(s, v.Worker, after, true)
 			v.link.Freeze()
 			for end := time.Now().Add(site.Scale(2 * time.Second)); v.link.Held() < resultBytes; time.Sleep(5 * time.Millisecond) {
 				if time.Now().After(end) {
-					return false // it had left before
+					return false // The result was sent before the relay froze.
 				}
 			}
 			return true
@@ -77,10 +77,12 @@ var phases = []phase{
 	},
 }
 
-// resultBytes is less than a result and its attestation, more than pongs and acks.
+// resultBytes is a threshold that is smaller than a result with its attestation, but larger than
+// pongs and acks.
 const resultBytes = 150
 
-// holds waits until the worker has been given a task after a position of the log, and, if asked, has acked it.
+// awaitTask waits until a task is dispatched to w after the given log position. If acked is true,
+// it also waits for w to acknowledge the task.
 func awaitTask(s *site.Site, w *site.Worker, after uint64, acked bool) {
 	s.Helper()
 	assigned := map[string]bool{}
@@ -96,8 +98,8 @@ func awaitTask(s *site.Site, w *site.Worker, after uint64, acked bool) {
 	})
 }
 
-// TestWorkersFailInEveryPhase strikes a worker by each fault in each phase of a task. The jobs are verified by others,
-// and a worker that comes back is of use again.
+// TestWorkersFailInEveryPhase injects each fault into a worker in each phase of a task. The other
+// workers must complete the jobs, and a worker that recovers must be used again.
 func TestWorkersFailInEveryPhase(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2)
@@ -114,12 +116,12 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 				s.AwaitIdle(3)
 				var tasks []*site.Task
 				for try, caught := 0, false; !caught; try++ {
-					if try == 20 { // a busy machine misses it now and then
+					if try == 20 { // On a loaded machine the phase is sometimes missed.
 						t.Fatal("the phase was missed twenty times")
 					}
 					after := s.Head()
 					p.hold(&s, v)
-					part := site.LongTasks(3) // six replicas, for workers that hold two each
+					part := site.LongTasks(3) // six replicas, for three workers that hold two each
 					s.Submit(primes, fmt.Sprintf("%s-%d", name, try), part, site.ShortTimeouts())
 					tasks = append(tasks, part...)
 					if caught = p.wait(&s, v, after); !caught {
@@ -130,7 +132,7 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 				f.inject(v)
 				p.release(v)
 				if f.name == "silent" {
-					v.link.Freeze() // the trap's end is not the fault's
+					v.link.Freeze() // release may have thawed the relay, but this fault must continue.
 				}
 				s.AwaitVerified(tasks)
 				all = append(all, tasks...)
@@ -151,11 +153,11 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 	for key, n := range h.Contradicted() {
 		t.Errorf("worker %s was contradicted %d times", key, n)
 	}
-	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
+	t.Logf("event counts: %v; stripped assignments: %v", h.Counts, h.Stripped)
 	s.CheckLog()
 }
 
-// useful sends jobs until the worker has returned one that counts.
+// checkWorkerIsUsed submits jobs until the log records a result from w after the given position.
 func checkWorkerIsUsed(s *site.Site, w *site.Worker, module []byte, name string, after uint64) {
 	s.Helper()
 	end := time.Now().Add(site.Timeout(30 * time.Second))
@@ -165,7 +167,7 @@ func checkWorkerIsUsed(s *site.Site, w *site.Worker, module []byte, name string,
 		s.AwaitVerified(tasks)
 		counted := false
 		head := s.Head()
-		s.AwaitEvent("the log is read", after, []string{"ReplicaReturned", "TaskVerified"}, func(e *site.Event) bool {
+		s.AwaitEvent("the log has been read up to the new jobs", after, []string{"ReplicaReturned", "TaskVerified"}, func(e *site.Event) bool {
 			if f, ok := e.Fact.(*eventv1.ReplicaReturned); ok && fmt.Sprintf("%x", f.Worker) == w.Key {
 				counted = true
 			}
@@ -175,11 +177,12 @@ func checkWorkerIsUsed(s *site.Site, w *site.Worker, module []byte, name string,
 			return
 		}
 	}
-	s.Errorf("%s is of no use any more", w.Name)
+	s.Errorf("%s returned no result after it recovered", w.Name)
 }
 
-// TestANetworkThatStaysSilent loses the network of a worker that holds tasks, for longer than pings allow: both sides
-// notice by themselves, the tasks go to another worker long before their time is over, and later the worker is back.
+// TestSilentNetworkIsDetectedByPings drops all traffic of a worker that holds tasks, for longer
+// than the ping timeout. Both sides must detect this, the tasks must be reassigned before their
+// execution timeout, and the worker must reconnect when the network recovers.
 func TestSilentNetworkIsDetectedByPings(t *testing.T) {
 	ping := site.Scale(300 * time.Millisecond)
 	s := site.Open(t, site.QuickPolicy(), "--ping-interval", ping.String())
@@ -190,28 +193,29 @@ func TestSilentNetworkIsDetectedByPings(t *testing.T) {
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	tasks := site.LongTasks(4)
 	after := s.Head()
-	s.Submit(primes, "silence", tasks, nil) // the built-in times: an ack may take 5 s, a run 10 s
+	s.Submit(primes, "silence", tasks, nil) // default timeouts: 5 s for the ack, 10 s for execution
 	awaitTask(s, v.Worker, after, true)
 	v.link.Freeze()
-	s.AwaitEvent("the silent worker is given up", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
+	s.AwaitEvent("the silent worker is disconnected", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
 		return e.Stream == "worker-"+v.Key
 	})
 	s.AwaitVerified(tasks)
 	after = s.Head()
 	v.link.Thaw()
-	s.AwaitEvent("it is back", after, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+v.Key })
+	s.AwaitEvent("the worker has reconnected", after, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+v.Key })
 	checkWorkerIsUsed(s, v.Worker, primes, "silence", after)
 	s.Stop()
 	h := s.ReadHistory()
 	s.CheckOutputs(h, tasks)
 	s.CheckVerifiedOnce(h)
 	if h.Counts["ExecutionTimedOut"] > 0 {
-		t.Errorf("a task waited for its time: %v", h.Counts)
+		t.Errorf("a task was reassigned only after its execution timeout: %v", h.Counts)
 	}
 	s.CheckLog()
 }
 
-// TestAllWorkersGoneThenBack kills every worker with tasks in their hands, and starts the same ones again later.
+// TestAllWorkersKilledAndRestarted kills all workers while they hold tasks, and later restarts them
+// with the same keys.
 func TestAllWorkersKilledAndRestarted(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	workers := s.StartWorkers(3)
@@ -225,21 +229,21 @@ func TestAllWorkersKilledAndRestarted(t *testing.T) {
 		w.Kill()
 	}
 	gone := map[string]bool{}
-	s.AwaitEvent("all are gone", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
+	s.AwaitEvent("all workers are disconnected", after, []string{"WorkerDisconnected"}, func(e *site.Event) bool {
 		gone[e.Stream] = true
 		return len(gone) == len(workers)
 	})
 	if r := s.MustRun("job", "explain", tasks[len(tasks)-1].ID); !strings.Contains(r.Out, "worker") {
-		t.Errorf("nobody says that there is no worker: %s", r.Out)
+		t.Errorf("job explain does not mention the lack of workers: %s", r.Out)
 	}
 	for _, w := range workers {
-		s.StartWorker(w.Name, s.Addr) // the same keys
+		s.StartWorker(w.Name, s.Addr) // The same name gives the same key.
 	}
 	s.AwaitVerified(tasks)
 	s.Stop()
 	h := s.ReadHistory()
 	s.CheckOutputs(h, tasks)
 	s.CheckVerifiedOnce(h)
-	t.Logf("records %v, stripped %v", h.Counts, h.Stripped)
+	t.Logf("event counts: %v; stripped assignments: %v", h.Counts, h.Stripped)
 	s.CheckLog()
 }

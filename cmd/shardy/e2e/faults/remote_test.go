@@ -16,15 +16,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// logSite is a log server: a process with a folder and an address that stay.
+// logServer is a log server process with a fixed data directory and address.
 type logServer struct {
-	*site.Site // of the orchestrators that use it
+	*site.Site // the site of the orchestrator that uses this log
 	dataDir    string
 	addr       string
 	*process.Process
 }
 
-// remote opens a site whose log is on a log server.
+// openWithLogServer starts a log server and an orchestrator that stores its log there.
 func openWithLogServer(t *testing.T) (*site.Site, *logServer) {
 	t.Helper()
 	site.SkipShort(t)
@@ -36,7 +36,7 @@ func openWithLogServer(t *testing.T) (*site.Site, *logServer) {
 	return s, l
 }
 
-// run starts the log server, at the same address each time.
+// start starts the log server. Its address is the same on every start.
 func (l *logServer) start() {
 	l.Helper()
 	address := filepath.Join(l.LogDir, "log-address")
@@ -50,7 +50,7 @@ func (l *logServer) start() {
 	}
 }
 
-// outage kills the log server and starts it again after a time.
+// outage kills the log server and restarts it after downtime.
 func (l *logServer) outage(downtime time.Duration) {
 	l.Helper()
 	l.Kill()
@@ -58,14 +58,14 @@ func (l *logServer) outage(downtime time.Duration) {
 	l.start()
 }
 
-// end stops both and reads what the log server's folder says of it all.
+// stopAndCheck stops the orchestrator and the log server, audits the log and returns its history.
 func (l *logServer) stopAndCheck() *site.History {
 	l.Helper()
 	l.Site.Stop()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(l.Context()), site.Timeout(20*time.Second))
 	defer cancel()
 	if err := l.Process.Stop(ctx); err != nil {
-		l.Errorf("stop of the log server: %v", err)
+		l.Errorf("stopping the log server: %v", err)
 	}
 	logSite := *l.Site
 	logSite.Dir = l.dataDir
@@ -73,8 +73,9 @@ func (l *logServer) stopAndCheck() *site.History {
 	return logSite.ReadHistory()
 }
 
-// TestTheLogServerIsKilledAgainAndAgain takes the log away at random moments of a stream of jobs and a pipeline. The
-// orchestrator waits and goes on, and so do the workers in their sessions: nothing is lost, nothing is done twice.
+// TestLogServerKilledRepeatedly kills the log server at random moments while a stream of jobs and a
+// pipeline run. The orchestrator must wait and resume, the workers must keep their sessions, and no
+// work may be lost or duplicated.
 func TestLogServerKilledRepeatedly(t *testing.T) {
 	s, l := openWithLogServer(t)
 	rng := site.Rand(t)
@@ -89,10 +90,10 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 	defer cancel()
 	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, batch) }()
 	for _, downtime := range []time.Duration{0, 300 * time.Millisecond, 4 * time.Second, 0, 1500 * time.Millisecond} {
-		time.Sleep(time.Duration(300+rng.IntN(700)) * time.Millisecond) // the moment is what the dice say
+		time.Sleep(time.Duration(300+rng.IntN(700)) * time.Millisecond) // Kill at a random moment.
 		l.outage(downtime)
 	}
-	l.Signal(syscall.SIGSTOP) // it keeps its connections and says nothing
+	l.Signal(syscall.SIGSTOP) // A paused server keeps its connections open but does not respond.
 	time.Sleep(2 * time.Second)
 	l.Signal(syscall.SIGCONT)
 	s.Must(<-sent)
@@ -103,7 +104,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 	}
 	select {
 	case <-s.Server.Done():
-		t.Error("the orchestrator ended with its log server")
+		t.Error("the orchestrator exited when its log server was killed")
 	default:
 	}
 	h := l.stopAndCheck()
@@ -116,7 +117,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 	}
 	for _, w := range workers {
 		if n := h.Connected[w.Key]; n != 1 {
-			t.Errorf("%s connected %d times: its session did not outlast the log", w.Name, n)
+			t.Errorf("%s connected %d times, want once: its session did not survive the log outages", w.Name, n)
 		}
 	}
 	for reason, n := range h.Stripped {
@@ -124,11 +125,11 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 			t.Errorf("%d slots were stripped: %s", n, reason)
 		}
 	}
-	t.Logf("records %v", h.Counts)
+	t.Logf("event counts: %v", h.Counts)
 }
 
-// TestTheOrchestratorIsKilledBesideItsLogServer kills the orchestrator, then both at once. The next one finds its work
-// in the log, wherever that is.
+// TestOrchestratorAndLogServerKilled kills the orchestrator alone, and then together with its log
+// server. Each time, the restarted orchestrator must recover its open work from the remote log.
 func TestOrchestratorAndLogServerKilled(t *testing.T) {
 	s, l := openWithLogServer(t)
 	rng := site.Rand(t)
@@ -139,14 +140,14 @@ func TestOrchestratorAndLogServerKilled(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(60*time.Second))
 	defer cancel()
 	go func() { sent <- s.SubmitWithRetry(ctx, primes, tasks, 10) }()
-	time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // the moment is what the dice say
+	time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // Kill at a random moment.
 	s.Server.Kill()
 	s.Start()
 	time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond)
 	s.Server.Kill()
 	l.Kill()
 	started := make(chan struct{})
-	go func() { // the orchestrator that starts first waits for its log
+	go func() { // Start the log server late, so that the orchestrator has to wait for it.
 		defer close(started)
 		time.Sleep(500 * time.Millisecond)
 		l.start()
@@ -162,20 +163,21 @@ func TestOrchestratorAndLogServerKilled(t *testing.T) {
 	}
 }
 
-// TestAnAnswerWhileTheLogIsAway holds what a client hears meanwhile, and that the orchestrator can be stopped.
+// TestSubmitAndStopDuringLogOutage checks that, while the log is unavailable, submissions fail
+// quickly with Unavailable and the orchestrator can be shut down.
 func TestSubmitAndStopDuringLogOutage(t *testing.T) {
 	s, l := openWithLogServer(t)
 	s.StartWorkers(2)
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 	l.Kill()
-	s.Poll("the orchestrator has noticed", func() bool {
+	s.Poll("submissions fail quickly with Unavailable", func() bool {
 		begin := time.Now()
 		ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(20*time.Second))
 		defer cancel()
 		res, err := s.Jobs.SubmitJobs(ctx, site.NewSubmitRequest(primes, "away", []*site.Task{{Low: 1, High: 1000}}, nil))
 		return unavailable(res, err) && time.Since(begin) < site.Scale(3*time.Second)
 	})
-	s.Stop() // an operator's stop does not wait for the log
+	s.Stop() // A graceful shutdown must succeed without the log.
 	l.start()
 	s.Start()
 	tasks := []*site.Task{{Low: 1, High: 1000}}
@@ -184,7 +186,7 @@ func TestSubmitAndStopDuringLogOutage(t *testing.T) {
 	s.CheckOutputs(l.stopAndCheck(), tasks)
 }
 
-// unavailable reports whether a submission was refused because the log is away.
+// unavailable reports whether a submission failed with the code Unavailable.
 func unavailable(res *operatorv1.SubmitJobsResponse, err error) bool {
 	if err != nil {
 		return connect.CodeOf(err) == connect.CodeUnavailable

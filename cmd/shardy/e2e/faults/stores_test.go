@@ -18,10 +18,10 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// large is content that goes to the bucket.
+// largeBlob is too large to be staged in the log, so it is written to the blob store.
 var largeBlob = bytes.Repeat([]byte("x"), events.MaxStagedBytes+1)
 
-// get returns the status and the body of a page of the orchestrator.
+// get fetches an HTTP path from the orchestrator and returns the status code and the body.
 func get(s *site.Site, path string) (int, string) {
 	s.Helper()
 	req, err := http.NewRequestWithContext(s.Context(), http.MethodGet, s.URL()+path, nil)
@@ -37,13 +37,13 @@ func get(s *site.Site, path string) (int, string) {
 
 func awaitReadyz(s *site.Site, status int, text string) {
 	s.Helper()
-	s.Poll("/readyz says "+text, func() bool {
+	s.Poll("/readyz reports "+text, func() bool {
 		got, body := get(s, "/readyz")
 		return got == status && strings.Contains(body, text)
 	})
 }
 
-// refusedWith runs a command that must end with exit code 4 and say a text.
+// checkRefused runs a command that must exit with code 4 and print text to stderr.
 func checkRefused(s *site.Site, text string, args ...string) {
 	s.Helper()
 	if r := s.Shardy(args...); r.Code != 4 || !strings.Contains(r.ErrOut, text) {
@@ -59,7 +59,7 @@ func TestEmptyMountMakesBlobStoreUnavailable(t *testing.T) {
 	s.Must(os.Mkdir(dir, 0o700))
 	awaitReadyz(s, http.StatusServiceUnavailable, "blob store is unavailable")
 	if _, err := s.Modules.PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: largeBlob}); connect.CodeOf(err) != connect.CodeUnavailable {
-		t.Errorf("upload: %v", err)
+		t.Errorf("upload: got %v, want Unavailable", err)
 	}
 
 	s.Must(os.Remove(dir))
@@ -113,7 +113,7 @@ func TestOrchestratorRefusesDifferentLog(t *testing.T) {
 	l.stopAndCheck()
 }
 
-// TestABackupIsRestored follows the manual.
+// TestBackupAndRestore follows the backup and restore procedure in the manual.
 func TestBackupAndRestore(t *testing.T) {
 	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
@@ -139,7 +139,7 @@ func TestBackupAndRestore(t *testing.T) {
 	s.Must(os.Rename(filepath.Join(s.Dir, "tree"), filepath.Join(s.Dir, "tree.before-restore")))
 	s.Start()
 	if out := s.MustRun("worker", "list", "--json").Out; strings.Contains(out, `"key"`) {
-		t.Errorf("the list has a worker from after the backup: %s", out)
+		t.Errorf("the list includes a worker that connected after the backup was taken: %s", out)
 	}
 	s.Poll("a checkpoint is signed", func() bool {
 		status, _ := get(s, "/checkpoint")

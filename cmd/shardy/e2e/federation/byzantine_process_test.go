@@ -14,7 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/mesh/consensus/rogue"
 )
 
-// villainEnv makes this test binary a validator that breaks the protocol, in a process of its own.
+// byzantineEnv names the environment variable that makes the test binary run as a Byzantine
+// validator instead of running tests. Its value is a rogue.Config in JSON.
 const byzantineEnv = "SHARDY_E2E_VILLAIN"
 
 func init() {
@@ -27,8 +28,9 @@ func init() {
 	}
 }
 
-// villainMain obeys the lines that it reads until there are no more: "on VICE", "off VICE", "counts". It answers each with
-// a line of JSON: what it has done so far.
+// byzantineMain runs a Byzantine validator and executes commands from stdin until EOF. The commands
+// are "on VICE" and "off VICE", which switch a [rogue.Vice], and "counts". After each command it
+// prints its misbehaviour counters as a line of JSON.
 func byzantineMain(config string) error {
 	var c rogue.Config
 	if err := json.Unmarshal([]byte(config), &c); err != nil {
@@ -54,7 +56,7 @@ func byzantineMain(config string) error {
 	return in.Err()
 }
 
-// villain is such a process, with the key and the address of a member.
+// byzantineValidator is a process that runs byzantineMain with an operator's key and address.
 type byzantineValidator struct {
 	*operator
 	process *exec.Cmd
@@ -63,7 +65,7 @@ type byzantineValidator struct {
 	out     *bufio.Scanner
 }
 
-// corrupt starts a member as a villain in place of an orchestrator.
+// startByzantine starts a Byzantine validator in place of m's orchestrator.
 func (f *federation) startByzantine(m *operator) *byzantineValidator {
 	f.Helper()
 	c := rogue.Config{Key: m.key, Genesis: f.genesis, Dir: filepath.Join(m.Dir, "rogue"), Listen: m.mesh, Heartbeat: heartbeat()}
@@ -85,34 +87,34 @@ func (f *federation) startByzantine(m *operator) *byzantineValidator {
 	f.must(err)
 	v.out = bufio.NewScanner(out)
 	f.must(v.process.Start())
-	f.must(log.Close()) // the process has its own
+	f.must(log.Close()) // The child has its own descriptor.
 	f.byzantineCount++
 	f.Cleanup(func() {
 		_ = v.in.Close()
 		_ = v.process.Process.Kill()
-		_ = v.process.Wait() // it was killed
+		_ = v.process.Wait() // The error only reports the kill.
 	})
 	return v
 }
 
-// tell gives an order and returns what the villain has done so far.
+// send sends a command to the process and returns its misbehaviour counters.
 func (v *byzantineValidator) send(command string) map[string]int64 {
 	v.Helper()
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if _, err := fmt.Fprintln(v.in, command); err != nil {
-		v.Fatalf("the villain has ended: %v", err)
+		v.Fatalf("the Byzantine validator has exited: %v", err)
 	}
 	if !v.out.Scan() {
-		v.Fatal("the villain has ended")
+		v.Fatal("the Byzantine validator has exited")
 	}
 	var counts map[string]int64
 	v.Must(json.Unmarshal(v.out.Bytes(), &counts))
 	return counts
 }
 
-// does waits until the villain has done something so often since a moment.
+// awaitCount waits until counter exceeds its value in before by at least times.
 func (v *byzantineValidator) awaitCount(counter string, times int64, before map[string]int64) {
 	v.Helper()
-	v.Poll("the villain does "+counter, func() bool { return v.send("counts")[counter] >= before[counter]+times })
+	v.Poll("the Byzantine validator has sent enough "+counter, func() bool { return v.send("counts")[counter] >= before[counter]+times })
 }

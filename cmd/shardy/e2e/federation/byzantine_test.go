@@ -12,7 +12,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// seize makes a member lead: whoever leads instead is killed, and comes back when another leads.
+// forceLeader makes v the leader. It repeatedly kills the current leader and restarts it after a
+// new one has taken over.
 func (f *federation) forceLeader(v *byzantineValidator, honest []*operator) {
 	f.Helper()
 	for range 8 {
@@ -31,14 +32,22 @@ func (f *federation) forceLeader(v *byzantineValidator, honest []*operator) {
 		f.launch(leader)
 		f.awaitVoting(leader)
 	}
-	f.Fatalf("%s never leads", v.name)
+	f.Fatalf("%s never became the leader", v.name)
 }
 
-// TestAByzantineValidator gives the key of one of four validators to a process that breaks the protocol in every way,
-// while clients pay each other through the three honest orchestrators: as leader it proposes a wrong state and different
-// blocks; it says old messages and changes of the view again; it floods streams and gossip; it lies to one that joins
-// about height, blocks and snapshots; and at last it votes for two blocks at once. The honest three stay up and agree, the
-// joiner has the same chain, no payment is lost or made twice, and the ledger takes the villain's stake and seat.
+// TestByzantineValidator gives the key of one of four validators to a process that violates the
+// protocol, while clients send payments through the three honest orchestrators. In turn, the
+// process:
+//
+//   - proposes a wrong state and conflicting blocks as the leader;
+//   - replays old messages and view changes;
+//   - floods streams and gossip;
+//   - serves false heights, blocks and snapshots to a joining node;
+//   - votes for two blocks at once.
+//
+// The honest validators must stay up and agree, the joiner must get the same chain, no payment may
+// be lost or duplicated, and the ledger must slash the Byzantine validator and remove it from the
+// validator set.
 func TestByzantineValidator(t *testing.T) {
 	t.Parallel()
 	f := newFederation(t, federationConfig{validators: 4, clients: 8, observers: []string{"joiner"}})
@@ -69,7 +78,7 @@ func TestByzantineValidator(t *testing.T) {
 	f.forceLeader(v, honest)
 	before := v.send("on propose")
 	v.awaitCount("proposals", 3, before)
-	t.Logf("the villain led and proposed what is wrong; the others went on after %s", f.awaitNewLeader(v.operator, honest))
+	t.Logf("after the Byzantine leader's invalid proposals, the others resumed in %s", f.awaitNewLeader(v.operator, honest))
 	v.send("off propose")
 	awaitBlocks(10)
 
@@ -86,7 +95,7 @@ func TestByzantineValidator(t *testing.T) {
 
 	before = v.send("on serve")
 	joiner := f.operators[4]
-	for i, flag := range joiner.Flags { // the first that it meets is the liar
+	for i, flag := range joiner.Flags { // Make the Byzantine validator the joiner's first bootstrap peer.
 		if flag == "--mesh-bootstrap" {
 			joiner.Flags = append(joiner.Flags[:i:i], flag, v.address(), flag, honest[0].address())
 			break
@@ -98,16 +107,16 @@ func TestByzantineValidator(t *testing.T) {
 
 	v.send("on vote")
 	f.awaitValidatorSet(2, 3, append([]*operator{joiner}, honest...)...)
-	v.send("on flood") // who has nothing to lose
+	v.send("on flood") // Flood again, now as a removed validator.
 	awaitBlocks(10)
 	for _, m := range honest {
 		a := new(ledgerv1.Account)
 		f.must(proto.Unmarshal(m.provenValue(accountProofRequest(v.public()), seal.AccountKey(v.public())), a))
 		if !a.Tombstoned || a.Stake >= stake || a.Slashed == 0 {
-			t.Errorf("%s proves of the villain: %v", m.name, a)
+			t.Errorf("%s proves the account %v for the Byzantine validator, want it tombstoned and slashed", m.name, a)
 		}
 	}
-	t.Logf("the villain has done %v", v.send("off flood"))
+	t.Logf("misbehaviour counters: %v", v.send("off flood"))
 	tr.finish(honest...)
 	f.checkRunning(append([]*operator{joiner}, honest...)...)
 	f.checkAgreement(append([]*operator{joiner}, honest...)...)

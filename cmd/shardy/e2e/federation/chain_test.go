@@ -16,7 +16,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// look asks how the ledger stands; nil: no answer in time.
+// ledgerStatus returns the operator's ledger status, or nil if the request fails or times out.
 func (o *operator) ledgerStatus() *operatorv1.GetLedgerResponse {
 	ctx, cancel := context.WithTimeout(o.Context(), site.Scale(2*time.Second))
 	defer cancel()
@@ -29,17 +29,17 @@ func (o *operator) ledgerStatus() *operatorv1.GetLedgerResponse {
 
 func (o *operator) height() uint64 { return o.ledgerStatus().GetHeight() }
 
-// reaches waits for a height.
+// awaitHeight waits until the operator's chain has reached height.
 func (o *operator) awaitHeight(height uint64) {
 	o.Helper()
 	o.Poll(fmt.Sprintf("%s has block %d", o.name, height), func() bool { return o.height() >= height })
 }
 
-// leader is who leads by the word of one that votes.
+// leader waits until one of sources reports a leader and returns that leader.
 func (f *federation) leader(sources ...*operator) *operator {
 	f.Helper()
 	var found *operator
-	sources[0].Poll("somebody leads", func() bool {
+	sources[0].Poll("there is a leader", func() bool {
 		for _, o := range sources {
 			leader := o.ledgerStatus().GetConsensus().GetLeader()
 			for _, l := range f.operators {
@@ -54,7 +54,8 @@ func (f *federation) leader(sources ...*operator) *operator {
 	return found
 }
 
-// headers are the blocks that an operator has, from the first one that it keeps up to a height. Their links are right.
+// headers returns the operator's block summaries by height, from its oldest retained block up to
+// top. It checks that each block links to its parent.
 func (o *operator) headers(top uint64) map[uint64]*operatorv1.BlockSummary {
 	o.Helper()
 	all := map[uint64]*operatorv1.BlockSummary{}
@@ -76,8 +77,9 @@ func (o *operator) headers(top uint64) map[uint64]*operatorv1.BlockSummary {
 	return all
 }
 
-// agree waits until all have the highest block that one of them has, and holds them against each other: no fork at any
-// height, all the money where it should be, and every one's word proven to a client that knows the genesis alone.
+// checkAgreement waits until all the given operators have reached the greatest height among them,
+// and returns that height. It checks that their chains do not fork at any height, and calls
+// checkProofs for each operator.
 func (f *federation) checkAgreement(all ...*operator) uint64 {
 	f.Helper()
 	var top uint64
@@ -96,7 +98,7 @@ func (f *federation) checkAgreement(all ...*operator) uint64 {
 			}
 			compared++
 			if !bytes.Equal(known[h], b.Hash) {
-				f.Fatalf("fork: block %d of %s is %x, of another %x", h, o.name, b.Hash, known[h])
+				f.Fatalf("fork at height %d: %s has block %x, another operator has %x", h, o.name, b.Hash, known[h])
 			}
 		}
 	}
@@ -107,7 +109,8 @@ func (f *federation) checkAgreement(all ...*operator) uint64 {
 	return top
 }
 
-// reader is a light client that knows the genesis, and has followed the validators by an operator's proofs.
+// lightClient returns a light client that starts from the genesis and has followed the validator
+// changes using the operator's proofs.
 func (o *operator) lightClient() *light.Client {
 	o.Helper()
 	begin, header, err := ledger.Genesis(o.fed.genesis)
@@ -124,7 +127,8 @@ func (o *operator) lightClient() *light.Client {
 	return c
 }
 
-// proves has an operator prove that no money was made or lost, and what the first client holds.
+// checkProofs uses a light client to verify the operator's proofs of the money supply, which must
+// equal the genesis total, and of the first client's account.
 func (o *operator) checkProofs() {
 	o.Helper()
 	s := new(ledgerv1.Supply)
@@ -143,7 +147,7 @@ func (o *operator) checkProofs() {
 		a := new(ledgerv1.Account)
 		o.Must(proto.Unmarshal(o.provenValue(accountProofRequest(key), seal.AccountKey(key)), a))
 		if !bytes.Equal(a.Key, key) || a.Balance == 0 {
-			o.Errorf("%s proves of a client: %v", o.name, a)
+			o.Errorf("%s proves an unexpected client account: %v", o.name, a)
 		}
 	}
 }
@@ -152,7 +156,8 @@ func accountProofRequest(key []byte) *operatorv1.GetProofRequest {
 	return &operatorv1.GetProofRequest{Place: &operatorv1.GetProofRequest_Account{Account: key}}
 }
 
-// proven is what an operator proves to lie at a place of the last block's state.
+// provenValue requests a proof from the operator, verifies it, and returns the value stored under
+// key in the latest state.
 func (o *operator) provenValue(req *operatorv1.GetProofRequest, key ledger.Hash) []byte {
 	o.Helper()
 	p, err := o.ledger.GetProof(o.Context(), req)
@@ -162,21 +167,21 @@ func (o *operator) provenValue(req *operatorv1.GetProofRequest, key ledger.Hash)
 	return value
 }
 
-// register is what the transactions of a chain did.
+// chainSummary summarises the transactions of a chain.
 type chainSummary struct {
-	included      map[ledger.Hash]int // times that a transaction is in a block
-	executed      map[ledger.Hash]int // times that it was carried out
+	included      map[ledger.Hash]int // number of times each transaction appears in a block
+	executed      map[ledger.Hash]int // number of times each transaction was executed successfully
 	height        map[ledger.Hash]uint64
-	paid          map[string]int // times that a job was paid for, by orchestrator and job
+	paid          map[string]int // number of payments for each job, by jobKey
 	slashed       map[string]int
-	equivocations int // of equivocation, with evidence that stood
+	equivocations int // number of accepted proofs of equivocation
 	refused       map[ledgerv1.ReceiptCode]int
-	empty         int // blocks without a transaction
+	empty         int // number of blocks without transactions
 }
 
 func jobKey(orchestrator []byte, job string) string { return fmt.Sprintf("%x/%s", orchestrator, job) }
 
-// register reads all blocks from an operator that has kept them.
+// summarizeChain reads blocks 1 to top from the operator, which must have retained all of them.
 func (o *operator) summarizeChain(top uint64) *chainSummary {
 	o.Helper()
 	r := &chainSummary{
@@ -210,7 +215,7 @@ func (r *chainSummary) add(height uint64, encoded []byte, receipt *ledgerv1.Rece
 	}
 	id := seal.TransactionID(signed.Body)
 	if !bytes.Equal(id[:], receipt.Transaction) {
-		return fmt.Errorf("block %d: a receipt is another transaction's", height)
+		return fmt.Errorf("block %d: a receipt does not match its transaction", height)
 	}
 	r.included[id]++
 	if receipt.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {

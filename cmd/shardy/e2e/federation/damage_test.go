@@ -12,17 +12,18 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// Places of a data folder that are written while blocks are made.
+// These patterns match the files in a data directory that are written during block production.
 const (
 	voteLogGlob    = "mesh/votes/votes/*.wal"
 	blockFilesGlob = "mesh/chain/blocks/*.blocks"
 )
 
-// damage is what a crash of a machine or a bad disk may do to the last file of a place.
+// damage is a corruption that a machine crash or a faulty disk could cause in the newest file that
+// matches glob. If apply returns nil, the file's directory is removed.
 type damage struct {
 	name, glob string
 	apply      func(d *rand.Rand, data []byte) []byte
-	refused    bool // the orchestrator must not start from it
+	refused    bool // whether the orchestrator must refuse to start
 }
 
 func truncateTail(rng *rand.Rand, b []byte) []byte { return b[:len(b)-min(len(b), 1+rng.IntN(40))] }
@@ -40,30 +41,32 @@ func appendNoise(rng *rand.Rand, b []byte) []byte {
 }
 
 var damages = []damage{
-	{"torn log of votes", voteLogGlob, truncateTail, false},
-	{"noise behind the log of votes", voteLogGlob, appendNoise, false},
-	{"zeroes behind the log of votes", voteLogGlob, appendZeroes, false},
-	{"zeroed end of the log of votes", voteLogGlob, zeroTail, false},
-	{"no log of votes", voteLogGlob, func(*rand.Rand, []byte) []byte { return nil }, false},
-	{"torn block", blockFilesGlob, truncateTail, false},
-	{"noise behind the blocks", blockFilesGlob, appendNoise, false},
-	{"zeroes behind the blocks", blockFilesGlob, appendZeroes, false},
+	{"truncated vote log", voteLogGlob, truncateTail, false},
+	{"noise after the vote log", voteLogGlob, appendNoise, false},
+	{"zeroes after the vote log", voteLogGlob, appendZeroes, false},
+	{"zeroed tail of the vote log", voteLogGlob, zeroTail, false},
+	{"missing vote log", voteLogGlob, func(*rand.Rand, []byte) []byte { return nil }, false},
+	{"truncated block", blockFilesGlob, truncateTail, false},
+	{"noise after the blocks", blockFilesGlob, appendNoise, false},
+	{"zeroes after the blocks", blockFilesGlob, appendZeroes, false},
 	{"a flipped bit in an old block", blockFilesGlob, func(d *rand.Rand, b []byte) []byte { b[len(b)/4] ^= 1 << d.IntN(8); return b }, true},
 }
 
-// last is the newest file of a place.
+// newestFile returns the last file, in name order, that matches glob in the operator's data
+// directory.
 func (o *operator) newestFile(glob string) string {
 	o.Helper()
 	names, err := filepath.Glob(filepath.Join(o.Dir, glob))
 	o.Must(err)
 	if len(names) == 0 {
-		o.Fatalf("%s has nothing at %s", o.name, glob)
+		o.Fatalf("%s has no file that matches %s", o.name, glob)
 	}
 	return slices.Max(names)
 }
 
-// TestTornFilesMakeNoFork kills one validator after the other under load and damages what it wrote last. It comes back and
-// votes, or says why it does not start; the chain does not fork.
+// TestDamagedFilesCauseNoFork kills the validators in turn under load and damages their most
+// recently written files. Each validator must either restart and vote, or refuse to start and
+// report why. The chain must not fork.
 func TestDamagedFilesCauseNoFork(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
@@ -91,14 +94,15 @@ func TestDamagedFilesCauseNoFork(t *testing.T) {
 		f.awaitVoting(o)
 		o.awaitHeight(height)
 		t.Logf("%s: %s votes again %s after its start", c.name, o.name, time.Since(begin).Round(10*time.Millisecond))
-		o.awaitHeight(height + 2) // so that the next one is damaged in the middle of something
+		o.awaitHeight(height + 2) // Let the chain advance, so that the next validator is killed while it is active.
 	}
 	tr.finish(f.operators...)
 	f.checkRunning(f.operators...)
 	f.checkAgreement(f.operators...)
 }
 
-// refuses starts an orchestrator that must end by itself and say why.
+// checkRefusesToStart starts the operator's orchestrator and checks that it exits with an error
+// about damaged data.
 func (f *federation) checkRefusesToStart(o *operator, name string) {
 	f.Helper()
 	args, _ := o.ServeArgs()
@@ -108,11 +112,11 @@ func (f *federation) checkRefusesToStart(o *operator, name string) {
 	case <-p.Done():
 	case <-time.After(site.Timeout(20 * time.Second)):
 		p.Kill()
-		f.Errorf("%s: it starts", name)
+		f.Errorf("%s: the orchestrator did not exit", name)
 	}
 	logs := strings.Join(o.Group.LastLines("refused", 5), "\n")
 	if !strings.Contains(logs, "damaged on disk") || strings.Contains(logs, "goroutine ") {
-		f.Errorf("%s: it says: %s", name, logs)
+		f.Errorf("%s: want an error about damaged data without a stack trace, got: %s", name, logs)
 	}
 	f.Logf("%s: %s", name, site.Tail(logs, 200))
 }

@@ -1,3 +1,4 @@
-// Package federation tries several operators that share a ledger: killed and frozen leaders, torn files, validators that
-// break the protocol, hostile clients, orchestrators that join, and money that is paid once.
+// Package federation tests several operators that share a ledger: killed and paused leaders,
+// damaged files, Byzantine validators, hostile clients, orchestrators that join later, and
+// exactly-once payment.
 package federation

@@ -27,17 +27,17 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// What genesis gives, in micro-units.
+// These are the amounts that the genesis allocates, in micro-units.
 const (
 	unit           = 1_000_000
 	initialBalance = 50_000 * unit
 	stake          = 20_000 * unit
 )
 
-// heartbeat is how long a silent leader is waited for in these tests.
+// heartbeat returns how long validators wait for a silent leader in these tests.
 func heartbeat() time.Duration { return site.Scale(2 * time.Second) }
 
-// federation is several operators on one ledger, and clients with money.
+// federation is a set of operators that share a ledger, together with funded client accounts.
 type federation struct {
 	*testing.T
 	chain          string
@@ -45,42 +45,44 @@ type federation struct {
 	genesis        []byte
 	operators      []*operator
 	clients        []ed25519.PrivateKey
-	byzantineCount int // validators that vote for two blocks
+	byzantineCount int // number of validators that are expected to equivocate
 }
 
-// member is one of them: an orchestrator process with a folder, two addresses that stay, and hands that work for it.
+// operator is one participant of a federation: an orchestrator process with a data directory, fixed
+// API and mesh addresses, and in-process workers.
 type operator struct {
 	*site.Site
 	fed        *federation
 	name       string
 	key        ed25519.PrivateKey
-	mesh       string // multiaddr that it listens on
+	mesh       string // multiaddr on which the mesh listens
 	ledger     operatorv1connect.LedgerServiceClient
 	meshClient operatorv1connect.MeshServiceClient
 
 	workers        []*testWorker
 	workersStarted bool
-	kills          atomic.Int64 // how often
+	kills          atomic.Int64 // number of times the orchestrator has been killed
 }
 
-// charter says what a federation begins with.
+// federationConfig describes the initial state of a federation.
 type federationConfig struct {
 	validators int
-	workers    int // of every operator
+	workers    int // per operator
 	clients    int
-	observers  []string // operators that are no validators, with money for a stake; not started
-	flags      []string // of every orchestrator
+	observers  []string // names of non-validator operators, which have enough funds for a stake and are not started
+	flags      []string // passed to every orchestrator
 }
 
-// goodFor is for how many blocks transactions may be included: there are several a second, also where a test takes minutes.
+// validityBlocks is the number of blocks for which a transaction stays valid. It is large because
+// several blocks are produced per second and a test can take minutes.
 const validityBlocks = 10_000
 
-// found prepares keys, folders and a genesis, and starts nothing.
+// newFederation prepares keys, data directories and a genesis without starting any process.
 func newFederation(t *testing.T, c federationConfig) *federation {
 	t.Helper()
 	site.SkipShort(t)
 	if site.RaceEnabled && c.validators > 1 {
-		t.Skip("several validators do not keep their heartbeats under the race detector; mesh/node looks for races in one process")
+		t.Skip("multiple validators miss their heartbeats under the race detector; the tests of mesh/node check for races in one process")
 	}
 	f := &federation{T: t, chain: "e2e", dir: t.TempDir()}
 	g := &ledgerv1.Genesis{ChainId: f.chain, TimeUs: time.Now().UnixMicro(), Params: ledger.DefaultParams()}
@@ -109,7 +111,7 @@ func newFederation(t *testing.T, c federationConfig) *federation {
 	return f
 }
 
-// federate founds a federation and starts its validators.
+// startFederation creates a federation, starts its validators and waits until they vote.
 func startFederation(t *testing.T, c federationConfig) *federation {
 	t.Helper()
 	f := newFederation(t, c)
@@ -118,12 +120,12 @@ func startFederation(t *testing.T, c federationConfig) *federation {
 	return f
 }
 
-// settler makes an operator with a key and hands.
+// addOperator adds an operator with a key and pre-admitted workers.
 func (f *federation) addOperator(name string, c federationConfig) *operator {
 	f.Helper()
 	p := policy.Default()
 	p.ReconnectGraceMs = uint32(site.Scale(3 * time.Second).Milliseconds())
-	p.RingerPerMillion = 0 // every job is one that somebody asked for, and has to be paid
+	p.RingerPerMillion = 0 // Without ringers, every job comes from a client and must be paid for.
 	o := &operator{Site: site.New(f.T, p, c.flags...), fed: f, name: name}
 	f.Cleanup(o.checkNoPanics)
 	o.Addr, o.mesh = site.FreeAddress(f), multiaddr(site.FreeAddress(f))
@@ -140,7 +142,8 @@ func (f *federation) addOperator(name string, c federationConfig) *operator {
 	return o
 }
 
-// unbroken looks at what the processes of an operator said, those that were killed included.
+// checkNoPanics searches the logs of the operator's processes, including killed ones, for panics
+// and data races.
 func (o *operator) checkNoPanics() {
 	files, err := filepath.Glob(filepath.Join(o.LogDir, "*.log"))
 	o.Must(err)
@@ -164,7 +167,7 @@ func (f *federation) must(err error) {
 	}
 }
 
-// meshFlags names all others as those to begin with.
+// meshFlags returns the mesh flags for o, with all other operators as bootstrap peers.
 func (f *federation) meshFlags(o *operator) []string {
 	f.Helper()
 	flags := []string{
@@ -179,7 +182,7 @@ func (f *federation) meshFlags(o *operator) []string {
 	return flags
 }
 
-// address is where others meet the operator.
+// address returns the multiaddr, including the peer ID, at which peers reach the operator.
 func (o *operator) address() string {
 	o.Helper()
 	id, err := mesh.PeerOf(o.public())
@@ -189,7 +192,7 @@ func (o *operator) address() string {
 
 func (o *operator) public() ed25519.PublicKey { return public(o.key) }
 
-// join makes the clients for an address.
+// connectClients creates the operator's API clients for addr.
 func (o *operator) connectClients(addr string) {
 	o.Addr = ""
 	o.Connect(addr)
@@ -199,7 +202,7 @@ func (o *operator) connectClients(addr string) {
 	o.meshClient = operatorv1connect.NewMeshServiceClient(client, o.URL())
 }
 
-// launch starts orchestrators side by side and waits until all of them serve.
+// launch starts the orchestrators concurrently and waits until all of them serve.
 func (f *federation) launch(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
@@ -220,7 +223,7 @@ func (f *federation) launch(all ...*operator) {
 	}
 }
 
-// live waits until all of them vote.
+// awaitVoting waits until each of the given operators reports the validator role.
 func (f *federation) awaitVoting(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
@@ -228,10 +231,10 @@ func (f *federation) awaitVoting(all ...*operator) {
 	}
 }
 
-// lives is how often the orchestrator was killed.
+// killCount returns the number of times the orchestrator has been killed.
 func (o *operator) killCount() int { return int(o.kills.Load()) }
 
-// kill ends orchestrators at the same moment, as a power cut does.
+// kill kills the orchestrators simultaneously, as a power failure would.
 func (f *federation) kill(all ...*operator) {
 	for _, o := range all {
 		o.kills.Add(1)
@@ -254,7 +257,7 @@ func (f *federation) thaw(all ...*operator) {
 	}
 }
 
-// others are all but these.
+// others returns all operators except the given ones.
 func (f *federation) others(except ...*operator) []*operator {
 	var rest []*operator
 	for _, o := range f.operators {
@@ -269,13 +272,13 @@ func contains(all []*operator, one *operator) bool {
 	return slices.Contains(all, one)
 }
 
-// running reports processes that ended although nobody ended them.
+// checkRunning stops the test if one of the orchestrators has exited.
 func (f *federation) checkRunning(all ...*operator) {
 	f.Helper()
 	for _, o := range all {
 		select {
 		case <-o.Server.Done():
-			f.Fatalf("%s ended: %s", o.name, strings.Join(o.Group.LastLines("orchestrator", 5), "\n"))
+			f.Fatalf("%s exited unexpectedly: %s", o.name, strings.Join(o.Group.LastLines("orchestrator", 5), "\n"))
 		default:
 		}
 	}
@@ -286,7 +289,7 @@ func multiaddr(hostport string) string {
 	return "/ip4/" + host + "/tcp/" + port
 }
 
-// primes has an operator admit the module whose work its hands do.
+// admitPrimes uploads the primes module, which the test workers implement, and returns its name.
 func (o *operator) admitPrimes() []byte {
 	o.Helper()
 	return o.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())

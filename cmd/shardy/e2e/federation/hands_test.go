@@ -22,8 +22,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// hand is a worker inside the test: the real agent with its real session and signatures, but one that counts primes by
-// itself instead of in a sandbox. A dozen of them cost nothing.
+// testWorker is a worker that runs inside the test process. It uses the real agent, session and
+// signatures, but counts primes natively instead of in a sandbox, so a dozen of them are cheap.
 type testWorker struct {
 	key ed25519.PrivateKey
 }
@@ -35,28 +35,29 @@ func newTestWorker(operator string, i int) *testWorker {
 
 func (h *testWorker) public() ed25519.PublicKey { return public(h.key) }
 
-// count is the runner of a hand.
+// primesRunner is the [agent.Runner] of a testWorker.
 type primesRunner struct{}
 
 func (primesRunner) Load(context.Context, [32]byte, []byte) error { return nil }
 
 func (primesRunner) Run(_ context.Context, t agent.Task) (agent.Result, error) {
 	if t.Job == "" || len(t.Input) != 16 {
-		return agent.Result{}, errors.New("hands only count primes")
+		return agent.Result{}, errors.New("test workers run only primes jobs")
 	}
 	asked := site.Task{Low: binary.LittleEndian.Uint64(t.Input), High: binary.LittleEndian.Uint64(t.Input[8:])}
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: 1_000_000, Output: asked.Answer()}, nil
 }
 
-// claim is the profile of all hands.
+// workerProfile returns the profile that all test workers claim.
 func workerProfile() *eventv1.Profile {
 	return &eventv1.Profile{
 		Mflops: 4000, MaxAllocationBytes: 512 << 20, ChunkBytes: 4 << 20, Cores: 2, Arch: "any", Os: "any", Engine: "e2e", Agent: "e2e",
 	}
 }
 
-// enrol writes into a log that no orchestrator has opened yet that its hands were measured an hour ago: they are admitted
-// without a test, which they could not pass. It is what the worker's own rules answer to a first visit.
+// preAdmitWorkers writes events into a new log that record the operator's workers as benchmarked an
+// hour ago. The orchestrator then admits them without a benchmark, which they could not pass. The
+// worker entity's own rules produce the events.
 func (o *operator) preAdmitWorkers() {
 	o.Helper()
 	if len(o.workers) == 0 {
@@ -71,7 +72,7 @@ func (o *operator) preAdmitWorkers() {
 	}
 }
 
-// visit is the record of a hand's first session.
+// firstSessionEvents returns the events of a worker's first session, including its benchmarks.
 func (o *operator) firstSessionEvents(h *testWorker) []events.Draft {
 	o.Helper()
 	key, at := h.public(), time.Now().Add(-time.Hour).UnixMicro()
@@ -104,7 +105,8 @@ func (o *operator) firstSessionEvents(h *testWorker) []events.Draft {
 	return all
 }
 
-// employ lets the hands work, once. They come back by themselves when the orchestrator was away.
+// startWorkers starts the operator's workers, unless they are running already. They reconnect
+// automatically after the orchestrator restarts.
 func (o *operator) startWorkers() {
 	o.Helper()
 	if o.workersStarted {
@@ -123,7 +125,7 @@ func (o *operator) startWorkers() {
 		})
 		o.Must(err)
 		go func() {
-			_ = a.Run(ctx) // what matters of it is in the orchestrator's log
+			_ = a.Run(ctx) // The tests check the outcome in the orchestrator's log.
 			ended <- struct{}{}
 		}()
 	}

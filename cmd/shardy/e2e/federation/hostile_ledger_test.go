@@ -27,7 +27,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// reason is the typed reason of a refusal.
+// errorReason returns the ErrorInfo reason of a Connect error, or its code if it has no reason. It
+// returns "" for any other error.
 func errorReason(err error) string {
 	ce, ok := errors.AsType[*connect.Error](err)
 	if !ok {
@@ -45,11 +46,11 @@ func errorReason(err error) string {
 
 func someHash(what string) []byte { sum := sha256.Sum256([]byte(what)); return sum[:] }
 
-// hostile makes transactions that ought to fail.
+// badTxBuilder builds transactions that must fail.
 type badTxBuilder struct {
 	fed    *federation
 	height uint64
-	key    ed25519.PrivateKey // has money, and is nobody
+	key    ed25519.PrivateKey // a funded account that is not a validator
 }
 
 func (h badTxBuilder) tx(actions ...*ledgerv1.Action) *ledgerv1.Transaction {
@@ -64,7 +65,7 @@ func transfer(to []byte, amount uint64) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Transfer{Transfer: &ledgerv1.Transfer{To: to, Amount: amount}}}
 }
 
-// altered signs a transaction after a change.
+// altered applies change to a valid transaction and signs the result.
 func (h badTxBuilder) altered(change func(t *ledgerv1.Transaction)) []byte {
 	t := h.tx()
 	change(t)
@@ -75,14 +76,15 @@ func (h badTxBuilder) signed(actions ...*ledgerv1.Action) []byte {
 	return ledger.Sign(h.tx(actions...), h.key)
 }
 
-// forgedSignature is a payment of another client's money.
+// forgedSignature returns a payment from another client's account, signed with h's key.
 func (h badTxBuilder) forgedSignature() []byte {
 	t := h.tx()
 	t.Sender = public(h.fed.clients[0])
 	return ledger.Sign(t, h.key)
 }
 
-// votes accuses a validator of two votes, signed by some key.
+// forgedVotes returns an action that accuses validator of equivocation, with two votes signed by
+// key.
 func (h badTxBuilder) forgedVotes(validator []byte, key ed25519.PrivateKey) *ledgerv1.Action {
 	pair := &ledgerv1.VotePair{Validator: validator}
 	for i, block := range []string{"one", "another"} {
@@ -97,7 +99,8 @@ func (h badTxBuilder) forgedVotes(validator []byte, key ed25519.PrivateKey) *led
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Equivocation{Equivocation: &ledgerv1.Equivocation{Kind: &ledgerv1.Equivocation_Votes{Votes: pair}}}}
 }
 
-// slash accuses a hand of a lie by the word of results that nobody signed.
+// forgedSlash returns an action that accuses worker of a wrong result, using unsigned results as
+// evidence.
 func (h badTxBuilder) forgedSlash(worker []byte) *ledgerv1.Action {
 	result := func(worker []byte, output string) *ledgerv1.Result {
 		return &ledgerv1.Result{
@@ -112,7 +115,8 @@ func (h badTxBuilder) forgedSlash(worker []byte) *ledgerv1.Action {
 	}}}}
 }
 
-// seize gives the rogue's key a seat, by approvals that validators did not sign.
+// validatorTakeover returns an action that replaces three validators with h's key. The given
+// operators approve it. If there are none, it carries forged approvals from all operators.
 func (h badTxBuilder) validatorTakeover(by ...*operator) *ledgerv1.Action {
 	body := &ledgerv1.ValidatorChangeBody{Version: 2, Add: []*ledgerv1.Validator{{Key: public(h.key)}}}
 	for _, o := range h.fed.operators[:3] {
@@ -130,7 +134,7 @@ func (h badTxBuilder) validatorTakeover(by ...*operator) *ledgerv1.Action {
 	return a
 }
 
-// refused are transactions that the door takes from nobody, with the reason that it gives.
+// rejectedAtSubmit returns transactions that the API must reject, each with the expected reason.
 func (h badTxBuilder) rejectedAtSubmit() map[string]struct {
 	tx     []byte
 	reason string
@@ -151,13 +155,13 @@ func (h badTxBuilder) rejectedAtSubmit() map[string]struct {
 		"noise":             {[]byte("\xff\xffthis is no transaction"), "TRANSACTION_MALFORMED"},
 		"no actions":        {h.altered(func(t *ledgerv1.Transaction) { t.Actions = nil }), "TRANSACTION_MALFORMED"},
 		"no salt":           {h.altered(func(t *ledgerv1.Transaction) { t.Salt = nil }), "TRANSACTION_MALFORMED"},
-		"nothing paid":      {h.signed(transfer(public(h.key), 0)), "TRANSACTION_MALFORMED"},
+		"zero amount":       {h.signed(transfer(public(h.key), 0)), "TRANSACTION_MALFORMED"},
 		"too large":         {ledger.Sign(big, h.key), "TRANSACTION_TOO_LARGE"},
 		"forged":            {h.forgedSignature(), "TRANSACTION_SIGNATURE"},
 		"another chain":     {h.altered(func(t *ledgerv1.Transaction) { t.ChainId = "another" }), "TRANSACTION_CHAIN"},
 		"far future":        {h.altered(func(t *ledgerv1.Transaction) { t.ValidUntil = h.height + 100_000 }), "TRANSACTION_OUT_OF_RANGE"},
 		"expired":           {h.altered(func(t *ledgerv1.Transaction) { t.ValidUntil = 1 }), "TRANSACTION_EXPIRED"},
-		"a poor sender":     {ledger.Sign(poor, stranger), "TRANSACTION_INSUFFICIENT_BALANCE"},
+		"unfunded sender":   {ledger.Sign(poor, stranger), "TRANSACTION_INSUFFICIENT_BALANCE"},
 		"forged votes":      {h.signed(h.forgedVotes(h.fed.operators[1].public(), h.key)), "TRANSACTION_EVIDENCE"},
 		"forged results":    {h.signed(h.forgedSlash(h.fed.operators[1].workers[0].public())), "TRANSACTION_EVIDENCE"},
 		"forged approvals":  {h.signed(h.validatorTakeover()), "TRANSACTION_EVIDENCE"},
@@ -165,7 +169,8 @@ func (h badTxBuilder) rejectedAtSubmit() map[string]struct {
 	}
 }
 
-// recorded are transactions that are well formed and signed, and fail in their block.
+// failingInBlock returns actions that are valid enough to be included in a block but fail there,
+// each with the expected receipt code.
 func (h badTxBuilder) failingInBlock() map[string]struct {
 	action *ledgerv1.Action
 	code   ledgerv1.ReceiptCode
@@ -174,18 +179,18 @@ func (h badTxBuilder) failingInBlock() map[string]struct {
 		action *ledgerv1.Action
 		code   ledgerv1.ReceiptCode
 	}{
-		"more than there is":       {transfer(public(h.fed.clients[0]), initialBalance), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
-		"more than any":            {transfer(public(h.fed.clients[0]), 1<<63), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
-		"a seat by one's own word": {h.validatorTakeover(h.fed.operators[0]), ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED},
-		"refund of nothing": {&ledgerv1.Action{Kind: &ledgerv1.Action_Refund{Refund: &ledgerv1.Refund{
+		"more than the balance":    {transfer(public(h.fed.clients[0]), initialBalance), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
+		"more than the supply":     {transfer(public(h.fed.clients[0]), 1<<63), ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE},
+		"takeover with 1 approval": {h.validatorTakeover(h.fed.operators[0]), ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED},
+		"refund without escrow": {&ledgerv1.Action{Kind: &ledgerv1.Action_Refund{Refund: &ledgerv1.Refund{
 			Job: "none", Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED,
 		}}}, ledgerv1.ReceiptCode_RECEIPT_CODE_NO_ESCROW},
 	}
 }
 
-// TestHostileClientsAndPeers has somebody with money and no scruples send everything that is wrong through the API and by
-// gossip, and floods. Every refusal is typed; the orchestrators stay up and agree; jobs are verified and paid for as if
-// nothing was; honest clients are served.
+// TestHostileClientsAndPeers has a funded attacker send invalid input and floods through the API
+// and through gossip. Every rejection must have a typed reason, the orchestrators must stay up and
+// agree, jobs must still be verified and paid for, and honest clients must still be served.
 func TestHostileClientsAndPeers(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 6})
@@ -193,7 +198,7 @@ func TestHostileClientsAndPeers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 	defer cancel()
 	key := f.clients[len(f.clients)-1]
-	f.clients = f.clients[:len(f.clients)-1] // honest ones
+	f.clients = f.clients[:len(f.clients)-1] // The remaining clients are honest.
 	tr := f.startTraffic(100*time.Millisecond, f.operators...)
 	f.operators[0].awaitHeight(5)
 	work := f.startWorkloads(ctx, rng, 15, f.operators[:2]...)
@@ -202,7 +207,7 @@ func TestHostileClientsAndPeers(t *testing.T) {
 	for name, c := range h.rejectedAtSubmit() {
 		res, err := f.operators[1].ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{Transaction: c.tx})
 		if got := errorReason(err); got != c.reason {
-			t.Errorf("%s: answered %v, %v: %s, want %s", name, res, err, got, c.reason)
+			t.Errorf("%s: got response %v, error %v, reason %s; want reason %s", name, res, err, got, c.reason)
 		}
 	}
 	for name, c := range h.failingInBlock() {
@@ -212,7 +217,7 @@ func TestHostileClientsAndPeers(t *testing.T) {
 	}
 	_, err := f.operators[0].ledger.SubmitTransaction(ctx, &operatorv1.SubmitTransactionRequest{Transaction: h.signed(), WaitMs: 1 << 31})
 	if errorReason(err) != "INVALID" {
-		t.Errorf("a month of waiting: %v", err)
+		t.Errorf("WaitMs of about a month: got %v, want INVALID", err)
 	}
 	f.checkMalformedRequests()
 	f.checkTransactionVariants(h)
@@ -227,12 +232,13 @@ func TestHostileClientsAndPeers(t *testing.T) {
 	f.checkAgreement(f.operators...)
 	f.checkPaidOnce(work)
 	if n := len(f.operators[0].ledgerStatus().GetValidators().GetValidators()); n != 4 {
-		t.Errorf("%d validators are left", n)
+		t.Errorf("got %d validators, want 4", n)
 	}
 	f.stopAndCheckLogs(work)
 }
 
-// rudeRequests are no requests at all.
+// checkMalformedRequests sends malformed or out-of-range HTTP requests and checks that each gets a
+// 4xx status.
 func (f *federation) checkMalformedRequests() {
 	f.Helper()
 	base := f.operators[3].URL() + "/shardy.operator.v1.LedgerService/"
@@ -253,7 +259,8 @@ func (f *federation) checkMalformedRequests() {
 	} {
 		res, err := http.Post(base+c.method, c.kind, bytes.NewReader(c.body))
 		if err != nil {
-			if !strings.Contains(err.Error(), "reset") && !strings.Contains(err.Error(), "broken pipe") { // it need not read it all
+			// The server may close the connection without reading the whole body.
+			if !strings.Contains(err.Error(), "reset") && !strings.Contains(err.Error(), "broken pipe") {
 				f.Errorf("%s: %v", c.method, err)
 			}
 			continue
@@ -265,8 +272,9 @@ func (f *federation) checkMalformedRequests() {
 	}
 }
 
-// twins are transactions with one body and different bytes: a forged signature that comes first, and an encoding with
-// something added. They neither keep the honest one out nor carry it out twice.
+// checkTransactionVariants submits variants of a transaction that have the same body but different
+// bytes: first one with a forged signature, then one with an additional field. They must neither
+// block the genuine transaction nor cause it to be executed twice.
 func (f *federation) checkTransactionVariants(h badTxBuilder) {
 	f.Helper()
 	for range 4 {
@@ -280,25 +288,25 @@ func (f *federation) checkTransactionVariants(h badTxBuilder) {
 		for i, tx := range [][]byte{twin, padded, p.tx, p.tx} {
 			_, err := f.operators[i].ledger.SubmitTransaction(f.Context(), &operatorv1.SubmitTransactionRequest{Transaction: tx})
 			if (err == nil) != (i > 0) && (i != 1 || errorReason(err) != "TRANSACTION_MALFORMED") {
-				f.Errorf("twin %d: %v", i, err)
+				f.Errorf("variant %d: unexpected outcome: %v", i, err)
 			}
 		}
 		f.must(p.submit(f.operators[3], 2000))
 		if p.height == 0 {
-			f.Error("a payment whose twins were sent is in no block")
+			f.Error("the payment was not included in a block after its variants were sent")
 		}
 		if n := f.operators[3].summarizeChain(f.operators[3].height()).executed[p.id]; n != 1 {
-			f.Errorf("a payment whose twins were sent was carried out %d times", n)
+			f.Errorf("the payment was executed %d times after its variants were sent, want once", n)
 		}
 	}
 }
 
-// hostilePeer has a peer gossip, announce and stream what is wrong, then flood.
+// runHostilePeer has r send invalid gossip, announcements and stream data, and then floods.
 func (f *federation) runHostilePeer(r *rawPeer, h badTxBuilder, rng *rand.Rand) {
 	f.Helper()
-	// It can speak: what is right is taken from it, too.
+	// First check that the peer can publish, by having it send a valid payment.
 	p := newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: h.height + validityBlocks}, h.key, public(f.clients[0]), 1)
-	f.operators[0].Poll("the rogue's payment is in a block", func() bool {
+	f.operators[0].Poll("the hostile peer's payment is in a block", func() bool {
 		r.publish(p.tx)
 		_, err := f.operators[0].ledger.GetTransaction(f.Context(), &operatorv1.GetTransactionRequest{Id: p.id[:]})
 		return err == nil
@@ -309,7 +317,8 @@ func (f *federation) runHostilePeer(r *rawPeer, h badTxBuilder, rng *rand.Rand) 
 	certificate.Signatures = certificate.Signatures[:1]
 	thin, err := proto.Marshal(certificate)
 	f.must(err)
-	_ = r.PublishAnnounce(f.Context(), header, thin) // its own peer may refuse it; the next does not
+	// The peer's own validation may reject this. The raw write below bypasses that validation.
+	_ = r.PublishAnnounce(f.Context(), header, thin)
 	r.writeStream(f.operators[0], "/meshsub/1.2.0", r.gossipFrame(mesh.AnnounceTopic, protowire.AppendBytes(protowire.AppendTag(nil, 1, protowire.BytesType), header)))
 
 	noise := make([]byte, 4<<10)
@@ -329,21 +338,21 @@ func (f *federation) runHostilePeer(r *rawPeer, h badTxBuilder, rng *rand.Rand) 
 	f.spam()
 	f.checkRejectionsCounted()
 
-	// Somebody honest who comes by now is heard.
+	// An honest peer that connects now must still be able to publish.
 	honestPeer := f.connectRawPeer(f.clients[1], f.operators[:2]...)
 	p = newPayment(&ledgerv1.Transaction{ChainId: f.chain, ValidUntil: f.operators[3].height() + validityBlocks}, f.clients[1], public(f.clients[0]), 1)
-	f.operators[3].Poll("the guest's payment is in a block", func() bool {
+	f.operators[3].Poll("the honest peer's payment is in a block", func() bool {
 		honestPeer.publish(p.tx)
 		_, err := f.operators[3].ledger.GetTransaction(f.Context(), &operatorv1.GetTransactionRequest{Id: p.id[:]})
 		return err == nil
 	})
 }
 
-// flood gossips transactions with forged signatures as fast as it can.
+// flood gossips transactions with forged signatures as fast as possible.
 func (f *federation) flood(r *rawPeer, h badTxBuilder) {
 	f.Helper()
 	begin, messages, bytes := time.Now(), 0, 0
-	for time.Since(begin) < site.Scale(3*time.Second) { // the flood is the fault
+	for time.Since(begin) < site.Scale(3*time.Second) { // This is the duration of the fault.
 		var forged [][]byte
 		for range mesh.MaxBatch {
 			forged = append(forged, h.forgedSignature())
@@ -361,20 +370,21 @@ func (f *federation) flood(r *rawPeer, h badTxBuilder) {
 			bytes += r.writeStream(o, "/meshsub/1.2.0", frames)
 		}
 	}
-	f.Logf("%d forged messages of %d transactions for each orchestrator in %s, %d MiB were taken", messages, mesh.MaxBatch,
+	f.Logf("sent %d forged messages of %d transactions to each orchestrator in %s; %d MiB were written", messages, mesh.MaxBatch,
 		time.Since(begin).Round(10*time.Millisecond), bytes>>20)
 	if bytes == 0 {
-		f.Error("nothing of the flood was taken: it tried nothing")
+		f.Error("no byte of the flood was written, so it tested nothing")
 	}
 }
 
-// spam gossips well signed transactions of keys that have no money to pay for them, and what is in blocks already.
+// spam gossips correctly signed transactions from unfunded accounts, and then transactions that are
+// already in blocks.
 func (f *federation) spam() {
 	f.Helper()
 	height := f.operators[0].height()
 	r := f.connectRawPeer(ed25519.NewKeyFromSeed(someHash("spammer")), f.operators...)
 	begin, sent := time.Now(), 0
-	for time.Since(begin) < site.Scale(2*time.Second) { // the spam is the fault
+	for time.Since(begin) < site.Scale(2*time.Second) { // This is the duration of the fault.
 		var txs [][]byte
 		for range mesh.MaxBatch {
 			key := ed25519.NewKeyFromSeed(someHash(fmt.Sprint("poor ", sent)))
@@ -391,10 +401,11 @@ func (f *federation) spam() {
 		r.publish(txs...)
 		replayed += len(txs)
 	}
-	f.Logf("%d transactions without money and %d old ones by gossip", sent, replayed)
+	f.Logf("gossiped %d unfunded and %d replayed transactions", sent, replayed)
 }
 
-// rejected checks that the orchestrators have noticed.
+// checkRejectionsCounted checks that every orchestrator has rejected messages or cut off peers, and
+// can still reach the other validators.
 func (f *federation) checkRejectionsCounted() {
 	f.Helper()
 	for _, o := range f.operators {

@@ -17,14 +17,15 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// intruder is a peer that follows the protocols of the mesh as far as it likes: its own checks let everything pass.
+// rawPeer is a mesh peer that can violate the mesh protocols. Its own validation accepts every
+// transaction.
 type rawPeer struct {
 	*mesh.Mesh
 	fed *federation
 	key ed25519.PrivateKey
 }
 
-// intruder connects one to all of some orchestrators.
+// connectRawPeer creates a rawPeer and connects it to the given operators.
 func (f *federation) connectRawPeer(key ed25519.PrivateKey, to ...*operator) *rawPeer {
 	f.Helper()
 	own := &ledgerv1.ValidatorSet{Version: 1, Validators: []*ledgerv1.Validator{{Key: public(key)}}}
@@ -39,39 +40,42 @@ func (f *federation) connectRawPeer(key ed25519.PrivateKey, to ...*operator) *ra
 	f.Cleanup(func() { _ = m.Close() })
 	r := &rawPeer{m, f, key}
 	r.dial(to...)
-	if len(to) > 0 { // what is said before somebody listens is lost, and is not sent a second time
-		to[0].Poll("somebody listens to the intruder", func() bool {
+	// Wait for a subscriber, because a message published before there is one is lost and is not
+	// resent.
+	if len(to) > 0 {
+		to[0].Poll("the raw peer has a subscriber", func() bool {
 			return slices.ContainsFunc(r.Status().Topics, func(t mesh.TopicStatus) bool { return t.Name == mesh.TransactionsTopic && t.Peers > 0 })
 		})
 	}
 	return r
 }
 
-// meet dials, as often as it takes: whoever was thrown out comes again.
+// dial connects to the operators. Call it again to reconnect after an operator has cut the peer
+// off.
 func (r *rawPeer) dial(to ...*operator) {
 	for _, o := range to {
 		ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(5*time.Second))
-		_ = r.Connect(ctx, o.address()) // some do not want it any more
+		_ = r.Connect(ctx, o.address()) // An operator may refuse the peer by now.
 		cancel()
 	}
 }
 
-// say publishes transactions of any content.
+// publish gossips arbitrary bytes as transactions.
 func (r *rawPeer) publish(txs ...[]byte) {
 	r.fed.Helper()
 	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(5*time.Second))
 	defer cancel()
-	_ = r.PublishTransactions(ctx, txs) // that one's own peer refuses what nobody would take is fine
+	_ = r.PublishTransactions(ctx, txs) // The peer's own validation may reject invalid messages, which is fine.
 }
 
-// stream opens a stream of a protocol to an orchestrator, writes, and waits for a moment for its end. It returns how much
-// was taken.
+// writeStream opens a stream to an operator, writes data, and waits briefly for the stream to
+// close. It returns the number of bytes written.
 func (r *rawPeer) writeStream(to *operator, protocol string, data []byte) (written int) {
 	ctx, cancel := context.WithTimeout(r.fed.Context(), site.Scale(2*time.Second))
 	defer cancel()
 	id, err := mesh.PeerOf(to.public())
 	r.fed.must(err)
-	// The protocol's type is libp2p's; its list has exactly this one.
+	// Look the protocol up in the peer store to get a value of libp2p's protocol ID type.
 	protocols, err := r.Host().Peerstore().GetProtocols(id)
 	if err != nil {
 		return 0
@@ -86,7 +90,7 @@ func (r *rawPeer) writeStream(to *operator, protocol string, data []byte) (writt
 		}
 		defer s.Reset()
 		_ = s.SetDeadline(time.Now().Add(site.Scale(500 * time.Millisecond)))
-		written, _ = s.Write(data) // it may be cut off
+		written, _ = s.Write(data) // The operator may reset the stream.
 		_ = s.CloseWrite()
 		_, _ = io.Copy(io.Discard, io.LimitReader(s, 1<<20))
 		return written
@@ -94,8 +98,8 @@ func (r *rawPeer) writeStream(to *operator, protocol string, data []byte) (writt
 	return 0
 }
 
-// gossip is a GossipSub message with a right signature of its author, as a frame with its length. Its content is
-// anybody's choice.
+// gossipFrame returns a length-prefixed GossipSub frame that publishes arbitrary data with a valid
+// author signature.
 func (r *rawPeer) gossipFrame(topic string, data []byte) []byte {
 	id, err := mesh.PeerOf(public(r.key))
 	r.fed.must(err)
@@ -116,7 +120,8 @@ func (r *rawPeer) gossipFrame(topic string, data []byte) []byte {
 	return protowire.AppendBytes(nil, rpc)
 }
 
-// sequence numbers of gossip by hand are above those that libp2p gives.
+// gossipSequence provides sequence numbers for gossipFrame. It starts above the numbers that libp2p
+// assigns.
 var gossipSequence atomic.Int64
 
 func init() { gossipSequence.Store(time.Now().Add(time.Hour).UnixNano()) }

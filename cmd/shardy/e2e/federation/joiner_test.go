@@ -18,7 +18,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// does hands an orchestrator a transaction and waits for its receipt.
+// execute submits a transaction to an operator and waits for its receipt.
 func (f *federation) execute(at *operator, key ed25519.PrivateKey, actions ...*ledgerv1.Action) *ledgerv1.Receipt {
 	f.Helper()
 	salt := make([]byte, 16)
@@ -31,11 +31,11 @@ func (f *federation) execute(at *operator, key ed25519.PrivateKey, actions ...*l
 	return res.Receipt
 }
 
-// done is does for what must be carried out.
+// mustExecute is like execute, but stops the test unless the transaction succeeds.
 func (f *federation) mustExecute(at *operator, key ed25519.PrivateKey, actions ...*ledgerv1.Action) {
 	f.Helper()
 	if r := f.execute(at, key, actions...); r.GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
-		f.Fatalf("the ledger answers %v", r)
+		f.Fatalf("the transaction failed with receipt %v", r)
 	}
 }
 
@@ -43,7 +43,8 @@ func bond(amount uint64) *ledgerv1.Action {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_StakeSet{StakeSet: &ledgerv1.StakeSet{Stake: amount}}}
 }
 
-// change is a change of the validators with the approvals of some.
+// validatorChange returns an action that changes the validator set, with approvals from the given
+// operators.
 func (f *federation) validatorChange(body *ledgerv1.ValidatorChangeBody, by ...*operator) *ledgerv1.Action {
 	f.Helper()
 	encoded, err := proto.Marshal(body)
@@ -57,20 +58,21 @@ func (f *federation) validatorChange(body *ledgerv1.ValidatorChangeBody, by ...*
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_ValidatorSet{ValidatorSet: c}}
 }
 
-// seats waits until all know a set of validators of a version and size.
+// awaitValidatorSet waits until each of the given operators reports a validator set of the given
+// version and size n.
 func (f *federation) awaitValidatorSet(version uint64, n int, all ...*operator) {
 	f.Helper()
 	for _, o := range all {
-		o.Poll(o.name+" knows the new validators", func() bool {
+		o.Poll(o.name+" has the new validator set", func() bool {
 			v := o.ledgerStatus().GetValidators()
 			return v.GetVersion() == version && len(v.GetValidators()) == n
 		})
 	}
 }
 
-// TestAnOrchestratorJoinsFromZeroAndVotes brings a fifth orchestrator in, which knows the genesis and one address. It
-// follows, has money to stake, is voted in, is needed for a quorum and votes; then one of the first four is voted out and
-// only follows.
+// TestOrchestratorJoinsFromGenesisAndVotes adds a fifth orchestrator that has only the genesis and
+// one address. It syncs as an observer, bonds a stake, is approved as a validator, and casts votes
+// that the quorum needs. One of the original four is then removed and continues as an observer.
 func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
 	t.Parallel()
 	f := newFederation(t, federationConfig{validators: 4, clients: 4, observers: []string{"joiner"}})
@@ -79,7 +81,7 @@ func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
 	f.awaitVoting(old...)
 	tr := f.startTraffic(50*time.Millisecond, old...)
 	old[0].awaitHeight(20)
-	for i, flag := range joiner.Flags { // it knows one address of an API, and nothing else
+	for i, flag := range joiner.Flags { // The joiner's only bootstrap peer is an API URL.
 		if flag == "--mesh-bootstrap" {
 			joiner.Flags = append(joiner.Flags[:i:i], flag, old[2].URL())
 			break
@@ -91,27 +93,27 @@ func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
 	joiner.awaitHeight(height)
 	t.Logf("the joiner has %d blocks %s after its start", height, time.Since(begin).Round(10*time.Millisecond))
 	if role := joiner.ledgerStatus().GetConsensus().GetRole(); role != "observer" {
-		t.Errorf("the joiner is %q", role)
+		t.Errorf("the joiner's role is %q, want observer", role)
 	}
 
 	addJoiner := &ledgerv1.ValidatorChangeBody{Version: 2, Add: []*ledgerv1.Validator{{Key: joiner.public(), Name: joiner.name}}}
 	if r := f.execute(old[0], f.clients[0], f.validatorChange(addJoiner, old[:3]...)); r.GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_STAKE {
-		t.Errorf("a validator without a stake: %v", r)
+		t.Errorf("adding a validator without a stake: got %v, want INSUFFICIENT_STAKE", r)
 	}
-	f.mustExecute(joiner, joiner.key, bond(stake)) // through the observer: it gossips what it is told
+	f.mustExecute(joiner, joiner.key, bond(stake)) // Submit through the observer, which gossips the transaction.
 	if r := f.execute(old[0], f.clients[0], f.validatorChange(addJoiner, old[:2]...)); r.GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_NOT_APPROVED {
-		t.Errorf("a change that two of four approve: %v", r)
+		t.Errorf("change approved by two of four validators: got %v, want NOT_APPROVED", r)
 	}
 	f.mustExecute(old[0], f.clients[0], f.validatorChange(addJoiner, old[:3]...))
 	f.awaitValidatorSet(2, 5, f.operators...)
 	f.awaitVoting(joiner)
 
-	// Four of five must sign: with one of the old ones dead, the joiner is needed.
+	// The quorum is four of five, so with one original validator down it needs the joiner's vote.
 	f.kill(old[1])
 	begin = time.Now()
 	height = old[0].height()
 	old[0].awaitHeight(height + 10)
-	t.Logf("10 blocks that need the joiner's vote, %s after another died", time.Since(begin).Round(10*time.Millisecond))
+	t.Logf("10 blocks that need the joiner's vote took %s after a validator was killed", time.Since(begin).Round(10*time.Millisecond))
 	f.checkSignedBy(old[0], old[0].height(), joiner)
 	f.launch(old[1])
 	f.awaitVoting(old[1])
@@ -119,7 +121,7 @@ func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
 	removed := old[3]
 	f.mustExecute(joiner, f.clients[0], f.validatorChange(&ledgerv1.ValidatorChangeBody{Version: 3, Remove: [][]byte{removed.public()}}, old[0], old[1], old[2], joiner))
 	f.awaitValidatorSet(3, 4, f.operators...)
-	removed.Poll("who was voted out only follows", func() bool { return removed.ledgerStatus().GetConsensus().GetRole() == "observer" })
+	removed.Poll("the removed validator is an observer", func() bool { return removed.ledgerStatus().GetConsensus().GetRole() == "observer" })
 	height = old[0].height()
 	removed.awaitHeight(height + 5)
 	tr.finish(f.operators...)
@@ -128,7 +130,8 @@ func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
 	awaitSameState(f)
 }
 
-// signed checks that the certificate of a block, which the light client believes, has somebody's vote.
+// checkSignedBy checks that the certificate of the block at height passes light client verification
+// and includes the vote of the operator by.
 func (f *federation) checkSignedBy(source *operator, height uint64, by *operator) {
 	f.Helper()
 	res, err := source.ledger.GetBlock(f.Context(), &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: height}})
@@ -145,11 +148,12 @@ func voted(c *ledgerv1.Certificate, by *operator) bool {
 	return slices.ContainsFunc(c.GetSignatures(), func(s *ledgerv1.ValidatorSignature) bool { return bytes.Equal(s.Validator, by.public()) })
 }
 
-// inStep waits until one that was away takes part again: its own copy of the last certificate has its vote. Before that
-// it has the blocks, but they come too fast for it to vote on them.
+// awaitOwnVote waits until a restarted validator takes part in consensus again, that is, until its
+// copy of the latest certificate includes its own vote. Before that, it receives the blocks but too
+// late to vote on them.
 func (o *operator) awaitOwnVote() {
 	o.Helper()
-	o.Poll(o.name+" is in step", func() bool {
+	o.Poll(o.name+" has voted on its latest block", func() bool {
 		ctx, cancel := context.WithTimeout(o.Context(), site.Timeout(2*time.Second))
 		defer cancel()
 		res, err := o.ledger.GetBlock(ctx, &operatorv1.GetBlockRequest{Which: &operatorv1.GetBlockRequest_Height{Height: o.height()}})
@@ -157,7 +161,8 @@ func (o *operator) awaitOwnVote() {
 	})
 }
 
-// sameRoot holds the last block of all against each other: same block, same state.
+// awaitSameState waits until each operator reports the same block and state root as the highest one
+// seen so far.
 func awaitSameState(f *federation) {
 	f.Helper()
 	var first *operatorv1.GetLedgerResponse
@@ -172,8 +177,9 @@ func awaitSameState(f *federation) {
 	}
 }
 
-// TestAnOrchestratorJoinsBySnapshot has orchestrators forget their oldest blocks. Who joins then, with nothing but the
-// genesis, takes a snapshot, although the validators have changed since, and ends with the same state.
+// TestOrchestratorJoinsFromSnapshot lets the orchestrators prune their oldest blocks, including a
+// validator change. A new orchestrator that has only the genesis must then sync from a snapshot and
+// reach the same state.
 func TestOrchestratorJoinsFromSnapshot(t *testing.T) {
 	t.Parallel()
 	f := newFederation(t, federationConfig{validators: 4, clients: 4, observers: []string{"joiner"}, flags: []string{
@@ -188,7 +194,7 @@ func TestOrchestratorJoinsFromSnapshot(t *testing.T) {
 	f.awaitValidatorSet(2, 4, old...)
 	changed := old[0].height()
 	for _, o := range old {
-		o.Poll(o.name+" has forgotten the change", func() bool { return o.ledgerStatus().GetLowHeight() > changed })
+		o.Poll(o.name+" has pruned the block with the validator change", func() bool { return o.ledgerStatus().GetLowHeight() > changed })
 	}
 	begin := time.Now()
 	f.launch(joiner)
@@ -198,11 +204,11 @@ func TestOrchestratorJoinsFromSnapshot(t *testing.T) {
 	t.Logf("the joiner is at block %d %s after its start; it has blocks from %d, the others from %d", now.Height,
 		time.Since(begin).Round(10*time.Millisecond), now.LowHeight, old[0].ledgerStatus().LowHeight)
 	if now.LowHeight <= changed {
-		t.Errorf("the joiner has block %d, which nobody keeps", now.LowHeight)
+		t.Errorf("the joiner has block %d, which all peers have pruned", now.LowHeight)
 	}
-	joiner.awaitHeight(height + 20) // it goes on by blocks
+	joiner.awaitHeight(height + 20) // It continues block by block.
 	f.kill(joiner)
-	f.launch(joiner) // and from its folder
+	f.launch(joiner) // It restarts from its own data directory.
 	joiner.awaitHeight(old[0].height())
 	tr.stopSending()
 	f.checkRunning(f.operators...)

@@ -8,20 +8,21 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// goesOn waits until one of them shows a block that another than the former leader has proposed, and returns how long
-// that took.
+// awaitNewLeader waits until the latest block of rest[0] has a proposer other than former, and
+// returns how long that took.
 func (f *federation) awaitNewLeader(former *operator, rest []*operator) time.Duration {
 	f.Helper()
 	begin := time.Now()
-	rest[0].Poll("another leads and makes blocks", func() bool {
+	rest[0].Poll("a new leader produces blocks", func() bool {
 		res, err := rest[0].ledger.ListBlocks(f.Context(), &operatorv1.ListBlocksRequest{PageSize: 1})
 		return err == nil && len(res.Blocks) == 1 && !bytes.Equal(res.Blocks[0].Header.Proposer, former.public())
 	})
 	return time.Since(begin).Round(10 * time.Millisecond)
 }
 
-// TestALeaderIsKilledUnderLoad kills one leader after the other while clients pay each other through all four orchestrators. The
-// other three go on; the killed one comes back from its folder; no payment that was acknowledged is lost or made twice.
+// TestLeaderKilledUnderLoad kills successive leaders while clients send payments through all four
+// orchestrators. The other three must continue, the killed one must recover from its data
+// directory, and no acknowledged payment may be lost or duplicated.
 func TestLeaderKilledUnderLoad(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
@@ -32,7 +33,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		rest := f.others(leader)
 		f.kill(leader)
 		took := f.awaitNewLeader(leader, rest)
-		t.Logf("%s led and was killed; the others went on after %s, led by %s", leader.name, took, f.leader(rest...).name)
+		t.Logf("killed the leader %s; the others resumed after %s with the leader %s", leader.name, took, f.leader(rest...).name)
 		for _, o := range rest {
 			o.awaitHeight(rest[0].height() + 5)
 		}
@@ -42,7 +43,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 		leader.awaitHeight(rest[0].height())
 		caughtUp := time.Since(begin)
 		leader.awaitOwnVote()
-		t.Logf("%s was back with all blocks %s after its start, and in step after %s", leader.name, caughtUp.Round(10*time.Millisecond),
+		t.Logf("%s caught up %s after its restart and voted again after %s", leader.name, caughtUp.Round(10*time.Millisecond),
 			time.Since(begin).Round(10*time.Millisecond))
 	}
 	tr.finish(f.operators...)
@@ -50,8 +51,8 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	f.checkAgreement(f.operators...)
 }
 
-// TestALeaderIsKilledWhileAnotherComesBack kills a follower, and the leader when the follower has just come back: the quorum
-// needs the one that was away.
+// TestLeaderKilledWhileFollowerRestarts kills a follower, and kills the leader just after the
+// follower has restarted. The quorum then needs the restarted follower.
 func TestLeaderKilledWhileFollowerRestarts(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
@@ -66,7 +67,7 @@ func TestLeaderKilledWhileFollowerRestarts(t *testing.T) {
 		f.launch(rest[0])
 		up := time.Since(begin)
 		f.kill(leader)
-		t.Logf("%s was killed %s after the start of %s; the others went on after %s", leader.name, up.Round(10*time.Millisecond),
+		t.Logf("%s was killed %s after the restart of %s; the others resumed after %s", leader.name, up.Round(10*time.Millisecond),
 			rest[0].name, f.awaitNewLeader(leader, rest))
 		f.launch(leader)
 		f.awaitVoting(leader)
@@ -77,8 +78,9 @@ func TestLeaderKilledWhileFollowerRestarts(t *testing.T) {
 	f.checkAgreement(f.operators...)
 }
 
-// TestALeaderIsFrozen stops the leader's process for some heartbeats. The others do without it; when it goes on, it still
-// believes that it leads, and is taught.
+// TestLeaderPaused pauses the leader's process for three heartbeat timeouts. The others must
+// continue without it. When it resumes, it still considers itself the leader and must catch up with
+// the new view.
 func TestLeaderPaused(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
@@ -88,12 +90,12 @@ func TestLeaderPaused(t *testing.T) {
 	rest := f.others(leader)
 	f.freeze(leader)
 	begin := time.Now()
-	t.Logf("%s led and was frozen; the others went on after %s", leader.name, f.awaitNewLeader(leader, rest))
-	time.Sleep(3*heartbeat() - time.Since(begin)) // how long it is away is the fault, not something to be waited for
+	t.Logf("paused the leader %s; the others resumed after %s", leader.name, f.awaitNewLeader(leader, rest))
+	time.Sleep(3*heartbeat() - time.Since(begin)) // This is the duration of the fault, not a wait for a condition.
 	f.thaw(leader)
 	begin = time.Now()
 	leader.awaitHeight(rest[0].height())
-	t.Logf("%s had all blocks %s after it was thawed", leader.name, time.Since(begin).Round(10*time.Millisecond))
+	t.Logf("%s caught up %s after it was resumed", leader.name, time.Since(begin).Round(10*time.Millisecond))
 	f.awaitVoting(leader)
 	rest[0].awaitHeight(rest[0].height() + 10)
 	tr.finish(f.operators...)

@@ -12,14 +12,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// order is work that an operator was asked for.
+// workload is a set of jobs submitted to one operator.
 type workload struct {
 	operator *operator
 	tasks    []*site.Task
 	sent     chan error
 }
 
-// orders begins to submit jobs to each operator, batch after batch, and repeats what was not answered.
+// startWorkloads starts submitting batches of ten jobs to each of the given operators in the
+// background, with retries.
 func (f *federation) startWorkloads(ctx context.Context, rng *rand.Rand, batches int, by ...*operator) []*workload {
 	f.Helper()
 	var all []*workload
@@ -32,7 +33,7 @@ func (f *federation) startWorkloads(ctx context.Context, rng *rand.Rand, batches
 	return all
 }
 
-// verified waits until every job that was ordered is verified.
+// awaitVerified waits until all jobs of the workloads are verified.
 func (f *federation) awaitVerified(all []*workload) {
 	f.Helper()
 	for _, w := range all {
@@ -41,7 +42,8 @@ func (f *federation) awaitVerified(all []*workload) {
 	}
 }
 
-// quiet waits until all that an orchestrator has decided is on the ledger.
+// awaitSettlement waits until all of the orchestrator's verdicts so far are settled on the ledger,
+// and checks that none was refused or left unpaid.
 func (o *operator) awaitSettlement() {
 	o.Helper()
 	var now *operatorv1.SettlementStatus
@@ -56,15 +58,16 @@ func (o *operator) awaitSettlement() {
 			}
 		}
 		if time.Now().After(end) {
-			o.Fatalf("%s at block %d has not settled everything up to %d: %v", o.name, o.height(), head, now)
+			o.Fatalf("%s at height %d has not settled its log up to position %d: %v", o.name, o.height(), head, now)
 		}
 	}
 	if now.Refused > 0 || now.Unpaid > 0 {
-		o.Errorf("%s: %d deeds were refused, %d jobs are unpaid: %s", o.name, now.Refused, now.Unpaid, now.LastRefusal)
+		o.Errorf("%s: %d ledger operations were refused and %d jobs are unpaid: %s", o.name, now.Refused, now.Unpaid, now.LastRefusal)
 	}
 }
 
-// paidOnce holds the ledger against the work: every verified job was paid for once by its orchestrator, and nothing else.
+// checkPaidOnce checks that the ledger has exactly one payment for each job, made by its
+// orchestrator, and no other job payments or slashes.
 func (f *federation) checkPaidOnce(all []*workload) {
 	f.Helper()
 	var by []*operator
@@ -88,7 +91,8 @@ func (f *federation) checkPaidOnce(all []*workload) {
 	f.Logf("%d jobs of %d operators, each paid for once; refused %v", n, len(all), r.refused)
 }
 
-// judged stops the orchestrators and holds their logs against the truth: each job verified once, with the right output.
+// stopAndCheckLogs stops the workloads' orchestrators and checks in their logs that each job was
+// verified exactly once, with the expected output.
 func (f *federation) stopAndCheckLogs(all []*workload) {
 	f.Helper()
 	for _, w := range all {
@@ -97,7 +101,7 @@ func (f *federation) stopAndCheckLogs(all []*workload) {
 		for _, t := range w.tasks {
 			want := sha256.Sum256(t.Answer())
 			if v := h.Verified[t.ID]; len(v) != 1 || string(v[0].Output.GetSha256()) != string(want[:]) {
-				f.Errorf("%s: job %s has the verdicts %v", w.operator.name, t.ID, v)
+				f.Errorf("%s: job %s has the verdicts %v, want one with the expected output", w.operator.name, t.ID, v)
 			}
 		}
 		if n := w.operator.CheckVerifiedOnce(h); n != len(w.tasks) {
@@ -107,8 +111,9 @@ func (f *federation) stopAndCheckLogs(all []*workload) {
 	}
 }
 
-// TestAllOrchestratorsLosePower kills all four at one moment of their work, three times. They find each other again, the chain
-// goes on where it was, and every job of each is verified and paid for once.
+// TestAllOrchestratorsLosePower repeatedly kills all four orchestrators at once while they are
+// working. They must reconnect and continue the chain, and every job must be verified and paid for
+// exactly once.
 func TestAllOrchestratorsLosePower(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 4})
@@ -119,14 +124,14 @@ func TestAllOrchestratorsLosePower(t *testing.T) {
 	tr := f.startTraffic(100*time.Millisecond, f.operators...)
 	for range 3 {
 		f.operators[0].awaitHeight(f.operators[0].height() + 5)
-		time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // the moment is what the dice say
+		time.Sleep(time.Duration(rng.IntN(500)) * time.Millisecond) // Kill at a random moment.
 		f.kill(f.operators...)
 		begin := time.Now()
 		f.launch(f.operators...)
 		served := time.Since(begin)
 		height := f.operators[0].height()
 		f.operators[0].awaitHeight(height + 1)
-		t.Logf("all died; they served after %s, and made block %d after %s", served.Round(10*time.Millisecond), height+1,
+		t.Logf("after killing all orchestrators, they served in %s and produced block %d in %s", served.Round(10*time.Millisecond), height+1,
 			time.Since(begin).Round(10*time.Millisecond))
 	}
 	f.awaitVerified(work)
@@ -136,8 +141,8 @@ func TestAllOrchestratorsLosePower(t *testing.T) {
 	f.stopAndCheckLogs(work)
 }
 
-// TestJobsDoNotWaitForTheLedger freezes three of four orchestrators, so that there are no blocks. The fourth verifies its
-// jobs as if nothing was; once the others are back, all of them are paid for.
+// TestJobsDoNotWaitForTheLedger pauses three of four orchestrators, which stops block production.
+// The fourth must keep verifying its jobs, and must pay for all of them after the others resume.
 func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 2})
@@ -155,16 +160,16 @@ func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	work := f.startWorkloads(ctx, rng, 10, one)
 	f.awaitVerified(work)
 	took := time.Since(begin)
-	if now := one.ledgerStatus(); now.GetHeight() > height+1 { // one may have been on its way
-		t.Errorf("%d blocks without a quorum", now.GetHeight()-height)
+	if now := one.ledgerStatus(); now.GetHeight() > height+1 { // One block may have been in progress.
+		t.Errorf("%d blocks were produced without a quorum", now.GetHeight()-height)
 	} else {
-		t.Logf("%d jobs were verified in %s while there were no blocks; %d payments wait", len(work[0].tasks),
+		t.Logf("%d jobs were verified in %s while no blocks were produced; %d payments are pending", len(work[0].tasks),
 			took.Round(10*time.Millisecond), now.GetSettlement().GetWaiting())
 	}
 	f.thaw(rest...)
 	begin = time.Now()
 	one.awaitHeight(height + 1)
-	t.Logf("blocks went on %s after the others were thawed", time.Since(begin).Round(10*time.Millisecond))
+	t.Logf("block production restarted %s after the others were resumed", time.Since(begin).Round(10*time.Millisecond))
 	work[0].tasks = append(work[0].tasks, before...)
 	f.checkPaidOnce(work)
 	f.checkRunning(f.operators...)
@@ -172,12 +177,13 @@ func TestJobsDoNotWaitForTheLedger(t *testing.T) {
 	f.stopAndCheckLogs(work)
 }
 
-// TestASettlingOrchestratorIsKilledAgainAndAgain kills an orchestrator that keeps a ledger alone, at random moments of its
-// work and of its start. What it has verified it pays for once, whether the money was locked before or is locked then.
+// TestSettlingOrchestratorKilledRepeatedly kills the only validator of a ledger at random moments
+// during its work and its startup. It must pay exactly once for every verified job, whether the
+// funds are escrowed in advance or at payment time.
 func TestSettlingOrchestratorKilledRepeatedly(t *testing.T) {
 	for name, flags := range map[string][]string{
-		"locked and paid at once": nil,
-		"locked ahead":            {"--escrow-ahead"},
+		"escrow at payment": nil,
+		"escrow ahead":      {"--escrow-ahead"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -188,11 +194,12 @@ func TestSettlingOrchestratorKilledRepeatedly(t *testing.T) {
 			work := f.startWorkloads(ctx, rng, 60, o)
 			const kills = 7
 			for i := range kills {
-				pause := time.Duration(rng.IntN(1200)) * time.Millisecond // some hit the recovery, most the work
+				// Some kills interrupt recovery, but most interrupt normal work.
+				pause := time.Duration(rng.IntN(1200)) * time.Millisecond
 				select {
 				case <-time.After(pause):
 				case <-o.Server.Done():
-					t.Fatal("the orchestrator ended by itself")
+					t.Fatal("the orchestrator exited unexpectedly")
 				}
 				f.kill(o)
 				if rng.IntN(2) == 0 {
@@ -206,7 +213,7 @@ func TestSettlingOrchestratorKilledRepeatedly(t *testing.T) {
 			f.awaitVerified(work)
 			f.checkPaidOnce(work)
 			if s := o.ledgerStatus().GetSupply(); s.GetEscrows() != 0 {
-				t.Errorf("%d micro-units are still locked: %s", s.GetEscrows(), fmt.Sprint(s))
+				t.Errorf("%d micro-units are still in escrow: %s", s.GetEscrows(), fmt.Sprint(s))
 			}
 			f.stopAndCheckLogs(work)
 		})

@@ -15,32 +15,35 @@ import (
 
 func public(key ed25519.PrivateKey) ed25519.PublicKey { return key.Public().(ed25519.PublicKey) }
 
-// payment is a transfer of a client. What an acknowledgement promises:
+// payment is a transfer sent by a client. Its acknowledgement gives one of two guarantees:
 //
-//	with a height       it is in that block, for good, whatever dies
-//	without a height    it comes into one block, if the process that gave the word lives until then
+//   - With a height, the payment is permanently in that block, regardless of later crashes.
+//   - Without a height, the payment will be included in a block if the acknowledging process stays
+//     alive until then.
 //
-// A client whose orchestrator died repeats the same bytes elsewhere: that never pays twice.
+// If that process dies, the client resubmits the same bytes to another orchestrator, which never
+// pays twice.
 type payment struct {
 	tx        []byte
 	id        ledger.Hash
-	ackedBy   *operator // who gave the last word; nil: nobody
-	killCount int       // of that orchestrator: how often it had been killed before
-	height    uint64    // of the block, if it was told
+	ackedBy   *operator // the operator that acknowledged the payment last, or nil
+	killCount int       // ackedBy's kill count before the submission
+	height    uint64    // the block height in the acknowledgement, or 0
 }
 
-// traffic is clients that pay each other through all orchestrators until they are told to end.
+// traffic simulates clients that pay each other through several orchestrators until it is stopped.
 type traffic struct {
 	fed  *federation
 	stop chan struct{}
 	work sync.WaitGroup
 
 	mu         sync.Mutex
-	sent       []*payment // guarded by mu; each is complete when it is added
-	nextSender int        // guarded by mu: whose purse is next
+	sent       []*payment // guarded by mu; only acknowledged payments are added
+	nextSender int        // guarded by mu; selects the client that pays next
 }
 
-// traffic begins: one sender an operator, each with a pause between two payments. Every eighth waits for its block.
+// startTraffic starts one sender per operator, each with the given pause between payments. Every
+// eighth payment waits for its block.
 func (f *federation) startTraffic(pause time.Duration, by ...*operator) *traffic {
 	tr := &traffic{fed: f, stop: make(chan struct{})}
 	for i := range by {
@@ -50,7 +53,7 @@ func (f *federation) startTraffic(pause time.Duration, by ...*operator) *traffic
 	return tr
 }
 
-// end may be called twice.
+// stopSending stops the senders and waits for them. It may be called more than once.
 func (tr *traffic) stopSending() {
 	select {
 	case <-tr.stop:
@@ -64,7 +67,7 @@ func (tr *traffic) send(by []*operator, own int, pause time.Duration) {
 	var height uint64
 	for n := 0; ; n++ {
 		if n%16 == 0 {
-			for i := range by { // whoever answers
+			for i := range by { // Use the first operator that responds.
 				if now := by[(own+i)%len(by)].ledgerStatus(); now != nil {
 					height = max(height, now.Height)
 					break
@@ -75,14 +78,14 @@ func (tr *traffic) send(by []*operator, own int, pause time.Duration) {
 		for i := own; p.ackedBy == nil; i++ {
 			select {
 			case <-tr.stop:
-				return // nobody has given a word
+				return // The payment was never acknowledged, so it is not recorded.
 			default:
 			}
 			wait := uint32(0)
 			if n%8 == 0 {
 				wait = 1000
 			}
-			if p.submit(by[i%len(by)], wait) != nil { // the next one is asked
+			if p.submit(by[i%len(by)], wait) != nil { // Try the next operator.
 				time.Sleep(10 * time.Millisecond)
 			}
 		}
@@ -105,7 +108,7 @@ func (tr *traffic) nextPayment(height uint64) *payment {
 	return newPayment(&ledgerv1.Transaction{ChainId: tr.fed.chain, ValidUntil: height + validityBlocks}, from, public(to), 7)
 }
 
-// newPayment completes a transaction.
+// newPayment turns t into a signed transfer of amount.
 func newPayment(t *ledgerv1.Transaction, from ed25519.PrivateKey, to []byte, amount uint64) *payment {
 	t.Sender, t.Salt = public(from), make([]byte, 16)
 	rand.Read(t.Salt) // never fails
@@ -117,7 +120,7 @@ func newPayment(t *ledgerv1.Transaction, from ed25519.PrivateKey, to []byte, amo
 	return p
 }
 
-// offer hands the payment to an orchestrator and notes its word.
+// submit sends the payment to an operator and records the acknowledgement.
 func (p *payment) submit(to *operator, waitMs uint32) error {
 	kills := to.killCount()
 	ctx, cancel := context.WithTimeout(to.Context(), site.Scale(2*time.Second))
@@ -129,11 +132,12 @@ func (p *payment) submit(to *operator, waitMs uint32) error {
 	return err
 }
 
-// promised reports whether the payment has to be in a block in the end.
+// guaranteed reports whether the acknowledgement guarantees that the payment ends up in a block.
 func (p *payment) guaranteed() bool { return p.height > 0 || p.ackedBy.killCount() == p.killCount }
 
-// settle ends the traffic and holds the chain against every word that was given: nothing that was acknowledged is lost,
-// nothing is carried out twice. Clients whose orchestrator died say it again.
+// finish stops the traffic and compares the chain with the acknowledgements: every acknowledged
+// payment must be executed exactly once. Payments that lost their guarantee when an orchestrator
+// was killed are resubmitted first.
 func (tr *traffic) finish(sources ...*operator) {
 	f := tr.fed
 	f.Helper()
@@ -165,7 +169,8 @@ func (tr *traffic) finish(sources ...*operator) {
 			}
 		}
 		if missing > 0 {
-			time.Sleep(200 * time.Millisecond) // reading all blocks costs the orchestrator something
+			// Reading all blocks is expensive for the orchestrator, so poll less often.
+			time.Sleep(200 * time.Millisecond)
 		}
 		return missing == 0 || f.Context().Err() != nil
 	})
@@ -175,15 +180,15 @@ func (tr *traffic) finish(sources ...*operator) {
 			duplicates++
 		}
 		if n := r.executed[p.id]; n != 1 {
-			f.Errorf("payment %x was carried out %d times", p.id, n)
+			f.Errorf("payment %x was executed %d times, want once", p.id, n)
 		}
 		if p.height > 0 && p.height != r.height[p.id] {
-			f.Errorf("payment %x: block %d was told, it is in block %d", p.id, p.height, r.height[p.id])
+			f.Errorf("payment %x was acknowledged at height %d but is in block %d", p.id, p.height, r.height[p.id])
 		}
 	}
 	if r.equivocations != f.byzantineCount {
-		f.Errorf("%d were convicted of equivocation, of %d villains", r.equivocations, f.byzantineCount)
+		f.Errorf("%d validators were convicted of equivocation, want %d", r.equivocations, f.byzantineCount)
 	}
-	f.Logf("%d payments, each carried out once; of %d the block was told at once; %d lost their orchestrator and were repeated, %d of them needed it; %d are in a second block, where they do nothing; refused %v",
+	f.Logf("%d payments, each executed once; %d acknowledged with a height; %d resubmitted after a kill, of which %d were in no block yet; %d included again without effect; refused: %v",
 		len(tr.sent), withHeight, orphans, lost, duplicates, r.refused)
 }

@@ -1,4 +1,5 @@
-// Package released holds the promise that a folder which a release has stored opens whole, replays and goes on.
+// Package released tests that a data directory written by a released version can still be opened,
+// replayed and served.
 //
-// Its testdata was written by the first release and is never written again.
+// The files in testdata were written by the first release. Do not regenerate them.
 package released

@@ -14,14 +14,15 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// stored is the data folder of an orchestrator and two workers, with five dead letters among its jobs.
+// releasedArchive is the data directory of an orchestrator that ran with two workers. Five of its
+// jobs are dead letters.
 //
 //go:embed testdata/dead-letters.tgz
 var releasedArchive []byte
 
 const wantDeadLetters = 5
 
-// unpack writes the archive's folder data below a folder.
+// unpack extracts releasedArchive into the directory to, which creates the subdirectory "data".
 func unpack(t *testing.T, to string) {
 	t.Helper()
 	must := func(err error) {
@@ -39,7 +40,7 @@ func unpack(t *testing.T, to string) {
 		}
 		must(err)
 		if !filepath.IsLocal(h.Name) {
-			t.Fatalf("%s leads elsewhere", h.Name)
+			t.Fatalf("archive entry %s is outside the target directory", h.Name)
 		}
 		name := filepath.Join(to, h.Name)
 		if h.FileInfo().IsDir() {
@@ -53,7 +54,8 @@ func unpack(t *testing.T, to string) {
 	}
 }
 
-// TestAStoredFolderOpens replays, verifies and checks what a release stored, serves it and finds its dead letters.
+// TestReleasedDataDirOpens runs replay, verify and fsck on a released data directory, then serves
+// it and lists its dead letters.
 func TestReleasedDataDirOpens(t *testing.T) {
 	site.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())

@@ -11,8 +11,9 @@ import (
 	"github.com/shardy-network/orchestrator/projections/audit"
 )
 
-// TestALiarIsProvenOffline catches a liar and takes the proof away: a file that needs neither the orchestrator nor its
-// folder, and whose module runs again to the decided result.
+// TestDishonestResultIsProvenOffline catches a dishonest worker and exports the evidence as a
+// bundle. The bundle must be checkable without the orchestrator or its data directory, and
+// rerunning its module must give the verified result.
 func TestDishonestResultIsProvenOffline(t *testing.T) {
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
@@ -34,7 +35,7 @@ func TestDishonestResultIsProvenOffline(t *testing.T) {
 	s.MustRun("status", "--json").JSON(t, &status)
 	explanation := s.MustRun("audit", "explain", id).Out
 	if !strings.Contains(explanation, "is CONTRADICTED: worker "+dishonest.Key[:16]) || !strings.Contains(explanation, "so the orchestrator's own run decides") {
-		t.Errorf("explain: %s", explanation)
+		t.Errorf("unexpected output of audit explain: %s", explanation)
 	}
 	file := filepath.Join(s.LogDir, "verdict.bundle")
 	var written struct {
@@ -43,15 +44,16 @@ func TestDishonestResultIsProvenOffline(t *testing.T) {
 		Contents int
 	}
 	s.MustRun("audit", "bundle", id, "-o", file, "--json").JSON(t, &written)
-	if !written.Anchored || written.Key != status.Key || written.Contents != 4 { // module, input, truth, lie
-		t.Errorf("the bundle: %+v", written)
+	// module, input, correct output, wrong output
+	if !written.Anchored || written.Key != status.Key || written.Contents != 4 {
+		t.Errorf("unexpected bundle summary: %+v", written)
 	}
 	s.Stop()
 	s.CheckLog()
 
-	// From the folder alone: the same words, and a file that proves the same.
+	// The data directory alone must yield the same explanation and an equivalent bundle.
 	if again := s.MustRun("audit", "explain", id, "--data-dir", s.Dir).Out; again != explanation {
-		t.Errorf("the folder tells another story:\n%s\nthe orchestrator told:\n%s", again, explanation)
+		t.Errorf("explanation from the data directory:\n%s\ndiffers from the orchestrator's:\n%s", again, explanation)
 	}
 	offline := filepath.Join(s.LogDir, "offline.bundle")
 	s.MustRun("audit", "bundle", id, "--data-dir", s.Dir, "-o", offline)
@@ -69,7 +71,7 @@ func TestDishonestResultIsProvenOffline(t *testing.T) {
 			t.Fatalf("%s: %+v", f, r)
 		}
 		if x := r.Contradicted[0]; x.Worker != dishonest.Key || !x.Signed || !x.Refuted {
-			t.Errorf("the evidence: %+v", x)
+			t.Errorf("unexpected evidence: %+v", x)
 		}
 	}
 }

@@ -13,21 +13,22 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestWorkerWithCard: a worker computes kernels on the card that a library reaches, as another one does on its processor.
+// TestWorkerWithGPU checks that a worker that computes a kernel on a GPU, through a WebGPU library,
+// agrees with a worker that uses its CPU.
 func TestWorkerWithGPU(t *testing.T) {
 	library := os.Getenv("WEBGPU_LIBRARY")
 	if library == "" {
-		t.Skip("WEBGPU_LIBRARY names no library with the interface webgpu.h")
+		t.Skip("set WEBGPU_LIBRARY to a library that implements webgpu.h")
 	}
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
-	gpuWorker := s.StartWorker("card", s.Addr, "--gpu", library)
+	gpuWorker := s.StartWorker("gpu-worker", s.Addr, "--gpu", library)
 	s.AwaitAdmitted(gpuWorker)
 	s.AwaitIdle(2)
 	w := new(operatorv1.Worker)
 	s.Must(protojson.Unmarshal([]byte(s.MustRun("worker", "describe", gpuWorker.Key, "--json").Out), w))
 	if w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 {
-		t.Errorf("with a card it is %v", w)
+		t.Errorf("got worker %v, want a proven GPU", w)
 	}
 
 	text, err := os.ReadFile("../../../../actors/admission/kernel/testdata/primes.wgsl")
@@ -37,10 +38,10 @@ func TestWorkerWithGPU(t *testing.T) {
 	output, err := os.ReadFile(file)
 	s.Must(err)
 	if len(output) != 4 || binary.LittleEndian.Uint32(output) != 6542 {
-		t.Errorf("primes below 65,536: %v", output)
+		t.Errorf("number of primes below 65,536: got bytes %v, want 6542", output)
 	}
-	if logs := strings.Join(s.Group.LastLines("card", 500), "\n"); !strings.Contains(logs, "ran a kernel on the GPU") {
-		t.Error("the card computed nothing")
+	if logs := strings.Join(s.Group.LastLines("gpu-worker", 500), "\n"); !strings.Contains(logs, "ran a kernel on the GPU") {
+		t.Error("the worker did not log a kernel run on its GPU")
 	}
 	s.Stop()
 	s.CheckLog()

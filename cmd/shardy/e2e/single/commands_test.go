@@ -16,8 +16,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestEveryClientCommand speaks to a live orchestrator with live workers: open work first, then verdicts, a job whose
-// module traps, and the end of everything.
+// TestEveryClientCommand runs the client commands against a live orchestrator: first without
+// workers, then with verified jobs and a job whose module traps, and finally after shutdown.
 func TestEveryClientCommand(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	good := site.Task{Low: 100, High: 5000}
@@ -29,14 +29,14 @@ func TestEveryClientCommand(t *testing.T) {
 		t.Errorf("module list: %s", r.Out)
 	}
 
-	// Nobody works yet.
+	// There are no workers yet.
 	id := s.RunForID("job", "submit", module.Name, "--input", chunk, "--min-tier", "1")
 	s.RunJSON(6, "job", "watch", id, "--timeout", "300ms")
 	if r := s.RunJSON(0, "job", "explain", id); !strings.Contains(r.Out, "no") {
 		t.Errorf("explain: %s", r.Out)
 	}
 	s.CheckState("open", "job", "describe", id)
-	s.RunJSON(2, "job", "cancel", id) // nobody said yes
+	s.RunJSON(2, "job", "cancel", id) // --yes is missing
 	s.RunJSON(0, "job", "cancel", id, "--reason", "test", "--yes")
 	s.CheckState("cancelled", "job", "describe", id)
 	s.RunJSON(4, "job", "cancel", id, "--reason", "test", "--yes")
@@ -49,7 +49,7 @@ func TestEveryClientCommand(t *testing.T) {
 	workers := s.StartWorkers(2)
 	id = s.RunForID("job", "submit", module.Name, "--input", chunk, "--min-tier", "1", "--request-id", "mine", "--label", "a=b")
 	if again := s.RunForID("job", "submit", module.Name, "--input", chunk, "--min-tier", "1", "--request-id", "mine", "--label", "a=b"); again != id {
-		t.Errorf("the same request made jobs %s and %s", id, again)
+		t.Errorf("the same request ID created jobs %s and %s", id, again)
 	}
 	s.RunJSON(0, "job", "watch", id, "--timeout", site.Timeout(30*time.Second).String())
 	s.CheckState("verified", "job", "describe", id)
@@ -83,7 +83,8 @@ func TestEveryClientCommand(t *testing.T) {
 	s.CheckLog()
 }
 
-// follow starts a command that prints what is to come, and returns how to await its end.
+// startCommand starts a shardy command in the background. The returned function waits for it to
+// exit and returns its stdout.
 func startCommand(s *site.Site, args ...string) (wait func() string) {
 	s.Helper()
 	c := exec.Command(site.Binary, args...)
@@ -129,7 +130,8 @@ func checkPipelineCommands(s *site.Site, module string, good site.Task) {
 	s.RunJSON(2, "pipeline", "submit", s.WriteFile("junk.json", []byte("{")))
 }
 
-// deadLetterCommands has a job dead-lettered: its module traps, and the workers agree on that.
+// checkDeadLetterCommands runs the dlq commands on a job that is dead-lettered because the workers
+// agree that its module traps.
 func checkDeadLetterCommands(s *site.Site, module, bad, verified string) {
 	s.Helper()
 	s.RunJSON(1, "job", "submit", module, "--input", bad, "--min-tier", "1", "--wait", "--timeout", site.Timeout(30*time.Second).String())
@@ -148,9 +150,9 @@ func checkDeadLetterCommands(s *site.Site, module, bad, verified string) {
 	s.RunJSON(2, "dlq", "requeue", id)
 	after := s.Head()
 	s.RunJSON(0, "dlq", "requeue", id, "--reason", "once more")
-	s.AwaitEvent("it is dead again", after, []string{"JobDeadLettered"}, func(e *site.Event) bool { return e.Stream == "job-"+id })
-	s.RunJSON(2, "dlq", "discard", id, "--reason", "it traps") // nobody said yes
-	s.Poll("it is discarded", func() bool {
+	s.AwaitEvent("the job is dead-lettered again", after, []string{"JobDeadLettered"}, func(e *site.Event) bool { return e.Stream == "job-"+id })
+	s.RunJSON(2, "dlq", "discard", id, "--reason", "it traps") // --yes is missing
+	s.Poll("the dead letter is discarded", func() bool {
 		return s.Shardy("dlq", "discard", id, "--reason", "it traps", "--yes").Code == 0
 	})
 	s.CheckState("discarded", "job", "describe", id)
@@ -158,7 +160,7 @@ func checkDeadLetterCommands(s *site.Site, module, bad, verified string) {
 	s.RunJSON(3, "dlq", "requeue", verified, "--reason", "why not")
 }
 
-// workerCommands rules over live workers, and the last one is banned.
+// checkWorkerCommands drains, reinstates and finally bans the first worker.
 func checkWorkerCommands(s *site.Site, workers []*site.Worker) {
 	s.Helper()
 	key := workers[0].Key
@@ -167,8 +169,8 @@ func checkWorkerCommands(s *site.Site, workers []*site.Worker) {
 	s.RunJSON(0, "worker", "drain", key, "--reason", "rest")
 	s.CheckState("draining", "worker", "describe", key)
 	s.RunJSON(0, "worker", "reinstate", key, "--reason", "rested")
-	s.Poll("it is reinstated", func() bool { return strings.Contains(s.RunJSON(0, "worker", "describe", key).Out, `"connected"`) })
-	s.RunJSON(2, "worker", "ban", key, "--yes") // no reason
+	s.Poll("the worker is reinstated", func() bool { return strings.Contains(s.RunJSON(0, "worker", "describe", key).Out, `"connected"`) })
+	s.RunJSON(2, "worker", "ban", key, "--yes") // --reason is missing
 	s.RunJSON(0, "worker", "ban", key, "--reason", "test", "--yes")
 	s.CheckState("banned", "worker", "describe", key)
 	s.RunJSON(3, "worker", "describe", strings.Repeat("00", 32))
@@ -179,9 +181,10 @@ func checkContextCommands(s *site.Site) {
 	s.RunJSON(0, "context", "add", "here", "--to", s.URL())
 	s.RunJSON(0, "context", "list")
 	s.RunJSON(0, "context", "select", "here")
-	r := site.Command(s.T, []string{"SHARDY_ADDRESS=", "XDG_CONFIG_HOME=", "HOME=" + s.LogDir}, "status", "--json") // the address is the context's
+	// The address comes from the selected context.
+	r := site.Command(s.T, []string{"SHARDY_ADDRESS=", "XDG_CONFIG_HOME=", "HOME=" + s.LogDir}, "status", "--json")
 	if r.Code != 0 {
-		s.Errorf("status by context: exit %d %s", r.Code, r.ErrOut)
+		s.Errorf("status with the context's address: exit %d %s", r.Code, r.ErrOut)
 	}
 	s.RunJSON(0, "context", "remove", "here", "--yes")
 }

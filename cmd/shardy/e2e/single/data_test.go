@@ -12,8 +12,9 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// TestProgramWithLargeData gives a program a file that travels as shared data. An honest worker and a liar leave nobody for a
-// second wave, so that the referee needs the file too, and so does who checks the verdict's bundle.
+// TestProgramWithLargeData gives a program a file that is sent as shared data. With only one honest
+// and one dishonest worker, no worker is left for a second wave. The referee therefore needs the
+// file too, as does the check of the verdict's bundle.
 func TestProgramWithLargeData(t *testing.T) {
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
@@ -23,7 +24,7 @@ func TestProgramWithLargeData(t *testing.T) {
 	s.AwaitIdle(2)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
-	title := bytes.Repeat([]byte("A long title. "), 150_000) // of which the program prints 4 KiB before the chunk
+	title := bytes.Repeat([]byte("A long title. "), 150_000) // The program prints the first 4 KiB before each chunk.
 	output := filepath.Join(t.TempDir(), "output")
 	r := s.MustRun("run", s.WriteFile("echo.wasm", program), "--input", s.WriteFile("poem.txt", []byte("roses\nviolets\n")), "--split", "lines",
 		"--chunk-size", "1", "--data", "title="+s.WriteFile("title.txt", title), "--output", output, "--json", "--timeout", site.Timeout(60e9).String())
@@ -35,26 +36,27 @@ func TestProgramWithLargeData(t *testing.T) {
 	got, err := os.ReadFile(output)
 	s.Must(err)
 	if want := string(title[:4096]) + "ROSES\n" + string(title[:4096]) + "VIOLETS\n"; string(got) != want || done.Chunks != 2 {
-		t.Errorf("%d chunks give %d bytes: %.200q", done.Chunks, len(got), got)
+		t.Errorf("unexpected output: %d chunks, %d bytes: %.200q", done.Chunks, len(got), got)
 	}
 	var list struct{ Jobs []struct{ ID string } }
 	s.MustRun("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
 	if len(list.Jobs) != 2 {
-		t.Fatalf("%d jobs", len(list.Jobs))
+		t.Fatalf("the pipeline has an unexpected number of jobs: %d", len(list.Jobs))
 	}
 	bundle := filepath.Join(t.TempDir(), "verdict.bundle")
 	s.MustRun("audit", "bundle", list.Jobs[0].ID, "-o", bundle)
 	if r := s.MustRun("audit", "check", bundle, "--rerun"); !strings.Contains(r.Out, "matches the verdict") || !strings.Contains(r.Out, "referee") {
-		t.Errorf("the bundle says %s", r.Out)
+		t.Errorf("unexpected output of audit check: %s", r.Out)
 	}
 	s.Stop()
 	s.CheckLog()
 }
 
-// TestDataIsComputedWhereItIs: of several idle workers, one of those that have a job's data gets its first slot.
+// TestDispatchPrefersWorkersWithCachedData checks that, when several workers are idle, a job's
+// first slot goes to one that has the job's data cached.
 func TestDispatchPrefersWorkersWithCachedData(t *testing.T) {
 	p := site.QuickPolicy()
-	p.RingerPerMillion = 0 // whose tests would keep somebody busy
+	p.RingerPerMillion = 0 // Ringers would keep some workers busy.
 	s := site.Open(t, p)
 	s.StartWorkers(5)
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
@@ -69,7 +71,7 @@ func TestDispatchPrefersWorkersWithCachedData(t *testing.T) {
 		var list struct{ Jobs []struct{ ID string } }
 		s.MustRun("job", "list", "--pipeline", done.ID, "--json").JSON(t, &list)
 		if len(list.Jobs) != 1 {
-			t.Fatalf("%d jobs", len(list.Jobs))
+			t.Fatalf("the pipeline has an unexpected number of jobs: %d", len(list.Jobs))
 		}
 		jobs = append(jobs, list.Jobs[0].ID)
 	}
@@ -77,7 +79,7 @@ func TestDispatchPrefersWorkersWithCachedData(t *testing.T) {
 	h, hasData := s.ReadHistory(), map[string]bool{}
 	for i, job := range jobs {
 		if first := h.Replicas[job][0]; i > 0 && !hasData[first] {
-			t.Errorf("run %d went to %.8s; the data was at %v", i, first, hasData)
+			t.Errorf("run %d was dispatched to %.8s, but the data was cached by %v", i, first, hasData)
 		}
 		for _, worker := range h.Replicas[job] {
 			hasData[worker] = true

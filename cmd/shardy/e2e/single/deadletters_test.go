@@ -13,7 +13,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// outcomes reads what dlq requeue and dlq discard print.
+// countOutcomes parses the output of dlq requeue or dlq discard and counts the jobs by outcome.
 func countOutcomes(t *testing.T, r site.Result) map[string]int {
 	t.Helper()
 	n := map[string]int{}
@@ -27,16 +27,16 @@ func countOutcomes(t *testing.T, r site.Result) map[string]int {
 	return n
 }
 
-// dead waits until each of these jobs is a dead letter for the reason.
+// awaitDeadLetters waits until the given jobs are dead-lettered and checks the reason.
 func awaitDeadLetters(s *site.Site, reason eventv1.DeadLetterReason, ids ...string) {
 	s.Helper()
 	open := map[string]bool{}
 	for _, id := range ids {
 		open["job-"+id] = true
 	}
-	s.AwaitEvent("the jobs are dead letters", 0, []string{"JobDeadLettered"}, func(e *site.Event) bool {
+	s.AwaitEvent("the jobs are dead-lettered", 0, []string{"JobDeadLettered"}, func(e *site.Event) bool {
 		if f := e.Fact.(*eventv1.JobDeadLettered); open[e.Stream] && f.Reason != reason {
-			s.Errorf("%s died of %s: %s", e.Stream, f.Reason, f.Detail)
+			s.Errorf("%s was dead-lettered for the unexpected reason %s: %s", e.Stream, f.Reason, f.Detail)
 		}
 		delete(open, e.Stream)
 		return len(open) == 0
@@ -49,15 +49,16 @@ func signalAll(workers []*site.Worker, sig syscall.Signal) {
 	}
 }
 
-// TestDeadLettersComeBack: jobs die because nobody answers, because their input is wrong and because their fuel is too
-// little. Requeued together, or edited, all of them are verified, and the log that says so stands an audit.
+// TestDeadLettersAreRequeuedAndEdited creates dead letters in three ways: unresponsive workers,
+// invalid input and too little fuel. After a bulk requeue or an edit, all of the jobs must be
+// verified, and the log must pass an audit.
 func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	workers := s.StartWorkers(2, "--sandboxes", "2") // a chunk that lasts must not hold up the one beside it
+	workers := s.StartWorkers(2, "--sandboxes", "2") // A long chunk must not block the other chunk.
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
 
-	// Nobody answers: both workers stand still, and one attempt is all there is. They are handed as much as they have asked
-	// for, four replicas each, and nothing more until they answer.
+	// Both workers are paused, and each job has only one attempt. Each worker is sent the four
+	// replicas for which it has credits, and no more until it responds.
 	signalAll(workers, syscall.SIGSTOP)
 	overrides := site.ShortTimeouts()
 	overrides.MaxAttempts = 1
@@ -69,7 +70,7 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	}
 	awaitDeadLetters(s, eventv1.DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED, ids...)
 	signalAll(workers, syscall.SIGCONT)
-	s.Poll("the dry run finds all", func() bool {
+	s.Poll("the dry run finds all dead letters", func() bool {
 		r := s.RunJSON(0, "dlq", "requeue", "--all", "--reason-code", "delivery_exhausted", "--dry-run")
 		return countOutcomes(t, r)["would_be_requeued"] == len(lost)
 	})
@@ -79,7 +80,7 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	}
 	s.RunJSON(0, append([]string{"job", "watch", "--timeout", site.Timeout(50 * time.Second).String()}, ids...)...)
 
-	// The module fails: one input is not what it takes, one job has too little fuel.
+	// The module fails in two jobs: one has invalid input, and the other has too little fuel.
 	good := site.Task{Low: 1000, High: 9000}
 	needsFuel := site.Task{Low: 2000, High: 8000}
 	bad := submitFailingJob(s, primes, s.WriteFile("bad", []byte("fifteen bytes..")), "1000000000")
@@ -91,7 +92,7 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	s.RunJSON(0, "dlq", "edit", bad, "--input", fixed, "--dry-run").JSON(t, &dryRun)
 	s.RunJSON(0, "dlq", "edit", bad, "--input", fixed, "--reason", "the right input").JSON(t, &edited)
 	if dryRun.ID != edited.ID {
-		t.Errorf("the dry run said %s, the edit made %s", dryRun.ID, edited.ID)
+		t.Errorf("the dry run predicted job %s, but the edit created %s", dryRun.ID, edited.ID)
 	}
 	good.ID = edited.ID
 	s.RunJSON(0, "dlq", "edit", outOfFuel, "--fuel-limit", "2e9", "--reason", "more fuel").JSON(t, &edited)
@@ -107,12 +108,13 @@ func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
 	h := s.ReadHistory()
 	s.CheckOutputs(h, append(lost, &good, &needsFuel, repaired))
 	if h.Counts["JobRequeued"] != len(lost) || h.Counts["JobDiscarded"] != 3 || h.Counts["ChunksReopened"] != 1 {
-		t.Errorf("records %v", h.Counts)
+		t.Errorf("unexpected event counts: %v", h.Counts)
 	}
 	s.CheckLog()
 }
 
-// died submits a job over the command line, which is dead-lettered because its module fails.
+// submitFailingJob submits a job through the command line, waits until it is dead-lettered because
+// its module fails, and returns its ID.
 func submitFailingJob(s *site.Site, module []byte, input, fuel string) string {
 	s.Helper()
 	id := s.RunForID("job", "submit", hex.EncodeToString(module), "--input", input, "--fuel", fuel, "--min-tier", "1")
@@ -120,10 +122,12 @@ func submitFailingJob(s *site.Site, module []byte, input, fuel string) string {
 	return id
 }
 
-// mendedPipeline edits a chunk of a pipeline while another one keeps its stage running. It returns the edited chunk.
+// repairPipelineChunk edits a dead-lettered chunk of a pipeline while another chunk keeps the stage
+// open. It returns the task of the edited chunk.
 func repairPipelineChunk(s *site.Site, module []byte, workers []*site.Worker) *site.Task {
 	s.Helper()
-	long := &site.Task{Low: 10_000_000, High: 10_000_000 + 6*site.LongTaskWidth} // some seconds: it outlives the test's next steps
+	// This chunk runs for several seconds, so it outlasts the next steps.
+	long := &site.Task{Low: 10_000_000, High: 10_000_000 + 6*site.LongTaskWidth}
 	repaired := &site.Task{Low: 50, High: 6000}
 	ref := func(data []byte) *eventv1.BlobRef {
 		res, err := s.Modules.PutBlob(s.Context(), &operatorv1.PutBlobRequest{Data: data})
@@ -138,14 +142,14 @@ func repairPipelineChunk(s *site.Site, module []byte, workers []*site.Worker) *s
 	})
 	s.Must(err)
 	var deadStream string
-	s.AwaitEvent("the chunk is dead", 0, []string{"JobDeadLettered", "JobSubmitted"}, func(e *site.Event) bool {
+	s.AwaitEvent("the chunk is dead-lettered", 0, []string{"JobDeadLettered", "JobSubmitted"}, func(e *site.Event) bool {
 		if f, ok := e.Fact.(*eventv1.JobSubmitted); ok && f.Spec.Pipeline == res.Id && f.Spec.Chunk == 0 {
 			deadStream = e.Stream
 		}
 		_, dead := e.Fact.(*eventv1.JobDeadLettered)
 		return dead && e.Stream == deadStream
 	})
-	signalAll(workers, syscall.SIGSTOP) // the long chunk stays open while the other is edited
+	signalAll(workers, syscall.SIGSTOP) // Keep the long chunk open while the other one is edited.
 	var edited struct{ ID string }
 	s.RunJSON(0, "dlq", "edit", strings.TrimPrefix(deadStream, "job-"), "--input", s.WriteFile("whole", repaired.Chunk()), "--reason", "mended").JSON(s.T, &edited)
 	signalAll(workers, syscall.SIGCONT)

@@ -1,3 +1,4 @@
-// Package single tries one orchestrator with its workers as people use it: every command, tokens and roles, modules over
-// files, liars among honest workers, dead letters that come back, evidence for strangers.
+// Package single tests one orchestrator and its workers through the command line: every client
+// command, tokens and roles, running modules over files, dishonest workers, requeueing and editing
+// dead letters, and evidence that third parties can check.
 package single

@@ -11,8 +11,9 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestWhatCannotWorkIsToldFirst: a disk without room ends a run before anything is submitted, and who asks for more memory than
-// any worker has hears of it at once.
+// TestRunReportsProblemsEarly checks that run fails before submitting anything if it cannot write
+// its output, and that it warns immediately if no connected worker has enough memory or accepts the
+// chunk size.
 func TestRunReportsProblemsEarly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
@@ -24,23 +25,23 @@ func TestRunReportsProblemsEarly(t *testing.T) {
 	c.Env = append(os.Environ(), "SHARDY_ADDRESS="+s.URL(), "HOME="+s.LogDir, "XDG_CONFIG_HOME=")
 	out, err := c.CombinedOutput()
 	if err == nil || !strings.Contains(string(out), "file too large") {
-		t.Errorf("without room for the output: %v, %s", err, out)
+		t.Errorf("run with an unwritable output: got %v, want a write error: %s", err, out)
 	}
 	res, err := s.Pipelines.ListPipelines(t.Context(), &operatorv1.ListPipelinesRequest{})
 	s.Must(err)
 	if len(res.Pipelines) > 0 {
-		t.Errorf("it was submitted: %v", res.Pipelines)
+		t.Errorf("a pipeline was submitted although the output is unwritable: %v", res.Pipelines)
 	}
 
 	const hint = "a chunk needs 512.0 MiB of memory, but no connected worker has more than 64.0 MiB"
 	if r := s.MustRun("run", wasm, "--input", input, "--memory", "512", "--detach"); !strings.Contains(r.ErrOut, hint) {
-		t.Errorf("it says %q", r.ErrOut)
+		t.Errorf("stderr = %q, want a warning about memory", r.ErrOut)
 	}
 	large := s.WriteFile("large", make([]byte, 16<<20))
 	if r := s.MustRun("run", wasm, "--input", large, "--detach"); !strings.Contains(r.ErrOut, "a chunk is 16.0 MiB, but no connected worker accepts more than") {
-		t.Errorf("of a large chunk it says %q", r.ErrOut)
+		t.Errorf("stderr = %q, want a warning about the chunk size", r.ErrOut)
 	}
 	if r := s.MustRun("run", wasm, "--input", input, "--memory", "64", "--detach"); strings.Contains(r.ErrOut, "no connected worker") {
-		t.Errorf("with enough memory it says %q", r.ErrOut)
+		t.Errorf("stderr = %q, want no warning when memory is sufficient", r.ErrOut)
 	}
 }

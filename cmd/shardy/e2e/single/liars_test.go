@@ -15,7 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// TestLiarsAmongHonestWorkers has two liars, each with a lie of its own, among four honest workers.
+// TestDishonestWorkersAreOutvoted runs four honest workers and two dishonest ones that return
+// different wrong results.
 func TestDishonestWorkersAreOutvoted(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	honest := s.StartWorkers(4)
@@ -43,10 +44,12 @@ func TestDishonestWorkersAreOutvoted(t *testing.T) {
 		}
 		t.Logf("%s was contradicted %d times", w.Name, n)
 	}
-	// Every result of a liar that was compared is a lie, and every one of them was found out.
+	// Every result of a dishonest worker is wrong, so each one that belongs to a decided job must
+	// be contradicted.
 	results := map[string]int{}
 	for job, slots := range h.Replicas {
-		if len(h.Verified[job])+len(h.DeadLettered[job]) == 0 { // a ringer that was failed is dead-lettered
+		// A failed ringer is dead-lettered, so dead letters count as decided.
+		if len(h.Verified[job])+len(h.DeadLettered[job]) == 0 {
 			continue
 		}
 		for _, key := range slots {
@@ -58,11 +61,12 @@ func TestDishonestWorkersAreOutvoted(t *testing.T) {
 			t.Errorf("%s returned %d results to decided jobs, %d were contradicted", w.Name, results[w.Key], contradicted[w.Key])
 		}
 	}
-	t.Logf("records %v", h.Counts)
+	t.Logf("event counts: %v", h.Counts)
 	s.CheckLog()
 }
 
-// TestOneLiarAndOneHonestWorker leaves nobody for a second wave: the referee decides.
+// TestRefereeBreaksTie runs one honest and one dishonest worker. No worker is left for a second
+// wave, so the referee decides.
 func TestRefereeBreaksTie(t *testing.T) {
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
@@ -87,13 +91,13 @@ func TestRefereeBreaksTie(t *testing.T) {
 	}
 	contradicted := h.Contradicted()
 	if contradicted[honest.Key] != 0 || contradicted[dishonest.Key] != len(tasks) {
-		t.Errorf("contradicted: the honest worker %d times, the liar %d times, want 0 and %d", contradicted[honest.Key], contradicted[dishonest.Key], len(tasks))
+		t.Errorf("the honest worker was contradicted %d times and the dishonest one %d times, want 0 and %d", contradicted[honest.Key], contradicted[dishonest.Key], len(tasks))
 	}
 	s.CheckLog()
 }
 
-// TestEverybodyColludes: votes would decide for the lie every time. An allowance of next to nothing has every verdict
-// checked.
+// TestAllWorkersCollude runs workers that all return the same wrong result, so voting alone would
+// always accept it. A near-zero allowance makes the orchestrator check every verdict.
 func TestAllWorkersCollude(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
@@ -115,7 +119,8 @@ func TestAllWorkersCollude(t *testing.T) {
 	s.CheckLog()
 }
 
-// TestAMachineOfTheOperators has the referee's checks, and nothing else. When it is away the orchestrator checks itself.
+// TestRefereeWorker checks that a worker named by --referee runs the referee's checks and no other
+// tasks. When it is unavailable, the orchestrator runs the checks itself.
 func TestRefereeWorker(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
@@ -143,12 +148,13 @@ func TestRefereeWorker(t *testing.T) {
 		}
 	}
 	if checks != 10 {
-		t.Errorf("the machine made %d checks, want 10", checks)
+		t.Errorf("the referee worker ran %d checks, want 10", checks)
 	}
 	s.CheckLog()
 }
 
-// squares is a kernel of 1,024 workgroups, so dear that a dispute about it does not begin with a run of the whole.
+// squaresKernel has 1,024 workgroups. It is expensive enough that the referee does not start a
+// dispute by running all of it.
 const squaresKernel = `//! dispatch main 1024 1 1
 @group(0) @binding(0) var<storage, read> seed: array<u32, 1>;
 @group(0) @binding(1) var<storage, read_write> result: array<u32, 65536>;
@@ -160,8 +166,9 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
   result[id.x] = x * n;
 }`
 
-// TestOneWorkgroupRefutesALiar has two honest workers and a liar compute a kernel. Where a lead of one decides, the votes contradict
-// the liar; where it does not, one of 1,024 workgroups does.
+// TestOneWorkgroupRefutesWrongResult runs a kernel on two honest workers and a dishonest one. With
+// a margin of one, the vote contradicts the dishonest worker. With a margin of two, the referee
+// does so by running one of the 1,024 workgroups.
 func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
 	p := site.QuickPolicy()
 	p.Standard.Margin, p.RingerPerMillion = 1, 0
@@ -199,20 +206,21 @@ func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
 	for i, task := range tasks {
 		v := h.Verified[task.ID][0]
 		if v.Basis != bases[i] || len(v.Agreeing) != 2 || len(v.Contradicted) != 1 || h.Replicas[task.ID][v.Contradicted[0]] != dishonest.Key {
-			t.Errorf("the honest are %s and %s; verdict %v", honest[0].Key, honest[1].Key, v)
+			t.Errorf("honest workers %s and %s: unexpected verdict %v", honest[0].Key, honest[1].Key, v)
 		}
 		if !bytes.Equal(v.Output.Sha256, want[:]) {
 			t.Errorf("the output of job %d is wrong", i)
 		}
 	}
 	if !strings.Contains(explanation, "1 workgroup of 1024") || h.Counts["RefereeDecided"] != 1 {
-		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], explanation)
+		t.Errorf("got %d referee decisions, want 1 that ran one workgroup: %s", h.Counts["RefereeDecided"], explanation)
 	}
 	s.CheckLog()
 }
 
-// TestColludersMeetASpotCheck: both workers sign the same lie about a kernel and win the vote. Then the orchestrator computes some
-// workgroups of the accepted result.
+// TestSpotCheckCorrectsColluders has both workers sign the same wrong kernel output and win the
+// vote. The orchestrator then recomputes some workgroups of the accepted result and must correct
+// the verdict.
 func TestSpotCheckCorrectsColluders(t *testing.T) {
 	const twice = `//! dispatch main 2 1 1
 @group(0) @binding(0) var<storage, read> a: array<u32, 2>;
@@ -240,7 +248,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }
 	h := s.ReadHistory()
 	right := sha256.Sum256([]byte{2, 0, 0, 0, 4, 0, 0, 0})
 	if v := h.Verified[task.ID]; len(v) != 2 || !v[1].Corrects || !bytes.Equal(v[1].Output.Sha256, right[:]) {
-		t.Errorf("verdicts %v", v)
+		t.Errorf("got verdicts %v, want a second one that corrects the first", v)
 	}
 	contradicted := h.Contradicted()
 	for _, w := range colluders {
@@ -251,7 +259,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) { b[id.x] = 2 * a[id.x]; }
 	s.CheckLog()
 }
 
-// chained is squares in three passes.
+// multiPassKernel computes the same output as squaresKernel in three passes.
 const multiPassKernel = `//! dispatch fill 1024 1 1
 //! dispatch add 1024 1 1
 //! dispatch finish 1024 1 1
@@ -266,8 +274,9 @@ const multiPassKernel = `//! dispatch fill 1024 1 1
 }
 @compute @workgroup_size(64) fn finish(@builtin(global_invocation_id) id: vec3<u32>) { result[id.x] = result[id.x] * n[id.x]; }`
 
-// TestWorkersTellWhereTheyPart has two honest workers and a liar compute a kernel of several passes. The referee asks one of the honest
-// and the liar what they have in between, and computes one workgroup.
+// TestDisputeFindsFirstDivergingPass runs a multi-pass kernel on two honest workers and a dishonest
+// one. The referee requests intermediate results from one honest worker and from the dishonest one,
+// and then computes a single workgroup.
 func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 	p := site.QuickPolicy()
 	p.RingerPerMillion = 0
@@ -294,7 +303,7 @@ func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 	evidence, _, _ = strings.Cut(evidence, ".\n")
 	jobs := strings.Split(evidence, ", ")
 	wrong := 0
-	for _, id := range jobs { // each is a job like others, that can be run again
+	for _, id := range jobs { // Each piece of evidence is an ordinary job that can be rerun.
 		file := filepath.Join(t.TempDir(), id)
 		s.MustRun("audit", "bundle", id, "--output", file)
 		if s.Shardy("audit", "check", file, "--rerun").Code != 0 {
@@ -302,7 +311,7 @@ func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 		}
 	}
 	if len(jobs) != 2 || wrong != 1 {
-		t.Errorf("of the evidence in %q %d are wrong, want the liar's: %s", jobs, wrong, explanation)
+		t.Errorf("evidence jobs %q: %d are wrong, want 1 of 2: %s", jobs, wrong, explanation)
 	}
 	s.Stop()
 	h := s.ReadHistory()
@@ -314,10 +323,10 @@ func TestDisputeFindsFirstDivergingPass(t *testing.T) {
 	v := h.Verified[tasks[0].ID][0]
 	if v.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE || len(v.Agreeing) != 2 || len(v.Contradicted) != 1 ||
 		h.Replicas[tasks[0].ID][v.Contradicted[0]] != dishonest.Key || !bytes.Equal(v.Output.Sha256, want[:]) {
-		t.Errorf("verdict %v", v)
+		t.Errorf("unexpected verdict %v", v)
 	}
 	if !strings.Contains(explanation, "in pass 1 of 3") || h.Counts["RefereeDecided"] != 1 {
-		t.Errorf("%d answers of the referee; %s", h.Counts["RefereeDecided"], explanation)
+		t.Errorf("got %d referee decisions, want 1 about the first pass: %s", h.Counts["RefereeDecided"], explanation)
 	}
 	s.CheckLog()
 }

@@ -15,7 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 )
 
-// stalling gives some bytes and then nothing, until it is closed.
+// stallingReader returns the bytes of its Reader. It then closes drained and blocks until release
+// is closed.
 type stallingReader struct {
 	io.Reader
 	drained, release chan struct{}
@@ -30,8 +31,9 @@ func (s *stallingReader) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// TestPipedInput computes over more than a chunk can hold of an input that nobody knows the size of. A client that dies on the
-// way is followed by one that gets the same input again; another input under its name is refused.
+// TestPipedInput runs a program over piped input of unknown size that is larger than one chunk.
+// After a client is killed midway, another client must be able to run the same input under the same
+// request ID. Different input under that ID must be rejected.
 func TestPipedInput(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2)
@@ -75,16 +77,16 @@ func TestPipedInput(t *testing.T) {
 		got, err := os.ReadFile(output)
 		s.Must(err)
 		if !bytes.Equal(got, text.Bytes()) || done.Chunks < 30 || done.InputBytes != text.Len() || done.OutputBytes != text.Len() {
-			t.Errorf("%d bytes came back of %d: %s", len(got), text.Len(), out)
+			t.Errorf("the output (%d bytes) or its summary does not match the input (%d bytes): %s", len(got), text.Len(), out)
 		}
 		ids = append(ids, done.ID)
 	}
 	if ids[0] != ids[1] {
-		t.Errorf("the same input makes pipelines %v", ids)
+		t.Errorf("the same input created different pipelines: %v", ids)
 	}
 	c, _, errs := run(strings.NewReader("ANOTHER TEXT\n"))
 	if err := c.Run(); err == nil || !strings.Contains(errs.String(), "request id") {
-		t.Errorf("another input under the same name: %v, %s", err, errs)
+		t.Errorf("different input with the same request ID: got %v, want a request ID error: %s", err, errs)
 	}
 	s.Stop()
 	s.CheckLog()

@@ -12,7 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 )
 
-// TestRunGivesWhatTheModuleGivesHere runs shipped modules over files by workers and, chunk by chunk, on this machine.
+// TestRunMatchesLocalExecution runs example modules over files on workers, and compares the output
+// with running each chunk locally.
 func TestRunMatchesLocalExecution(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(3)
@@ -49,27 +50,27 @@ func TestRunMatchesLocalExecution(t *testing.T) {
 			got, err := os.ReadFile(output)
 			s.Must(err)
 			if !bytes.Equal(got, want) || len(want) == 0 {
-				t.Errorf("%d bytes from the workers differ from %d computed here", len(got), len(want))
+				t.Errorf("the workers' output (%d bytes) differs from the local output (%d bytes)", len(got), len(want))
 			}
 			if done.Chunks != len(chunks) || done.Failed != 0 || done.OutputBytes != len(want) {
-				t.Errorf("run says %s", r.Out)
+				t.Errorf("unexpected summary from run: %s", r.Out)
 			}
 			var p struct{ State string }
 			s.MustRun("pipeline", "describe", done.ID, "--json").JSON(t, &p)
 			if p.State != "completed" {
-				t.Errorf("the pipeline is %q", p.State)
+				t.Errorf("pipeline state = %q, want completed", p.State)
 			}
 			if r := s.MustRun("pipeline", "output", done.ID); r.Out != string(want) {
-				t.Error("pipeline output gives something else")
+				t.Error("pipeline output differs from the local output")
 			}
 		})
 	}
 	if r := s.Shardy("run", filepath.Join(dir, "primes.wasm"), "--input", filepath.Join(dir, "primes.in"), "--chunk-size", "15",
 		"--min-tier", "1", "--output", filepath.Join(dir, "never"), "--timeout", site.Timeout(30e9).String()); r.Code != 1 {
-		t.Errorf("chunks that the module refuses: exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
+		t.Errorf("run with invalid chunks: exit %d, want 1\n%s%s", r.Code, r.Out, r.ErrOut)
 	}
 	if _, err := os.Stat(filepath.Join(dir, "never")); err == nil {
-		t.Error("a failed run left an output")
+		t.Error("a failed run left an output file")
 	}
 	var status map[string]any
 	if err := json.Unmarshal([]byte(s.MustRun("status", "--json").Out), &status); err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
-// TestTokensAndRoles has an orchestrator with tokens: nobody gets in without one, and nobody beyond his role.
+// TestTokensAndRoles checks that an orchestrator with tokens rejects requests without a valid token
+// and requests that exceed the token's role.
 func TestTokensAndRoles(t *testing.T) {
 	site.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
@@ -25,7 +26,7 @@ func TestTokensAndRoles(t *testing.T) {
 	s.Must(err)
 	s.Flags = append(s.Flags, "--tokens", s.WriteFile("tokens.json", tokens))
 	s.Start()
-	s.StartWorker("worker-a", s.Addr) // workers have keys, not tokens
+	s.StartWorker("worker-a", s.Addr) // Workers authenticate with keys, not tokens.
 	s.StartWorker("worker-b", s.Addr)
 
 	module, chunk := s.WriteFile("primes.wasm", examples.Module("primes")), s.WriteFile("chunk", (&site.Task{Low: 1, High: 999}).Chunk())
@@ -37,7 +38,7 @@ func TestTokensAndRoles(t *testing.T) {
 	if r := as("ann-secret", "module", "admit", module, "--canary", chunk); r.Code == 0 {
 		r.JSON(t, &admitted)
 	} else {
-		t.Fatalf("a client may not admit a module: exit %d %s", r.Code, r.ErrOut)
+		t.Fatalf("module admit with a client token: exit %d %s", r.Code, r.ErrOut)
 	}
 	submit := []string{"job", "submit", admitted.Name, "--input", chunk, "--min-tier", "1"}
 	r := as("ann-secret", append(submit, "--wait", "--timeout", site.Timeout(60e9).String())...)
@@ -55,13 +56,14 @@ func TestTokensAndRoles(t *testing.T) {
 		{"nobody", "", 4, []string{"status"}},
 		{"nobody", "", 4, submit},
 		{"nobody", "", 4, []string{"event", "read"}},
-		{"a stranger", "guess", 4, []string{"status"}},
-		{"a stranger", "guess", 4, []string{"job", "describe", job.ID}},
+		{"unknown token", "guess", 4, []string{"status"}},
+		{"unknown token", "guess", 4, []string{"job", "describe", job.ID}},
 		{"ann", "ann-secret", 0, []string{"job", "describe", job.ID}},
 		{"ann", "ann-secret", 0, []string{"job", "result", job.ID, "--output", s.LogDir + "/ann"}},
 		{"ann", "ann-secret", 4, append(submit, "--tenant", "bob")},
 		{"ann", "ann-secret", 4, []string{"policy", "set", s.LogDir + "/policy.json", "--reason", "x", "--yes"}},
-		{"bob", "bob-secret", 3, []string{"job", "describe", job.ID}}, // not even that it exists
+		// Another tenant must not learn that the job exists.
+		{"bob", "bob-secret", 3, []string{"job", "describe", job.ID}},
 		{"bob", "bob-secret", 3, []string{"job", "result", job.ID, "--output", s.LogDir + "/bob"}},
 		{"bob", "bob-secret", 3, []string{"job", "cancel", job.ID, "--reason", "x", "--yes"}},
 		{"the viewer", "eye-secret", 0, []string{"job", "describe", job.ID}},
@@ -84,7 +86,7 @@ func TestTokensAndRoles(t *testing.T) {
 	if r := as("bob-secret", "job", "list"); r.Code != 0 || strings.Contains(r.Out, job.ID) {
 		t.Errorf("bob's list: exit %d %s", r.Code, r.Out)
 	}
-	res, err := http.Get(s.URL() + "/healthz") // for those who watch over it
+	res, err := http.Get(s.URL() + "/healthz") // Health checks need no token.
 	s.Must(err)
 	res.Body.Close()
 	if res.StatusCode != http.StatusOK {
@@ -94,7 +96,8 @@ func TestTokensAndRoles(t *testing.T) {
 	s.CheckLog()
 }
 
-// TestAnOpenAddressNeedsTokens keeps an orchestrator without tokens off the network.
+// TestServeRejectsUnsafeOrInvalidConfig checks that serve refuses to listen on a public address
+// without tokens, and that it rejects invalid token files, policies and flag values.
 func TestServeRejectsUnsafeOrInvalidConfig(t *testing.T) {
 	site.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// Addresses that are fixed before anybody listens there come from below those that the system lends to connections. Test
-// processes that run at once share them in blocks: whoever listens on the first port of a block has the others.
+// Addresses that must be chosen before a process listens on them use ports below the kernel's
+// ephemeral range. Concurrent test processes divide these ports into blocks. The process that
+// listens on the first port of a block owns the rest of the block.
 const (
 	firstPort = 20_000
 	lastPort  = 31_999
@@ -17,11 +18,11 @@ const (
 
 var ports struct {
 	sync.Mutex
-	blocks []net.Listener // on the first ports of this process's blocks, as long as it lives
+	blocks []net.Listener // listeners on the first port of each owned block; open until the process exits
 	next   int
 }
 
-// FreeAddress is an address of this machine where nobody listens. It is given away once.
+// FreeAddress returns an unused loopback address. It never returns the same address twice.
 func FreeAddress(t testing.TB) string {
 	t.Helper()
 	ports.Lock()
@@ -32,7 +33,7 @@ func FreeAddress(t testing.TB) string {
 		}
 		addr := fmt.Sprintf("127.0.0.1:%d", ports.next)
 		ports.next++
-		if l, err := net.Listen("tcp", addr); err == nil { // else it is another program's
+		if l, err := net.Listen("tcp", addr); err == nil { // On error, another program is using the port.
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
@@ -41,7 +42,8 @@ func FreeAddress(t testing.TB) string {
 	}
 }
 
-// nextBlock takes a block that no other process has. A block that was used up stays taken.
+// reserveBlock reserves a block of ports that no other process owns, and reports whether it found
+// one. Exhausted blocks stay reserved.
 func reserveBlock() bool {
 	for first := max(ports.next, firstPort); first+portBlock-1 <= lastPort; first += portBlock {
 		if l, err := net.Listen("tcp", fmt.Sprintf("127.0.0.1:%d", first)); err == nil {

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// Want runs a command line, checks its exit code, and that with --json every line of stdout is JSON, or the last line
-// of stderr if it failed.
+// RunJSON runs a shardy command with --json and checks its exit code. It also checks that every
+// line of stdout is JSON and that, if the command failed, the last line of stderr is a JSON error.
 func (s *Site) RunJSON(code int, args ...string) Result {
 	s.Helper()
 	r := s.Shardy(append(args, "--json")...)
@@ -36,12 +36,12 @@ func (s *Site) RunJSON(code int, args ...string) Result {
 		Exit  int
 	}
 	if err := json.Unmarshal([]byte(lines[len(lines)-1]), &f); err != nil || f.Error == "" || f.Exit != code {
-		s.Errorf("shardy %s: the error is not told as JSON: %v\n%s", strings.Join(args, " "), err, r.ErrOut)
+		s.Errorf("shardy %s: the last line of stderr is not a JSON error: %v\n%s", strings.Join(args, " "), err, r.ErrOut)
 	}
 	return r
 }
 
-// File writes a file for a command line.
+// WriteFile writes data to a temporary file and returns its path.
 func (s *Site) WriteFile(name string, data []byte) string {
 	s.Helper()
 	name = filepath.Join(s.LogDir, name)
@@ -49,13 +49,13 @@ func (s *Site) WriteFile(name string, data []byte) string {
 	return name
 }
 
-// Submitted runs a command that prints an id.
+// RunForID runs a command that must succeed and returns the ID that it prints.
 func (s *Site) RunForID(args ...string) string {
 	s.Helper()
 	var r struct{ ID string }
 	s.RunJSON(0, args...).JSON(s.T, &r)
 	if len(r.ID) != 26 {
-		s.Fatalf("shardy %s: id %q", strings.Join(args, " "), r.ID)
+		s.Fatalf("shardy %s: got ID %q, want 26 characters", strings.Join(args, " "), r.ID)
 	}
 	return r.ID
 }
@@ -68,15 +68,16 @@ func (s *Site) CheckState(want string, args ...string) {
 	}
 }
 
-// Listed waits until a list has what a decision put there: lists follow the log.
+// AwaitListed runs a list command until its JSON or text output contains what. Polling is needed
+// because lists are projections that lag behind the log.
 func (s *Site) AwaitListed(what string, args ...string) {
 	s.Helper()
-	s.Poll(fmt.Sprintf("shardy %s has %s", strings.Join(args, " "), what), func() bool {
+	s.Poll(fmt.Sprintf("shardy %s lists %s", strings.Join(args, " "), what), func() bool {
 		return strings.Contains(s.RunJSON(0, args...).Out, what) || strings.Contains(s.MustRun(args...).Out, what)
 	})
 }
 
-// Result is what a command line left behind.
+// Result holds the exit code and output of a command.
 type Result struct {
 	Code        int
 	Out, ErrOut string
@@ -91,7 +92,7 @@ func (r Result) JSON(t *testing.T, v any) {
 	}
 }
 
-// Shardy runs a command line against the site.
+// Shardy runs a shardy command against the site's orchestrator.
 func (s *Site) Shardy(args ...string) Result {
 	s.Helper()
 	return s.ShardyEnv(nil, args...)
@@ -102,7 +103,7 @@ func (s *Site) ShardyEnv(env []string, args ...string) Result {
 	return Command(s.T, append([]string{"SHARDY_ADDRESS=" + s.URL(), "HOME=" + s.LogDir, "XDG_CONFIG_HOME="}, env...), args...)
 }
 
-// Command runs the binary to its end.
+// Command runs the shardy binary with additional environment variables and waits for it to exit.
 func Command(t testing.TB, env []string, args ...string) Result {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), Timeout(60*time.Second))
@@ -118,7 +119,7 @@ func Command(t testing.TB, env []string, args ...string) Result {
 	return Result{c.ProcessState.ExitCode(), out.String(), errOut.String()}
 }
 
-// OK runs a command line that must succeed.
+// MustRun runs a shardy command and stops the test if the command fails.
 func (s *Site) MustRun(args ...string) Result {
 	s.Helper()
 	r := s.Shardy(args...)

@@ -1,5 +1,6 @@
-// Package site is what the packages of end-to-end tests share: the product's binary, a deployment with its processes and
-// its API, work whose answers are known, and what a log says of it.
+// Package site provides the support code for the end-to-end tests: the shardy binary, a deployment
+// with its processes and API clients, jobs with known outputs, and checks on the event log.
 //
-// It waits for facts, and bounds every wait by Patience.
+// Its helpers wait for events or conditions rather than for fixed durations, and [Timeout] bounds
+// every wait.
 package site

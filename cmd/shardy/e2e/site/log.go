@@ -15,17 +15,18 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Seen is a record with its fact.
+// Event is a decoded record of the event log.
 type Event struct {
 	Stream   string
 	Position uint64
 	Fact     events.Fact
 }
 
-var errTimeout = errors.New("waited too long")
+var errTimeout = errors.New("timed out")
 
-// Until follows the log over the API, from after a position, until done is content. It returns the position of the
-// record that made it so.
+// AwaitEvent follows the log through the API, starting after the given position, and calls done for
+// each event of the given types. It returns the position of the first event for which done returns
+// true. The argument what describes the condition in the failure message.
 func (s *Site) AwaitEvent(what string, after uint64, types []string, done func(*Event) bool) uint64 {
 	s.Helper()
 	ctx, cancel := context.WithTimeoutCause(s.Context(), Timeout(60*time.Second), errTimeout)
@@ -47,7 +48,7 @@ func (s *Site) AwaitEvent(what string, after uint64, types []string, done func(*
 	return 0
 }
 
-// Head is the log's position now.
+// Head returns the current position of the log.
 func (s *Site) Head() uint64 {
 	s.Helper()
 	status, err := s.System.GetStatus(s.Context(), &operatorv1.GetStatusRequest{})
@@ -55,19 +56,19 @@ func (s *Site) Head() uint64 {
 	return status.Head
 }
 
-// History is what a whole log says of verdicts.
+// History summarises the jobs, verdicts and worker sessions in a complete log.
 type History struct {
-	Verified     map[string][]*eventv1.TaskVerified // by job
+	Verified     map[string][]*eventv1.TaskVerified // by job ID
 	DeadLettered map[string][]*eventv1.JobDeadLettered
 	submitted    map[string]*eventv1.JobSubmitted
-	Pipelines    map[string]int // PipelineCompleted by pipeline
+	Pipelines    map[string]int // number of PipelineCompleted events by pipeline ID
 	Replicas     map[string]map[uint32]string
-	Counts       map[string]int // records by type
+	Counts       map[string]int // number of records by event type
 	Stripped     map[eventv1.StripReason]int
-	Connected    map[string]int // by key
+	Connected    map[string]int // number of connections by worker key
 }
 
-// History reads the log of a stopped orchestrator.
+// ReadHistory reads the log of a stopped orchestrator.
 func (s *Site) ReadHistory() *History {
 	s.Helper()
 	log, err := pebblelog.Open(orchestrator.LogDir(s.Dir), pebblelog.Options{})
@@ -113,7 +114,8 @@ func (h *History) add(r events.Record, f events.Fact) {
 	}
 }
 
-// Contradicted counts, by worker, the results that verdicts contradicted.
+// Contradicted returns, for each worker key, the number of results that a verdict or a dead letter
+// contradicted.
 func (h *History) Contradicted() map[string]int {
 	n := map[string]int{}
 	for job, all := range h.Verified {

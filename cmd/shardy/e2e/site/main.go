@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// Product is the binary: the one that the variable E2E_BINARY names, or one that is built for the package.
+// Binary is the path of the shardy binary under test.
 var Binary string
 
-var seedFlag = flag.Uint64("seed", 0, "repeat what a seed drew; 0: a new one")
+var seedFlag = flag.Uint64("seed", 0, "seed for the tests' random choices; 0 picks a new seed")
 
-// Main is TestMain of every package that tries the product.
+// Main implements TestMain for the end-to-end test packages.
 func Main(m *testing.M) {
 	flag.Parse()
 	os.Exit(run(m))
@@ -44,15 +44,15 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// Long leaves a test out under -short.
+// SkipShort skips the test under -short.
 func SkipShort(t *testing.T) {
 	t.Helper()
 	if testing.Short() {
-		t.Skip("runs processes; not with -short")
+		t.Skip("starts processes; skipped with -short")
 	}
 }
 
-// Dice are a test's own. The seed is printed when it fails.
+// Rand returns a new random number generator and logs its seed, which the -seed flag overrides.
 func Rand(t *testing.T) *rand.Rand {
 	t.Helper()
 	seed := *seedFlag
@@ -63,11 +63,13 @@ func Rand(t *testing.T) *rand.Rand {
 	return rand.New(rand.NewPCG(seed, 0))
 }
 
-// Patience bounds a wait that takes d at most on a quiet machine. Others may need the machine at the same time: nobody is
-// to fail because of them, and who waits for a fact goes on as soon as it is there.
+// Timeout returns the time limit for a wait that takes at most d on an idle machine. The limit is
+// generous so that tests pass on a loaded machine. This costs no time, because a wait ends as soon
+// as its condition holds.
 func Timeout(d time.Duration) time.Duration { return 4 * Scale(d) }
 
-// Pace is a time that the product is given, or that a fault lasts: longer where processes look for races.
+// Scale returns d, or five times d under the race detector. Use it for timeouts passed to the
+// product and for the duration of faults.
 func Scale(d time.Duration) time.Duration {
 	if RaceEnabled {
 		return 5 * d

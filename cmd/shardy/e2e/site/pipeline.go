@@ -6,7 +6,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// SubmitProgram sends a program as a pipeline.
+// SubmitProgram submits an example program as a pipeline and returns the pipeline's ID.
 func (s *Site) SubmitProgram(p examples.Program) string {
 	s.Helper()
 	chunks := p.Chunks()
@@ -54,13 +54,14 @@ func (s *Site) PipelineOutput(pipeline string) []byte {
 	return all
 }
 
-// Assemble cuts an output into the program's pieces and puts them together.
+// Assemble splits a pipeline's output into the outputs of the program's chunks and combines them
+// into the program's final output.
 func (s *Site) Assemble(p examples.Program, data []byte) []byte {
 	s.Helper()
 	var pieces [][]byte
 	for _, n := range p.OutputSizes() {
 		if n > len(data) {
-			s.Fatalf("the output ends in chunk %d", len(pieces))
+			s.Fatalf("the output is truncated in chunk %d", len(pieces))
 		}
 		pieces, data = append(pieces, data[:n]), data[n:]
 	}

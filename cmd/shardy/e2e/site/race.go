@@ -2,8 +2,9 @@
 
 package site
 
-// buildFlags make the processes look for races when the tests do.
+// buildFlags enables the race detector in the binary when the tests run with it.
 var buildFlags = []string{"-race"}
 
-// Slow says that times mean nothing.
+// RaceEnabled reports whether the tests run with the race detector, which makes timings
+// unrepresentative.
 const RaceEnabled = true

@@ -26,7 +26,8 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// Stillborn starts the orchestrator and kills it, most often before it serves.
+// KillDuringStartup starts the orchestrator and kills it after the given delay, usually before it
+// begins to serve.
 func (s *Site) KillDuringStartup(after time.Duration) {
 	s.Helper()
 	args, _ := s.ServeArgs()
@@ -39,14 +40,15 @@ func (s *Site) KillDuringStartup(after time.Duration) {
 	p.Kill()
 }
 
-// Tail is the end of a text.
+// Tail returns the last n bytes of text.
 func Tail(text string, n int) string { return text[max(0, len(text)-n):] }
 
-// Site is one deployment: a data folder, an address that stays, an orchestrator process and its workers.
+// Site is a deployment under test: a data directory, a fixed address, an orchestrator process and
+// its workers.
 type Site struct {
 	*testing.T
-	Dir    string // the data folder
-	LogDir string // what the processes say
+	Dir    string // the orchestrator's data directory
+	LogDir string // directory for process logs, keys and temporary files
 	Addr   string
 	Flags  []string
 	Group  *process.Group
@@ -61,15 +63,17 @@ type Site struct {
 	System    operatorv1connect.SystemServiceClient
 }
 
-// QuickPolicy is the deployment's policy in most tests: the built-in one with times that a test can wait for.
+// QuickPolicy returns the policy that most tests use: the default policy with a short reconnect
+// grace period and more attempts.
 func QuickPolicy() *eventv1.Policy {
 	p := policy.Default()
 	p.ReconnectGraceMs = uint32(Scale(3 * time.Second).Milliseconds())
-	p.Standard.MaxAttempts = 50 // a busy machine spends some on times that are short for the tests' sake
+	p.Standard.MaxAttempts = 50 // On a loaded machine, the tests' short timeouts use up some attempts.
 	return p
 }
 
-// Open starts an orchestrator on a new folder. Everything ends with the test.
+// Open starts an orchestrator in a new data directory. All of the site's processes are stopped when
+// the test ends.
 func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
 	SkipShort(t)
@@ -78,11 +82,11 @@ func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	return s
 }
 
-// Folder prepares a site and starts nothing.
+// New returns a site without starting any process.
 func New(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
 	s := &Site{T: t, Dir: filepath.Join(t.TempDir(), "data"), LogDir: t.TempDir(), Addr: FreeAddress(t)}
-	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p) // a policy is whole
+	text, err := protojson.MarshalOptions{EmitDefaultValues: true}.Marshal(p) // A policy file must set every field.
 	s.Must(err)
 	file := filepath.Join(s.LogDir, "policy.json")
 	s.Must(os.WriteFile(file, text, 0o600))
@@ -104,7 +108,8 @@ func (s *Site) Must(err error) {
 	}
 }
 
-// say prints the end of what every process said, and data races whole.
+// dumpLogs logs the last 25 lines of each process's output. If the last 500 lines contain a data
+// race report, it logs everything from there on.
 func (s *Site) dumpLogs() {
 	files, _ := filepath.Glob(filepath.Join(s.LogDir, "*.log"))
 	for _, f := range files {
@@ -118,13 +123,14 @@ func (s *Site) dumpLogs() {
 	}
 }
 
-// ServeArgs are those of the orchestrator, with the file that it writes its address to.
+// ServeArgs returns the orchestrator's arguments and the path of the file to which it writes its
+// listen address.
 func (s *Site) ServeArgs() (args []string, address string) {
 	address = filepath.Join(s.LogDir, "address")
 	return append([]string{"serve", "--data-dir", s.Dir, "--listen", s.Addr, "--address-file", address}, s.Flags...), address
 }
 
-// Start runs the orchestrator, at the same address each time.
+// Start starts the orchestrator and waits until it serves. The address is the same on every start.
 func (s *Site) Start() {
 	s.Helper()
 	args, address := s.ServeArgs()
@@ -140,7 +146,8 @@ func (s *Site) Start() {
 			s.Connect(at)
 			return
 		}
-		// Where the system lends ports of all heights to connections, it may have lent this one meanwhile.
+		// If the system's ephemeral range includes this port, an outgoing connection may be using
+		// it. Retry in that case.
 		if last := strings.Join(s.Group.LastLines("orchestrator", 1), ""); !strings.Contains(last, "address already in use") {
 			s.Fatalf("orchestrator: %v: %s", err, last)
 		}
@@ -157,7 +164,7 @@ func (s *Site) Connect(addr string) {
 	s.UseHTTPClient(client)
 }
 
-// Speak has the clients use this one's way to the orchestrator.
+// UseHTTPClient recreates the API clients on top of client.
 func (s *Site) UseHTTPClient(client *http.Client) {
 	s.Jobs = operatorv1connect.NewJobServiceClient(client, s.URL())
 	s.Pipelines = operatorv1connect.NewPipelineServiceClient(client, s.URL())
@@ -169,7 +176,7 @@ func (s *Site) UseHTTPClient(client *http.Client) {
 
 func (s *Site) URL() string { return "http://" + s.Addr }
 
-// Stop ends the orchestrator as an operator does.
+// Stop shuts the orchestrator down gracefully.
 func (s *Site) Stop() {
 	s.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(s.Context()), Timeout(20*time.Second))
@@ -181,13 +188,14 @@ func (s *Site) Stop() {
 	s.Logf("stopped in %s", time.Since(begin).Round(time.Millisecond))
 }
 
-// Worker is a worker process whose key is known.
+// Worker is a worker process together with its name and its hex-encoded public key.
 type Worker struct {
 	*process.Process
 	Name, Key string
 }
 
-// Work starts a worker that speaks to addr: the orchestrator, or a relay in front of it. The same name is the same key.
+// StartWorker starts a worker that connects to addr, which is the orchestrator or a relay in front
+// of it. Workers with the same name use the same key.
 func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	s.Helper()
 	file := filepath.Join(s.LogDir, name+".key")
@@ -195,13 +203,15 @@ func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	s.Must(err)
 	p, err := s.Group.Start(name, append([]string{
 		"worker", "--server", "http://" + addr, "--key-file", file, "--sandboxes", "1",
-		"--mflops", "300", "--memory", "64", "--nice", "0", "--log-level", "debug", // a modest claim is quickly proven
+		// Low claims keep the benchmark short.
+		"--mflops", "300", "--memory", "64", "--nice", "0", "--log-level", "debug",
 	}, args...)...)
 	s.Must(err)
 	return &Worker{Process: p, Name: name, Key: hex.EncodeToString(key.Public().(ed25519.PublicKey))}
 }
 
-// Crew starts honest workers and waits for their admission.
+// StartWorkers starts n workers with the given arguments and waits until they are admitted and
+// idle.
 func (s *Site) StartWorkers(n int, args ...string) []*Worker {
 	s.Helper()
 	var all []*Worker
@@ -213,7 +223,7 @@ func (s *Site) StartWorkers(n int, args ...string) []*Worker {
 	return all
 }
 
-// Admitted waits until the log says so of all of them.
+// AwaitAdmitted waits until the log has a WorkerAdmitted event for each of the workers.
 func (s *Site) AwaitAdmitted(workers ...*Worker) {
 	s.Helper()
 	missing := map[string]bool{}
@@ -226,7 +236,8 @@ func (s *Site) AwaitAdmitted(workers ...*Worker) {
 	})
 }
 
-// Idle waits until a status shows so many idle workers: admission is in the log, readiness is not.
+// AwaitIdle waits until the status reports at least want idle workers. It polls because the log
+// records admission but not readiness.
 func (s *Site) AwaitIdle(want uint32) {
 	s.Helper()
 	s.Poll(fmt.Sprintf("%d workers are idle", want), func() bool {
@@ -240,17 +251,19 @@ func (s *Site) AwaitIdle(want uint32) {
 	})
 }
 
-// Poll asks until the answer is yes, where nobody tells.
+// Poll calls done until it returns true, and stops the test after a timeout. Use it for conditions
+// that no event signals.
 func (s *Site) Poll(what string, done func() bool) {
 	s.Helper()
 	for end := time.Now().Add(Timeout(30 * time.Second)); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.Fatalf("waiting until %s", what)
+			s.Fatalf("timed out waiting until %s", what)
 		}
 	}
 }
 
-// Sound checks the folder of a stopped orchestrator: the log is whole, and every fact in it follows from its command.
+// CheckLog checks the data directory of a stopped orchestrator: the log passes fsck, and replaying
+// each command yields the recorded facts.
 func (s *Site) CheckLog() {
 	s.Helper()
 	if _, err := pebblelog.Fsck(orchestrator.LogDir(s.Dir)); err != nil {

@@ -16,7 +16,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Insist submits batch after batch, and repeats what was not answered. The repeat asks for the same jobs.
+// SubmitWithRetry submits tasks in batches and retries each batch until it is accepted. A retry
+// uses the same request IDs, so it creates no duplicate jobs.
 func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task, batch int) error {
 	for i := 0; i < len(tasks); i += batch {
 		part := tasks[i : i+batch]
@@ -37,7 +38,7 @@ func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task
 			}
 		}
 		select {
-		case <-time.After(100 * time.Millisecond): // a stream, not a flood
+		case <-time.After(100 * time.Millisecond): // Pause between batches to produce a steady load.
 		case <-ctx.Done():
 			return ctx.Err()
 		}
@@ -45,21 +46,22 @@ func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task
 	return nil
 }
 
-// Accepted notes ids, or says which job was not accepted.
+// RecordIDs stores the job IDs from res in tasks. It returns an error if a job was rejected or if a
+// task already has a different ID.
 func RecordIDs(tasks []*Task, res *operatorv1.SubmitJobsResponse) error {
 	for i, j := range res.Jobs {
 		if j.Code != 0 {
-			return fmt.Errorf("refused with %d: %s", j.Code, j.Detail)
+			return fmt.Errorf("job rejected with code %d: %s", j.Code, j.Detail)
 		}
 		if before := tasks[i].ID; before != "" && before != j.Id {
-			return fmt.Errorf("the repeated request made job %s, the first one %s", j.Id, before)
+			return fmt.Errorf("the retry created job %s, but the first request created job %s", j.Id, before)
 		}
 		tasks[i].ID = j.Id
 	}
 	return nil
 }
 
-// Hurried are the times of jobs that meet faults.
+// ShortTimeouts returns policy overrides with short timeouts, for jobs that will be hit by faults.
 func ShortTimeouts() *operatorv1.PolicyOverrides {
 	return &operatorv1.PolicyOverrides{
 		AckTimeoutMs:          uint32(Scale(800 * time.Millisecond).Milliseconds()),
@@ -67,7 +69,8 @@ func ShortTimeouts() *operatorv1.PolicyOverrides {
 	}
 }
 
-// Lasting are tasks that take some tenths of a second, so that a fault can hit them.
+// LongTasks returns n tasks that each run for several hundred milliseconds, long enough for a fault
+// to interrupt them.
 func LongTasks(n int) []*Task {
 	all := make([]*Task, n)
 	for i := range all {
@@ -84,7 +87,7 @@ func splitStream(stream string) (entityType, id string) {
 	return entityType, id
 }
 
-// Task is a job for the module primes, whose answer is computed here too.
+// Task is a job for the primes example module. The test computes its expected output independently.
 type Task struct {
 	Low, High uint64
 	ID        string
@@ -94,7 +97,8 @@ func (t Task) Chunk() []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, t.Low), t.High)
 }
 
-// Answer counts the primes of the range, the twins among them, and gives the last one and their sum.
+// Answer returns the expected output: the number of primes in [Low, High), the number of twin prime
+// pairs, the largest prime and the sum of the primes.
 func (t Task) Answer() []byte {
 	composite := make([]bool, t.High-t.Low)
 	for d := uint64(2); d*d < t.High; d++ {
@@ -124,7 +128,7 @@ func (t Task) Answer() []byte {
 	return out
 }
 
-// Small draws tasks that take a few milliseconds.
+// SmallTasks returns n random tasks that each run for a few milliseconds.
 func SmallTasks(rng *rand.Rand, n int) []*Task {
 	all := make([]*Task, n)
 	for i := range all {
@@ -134,7 +138,8 @@ func SmallTasks(rng *rand.Rand, n int) []*Task {
 	return all
 }
 
-// Admit makes an example's module known and returns its name.
+// AdmitModule uploads an example module for validation and returns the name that the orchestrator
+// gives it.
 func (s *Site) AdmitModule(module string, canary []byte) []byte {
 	s.Helper()
 	res, err := s.Modules.AdmitModule(s.Context(), &operatorv1.AdmitModuleRequest{Module: examples.Module(module), Canary: canary})
@@ -142,7 +147,8 @@ func (s *Site) AdmitModule(module string, canary []byte) []byte {
 	return res.Module.Name
 }
 
-// Request asks for tasks; the same key asks for the same jobs.
+// NewSubmitRequest returns a request that submits tasks. The request IDs derive from key, so
+// requests with the same key refer to the same jobs.
 func NewSubmitRequest(module []byte, key string, tasks []*Task, overrides *operatorv1.PolicyOverrides) *operatorv1.SubmitJobsRequest {
 	req := &operatorv1.SubmitJobsRequest{}
 	for i, t := range tasks {
@@ -157,21 +163,21 @@ func NewSubmitRequest(module []byte, key string, tasks []*Task, overrides *opera
 	return req
 }
 
-// accept notes the ids of accepted jobs.
+// mustRecordIDs stores the job IDs from res in tasks, and stops the test if a job was rejected.
 func (s *Site) mustRecordIDs(tasks []*Task, res *operatorv1.SubmitJobsResponse) {
 	s.Helper()
 	if len(res.Jobs) != len(tasks) {
-		s.Fatalf("%d answers for %d jobs", len(res.Jobs), len(tasks))
+		s.Fatalf("got %d responses for %d jobs", len(res.Jobs), len(tasks))
 	}
 	for i, j := range res.Jobs {
 		if j.Code != 0 {
-			s.Fatalf("job refused: %d %s", j.Code, j.Detail)
+			s.Fatalf("job rejected with code %d: %s", j.Code, j.Detail)
 		}
 		tasks[i].ID = j.Id
 	}
 }
 
-// Submit has tasks accepted.
+// Submit submits tasks and stores their job IDs.
 func (s *Site) Submit(module []byte, key string, tasks []*Task, overrides *operatorv1.PolicyOverrides) {
 	s.Helper()
 	res, err := s.Jobs.SubmitJobs(s.Context(), NewSubmitRequest(module, key, tasks, overrides))
@@ -179,7 +185,8 @@ func (s *Site) Submit(module []byte, key string, tasks []*Task, overrides *opera
 	s.mustRecordIDs(tasks, res)
 }
 
-// Settled waits until all tasks are verified, over the API.
+// AwaitVerified waits until all tasks are verified. It stops the test if one of them is
+// dead-lettered.
 func (s *Site) AwaitVerified(tasks []*Task) {
 	s.Helper()
 	open := map[string]bool{}
@@ -193,14 +200,14 @@ func (s *Site) AwaitVerified(tasks []*Task) {
 	}()
 	s.AwaitEvent(fmt.Sprintf("%d jobs are verified", len(tasks)), 0, []string{"TaskVerified", "JobDeadLettered"}, func(e *Event) bool {
 		if d, ok := e.Fact.(*eventv1.JobDeadLettered); ok && open[e.Stream] {
-			s.Fatalf("%s: %s %s", e.Stream, d.Reason, d.Detail)
+			s.Fatalf("%s was dead-lettered: %s %s", e.Stream, d.Reason, d.Detail)
 		}
 		delete(open, e.Stream)
 		return len(open) == 0
 	})
 }
 
-// explain says of a few jobs why they are still open.
+// logOpenJobs logs diagnostics for up to three jobs that are still open.
 func (s *Site) logOpenJobs(streams []string) {
 	s.Helper()
 	s.Logf("%d jobs are open", len(streams))
@@ -210,16 +217,17 @@ func (s *Site) logOpenJobs(streams []string) {
 	}
 }
 
-// answers keeps the digests of those that were computed: the long ones come again. No two tests run at once.
+// answerDigests caches the digests of expected outputs by range, because several tests use the same
+// long tasks.
 var answerDigests = map[[2]uint64][32]byte{}
 
-// Judge holds every task's verdict against the answer: verified once, with the right output.
+// CheckOutputs checks that each task was verified exactly once, with the expected output.
 func (s *Site) CheckOutputs(h *History, tasks []*Task) {
 	s.Helper()
 	for _, t := range tasks {
 		all := h.Verified[t.ID]
 		if len(all) != 1 {
-			s.Errorf("job %s was verified %d times, dead letters %v", t.ID, len(all), h.DeadLettered[t.ID])
+			s.Errorf("job %s was verified %d times, want once; dead letters: %v", t.ID, len(all), h.DeadLettered[t.ID])
 			continue
 		}
 		want, ok := answerDigests[[2]uint64{t.Low, t.High}]
@@ -233,8 +241,9 @@ func (s *Site) CheckOutputs(h *History, tasks []*Task) {
 	}
 }
 
-// Once checks that no job at all was verified twice, and that none of those asked for is left open. It returns how many
-// were asked for: the deployment issues some again to test workers, which may be open at the end.
+// CheckVerifiedOnce checks that no job was verified twice and that every job submitted by a client
+// was verified. It returns the number of jobs submitted by clients. Ringers, which the orchestrator
+// issues to test workers, are not counted and may still be open.
 func (s *Site) CheckVerifiedOnce(h *History) int {
 	s.Helper()
 	submitted := 0

@@ -1,2 +1,3 @@
-// Package tab tries browser tabs as workers: beside native ones, closed in mid-task, reloaded, and opened twice.
+// Package tab tests browser tabs as workers: alongside native workers, closed during a task,
+// reloaded, and opened twice.
 package tab

@@ -14,7 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// TestBrowserWithoutWindow works beside a native worker, and hands back what it has when it is told to end.
+// TestHeadlessBrowserWorker checks that a headless browser computes jobs alongside a native worker
+// and shuts down cleanly when its context is cancelled.
 func TestHeadlessBrowserWorker(t *testing.T) {
 	browsertest.Need(t)
 	s := site.Open(t, site.QuickPolicy())

@@ -17,18 +17,19 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// worker is what the orchestrator says of a tab.
+// describeWorker returns the orchestrator's description of the tab's worker.
 func describeWorker(s *site.Site, tab *browsertest.Tab) *operatorv1.Worker {
 	s.Helper()
 	w := new(operatorv1.Worker)
 	if err := protojson.Unmarshal([]byte(s.RunJSON(0, "worker", "describe", keyOf(tab)).Out), w); err != nil {
 		s.Fatal(err)
 	}
-	s.Logf("%v; %v", w.Claim, w.Proven)
+	s.Logf("claimed: %v; proven: %v", w.Claim, w.Proven)
 	return w
 }
 
-// lying changes what the tab answers when its card is measured, and nothing else: no other message is that long.
+// corruptGPUBenchmark is a script that corrupts the tab's response to the GPU benchmark. It affects
+// nothing else, because no other message is that long.
 const corruptGPUBenchmark = `
 const send = WebSocket.prototype.send;
 WebSocket.prototype.send = function (m) {
@@ -36,7 +37,8 @@ WebSocket.prototype.send = function (m) {
   return send.call(this, m);
 };`
 
-// TestCardThatLies is given no kernels, and the worker is admitted as if it had none.
+// TestWrongGPUBenchmarkDisablesKernels checks that a worker whose GPU gives a wrong benchmark
+// result is admitted as if it had no GPU, and so receives no kernels.
 func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
@@ -50,17 +52,18 @@ func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 	awaitState(tab, "Ready")
 	tab.Await(`document.getElementById("computing").textContent.startsWith("The GPU did not pass")`)
 	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() != 0 || w.Tier == 0 || w.State != "connected" || w.Detail != "" {
-		t.Errorf("the worker is %v", w)
+		t.Errorf("got worker %v, want it admitted with a claimed but unproven GPU", w)
 	}
 	s.Stop()
 	h := s.ReadHistory()
 	if h.Counts["ChallengeFailed"] == 0 || h.Counts["AdmissionRejected"] != 0 || h.Counts["WorkerAdmitted"] != 1 {
-		t.Errorf("what was recorded: %v", h.Counts)
+		t.Errorf("unexpected event counts: %v", h.Counts)
 	}
 	s.CheckLog()
 }
 
-// TestTabComputesKernels: the graphics card of a tab and the processor of a native worker agree, and are right.
+// TestTabComputesKernels checks that a tab's GPU and a native worker's CPU compute the same,
+// correct output for a kernel.
 func TestTabComputesKernels(t *testing.T) {
 	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
@@ -70,7 +73,7 @@ func TestTabComputesKernels(t *testing.T) {
 	s.AwaitIdle(2)
 	tab.Await(`document.getElementById("computing").textContent === "Kernels run on the GPU: 0 so far."`)
 	if w := describeWorker(s, tab); w.Claim.GetGpu() == nil || w.Proven.GetGpuMops() == 0 || w.Proven.Mflops == 0 {
-		t.Errorf("with a card it is %v", w)
+		t.Errorf("got worker %v, want a proven GPU and CPU", w)
 	}
 
 	const chunks, side = 4, 256
@@ -78,13 +81,13 @@ func TestTabComputesKernels(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	input := make([]byte, (1+chunks)*side*side) // the first matrix is shared
+	input := make([]byte, (1+chunks)*side*side) // The first matrix is shared by all chunks.
 	_, _ = rand.NewChaCha8([32]byte{}).Read(input)
 	file := filepath.Join(t.TempDir(), "out")
 	s.MustRun("run", s.WriteFile("matmul.wgsl", text), "--data", "a="+s.WriteFile("shared", input[:side*side]), "--input", s.WriteFile("in", input[side*side:]), "--output", file)
 	output, err := os.ReadFile(file)
 	if err != nil || len(output) != chunks*4*side*side {
-		t.Fatalf("%d bytes, %v", len(output), err)
+		t.Fatalf("reading the output: %d bytes, error %v", len(output), err)
 	}
 	for i := range len(output) / 4 {
 		chunk, row, column := i/(side*side), i/side%side, i%side

@@ -16,7 +16,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// join opens the page and presses the button.
+// join opens the worker page in a new tab and clicks the start button.
 func join(s *site.Site, browser context.Context) *browsertest.Tab {
 	s.Helper()
 	tab := browsertest.Open(s.T, browser, s.URL()+"/join", site.Timeout(30*time.Second))
@@ -25,7 +25,7 @@ func join(s *site.Site, browser context.Context) *browsertest.Tab {
 	return tab
 }
 
-// state waits until the page says that the worker is in one of these states.
+// awaitState waits until the page shows one of the given worker states.
 func awaitState(tab *browsertest.Tab, names ...string) {
 	tab.Helper()
 	tab.Await(fmt.Sprintf(`%q.split("|").includes(document.getElementById("state-name").textContent)`, strings.Join(names, "|")))
@@ -36,7 +36,7 @@ func keyOf(tab *browsertest.Tab) string {
 	return browsertest.Say[string](tab, `document.getElementById("key").textContent`)
 }
 
-// live freezes a page or wakes it.
+// setLifecycleState freezes or resumes a page.
 func setLifecycleState(tab *browsertest.Tab, state page.SetWebLifecycleStateState) {
 	tab.Helper()
 	if _, err := chromedp.Call(tab.Context, page.SetWebLifecycleState, page.SetWebLifecycleStateParams{State: state}); err != nil {
@@ -44,8 +44,8 @@ func setLifecycleState(tab *browsertest.Tab, state page.SetWebLifecycleStateStat
 	}
 }
 
-// TestTabWorks verifies jobs by a tab and a native worker together, also after the tab was reloaded, and while a second tab
-// waits for its turn.
+// TestTabLifecycle verifies jobs with a tab and a native worker while the tab is reloaded, drained,
+// reinstated, replaced by a second tab that was waiting, frozen and stopped.
 func TestTabLifecycle(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
@@ -71,7 +71,7 @@ func TestTabLifecycle(t *testing.T) {
 	}
 	s.RunJSON(0, "worker", "receipts", "--receipts-dir", file).JSON(t, &saved)
 	if len(saved.Receipts) < 40 || saved.Receipts[0].Kind != "recorded" || saved.Receipts[0].Worker != key || !saved.Receipts[0].Attested {
-		t.Errorf("the saved receipts are %+v", saved.Receipts)
+		t.Errorf("unexpected saved receipts: %+v", saved.Receipts)
 	}
 
 	expectEvent := func(what, fact string, step func()) {
@@ -79,18 +79,18 @@ func TestTabLifecycle(t *testing.T) {
 		step()
 		s.AwaitEvent(what, head, []string{fact}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	}
-	expectEvent("the reloaded tab is back", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
+	expectEvent("the reloaded tab has reconnected", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
 	awaitState(tab, "Ready", "Working")
 	if again := keyOf(tab); again != key {
-		t.Errorf("after the reload the tab is worker %s, before it was %s", again, key)
+		t.Errorf("the tab has key %s after the reload, want %s", again, key)
 	}
 	reason := `<img src="x" onerror="document.body.remove()">`
 	s.MustRun("worker", "drain", key, "--reason", reason, "--yes")
 	awaitState(tab, "Drained")
 	if why := browsertest.Say[string](tab, `document.getElementById("state-why").textContent`); !strings.Contains(why, reason) {
-		t.Errorf("the reason is shown as %s", why)
+		t.Errorf("the page shows the reason as %s, want the literal text", why)
 	}
-	expectEvent("the reinstated tab is back", "WorkerConnected", func() { s.MustRun("worker", "reinstate", key, "--reason", "enough", "--yes") })
+	expectEvent("the reinstated tab has reconnected", "WorkerConnected", func() { s.MustRun("worker", "reinstate", key, "--reason", "enough", "--yes") })
 	awaitState(tab, "Ready", "Working")
 	second := join(s, browser)
 	awaitState(second, "Waiting")
@@ -101,13 +101,14 @@ func TestTabLifecycle(t *testing.T) {
 	tab.Close()
 	awaitState(second, "Ready", "Working")
 
-	// A frozen page says goodbye, and comes back when it is woken: hidden, and shown by its work only.
-	expectEvent("the frozen tab is gone", "WorkerDisconnected", func() { setLifecycleState(second, "frozen") })
-	expectEvent("the woken tab is back", "WorkerConnected", func() { setLifecycleState(second, "active") })
+	// A frozen page disconnects, and reconnects when it is resumed. It stays hidden, so only its
+	// work shows that it is running.
+	expectEvent("the frozen tab is disconnected", "WorkerDisconnected", func() { setLifecycleState(second, "frozen") })
+	expectEvent("the resumed tab has reconnected", "WorkerConnected", func() { setLifecycleState(second, "active") })
 	last := site.SmallTasks(site.Rand(t), 10)
 	s.Submit(module, "third", last, nil)
 	s.AwaitVerified(last)
-	expectEvent("the stopped tab is gone", "WorkerDisconnected", func() { second.Do(chromedp.Click("#go")) })
+	expectEvent("the stopped tab is disconnected", "WorkerDisconnected", func() { second.Do(chromedp.Click("#go")) })
 
 	s.Stop()
 	h := s.ReadHistory()
@@ -116,15 +117,16 @@ func TestTabLifecycle(t *testing.T) {
 		t.Errorf("verdicts contradicted the tab %d times", n)
 	}
 	if n := h.Connected[key]; n < 5 {
-		t.Errorf("the tab connected %d times, want at least 5: opened, reloaded, reinstated, the second one after it, and woken", n)
+		t.Errorf("the tab connected %d times, want at least 5 (opened, reloaded, reinstated, second tab, resumed)", n)
 	}
 	if h.Counts["ChallengePassed"] == 0 {
-		t.Error("nobody was tested")
+		t.Error("no worker passed a benchmark")
 	}
 	s.CheckLog()
 }
 
-// TestTabClosedInMidTask: what it had goes elsewhere at once, and is verified there.
+// TestTabClosedInMidTask checks that the tasks of a closed tab are reassigned and verified by other
+// workers.
 func TestTabClosedInMidTask(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
@@ -136,15 +138,16 @@ func TestTabClosedInMidTask(t *testing.T) {
 	s.Submit(module, "lasting", tasks, nil)
 	s.AwaitEvent("the tab has a task", 0, []string{"TaskAcked"}, func(*site.Event) bool { return true })
 	tab.Close()
-	s.AwaitEvent("it is taken from it", 0, []string{"AssignmentStripped"}, func(*site.Event) bool { return true })
+	s.AwaitEvent("the tab's task is stripped", 0, []string{"AssignmentStripped"}, func(*site.Event) bool { return true })
 	s.StartWorkers(2)
 	s.AwaitVerified(tasks)
 	s.Stop()
 	s.CheckOutputs(s.ReadHistory(), tasks)
 }
 
-// TestTabOutlivesTheOrchestrator has a tab that computes come to another network, and kills the orchestrator. The tab connects
-// again each time. To the other network its tasks come along.
+// TestTabReconnects simulates a network change while a tab is computing, and then kills the
+// orchestrator. The tab must reconnect each time, and must keep its tasks across the network
+// change.
 func TestTabReconnects(t *testing.T) {
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
@@ -161,7 +164,7 @@ func TestTabReconnects(t *testing.T) {
 	})
 	head := s.Head()
 	browsertest.Say[any](tab, `dispatchEvent(new Event("online")); null`)
-	s.AwaitEvent("the tab has another connection", head, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
+	s.AwaitEvent("the tab has reconnected", head, []string{"WorkerConnected"}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	s.Server.Kill()
 	s.Start()
 	s.AwaitVerified(tasks)
@@ -171,10 +174,10 @@ func TestTabReconnects(t *testing.T) {
 	s.CheckOutputs(h, tasks)
 	for _, task := range tasks {
 		if all := h.Replicas[task.ID]; all[0] != key && all[1] != key {
-			t.Errorf("job %s was computed by %v, and not by the tab", task.ID, all)
+			t.Errorf("job %s was computed by %v, which does not include the tab", task.ID, all)
 		}
 	}
 	if n := h.Stripped[eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED]; n > 0 {
-		t.Errorf("%d tasks were taken from workers that had only come by another way", n)
+		t.Errorf("%d tasks were stripped from workers that had only changed their connection", n)
 	}
 }
