@@ -54,9 +54,8 @@ func TestDocs(t *testing.T) {
 		t.Fatal(err)
 	}
 	bin := t.TempDir()
-	build := exec.Command("go", "build", "-o", filepath.Join(bin, "shardy"), ".")
-	if out, err := build.CombinedOutput(); err != nil {
-		t.Fatalf("build: %v\n%s", err, out)
+	if _, err := site.Build(bin); err != nil {
+		t.Fatal(err)
 	}
 	files, err := filepath.Glob(filepath.Join(root, "docs", "*.md"))
 	if err != nil {

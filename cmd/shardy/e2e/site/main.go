@@ -5,13 +5,12 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
 	"testing"
 	"time"
 )
 
-// Binary is the path of the shardy binary under test.
+// Binary is the path of the shardy binary under test. It is the value of the environment variable
+// E2E_BINARY if that is set, and otherwise the result of [Build]. It is empty under -short.
 var Binary string
 
 var seedFlag = flag.Uint64("seed", 0, "seed for the tests' random choices; 0 picks a new seed")
@@ -35,10 +34,8 @@ func run(m *testing.M) int {
 		return 1
 	}
 	defer os.RemoveAll(dir)
-	Binary = filepath.Join(dir, "shardy")
-	build := exec.Command("go", append(append([]string{"build"}, buildFlags...), "-o", Binary, "github.com/shardy-network/orchestrator/cmd/shardy")...)
-	if out, err := build.CombinedOutput(); err != nil {
-		fmt.Fprintf(os.Stderr, "build: %v\n%s", err, out)
+	if Binary, err = Build(dir, buildFlags...); err != nil {
+		fmt.Fprintln(os.Stderr, err)
 		return 1
 	}
 	return m.Run()
