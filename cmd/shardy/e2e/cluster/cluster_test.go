@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // load is a stream of jobs and a pipeline that run while a test injects faults.
@@ -57,18 +58,25 @@ func (l *load) finish() *site.History {
 }
 
 // TestMembersKilledAndPaused kills or pauses random members, one at a time and at random moments.
-func TestMembersKilledAndPaused(t *testing.T) { killAndPauseMembers(t, false, 6) }
+func TestMembersKilledAndPaused(t *testing.T) {
+	t.Parallel()
+	killAndPauseMembers(t, false, soaktest.Size(2, 2, 6))
+}
 
 // TestMembersKilledAndPausedOnPlainLog is like TestMembersKilledAndPaused, but uses a log without
 // fencing, which cannot reject a former owner's late writes.
-func TestMembersKilledAndPausedOnPlainLog(t *testing.T) { killAndPauseMembers(t, true, 4) }
+func TestMembersKilledAndPausedOnPlainLog(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
+	killAndPauseMembers(t, true, 4)
+}
 
 func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 	c := startCluster(t, 3, plain)
 	c.startWorkers(4)
 	c.StartWorker("dropper", c.nodes[0].addr, "--dishonest", "drop")
 	rng := site.Rand(t)
-	l := c.startLoad(t, 60)
+	l := c.startLoad(t, soaktest.Size(25, 25, 60))
 	for round := range rounds {
 		time.Sleep(time.Duration(500+rng.IntN(1500)) * time.Millisecond)
 		x := c.nodes[rng.IntN(len(c.nodes))]
@@ -98,6 +106,7 @@ func killAndPauseMembers(t *testing.T, plain bool, rounds int) {
 // TestRollingRestart restarts each member in turn. Clients and workers switch to other members, and
 // no call fails. It also checks that a member name cannot be used twice.
 func TestRollingRestart(t *testing.T) {
+	soaktest.Only(t)
 	c := startCluster(t, 3, false)
 	c.startWorkers(3)
 
@@ -133,6 +142,8 @@ func TestRollingRestart(t *testing.T) {
 // and then cuts one of them off from the log. In each case one member leaves the cluster and
 // rejoins after the partition heals. No job may be decided twice.
 func TestNetworkPartitions(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	c := newCluster(t, false)
 	toLog, err := relay.Start(c.logAddr)
 	c.Must(err)
@@ -177,6 +188,7 @@ func TestNetworkPartitions(t *testing.T) {
 // TestLogServerRestart kills and restarts the log server. The members must wait for it without
 // declaring each other lost, and no work may be lost.
 func TestLogServerRestart(t *testing.T) {
+	soaktest.Only(t)
 	c := startCluster(t, 3, false)
 	c.startWorkers(3)
 	l := c.startLoad(t, 40)

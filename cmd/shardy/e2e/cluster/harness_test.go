@@ -15,6 +15,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -55,7 +56,7 @@ func startCluster(t *testing.T, n int, plain bool) *testCluster {
 
 func newCluster(t *testing.T, plain bool) *testCluster {
 	t.Helper()
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	c := &testCluster{Site: site.New(t, site.QuickPolicy()), logDataDir: filepath.Join(t.TempDir(), "log"), logAddr: site.FreeAddress(t), plain: plain}
 	c.startLogServer()
 	site.Command(t, nil, "cluster", "invite", filepath.Join(c.LogDir, "cluster.json"))

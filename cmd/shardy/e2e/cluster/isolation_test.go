@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -13,6 +14,8 @@ import (
 // log. The work must finish during the partition, and the member must get its share of the workers
 // back afterwards.
 func TestMemberWithoutLogHandsOverItsWorkers(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	c := newCluster(t, false)
 	toLog, err := relay.Start(c.logAddr)
 	c.Must(err)

@@ -12,6 +12,7 @@ import (
 // TestLeanMember sends queries that need the read model to a lean member, which keeps none. They
 // succeed while a full member is running and fail with a clear error afterwards.
 func TestLeanMember(t *testing.T) {
+	t.Parallel()
 	tc := newCluster(t, false)
 	full, lean := tc.addNode(), tc.addNode("--lean")
 	tc.start()

@@ -17,6 +17,7 @@ import (
 )
 
 func TestUploadOwnershipIsVisibleOnEveryMember(t *testing.T) {
+	t.Parallel()
 	c := newCluster(t, false)
 	tokens, err := json.Marshal([]operator.Token{
 		{Name: "root", SHA256: operator.HashToken("root"), Role: operator.Admin},

@@ -15,12 +15,13 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestQuickDemo runs the quick demo, checks its summary, and checks that a second run in the same
 // directory is rejected.
 func TestQuickDemo(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	dir := filepath.Join(t.TempDir(), "demo")
 	begin := time.Now()
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--data-dir", dir)
@@ -72,7 +73,7 @@ func TestQuickDemo(t *testing.T) {
 
 // TestQuickDemoOnLogServer runs the quick demo with its log on a separate log server.
 func TestQuickDemoOnLogServer(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.Only(t)
 	if site.RaceEnabled {
 		t.Skip("too slow under the race detector; other tests cover the same code")
 	}
@@ -96,9 +97,7 @@ func TestQuickDemoOnLogServer(t *testing.T) {
 // BenchmarkQuickDemo measures the duration of the quick demo, which should be at most 30 seconds on
 // two idle CPUs.
 func BenchmarkQuickDemo(b *testing.B) {
-	if testing.Short() {
-		b.Skip("starts processes; skipped with -short")
-	}
+	soaktest.SkipShort(b)
 	for b.Loop() {
 		if r := site.Command(b, nil, "demo", "--quick", "--data-dir", filepath.Join(b.TempDir(), "demo")); r.Code != 0 {
 			b.Fatalf("exit %d\n%s%s", r.Code, r.Out, r.ErrOut)
@@ -107,7 +106,7 @@ func BenchmarkQuickDemo(b *testing.B) {
 }
 
 func TestDemoRejectsInvalidFlags(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	for _, args := range []string{
 		"--workers 2", "--workers 3 --liars 1", "--liars 5", "--workers -1", "--liars -1", "--droppers -1", "--workers 40",
 		"--workers many", "--no-such-flag", "surprise",
@@ -126,12 +125,15 @@ func TestDemoRejectsInvalidFlags(t *testing.T) {
 // TestInterruptedDemoLeavesNoProcess sends SIGINT to the demo at several stages and checks that all
 // of its child processes exit.
 func TestInterruptedDemoLeavesNoProcess(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	if _, err := os.Stat("/proc/self/environ"); err != nil {
 		t.Skip("needs /proc to find the demo's child processes")
 	}
 	for i, trigger := range []string{"orchestrator is up", "have proven", "image           ["} {
 		t.Run(trigger, func(t *testing.T) {
+			if i > 0 {
+				soaktest.Only(t)
+			}
 			mark := fmt.Sprintf("SHARDY_E2E_MARK=%d-%d-%d", os.Getpid(), time.Now().UnixNano(), i)
 			c := exec.Command(site.Binary, "demo", "--quick", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 			c.Env = append(os.Environ(), mark)
@@ -204,7 +206,7 @@ func markedProcesses(t *testing.T, mark string) []string {
 
 // TestVersionAndCompletion checks two commands that need no orchestrator.
 func TestVersionAndCompletion(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	r := site.Command(t, nil, "version", "--json")
 	var v struct{ Version, Go string }
 	if err := json.Unmarshal([]byte(r.Out), &v); err != nil || v.Go == "" || r.Code != 0 {
@@ -220,7 +222,7 @@ func TestVersionAndCompletion(t *testing.T) {
 // TestClusterDemo runs the demo on a cluster of three members, two of which fail one after the
 // other.
 func TestClusterDemo(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.Only(t)
 	r := site.Command(t, nil, "demo", "--quick", "--json", "--processes", "3", "--data-dir", filepath.Join(t.TempDir(), "demo"))
 	if r.Code != 0 {
 		t.Fatalf("exit %d\n%s%s", r.Code, r.Out, r.ErrOut)

@@ -8,12 +8,13 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/demo"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestFederationDemo runs the demo with four operators and checks its summary: there is one chain,
 // every job is paid for by its operator, and only the dishonest worker is slashed.
 func TestFederationDemo(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.Only(t)
 	if site.RaceEnabled {
 		t.Skip("too slow under the race detector; other tests cover the same code")
 	}
@@ -65,7 +66,7 @@ func TestFederationDemo(t *testing.T) {
 }
 
 func TestFederationDemoRejectsInvalidFlags(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	for _, args := range []string{"2", "3", "0", "-4", "8", "many", "4 --liars 2", "4 --workers 9", "4 --log server"} {
 		dir := filepath.Join(t.TempDir(), "demo")
 		r := site.Command(t, nil, append([]string{"demo", "--data-dir", dir, "--orchestrators"}, strings.Fields(args)...)...)

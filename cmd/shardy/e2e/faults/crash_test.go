@@ -8,12 +8,14 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestOrchestratorKilledRepeatedly submits a stream of jobs and a pipeline to an orchestrator that
 // is killed at random moments. Every accepted job must be verified exactly once, and the worker
 // processes must reconnect without being restarted.
 func TestOrchestratorKilledRepeatedly(t *testing.T) {
+	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	rng := site.Rand(t)
 	workers := s.StartWorkers(3)
@@ -21,7 +23,8 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 	program := examples.NewCNN(true)
 	pipeline := s.SubmitProgram(program)
 
-	const kills, batches, batch = 7, 30, 10
+	const batch = 10
+	kills, batches := soaktest.Size(2, 2, 7), soaktest.Size(15, 15, 30)
 	tasks := site.SmallTasks(rng, batches*batch)
 	sent := make(chan error, 1)
 	ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
@@ -56,6 +59,7 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 		default:
 		}
 	}
+	s.AwaitIdle(uint32(len(workers))) // The jobs may have finished before every worker reconnected.
 	s.Stop()
 	h := s.ReadHistory()
 	s.CheckOutputs(h, tasks)
@@ -77,6 +81,7 @@ func TestOrchestratorKilledRepeatedly(t *testing.T) {
 // TestWorkerLostDuringDowntimeIsShownDisconnected checks that a worker that exits while the
 // orchestrator is down does not stay listed as connected.
 func TestWorkerLostDuringDowntimeIsShownDisconnected(t *testing.T) {
+	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	workers := s.StartWorkers(2)
 	s.Server.Kill()

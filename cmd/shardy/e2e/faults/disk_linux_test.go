@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -40,7 +41,8 @@ var diskLimits = []struct {
 // report the cause and exit with an error, leaving the log intact. After a restart with enough
 // space, it must finish every job that it had accepted.
 func TestFullDiskStopsOrchestratorCleanly(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.Only(t)
+	t.Parallel()
 	for _, c := range diskLimits {
 		t.Run(c.name, func(t *testing.T) {
 			s := site.New(t, site.QuickPolicy())

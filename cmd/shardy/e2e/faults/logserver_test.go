@@ -12,6 +12,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -27,7 +28,7 @@ type logServer struct {
 // openWithLogServer starts a log server and an orchestrator that stores its log there.
 func openWithLogServer(t *testing.T) (*site.Site, *logServer) {
 	t.Helper()
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
 	l := &logServer{Site: s, dataDir: filepath.Join(t.TempDir(), "log"), addr: site.FreeAddress(t)}
 	l.start()
@@ -77,6 +78,7 @@ func (l *logServer) stopAndCheck() *site.History {
 // pipeline run. The orchestrator must wait and resume, the workers must keep their sessions, and no
 // work may be lost or duplicated.
 func TestLogServerKilledRepeatedly(t *testing.T) {
+	soaktest.Only(t)
 	s, l := openWithLogServer(t)
 	rng := site.Rand(t)
 	workers := s.StartWorkers(3)
@@ -131,6 +133,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 // TestOrchestratorAndLogServerKilled kills the orchestrator alone, and then together with its log
 // server. Each time, the restarted orchestrator must recover its open work from the remote log.
 func TestOrchestratorAndLogServerKilled(t *testing.T) {
+	t.Parallel()
 	s, l := openWithLogServer(t)
 	rng := site.Rand(t)
 	s.StartWorkers(2)
@@ -166,6 +169,8 @@ func TestOrchestratorAndLogServerKilled(t *testing.T) {
 // TestSubmitAndStopDuringLogOutage checks that, while the log is unavailable, submissions fail
 // quickly with Unavailable and the orchestrator can be shut down.
 func TestSubmitAndStopDuringLogOutage(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	s, l := openWithLogServer(t)
 	s.StartWorkers(2)
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -104,10 +105,14 @@ func TestWorkersFailInEveryPhase(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(2)
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	representative := map[string]bool{"killed before the ack": true, "stopped while running": true}
 	var all []*site.Task
 	for _, f := range faults {
 		for _, p := range phases {
 			t.Run(f.name+" "+p.name, func(t *testing.T) {
+				if !representative[f.name+" "+p.name] {
+					soaktest.Only(t)
+				}
 				s := *s
 				s.T = t
 				name := strings.ReplaceAll(f.name+"-"+p.name, " ", "-")
@@ -184,6 +189,7 @@ func checkWorkerIsUsed(s *site.Site, w *site.Worker, module []byte, name string,
 // than the ping timeout. Both sides must detect this, the tasks must be reassigned before their
 // execution timeout, and the worker must reconnect when the network recovers.
 func TestSilentNetworkIsDetectedByPings(t *testing.T) {
+	soaktest.Only(t)
 	ping := site.Scale(300 * time.Millisecond)
 	s := site.Open(t, site.QuickPolicy(), "--ping-interval", ping.String())
 	s.StartWorkers(2)
@@ -217,6 +223,8 @@ func TestSilentNetworkIsDetectedByPings(t *testing.T) {
 // TestAllWorkersKilledAndRestarted kills all workers while they hold tasks, and later restarts them
 // with the same keys.
 func TestAllWorkersKilledAndRestarted(t *testing.T) {
+	soaktest.Only(t)
+	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	workers := s.StartWorkers(3)
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/consensus/rogue"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -49,6 +50,7 @@ func (f *federation) forceLeader(v *byzantineValidator, honest []*operator) {
 // be lost or duplicated, and the ledger must slash the Byzantine validator and remove it from the
 // validator set.
 func TestByzantineValidator(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := newFederation(t, federationConfig{validators: 4, clients: 8, observers: []string{"joiner"}})
 	var keys []ed25519.PublicKey

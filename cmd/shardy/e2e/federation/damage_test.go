@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // These patterns match the files in a data directory that are written during block production.
@@ -68,6 +69,7 @@ func (o *operator) newestFile(glob string) string {
 // recently written files. Each validator must either restart and vote, or refuse to start and
 // report why. The chain must not fork.
 func TestDamagedFilesCauseNoFork(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
 	rng := site.Rand(t)

@@ -22,6 +22,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -80,7 +81,7 @@ const validityBlocks = 10_000
 // newFederation prepares keys, data directories and a genesis without starting any process.
 func newFederation(t *testing.T, c federationConfig) *federation {
 	t.Helper()
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	if site.RaceEnabled && c.validators > 1 {
 		t.Skip("multiple validators miss their heartbeats under the race detector; the tests of mesh/node check for races in one process")
 	}

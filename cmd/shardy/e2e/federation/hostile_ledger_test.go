@@ -21,6 +21,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
@@ -192,6 +193,7 @@ func (h badTxBuilder) failingInBlock() map[string]struct {
 // and through gossip. Every rejection must have a typed reason, the orchestrators must stay up and
 // agree, jobs must still be verified and paid for, and honest clients must still be served.
 func TestHostileClientsAndPeers(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 6})
 	rng := site.Rand(t)

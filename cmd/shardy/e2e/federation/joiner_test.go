@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/ledger"
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -74,6 +75,7 @@ func (f *federation) awaitValidatorSet(version uint64, n int, all ...*operator) 
 // one address. It syncs as an observer, bonds a stake, is approved as a validator, and casts votes
 // that the quorum needs. One of the original four is then removed and continues as an observer.
 func TestOrchestratorJoinsFromGenesisAndVotes(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := newFederation(t, federationConfig{validators: 4, clients: 4, observers: []string{"joiner"}})
 	old, joiner := f.operators[:4], f.operators[4]

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -27,7 +28,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
 	tr := f.startTraffic(50*time.Millisecond, f.operators...)
-	for range 3 {
+	for range soaktest.Size(1, 1, 3) {
 		f.operators[0].awaitHeight(f.operators[0].height() + 10)
 		leader := f.leader(f.operators...)
 		rest := f.others(leader)
@@ -54,6 +55,7 @@ func TestLeaderKilledUnderLoad(t *testing.T) {
 // TestLeaderKilledWhileFollowerRestarts kills a follower, and kills the leader just after the
 // follower has restarted. The quorum then needs the restarted follower.
 func TestLeaderKilledWhileFollowerRestarts(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
 	tr := f.startTraffic(50*time.Millisecond, f.operators...)
@@ -82,6 +84,7 @@ func TestLeaderKilledWhileFollowerRestarts(t *testing.T) {
 // continue without it. When it resumes, it still considers itself the leader and must catch up with
 // the new view.
 func TestLeaderPaused(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, clients: 8})
 	tr := f.startTraffic(50*time.Millisecond, f.operators...)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -115,6 +116,7 @@ func (f *federation) stopAndCheckLogs(all []*workload) {
 // working. They must reconnect and continue the chain, and every job must be verified and paid for
 // exactly once.
 func TestAllOrchestratorsLosePower(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	f := startFederation(t, federationConfig{validators: 4, workers: 2, clients: 4})
 	rng := site.Rand(t)
@@ -191,8 +193,8 @@ func TestSettlingOrchestratorKilledRepeatedly(t *testing.T) {
 			o, rng := f.operators[0], site.Rand(t)
 			ctx, cancel := context.WithTimeout(t.Context(), site.Timeout(90*time.Second))
 			defer cancel()
-			work := f.startWorkloads(ctx, rng, 60, o)
-			const kills = 7
+			work := f.startWorkloads(ctx, rng, soaktest.Size(15, 15, 60), o)
+			kills := soaktest.Size(2, 2, 7)
 			for i := range kills {
 				// Some kills interrupt recovery, but most interrupt normal work.
 				pause := time.Duration(rng.IntN(1200)) * time.Millisecond

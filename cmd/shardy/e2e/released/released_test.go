@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // releasedArchive is the data directory of an orchestrator that ran with two workers. Five of its
@@ -57,7 +58,7 @@ func unpack(t *testing.T, to string) {
 // TestReleasedDataDirOpens runs replay, verify and fsck on a released data directory, then serves
 // it and lists its dead letters.
 func TestReleasedDataDirOpens(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
 	unpack(t, filepath.Dir(s.Dir))
 	for _, args := range [][]string{{"audit", "replay"}, {"audit", "verify"}, {"log", "fsck"}} {

@@ -15,6 +15,7 @@ import (
 // bundle. The bundle must be checkable without the orchestrator or its data directory, and
 // rerunning its module must give the verified result.
 func TestDishonestResultIsProvenOffline(t *testing.T) {
+	t.Parallel()
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	p.RingerPerMillion = 0

@@ -19,6 +19,7 @@ import (
 // TestEveryClientCommand runs the client commands against a live orchestrator: first without
 // workers, then with verified jobs and a job whose module traps, and finally after shutdown.
 func TestEveryClientCommand(t *testing.T) {
+	t.Parallel()
 	s := site.Open(t, site.QuickPolicy())
 	good := site.Task{Low: 100, High: 5000}
 	chunk, bad := s.WriteFile("chunk", good.Chunk()), s.WriteFile("bad", []byte("fifteen bytes.."))

@@ -16,6 +16,7 @@ import (
 // and one dishonest worker, no worker is left for a second wave. The referee therefore needs the
 // file too, as does the check of the verdict's bundle.
 func TestProgramWithLargeData(t *testing.T) {
+	t.Parallel()
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	s := site.Open(t, p)

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -53,6 +54,7 @@ func signalAll(workers []*site.Worker, sig syscall.Signal) {
 // invalid input and too little fuel. After a bulk requeue or an edit, all of the jobs must be
 // verified, and the log must pass an audit.
 func TestDeadLettersAreRequeuedAndEdited(t *testing.T) {
+	soaktest.Only(t)
 	s := site.Open(t, site.QuickPolicy())
 	workers := s.StartWorkers(2, "--sandboxes", "2") // A long chunk must not block the other chunk.
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -24,7 +25,7 @@ func TestDishonestWorkersAreOutvoted(t *testing.T) {
 	s.AwaitAdmitted(dishonest...)
 	s.AwaitIdle(6)
 	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
-	tasks := site.SmallTasks(site.Rand(t), 200)
+	tasks := site.SmallTasks(site.Rand(t), soaktest.Size(60, 60, 200))
 	s.Submit(primes, "lied", tasks, nil)
 	s.AwaitVerified(tasks)
 	s.Stop()
@@ -68,6 +69,7 @@ func TestDishonestWorkersAreOutvoted(t *testing.T) {
 // TestRefereeBreaksTie runs one honest and one dishonest worker. No worker is left for a second
 // wave, so the referee decides.
 func TestRefereeBreaksTie(t *testing.T) {
+	t.Parallel()
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	s := site.Open(t, p)

@@ -5,9 +5,11 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestPasswordsInURLsAreNotPrinted(t *testing.T) {
+	soaktest.SkipShort(t)
 	closed, dir := site.FreeAddress(t), t.TempDir()
 	serve := "serve --listen 127.0.0.1:0 "
 	for _, line := range []string{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestRunMatchesLocalExecution runs example modules over files on workers, and compares the output
@@ -20,6 +21,9 @@ func TestRunMatchesLocalExecution(t *testing.T) {
 	dir := t.TempDir()
 	for _, name := range []string{"primes", "mc", "raytrace"} {
 		t.Run(name, func(t *testing.T) {
+			if name != "primes" {
+				soaktest.Only(t)
+			}
 			s := *s
 			s.T = t
 			program := examples.New(name, true)

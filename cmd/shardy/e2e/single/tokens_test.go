@@ -8,13 +8,15 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 )
 
 // TestTokensAndRoles checks that an orchestrator with tokens rejects requests without a valid token
 // and requests that exceed the token's role.
 func TestTokensAndRoles(t *testing.T) {
-	site.SkipShort(t)
+	t.Parallel()
+	soaktest.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
 	tokens, err := json.Marshal([]operator.Token{
 		{Name: "root", SHA256: operator.HashToken("root-secret"), Role: operator.Admin},
@@ -99,7 +101,7 @@ func TestTokensAndRoles(t *testing.T) {
 // TestServeRejectsUnsafeOrInvalidConfig checks that serve refuses to listen on a public address
 // without tokens, and that it rejects invalid token files, policies and flag values.
 func TestServeRejectsUnsafeOrInvalidConfig(t *testing.T) {
-	site.SkipShort(t)
+	soaktest.SkipShort(t)
 	s := site.New(t, site.QuickPolicy())
 	for _, bad := range [][]string{
 		{"--listen", "0.0.0.0:0"},

@@ -9,6 +9,7 @@ import (
 	"math/rand/v2"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
@@ -219,7 +220,18 @@ func (s *Site) logOpenJobs(streams []string) {
 
 // answerDigests caches the digests of expected outputs by range, because several tests use the same
 // long tasks.
-var answerDigests = map[[2]uint64][32]byte{}
+var answerDigests sync.Map // from [2]uint64 to [32]byte
+
+// answerDigest returns the SHA-256 digest of the expected output.
+func (t Task) answerDigest() [32]byte {
+	key := [2]uint64{t.Low, t.High}
+	if digest, ok := answerDigests.Load(key); ok {
+		return digest.([32]byte)
+	}
+	digest := sha256.Sum256(t.Answer())
+	answerDigests.Store(key, digest)
+	return digest
+}
 
 // CheckOutputs checks that each task was verified exactly once, with the expected output.
 func (s *Site) CheckOutputs(h *History, tasks []*Task) {
@@ -230,11 +242,7 @@ func (s *Site) CheckOutputs(h *History, tasks []*Task) {
 			s.Errorf("job %s was verified %d times, want once; dead letters: %v", t.ID, len(all), h.DeadLettered[t.ID])
 			continue
 		}
-		want, ok := answerDigests[[2]uint64{t.Low, t.High}]
-		if !ok {
-			want = sha256.Sum256(t.Answer())
-			answerDigests[[2]uint64{t.Low, t.High}] = want
-		}
+		want := t.answerDigest()
 		if string(all[0].Output.GetSha256()) != string(want[:]) {
 			s.Errorf("job %s: the verified output is wrong", t.ID)
 		}

@@ -41,14 +41,6 @@ func run(m *testing.M) int {
 	return m.Run()
 }
 
-// SkipShort skips the test under -short.
-func SkipShort(t *testing.T) {
-	t.Helper()
-	if testing.Short() {
-		t.Skip("starts processes; skipped with -short")
-	}
-}
-
 // Rand returns a new random number generator and logs its seed, which the -seed flag overrides.
 func Rand(t *testing.T) *rand.Rand {
 	t.Helper()

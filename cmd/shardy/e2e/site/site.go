@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/process"
 	"github.com/shardy-network/orchestrator/events/pebblelog"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -76,7 +77,7 @@ func QuickPolicy() *eventv1.Policy {
 // the test ends.
 func Open(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	t.Helper()
-	SkipShort(t)
+	soaktest.SkipShort(t)
 	s := New(t, p, flags...)
 	s.Start()
 	return s

@@ -10,6 +10,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
@@ -17,6 +18,7 @@ import (
 // TestHeadlessBrowserWorker checks that a headless browser computes jobs alongside a native worker
 // and shuts down cleanly when its context is cancelled.
 func TestHeadlessBrowserWorker(t *testing.T) {
+	soaktest.Only(t)
 	browsertest.Need(t)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)

@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/encoding/protojson"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -40,6 +41,7 @@ WebSocket.prototype.send = function (m) {
 // TestWrongGPUBenchmarkDisablesKernels checks that a worker whose GPU gives a wrong benchmark
 // result is admitted as if it had no GPU, and so receives no kernels.
 func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
+	soaktest.Only(t)
 	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
 	tab := browsertest.Open(t, browser, s.URL()+"/join", site.Timeout(30*time.Second))
@@ -65,6 +67,7 @@ func TestWrongGPUBenchmarkDisablesKernels(t *testing.T) {
 // TestTabComputesKernels checks that a tab's GPU and a native worker's CPU compute the same,
 // correct output for a kernel.
 func TestTabComputesKernels(t *testing.T) {
+	soaktest.Only(t)
 	browser := browsertest.Start(t, browsertest.SoftwareGPU...)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)

@@ -12,6 +12,7 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -47,6 +48,7 @@ func setLifecycleState(tab *browsertest.Tab, state page.SetWebLifecycleStateStat
 // TestTabLifecycle verifies jobs with a tab and a native worker while the tab is reloaded, drained,
 // reinstated, replaced by a second tab that was waiting, frozen and stopped.
 func TestTabLifecycle(t *testing.T) {
+	soaktest.SkipShort(t)
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
 	s.StartWorkers(1)
@@ -128,6 +130,7 @@ func TestTabLifecycle(t *testing.T) {
 // TestTabClosedInMidTask checks that the tasks of a closed tab are reassigned and verified by other
 // workers.
 func TestTabClosedInMidTask(t *testing.T) {
+	soaktest.Only(t)
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
 	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
@@ -149,6 +152,7 @@ func TestTabClosedInMidTask(t *testing.T) {
 // orchestrator. The tab must reconnect each time, and must keep its tasks across the network
 // change.
 func TestTabReconnects(t *testing.T) {
+	soaktest.Only(t)
 	browser := browsertest.Start(t)
 	s := site.Open(t, site.QuickPolicy())
 	module := s.AdmitModule("primes", site.Task{Low: 2, High: 100}.Chunk())
