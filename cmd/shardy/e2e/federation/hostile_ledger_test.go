@@ -45,7 +45,7 @@ func errorReason(err error) string {
 	return ce.Code().String()
 }
 
-func someHash(what string) []byte { sum := sha256.Sum256([]byte(what)); return sum[:] }
+func someHash(text string) []byte { sum := sha256.Sum256([]byte(text)); return sum[:] }
 
 // badTxBuilder builds transactions that must fail.
 type badTxBuilder struct {

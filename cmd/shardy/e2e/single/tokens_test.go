@@ -51,13 +51,13 @@ func TestTokensAndRoles(t *testing.T) {
 	r.JSON(t, &job)
 
 	for _, c := range []struct {
-		who, secret string
-		code        int
-		args        []string
+		caller, secret string
+		code           int
+		args           []string
 	}{
-		{"nobody", "", 4, []string{"status"}},
-		{"nobody", "", 4, submit},
-		{"nobody", "", 4, []string{"event", "read"}},
+		{"no token", "", 4, []string{"status"}},
+		{"no token", "", 4, submit},
+		{"no token", "", 4, []string{"event", "read"}},
 		{"unknown token", "guess", 4, []string{"status"}},
 		{"unknown token", "guess", 4, []string{"job", "describe", job.ID}},
 		{"ann", "ann-secret", 0, []string{"job", "describe", job.ID}},
@@ -79,10 +79,10 @@ func TestTokensAndRoles(t *testing.T) {
 	} {
 		r := as(c.secret, c.args...)
 		if r.Code != c.code {
-			t.Errorf("%s: shardy %s: exit %d, want %d\n%s%s", c.who, strings.Join(c.args, " "), r.Code, c.code, r.Out, r.ErrOut)
+			t.Errorf("%s: shardy %s: exit %d, want %d\n%s%s", c.caller, strings.Join(c.args, " "), r.Code, c.code, r.Out, r.ErrOut)
 		}
 		if strings.Contains(r.Out+r.ErrOut, "-secret") {
-			t.Errorf("%s: a token was printed: %s%s", c.who, r.Out, r.ErrOut)
+			t.Errorf("%s: a token was printed: %s%s", c.caller, r.Out, r.ErrOut)
 		}
 	}
 	if r := as("bob-secret", "job", "list"); r.Code != 0 || strings.Contains(r.Out, job.ID) {

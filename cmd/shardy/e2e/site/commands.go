@@ -60,6 +60,7 @@ func (s *Site) RunForID(args ...string) string {
 	return r.ID
 }
 
+// CheckState runs a describe command and checks the state that it prints.
 func (s *Site) CheckState(want string, args ...string) {
 	s.Helper()
 	var r struct{ State string }
@@ -68,12 +69,12 @@ func (s *Site) CheckState(want string, args ...string) {
 	}
 }
 
-// AwaitListed runs a list command until its JSON or text output contains what. Polling is needed
+// AwaitListed runs a list command until its JSON or plain output contains text. Polling is needed
 // because lists are projections that lag behind the log.
-func (s *Site) AwaitListed(what string, args ...string) {
+func (s *Site) AwaitListed(text string, args ...string) {
 	s.Helper()
-	s.Poll(fmt.Sprintf("shardy %s lists %s", strings.Join(args, " "), what), func() bool {
-		return strings.Contains(s.RunJSON(0, args...).Out, what) || strings.Contains(s.MustRun(args...).Out, what)
+	s.Poll(fmt.Sprintf("shardy %s lists %s", strings.Join(args, " "), text), func() bool {
+		return strings.Contains(s.RunJSON(0, args...).Out, text) || strings.Contains(s.MustRun(args...).Out, text)
 	})
 }
 
@@ -98,6 +99,7 @@ func (s *Site) Shardy(args ...string) Result {
 	return s.ShardyEnv(nil, args...)
 }
 
+// ShardyEnv is like Shardy, with additional environment variables.
 func (s *Site) ShardyEnv(env []string, args ...string) Result {
 	s.Helper()
 	return Command(s.T, append([]string{"SHARDY_ADDRESS=" + s.URL(), "HOME=" + s.LogDir, "XDG_CONFIG_HOME="}, env...), args...)

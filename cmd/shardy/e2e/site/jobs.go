@@ -81,6 +81,7 @@ func LongTasks(n int) []*Task {
 	return all
 }
 
+// LongTaskWidth is the number of integers in the range of a long task.
 const LongTaskWidth = 40_000_000
 
 func splitStream(stream string) (entityType, id string) {
@@ -94,6 +95,7 @@ type Task struct {
 	ID        string
 }
 
+// Chunk returns the task's input for the primes module.
 func (t Task) Chunk() []byte {
 	return binary.LittleEndian.AppendUint64(binary.LittleEndian.AppendUint64(nil, t.Low), t.High)
 }

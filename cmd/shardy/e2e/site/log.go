@@ -26,8 +26,8 @@ var errTimeout = errors.New("timed out")
 
 // AwaitEvent follows the log through the API, starting after the given position, and calls done for
 // each event of the given types. It returns the position of the first event for which done returns
-// true. The argument what describes the condition in the failure message.
-func (s *Site) AwaitEvent(what string, after uint64, types []string, done func(*Event) bool) uint64 {
+// true. The condition argument is a description for the failure message.
+func (s *Site) AwaitEvent(condition string, after uint64, types []string, done func(*Event) bool) uint64 {
 	s.Helper()
 	ctx, cancel := context.WithTimeoutCause(s.Context(), Timeout(60*time.Second), errTimeout)
 	defer cancel()
@@ -44,7 +44,7 @@ func (s *Site) AwaitEvent(what string, after uint64, types []string, done func(*
 			}
 		}
 	}
-	s.Fatalf("waiting until %s: %v", what, errors.Join(context.Cause(ctx), stream.Err()))
+	s.Fatalf("waiting until %s: %v", condition, errors.Join(context.Cause(ctx), stream.Err()))
 	return 0
 }
 

@@ -31,6 +31,7 @@ func (s *Site) SubmitProgram(p examples.Program) string {
 	return res.Id
 }
 
+// AwaitPipeline waits until the pipeline completes. It stops the test if any pipeline fails.
 func (s *Site) AwaitPipeline(pipeline string) {
 	s.Helper()
 	s.AwaitEvent("the pipeline is complete", 0, []string{"PipelineCompleted", "PipelineFailed"}, func(e *Event) bool {
@@ -41,6 +42,7 @@ func (s *Site) AwaitPipeline(pipeline string) {
 	})
 }
 
+// PipelineOutput downloads the output of a completed pipeline.
 func (s *Site) PipelineOutput(pipeline string) []byte {
 	s.Helper()
 	stream, err := s.Pipelines.DownloadOutput(s.Context(), &operatorv1.DownloadOutputRequest{Id: pipeline})
@@ -70,6 +72,7 @@ func (s *Site) Assemble(p examples.Program, data []byte) []byte {
 	return all
 }
 
+// Reference returns the known digest of the program's output, at its quick or full size.
 func (s *Site) Reference(p examples.Program, quick bool) [32]byte {
 	s.Helper()
 	sum, err := examples.Reference(p.Module(), quick)

@@ -102,6 +102,7 @@ func New(t *testing.T, p *eventv1.Policy, flags ...string) *Site {
 	return s
 }
 
+// Must stops the test if err is not nil.
 func (s *Site) Must(err error) {
 	s.Helper()
 	if err != nil {
@@ -155,6 +156,7 @@ func (s *Site) Start() {
 	}
 }
 
+// Connect creates the API clients for the orchestrator at addr.
 func (s *Site) Connect(addr string) {
 	if s.Addr == addr && s.Jobs != nil {
 		return
@@ -175,6 +177,7 @@ func (s *Site) UseHTTPClient(client *http.Client) {
 	s.System = operatorv1connect.NewSystemServiceClient(client, s.URL())
 }
 
+// URL returns the orchestrator's base URL.
 func (s *Site) URL() string { return "http://" + s.Addr }
 
 // Stop shuts the orchestrator down gracefully.
@@ -254,11 +257,11 @@ func (s *Site) AwaitIdle(want uint32) {
 
 // Poll calls done until it returns true, and stops the test after a timeout. Use it for conditions
 // that no event signals.
-func (s *Site) Poll(what string, done func() bool) {
+func (s *Site) Poll(condition string, done func() bool) {
 	s.Helper()
 	for end := time.Now().Add(Timeout(30 * time.Second)); !done(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(end) {
-			s.Fatalf("timed out waiting until %s", what)
+			s.Fatalf("timed out waiting until %s", condition)
 		}
 	}
 }

@@ -76,10 +76,10 @@ func TestTabLifecycle(t *testing.T) {
 		t.Errorf("unexpected saved receipts: %+v", saved.Receipts)
 	}
 
-	expectEvent := func(what, fact string, step func()) {
+	expectEvent := func(condition, fact string, step func()) {
 		head := s.Head()
 		step()
-		s.AwaitEvent(what, head, []string{fact}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
+		s.AwaitEvent(condition, head, []string{fact}, func(e *site.Event) bool { return e.Stream == "worker-"+key })
 	}
 	expectEvent("the reloaded tab has reconnected", "WorkerConnected", func() { tab.Do(chromedp.Reload()) })
 	awaitState(tab, "Ready", "Working")
