@@ -176,8 +176,8 @@ func (s *session) sendWelcome(held []uint64) {
 	s.conn.Kick()
 }
 
-// recordProfile records the worker's profile and starts its qualification, which skips the
-// benchmark if the worker has a valid proof.
+// recordProfile records the worker's profile and starts to admit the worker. The benchmark is
+// skipped if the worker's recorded benchmark results are still valid.
 func (s *session) recordProfile() error {
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},

@@ -66,7 +66,8 @@ func (s *session) qualify(proven bool) {
 	}
 }
 
-// closeIfFailed ends the session if the qualification failed with err.
+// closeIfFailed ends the session if err, the outcome of benchmarking or admitting the worker, is a
+// failure.
 func (s *session) closeIfFailed(err error) {
 	var rejected *rejection
 	var protocolErr *wire.Error

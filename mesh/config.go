@@ -44,7 +44,7 @@ type Config struct {
 	// MDNS enables discovery of orchestrators on the local network. It is meant for development.
 	MDNS bool
 	// NoDHT disables the Kademlia DHT. Peers are then found only through Bootstrap, the peer store,
-	// presence and mDNS.
+	// presence messages (heartbeats) and mDNS.
 	NoDHT bool
 
 	// Private refuses peers that are neither validators nor in Allow.
@@ -83,8 +83,8 @@ type Config struct {
 	// PresenceEvery is how often this orchestrator publishes its presence (a heartbeat). Default 5
 	// s.
 	PresenceEvery time.Duration
-	// PresenceExpiry is how long an orchestrator counts as alive after its last presence. Default
-	// four times PresenceEvery.
+	// PresenceExpiry is how long an orchestrator counts as alive after its last presence message.
+	// Default four times PresenceEvery.
 	PresenceExpiry time.Duration
 	// PresenceSkew is the largest accepted difference between a peer's clock and the local one.
 	// Default 1 min.

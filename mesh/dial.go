@@ -17,7 +17,7 @@ import (
 const (
 	parallelDials   = 16
 	storedPeerDials = 16   // stored peers that one redial pass may try
-	maxLearned      = 1024 // peers whose addresses are remembered from presence
+	maxLearned      = 1024 // peers whose addresses are kept from their presence messages (heartbeats)
 	pingTimeout     = 10 * time.Second
 )
 
@@ -52,7 +52,7 @@ func (c *dialState) learn(id peer.ID, addresses []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if _, ok := c.learned[id]; !ok && len(c.learned) >= maxLearned {
-		for other := range c.learned { // Evict any peer; its next presence adds it again.
+		for other := range c.learned { // Evict any peer; its next presence message adds it again.
 			delete(c.learned, other)
 			break
 		}

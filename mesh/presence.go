@@ -127,7 +127,7 @@ func (m *Mesh) presenceLoop(ctx context.Context) {
 		if err := m.PublishPresence(ctx); err != nil && ctx.Err() == nil && !errors.Is(err, ErrNotNow) {
 			m.cfg.Logger.Warn("failed to publish presence", "error", err)
 		}
-		// Peers accept presence no more often than this.
+		// Peers accept presence messages no more often than this.
 		if ctxtime.Sleep(ctx, m.cfg.PresenceEvery/4) != nil {
 			return
 		}

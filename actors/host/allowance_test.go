@@ -153,7 +153,7 @@ func TestPlacementsWaitForTheDrawKey(t *testing.T) {
 	for _, c := range []struct {
 		delay       time.Duration
 		wantTasks   int    // delivered during the delay
-		wantOpening uint32 // of the placements; 0 means without a key
+		wantOpening uint32 // number of the random key that seeds the placements; 0 if there is none
 	}{{maxKeyWait / 2, 0, 1}, {2 * maxKeyWait, 2, 0}} {
 		inBubble(t, actors.AllowanceType+"-", withAllowance, func(f *fixture, log *heldLog) {
 			log.hold()

@@ -13,9 +13,10 @@ import (
 // entity's shard.
 var ErrFenced = hosterr.ErrFenced
 
-// fencedLog returns the log through which the shard's entities write in the fenced modes. Each append is conditional on
-// the shard's own stream being unchanged since this process took the shard. A process that was paused and replaced
-// therefore cannot write any further decision when it resumes.
+// fencedLog returns the log through which the shard's entities write if Config.Fence is set. Each
+// append is conditional on the shard's own stream being unchanged since this process took the
+// shard. A process that was paused and replaced therefore cannot write any further decision when it
+// resumes.
 func (s *shard) fencedLog() events.Ahead {
 	h := s.host
 	shardStream := actors.Address{Room: actors.ShardType, ID: s.id()}.Stream()

@@ -36,7 +36,7 @@ type supplyTotals struct {
 	inWindow                                               uint64 // amount slashed within the correlation window
 }
 
-// scheduledTask is a task to be run at a later height.
+// scheduledTask is a state change, such as a refund, that the ledger makes at a later height.
 type scheduledTask struct {
 	height uint64
 	task   *ledgerv1.Due

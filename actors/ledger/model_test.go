@@ -101,7 +101,7 @@ func (m *model) of(n int) *modelAccount {
 	return m.accounts[n]
 }
 
-// next starts a block and runs the tasks that are due.
+// next starts a block and runs the scheduled tasks that are due.
 func (m *model) next() {
 	m.h++
 	for _, p := range m.accounts {

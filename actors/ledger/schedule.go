@@ -5,9 +5,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// runDueTasks runs the tasks scheduled for this height, page by page, after any backlog from
-// earlier blocks. It stops after MaxDuePages pages and stores a cursor from which the next block
-// continues.
+// runDueTasks makes the state changes, such as refunds, that earlier blocks scheduled for this
+// height. It runs these scheduled tasks page by page, after any backlog from earlier heights. It
+// stops after MaxDuePages pages and stores a cursor from which the next block continues.
 func (d *draft) runDueTasks() {
 	at, page := d.height, uint32(0)
 	cursor := d.get(seal.DueCursorKey())

@@ -106,7 +106,7 @@ func TestEditedJobTakesTheChunk(t *testing.T) {
 	)
 	// The discarded job responds to the repeated submission.
 	s.When(settle(0, dead(1), verified(2))).ThenTypes("JobsSettled")
-	s.When(settle(0, verified(1))).Nothing() // It no longer holds the claim.
+	s.When(settle(0, verified(1))).Nothing() // The discarded job no longer holds the claim to the chunk.
 	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, open(1, 2))))).ThenTypes("ChunksReopened")
 	s.When(settle(0, fromEditedJob(second, first, 2, open(1, 0)))).ThenTypes("ChunksReopened")
 	s.When(settle(0, fromEditedJob(first, own, 1, inRound(2, dead(1))))).Nothing()

@@ -143,8 +143,8 @@ func (d *guardedFS) RemoveAll(name string) error {
 	return d.FS.RemoveAll(name)
 }
 
-// A journalFile is a journal that is open for writing. It reports write errors to the guardedFS and
-// hides them from Pebble.
+// A journalFile is a write-ahead log, manifest or marker (see isJournal) that is open for writing.
+// It reports write errors to the guardedFS and hides them from Pebble.
 type journalFile struct {
 	vfs.File
 	d *guardedFS
@@ -232,7 +232,8 @@ func (f *regularFile) SyncTo(n int64) (bool, error) {
 }
 
 // A dirFile is a directory that is open for syncing. Pebble syncs the directory when it creates a
-// write-ahead log, so errors are hidden from it as they are for journals.
+// write-ahead log, and cannot survive an error there. Like a journalFile, a dirFile therefore
+// reports errors to the guardedFS and hides them from Pebble.
 type dirFile struct {
 	vfs.File
 	d *guardedFS

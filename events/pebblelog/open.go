@@ -111,7 +111,7 @@ func openDB(dir string, opts Options, d *guardedFS, readOnly bool) (*pebble.DB, 
 	if err != nil {
 		return nil, nil, errors.Join(fmt.Errorf("event log: %w", wrapCorruption(err)), lock.Close())
 	}
-	if err := d.cause(); err != nil && !readOnly { // A journal write failed, and guardedFS hid the error from Pebble.
+	if err := d.cause(); err != nil && !readOnly { // A write failed, and guardedFS hid the error from Pebble.
 		return nil, nil, errors.Join(fmt.Errorf("%w: %w", events.ErrUnavailable, err), db.Close(), lock.Close())
 	}
 	return db, lock, nil

@@ -79,7 +79,7 @@ func (s *streamFilter) generationDropped(g *generation) {
 // A lookup is the result of searching Pebble for a stream that is in neither generation.
 type lookup struct {
 	head head
-	gap  gap // starts at the stream if Pebble does not contain it; otherwise zero
+	gap  gap // the unused names from this stream's up to the next in Pebble; zero if the stream exists
 }
 
 // lookUp searches Pebble for a stream. The sequencer need not be locked.

@@ -148,7 +148,7 @@ func (a *Agent) runSessions(ctx context.Context) error {
 		if stable {
 			a.gateways.markConnected(last.addr)
 		}
-		// it may accept connections without ever answering
+		// An orchestrator that stopped responding may still accept connections, so try another.
 		if last != nil && last.silent.Load() && a.gateways.advance() {
 			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", "silence")
 			continue

@@ -94,7 +94,7 @@ func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, o
 	return w.Flush()
 }
 
-// software returns the program name and version to record in a bundle.
+// software returns the program name and version to record in an audit bundle.
 func (a *API) software(ctx context.Context) string {
 	if a.deps.Status != nil {
 		if s, err := a.deps.Status(ctx); err == nil {
@@ -119,7 +119,7 @@ func (send partWriter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// bundleContents reads the blobs that go into a bundle.
+// bundleContents reads the blobs that go into an audit bundle.
 type bundleContents struct{ from Blobs }
 
 func (b bundleContents) Get(ctx context.Context, sum [32]byte) ([]byte, error) {

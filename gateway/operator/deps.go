@@ -86,8 +86,9 @@ type Deps struct {
 	Counts Counts
 	// Status returns the process's version, node name, key and counters. Optional.
 	Status func(ctx context.Context) (*operatorv1.GetStatusResponse, error)
-	// Prover ties the records of a bundle to a signed checkpoint of the log. Optional: without it,
-	// bundles state that they have no checkpoint.
+	// Prover proves that the records in an audit bundle (the evidence file for one verdict) are
+	// covered by a signed checkpoint of the log. Optional: without it, bundles state that they have
+	// no checkpoint.
 	Prover audit.Prover
 	// Live returns the in-memory state of a connected worker, or false if it is not connected.
 	// Optional.

@@ -6,7 +6,7 @@ import workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 type Phase uint8
 
 // A session passes through these phases in order. It returns from PhaseWork to PhaseTest if the
-// worker has to qualify again.
+// worker has to be benchmarked again.
 const (
 	PhaseHello   Phase = iota // waiting for Hello
 	PhaseProof                // waiting for Proof

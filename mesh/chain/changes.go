@@ -118,8 +118,8 @@ func scanChanges(r io.Reader, at, size int64) (all []change, end int64, err erro
 	return all, at, nil
 }
 
-// cutChange decodes the change record at the front of b. Its body holds the two versions followed
-// by the encoded proof.
+// cutChange decodes the change record at the front of b. Its body holds the versions of the
+// validator set before and after the change, followed by the encoded proof.
 func cutChange(b []byte) (c change, proof []byte, err error) {
 	r, err := cutRecord(b)
 	if err != nil {

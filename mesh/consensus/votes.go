@@ -16,9 +16,9 @@ import (
 )
 
 // A commit message carries the signature of a Vote and, in Signature.Msg, the fields of that Vote
-// that the commit itself lacks. Two commits are therefore evidence even without their blocks. The
-// fields are the block hash (32 bytes), the metadata hash (32 bytes) and the validator set version
-// (8 bytes).
+// that the commit itself lacks. Two conflicting commits therefore prove that a validator
+// equivocated, even without their blocks. The fields are the block hash (32 bytes), the metadata
+// hash (32 bytes) and the validator set version (8 bytes).
 const voteInfoLength = 2*sha256.Size + 8
 
 // voteOf returns the unsigned vote for a proposal, or nil if its metadata is malformed.

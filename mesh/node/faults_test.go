@@ -166,7 +166,7 @@ func TestJoinBySnapshot(t *testing.T) {
 // TestLatePeerTriggersSnapshotSync checks that a node syncs promptly if its first peer connects
 // only after Open has returned.
 func TestLatePeerTriggersSnapshotSync(t *testing.T) {
-	soaktest.Only(t) // It commits more than maxEngineLag blocks one by one.
+	soaktest.Only(t) // The test commits more than maxEngineLag blocks one by one.
 	t.Parallel()
 	w := newWorld(t, 1)
 	w.tune = func(i int, c *Config) {

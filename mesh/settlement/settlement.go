@@ -109,8 +109,9 @@ func open(ctx context.Context, c Config, store storage, now func() time.Time, sp
 	return s, nil
 }
 
-// createState creates empty state. It writes the file before any record is processed, so that the
-// creation time, which separates old records from new ones, is durable.
+// createState creates empty state. It writes the state file before any log record is processed, so
+// that the creation time is durable. Verdicts from before that time may already have been paid; see
+// applyRecord.
 func (s *Settlement) createState() (err error) {
 	if s.settler, err = settle.New(s.settlerConfig); err != nil {
 		return err

@@ -33,7 +33,8 @@ func Fingerprint(key ed25519.PublicKey) string {
 	return hex.EncodeToString(sum[:16])
 }
 
-// Anchored describes the checkpoint against which a bundle's records were verified.
+// Anchored describes the signed checkpoint of the log against which the records of a bundle (the
+// evidence file for one verdict) were verified.
 type Anchored struct {
 	Key         string `json:"key"` // hex
 	Fingerprint string `json:"fingerprint"`

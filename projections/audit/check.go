@@ -28,7 +28,7 @@ type CheckOptions struct {
 // Checked is the result of [Check]. Its JSON form is a documented contract.
 type Checked struct {
 	Job          string          `json:"job"`
-	Sound        bool            `json:"sound"` // no faults and no undecidable commands
+	Sound        bool            `json:"sound"` // there are no faults, and every command could be replayed
 	Records      uint64          `json:"records"`
 	Streams      uint64          `json:"streams"`
 	Commands     uint64          `json:"commands"`

@@ -472,7 +472,7 @@ func TestReplayDetectsMissingOrChangedBlobs(t *testing.T) {
 	}
 }
 
-// A log with undecidable commands must never be reported as clean.
+// A log with commands that cannot be replayed must never be reported as clean.
 func TestUnknownRulesVersionIsUndecidable(t *testing.T) {
 	w := audittest.New(t)
 	w.Submit(true)

@@ -34,7 +34,7 @@ type replayer struct {
 type streamState struct {
 	entity       actors.Entity
 	next         uint64 // expected revision of the next record
-	stateUnknown bool   // if set, the stream's commands are undecidable
+	stateUnknown bool   // the entity's state could not be rebuilt, so its commands cannot be replayed
 
 	// The remaining fields describe the decision whose facts are being read.
 	command   events.CommandID

@@ -74,7 +74,7 @@ type Evidence struct {
 type Report struct {
 	Streams     uint64         `json:"streams"`
 	Events      uint64         `json:"events"`
-	Commands    uint64         `json:"commands"`    // all recorded commands, including undecidable ones
+	Commands    uint64         `json:"commands"`    // all recorded commands, including those that could not be replayed
 	Divergences uint64         `json:"divergences"` // total, including those not in Found
 	Undecidable uint64         `json:"undecidable"` // commands whose rules version or stream state is unavailable
 	Evidence    Evidence       `json:"evidence"`
@@ -84,7 +84,7 @@ type Report struct {
 	Found       []Divergence   `json:"found"` // the first MaxFound divergences, in log order
 }
 
-// Clean reports whether there are no divergences and no undecidable commands.
+// Clean reports whether there are no divergences and every command could be replayed.
 func (r Report) Clean() bool { return r.Divergences == 0 && r.Undecidable == 0 }
 
 // First returns the earliest divergence in log order.

@@ -47,8 +47,8 @@ type Deps struct {
 	Cluster Cluster
 	// Join is the URL of the page that turns a browser into a worker, or empty if there is none.
 	Join string
-	// ModuleNames maps the SHA-256 of the original bytes of well-known modules to display names. It
-	// is optional.
+	// ModuleNames holds display names for known modules. The key is the SHA-256 of the module as it
+	// was uploaded, before validation rewrote it. It is optional.
 	ModuleNames map[[32]byte]string
 	// TenantModules returns a predicate that reports whether the module with a given hash belongs
 	// to one of the tenants. If it is nil, every viewer sees all admitted modules.

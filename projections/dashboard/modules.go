@@ -26,8 +26,8 @@ func (pg *modulePages) routes() routeSet {
 	}
 }
 
-// moduleCatalog lists modules and resolves their display names. It caches the names of the admitted
-// modules that were built from well-known originals.
+// moduleCatalog lists modules and resolves their display names. It caches the names of the modules
+// that Deps.ModuleNames lists.
 type moduleCatalog struct {
 	model         *readmodel.Model
 	names         map[[32]byte]string                                                         // see Deps.ModuleNames
@@ -38,8 +38,8 @@ type moduleCatalog struct {
 	byHash    map[string]string // names, keyed by the SHA-256 of the admitted or original bytes
 }
 
-// nameOf returns the name of a module that was admitted from one of the well-known originals, and
-// "" for any other. A cache miss queries the read model at most once per second.
+// nameOf returns a module's name if Deps.ModuleNames lists the hash of its uploaded bytes, and ""
+// otherwise. A cache miss queries the read model at most once per second.
 func (mc *moduleCatalog) nameOf(ctx context.Context, module []byte) string {
 	if len(mc.names) == 0 || len(module) == 0 {
 		return ""

@@ -92,7 +92,7 @@ func describeFact(f events.Fact) richText {
 		case actors.PipelineType:
 			s = append(s, pipelineSpan(span.ID))
 		case actors.WorkerType:
-			key, _ := hex.DecodeString(span.ID) // narrate encoded it
+			key, _ := hex.DecodeString(span.ID) // Package narrate always produces valid hex.
 			s = append(s, workerSpan(key))
 		default:
 			s = append(s, textSpan{Text: span.Text})

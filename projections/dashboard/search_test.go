@@ -105,8 +105,8 @@ func TestClientsSeeOnlyTheirTenantsModules(t *testing.T) {
 	s.expectPage("/search?q=b9b9b9", "No ID begins with")
 }
 
-// Pages show the name of a module that was admitted from a well-known original, and the hash of any
-// other.
+// Pages show a module's name if Deps.ModuleNames lists the hash of its uploaded bytes, and the
+// module's hash otherwise.
 func TestModulesHaveNames(t *testing.T) {
 	t.Parallel()
 	original, unknown := sha256.Sum256([]byte("the primes")), sha256.Sum256([]byte("somebody's"))

@@ -1,11 +1,11 @@
 package readmodel
 
-// A cache holds recently used rows in two generations. An entry that is not used while the recent
-// generation fills up to size is dropped with the older generation, so the cache holds about twice
-// size entries.
+// A cache holds recently used rows in two generations. Using an entry moves it to the recent
+// generation. Once that has more than size entries, evict drops the older generation and the recent
+// one takes its place. The cache therefore holds about 2*size entries.
 //
-// Unlike an LRU cache it never evicts on insertion, which a batch relies on, and it does not
-// allocate per entry.
+// Unlike an LRU cache, it does not allocate per entry and never evicts on insertion, so the rows
+// that a batch has modified stay cached until the batch ends.
 type cache[K comparable, V any] struct {
 	size          int
 	recent, older map[K]V

@@ -14,7 +14,7 @@ import (
 const (
 	shownColumns = attemptColumns + `, j.id, j.body`
 
-	// Attempts have no row ID to fetch them by, so these walks return whole rows followed by the
+	// Attempts have no row ID to fetch them by, so these scans return whole rows followed by the
 	// sort key. ?1 is the cursor and ?2 the limit. Outcome 3 is OutcomeReturned.
 	walkAttemptsWorker = `SELECT ` + shownColumns + `, a.seq FROM attempts a INDEXED BY attempts_worker CROSS JOIN jobs j ON j.seq = a.job
 		WHERE a.worker = ?3 AND a.seq < ?1 AND (?4 IS NULL OR a.job = ?4) ORDER BY a.seq DESC LIMIT ?2`
@@ -139,7 +139,7 @@ func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, 
 	return all, err
 }
 
-// walks returns the index walks that answer the query, and their order.
+// walks returns the index scans that answer the query, and their order.
 func (q *AttemptQuery) walks() (walks []source, order byte) {
 	switch {
 	case q.Job != "" && len(q.Worker) == 0:
@@ -162,7 +162,7 @@ func (q *AttemptQuery) walks() (walks []source, order byte) {
 	return walks, orderCreated
 }
 
-// args returns the parameters of a walk that follow the cursor and the limit.
+// args returns the parameters of a scan that follow the cursor and the limit.
 func (q *AttemptQuery) args(w source, job any) []any {
 	switch w.text {
 	case walkAttemptsJob:
@@ -173,7 +173,7 @@ func (q *AttemptQuery) args(w source, job any) []any {
 	return append([]any{q.Worker, job}, w.args...)
 }
 
-// gather merges the results of the walks with the matching packed attempts into one page.
+// gather merges the results of the scans with the matching packed attempts into one page.
 func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before int64, limit int, walks []source) (rows []Attempt, next string, err error) {
 	all, err := q.packedAttempts(ctx, c, order, before, limit)
 	if err != nil {

@@ -31,13 +31,13 @@ func (r row) deadLetter() DeadLetter {
 	}
 }
 
-// A deadSource is a walk over the dead letters with one reason, or with any reason.
+// A deadSource is an index scan of the dead letters with one reason, or with any reason.
 type deadSource struct {
 	source
 	reason eventv1.DeadLetterReason
 }
 
-// sources returns the walks whose union answers the query. If split is set, each walk covers a
+// sources returns the index scans whose union answers the query. If split is set, each scan covers a
 // single reason.
 func (q *DeadLetterQuery) sources(ctx context.Context, c *conn, split bool) (all []deadSource, err error) {
 	from, to := timeRange(q.Since, q.Until)

@@ -117,14 +117,14 @@ func seqAtTime(ctx context.Context, c *conn, ends, after string, us int64) (int6
 	return a, nil
 }
 
-// A jobSource is a walk over the jobs in one state, or in all states.
+// A jobSource is an index scan of the jobs in one state, or in all states.
 type jobSource struct {
 	source
 	state operatorv1.JobState // unspecified means all states
 }
 
-// sources returns the walks whose union answers the query, for sequence numbers below before. If
-// split is set, each walk covers a single state.
+// sources returns the index scans that together find the query's jobs with sequence numbers less
+// than before. If split is set, each scan covers a single state.
 func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int64) ([]jobSource, error) {
 	from, to := timeRange(q.Since, q.Until)
 	rest := []any{mask(q.Kinds), jsonList(q.Tenants), orNone(q.Module), from, to}
@@ -382,5 +382,5 @@ func (q *JobQuery) countRows(ctx context.Context, c *conn, counts map[operatorv1
 	return nil
 }
 
-// counting returns a query that counts the rows of a walk.
+// counting returns a query that counts the rows of a scan.
 func counting(text string) string { return "SELECT count(*) FROM (" + text + ")" }

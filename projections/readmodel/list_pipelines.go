@@ -39,7 +39,7 @@ func (r row) pipeline() PipelineRow {
 	}
 }
 
-// A pipelineSource is a walk over the pipelines in one state, or in all states.
+// A pipelineSource is an index scan of the pipelines in one state, or in all states.
 type pipelineSource struct {
 	source
 	state operatorv1.PipelineState
@@ -124,7 +124,7 @@ func (m *Model) CountPipelines(ctx context.Context, q PipelineQuery) (map[operat
 	return counts, err
 }
 
-// countInto adds the number of rows of a walk to counts[key], up to a total of CountLimit.
+// countInto adds the number of rows of a scan to counts[key], up to a total of CountLimit.
 func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, key K, from int64, s source) error {
 	left := CountLimit - counts[key]
 	if left <= 0 {

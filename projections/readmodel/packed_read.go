@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// These walks select the packed rows whose first column is in [?2, ?1), newest first.
+	// These scans select the packed rows whose first column is in [?2, ?1), newest first.
 	walkPackedRows = `SELECT first, most, data FROM shelf WHERE first < ?1 AND first >= ?2 ORDER BY first DESC`
 	walkMarkedRows = `SELECT s.first, s.most, s.data FROM shelf_marks k CROSS JOIN shelf s ON s.first = k.first
 		WHERE k.list = ?3 AND k.value = ?4 AND k.first < ?1 AND k.first >= ?2 ORDER BY k.first DESC`
@@ -65,7 +65,7 @@ type packedWalk struct {
 	// it is an attempt, the attempt's index.
 	pick func(j *packedJob, show func(n int64, attempt int))
 	// byJob is set if the sort keys are job sequence numbers. The rows are then strictly ordered,
-	// so the walk can stop as soon as it has enough items.
+	// so the scan can stop as soon as it has enough items.
 	byJob bool
 }
 
@@ -76,7 +76,7 @@ type packedItem struct {
 	attempt int
 }
 
-// eachPackedRow calls yield for each row of the walk, until yield returns errStopWalk or another
+// eachPackedRow calls yield for each row of the scan, until yield returns errStopWalk or another
 // error. The row is decoded only if yield calls jobs.
 func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxSeq int64, jobs func() ([]packedJob, error)) error) error {
 	end := w.before
@@ -96,7 +96,7 @@ func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxS
 	return err
 }
 
-// walkPacked returns the newest items of a walk with sort keys of at least from, in descending
+// walkPacked returns the newest items of a scan with sort keys of at least from, in descending
 // order. It returns at least limit items if there are that many, and may return more.
 func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit int) (found []packedItem, err error) {
 	newestFirst := func(a, b packedItem) int { return int(min(max(b.n-a.n, -1), 1)) }
@@ -125,7 +125,7 @@ func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit 
 	return found, err
 }
 
-// countPacked returns the number of items of a walk, up to limit. It stops at the first row whose
+// countPacked returns the number of items of a scan, up to limit. It stops at the first row whose
 // sort keys are all below from.
 func (c *conn) countPacked(ctx context.Context, w *packedWalk, from, limit int64) (n int64, err error) {
 	err = c.eachPackedRow(ctx, w, func(most int64, decode func() ([]packedJob, error)) error {
@@ -152,8 +152,8 @@ func (q *JobQuery) matches(j *packedJob) bool {
 		j.submitted >= from && j.submitted < to
 }
 
-// packedWalks returns the walks over the packed jobs that match a query without Worker and have
-// sequence numbers below before. If all is set, a single walk covers every row.
+// packedWalks returns the scans of the packed jobs that match a query without Worker and have
+// sequence numbers below before. If all is set, a single scan covers every row.
 func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all bool, before int64) (walks []*packedWalk, err error) {
 	begin, end := int64(0), int64(math.MaxInt64)
 	if !q.Since.IsZero() {
@@ -195,7 +195,7 @@ func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all 
 	return walks, nil
 }
 
-// packedWorkerWalk returns the walk over the packed jobs that were dispatched to q.Worker, keyed by
+// packedWorkerWalk returns the scan of the packed jobs that were dispatched to q.Worker, keyed by
 // each job's latest dispatch to it.
 func (q *JobQuery) packedWorkerWalk(before int64) *packedWalk {
 	return &packedWalk{list: markWorker, value: string(q.Worker), before: before, pick: func(j *packedJob, show func(int64, int)) {

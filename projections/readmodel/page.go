@@ -48,8 +48,8 @@ func (p Page) parse(order byte) (before int64, limit int, err error) {
 
 func cursorOf(order byte, n int64) string { return string(order) + strconv.FormatInt(n, 10) }
 
-// A source is a walk: a scan of one index from the newest row down. Its SQL text selects at most ?3
-// sort keys in the range [?2, ?1).
+// A source is a scan of one index from the newest row down. Its SQL text, one of the constants
+// named walk..., selects at most ?3 sort keys in the range [?2, ?1).
 type source struct {
 	text   string
 	args   []any       // parameters from ?4 on

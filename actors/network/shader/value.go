@@ -17,7 +17,7 @@ type value struct {
 	node  *onnx.Node
 	steps []*plan.Step // steps that write it
 	form
-	ready bool // it has been resolved, and no further step may write it
+	ready bool // the value has been resolved, and no further step may write it
 
 	body        func() string // generates the body of the function for element i of sample n
 	sources     []*value      // values that it reads
@@ -60,7 +60,9 @@ func (v *value) pitch() int {
 	if v.bytes {
 		return (v.inner + 3) / 4
 	}
-	return (v.inner + 3) &^ 3 // the sums of a product
+	// The only other values with padded rows are the results of a product. Each element takes a
+	// word, and a row is padded to a multiple of four.
+	return (v.inner + 3) &^ 3
 }
 
 // formula computes an element from at most two bytes, which are at the same index in other values.

@@ -182,7 +182,7 @@ func TestWatchAllMissesNothingAcrossReconnects(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	out, code := s.start(ctx, "--address", p.url, "job", "watch")
 	n := 0
-	eventually(t, "the watch has started", func() bool { // It reports only jobs that end after that.
+	eventually(t, "the watch has started", func() bool { // A watch reports only jobs that end after it starts.
 		n++
 		submitEcho(t, s, fmt.Sprint("before ", n))
 		return strings.Contains(out.String(), "verified")

@@ -26,7 +26,7 @@ func (r *regionAllocator) Allocate(_, maxBytes uint64) experimental.LinearMemory
 		return &linearMemory{owner: r, region: spare}
 	}
 	if spare != nil {
-		_ = unix.Munmap(spare) // it would count towards the process's memory limit
+		_ = unix.Munmap(spare) // The unused region would count towards the process's memory limit.
 	}
 	if size > math.MaxInt {
 		return &linearMemory{owner: r}

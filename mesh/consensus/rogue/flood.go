@@ -165,8 +165,8 @@ func (r *Rogue) requestFloodLoop(ctx context.Context) {
 	}
 }
 
-// gossipFloodLoop publishes invalid transactions, and presence far too often, while Flood is
-// enabled.
+// gossipFloodLoop publishes invalid transactions and far too many presence messages (heartbeats)
+// while Flood is enabled.
 func (r *Rogue) gossipFloodLoop(ctx context.Context) {
 	for n := uint64(0); ctxtime.Sleep(ctx, 5*time.Millisecond) == nil; n++ {
 		if !r.enabled(Flood) {

@@ -1,10 +1,14 @@
 // Package checks runs the host's defences against wrong results that a quorum has not caught, and queues all work for
 // the referee.
 //
-//   - Allowances keeps the accounts that bound the accepted wrong results, and draws the verdicts that are checked.
-//   - Ringers issues verified jobs again to test other workers, and requests spot checks of the same jobs.
+//   - Allowances keeps the accounts that bound the accepted wrong results, and randomly selects the verdicts that
+//     the referee checks.
+//   - Ringers issues verified jobs again to test other workers, and requests spot checks, in which the referee
+//     recomputes the same jobs.
 //   - Referees queues disputes, checks and reviews, and reports the referee's findings to the jobs.
-//   - When the referee finds a wrong result, the latest verdicts that its worker agreed to are reviewed.
+//
+// A review is the referee's check of a verdict that was already accepted. When the referee finds a wrong result, the
+// package requests reviews of the latest verdicts that the same worker agreed to.
 //
 // The decisions are made by the pure packages allowance, ringer and job. This package supplies the keys, clocks, queues
 // and goroutines. Its methods are safe for concurrent use, and those without a context do not block.

@@ -8,10 +8,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Referees queues the requests for the referee and runs them: disputes first, then drawn checks,
+// Referees queues the requests for the referee and runs them: disputes first, then random checks,
 // then reviews of accepted verdicts. A request that finds its queue full gets the outcome
 // NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
-// a drawn check is requested again.
+// a random check is requested again.
 type Referees struct {
 	cfg        *Config
 	host       Host

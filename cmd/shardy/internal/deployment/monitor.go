@@ -114,7 +114,9 @@ func (m *Monitor) save(ctx context.Context, withBucket bool) {
 	}
 }
 
-// advance finds the newest event. An embedded log that cannot be read stops the process by itself.
+// advance sets m.newest to the log's newest event. For a remote log, the guard already knows that
+// event. Errors from an embedded log are ignored here, because an embedded log that cannot be read
+// stops the process in any case.
 func (m *Monitor) advance(ctx context.Context) {
 	if m.stores.Guard != nil {
 		m.newest = m.stores.Guard.Newest()

@@ -84,7 +84,7 @@ type simulation struct {
 	challenges challenges
 
 	logCalls atomic.Int64
-	accepted sync.Map   // of actors.Address: the submissions that were acknowledged
+	accepted sync.Map   // the acknowledged submissions, keyed by actors.Address
 	listMu   sync.Mutex // guards the list of each process
 }
 
@@ -134,7 +134,7 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 		w := &worker{name: fmt.Sprint("worker-", i), runners: 1 + random.IntN(2), servers: slices.Clone(urls)}
 		w.key = keyOf(w.name)
 		random.Shuffle(nodes, func(i, j int) { w.servers[i], w.servers[j] = w.servers[j], w.servers[i] })
-		w.servers = w.servers[:1+random.IntN(nodes)] // it learns of the others from its server
+		w.servers = w.servers[:1+random.IntN(nodes)] // The worker learns the other addresses from its server.
 		s.workers = append(s.workers, w)
 	}
 	return s

@@ -121,7 +121,7 @@ func across[T any](ctx context.Context, c *logClient, read iter.Seq2[T, error]) 
 
 // blobStore holds all content of a simulation.
 type blobStore struct {
-	blobs sync.Map // of [32]byte to []byte
+	blobs sync.Map // maps [32]byte to []byte
 }
 
 func (s *blobStore) put(data []byte) *eventv1.BlobRef {

@@ -48,7 +48,7 @@ type Scanner struct {
 	r       io.Reader
 	readErr error  // why r has ended; it is reported once buf has been used up
 	buf     []byte // the bytes that were read and are in no chunk yet
-	offset  int64  // of buf[0] in the input
+	offset  int64  // offset of buf[0] in the input
 	line    int    // the number of the line that the next record starts on
 }
 

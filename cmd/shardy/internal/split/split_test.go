@@ -107,7 +107,9 @@ func TestStrayQuotesAreText(t *testing.T) {
 	}
 }
 
-// Tables with any usual delimiter and line end, with stray quotes and with anything inside quotes, are cut at their records.
+// TestGeneratedTables checks that random CSV tables are split at record boundaries. The tables vary
+// in their delimiter and line ending, and have stray quotes in unquoted fields, and delimiters and
+// line breaks in quoted ones.
 func TestGeneratedTables(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		delimiter := rapid.SampledFrom(strings.Split(usualDelimiters, "")).Draw(t, "delimiter")

@@ -74,7 +74,7 @@ func New(log Log, host Host, chunks ChunksFunc) *Registry {
 const cacheSize = 1 << 16
 
 func newCache[K comparable, V any]() *lru.Cache[K, V] {
-	cache, _ := lru.New[K, V](cacheSize) // it fails only for a size below one
+	cache, _ := lru.New[K, V](cacheSize) // New fails only for a size below one.
 	return cache
 }
 

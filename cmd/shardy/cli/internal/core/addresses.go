@@ -53,7 +53,7 @@ type AddressList struct {
 	all []string // never empty
 
 	mu    sync.Mutex
-	index int // of the current address; guarded by mu
+	index int // index of the current address; guarded by mu
 }
 
 func (l *AddressList) current() int {

@@ -248,7 +248,7 @@ type networkDescription struct {
 	Computable bool              `json:"computable"`
 	Why        string            `json:"why,omitempty"` // why the network is not computable
 	Operations int64             `json:"operations,omitempty"`
-	Memory     uint64            `json:"memory_bytes,omitempty"` // of the stage that needs the most
+	Memory     uint64            `json:"memory_bytes,omitempty"` // memory of the stage that needs the most
 	Stages     int               `json:"stages,omitempty"`
 	Card       bool              `json:"card"`
 	WhyNoCard  string            `json:"why_no_card,omitempty"`
