@@ -1,4 +1,4 @@
-# docker build -f docs/cluster/Dockerfile -t shardy .
+# Build from the root of the repository: docker build -f docs/cluster/Dockerfile -t shardy .
 FROM golang:1.26 AS build
 WORKDIR /src
 COPY . .

@@ -1,4 +1,5 @@
-# Three orchestrators of one cluster. A second file brings their log: log.yaml or kurrentdb.yaml.
+# A cluster of three orchestrators. Combine this file with log.yaml or kurrentdb.yaml, which
+# provide the event log.
 x-orchestrator: &orchestrator
   image: shardy
   build:

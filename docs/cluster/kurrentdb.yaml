@@ -1,8 +1,9 @@
-# The log of compose.yaml on three servers. Secrets: secrets.sh kurrentdb-1 kurrentdb-2 kurrentdb-3
+# The event log for compose.yaml, on a KurrentDB cluster of three servers.
+# Create the secrets first: ./secrets.sh kurrentdb-1 kurrentdb-2 kurrentdb-3
 x-server: &server
   image: ${KURRENTDB_IMAGE:-docker.kurrent.io/kurrent-latest/kurrentdb:latest}
   restart: always
-  user: root # reads the secrets
+  user: root # needed to read the secrets
   env_file: secrets/kurrentdb.env
 
 x-settings: &settings

@@ -1,4 +1,5 @@
-# The log of compose.yaml on one server. Secrets: secrets.sh log
+# The event log for compose.yaml, on a single Shardy log server.
+# Create the secrets first: ./secrets.sh log
 services:
   log:
     image: shardy

@@ -1,9 +1,9 @@
 #!/bin/sh
-# Writes into the new folder secrets what the processes of a cluster and their log must know of each other: certificates and
-# user of the log, the cluster's own secrets, a token for the API, and orchestrator.json, which names them all.
-# Needs openssl and shardy.
+# Creates the directory "secrets" with the credentials that a cluster and its event log need: the
+# log's certificates and user account, the cluster's secrets, an API token, and the configuration
+# file orchestrator.json, which refers to them. Requires openssl and shardy.
 set -eu
-[ $# -ge 1 ] || { echo "usage: secrets.sh HOST... (where the log is served, with a port if it is not 2113; of a KurrentDB cluster all hosts)" >&2; exit 2; }
+[ $# -ge 1 ] || { echo "usage: secrets.sh HOST[:PORT]... (the log server, or every server of a KurrentDB cluster; the default port is 2113)" >&2; exit 2; }
 umask 077
 mkdir secrets
 cd secrets
@@ -23,7 +23,7 @@ for host; do
   esac
 done
 printf 'subjectAltName=%s\nextendedKeyUsage=serverAuth,clientAuth\n' "${names#,}" > extensions
-openssl req $key -subj "/CN=eventstoredb-node" -keyout log.key -out request 2> /dev/null # the name that KurrentDB expects
+openssl req $key -subj "/CN=eventstoredb-node" -keyout log.key -out request 2> /dev/null # KurrentDB expects this common name.
 openssl x509 -req -in request -CA ca.crt -CAkey ca.key -CAcreateserial -days 3650 -extfile extensions -out log.crt 2> /dev/null
 rm request extensions ca.srl
 
