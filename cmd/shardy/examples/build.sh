@@ -1,7 +1,10 @@
 #!/bin/sh
-# Builds C sources into job modules:  build.sh MEMORY_BYTES SOURCE.c OUTPUT.wasm [more compiler flags]
-# Needs clang-19 and wasm-ld-19 (Debian: clang-19 lld-19). No libc, no imports, one memory of fixed size: the same
-# number of bytes at least and at most. Add -msimd128 for vectors.
+# Compiles a C source file into a job module.
+#
+# Usage: build.sh MEMORY_BYTES SOURCE.c OUTPUT.wasm [COMPILER_FLAG...]
+#
+# Requires clang-19 and wasm-ld-19 (Debian: clang-19 lld-19). The module has no libc, no imports,
+# and one memory whose size is fixed at MEMORY_BYTES. Pass -msimd128 to enable SIMD.
 set -eu
 memory=$1 source=$2 output=$3
 shift 3

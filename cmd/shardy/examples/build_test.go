@@ -15,7 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// recipes are the arguments of build.sh for every module: the memory in bytes and further flags.
+// buildArgs holds the arguments of build.sh for each module: the memory size in bytes and extra
+// compiler flags.
 var recipes = map[string][]string{
 	"raytrace": {"16777216"},
 	"cnn8":     {"16777216", "-msimd128"},
@@ -25,7 +26,8 @@ var recipes = map[string][]string{
 	"matmul8":  {"67108864", "-msimd128"},
 }
 
-// build compiles a source and returns the module; it skips the test where the compiler is missing.
+// build compiles a source file and returns the module. It skips the test if the compiler is
+// missing.
 func build(t *testing.T, source string, recipe []string) []byte {
 	t.Helper()
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
@@ -45,7 +47,8 @@ func build(t *testing.T, source string, recipe []string) []byte {
 	return b
 }
 
-// The committed modules are what the lock says and what the sources give. With -rewrite the test writes both.
+// TestModulesMatchTheirSourcesAndTheLock checks that the committed modules match modules.lock and
+// can be reproduced from their sources. With -rewrite, it regenerates the modules and the lock.
 func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 	var lines []string
 	for _, name := range Names() {
@@ -61,7 +64,7 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 					t.Fatal(err)
 				}
 			} else if !bytes.Equal(b, Module(name)) {
-				t.Error("the source gives another module: rebuild with -rewrite, or use clang-19 of Debian")
+				t.Error("the source compiles to a different module; rebuild with -rewrite, or use Debian's clang-19")
 			}
 		})
 	}
@@ -72,7 +75,8 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 	}
 }
 
-// The template that strangers start from is admissible and does what it says.
+// TestTemplate checks that the template for new modules passes validation and behaves as
+// documented.
 func TestTemplate(t *testing.T) {
 	code, err := wasm.Rewrite(build(t, "template/template.c", []string{"1048576"}), wasm.Options{})
 	if err != nil {

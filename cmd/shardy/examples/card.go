@@ -5,12 +5,13 @@ import "embed"
 //go:embed kernels/*.wgsl
 var kernels embed.FS
 
-// Card is CNN as a kernel, which graphics cards compute: the same images give the same scores.
+// Card is the CNN program as a GPU kernel. For the same images it produces the same scores.
 type Card struct{ CNN }
 
 func (Card) Module() string { return "cnn8-card" }
 
-// Chunks are those of the module less its header: a kernel's buffers have fixed lengths.
+// Chunks returns the module's chunks without their header, because a kernel's buffers have fixed
+// lengths.
 func (c Card) Chunks() [][]byte {
 	chunks := c.CNN.Chunks()
 	for i := range chunks {
@@ -19,5 +20,5 @@ func (c Card) Chunks() [][]byte {
 	return chunks
 }
 
-// Fuel is a kernel's exact cost, which its text determines.
+// Fuel returns a limit that covers the kernel's cost, which is determined by its source text.
 func (Card) Fuel() uint64 { return 700_000_000 }

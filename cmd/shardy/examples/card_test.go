@@ -10,7 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// A kernel gives the output of the module that it repeats, for the fuel that its program allows.
+// TestKernelsMatchModules checks that each kernel produces the output of the corresponding module
+// within its program's fuel limit.
 func TestKernelsGiveWhatModulesGive(t *testing.T) {
 	box := newSandbox(t)
 	for _, name := range Kernels() {
@@ -20,7 +21,7 @@ func TestKernelsGiveWhatModulesGive(t *testing.T) {
 		}
 		p := New(name, true)
 		if k.Cost() > p.Fuel() {
-			t.Errorf("%s: costs %d, allows %d", name, k.Cost(), p.Fuel())
+			t.Errorf("%s: cost %d exceeds the fuel limit %d", name, k.Cost(), p.Fuel())
 		}
 		form, err := link.Prepare(Module(name), false)
 		if err != nil {
@@ -43,10 +44,10 @@ func TestKernelsGiveWhatModulesGive(t *testing.T) {
 			t.Fatal(err)
 		}
 		if want, err := Reference(name, true); err != nil || Digest(assembled) != want {
-			t.Errorf("%s: %v, another output", name, err)
+			t.Errorf("%s: output differs from the reference (error: %v)", name, err)
 		}
 		if slices.Contains(Names(), name) {
-			t.Errorf("%s is a module, too", name)
+			t.Errorf("%s is the name of both a kernel and a module", name)
 		}
 	}
 }

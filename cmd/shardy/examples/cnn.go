@@ -22,11 +22,12 @@ var labelFile []byte
 const (
 	pixelsPerImage = 28 * 28
 	classes        = 10
-	// ImageCount is how many images the data set holds.
+	// ImageCount is the number of images in the data set.
 	ImageCount = 2000
 )
 
-// fashion unpacks the data set once: its files are part of the program, so only a broken build can fail here.
+// fashion decompresses the data set once. The files are embedded, so it fails only if the build is
+// broken.
 var fashion = sync.OnceValues(func() (set struct{ images, labels []byte }, err error) {
 	if set.images, err = unpack(imageFile, 16, ImageCount*pixelsPerImage); err != nil {
 		return set, fmt.Errorf("images: %w", err)
@@ -37,7 +38,7 @@ var fashion = sync.OnceValues(func() (set struct{ images, labels []byte }, err e
 	return set, nil
 })
 
-// unpack reads an IDX file of which only the size of the header matters.
+// unpack decompresses an IDX file and returns the size bytes that follow its header.
 func unpack(file []byte, header, size int) ([]byte, error) {
 	r, err := gzip.NewReader(bytes.NewReader(file))
 	if err != nil {
@@ -59,7 +60,7 @@ type CNN struct {
 	PerChunk int
 }
 
-// NewCNN returns the whole data set, 50 images a chunk.
+// NewCNN returns a CNN for the whole data set, with 50 images per chunk. It has no quick variant.
 func NewCNN(bool) CNN { return CNN{Images: ImageCount, PerChunk: 50} }
 
 func (CNN) Module() string { return "cnn8" }
@@ -105,7 +106,7 @@ func (c CNN) Fuel() uint64 { return uint64(c.PerChunk)*6_500_000 + 1_000_000 }
 // Assemble returns the scores: ten little-endian int32 per image.
 func (c CNN) Assemble(outputs [][]byte) ([]byte, error) { return join(c, outputs) }
 
-// Right counts the images whose highest score names their class.
+// Right returns the number of images whose highest score belongs to their labelled class.
 func (c CNN) Right(scores []byte) (int, error) {
 	set, err := fashion()
 	if err != nil {
@@ -129,7 +130,7 @@ func (c CNN) Right(scores []byte) (int, error) {
 	return right, nil
 }
 
-// Accuracy is the share of images that were recognised, 0 to 1.
+// Accuracy returns the fraction of images that were classified correctly.
 func (c CNN) Accuracy(scores []byte) (float64, error) {
 	right, err := c.Right(scores)
 	if err != nil {
@@ -143,5 +144,5 @@ func (c CNN) Describe(scores []byte) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("%d of %d images recognised (%.2f %%)", right, c.Images, 100*float64(right)/float64(c.Images)), nil
+	return fmt.Sprintf("%d of %d images classified correctly (%.2f %%)", right, c.Images, 100*float64(right)/float64(c.Images)), nil
 }

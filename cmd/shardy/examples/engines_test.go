@@ -14,8 +14,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// Another engine, V8, computes the same bytes and spends the same fuel: the ground that consensus between native and
-// browser workers stands on.
+// TestEnginesAgree checks that V8 produces the same output and uses the same fuel as wazero.
+// Consensus between native and browser workers depends on this.
 func TestEnginesAgree(t *testing.T) {
 	box := newSandbox(t)
 	for _, name := range Names() {
@@ -38,7 +38,7 @@ func TestEnginesAgree(t *testing.T) {
 	}
 }
 
-// inV8 runs a metered module there, and wants what the sandbox gave.
+// checkInV8 runs a metered module in V8 and compares the result with r, the sandbox's result.
 func inV8(t *testing.T, code, chunk []byte, fuel uint64, r sandbox.Result) {
 	t.Helper()
 	node, err := exec.LookPath("node")
@@ -58,6 +58,6 @@ func inV8(t *testing.T, code, chunk []byte, fuel uint64, r sandbox.Result) {
 	}
 	want := fmt.Sprintf("%x %d", sha256.Sum256(r.Output), r.FuelUsed)
 	if got := strings.Fields(string(out)); len(got) != 4 || strings.Join(got[:2], " ") != want || strings.Join(got[2:], " ") != want {
-		t.Errorf("V8 says %s, wazero %s", got, want)
+		t.Errorf("V8 returned %s, wazero returned %s", got, want)
 	}
 }

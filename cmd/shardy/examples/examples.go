@@ -1,8 +1,12 @@
-// Package examples holds the programs that ship with Shardy: their C sources, the compiled modules with a lock
-// on their hashes, and the Go side that cuts work into chunks and assembles outputs.
+// Package examples holds the example programs that ship with Shardy: their C sources, the compiled
+// modules with a lock file of their hashes, and the Go code that splits work into chunks and
+// assembles the outputs.
 //
-// Limits: the modules here are the unmodified ones, a deployment runs what module admission makes of them; the
-// data set is the first 2,000 test images of Fashion-MNIST.
+// The modules here are the unmodified compiler output. A deployment runs the rewritten form that
+// module validation produces. The data set is the first 2,000 test images of Fashion-MNIST.
+//
+// A kernel is identified by the hash of its source text, so any edit to a file in the kernels
+// directory, even to a comment, creates a different module.
 package examples
 
 import (
@@ -15,7 +19,7 @@ import (
 	"strings"
 )
 
-// ErrOutput means that the outputs of a program do not fit together: wrong number or wrong size.
+// ErrOutput reports that a program's outputs have the wrong number, size or content.
 var ErrOutput = errors.New("examples: malformed output")
 
 //go:embed wasm/*.wasm
@@ -27,29 +31,29 @@ var moduleLock string
 //go:embed outputs.lock
 var outputLock string
 
-// Program is a piece of work for one module. Its chunks are independent; chunk i gives output i.
+// Program is a workload for one module. Its chunks are independent, and chunk i produces output i.
 type Program interface {
-	// Module is the name of the module to run; see Module.
+	// Module returns the name of the module to run. The function [Module] returns its code.
 	Module() string
-	// Chunks cuts the work. The slices belong to the caller.
+	// Chunks splits the work into inputs. The caller owns the returned slices.
 	Chunks() [][]byte
-	// OutputSizes are the exact sizes of the outputs in bytes.
+	// OutputSizes returns the exact size of each output in bytes.
 	OutputSizes() []int
-	// Fuel is a limit that every chunk stays below, by a factor of about three.
+	// Fuel returns a fuel limit of about three times the cost of a chunk.
 	Fuel() uint64
-	// Assemble joins all outputs in order; an error wraps ErrOutput.
+	// Assemble combines the outputs of all chunks, given in order. Its errors wrap ErrOutput.
 	Assemble(outputs [][]byte) ([]byte, error)
-	// Describe says in one line what an assembled output shows.
+	// Describe returns a one-line summary of an assembled output.
 	Describe(assembled []byte) (string, error)
 }
 
-// Names of the modules, in the order in which they are shown.
+// Names returns the names of the WebAssembly modules, in display order.
 func Names() []string { return []string{"raytrace", "cnn8", "primes", "mc", "xf", "matmul8"} }
 
-// Kernels are the names of the programs for graphics cards.
+// Kernels returns the names of the GPU kernels.
 func Kernels() []string { return []string{"cnn8-card"} }
 
-// Module returns the unmodified WebAssembly module or the kernel of that name, nil if there is none.
+// Module returns the named WebAssembly module or kernel, unmodified, or nil if the name is unknown.
 func Module(name string) []byte {
 	b, err := modules.ReadFile("wasm/" + name + ".wasm")
 	if err != nil {
@@ -61,7 +65,7 @@ func Module(name string) []byte {
 	return b
 }
 
-// File is what a module's file is called.
+// File returns the file name for the named module or kernel.
 func File(name string) string {
 	if slices.Contains(Kernels(), name) {
 		return name + ".wgsl"
@@ -69,8 +73,8 @@ func File(name string) string {
 	return name + ".wasm"
 }
 
-// New returns the program of a module with its default or its quick parameters, nil for an unknown name. The
-// quick ones need about a tenth of the time.
+// New returns the program for the named module, or nil if the name is unknown. If quick is set, the
+// program uses parameters that take about a tenth of the default time.
 func New(module string, quick bool) Program {
 	switch module {
 	case "raytrace":
@@ -97,14 +101,14 @@ func Reference(module string, quick bool) ([32]byte, error) {
 }
 
 func outputKey(module string, quick bool) string {
-	module = strings.TrimSuffix(module, "-card") // a kernel gives what the module gives
+	module = strings.TrimSuffix(module, "-card") // A kernel has the same output as the corresponding module.
 	if quick {
 		return module + "/quick"
 	}
 	return module + "/default"
 }
 
-// locked finds a line "hash  name", as sha256sum prints it.
+// lockedHash returns the hash for name from a lock file in the format of sha256sum.
 func locked(lock, name string) (sum [32]byte, err error) {
 	for line := range strings.Lines(lock) {
 		digits, key, _ := strings.Cut(strings.TrimSpace(line), "  ")
@@ -119,7 +123,7 @@ func locked(lock, name string) (sum [32]byte, err error) {
 	return sum, fmt.Errorf("no lock entry %s", name)
 }
 
-// join checks sizes and concatenates.
+// join checks the number and sizes of the outputs and concatenates them.
 func join(p Program, outputs [][]byte) ([]byte, error) {
 	sizes := p.OutputSizes()
 	if len(outputs) != len(sizes) {
@@ -135,7 +139,7 @@ func join(p Program, outputs [][]byte) ([]byte, error) {
 	return all, nil
 }
 
-// repeated is a slice of n equal sizes.
+// repeated returns a slice of n copies of size.
 func repeated(size, n int) []int {
 	sizes := make([]int, n)
 	for i := range sizes {
@@ -144,5 +148,5 @@ func repeated(size, n int) []int {
 	return sizes
 }
 
-// Digest is the SHA-256 that Reference is compared with.
+// Digest returns the SHA-256 of an assembled output, for comparison with Reference.
 func Digest(assembled []byte) [32]byte { return sha256.Sum256(assembled) }

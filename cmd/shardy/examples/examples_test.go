@@ -25,7 +25,7 @@ func TestProgramsAreWhole(t *testing.T) {
 			seen := map[string]bool{}
 			for _, c := range chunks {
 				if len(c) > 16<<20 || seen[string(c)] {
-					t.Errorf("%s: a chunk of %d bytes, or twice the same", name, len(c))
+					t.Errorf("%s: a chunk of %d bytes is too large or is a duplicate", name, len(c))
 				}
 				seen[string(c)] = true
 			}
@@ -53,7 +53,8 @@ func TestProgramsAreWhole(t *testing.T) {
 	}
 }
 
-// Tiles at the edges are smaller, and every pixel comes from its own tile.
+// TestPictureAssemblesTiles checks that every pixel comes from its own tile, including the smaller
+// tiles at the edges.
 func TestPictureIsPutTogether(t *testing.T) {
 	p := Picture{Width: 5, Height: 3, TileWidth: 2, TileHeight: 2, Samples: 1}
 	var outputs [][]byte
@@ -78,14 +79,16 @@ func TestPictureIsPutTogether(t *testing.T) {
 		t.Errorf("%v: %v", err, img.Bounds())
 	}
 	if _, err := p.PNG(pixels[1:]); !errors.Is(err, ErrOutput) {
-		t.Errorf("cut pixels: %v", err)
+		t.Errorf("PNG of truncated pixels returned %v, want ErrOutput", err)
 	}
 }
 
-// What the rows of the product return can be checked without computing them again.
+// TestProductsPassFreivalds checks that Freivalds' algorithm accepts the module's output and
+// rejects a modified one.
 func TestProductsPassFreivalds(t *testing.T) {
 	box := newSandbox(t)
-	p := MatMul{Rows: 7, Inner: 13, Columns: 10, RowsPerChunk: 3, Seed: 1} // sizes that fill no vector
+	// The sizes are not multiples of the vector width.
+	p := MatMul{Rows: 7, Inner: 13, Columns: 10, RowsPerChunk: 3, Seed: 1}
 	code := Module(p.Module())
 	name := sha256.Sum256(code)
 	if err := box.Load(t.Context(), name, code); err != nil {
@@ -107,7 +110,7 @@ func TestProductsPassFreivalds(t *testing.T) {
 	}
 }
 
-// A module answers a malformed chunk with a trap, not with a guess.
+// TestMalformedChunksTrap checks that every module traps on a malformed chunk.
 func TestMalformedChunksTrap(t *testing.T) {
 	box := newSandbox(t)
 	for _, name := range Names() {

@@ -7,24 +7,24 @@ import (
 	"strings"
 )
 
-// Fashion is the network of cnn8 as a file in ONNX: the same weights, which give the same scores. TestFashionNetworkMatchesItsWeights
-// writes it.
+// Fashion is the cnn8 network in ONNX format. It has the same weights and produces the same scores.
+// TestFashionNetworkMatchesItsWeights generates the file.
 //
 //go:embed data/fashion.onnx
 var Fashion []byte
 
-// Garments are the names of its classes.
+// Garments holds the names of the network's classes.
 var Garments = []string{
 	"t-shirt", "trousers", "pullover", "dress", "coat", "sandal", "shirt", "sneaker", "bag", "ankle boot",
 }
 
-// Photograph is a picture of the data set.
+// Photograph is an image from the data set.
 type Photograph struct {
 	*image.Gray
-	Name string // with the garment that it shows, as people have labelled it
+	Name string // Name consists of the image's number and the garment, as labelled by the people who made the data set.
 }
 
-// Photographs are the pictures that CNN classifies, in their order.
+// Photographs returns the images that CNN classifies, in order.
 func Photographs() ([]Photograph, error) {
 	set, err := fashion()
 	if err != nil {

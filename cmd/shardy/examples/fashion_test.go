@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/onnxtest"
 )
 
-// layer is one of the three in cnn8-model.bin: its weights are eight bits wide, and its sums are multiplied by scale / 2^24.
+// layer is one of the three layers in cnn8-model.bin. Its weights have eight bits, and its sums are
+// multiplied by scale / 2^24.
 type layer struct {
 	scale   int32
 	biases  []int64
@@ -32,13 +33,14 @@ func readLayers(t *testing.T, shapes [3][2]int) (all [3]layer) {
 		}
 	}
 	if r.Len() > 0 {
-		t.Fatalf("%d bytes are left", r.Len())
+		t.Fatalf("the model has %d trailing bytes", r.Len())
 	}
 	return all
 }
 
-// fashionNetwork writes the trained weights of cnn8 as a network in ONNX. Weights are stored around 128: with signed ones some runtimes
-// add up in 16 bits, which is too few.
+// fashionNetwork returns the trained weights of cnn8 as an ONNX network. The weights are stored
+// unsigned, with a zero point of 128, because some runtimes accumulate signed weights in 16 bits,
+// which overflows.
 func fashionNetwork(t *testing.T) []byte {
 	t.Helper()
 	const zero = 128
@@ -76,7 +78,7 @@ func fashionNetwork(t *testing.T) []byte {
 		at = name + "_pool"
 	}
 	last := onnxtest.Tensor{Type: uint8s, Dims: []int{7 * 7 * 16, classes}}
-	for c := range 16 { // channels come first in ONNX, and last in cnn8
+	for c := range 16 { // The layout is channels-first in ONNX and channels-last in cnn8.
 		for pixel := range 7 * 7 {
 			for o := range classes {
 				last.Ints = append(last.Ints, int64(layers[2].weights[(o*7*7+pixel)*16+c])+zero)
@@ -91,7 +93,8 @@ func fashionNetwork(t *testing.T) []byte {
 	return g.Bytes()
 }
 
-// The committed network is what the trained weights give. With -rewrite the test writes it.
+// TestFashionNetworkMatchesItsWeights checks that the committed ONNX file matches the trained
+// weights. With -rewrite, it regenerates the file.
 func TestFashionNetworkMatchesItsWeights(t *testing.T) {
 	made := fashionNetwork(t)
 	if *rewrite {
@@ -101,6 +104,6 @@ func TestFashionNetworkMatchesItsWeights(t *testing.T) {
 		return
 	}
 	if !bytes.Equal(Fashion, made) {
-		t.Error("data/fashion.onnx is another: write it anew with -run TestFashionNetworkMatchesItsWeights -rewrite")
+		t.Error("data/fashion.onnx is out of date; regenerate it with -run TestFashionNetworkMatchesItsWeights -rewrite")
 	}
 }

@@ -5,15 +5,16 @@ import (
 	"fmt"
 )
 
-// MatMul multiplies two generated int8 matrices, some rows of the first per chunk. Every chunk carries the
-// second matrix whole, so that a verifier needs nothing but the chunk and its output.
+// MatMul multiplies two generated int8 matrices. Each chunk has some rows of the first matrix and
+// all of the second, so a verifier needs only the chunk and its output.
 type MatMul struct {
 	Rows, Inner, Columns int // a is Rows x Inner, b is Inner x Columns
 	RowsPerChunk         int
 	Seed                 uint64
 }
 
-// NewMatMul multiplies 1024 x 1024 matrices, or 256 x 256 when quick, in eight chunks.
+// NewMatMul returns a multiplication of 1024 x 1024 matrices, or 256 x 256 if quick is set, in
+// eight chunks.
 func NewMatMul(quick bool) MatMul {
 	if quick {
 		return MatMul{Rows: 256, Inner: 256, Columns: 256, RowsPerChunk: 32, Seed: 5}
@@ -69,7 +70,7 @@ func (m MatMul) OutputSizes() []int {
 	return sizes
 }
 
-// Fuel allows six units per product and the turning of b.
+// Fuel allows six units per multiplication, plus the cost of transposing b.
 func (m MatMul) Fuel() uint64 {
 	return uint64(m.RowsPerChunk*m.Inner*m.Columns)*6 + uint64(m.Inner*m.Columns)*60 + 1_000_000
 }
@@ -79,7 +80,7 @@ func (m MatMul) Assemble(outputs [][]byte) ([]byte, error) { return join(m, outp
 
 func (m MatMul) Describe(product []byte) (string, error) {
 	if len(product) != 4*m.Rows*m.Columns {
-		return "", fmt.Errorf("%w: %d bytes of product", ErrOutput, len(product))
+		return "", fmt.Errorf("%w: the product has the wrong size of %d bytes", ErrOutput, len(product))
 	}
 	var trace int64
 	for i := range min(m.Rows, m.Columns) {

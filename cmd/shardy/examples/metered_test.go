@@ -10,7 +10,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// What module admission makes of a program computes the same, within the fuel that the program names.
+// TestRewrittenModulesComputeTheSame checks that each module produces the same output after
+// validation has rewritten it, and stays within its program's fuel limit.
 func TestRewrittenModulesComputeTheSame(t *testing.T) {
 	box := newSandbox(t)
 	classes := map[string]wasm.Class{
@@ -61,7 +62,7 @@ func checkMetered(t *testing.T, box *sandbox.Sandbox, p Program, code, chunk []b
 	t.Logf("%s: %s, %d units of %d (%.1f %%), %s", p.Module(), got.Status, got.FuelUsed, p.Fuel(),
 		100*float64(got.FuelUsed)/float64(p.Fuel()), time.Since(begin).Round(time.Microsecond))
 	if got.Status != sandbox.OK || !bytes.Equal(got.Output, want.Output) {
-		t.Errorf("%s: metered %s %s, or other output", p.Module(), got.Status, got.Detail)
+		t.Errorf("%s: the metered run failed or its output differs: %s %s", p.Module(), got.Status, got.Detail)
 	}
 	if got.FuelUsed*2 > p.Fuel() {
 		t.Errorf("%s: %d units used, limit %d is too tight", p.Module(), got.FuelUsed, p.Fuel())

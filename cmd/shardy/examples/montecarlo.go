@@ -13,7 +13,8 @@ type MonteCarlo struct {
 	Spot, Strike, Rate, Volatility, Years float64
 }
 
-// NewMonteCarlo takes 400,000 paths in 20 chunks, or 20,000 in four when quick.
+// NewMonteCarlo returns a simulation of 400,000 paths in 20 chunks, or 20,000 paths in four chunks
+// if quick is set.
 func NewMonteCarlo(quick bool) MonteCarlo {
 	m := MonteCarlo{
 		Paths: 400_000, PerChunk: 20_000, Steps: 64, Seed: 7,
@@ -47,13 +48,14 @@ func (m MonteCarlo) OutputSizes() []int { return repeated(24, (m.Paths+m.PerChun
 // Fuel allows 1,200 units per step.
 func (m MonteCarlo) Fuel() uint64 { return uint64(m.PerChunk*m.Steps)*1200 + 1_000_000 }
 
-// Assemble returns the outputs one after the other: sum and sum of squares as float64, paths as uint64.
+// Assemble concatenates the outputs. Each has the sum and the sum of squares as float64, and the
+// number of paths as uint64.
 func (m MonteCarlo) Assemble(outputs [][]byte) ([]byte, error) { return join(m, outputs) }
 
 // Price returns the price and its standard error.
 func (m MonteCarlo) Price(assembled []byte) (price, standardError float64, err error) {
 	if len(assembled)%24 != 0 || len(assembled) == 0 {
-		return 0, 0, fmt.Errorf("%w: %d bytes of sums", ErrOutput, len(assembled))
+		return 0, 0, fmt.Errorf("%w: %d bytes, want a positive multiple of 24", ErrOutput, len(assembled))
 	}
 	var sum, squares, paths float64
 	for ; len(assembled) > 0; assembled = assembled[24:] {

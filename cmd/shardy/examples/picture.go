@@ -8,16 +8,17 @@ import (
 	"image/png"
 )
 
-// Picture is a ray-traced picture, cut into tiles.
+// Picture renders a ray-traced image, with one tile per chunk.
 type Picture struct {
-	Width, Height         int // pixels
-	TileWidth, TileHeight int // pixels; tiles at the right and lower edge may be smaller
+	Width, Height         int // in pixels
+	TileWidth, TileHeight int // in pixels; tiles at the right and bottom edges may be smaller
 	Samples               int // per pixel
 	Bounces               int // per sample
 	Seed                  uint64
 }
 
-// NewPicture returns 640 x 360 pixels in 48 tiles, with 32 samples per pixel when quick, else 256.
+// NewPicture returns an image of 640 x 360 pixels in 48 tiles, with 256 samples per pixel, or 32 if
+// quick is set.
 func NewPicture(quick bool) Picture {
 	p := Picture{Width: 640, Height: 360, TileWidth: 80, TileHeight: 60, Samples: 256, Bounces: 6, Seed: 42}
 	if quick {
@@ -28,7 +29,7 @@ func NewPicture(quick bool) Picture {
 
 func (Picture) Module() string { return "raytrace" }
 
-// tiles lists the rectangles in the order of the chunks: rows of tiles from the top, each from the left.
+// tiles returns the tiles in chunk order, which is left to right and then top to bottom.
 func (p Picture) tiles() []image.Rectangle {
 	var tiles []image.Rectangle
 	whole := image.Rect(0, 0, p.Width, p.Height)
@@ -63,7 +64,7 @@ func (p Picture) OutputSizes() []int {
 // Fuel allows about 6,000 units per sample.
 func (p Picture) Fuel() uint64 { return uint64(p.TileWidth*p.TileHeight*p.Samples)*6000 + 1_000_000 }
 
-// Assemble returns the pixels of the whole picture, three bytes each, row by row.
+// Assemble returns the RGB pixels of the whole image, three bytes each, row by row.
 func (p Picture) Assemble(outputs [][]byte) ([]byte, error) {
 	if _, err := join(p, outputs); err != nil {
 		return nil, err
@@ -78,7 +79,7 @@ func (p Picture) Assemble(outputs [][]byte) ([]byte, error) {
 	return pixels, nil
 }
 
-// PNG encodes what Assemble returned.
+// PNG encodes the result of Assemble as a PNG file.
 func (p Picture) PNG(pixels []byte) ([]byte, error) {
 	if len(pixels) != 3*p.Width*p.Height {
 		return nil, fmt.Errorf("%w: %d bytes are not %d x %d pixels", ErrOutput, len(pixels), p.Width, p.Height)
@@ -90,7 +91,7 @@ func (p Picture) PNG(pixels []byte) ([]byte, error) {
 	}
 	var b bytes.Buffer
 	if err := png.Encode(&b, img); err != nil {
-		return nil, fmt.Errorf("encode picture: %w", err)
+		return nil, fmt.Errorf("encode image: %w", err)
 	}
 	return b.Bytes(), nil
 }
@@ -100,6 +101,6 @@ func (p Picture) Describe(pixels []byte) (string, error) {
 	for _, v := range pixels {
 		sum += int(v)
 	}
-	return fmt.Sprintf("picture of %d x %d pixels, %d samples each, mean brightness %d of 255",
+	return fmt.Sprintf("image of %d x %d pixels, %d samples each, mean brightness %d of 255",
 		p.Width, p.Height, p.Samples, sum/max(1, len(pixels))), nil
 }

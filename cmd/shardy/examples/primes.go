@@ -5,13 +5,15 @@ import (
 	"fmt"
 )
 
-// Primes counts the primes in [0, Below). The answer checks itself: pi(10^9) = 50,847,534.
+// Primes counts the primes in [0, Below). The result can be compared with known values, such as
+// pi(10^9) = 50,847,534.
 type Primes struct {
 	Below uint64 // at most 2^32
 	Width uint64 // numbers per chunk
 }
 
-// NewPrimes counts below 10^9 in 20 chunks, or below 10^7 in ten when quick.
+// NewPrimes returns a count of the primes below 10^9 in 20 chunks, or below 10^7 in ten chunks if
+// quick is set.
 func NewPrimes(quick bool) Primes {
 	if quick {
 		return Primes{Below: 10_000_000, Width: 1_000_000}
@@ -35,13 +37,14 @@ func (p Primes) OutputSizes() []int { return repeated(32, int((p.Below+p.Width-1
 // Fuel allows 250 units per number.
 func (p Primes) Fuel() uint64 { return p.Width*250 + 10_000_000 }
 
-// Assemble returns the outputs one after the other: count, twins, last, sum, each a little-endian uint64.
+// Assemble concatenates the outputs. Each has four little-endian uint64 values: the number of
+// primes, the number of twin pairs, the last prime and the sum of the primes.
 func (p Primes) Assemble(outputs [][]byte) ([]byte, error) { return join(p, outputs) }
 
 // Total adds up the counts of all chunks.
 func (p Primes) Total(assembled []byte) (uint64, error) {
 	if len(assembled)%32 != 0 {
-		return 0, fmt.Errorf("%w: %d bytes of counts", ErrOutput, len(assembled))
+		return 0, fmt.Errorf("%w: %d bytes, want a multiple of 32", ErrOutput, len(assembled))
 	}
 	var total uint64
 	for ; len(assembled) > 0; assembled = assembled[32:] {
@@ -55,7 +58,7 @@ func (p Primes) Describe(assembled []byte) (string, error) {
 	return fmt.Sprintf("%s primes below %s", thousands(total), thousands(p.Below)), err
 }
 
-// thousands is 1,000,000 for a million.
+// thousands formats n with commas as thousands separators.
 func thousands(n uint64) string {
 	text := fmt.Sprint(n)
 	for i := len(text) - 3; i > 0; i -= 3 {

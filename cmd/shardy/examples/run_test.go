@@ -12,9 +12,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-var rewrite = flag.Bool("rewrite", false, "rewrite outputs.lock from what the modules compute")
+var rewrite = flag.Bool("rewrite", false, "regenerate the modules, the lock files and data/fashion.onnx instead of checking them")
 
-// TestMain makes the test binary its own sandbox child.
+// TestMain lets the test binary serve as its own sandbox child process.
 func TestMain(m *testing.M) {
 	sandbox.ServeChild()
 	os.Exit(m.Run())
@@ -57,8 +57,8 @@ func compute(t *testing.T, box *sandbox.Sandbox, p Program) []byte {
 	return assembled
 }
 
-// The committed hashes are what the modules compute. The default sets take half a minute, so they wait for
-// SHARDY_SLOW_TESTS or -rewrite.
+// TestOutputsMatchTheLock checks that the modules' outputs match outputs.lock. The default
+// parameters take half a minute, so they run only with SHARDY_SLOW_TESTS or -rewrite.
 func TestOutputsMatchTheLock(t *testing.T) {
 	sets := []bool{true}
 	if *rewrite || os.Getenv("SHARDY_SLOW_TESTS") != "" {
@@ -86,7 +86,7 @@ func TestOutputsMatchTheLock(t *testing.T) {
 				t.Fatal(err)
 			}
 			if got != want {
-				t.Errorf("%s: output hash %x, lock says %x", outputKey(name, quick), got, want)
+				t.Errorf("%s: output hash = %x, want %x from the lock", outputKey(name, quick), got, want)
 			}
 		}
 	}

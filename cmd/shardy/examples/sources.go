@@ -11,25 +11,25 @@ import (
 	"strings"
 )
 
-// ErrCompiler means that a program's compiler is not there, or that it failed.
-var ErrCompiler = errors.New("examples: program not built")
+// ErrCompiler reports that a program's compiler is missing or failed.
+var ErrCompiler = errors.New("examples: cannot build program")
 
 //go:embed programs
 var sources embed.FS
 
-// Source is an ordinary program that reads standard input and writes standard output. It comes as source, with an input and the
-// output that this has.
+// Source is an ordinary program that reads standard input and writes standard output. It ships as
+// source code, with a sample input and the expected output.
 type Source struct {
 	Name  string
 	About string
-	Split string   // how its input is cut
-	File  string   // of its source
-	Build []string // the command that makes Name.wasm of it; NAME=VALUE before it are variables
-	Or    []string // another command, for where that one fails: before Rust 1.78 the target had another name
-	Needs string   // to build it
+	Split string   // how the input is split into chunks, as for --split
+	File  string   // name of the source file
+	Build []string // command that builds Name.wasm; leading NAME=VALUE words set environment variables
+	Or    []string // fallback if Build fails; before Rust 1.78 the target had another name
+	Needs string   // tools that the build requires
 }
 
-// Sources returns the programs in the order in which they are shown.
+// Sources returns the source programs in display order.
 func Sources() []Source {
 	return []Source{
 		{
@@ -50,7 +50,7 @@ func Sources() []Source {
 	}
 }
 
-// Files returns what belongs to a program, by name: its source, its input and the output that it must have.
+// Files returns the program's source, sample input and expected output, by file name.
 func (s Source) Files() (map[string][]byte, error) {
 	entries, err := sources.ReadDir("programs/" + s.Name)
 	files := map[string][]byte{}
@@ -62,7 +62,7 @@ func (s Source) Files() (map[string][]byte, error) {
 	return files, err
 }
 
-// InOut returns the names of input and output among the files.
+// InOut returns the file names of the sample input and the expected output.
 func (s Source) InOut() (input, output string) {
 	if s.Split == "csv" {
 		return "input.csv", "output.jsonl"
@@ -70,7 +70,7 @@ func (s Source) InOut() (input, output string) {
 	return "input.txt", "output.txt"
 }
 
-// Compile builds the program in a folder that has its files, and returns the module.
+// Compile builds the program in dir, which must contain its files, and returns the module.
 func (s Source) Compile(ctx context.Context, dir string) ([]byte, error) {
 	err := s.build(ctx, dir, s.Build)
 	if err != nil && s.Or != nil && s.build(ctx, dir, s.Or) == nil {

@@ -11,8 +11,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-// Every program that can be built here gives its committed output as a job, and V8 gives the same for the same fuel. Go is
-// always there.
+// TestSourcesProduceExpectedOutput checks that each source program produces its committed output as
+// a job, and that V8 produces the same output with the same fuel. Outside CI, it skips programs
+// whose compiler is missing.
 func TestSourcesGiveTheirOutput(t *testing.T) {
 	box := newSandbox(t)
 	for _, s := range Sources() {

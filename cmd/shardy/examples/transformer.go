@@ -6,15 +6,18 @@ import (
 	"math"
 )
 
-// Transformer sends batches of tokens through one transformer block with generated weights. Every chunk carries
-// the weights.
+// Transformer runs batches of tokens through one transformer block with generated weights. Every
+// chunk includes the weights.
 type Transformer struct {
-	Batches                      int
-	Tokens, Width, Heads, Hidden int // Tokens a multiple of 4; Width and Hidden of 8; Width of Heads
+	Batches int
+	// Tokens must be a multiple of 4, Width and Hidden multiples of 8, and Width a multiple of
+	// Heads.
+	Tokens, Width, Heads, Hidden int
 	Seed                         uint64
 }
 
-// NewTransformer takes 128 tokens of width 256 in eight batches, or 32 of width 64 in two when quick.
+// NewTransformer returns eight batches of 128 tokens of width 256, or two batches of 32 tokens of
+// width 64 if quick is set.
 func NewTransformer(quick bool) Transformer {
 	if quick {
 		return Transformer{Batches: 2, Tokens: 32, Width: 64, Heads: 4, Hidden: 256, Seed: 99}
@@ -38,7 +41,7 @@ func (t Transformer) Chunks() [][]byte {
 	return chunks
 }
 
-// floats appends n float32 in [-0.08, 0.08).
+// floats appends n pseudo-random float32 values in [-0.08, 0.08) to b.
 func floats(b []byte, seed uint64, n int) []byte {
 	random := splitMix(seed)
 	for range n {
@@ -48,7 +51,8 @@ func floats(b []byte, seed uint64, n int) []byte {
 	return b
 }
 
-// splitMix is SplitMix64 (Steele, Lea, Flood 2014): the same numbers on every machine.
+// splitMix returns a SplitMix64 generator (Steele, Lea, Flood 2014), which yields the same sequence
+// on every machine.
 func splitMix(seed uint64) func() uint64 {
 	return func() uint64 {
 		seed += 0x9E3779B97F4A7C15
@@ -66,7 +70,7 @@ func (t Transformer) Fuel() uint64 {
 	return uint64(products)*8 + uint64(t.Tokens*t.Hidden)*1000
 }
 
-// Assemble returns the float32 outputs one batch after the other.
+// Assemble concatenates the float32 outputs of the batches.
 func (t Transformer) Assemble(outputs [][]byte) ([]byte, error) { return join(t, outputs) }
 
 func (t Transformer) Describe(assembled []byte) (string, error) {
@@ -76,7 +80,7 @@ func (t Transformer) Describe(assembled []byte) (string, error) {
 		squares += v * v
 	}
 	if math.IsNaN(squares) || math.IsInf(squares, 0) {
-		return "", fmt.Errorf("%w: not finite", ErrOutput)
+		return "", fmt.Errorf("%w: contains NaN or infinity", ErrOutput)
 	}
 	return fmt.Sprintf("%d batches of %d tokens through a block of width %d, root mean square %.6f",
 		t.Batches, t.Tokens, t.Width, math.Sqrt(squares/float64(max(1, len(assembled)/4)))), nil

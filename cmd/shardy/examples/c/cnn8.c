@@ -18,7 +18,7 @@ static i32 scale1, bias1[CHANNELS1], scale2, bias2[CHANNELS2], bias3[CLASSES];
 static i16 weights1[WEIGHTS1], weights2[WEIGHTS2];
 static const i8 *weights3;
 
-// Activations. Inputs of a convolution have a border of zeroes.
+// Activations. The input of a convolution has a border of zeros.
 static u8 image[(SIDE1 + 2) * (SIDE1 + 2)];
 static u8 conv1[SIDE1 * SIDE1 * CHANNELS1];
 static u8 pool1[(SIDE2 + 2) * (SIDE2 + 2) * CHANNELS1];
@@ -48,7 +48,7 @@ static void read_model(const u8 *at) {
   weights3 = (const i8 *)at;
 }
 
-// ReLU, then back to eight bits: sum * scale / 2^24, rounded and clamped.
+// Applies ReLU and requantises to eight bits: sum * scale / 2^24, rounded and clamped.
 static inline u8 quantise(i32 sum, i32 scale) {
   if (sum <= 0) return 0;
   i64 value = ((i64)sum * scale + (1 << 23)) >> 24;
@@ -87,7 +87,8 @@ static void convolve2(void) {
   }
 }
 
-// The largest of four neighbours, per channel. The output has rows of `pitch` pixels and starts at `to`.
+// Applies 2x2 max pooling to each channel. The output starts at `to` and has rows of `pitch`
+// pixels.
 static inline void pool(const u8 *from, u32 side, u32 channels, u8 *to, u32 pitch) {
   for (u32 y = 0; y < side / 2; y++) {
     for (u32 x = 0; x < side / 2; x++) {

@@ -1,4 +1,4 @@
-// Some rows of an int8 matrix product: c[rows][columns] = a[rows][inner] b[inner][columns].
+// Computes some rows of an int8 matrix product: c[rows][columns] = a[rows][inner] b[inner][columns].
 // Chunk: u32 rows, inner, columns, zero; i8 a, row by row; i8 b, row by row. Output: i32 c, row by row.
 // The result is exact for inner <= 2^17, so the orchestrator can check it by Freivalds' method without
 // computing it again.
@@ -9,8 +9,8 @@ typedef i32 i32x4 __attribute__((vector_size(16)));
 
 enum { LIMIT = 1 << 16, COLUMNS = 4 };
 
-// Four scalar products of one row with four neighbouring columns, which share the loads of the row. The lanes
-// wrap around, so their order does not matter.
+// Computes the dot products of one row with four adjacent columns, loading the row only once.
+// Integer lanes wrap around, so the order of summation does not affect the result.
 static inline void multiply(const i16x8 *row, const i16x8 *columns, u32 vectors, i32 *to, u32 count) {
   i32x4 sum[COLUMNS] = {0};
   for (u32 k = 0; k < vectors; k++) {
@@ -28,7 +28,8 @@ u64 SHARDY_EXPORT(shardy_run)(const u32 *in, u32 size) {
   if (bytes > 1u << 30) __builtin_trap();
   const i8 *a = (const i8 *)(in + 4), *b = a + rows * inner;
 
-  // Columns of b become rows of 16-bit numbers, padded to whole vectors, and their number to a multiple of four.
+  // Transpose b into 16-bit values. Each column is padded to whole vectors, and the number of
+  // columns to a multiple of four.
   u32 vectors = (inner + 7) / 8, padded = vectors * 8, wide = (columns + COLUMNS - 1) / COLUMNS * COLUMNS;
   if ((u64)padded * wide > 1u << 29) __builtin_trap();
   i16 *turned = shardy_take(padded * wide * 2), *row = shardy_take(padded * 2);

@@ -2,7 +2,7 @@
 // Chunk: u64 low, u64 high. Output: u64 primes, u64 twin pairs inside the range, u64 last prime, u64 sum mod 2^64.
 #include "shardy.h"
 
-enum { SEGMENT = 65536, SMALL_PRIMES = 6542 }; // primes below 65536
+enum { SEGMENT = 65536, SMALL_PRIMES = 6542 }; // There are 6542 primes below 65536.
 
 static u8 composite[SEGMENT];
 static u32 small[SMALL_PRIMES];

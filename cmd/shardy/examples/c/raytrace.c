@@ -1,11 +1,11 @@
-// Path tracer: one tile of a picture of six spheres on a chequered floor under a lamp.
+// A path tracer. It renders one tile of an image of spheres on a chequered floor under a lamp.
 // Chunk: Tile. Output: tile_width * tile_height pixels of three bytes (red, green, blue), row by row.
 #include "shardy.h"
 
 typedef struct {
-  u32 width, height;                      // of the picture, in pixels
-  u32 left, top, tile_width, tile_height; // of the tile
-  u32 samples, bounces;                   // per pixel, per sample
+  u32 width, height;                      // image size in pixels
+  u32 left, top, tile_width, tile_height; // tile position and size in pixels
+  u32 samples, bounces;                   // samples per pixel, bounces per sample
   u64 seed;
 } Tile;
 
@@ -17,8 +17,8 @@ typedef struct {
   Vec centre;
   f32 radius;
   Vec colour;
-  f32 mirror; // share of the light that is reflected
-  f32 glow;   // light of its own
+  f32 mirror; // fraction of the light that is reflected
+  f32 glow;   // emitted light
 } Sphere;
 
 enum { FLOOR = 0, SPHERES = 7 };
@@ -60,8 +60,9 @@ static void seed_pixel(u64 seed, u32 x, u32 y) {
   next();
 }
 
-// The nearest sphere that the ray hits, or -1. The distance term is taken in double precision: the floor's
-// radius would cost it all its digits.
+// Returns the index of the nearest sphere that the ray hits, or -1. The distance term is computed
+// in double precision, because the floor's large radius would cancel all significant digits in
+// single precision.
 static i32 nearest(Vec from, Vec along, f32 *distance) {
   i32 found = -1;
   *distance = 1e9f;
@@ -98,7 +99,7 @@ static Vec scatter(Vec normal) {
     point = vec(2 * uniform() - 1, 2 * uniform() - 1, 2 * uniform() - 1);
   } while (dot(point, point) > 1 || dot(point, point) < 1e-4f);
   Vec along = unit(add(normal, unit(point)));
-  return dot(along, along) > 0.5f ? along : normal; // the sum may vanish
+  return dot(along, along) > 0.5f ? along : normal; // The sum may be the zero vector.
 }
 
 static Vec trace(Vec from, Vec along, u32 bounces) {
@@ -120,7 +121,7 @@ static Vec trace(Vec from, Vec along, u32 bounces) {
   return light;
 }
 
-// Compresses the lights and applies a gamma of 2.
+// Compresses highlights and applies a gamma of 2.
 static u8 tone(f32 light) {
   f32 g = __builtin_sqrtf(light / (1 + light * 0.35f));
   if (!(g < 1)) g = 1;

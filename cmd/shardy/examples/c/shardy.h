@@ -1,8 +1,12 @@
-// Shardy job interface, version 1. A job is one WebAssembly module without imports and with one memory of fixed
-// size. For every chunk the host makes a fresh instance, asks shardy_alloc for room, copies the chunk there and
-// calls shardy_run(chunk, length). The answer names the output: address in the upper 32 bits, length in the
-// lower. A trap is a deterministic failure of the job. There is no clock, no randomness and no libc: whatever
-// is needed is computed from the chunk with + - * / and square roots, so all machines agree bit for bit.
+// Shardy job interface, version 1.
+//
+// A job is a WebAssembly module with no imports and one memory of fixed size. For each chunk, the
+// host creates a fresh instance, allocates a buffer with shardy_alloc, copies the chunk into it and
+// calls shardy_run(chunk, length). The return value locates the output: its address is in the upper
+// 32 bits and its length in the lower 32 bits. A trap is a deterministic failure of the job.
+//
+// There is no clock, no source of randomness and no libc. Everything is computed from the chunk
+// with + - * / and square roots, so all machines produce identical bits.
 #ifndef SHARDY_H
 #define SHARDY_H
 typedef unsigned char u8;   typedef signed char i8;   typedef unsigned short u16;     typedef short i16;
@@ -12,7 +16,9 @@ typedef float f32;          typedef double f64;
 
 extern u8 __heap_base;
 static u32 shardy_top;
-static inline void *shardy_take(u32 size) { // zeroed, 64-byte aligned, never freed: the instance is short-lived
+// The memory is zeroed and 64-byte aligned. It is never freed, because the instance handles only
+// one chunk.
+static inline void *shardy_take(u32 size) {
   u64 start = ((shardy_top ? shardy_top : (u32)&__heap_base) + 63u) & ~63u;
   if (start + size > (u64)__builtin_wasm_memory_size(0) << 16) __builtin_trap();
   shardy_top = (u32)(start + size);
@@ -26,7 +32,7 @@ static inline f32 f32_from(u32 u) { f32 x; __builtin_memcpy(&x, &u, 4); return x
 static inline u64 f64_bits(f64 x) { u64 u; __builtin_memcpy(&u, &x, 8); return u; }
 static inline f64 f64_from(u64 u) { f64 x; __builtin_memcpy(&x, &u, 8); return x; }
 
-static inline f32 shardy_expf(f32 x) { // 2^k e^r, the power of e by a polynomial in double precision
+static inline f32 shardy_expf(f32 x) { // Computes 2^k * e^r, with e^r from a polynomial in double precision.
   if (x != x) return x;
   if (x > 88.72283f) return f32_from(0x7f800000u);
   if (x < -103.97f) return 0;

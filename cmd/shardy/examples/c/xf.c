@@ -1,5 +1,5 @@
 // One pre-norm transformer block with causal attention in single precision. Every sum runs in a fixed order and
-// vector lanes hold independent results, so SIMD changes speed, not bits.
+// vector lanes hold independent results, so SIMD does not affect the output.
 // Chunk: u32 tokens, width, heads, hidden; f32 x[tokens][width], qkv[width][3 width], merge[width][width],
 // up[width][hidden], down[hidden][width]. Output: f32 y[tokens][width].
 #include "shardy.h"

@@ -10,10 +10,10 @@ import (
 	"golang.org/x/image/draw"
 )
 
-// Page is a picture whose parts can be cut out.
+// Page is an image from which regions can be extracted.
 type Page struct{ *image.RGBA }
 
-// NewPage takes any picture; what can be seen through is white paper.
+// NewPage converts an image to a Page. Transparent areas become white.
 func NewPage(picture image.Image) Page {
 	page := image.NewRGBA(image.Rect(0, 0, picture.Bounds().Dx(), picture.Bounds().Dy()))
 	draw.Draw(page, page.Bounds(), image.NewUniform(color.White), image.Point{}, draw.Src)
@@ -21,20 +21,22 @@ func NewPage(picture image.Image) Page {
 	return Page{page}
 }
 
-// Whole is the box around everything.
+// Whole returns the box that covers the whole page.
 func (p Page) Whole() Box {
 	return Box{Along: Point{float64(p.Rect.Dx()), 0}, Down: Point{0, float64(p.Rect.Dy())}}
 }
 
-// one is a pixel's side, as the steps over a page are counted: so all machines see the same.
+// fixedOne is one pixel in the 16.16 fixed-point coordinates that sampling uses, so that all
+// machines compute the same result.
 const one = 1 << 16
 
 func whole(p Point, by float64) (x, y int) {
 	return int(math.Round(p.X / by * one)), int(math.Round(p.Y / by * one))
 }
 
-// Cut brings a part of a page to a width and height, and lays it into the upper left corner of a picture of a size: its pixels as the
-// networks want them, blue, green and red one after the other. What is beside the part is of one grey.
+// Cut resamples the region b to width x height pixels and places it in the top left corner of an
+// image of the given size. The rest of the image is filled with grey. The result has the layout
+// that the networks expect: a blue, a green and a red plane.
 func (p Page) Cut(b Box, width, height int, size image.Point, grey byte) []byte {
 	area := size.X * size.Y
 	out := make([]byte, 3*area)
@@ -43,7 +45,7 @@ func (p Page) Cut(b Box, width, height int, size image.Point, grey byte) []byte 
 	}
 	across, down := samplesFor(b.Along, width), samplesFor(b.Down, height)
 	x0, y0 := whole(b.Corner, 1)
-	ax, ay := whole(b.Along, float64(2*width*across)) // half a sample
+	ax, ay := whole(b.Along, float64(2*width*across)) // half the distance between samples
 	dx, dy := whole(b.Down, float64(2*height*down))
 	n := across * down
 	for v := range height {
@@ -62,12 +64,14 @@ func (p Page) Cut(b Box, width, height int, size image.Point, grey byte) []byte 
 	return out
 }
 
-// samplesFor is how many places are looked at for a pixel in one direction, when a part becomes smaller.
+// samplesFor returns the number of samples per output pixel along one side, which exceeds 1 when
+// the region is scaled down.
 func samplesFor(side Point, pixels int) int {
 	return min(max(int(math.Ceil(side.length()/float64(pixels)-0.01)), 1), 16)
 }
 
-// add adds the colours between four pixels, times 65536. Beyond the page there is white.
+// addSample adds the bilinearly interpolated colour at the fixed-point position (x, y), multiplied
+// by 65536, to sum. Pixels outside the page are white.
 func (p Page) add(sum *[3]int, x, y int) {
 	u, v := x>>16, y>>16
 	fx, fy := x>>8&255, y>>8&255
@@ -86,14 +90,14 @@ func (p Page) add(sum *[3]int, x, y int) {
 	}
 }
 
-// Reverse turns a picture that Cut made upside down.
+// Reverse rotates an image from Cut by 180 degrees, in place.
 func Reverse(pixels []byte) {
 	for color := range slices.Chunk(pixels, len(pixels)/3) {
 		slices.Reverse(color)
 	}
 }
 
-// Widened lays a picture that Cut made, of some width, to the left of one of another size.
+// Widened pads an image from Cut, which has the given width, with grey on the right to reach size.
 func Widened(pixels []byte, width int, size image.Point, grey byte) []byte {
 	out := make([]byte, 0, 3*size.X*size.Y)
 	for line := range slices.Chunk(pixels, width) {

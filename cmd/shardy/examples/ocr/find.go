@@ -3,14 +3,18 @@ package ocr
 import "slices"
 
 const (
-	likely    = 0.3  // that a pixel is text, as the finder says
-	certain   = 0.6  // that a line is one: the mean of its pixels
-	grown     = 1.5  // the finder marks the middle of a line: how much its box grows, as area by circumference
-	leastSide = 3    // pixels of a line's height
-	mostLines = 1000 // on a page
+	likely  = 0.3 // probability above which a pixel counts as text
+	certain = 0.6 // minimum mean probability of a line's pixels
+	// The detection network marks only the core of a line, so its box is expanded by expansion *
+	// area / perimeter on each side.
+	grown     = 1.5
+	leastSide = 3    // minimum side of a line's box, in pixels
+	mostLines = 1000 // per page
 )
 
-// Find returns the lines on a page. The finder says for each pixel how likely it is text; its picture is scale times as large as the page.
+// Find returns the boxes of the text lines on a page. The text argument is the detection network's
+// output: for each pixel, the probability that it is text. The network's image is scale times the
+// size of the page.
 func Find(text []float32, width, height int, scale float64) []Box {
 	seen := make([]bool, len(text))
 	var found []Box
@@ -31,7 +35,8 @@ func Find(text []float32, width, height int, scale float64) []Box {
 
 type pixel struct{ x, y int }
 
-// spot walks over all likely pixels that touch each other, and returns the first and last one of each line of them.
+// component flood-fills the connected text pixels that include start. It returns the first and last
+// pixel of each row, and the mean probability.
 func spot(text []float32, seen []bool, start, width, height int) (outline []pixel, mean float64) {
 	type ends struct{ first, last int }
 	lines := map[int]ends{}
@@ -69,7 +74,7 @@ func spot(text []float32, seen []bool, start, width, height int) (outline []pixe
 	return slices.Compact(outline), sum / float64(n)
 }
 
-// hull leaves the corners of a shape, of points in order (Andrew's monotone chain).
+// hull returns the convex hull of sorted points, using Andrew's monotone chain algorithm.
 func hull(points []pixel) []pixel {
 	half := func(points []pixel) (out []pixel) {
 		for _, p := range points {
@@ -92,8 +97,8 @@ func hull(points []pixel) []pixel {
 	return append(half(points), half(back)...)
 }
 
-// around is the smallest rectangle around a shape: one of its sides lies on a side of the shape. Up to the last step it counts in
-// whole numbers.
+// minAreaRect returns the smallest rectangle that encloses a convex shape. One of its sides lies on
+// an edge of the shape. All but the last step use integer arithmetic.
 func around(shape []pixel) (b Box, ok bool) {
 	least := 0.0
 	for i, p := range shape {
@@ -126,7 +131,8 @@ func (b Box) grown() Box {
 	return Box{b.Corner.plus(right.plus(down).times(-1)), b.Along.plus(right.times(2)), b.Down.plus(down.times(2))}
 }
 
-// upright begins where a reader would: lines run to the right, and high ones, which are turned, down.
+// upright orients a box in reading direction: left to right, or top to bottom for a tall box, which
+// is taken to be rotated text.
 func upright(b Box) Box {
 	for range 3 {
 		if b.Along.X > 0 && b.Along.X >= max(b.Along.Y, -b.Along.Y) {

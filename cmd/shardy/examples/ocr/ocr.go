@@ -1,13 +1,16 @@
-// Package ocr is what reads the text of a page around three neural networks of PaddleOCR: one finds the lines, one tells which are
-// upside down, one reads them. The networks run elsewhere; here are the steps between them, in whole numbers and in arithmetic that
-// every machine rounds alike, so that the same page gives the same text everywhere.
+// Package ocr implements the steps around three PaddleOCR networks that together read the text of a
+// page. The first network detects lines, the second detects which are upside down, and the third
+// recognises the characters. The networks run elsewhere. This package uses only integer arithmetic
+// and floating-point operations that round identically on every machine, so a page yields the same
+// text everywhere.
 //
-// Limits: lines are straight, though they may be turned; rows are read across the whole page, columns of a newspaper too.
+// Lines must be straight, although they may be rotated. Rows are read across the whole page, even
+// if it has several columns.
 package ocr
 
 import "math"
 
-// Point is a place on a page, in its pixels, or a way from one place to another.
+// Point is a position or a vector on a page, in pixels.
 type Point struct{ X, Y float64 }
 
 func (p Point) plus(q Point) Point { return Point{p.X + q.X, p.Y + q.Y} }
@@ -16,13 +19,13 @@ func (p Point) times(f float64) Point { return Point{float64(p.X * f), float64(p
 
 func (p Point) length() float64 { return math.Sqrt(float64(p.X*p.X) + float64(p.Y*p.Y)) }
 
-// Box is a rectangle on a page, as its text is read.
+// Box is a rectangle on a page, oriented in the reading direction of its text.
 type Box struct {
-	Corner      Point // where the first letter begins, above it
-	Along, Down Point // from there to the end of the line, and to below it
+	Corner      Point // top left corner, relative to the text
+	Along, Down Point // vectors from Corner to the end of the line and to its bottom
 }
 
-// Corners are those of the box, as one walks around it.
+// Corners returns the box's corners in order around its perimeter.
 func (b Box) Corners() [4]Point {
 	end := b.Corner.plus(b.Along)
 	return [4]Point{b.Corner, end, end.plus(b.Down), b.Corner.plus(b.Down)}
@@ -30,16 +33,17 @@ func (b Box) Corners() [4]Point {
 
 func (b Box) middle() Point { return b.Corner.plus(b.Along.plus(b.Down).times(0.5)) }
 
-// turned reads the same rectangle a quarter to the right.
+// turned returns the same rectangle with its reading direction rotated 90 degrees clockwise.
 func (b Box) turned() Box {
 	return Box{b.Corner.plus(b.Along), b.Down, b.Along.times(-1)}
 }
 
-// Reversed is for a line that is upside down.
+// Reversed returns the same rectangle with its reading direction rotated 180 degrees, for a line
+// that is upside down.
 func (b Box) Reversed() Box { return b.turned().turned() }
 
-// scaled is the box on a picture of another size.
+// scaled returns the box with all coordinates multiplied by f.
 func (b Box) scaled(f float64) Box { return Box{b.Corner.times(f), b.Along.times(f), b.Down.times(f)} }
 
-// Ratio is how much longer than high the box is.
+// Ratio returns the box's length divided by its height.
 func (b Box) Ratio() float64 { return b.Along.length() / b.Down.length() }

@@ -11,7 +11,8 @@ import (
 	"testing"
 )
 
-// drawn is what a finder would say of a bar around a place, turned by some degrees.
+// textMap returns the detection network's output for a bar centred at (x, y) and rotated by
+// degrees.
 func drawn(width, height int, x, y, long, high, degrees float64) []float32 {
 	text := make([]float32, width*height)
 	sin, cos := math.Sincos(degrees * math.Pi / 180)
@@ -24,7 +25,7 @@ func drawn(width, height int, x, y, long, high, degrees float64) []float32 {
 	return text
 }
 
-// A line is found where it is, whichever way it runs, and its letters begin at its left, or above where it runs down.
+// TestFind checks the position, size and reading direction of a line at various angles.
 func TestFind(t *testing.T) {
 	for _, degrees := range []float64{0, 1, 7, -7, 30, -40, 90, 80, -80} {
 		found := Find(drawn(300, 200, 150, 100, 120, 12, degrees), 300, 200, 0.5)
@@ -36,7 +37,7 @@ func TestFind(t *testing.T) {
 		if m := b.middle(); math.Abs(m.X-300) > 3 || math.Abs(m.Y-200) > 3 {
 			t.Errorf("%g degrees: the middle is %v", degrees, m)
 		}
-		by := 120 * 12 * grown / (2 * (120 + 12)) // on all sides
+		by := 120 * 12 * grown / (2 * (120 + 12)) // margin on each side
 		if long, high := b.Along.length(), b.Down.length(); math.Abs(long-2*(120+2*by)) > 6 || math.Abs(high-2*(12+2*by)) > 6 {
 			t.Errorf("%g degrees: %g x %g", degrees, long, high)
 		}
@@ -45,23 +46,24 @@ func TestFind(t *testing.T) {
 			want += 180
 		}
 		if got := math.Atan2(b.Along.Y, b.Along.X) * 180 / math.Pi; math.Abs(got-want) > 2 {
-			t.Errorf("%g degrees: it runs at %g", degrees, got)
+			t.Errorf("%g degrees: the box has an angle of %g", degrees, got)
 		}
 		if b.Along.X*b.Down.Y-b.Along.Y*b.Down.X < 0 {
-			t.Errorf("%g degrees: it is mirrored", degrees)
+			t.Errorf("%g degrees: the box is mirrored", degrees)
 		}
 	}
 	if found := Find(make([]float32, 100), 10, 10, 1); len(found) > 0 {
-		t.Errorf("an empty page has %v", found)
+		t.Errorf("Find on an empty page = %v, want no lines", found)
 	}
 	speck := make([]float32, 100)
 	speck[55] = 1
 	if found := Find(speck, 10, 10, 1); len(found) > 0 {
-		t.Errorf("a speck is %v", found)
+		t.Errorf("Find on a single pixel = %v, want no lines", found)
 	}
 }
 
-// A part of a page comes out as it is read, in blue, green and red, and what is beyond the page is white.
+// TestCut checks that a region is extracted in reading direction as blue, green and red planes, and
+// that pixels outside the page are white.
 func TestCut(t *testing.T) {
 	picture := image.NewRGBA(image.Rect(0, 0, 4, 2))
 	for i := range 8 {
@@ -81,13 +83,13 @@ func TestCut(t *testing.T) {
 	} {
 		got := page.Cut(c.box, c.size.X, c.size.Y, c.size, 0)
 		if red := got[2*len(c.red):]; !slices.Equal(red, c.red) {
-			t.Errorf("%s: %v, not %v", what, red, c.red)
+			t.Errorf("%s: red plane = %v, want %v", what, red, c.red)
 		}
 	}
 	cut := page.Cut(page.Whole(), 4, 2, image.Pt(4, 2), 0)
 	Reverse(cut)
 	if !slices.Equal(cut, page.Cut(page.Whole().Reversed(), 4, 2, image.Pt(4, 2), 0)) {
-		t.Error("a reversed picture is another than that of the reversed line")
+		t.Error("Reverse of the image differs from Cut of the reversed box")
 	}
 	wide := Widened(cut, 4, image.Pt(5, 2), 9)
 	if len(wide) != 30 || wide[4] != 9 || wide[5] != cut[4] {
@@ -120,7 +122,7 @@ func TestOnlyLockedNetworks(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(folder, Finder), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Verify(folder); err == nil || !strings.Contains(err.Error(), "damaged, or of another version") {
+	if _, err := Verify(folder); err == nil || !strings.Contains(err.Error(), "damaged or from another version") {
 		t.Error(err)
 	}
 }

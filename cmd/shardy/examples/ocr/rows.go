@@ -6,15 +6,14 @@ import (
 	"slices"
 )
 
-// Line is what was read in a box.
+// Line is the text that was recognised in a box.
 type Line struct {
 	Box
 	Text  string
-	Score float32 // mean of the letters, up to 1
+	Score float32 // mean confidence of the characters, at most 1
 }
 
-// Rows puts lines into the order in which they are read: from the top down, and from the left to the right where they stand side by
-// side.
+// Rows groups lines into rows in reading order: top to bottom, and left to right within a row.
 func Rows(lines []Line) (rows [][]Line) {
 	lines = slices.Clone(lines)
 	slices.SortStableFunc(lines, func(a, b Line) int { return cmp.Compare(a.middle().Y, b.middle().Y) })
@@ -34,7 +33,8 @@ func Rows(lines []Line) (rows [][]Line) {
 	return rows
 }
 
-// high is how far the letters reach from top to bottom, or the line where it is turned.
+// height returns the vertical extent of the characters or, for a line that runs vertically, of the
+// whole line.
 func (b Box) high() float64 {
 	if math.Abs(b.Along.X) < math.Abs(b.Along.Y) {
 		return math.Abs(b.Along.Y)

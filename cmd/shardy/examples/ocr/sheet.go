@@ -11,7 +11,7 @@ import (
 	"golang.org/x/image/math/fixed"
 )
 
-// Sheet is what stands on the page that the example brings along, line by line.
+// Sheet holds the lines of text on the example's sample page.
 var Sheet = []string{
 	"How a machine reads a page",
 	"A page is a grid of dots. One network finds where the",
@@ -22,7 +22,7 @@ var Sheet = []string{
 	"Table 4: 1,250 pages, 38.5 seconds, 100 % verified",
 }
 
-// DrawSheet prints the page. One line stands on its head, as the text says.
+// DrawSheet renders the sample page. One line is upside down, to exercise the orientation network.
 func DrawSheet() (image.Image, error) {
 	letters, err := opentype.Parse(goregular.TTF)
 	if err != nil {
@@ -42,7 +42,7 @@ func DrawSheet() (image.Image, error) {
 		pen := font.Drawer{Dst: sheet, Src: image.NewUniform(color.RGBA{40, 40, 60, 255}), Face: face, Dot: fixed.P(90, 110+72*i)}
 		pen.DrawString(text)
 	}
-	line := image.Rect(80, 280, 900, 340) // the fourth
+	line := image.Rect(80, 280, 900, 340) // Rotate the fourth line by 180 degrees.
 	for y := line.Min.Y; y < (line.Min.Y+line.Max.Y)/2; y++ {
 		for x := line.Min.X; x < line.Max.X; x++ {
 			u, v := line.Min.X+line.Max.X-1-x, line.Min.Y+line.Max.Y-1-y

@@ -1,19 +1,20 @@
-// A job in ten minutes: the mean and the largest byte of every block of a chunk.
-// Chunk: Header, then bytes. Output: one Block per `block` bytes, the last one may be shorter.
+// A starting point for your own module. It computes the mean and the largest byte of each block.
+// Chunk: a Header, followed by the bytes.
+// Output: one Block for every `block` bytes. The last block may be shorter.
 #include "shardy.h"
 
 typedef struct {
-  u32 block; // bytes
+  u32 block; // block size in bytes
   u32 zero;
 } Header;
 
 typedef struct {
-  u32 mean; // in 1/65536
+  u32 mean; // in units of 1/65536
   u32 largest;
 } Block;
 
 u64 SHARDY_EXPORT(shardy_run)(const Header *in, u32 size) {
-  if (size < sizeof(Header) || in->block == 0) __builtin_trap(); // check everything: the chunk is all you know
+  if (size < sizeof(Header) || in->block == 0) __builtin_trap(); // Always validate the chunk.
   const u8 *bytes = (const u8 *)(in + 1);
   u32 left = size - sizeof(Header), blocks = left / in->block + (left % in->block != 0);
   Block *out = shardy_take(blocks * sizeof(Block));

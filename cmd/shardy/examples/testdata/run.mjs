@@ -1,5 +1,7 @@
-// Runs a metered module on a chunk in V8, as a browser would: node run.mjs MODULE CHUNK FUEL. Prints the SHA-256 of the
-// output and the fuel used, after the first call and after enough of them for the optimising compiler.
+// Usage: node run.mjs MODULE CHUNK FUEL
+//
+// Runs a metered module on a chunk in V8, as a browser would. Prints the SHA-256 of the output and
+// the fuel used twice: after the first call, and after enough calls to trigger the optimising compiler.
 import { createHash } from "node:crypto";
 import { readFileSync } from "node:fs";
 

@@ -1,7 +1,7 @@
 // Trains the network of cnn8.c on Fashion-MNIST in single precision, then quantises it to eight bits: activations to
 // u8 by their largest value over 500 training images, weights to i8 per layer, biases to i32.
 //
-//   clang-19 -O3 -o train train.c -lm && ./train 5        # epochs; writes model.bin to the current folder
+//   clang-19 -O3 -o train train.c -lm && ./train 5        # epochs; writes model.bin to the current directory
 //
 // Reads the unpacked files train-images, train-labels, t10k-images and t10k-labels (IDX format, Debian package
 // dataset-fashion-mnist). It runs on the host and uses the host's expf, so another machine may train a slightly
@@ -20,7 +20,7 @@ enum {
   ARRAYS = 6,
 };
 
-// Parameters, and for each its gradient and momentum.
+// The parameters, each with a gradient and a momentum.
 static float weights1[9 * CHANNELS1], bias1[CHANNELS1];
 static float weights2[9 * CHANNELS1 * CHANNELS2], bias2[CHANNELS2];
 static float weights3[CLASSES * FEATURES], bias3[CLASSES];
@@ -30,7 +30,7 @@ static const int length[ARRAYS] = {9 * CHANNELS1, CHANNELS1, 9 * CHANNELS1 * CHA
                                    CLASSES * FEATURES, CLASSES};
 static float *gradient[ARRAYS], *momentum[ARRAYS];
 
-// Activations of the last image, and which of four values each pool took.
+// The activations of the latest image, and the index that each max pool selected.
 static float image[(SIDE1 + 2) * (SIDE1 + 2)];
 static float conv1[SIDE1 * SIDE1 * CHANNELS1], pool1[(SIDE2 + 2) * (SIDE2 + 2) * CHANNELS1];
 static float conv2[SIDE2 * SIDE2 * CHANNELS2], pool2[FEATURES];
@@ -95,7 +95,8 @@ static void forward(const unsigned char *pixels, float *scores) {
   }
 }
 
-// Adds the gradients of one image, given the derivative of the loss by the scores.
+// Accumulates the gradients of one image, given the derivative of the loss with respect to the
+// scores.
 static void backward(const float *by_scores) {
   static float by_pool2[FEATURES], by_conv2[SIDE2 * SIDE2 * CHANNELS2], by_pool1[(SIDE2 + 2) * (SIDE2 + 2) * CHANNELS1];
   memset(by_pool2, 0, sizeof by_pool2);
@@ -182,7 +183,7 @@ static double accuracy(const unsigned char *images, const unsigned char *labels)
   return right / (double)TESTS;
 }
 
-// About normally distributed: the sum of twelve uniform numbers less six.
+// Returns an approximately normal value: the sum of twelve uniform values minus six.
 static float normal(void) {
   float sum = -6;
   for (int i = 0; i < 12; i++) sum += (float)rand() / (float)RAND_MAX;
@@ -204,7 +205,8 @@ static float largest(const float *values, int count, float so_far) {
   return so_far;
 }
 
-// Writes the model in the form that cnn8.c reads. A number is its integer times the scale of its layer.
+// Writes the model in the format that cnn8.c reads. A value equals its stored integer times the
+// scale of its layer.
 static int write_model(const unsigned char *images) {
   float most[2] = {0, 0}, in_scale = 1 / 255.0f;
   for (int i = 0; i < CALIBRATION; i++) {
@@ -244,7 +246,7 @@ int main(int argc, char **argv) {
   initialise();
   for (int e = 0; e < epochs; e++, rate *= 0.6f) {
     double loss = epoch(images, labels, rate);
-    printf("epoch %d: loss %.4f, %.2f %% of the test images right\n", e, loss, 100 * accuracy(test_images, test_labels));
+    printf("epoch %d: loss %.4f, %.2f %% of the test images correct\n", e, loss, 100 * accuracy(test_images, test_labels));
   }
   return write_model(images);
 }

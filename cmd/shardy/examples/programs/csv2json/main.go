@@ -1,4 +1,5 @@
-// Command csv2json turns a table into a line of JSON for each record. Built for WASI it is a job:
+// Command csv2json converts a CSV table to JSON, one line per record. To run it as a job, build it
+// for WASI:
 //
 //	GOOS=wasip1 GOARCH=wasm go build -o csv2json.wasm main.go
 //	shardy run csv2json.wasm --input input.csv --split csv

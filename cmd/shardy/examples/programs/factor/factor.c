@@ -1,4 +1,5 @@
-// Prints the prime factors of the numbers that it reads, one a line, as factor(1) does. Built with wasi-libc it is a job:
+// Reads one number per line and prints its prime factors, like factor(1). To run it as a job,
+// build it with wasi-libc:
 //
 //   clang-19 --target=wasm32-wasi --sysroot=/usr -O2 -s -o factor.wasm factor.c
 //   shardy run factor.wasm --input input.txt --split lines
@@ -13,7 +14,7 @@ int main(void) {
     errno = 0;
     uint64_t n = strtoull(line, &end, 10);
     if (end == line || errno || (*end != '\n' && *end != '\r' && *end)) {
-      fprintf(stderr, "factor: this is no number of 64 bits: %s", line);
+      fprintf(stderr, "factor: not a 64-bit number: %s", line);
       return 1;
     }
     printf("%" PRIu64 ":", n);

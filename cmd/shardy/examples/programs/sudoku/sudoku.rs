@@ -1,7 +1,7 @@
-// Solves a sudoku a line: 81 digits, 0 or a dot where one is missing.
+// Solves one sudoku per line. A line has 81 digits, with 0 or a dot for an empty cell.
 use std::io::{self, BufRead, Write};
 
-/// Bits of the digits that may stand at a place.
+/// Returns a bit mask of the digits that are allowed in a cell.
 fn free(grid: &[u8], at: usize) -> u16 {
     let (row, column) = (at / 9, at % 9);
     let mut free = 0b11_1111_1110;
@@ -14,7 +14,7 @@ fn free(grid: &[u8], at: usize) -> u16 {
     free
 }
 
-/// Fills the place with the fewest choices, and then the rest.
+/// Solves the grid by backtracking, starting at the cell with the fewest candidates.
 fn solve(grid: &mut [u8]) -> bool {
     let open = (0..81).filter(|&at| grid[at] == 0).min_by_key(|&at| free(grid, at).count_ones());
     let at = match open {
