@@ -17,7 +17,7 @@ import (
 
 // buildArgs holds the arguments of build.sh for each module: the memory size in bytes and extra
 // compiler flags.
-var recipes = map[string][]string{
+var buildArgs = map[string][]string{
 	"raytrace": {"16777216"},
 	"cnn8":     {"16777216", "-msimd128"},
 	"primes":   {"1048576"},
@@ -28,7 +28,7 @@ var recipes = map[string][]string{
 
 // build compiles a source file and returns the module. It skips the test if the compiler is
 // missing.
-func build(t *testing.T, source string, recipe []string) []byte {
+func build(t *testing.T, source string, extraArgs []string) []byte {
 	t.Helper()
 	for _, tool := range []string{"clang-19", "wasm-ld-19"} {
 		if _, err := exec.LookPath(tool); err != nil {
@@ -36,7 +36,7 @@ func build(t *testing.T, source string, recipe []string) []byte {
 		}
 	}
 	out := filepath.Join(t.TempDir(), "out.wasm")
-	args := append([]string{recipe[0], source, out}, recipe[1:]...)
+	args := append([]string{extraArgs[0], source, out}, extraArgs[1:]...)
 	if text, err := exec.CommandContext(t.Context(), "./build.sh", args...).CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, text)
 	}
@@ -53,11 +53,11 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 	var lines []string
 	for _, name := range Names() {
 		t.Run(name, func(t *testing.T) {
-			want, err := locked(moduleLock, name)
+			want, err := lockedHash(moduleLock, name)
 			if !*rewrite && (err != nil || sha256.Sum256(Module(name)) != want) {
 				t.Errorf("%v: module is %x, lock says %x", err, sha256.Sum256(Module(name)), want)
 			}
-			b := build(t, "c/"+name+".c", recipes[name])
+			b := build(t, "c/"+name+".c", buildArgs[name])
 			if *rewrite {
 				lines = append(lines, fmt.Sprintf("%x  %s\n", sha256.Sum256(b), name))
 				if err := os.WriteFile("wasm/"+name+".wasm", b, 0o644); err != nil {

@@ -33,13 +33,13 @@ func TestEnginesAgree(t *testing.T) {
 			if err != nil || r.Status != sandbox.OK {
 				t.Fatalf("%v: %s", err, r.Status)
 			}
-			inV8(t, code, chunk, p.Fuel(), r)
+			checkInV8(t, code, chunk, p.Fuel(), r)
 		})
 	}
 }
 
 // checkInV8 runs a metered module in V8 and compares the result with r, the sandbox's result.
-func inV8(t *testing.T, code, chunk []byte, fuel uint64, r sandbox.Result) {
+func checkInV8(t *testing.T, code, chunk []byte, fuel uint64, r sandbox.Result) {
 	t.Helper()
 	node, err := exec.LookPath("node")
 	if err != nil {

@@ -97,7 +97,7 @@ func New(module string, quick bool) Program {
 
 // Reference returns the committed SHA-256 of the assembled output of New(module, quick).
 func Reference(module string, quick bool) ([32]byte, error) {
-	return locked(outputLock, outputKey(module, quick))
+	return lockedHash(outputLock, outputKey(module, quick))
 }
 
 func outputKey(module string, quick bool) string {
@@ -109,7 +109,7 @@ func outputKey(module string, quick bool) string {
 }
 
 // lockedHash returns the hash for name from a lock file in the format of sha256sum.
-func locked(lock, name string) (sum [32]byte, err error) {
+func lockedHash(lock, name string) (sum [32]byte, err error) {
 	for line := range strings.Lines(lock) {
 		digits, key, _ := strings.Cut(strings.TrimSpace(line), "  ")
 		if key != name {

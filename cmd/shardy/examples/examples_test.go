@@ -11,7 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
-func TestProgramsAreWhole(t *testing.T) {
+func TestProgramsAreConsistent(t *testing.T) {
 	for _, name := range Names() {
 		for _, quick := range []bool{true, false} {
 			p := New(name, quick)
@@ -55,7 +55,7 @@ func TestProgramsAreWhole(t *testing.T) {
 
 // TestPictureAssemblesTiles checks that every pixel comes from its own tile, including the smaller
 // tiles at the edges.
-func TestPictureIsPutTogether(t *testing.T) {
+func TestPictureAssemblesTiles(t *testing.T) {
 	p := Picture{Width: 5, Height: 3, TileWidth: 2, TileHeight: 2, Samples: 1}
 	var outputs [][]byte
 	for i, n := range p.OutputSizes() {

@@ -32,8 +32,8 @@ func Photographs() ([]Photograph, error) {
 	}
 	all := make([]Photograph, ImageCount)
 	for i := range all {
-		picture := &image.Gray{Pix: set.images[i*pixelsPerImage:][:pixelsPerImage], Stride: 28, Rect: image.Rect(0, 0, 28, 28)}
-		all[i] = Photograph{picture, fmt.Sprintf("%04d-%s", i+1, strings.ReplaceAll(Garments[set.labels[i]], " ", "-"))}
+		img := &image.Gray{Pix: set.images[i*pixelsPerImage:][:pixelsPerImage], Stride: 28, Rect: image.Rect(0, 0, 28, 28)}
+		all[i] = Photograph{img, fmt.Sprintf("%04d-%s", i+1, strings.ReplaceAll(Garments[set.labels[i]], " ", "-"))}
 	}
 	return all, nil
 }

@@ -71,11 +71,11 @@ func TestOutputsMatchTheLock(t *testing.T) {
 			p := New(name, quick)
 			begin := time.Now()
 			assembled := compute(t, box, p)
-			story, err := p.Describe(assembled)
+			summary, err := p.Describe(assembled)
 			if err != nil {
 				t.Fatal(err)
 			}
-			t.Logf("%s: %s (%s)", outputKey(name, quick), story, time.Since(begin).Round(time.Millisecond))
+			t.Logf("%s: %s (%s)", outputKey(name, quick), summary, time.Since(begin).Round(time.Millisecond))
 			got := Digest(assembled)
 			lines = append(lines, fmt.Sprintf("%x  %s\n", got, outputKey(name, quick)))
 			if *rewrite {

@@ -14,7 +14,7 @@ import (
 // TestSourcesProduceExpectedOutput checks that each source program produces its committed output as
 // a job, and that V8 produces the same output with the same fuel. Outside CI, it skips programs
 // whose compiler is missing.
-func TestSourcesGiveTheirOutput(t *testing.T) {
+func TestSourcesProduceExpectedOutput(t *testing.T) {
 	box := newSandbox(t)
 	for _, s := range Sources() {
 		t.Run(s.Name, func(t *testing.T) {
@@ -50,7 +50,7 @@ func TestSourcesGiveTheirOutput(t *testing.T) {
 				t.Errorf("%v: %s %s\n%s%s", err, r.Status, r.Detail, r.Output, r.Errors)
 			}
 			t.Logf("%d bytes, %d fuel", len(form.Metered), r.FuelUsed)
-			inV8(t, form.Metered, files[input], task.FuelLimit, r)
+			checkInV8(t, form.Metered, files[input], task.FuelLimit, r)
 		})
 	}
 }

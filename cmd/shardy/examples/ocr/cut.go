@@ -14,10 +14,10 @@ import (
 type Page struct{ *image.RGBA }
 
 // NewPage converts an image to a Page. Transparent areas become white.
-func NewPage(picture image.Image) Page {
-	page := image.NewRGBA(image.Rect(0, 0, picture.Bounds().Dx(), picture.Bounds().Dy()))
+func NewPage(img image.Image) Page {
+	page := image.NewRGBA(image.Rect(0, 0, img.Bounds().Dx(), img.Bounds().Dy()))
 	draw.Draw(page, page.Bounds(), image.NewUniform(color.White), image.Point{}, draw.Src)
-	draw.Draw(page, page.Bounds(), picture, picture.Bounds().Min, draw.Over)
+	draw.Draw(page, page.Bounds(), img, img.Bounds().Min, draw.Over)
 	return Page{page}
 }
 
@@ -28,10 +28,10 @@ func (p Page) Whole() Box {
 
 // fixedOne is one pixel in the 16.16 fixed-point coordinates that sampling uses, so that all
 // machines compute the same result.
-const one = 1 << 16
+const fixedOne = 1 << 16
 
-func whole(p Point, by float64) (x, y int) {
-	return int(math.Round(p.X / by * one)), int(math.Round(p.Y / by * one))
+func toFixed(p Point, by float64) (x, y int) {
+	return int(math.Round(p.X / by * fixedOne)), int(math.Round(p.Y / by * fixedOne))
 }
 
 // Cut resamples the region b to width x height pixels and places it in the top left corner of an
@@ -44,16 +44,16 @@ func (p Page) Cut(b Box, width, height int, size image.Point, grey byte) []byte 
 		out[i] = grey
 	}
 	across, down := samplesFor(b.Along, width), samplesFor(b.Down, height)
-	x0, y0 := whole(b.Corner, 1)
-	ax, ay := whole(b.Along, float64(2*width*across)) // half the distance between samples
-	dx, dy := whole(b.Down, float64(2*height*down))
+	x0, y0 := toFixed(b.Corner, 1)
+	ax, ay := toFixed(b.Along, float64(2*width*across)) // half the distance between samples
+	dx, dy := toFixed(b.Down, float64(2*height*down))
 	n := across * down
 	for v := range height {
 		for u := range width {
 			var sum [3]int
 			for j := v * down; j < (v+1)*down; j++ {
 				for i := u * across; i < (u+1)*across; i++ {
-					p.add(&sum, x0+(2*i+1)*ax+(2*j+1)*dx-one/2, y0+(2*i+1)*ay+(2*j+1)*dy-one/2)
+					p.addSample(&sum, x0+(2*i+1)*ax+(2*j+1)*dx-fixedOne/2, y0+(2*i+1)*ay+(2*j+1)*dy-fixedOne/2)
 				}
 			}
 			for c := range 3 {
@@ -72,7 +72,7 @@ func samplesFor(side Point, pixels int) int {
 
 // addSample adds the bilinearly interpolated colour at the fixed-point position (x, y), multiplied
 // by 65536, to sum. Pixels outside the page are white.
-func (p Page) add(sum *[3]int, x, y int) {
+func (p Page) addSample(sum *[3]int, x, y int) {
 	u, v := x>>16, y>>16
 	fx, fy := x>>8&255, y>>8&255
 	for i, weight := range [4]int{(256 - fx) * (256 - fy), fx * (256 - fy), (256 - fx) * fy, fx * fy} {

@@ -3,13 +3,13 @@ package ocr
 import "slices"
 
 const (
-	likely  = 0.3 // probability above which a pixel counts as text
-	certain = 0.6 // minimum mean probability of a line's pixels
+	pixelThreshold = 0.3 // probability above which a pixel counts as text
+	lineThreshold  = 0.6 // minimum mean probability of a line's pixels
 	// The detection network marks only the core of a line, so its box is expanded by expansion *
 	// area / perimeter on each side.
-	grown     = 1.5
-	leastSide = 3    // minimum side of a line's box, in pixels
-	mostLines = 1000 // per page
+	expansion = 1.5
+	minSide   = 3    // minimum side of a line's box, in pixels
+	maxLines  = 1000 // per page
 )
 
 // Find returns the boxes of the text lines on a page. The text argument is the detection network's
@@ -19,15 +19,15 @@ func Find(text []float32, width, height int, scale float64) []Box {
 	seen := make([]bool, len(text))
 	var found []Box
 	for at := range text {
-		if seen[at] || text[at] <= likely {
+		if seen[at] || text[at] <= pixelThreshold {
 			continue
 		}
-		outline, mean := spot(text, seen, at, width, height)
-		if mean < certain || len(found) == mostLines {
+		outline, mean := component(text, seen, at, width, height)
+		if mean < lineThreshold || len(found) == maxLines {
 			continue
 		}
-		if b, ok := around(hull(outline)); ok {
-			found = append(found, upright(b.grown()).scaled(1/scale))
+		if b, ok := minAreaRect(hull(outline)); ok {
+			found = append(found, upright(b.expanded()).scaled(1/scale))
 		}
 	}
 	return found
@@ -37,7 +37,7 @@ type pixel struct{ x, y int }
 
 // component flood-fills the connected text pixels that include start. It returns the first and last
 // pixel of each row, and the mean probability.
-func spot(text []float32, seen []bool, start, width, height int) (outline []pixel, mean float64) {
+func component(text []float32, seen []bool, start, width, height int) (outline []pixel, mean float64) {
 	type ends struct{ first, last int }
 	lines := map[int]ends{}
 	sum, n := 0.0, 0
@@ -55,7 +55,7 @@ func spot(text []float32, seen []bool, start, width, height int) (outline []pixe
 		lines[y] = ends{min(e.first, x), max(e.last, x)}
 		for v := max(y-1, 0); v <= min(y+1, height-1); v++ {
 			for u := max(x-1, 0); u <= min(x+1, width-1); u++ {
-				if i := v*width + u; !seen[i] && text[i] > likely {
+				if i := v*width + u; !seen[i] && text[i] > pixelThreshold {
 					seen[i] = true
 					open = append(open, i)
 				}
@@ -99,7 +99,7 @@ func hull(points []pixel) []pixel {
 
 // minAreaRect returns the smallest rectangle that encloses a convex shape. One of its sides lies on
 // an edge of the shape. All but the last step use integer arithmetic.
-func around(shape []pixel) (b Box, ok bool) {
+func minAreaRect(shape []pixel) (b Box, ok bool) {
 	least := 0.0
 	for i, p := range shape {
 		q := shape[(i+1)%len(shape)]
@@ -121,12 +121,12 @@ func around(shape []pixel) (b Box, ok bool) {
 			b.Along, b.Down = Point{wide * x, wide * y}, Point{-high * y, high * x}
 		}
 	}
-	return b, len(shape) > 2 && min(b.Along.length(), b.Down.length()) >= leastSide
+	return b, len(shape) > 2 && min(b.Along.length(), b.Down.length()) >= minSide
 }
 
-func (b Box) grown() Box {
+func (b Box) expanded() Box {
 	wide, high := b.Along.length(), b.Down.length()
-	by := wide * high * grown / (2 * (wide + high))
+	by := wide * high * expansion / (2 * (wide + high))
 	right, down := b.Along.times(by/wide), b.Down.times(by/high)
 	return Box{b.Corner.plus(right.plus(down).times(-1)), b.Along.plus(right.times(2)), b.Down.plus(down.times(2))}
 }

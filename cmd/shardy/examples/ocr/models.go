@@ -32,17 +32,17 @@ const (
 	Letters  = "ppocr_keys_v1.txt"
 )
 
-// Verify locates the package's files in folder or in its subdirectory assets or package/assets,
+// Verify locates the package's files in dir or in its subdirectory assets or package/assets,
 // checks them against the lock, and returns their directory. Other versions are refused, because
 // they may expect a different input format.
-func Verify(folder string) (assets string, err error) {
-	for _, assets = range []string{folder, filepath.Join(folder, "assets"), filepath.Join(folder, "package", "assets")} {
+func Verify(dir string) (assets string, err error) {
+	for _, assets = range []string{dir, filepath.Join(dir, "assets"), filepath.Join(dir, "package", "assets")} {
 		if _, err = os.Stat(filepath.Join(assets, Finder)); err == nil {
 			break
 		}
 	}
 	if err != nil {
-		return "", fmt.Errorf("%s does not contain %s: want the unpacked npm package %s %s", folder, Finder, Package, Version)
+		return "", fmt.Errorf("%s does not contain %s: want the unpacked npm package %s %s", dir, Finder, Package, Version)
 	}
 	for line := range strings.Lines(lock) {
 		want, name, _ := strings.Cut(strings.TrimSpace(line), "  ")

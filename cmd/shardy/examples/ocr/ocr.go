@@ -31,7 +31,7 @@ func (b Box) Corners() [4]Point {
 	return [4]Point{b.Corner, end, end.plus(b.Down), b.Corner.plus(b.Down)}
 }
 
-func (b Box) middle() Point { return b.Corner.plus(b.Along.plus(b.Down).times(0.5)) }
+func (b Box) centre() Point { return b.Corner.plus(b.Along.plus(b.Down).times(0.5)) }
 
 // turned returns the same rectangle with its reading direction rotated 90 degrees clockwise.
 func (b Box) turned() Box {

@@ -13,7 +13,7 @@ import (
 
 // textMap returns the detection network's output for a bar centred at (x, y) and rotated by
 // degrees.
-func drawn(width, height int, x, y, long, high, degrees float64) []float32 {
+func textMap(width, height int, x, y, long, high, degrees float64) []float32 {
 	text := make([]float32, width*height)
 	sin, cos := math.Sincos(degrees * math.Pi / 180)
 	for i := range text {
@@ -28,16 +28,16 @@ func drawn(width, height int, x, y, long, high, degrees float64) []float32 {
 // TestFind checks the position, size and reading direction of a line at various angles.
 func TestFind(t *testing.T) {
 	for _, degrees := range []float64{0, 1, 7, -7, 30, -40, 90, 80, -80} {
-		found := Find(drawn(300, 200, 150, 100, 120, 12, degrees), 300, 200, 0.5)
+		found := Find(textMap(300, 200, 150, 100, 120, 12, degrees), 300, 200, 0.5)
 		if len(found) != 1 {
 			t.Errorf("%g degrees: %d lines", degrees, len(found))
 			continue
 		}
 		b := found[0]
-		if m := b.middle(); math.Abs(m.X-300) > 3 || math.Abs(m.Y-200) > 3 {
+		if m := b.centre(); math.Abs(m.X-300) > 3 || math.Abs(m.Y-200) > 3 {
 			t.Errorf("%g degrees: the middle is %v", degrees, m)
 		}
-		by := 120 * 12 * grown / (2 * (120 + 12)) // margin on each side
+		by := 120 * 12 * expansion / (2 * (120 + 12)) // margin on each side
 		if long, high := b.Along.length(), b.Down.length(); math.Abs(long-2*(120+2*by)) > 6 || math.Abs(high-2*(12+2*by)) > 6 {
 			t.Errorf("%g degrees: %g x %g", degrees, long, high)
 		}
@@ -65,11 +65,11 @@ func TestFind(t *testing.T) {
 // TestCut checks that a region is extracted in reading direction as blue, green and red planes, and
 // that pixels outside the page are white.
 func TestCut(t *testing.T) {
-	picture := image.NewRGBA(image.Rect(0, 0, 4, 2))
+	img := image.NewRGBA(image.Rect(0, 0, 4, 2))
 	for i := range 8 {
-		picture.Set(i%4, i/4, color.RGBA{uint8(10 * i), uint8(10*i + 1), uint8(10*i + 2), 255})
+		img.Set(i%4, i/4, color.RGBA{uint8(10 * i), uint8(10*i + 1), uint8(10*i + 2), 255})
 	}
-	page := NewPage(picture)
+	page := NewPage(img)
 	for what, c := range map[string]struct {
 		box  Box
 		size image.Point
@@ -114,15 +114,15 @@ func TestRows(t *testing.T) {
 	}
 }
 
-func TestOnlyLockedNetworks(t *testing.T) {
-	folder := t.TempDir()
-	if _, err := Verify(folder); err == nil || !strings.Contains(err.Error(), "want the unpacked npm package") {
+func TestVerifyRefusesUnknownFiles(t *testing.T) {
+	dir := t.TempDir()
+	if _, err := Verify(dir); err == nil || !strings.Contains(err.Error(), "want the unpacked npm package") {
 		t.Error(err)
 	}
-	if err := os.WriteFile(filepath.Join(folder, Finder), []byte("another"), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(dir, Finder), []byte("another"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Verify(folder); err == nil || !strings.Contains(err.Error(), "damaged or from another version") {
+	if _, err := Verify(dir); err == nil || !strings.Contains(err.Error(), "damaged or from another version") {
 		t.Error(err)
 	}
 }

@@ -16,11 +16,11 @@ type Line struct {
 // Rows groups lines into rows in reading order: top to bottom, and left to right within a row.
 func Rows(lines []Line) (rows [][]Line) {
 	lines = slices.Clone(lines)
-	slices.SortStableFunc(lines, func(a, b Line) int { return cmp.Compare(a.middle().Y, b.middle().Y) })
+	slices.SortStableFunc(lines, func(a, b Line) int { return cmp.Compare(a.centre().Y, b.centre().Y) })
 	for _, l := range lines {
 		if n := len(rows) - 1; n >= 0 {
 			first := rows[n][0]
-			if l.middle().Y-first.middle().Y < min(l.high(), first.high())/2 {
+			if l.centre().Y-first.centre().Y < min(l.height(), first.height())/2 {
 				rows[n] = append(rows[n], l)
 				continue
 			}
@@ -28,14 +28,14 @@ func Rows(lines []Line) (rows [][]Line) {
 		rows = append(rows, []Line{l})
 	}
 	for _, row := range rows {
-		slices.SortStableFunc(row, func(a, b Line) int { return cmp.Compare(a.middle().X, b.middle().X) })
+		slices.SortStableFunc(row, func(a, b Line) int { return cmp.Compare(a.centre().X, b.centre().X) })
 	}
 	return rows
 }
 
 // height returns the vertical extent of the characters or, for a line that runs vertically, of the
 // whole line.
-func (b Box) high() float64 {
+func (b Box) height() float64 {
 	if math.Abs(b.Along.X) < math.Abs(b.Along.Y) {
 		return math.Abs(b.Along.Y)
 	}

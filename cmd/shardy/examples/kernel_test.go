@@ -12,7 +12,7 @@ import (
 
 // TestKernelsMatchModules checks that each kernel produces the output of the corresponding module
 // within its program's fuel limit.
-func TestKernelsGiveWhatModulesGive(t *testing.T) {
+func TestKernelsMatchModules(t *testing.T) {
 	box := newSandbox(t)
 	for _, name := range Kernels() {
 		k, err := kernel.Parse(Module(name))
@@ -27,13 +27,13 @@ func TestKernelsGiveWhatModulesGive(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		twin := wasm.Name(form.Metered)
-		if err := box.Load(t.Context(), twin, form.Metered); err != nil {
+		moduleName := wasm.Name(form.Metered)
+		if err := box.Load(t.Context(), moduleName, form.Metered); err != nil {
 			t.Fatal(err)
 		}
 		var outputs [][]byte
 		for _, chunk := range p.Chunks() {
-			r, err := box.Run(t.Context(), sandbox.Task{Module: twin, Input: chunk, FuelLimit: p.Fuel()})
+			r, err := box.Run(t.Context(), sandbox.Task{Module: moduleName, Input: chunk, FuelLimit: p.Fuel()})
 			if err != nil || r.Status != sandbox.OK {
 				t.Fatalf("%s: %v %s %s", name, err, r.Status, r.Detail)
 			}
