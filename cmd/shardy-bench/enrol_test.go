@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/projections/audit"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -79,41 +80,49 @@ func TestKeysDiffer(t *testing.T) {
 
 // TestRun runs a short measurement with real processes in every mode that is quick enough.
 func TestRun(t *testing.T) {
-	if testing.Short() {
-		t.Skip("starts processes")
-	}
-	kept := t.TempDir()
+	soaktest.SkipShort(t)
 	for _, args := range [][]string{
+		{"-mode", "reassign", "-n", soaktest.Size("", "2", "4"), "-rate", "50"},
 		{"-mode", "sat", "-window", "64"},
 		{"-mode", "open", "-rate", "100", "-attest=false"},
 		{"-mode", "sat", "-window", "64", "-mesh", "1", "-share", "1"},
-		{"-mode", "replay", "-window", "64", "-folder", kept},
 		{"-mode", "idle", "-n", "40", "-procs", "2"},
-		{"-mode", "reassign", "-n", "4", "-rate", "50"},
 		{"-mode", "restart", "-open", "200"},
-		{"-mode", "sat", "-window", "64", "-folder", kept, "-request-ids"},
 	} {
 		t.Run(args[1], func(t *testing.T) {
-			f := runBench(t, append(args, "-dur", "1s"))
-			if len(missing(args[1], f)) > 0 { // A busy machine may finish no job in so short a time.
-				f = runBench(t, append(args, "-dur", "20s"))
-			}
-			if n, ok := f["errors"]; ok && n != 0.0 {
-				t.Errorf("%v errors: %v", n, f["last_err"])
-			}
-			if n, ok := f["dups"]; ok && n != 0.0 {
-				t.Errorf("%v duplicate verdicts", n)
-			}
-			for _, name := range missing(args[1], f) {
-				t.Errorf("%s = %v, want a positive value", name, f[name])
-			}
-			if args[1] == "replay" && (f["divergences"] != 0.0 || f["undecidable"] != 0.0) {
-				t.Errorf("the run's log diverges: %v", f["first"])
-			}
-			if n, _ := f["paid"].(float64); slices.Contains(args, "-mesh") && n <= 0 {
-				t.Errorf("paid = %v, want a positive value", f["paid"])
-			}
+			t.Parallel()
+			checkRun(t, args)
 		})
+	}
+	t.Run("reused directory", func(t *testing.T) {
+		t.Parallel()
+		dir := t.TempDir()
+		checkRun(t, []string{"-mode", "replay", "-window", "64", "-folder", dir})
+		checkRun(t, []string{"-mode", "sat", "-window", "64", "-folder", dir, "-request-ids"})
+	})
+}
+
+// checkRun runs the benchmark with args, which start with -mode, and checks its result.
+func checkRun(t *testing.T, args []string) {
+	t.Helper()
+	f := runBench(t, append(args, "-dur", soaktest.Size("", "500ms", "1s")))
+	if len(missing(args[1], f)) > 0 { // A busy machine may finish no job in so short a time.
+		f = runBench(t, append(args, "-dur", "20s"))
+	}
+	if n, ok := f["errors"]; ok && n != 0.0 {
+		t.Errorf("%v errors: %v", n, f["last_err"])
+	}
+	if n, ok := f["dups"]; ok && n != 0.0 {
+		t.Errorf("%v duplicate verdicts", n)
+	}
+	for _, name := range missing(args[1], f) {
+		t.Errorf("%s = %v, want a positive value", name, f[name])
+	}
+	if args[1] == "replay" && (f["divergences"] != 0.0 || f["undecidable"] != 0.0) {
+		t.Errorf("the run's log diverges: %v", f["first"])
+	}
+	if n, _ := f["paid"].(float64); slices.Contains(args, "-mesh") && n <= 0 {
+		t.Errorf("paid = %v, want a positive value", f["paid"])
 	}
 }
 

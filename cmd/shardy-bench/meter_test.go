@@ -6,6 +6,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func TestParseStat(t *testing.T) {
@@ -33,6 +35,7 @@ func FuzzParseStat(f *testing.F) {
 }
 
 func TestUsageCountsDescendants(t *testing.T) {
+	soaktest.SkipShort(t)
 	m := &meter{groups: map[string][]int{serverGroup: {os.Getpid()}}}
 	before := m.usage()
 	// Spin on CPU time, because wall time is unreliable on a busy machine.

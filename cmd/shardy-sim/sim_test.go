@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 func simulate(t *testing.T, args ...string) scoreboard {
@@ -26,8 +28,10 @@ func simulate(t *testing.T, args ...string) scoreboard {
 // TestAllowanceBoundsWrongResults checks that the allowance holds against every attack, including
 // those that defeat votes alone.
 func TestAllowanceBoundsWrongResults(t *testing.T) {
+	soaktest.SkipShort(t)
 	const promised = 20_000
-	b := simulate(t, "-jobs", "2000", "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", "votes,allowance,allowance in turn,known workers")
+	chosen := soaktest.Size("", "votes,allowance", "votes,allowance,allowance in turn,known workers")
+	b := simulate(t, "-jobs", "2000", "-workers", "200", "-share", "0.3,1", "-max-wrong-per-million", "20000", "-rules", chosen)
 	beaten := 0
 	for _, r := range b.Rows {
 		switch {
@@ -51,7 +55,7 @@ func TestAllowanceBoundsWrongResults(t *testing.T) {
 }
 
 func TestEqualSeedsGiveEqualTables(t *testing.T) {
-	args := []string{"-jobs", "1500", "-workers", "50", "-share", "0.2", "-attacks", "always,flapping"}
+	args := []string{"-jobs", soaktest.Size("100", "200", "1500"), "-workers", "50", "-share", "0.2", "-attacks", "always,flapping"}
 	one, two := simulate(t, args...), simulate(t, append(args, "-parallel", "1")...)
 	if !slices.Equal(one.Rows, two.Rows) {
 		t.Errorf("%+v\n%+v", one.Rows, two.Rows)
@@ -77,7 +81,7 @@ func TestFlags(t *testing.T) {
 func TestSVGChart(t *testing.T) {
 	name := filepath.Join(t.TempDir(), "wrong.svg")
 	var out, errs bytes.Buffer
-	code := command([]string{"-jobs", "500", "-workers", "20", "-attacks", "always", "-svg", name}, &out, &errs)
+	code := command([]string{"-jobs", soaktest.Size("100", "100", "500"), "-workers", "20", "-attacks", "always", "-svg", name}, &out, &errs)
 	svg, err := os.ReadFile(name)
 	if code != 0 || err != nil || strings.Count(string(svg), "<path fill") != len(rules) || !strings.Contains(out.String(), "honest blamed") {
 		t.Errorf("exit code %d, %v, %s: %s", code, err, errs.String(), svg)
@@ -87,6 +91,7 @@ func TestSVGChart(t *testing.T) {
 // TestCheatingDoesNotPay checks that, under an allowance, honest work earns more than any attack,
 // because a wrong result forfeits the payment or the worker's stake.
 func TestCheatingDoesNotPay(t *testing.T) {
+	soaktest.SkipShort(t)
 	b := simulate(t, "-ledger", "-jobs", "1500", "-workers", "40", "-share", "0.3", "-rules", "allowance", "-max-wrong-per-million", "2000", "-attacks", "always,pairs,garbage")
 	for _, r := range b.Rows {
 		if r.Fault != "" || r.HonestEarn < 1 || r.HonestEarn > 2 {

@@ -12,6 +12,7 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -50,6 +51,8 @@ func build(t *testing.T, source string, extraArgs []string) []byte {
 // TestModulesMatchTheirSourcesAndTheLock checks that the committed modules match modules.lock and
 // can be reproduced from their sources. With -rewrite, it regenerates the modules and the lock.
 func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	var lines []string
 	for _, name := range Names() {
 		t.Run(name, func(t *testing.T) {
@@ -78,6 +81,8 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 // TestTemplate checks that the template for new modules passes validation and behaves as
 // documented.
 func TestTemplate(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	code, err := wasm.Rewrite(build(t, "template/template.c", []string{"1048576"}), wasm.Options{})
 	if err != nil {
 		t.Fatal(err)

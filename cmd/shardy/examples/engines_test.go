@@ -11,12 +11,15 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // TestEnginesAgree checks that V8 produces the same output and uses the same fuel as wazero.
 // Consensus between native and browser workers depends on this.
 func TestEnginesAgree(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box := newSandbox(t)
 	for _, name := range Names() {
 		t.Run(name, func(t *testing.T) {

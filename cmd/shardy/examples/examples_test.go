@@ -12,6 +12,7 @@ import (
 )
 
 func TestProgramsAreConsistent(t *testing.T) {
+	t.Parallel()
 	for _, name := range Names() {
 		for _, quick := range []bool{true, false} {
 			p := New(name, quick)
@@ -56,6 +57,7 @@ func TestProgramsAreConsistent(t *testing.T) {
 // TestPictureAssemblesTiles checks that every pixel comes from its own tile, including the smaller
 // tiles at the edges.
 func TestPictureAssemblesTiles(t *testing.T) {
+	t.Parallel()
 	p := Picture{Width: 5, Height: 3, TileWidth: 2, TileHeight: 2, Samples: 1}
 	var outputs [][]byte
 	for i, n := range p.OutputSizes() {
@@ -86,6 +88,7 @@ func TestPictureAssemblesTiles(t *testing.T) {
 // TestProductsPassFreivalds checks that Freivalds' algorithm accepts the module's output and
 // rejects a modified one.
 func TestProductsPassFreivalds(t *testing.T) {
+	t.Parallel()
 	box := newSandbox(t)
 	// The sizes are not multiples of the vector width.
 	p := MatMul{Rows: 7, Inner: 13, Columns: 10, RowsPerChunk: 3, Seed: 1}
@@ -112,6 +115,7 @@ func TestProductsPassFreivalds(t *testing.T) {
 
 // TestMalformedChunksTrap checks that every module traps on a malformed chunk.
 func TestMalformedChunksTrap(t *testing.T) {
+	t.Parallel()
 	box := newSandbox(t)
 	for _, name := range Names() {
 		code := Module(name)

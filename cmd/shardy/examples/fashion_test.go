@@ -96,6 +96,7 @@ func fashionNetwork(t *testing.T) []byte {
 // TestFashionNetworkMatchesItsWeights checks that the committed ONNX file matches the trained
 // weights. With -rewrite, it regenerates the file.
 func TestFashionNetworkMatchesItsWeights(t *testing.T) {
+	t.Parallel()
 	made := fashionNetwork(t)
 	if *rewrite {
 		if err := os.WriteFile("data/fashion.onnx", made, 0o644); err != nil {

@@ -7,12 +7,15 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // TestKernelsMatchModules checks that each kernel produces the output of the corresponding module
 // within its program's fuel limit.
 func TestKernelsMatchModules(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box := newSandbox(t)
 	for _, name := range Kernels() {
 		k, err := kernel.Parse(Module(name))

@@ -7,12 +7,15 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
 // TestRewrittenModulesComputeTheSame checks that each module produces the same output after
 // validation has rewritten it, and stays within its program's fuel limit.
 func TestRewrittenModulesComputeTheSame(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box := newSandbox(t)
 	classes := map[string]wasm.Class{
 		"raytrace": wasm.Float, "cnn8": wasm.Integer, "primes": wasm.Integer,

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -60,6 +61,8 @@ func compute(t *testing.T, box *sandbox.Sandbox, p Program) []byte {
 // TestOutputsMatchTheLock checks that the modules' outputs match outputs.lock. The default
 // parameters take half a minute, so they run only with SHARDY_SLOW_TESTS or -rewrite.
 func TestOutputsMatchTheLock(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	sets := []bool{true}
 	if *rewrite || os.Getenv("SHARDY_SLOW_TESTS") != "" {
 		sets = append(sets, false)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -15,9 +16,14 @@ import (
 // a job, and that V8 produces the same output with the same fuel. Outside CI, it skips programs
 // whose compiler is missing.
 func TestSourcesProduceExpectedOutput(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
 	box := newSandbox(t)
 	for _, s := range Sources() {
 		t.Run(s.Name, func(t *testing.T) {
+			if s.Needs == "Go" {
+				soaktest.Only(t) // Compiling a module that includes the Go runtime takes several seconds.
+			}
 			dir := t.TempDir()
 			files, err := s.Files()
 			if err != nil {
