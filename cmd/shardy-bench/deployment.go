@@ -14,7 +14,7 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// The roles of child processes.
+// The values of -role, which select what a child process runs.
 const (
 	roleServer = "server"
 	roleWorker = "worker"

@@ -169,7 +169,7 @@ func side(m *simWorker) int {
 	return 0
 }
 
-// submit opens the next job.
+// submit submits the next job.
 func (w *world) submit() {
 	w.submitted++
 	g := &simJob{value: 1}

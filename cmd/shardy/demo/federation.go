@@ -115,7 +115,7 @@ func (f *federation) prepare(context.Context) (err error) {
 		}
 	}
 	f.sum.DataDir = f.dir
-	works := []func(bool) examples.Program{picture, primes, monteCarlo, neuralNetwork}
+	works := []func(bool) examples.Program{rayTracer, primes, monteCarlo, neuralNetwork}
 	for i := range f.cfg.Orchestrators {
 		o, err := f.newOperator(i)
 		if err != nil {
@@ -128,7 +128,7 @@ func (f *federation) prepare(context.Context) (err error) {
 	return f.writeGenesis()
 }
 
-func picture(quick bool) examples.Program       { return examples.NewPicture(quick) }
+func rayTracer(quick bool) examples.Program     { return examples.NewPicture(quick) }
 func primes(quick bool) examples.Program        { return examples.NewPrimes(quick) }
 func monteCarlo(quick bool) examples.Program    { return examples.NewMonteCarlo(quick) }
 func neuralNetwork(quick bool) examples.Program { return examples.NewCNN(quick) }

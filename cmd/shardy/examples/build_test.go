@@ -58,7 +58,7 @@ func TestModulesMatchTheirSourcesAndTheLock(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			want, err := lockedHash(moduleLock, name)
 			if !*rewrite && (err != nil || sha256.Sum256(Module(name)) != want) {
-				t.Errorf("%v: module is %x, lock says %x", err, sha256.Sum256(Module(name)), want)
+				t.Errorf("module hash = %x, want %x from the lock (error: %v)", sha256.Sum256(Module(name)), want, err)
 			}
 			b := build(t, "c/"+name+".c", buildArgs[name])
 			if *rewrite {

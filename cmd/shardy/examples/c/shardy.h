@@ -16,7 +16,7 @@ typedef float f32;          typedef double f64;
 
 extern u8 __heap_base;
 static u32 shardy_top;
-// The memory is zeroed and 64-byte aligned. It is never freed, because the instance handles only
+// Allocates zeroed, 64-byte aligned memory. It is never freed, because the instance handles only
 // one chunk.
 static inline void *shardy_take(u32 size) {
   u64 start = ((shardy_top ? shardy_top : (u32)&__heap_base) + 63u) & ~63u;

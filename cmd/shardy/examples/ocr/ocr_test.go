@@ -70,7 +70,7 @@ func TestCut(t *testing.T) {
 		img.Set(i%4, i/4, color.RGBA{uint8(10 * i), uint8(10*i + 1), uint8(10*i + 2), 255})
 	}
 	page := NewPage(img)
-	for what, c := range map[string]struct {
+	for name, c := range map[string]struct {
 		box  Box
 		size image.Point
 		red  []byte
@@ -83,7 +83,7 @@ func TestCut(t *testing.T) {
 	} {
 		got := page.Cut(c.box, c.size.X, c.size.Y, c.size, 0)
 		if red := got[2*len(c.red):]; !slices.Equal(red, c.red) {
-			t.Errorf("%s: red plane = %v, want %v", what, red, c.red)
+			t.Errorf("%s: red plane = %v, want %v", name, red, c.red)
 		}
 	}
 	cut := page.Cut(page.Whole(), 4, 2, image.Pt(4, 2), 0)
