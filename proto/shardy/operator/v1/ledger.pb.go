@@ -306,8 +306,8 @@ type SettlementStatus struct {
 	Doubts      uint64                 `protobuf:"varint,9,opt,name=doubts,proto3" json:"doubts,omitempty"`   // Slashes that wait for the referee's confirmation.
 	LastRefusal string                 `protobuf:"bytes,10,opt,name=last_refusal,json=lastRefusal,proto3" json:"last_refusal,omitempty"`
 	Trouble     string                 `protobuf:"bytes,11,opt,name=trouble,proto3" json:"trouble,omitempty"` // The reason why payments are delayed or have stopped. Empty in normal operation.
-	// Events that were skipped without payment because they are older than the history that the
-	// ledger retains.
+	// Events that were skipped without payment, because they are older than the ledger's settlement
+	// records or than the configured start of settlement.
 	Passed        uint64 `protobuf:"varint,12,opt,name=passed,proto3" json:"passed,omitempty"`
 	Anchored      uint64 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"`    // Size of the log at the latest checkpoint that the ledger has anchored.
 	Unanchored    string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"` // The reason why the log is no longer being anchored. Empty in normal operation.
