@@ -57,6 +57,6 @@ func demoCommand() *cobra.Command {
 	flags.IntVar(&cfg.Workers, "workers", 4, "number of honest workers")
 	flags.IntVar(&cfg.Liars, "liars", 1, "number of workers that sign wrong results")
 	flags.IntVar(&cfg.Droppers, "droppers", 1, "number of workers that drop their connection during a task")
-	flags.BoolVar(&cfg.Quick, "quick", false, "render a smaller image, to finish within 30 seconds on two cores")
+	flags.BoolVar(&cfg.Quick, "quick", false, "use smaller workloads and no browser tab; takes about ten seconds, and up to 30 on two busy cores")
 	return cmd
 }

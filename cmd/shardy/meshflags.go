@@ -40,14 +40,14 @@ type meshFlags struct {
 
 func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.on, "mesh", false, "share a ledger with other orchestrators; requires --data-dir, and --mesh-genesis on the first start")
-	flags.StringVar(&f.genesisFile, "mesh-genesis", "", "genesis file of the chain (see shardy genesis create)")
+	flags.StringVar(&f.genesisFile, "mesh-genesis", "", "genesis file of the ledger (see shardy genesis create)")
 	flags.StringSliceVar(&f.listen, "mesh-listen", []string{"/ip4/127.0.0.1/tcp/7430"}, "multiaddrs to listen on for other orchestrators")
 	flags.StringSliceVar(&f.announce, "mesh-announce", nil, "multiaddrs to advertise instead of the --mesh-listen addresses")
 	flags.StringSliceVar(&f.bootstrap, "mesh-bootstrap", nil, "orchestrators to connect to first: multiaddrs with /p2p, or API URLs (http://host:7420)")
 	flags.BoolVar(&f.mdns, "mesh-mdns", false, "discover orchestrators on the local network with mDNS, for development")
 	flags.BoolVar(&f.private, "mesh-private", false, "reject peers that are not validators")
 	flags.StringVar(&f.trust, "mesh-trust", "", "HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
-	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "start without a vote log; safe only if this key has never voted")
+	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "vote at once although mesh/votes, the record of this validator's votes, is missing, instead of waiting for the other validators to commit a block; safe only if this key has never voted")
 	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second, "timeout for an unresponsive leader; use 2s for dedicated hosts in one location, 5s or more for distant hosts")
 	flags.Uint64Var(&f.snapshotBlocks, "mesh-snapshot-blocks", 1000, "take a snapshot of the ledger every this many blocks")
 	flags.Uint64Var(&f.keepBlocks, "mesh-keep-blocks", 0, "number of blocks to keep, rounded to whole segments; 0 keeps all")

@@ -13,7 +13,7 @@ import (
 
 // AssignmentCommand returns "shardy assignment".
 func AssignmentCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "assignment", Short: "Inspect the slots of a job and the workers assigned to them"}
+	c := &cobra.Command{Use: "assignment", Short: "Inspect a job's slots (one per replica) and their attempts on workers"}
 	c.AddCommand(assignmentList(a), assignmentDescribe(a), assignmentWatch(a))
 	return c
 }

@@ -55,7 +55,7 @@ func auditCheck(a *core.App) *cobra.Command {
 			return showChecked(a, r, story)
 		}),
 	}
-	c.Flags().StringVar(&key, "key", "", "orchestrator's public key: hex, a signed-note verifier key, or a file with either (default: the key in the bundle)")
+	c.Flags().StringVar(&key, "key", "", "orchestrator's public key, in hex as shardy status prints it or as a c2sp.org/signed-note verifier key, or a file with either (default: the key in the bundle)")
 	c.Flags().BoolVar(&rerun, "rerun", false, "run the module on the input and compare the result with the verdict")
 	c.Flags().DurationVar(&limit, "run-timeout", 5*time.Minute, "kill the sandbox if the run takes longer than this")
 	c.Flags().BoolVar(&story, "story", false, "also print how the verdict was reached, as audit explain does")

@@ -40,7 +40,7 @@ func (f *treeFlags) addFlags(c *cobra.Command) {
 }
 
 func keyFlag(c *cobra.Command, to *string) {
-	c.Flags().StringVar(to, "key", "", "orchestrator's public key: hex, a signed-note verifier key, or a file with either")
+	c.Flags().StringVar(to, "key", "", "orchestrator's public key, in hex as shardy status prints it or as a c2sp.org/signed-note verifier key, or a file with either")
 }
 
 // treeDir returns the directory of the Merkle tree, or "" if there is none.

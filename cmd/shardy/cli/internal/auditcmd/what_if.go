@@ -26,7 +26,7 @@ func auditWhatIf(a *core.App) *cobra.Command {
 			"have cost, which verdicts would differ, which would be wrong (where the correct result is known), and which workers\n" +
 			"would have been rewarded or contradicted. Each policy file adds a column.\n\n" +
 			"A policy file has the format that policy show prints. Settings that it omits keep each job's recorded value, so\n" +
-			"{\"standard\":{\"margin\":3}} changes only the margin.",
+			"{\"standard\":{\"margin\":3}} changes only the margin, which is the lead that a result needs to win.",
 		Example: "  shardy audit what-if --policy strict.json --policy cheap.json --data-dir /var/lib/shardy",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {
 			o := audit.WhatIfOptions{MaxListed: listed}

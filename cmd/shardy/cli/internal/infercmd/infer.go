@@ -74,9 +74,11 @@ func Command(a *core.App) *cobra.Command {
 	fl.BoolVar(&f.text, "text", false, "decode the output as a line of text (CTC), using the letters in --classes")
 	addImageFlags(&f.ImageOptions, c)
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
-	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a GPU kernel; workers without a GPU take longer to run it")
+	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	f.WorkFlags.AddFlags(c)
+	fuel := fl.Lookup("fuel")
+	fuel.Usage, fuel.DefValue = "maximum fuel per chunk (default: calculated from the network)", "0" // Help omits a default of "0".
 	f.Changed = fl.Changed
 	return c
 }

@@ -206,10 +206,14 @@ func unstakeAction(text string) (*ledgerv1.Action, error) {
 	return &ledgerv1.Action{Kind: &ledgerv1.Action_Unstake{Unstake: &ledgerv1.Unstake{Amount: n}}}, err
 }
 
+// unstakeHelp is the part of the help text that both unstake commands share.
+const unstakeHelp = "Unlike in stake, AMOUNT is a difference, not the new total. It returns to the\n" +
+	"balance after the unbonding period, which is 604,800 blocks (a week or more) by default.\n\n" + core.AmountHelp
+
 func ledgerUnstake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
 		Use: "unstake AMOUNT", Short: "Withdraw AMOUNT from your stake; it is released after the unbonding period",
-		Long: core.AmountHelp, Example: "  shardy ledger unstake 12.5 --key /var/lib/shardy",
+		Long: "Withdraw AMOUNT from your stake. " + unstakeHelp, Example: "  shardy ledger unstake 12.5 --key /var/lib/shardy",
 	}, (*txFlags).addFlags, unstakeAction)
 }
 
@@ -237,7 +241,10 @@ func ledgerTransfer(a *core.App) *cobra.Command {
 func ledgerUnjail(a *core.App) *cobra.Command {
 	var s txFlags
 	c := &cobra.Command{
-		Use: "unjail", Short: "Release your account from jail after the jail period has ended", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
+		Use: "unjail", Short: "Release your account from the jail that repeated wrong results lead to", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
+		Long: "Release your account from jail. By default, an account is jailed when a penalty for a wrong result leaves its\n" +
+			"reputation below 25%. A jailed account earns no bonus for its stake and cannot penalise workers. It can be released\n" +
+			"after the jail period, which is 86,400 blocks (a day or more) by default.",
 		RunE: runAction(a, &s, func(context.Context, []string) (*ledgerv1.Action, error) {
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_Unjail{Unjail: &ledgerv1.Unjail{}}}, nil
 		}),

@@ -20,7 +20,7 @@ func ledgerVerify(a *core.App) *cobra.Command {
 			"signatures, and the root and signatures of its transactions, then execute the transactions and check the roots of the\n" +
 			"results and the state.\n\n" +
 			"If the first blocks have been pruned, or with --from-height, transactions cannot be executed. Only links, certificates,\n" +
-			"transactions and the root of the results are then verified, and the verdict says so.\n\n" +
+			"transactions and the root of the results are then verified, and the output says so.\n\n" +
 			"With two or more --at flags, compare the orchestrators' blocks at a common height instead. If they have forked, both\n" +
 			"certificates are shown.",
 		Example: "  shardy ledger verify --genesis lab.genesis\n  shardy ledger verify --at http://a.example:7420 --at http://b.example:7420",

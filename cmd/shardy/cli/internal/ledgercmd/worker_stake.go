@@ -47,7 +47,7 @@ func workerStake(a *core.App) *cobra.Command {
 func workerUnstake(a *core.App) *cobra.Command {
 	return amountCommand(a, &cobra.Command{
 		Use: "unstake AMOUNT", Short: "Withdraw AMOUNT from this worker's stake; it is released after the unbonding period",
-		Long: core.AmountHelp, Example: "  shardy worker unstake 12.5",
+		Long: "Withdraw AMOUNT from this worker's stake. " + unstakeHelp, Example: "  shardy worker unstake 12.5",
 	}, (*txFlags).addWorkerFlags, unstakeAction)
 }
 

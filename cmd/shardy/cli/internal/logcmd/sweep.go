@@ -39,7 +39,7 @@ func logSweep(a *core.App) *cobra.Command {
 			"running, and only the blob store is swept. To sweep the small content on a Shardy log server, run the command on that\n" +
 			"server's data directory.\n\n" +
 			"Nothing is removed if the log is not the current log of this blob store, has records from a newer version, or refers\n" +
-			"to a manifest that is missing.",
+			"to a missing manifest (the blob that lists a pipeline's chunks).",
 		Example: "  shardy log sweep --data-dir /var/lib/shardy --older-than 24h --dry-run\n" +
 			"  shardy log sweep --log 'esdb://127.0.0.1:2113?tls=false' --blobs /mnt/blobs",
 		RunE: a.RunE(func(ctx context.Context, _ []string) error {

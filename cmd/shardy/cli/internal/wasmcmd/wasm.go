@@ -65,7 +65,7 @@ var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "flo
 
 func wasmLint(a *core.App) *cobra.Command {
 	return &cobra.Command{
-		Use: "lint FILE", Short: "Validate a module and show its class and resource needs", Args: cobra.ExactArgs(1),
+		Use: "lint FILE", Short: "Validate a module and show its resource needs and whether it uses floating point", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			_, _, l, err := prepareModule(a, args[0], &workcmd.ProgramFlags{})
@@ -95,7 +95,7 @@ type sandboxFlags struct {
 // EngineFlag adds the --engine flag, which selects the WebAssembly runtime.
 func EngineFlag(c *cobra.Command, engine *string) {
 	c.Flags().StringVar(engine, "engine", sandbox.Engines()[0],
-		"WebAssembly runtime: wazero, or wasmtime in a binary built with -tags wasmtime; both give the same results")
+		"WebAssembly runtime: wazero, or wasmtime in a binary built with -tags wasmtime; the default is the fastest in this binary; both give the same results")
 }
 
 func (r *sandboxFlags) addFlags(c *cobra.Command) {

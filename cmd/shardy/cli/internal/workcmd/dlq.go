@@ -36,7 +36,7 @@ func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f.StringSliceVar(&l.reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed")
 	f.StringVar(&l.tenant, "tenant", "", "filter by tenant")
 	f.StringVar(&l.pipeline, "pipeline", "", "filter by pipeline")
-	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress or lite_test")
+	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (requested by the referee)")
 	f.StringVar(&l.module, "module", "", "filter by module")
 	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
@@ -196,7 +196,7 @@ func dlqPayload(a *core.App) *cobra.Command {
 		return out.Finish(downloadPayload(ctx, a, api, req, out))
 	})
 	core.OutputFlag(c, &to, "out", "o", "-", "file to write, - for stdout")
-	c.Flags().Uint32Var(&slot, "output", 0, "download the output of the slot with this number instead of the input")
+	c.Flags().Uint32Var(&slot, "output", 0, "number of the `slot` whose output to download instead of the input; not a file (see --out); only an admin may do this before the dead letter is discarded")
 	return c
 }
 

@@ -28,7 +28,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	var reviewed bool
 	program := ProgramFlags{embedAll: true}
 	c := &cobra.Command{
-		Use: "admit FILE", Short: "Validate, meter and test-run a module, and print its name", Args: cobra.ExactArgs(1),
+		Use: "admit FILE", Short: "Validate, rewrite and test-run a module, and print its name (a hash)", Args: cobra.ExactArgs(1),
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
@@ -61,7 +61,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
-	c.Flags().BoolVar(&reviewed, "reviewed", false, "admit float SIMD code without NaN canonicalisation (requires the admin role)")
+	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, or honest workers may disagree (requires the admin role)")
 	program.AddFlags(c)
 	return c
 }

@@ -42,7 +42,7 @@ func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
 	f.StringArrayVar(&p.data, "data", nil, "file for all chunks, as NAME=FILE: a program reads it at /data/NAME, and a kernel in its buffer NAME (repeatable)")
 	f.BoolVar(&p.lenient, "lenient", false, "accept a program that contains network or file-modifying calls; such calls fail at run time")
-	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk and output, in MiB (0 for 64, or more if its initial memory is larger)")
+	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
 }
 
 // BindProgram embeds the values of the flags in a WASI program and returns the result. It returns

@@ -85,10 +85,13 @@ func RunCommand(a *core.App) *cobra.Command {
 	f.csv.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "number of failed chunks to tolerate")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "number of failed chunks to omit from the output; one more fails the pipeline, which cannot be resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's ID and exit without waiting")
 	f.WorkFlags.AddFlags(c)
+	fuel := c.Flags().Lookup("fuel")
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
+	fuel.DefValue = "0" // Help omits a default of "0".
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
 	return c
