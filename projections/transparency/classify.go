@@ -145,7 +145,8 @@ func (c *comparer) outsideFinding(m checkpointCheck, good int64, last string) {
 			m.checkpoint.Size, c.live.size, last))
 		return
 	}
-	c.found.add(newFinding(Outside, good, m.checkpoint.Size-good, nil, "the log does not match the checkpoint of %d leaves: one or more of these ", m.checkpoint.Size))
+	c.found.add(newFinding(Outside, good, m.checkpoint.Size-good, nil, "the log does not match the checkpoint of %d leaves: one or more of these "+
+		"records differ, or the checkpoint belongs to another log", m.checkpoint.Size))
 }
 
 func sortChecks(m []checkpointCheck) {
