@@ -27,10 +27,11 @@ type Allowance struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Tenant             string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	MaxWrongPerMillion uint32                 `protobuf:"varint,2,opt,name=max_wrong_per_million,json=maxWrongPerMillion,proto3" json:"max_wrong_per_million,omitempty"`
-	Balances           []int64                `protobuf:"varint,3,rep,packed,name=balances,proto3" json:"balances,omitempty"` // In billionths of a wrong result, indexed by Backing.
-	Full               bool                   `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"`                // The accounts are in the same state as unused ones, so balances is omitted.
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// The balance of each account, indexed by Backing. A balance of 10^9 allows one wrong result.
+	Balances      []int64 `protobuf:"varint,3,rep,packed,name=balances,proto3" json:"balances,omitempty"`
+	Full          bool    `protobuf:"varint,4,opt,name=full,proto3" json:"full,omitempty"` // The accounts are in the same state as unused ones, so balances is omitted.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Allowance) Reset() {

@@ -425,7 +425,8 @@ type Policy struct {
 	MaxOutputBytes        uint64                 `protobuf:"varint,8,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
 	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"` // Number of ringers (lite_test jobs) per million standard jobs of a worker.
 	RefereeCpuMsPerMinute uint64                 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"`
-	Tier1Standard         bool                   `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"` // Tier 1 workers may take standard jobs whose min_tier permits it.
+	// This field has no effect. A job's min_tier determines whether tier 1 workers may run it.
+	Tier1Standard bool `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"`
 	// How long a slot waits for an eligible worker once other slots have returned results. 0 selects
 	// the default.
 	NoWorkerPatienceMs uint32           `protobuf:"varint,12,opt,name=no_worker_patience_ms,json=noWorkerPatienceMs,proto3" json:"no_worker_patience_ms,omitempty"`

@@ -359,11 +359,12 @@ func (RefereeMode) EnumDescriptor() ([]byte, []int) {
 }
 
 // Backing classifies the workers that support a verdict. Each class has its own allowance account.
+// A worker is known if it has passed ten checks in a row.
 type Backing int32
 
 const (
-	Backing_BACKING_UNSPECIFIED Backing = 0 // The workers agree, and none of them is a known worker.
-	Backing_BACKING_KNOWN       Backing = 1 // At least one agreeing worker is known: it has passed ten checks in a row.
+	Backing_BACKING_UNSPECIFIED Backing = 0 // The workers agree, and none of them is known.
+	Backing_BACKING_KNOWN       Backing = 1 // At least one agreeing worker is known.
 	Backing_BACKING_DISPUTED    Backing = 2 // The results differed.
 )
 
@@ -528,7 +529,7 @@ const (
 	VerdictBasis_VERDICT_BASIS_QUORUM       VerdictBasis = 1
 	VerdictBasis_VERDICT_BASIS_REFEREE      VerdictBasis = 2
 	VerdictBasis_VERDICT_BASIS_SINGLE       VerdictBasis = 3 // A stress job has one replica, so nothing was compared.
-	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // A lite_test job matched its known answer.
+	VerdictBasis_VERDICT_BASIS_KNOWN_ANSWER VerdictBasis = 4 // A ringer matched its known answer.
 	VerdictBasis_VERDICT_BASIS_KNOWN_WORKER VerdictBasis = 5 // A single replica decided, because its worker had passed ten checks in a row.
 )
 
@@ -587,7 +588,7 @@ const (
 	DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM          DeadLetterReason = 2
 	// The replicas agree that the module fails, or agree on an output that the job does not allow.
 	DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED    DeadLetterReason = 3
-	DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED DeadLetterReason = 4 // A lite_test job returned a wrong answer.
+	DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED DeadLetterReason = 4 // A ringer got a wrong answer.
 )
 
 // Enum value maps for DeadLetterReason.
@@ -933,9 +934,9 @@ type JobSpec struct {
 	Chunk          uint32                 `protobuf:"varint,12,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Labels         []*Label               `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`
 	Proof          *ProofSpec             `protobuf:"bytes,14,opt,name=proof,proto3" json:"proof,omitempty"`
-	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For lite_test only, the checksum of the known answer.
+	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For a ringer only, the checksum of the known answer.
 	RequestId      string                 `protobuf:"bytes,16,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`             // The client's idempotency key.
-	// For lite_test only, the workers that computed the original job and must not receive it again.
+	// For a ringer only, the workers that computed the original job and must not receive it again.
 	Barred        []*Party `protobuf:"bytes,17,rep,name=barred,proto3" json:"barred,omitempty"`
 	Replaces      string   `protobuf:"bytes,18,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the dead letter that it replaces.
 	ReplacedRound uint32   `protobuf:"varint,19,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which that dead letter ended.

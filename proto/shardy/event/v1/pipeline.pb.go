@@ -293,7 +293,7 @@ type SettledJob struct {
 	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // Set only for a dead letter.
 	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // This outcome replaces an earlier, wrong one.
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
-	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`           // If empty, the job that the pipeline itself submitted for the chunk.
+	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`           // The job's id. Empty means the job that the pipeline itself submitted for the chunk.
 	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`      // The job's round. 0 means 1.
 	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"` // For an edited job, the id of the job that it replaces.
 	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"`

@@ -2549,10 +2549,12 @@ func (x *PutBlobResponse) GetRef() *v1.BlobRef {
 }
 
 type AdmitModuleRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Module        []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`      // The original bytes of a module or program, at most 32 MiB.
-	Canary        []byte                 `protobuf:"bytes,2,opt,name=canary,proto3" json:"canary,omitempty"`      // The input for the trial run, at most 64 KiB.
-	Reviewed      bool                   `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"` // Allows floating-point SIMD without NaN canonicalisation. Requires the admin role.
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Module []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"` // The original bytes of a module or program, at most 32 MiB.
+	Canary []byte                 `protobuf:"bytes,2,opt,name=canary,proto3" json:"canary,omitempty"` // The input for the trial run, at most 64 KiB.
+	// Skips NaN canonicalisation for all floating-point code, scalar and SIMD. Set it only if the bits
+	// of a NaN cannot affect the run, or honest workers may disagree. Requires the admin role.
+	Reviewed      bool `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
