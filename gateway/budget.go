@@ -5,7 +5,7 @@ import (
 )
 
 // budget limits the total size, over all sessions, of the results that are being checked and
-// staged.
+// written to the blob store.
 type budget struct {
 	mu    sync.Mutex
 	freed sync.Cond // uses mu
@@ -47,8 +47,8 @@ func (b *budget) release(n uint64) {
 	b.freed.Broadcast()
 }
 
-// sessionBudget counts the bytes of one session's results that are being checked and staged. The session's mu guards
-// all fields.
+// sessionBudget counts the bytes of one session's results that are being checked and stored. The
+// session's mu guards all fields.
 type sessionBudget struct {
 	used  uint64
 	freed *sync.Cond // signalled when used decreases or the session ends; nil until first needed
@@ -79,7 +79,8 @@ func (b *sessionBudget) wakeWaiters() {
 }
 
 // acquireBytes blocks until both the session and the gateway have capacity for n more bytes. The session does not read
-// in the meantime, which applies backpressure to the worker. Staging always terminates, so the wait does too.
+// in the meantime, which applies backpressure to the worker. Storing a result always terminates, so
+// the wait does too.
 func (s *session) acquireBytes(n uint64) {
 	s.mu.Lock()
 	for !s.bytes.fits(n, s.gw.cfg.SessionBytesInFlight) && !s.ended {

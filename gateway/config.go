@@ -71,7 +71,7 @@ type Config struct {
 	// SLOW_READER. Default 32 MiB.
 	MaxQueue int
 	// MaxBytesInFlight limits the total size, over all sessions, of the results being checked and
-	// staged. Default 512 MiB.
+	// written to the blob store. Default 512 MiB.
 	MaxBytesInFlight uint64
 	// SessionBytesInFlight is the same limit for one session. Default 64 MiB.
 	SessionBytesInFlight uint64

@@ -36,7 +36,7 @@ type pendingResult struct {
 	// it
 	upload   time.Duration
 	sinceAck time.Duration    // time since the task's acknowledgement if that is not recorded separately; otherwise 0
-	command  *eventv1.Command // set once the output is staged
+	command  *eventv1.Command // set once the output is stored
 	tries    int
 }
 
@@ -165,7 +165,7 @@ func (p *pendingResult) Run() {
 		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}
 	p.command = &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: r}}
-	p.output = nil // The output is staged, and its buffer is about to be released.
+	p.output = nil // The output is stored, and its buffer is about to be released.
 	p.submit()
 }
 

@@ -36,10 +36,10 @@ type feed struct {
 	wanted chan struct{} // capacity 1; signalled when a projection subscribes to a stopped feed
 
 	mu      sync.Mutex              // guards the following fields
-	stop    context.CancelCauseFunc // cancels the tail; nil until the tail has started
-	running bool                    // whether the tail is running or about to start
+	stop    context.CancelCauseFunc // cancels the feed's call of Log.Tail; nil until the first call
+	running bool                    // whether that call is running or about to start
 	window  *fanout.Window[*events.Record]
-	live    bool            // whether the tail has reached the end of the log
+	live    bool            // whether that call has reached the end of the log
 	subs    []*subscription // copied on removal, so that a loop over it may remove elements
 }
 

@@ -84,7 +84,9 @@ func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accou
 	if span == 0 {
 		span = DefaultSpan
 	}
-	const upfront, earned = 400, 600 // in thousandths of the budget; Wrong / perMillion = 1000
+	// These are the two shares in thousandths. Multiplying by them also converts millionths of a
+	// wrong result to account units, which are billionths.
+	const upfront, earned = 400, 600
 	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * upfront)
 	// The accounts for unknown workers and for disputes are small, because disputes are rare and
 	// unknown workers should become known soon. With a cap of nine wrong results times the caution,
@@ -99,7 +101,7 @@ func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accou
 }
 
 // LookBack returns the number of earlier verdicts that are checked again when a worker is caught
-// with a wrong result. It is the policy's setting or the default.
+// with a wrong result. It is the policy's setting, at most MaxLookBack, or the default.
 func LookBack(p *eventv1.AllowancePolicy) int {
 	if n := p.GetLookBack(); n != 0 {
 		return int(min(n, MaxLookBack))

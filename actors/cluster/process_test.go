@@ -34,7 +34,7 @@ type process struct {
 	writing bool // whether an append of a membership fact is in progress
 
 	ticked              time.Duration
-	awake               time.Duration // when it caught up after its last pause; see WatchMembers.AwakeMs
+	awake               time.Duration // when it had read the log to its head after its last pause; see WatchMembers.AwakeMs
 	slept               bool          // whether it is still recovering from a pause
 	catchingUp          bool          // whether it has yet to read the log to its head after a pause or outage
 	logUnavailableSince time.Duration // 0 while the log is available

@@ -58,8 +58,8 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	return slots
 }
 
-// appendStranded marks the jobs of a flow as stranded if no worker is eligible for them, and
-// appends those whose timeout has expired to due.
+// appendStranded appends to due the jobs of f that already have a result and have had no eligible
+// worker for the whole timeout. It starts the timeout for jobs that are newly without one.
 func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker) []*job {
 	if !slices.ContainsFunc(f.jobs, func(j *job) bool { return j.returned }) || m.hasEligibleWorker(q, &f.excluded, paused) {
 		return due

@@ -46,7 +46,7 @@ type cachedDataset struct {
 
 const (
 	maxCachedWorkers     = 64 << 10 // workers tracked; the least recently updated is evicted
-	maxDatasetsPerWorker = 8        // most recent datasets tracked for each worker
+	maxDatasetsPerWorker = 8        // sets of shared data tracked for each worker; the most recent are kept
 	// maxBytesPerWorker limits the total size of the datasets tracked for a worker, because its
 	// cache holds other content too. The most recent dataset is tracked even if it is larger.
 	maxBytesPerWorker = 512 << 20

@@ -51,7 +51,8 @@ func TestAVerdictThatIsNotDrawn(t *testing.T) {
 	}
 }
 
-// A verdict that is drawn for a check waits for the referee, however long that takes.
+// A verdict that the random draw selects for a check waits for the referee, however long that
+// takes.
 func TestADrawnVerdict(t *testing.T) {
 	busy := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}
 	again := actors.Arm{

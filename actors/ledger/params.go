@@ -21,36 +21,37 @@ const (
 // operators know each other.
 func DefaultParams() *ledgerv1.Params {
 	return &ledgerv1.Params{
-		// ten minutes under load: outlasts a leader change and a restart, yet keeps few replay
-		// markers
+		// A transaction may be valid for ten minutes under load. That outlasts a leader change and
+		// a restart, yet the state has to remember few transactions to reject replays.
 		WindowBlocks: 600,
-		// one week: longer than evidence is valid, so stake cannot be withdrawn before a fault is
-		// reported
+		// One week is longer than evidence is valid, so stake cannot be withdrawn before a fault is
+		// reported.
 		UnbondingBlocks: 604_800,
 		EvidenceBlocks:  259_200, // three days, to cover a weekend
 		ClaimBlocks:     3_600,   // one hour, for a settlement that races with a dead letter
 		AppealBlocks:    86_400,  // one day for validators to void a slash before the money is distributed
 		JailBlocks:      86_400,  // one day without the bonus, enough to repair a broken machine
 
-		// 1 %: a single wrong result may be faulty memory; correlation raises the rate for many
+		// The rate is only 1 %, because a single wrong result may be due to faulty memory. The
+		// correlation penalty raises it if there are many.
 		SlashWrongPpm:        10_000,
-		SlashEquivocationPpm: 50_000, // 5 %: signing conflicting statements is not an accident
-		// as in Ethereum, the rate is 100 % once a third of all stake was slashed in the window
+		SlashEquivocationPpm: 50_000, // 5 %, because signing conflicting statements is not an accident
+		// As in Ethereum, the rate is 100 % once a third of all stake was slashed in the window.
 		CorrelationFactor: 3,
 		CorrelationBlocks: 86_400, // one day, because colluders act at about the same time
 
-		// stake at most doubles the base price, which limits the advantage of wealth
+		// Stake at most doubles the base price, which limits the advantage of wealth.
 		StakeBonusPpm: million,
-		// the stake that earns half the bonus; the curve is concave, so splitting a stake gains
-		// little
+		// This stake earns half of the maximum bonus. Each further unit of stake adds less.
 		StakeHalf:   1_000 * microUnitsPerUnit,
 		TreasuryPpm: 20_000, // 2 % for shared costs
 		Fee:         100,    // 0.0001 units, for the cost of storing a transaction
-		// the referee must confirm, so that two dishonest workers cannot get an honest one slashed
+		// The referee must confirm a verdict, so that two dishonest workers cannot get an honest
+		// one slashed.
 		SlashOnQuorum: false,
 
 		MinValidatorStake: 10_000 * microUnitsPerUnit, // large enough that the penalty for equivocation deters
-		// about 22 consecutive wrong results, starting from FirstReputation
+		// A worker at FirstReputation is jailed after about 22 consecutive wrong results.
 		ReputationJailPpm: 250_000,
 	}
 }

@@ -96,8 +96,8 @@ func (d *draft) checkSlashEvidence(sender []byte, dec *ledgerv1.Decision) *refus
 	return nil
 }
 
-// penaltyOf returns a function that computes an account's penalty at the given base rate and window
-// totals.
+// penaltyOf returns a function that computes an account's penalty at the base rate basicPpm.
+// inWindow is the amount slashed in the last CorrelationBlocks blocks, and all is the total stake.
 func penaltyOf(p *ledgerv1.Params, basicPpm, inWindow, all uint64) func(*ledgerv1.Account) uint64 {
 	return func(a *ledgerv1.Account) uint64 {
 		return penalty(atRisk(a), basicPpm, p.CorrelationFactor, inWindow, all)
@@ -137,8 +137,8 @@ func (d *draft) addToSlashWindow(amount uint64) {
 	d.schedule(heightAfter(d.height, d.params.CorrelationBlocks), &ledgerv1.Due{Kind: &ledgerv1.Due_Unslash{Unslash: amount}})
 }
 
-// distributePenalty splits half of a frozen penalty equally among the workers whose result was
-// correct, and burns the rest.
+// distributePenalty pays out a penalty whose appeal period has ended. It splits half of the amount
+// equally among the workers whose result was correct, and burns the rest.
 func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
 	trieKey := seal.PenaltyKey(orchestrator, worker, job)
 	v := d.get(trieKey)

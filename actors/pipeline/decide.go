@@ -97,8 +97,8 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	return actors.Decision{Facts: append(append(facts, fact), after.conclude()...)}, nil
 }
 
-// newOutcomes returns the reports that change the state of a chunk. A verified job fills the hole
-// that a dead-lettered one left, and a corrected outcome replaces the wrong one.
+// newOutcomes returns those of the reported job outcomes that change the state of a chunk. A
+// verified outcome replaces a dead letter, and a corrected outcome replaces the wrong one.
 func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	var fresh []*eventv1.SettledJob
 	seen := make(map[uint32]int, len(jobs)) // index in fresh, by chunk

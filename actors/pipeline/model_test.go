@@ -212,7 +212,8 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 		g.finish()
 		filled += g.checkOutcome()
 	}
-	// A small batch of cases may fill no hole by chance, so further batches are run until one does.
+	// A small batch of cases may by chance replace no dead letter with a verified job, so further
+	// batches are run until one does.
 	for i := 0; i < 4 && filled == 0; i++ {
 		rapid.Check(t, property)
 	}

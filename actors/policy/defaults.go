@@ -36,7 +36,7 @@ import (
 //	max_input, max_output       16 MiB
 //	ringer_per_million          10,000                         1 % of a worker's standard jobs
 //	referee_cpu_ms_per_minute   15,000
-//	tier1_standard              yes                            if the job's min_tier allows tier 1
+//	tier1_standard              yes                            has no effect
 //	no_worker_patience          30 s                           see NoWorkerTimeout
 //
 // Timeouts are doubled for the second attempt of a slot and quadrupled for later ones, so that slow

@@ -67,7 +67,7 @@ func (s *Settler) applyJobFact(id string, fact events.Fact) {
 	}
 }
 
-// onSubmitted starts tracking a job if it is payable. Stress and lite_test jobs are not.
+// onSubmitted starts tracking a job if it is payable. Stress jobs and ringers are not.
 func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	spec := f.GetSpec()
 	pays := spec.GetKind() == eventv1.JobKind_JOB_KIND_UNSPECIFIED || spec.GetKind() == eventv1.JobKind_JOB_KIND_STANDARD

@@ -186,7 +186,7 @@ func TestProofIsTheBestOfItsSeriesAndNeverAboveTheClaim(t *testing.T) {
 	check(500_000, 512*mib, hour)
 	s.At(hour - 1).When(slow)
 	check(500_000, 512*mib, hour)
-	s.At(hour).When(computeChallenge(5)) // The previous proof has expired.
+	s.At(hour).When(computeChallenge(5)) // The earlier benchmark results have expired.
 	check(5_000, 0, 2*hour)
 }
 

@@ -43,7 +43,7 @@ func newHub(end context.Context, log events.Log, work *sync.WaitGroup) *hub {
 	return &hub{shutdown: end, log: log, work: work, window: fanout.NewWindow[*events.Record](hubRecords, hubBytes)}
 }
 
-// start starts the tail unless it is running.
+// start starts the goroutine that follows the log, unless it is already running.
 func (h *hub) start() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

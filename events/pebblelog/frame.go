@@ -36,7 +36,7 @@ const (
 	// frameBlock holds records: first position (8), S2-compressed records, each prefixed with its
 	// length (4).
 	frameBlock
-	frameBlob    // frameBlob holds a staged blob: time (8), SHA-256, S2-compressed content.
+	frameBlob    // frameBlob holds a blob stored by Stage: time (8), SHA-256, S2-compressed content.
 	frameHide    // frameHide deletes events of a stream: number of hidden revisions (8), stream name.
 	frameUnstage // frameUnstage removes a blob: SHA-256.
 	frameErased  // frameErased replaces reclaimed blobs: zeros.

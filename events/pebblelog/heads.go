@@ -10,14 +10,15 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// A head is the current state of a stream.
+// A head is the current state of a stream. A head that belongs to a [generation] (index changes
+// that are not yet flushed) lists in recent only the revisions that were added in that generation.
 type head struct {
 	stream        string
 	next          uint64    // revision of the next event; 0 if the stream never existed
 	hidden        uint64    // revisions below this are deleted; tombstoned if the stream is permanently deleted
 	id            events.ID // ID of the last event; zero if unknown
 	hiddenChanged bool      // whether hidden changed in this generation
-	recent        []uint64  // positions of the latest revisions; in a generation, those that the generation added
+	recent        []uint64  // log positions of the latest revisions
 	recentBuf     [4]uint64 // backing array of recent, large enough for most streams
 }
 

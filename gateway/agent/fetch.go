@@ -12,7 +12,7 @@ import (
 )
 
 // fetch downloads a blob from the current orchestrator or, failing that, from others. All
-// orchestrators of one operator can read the same blobs. An interrupted download resumes where it
+// orchestrators of one deployment can read the same blobs. An interrupted download resumes where it
 // stopped.
 func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (data []byte, err error) {
 	from := append([]gatewayAddr{l.gateways.current()}, l.gateways.others()...)

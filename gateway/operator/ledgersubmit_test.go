@@ -136,7 +136,8 @@ func TestFloodOfOneAddress(t *testing.T) {
 	}
 }
 
-// A large response is charged afterwards, which limits the client's next requests.
+// The size of a response is deducted from an anonymous client's rate limit after the call, so a
+// large response limits the client's next requests.
 func TestLargeResponsesAreCharged(t *testing.T) {
 	soaktest.SkipShort(t)
 	s, from := startWithAnonymousLimits(t, operator.AnonymousLimits{Rate: 0.001, Burst: 100})

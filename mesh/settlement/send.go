@@ -22,7 +22,8 @@ const (
 	lowFundsLingerFactor = 10               // multiplies Config.Linger while funds are short
 )
 
-// inFlightTx is a sealed transaction that is not yet in a block.
+// inFlightTx is a transaction that is sealed (built by Settler.Seal, so that its body is final) but
+// not yet in a block.
 type inFlightTx struct {
 	id          ledger.Hash
 	body        []byte

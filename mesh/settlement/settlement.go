@@ -224,8 +224,8 @@ func (s *Settlement) Close() error {
 	return nil
 }
 
-// store writes the state file. Once it returns nil, the transactions sealed before the call may be
-// signed.
+// store writes the state file. Once it returns nil, the transactions that Settler.Seal built before
+// the call are durable and may be signed.
 func (s *Settlement) store() error {
 	s.storeMu.Lock()
 	defer s.storeMu.Unlock()

@@ -55,7 +55,8 @@ func apply(t tb, m *Model, recs []events.Record) {
 }
 
 // dump returns the rows of every table as text, except the checkpoint. Whether a job is packed
-// depends on the batch boundaries, so packed jobs are dumped as if they had their own rows.
+// (stored with others in one compressed row) depends on the batch boundaries, so packed jobs are
+// dumped as if they had their own rows.
 func dump(t tb, s *store) map[string][]string {
 	t.Helper()
 	ctx, tables := context.Background(), map[string][]string{}

@@ -54,9 +54,10 @@ func (c *conn) findPackedJob(ctx context.Context, id string) (found *packedJob, 
 	return found, err
 }
 
-// A packedWalk is a scan of the packed rows that have a given mark, from the newest down.
+// A packedWalk is a scan of the packed rows that are indexed under a given attribute value (a
+// mark), newest first.
 type packedWalk struct {
-	list   int // attribute of the mark; 0 scans all rows
+	list   int // the attribute, such as markKind; 0 scans all rows
 	value  string
 	before int64 // exclusive upper bound of the sort keys
 	// Only rows whose first column is in [begin, end) are scanned. An end of 0 means no bound.

@@ -236,8 +236,8 @@ func (k *constraints) inBounds(index *affine, length uint32) bool {
 	return lo >= 0 && hi < int64(length)
 }
 
-// large reports whether the terms of a are far larger than its value can be. If they are not,
-// products of its bounds fit in 64 bits.
+// large reports whether the magnitudes of a's base and terms can add up to more than 2^36, which is
+// far beyond any 32-bit value. If they cannot, products of its bounds fit in 64 bits.
 func (a *affine) large() bool {
 	sum := math.Abs(float64(a.base))
 	for v, factor := range a.terms {

@@ -46,15 +46,15 @@ func disjoint(accesses []access, ids []*variable) bool {
 	return provable(unconditional) || !slices.Equal(unconditional, accesses) && provable(accesses)
 }
 
-// radixView is one way to split indices into digits. If stepwise is set, the digit of a loop
-// variable counts iterations instead of values, which leaves space for other digits between its
-// steps.
+// radixView is one way to split indices into the digits of a mixed-radix number. A digit's weight
+// is its place value. If stepwise is set, the digit of a loop variable counts iterations instead of
+// values, which leaves space for other digits between its steps.
 type radixView struct {
 	accesses   []access
 	ids        map[*variable]bounds // range of each id over all accesses
 	stepwise   bool
-	distance   []map[int64]int64 // for each access, its constant offset as digits, keyed by weight
-	digitRange map[int64]int64   // range of each digit, keyed by weight
+	distance   []map[int64]int64 // for each access, the digits of its constant offset, keyed by place value
+	digitRange map[int64]int64   // range of each digit, keyed by place value
 }
 
 func newRadixView(accesses []access, ids []*variable, stepwise bool) *radixView {

@@ -5,7 +5,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// Form is the result of validating a job module, a WASI program or a GPU kernel.
+// Form is the result of validating a job module (WebAssembly that exports shardy_run), an ordinary
+// WASI program or a GPU kernel.
 type Form struct {
 	// Plain is a binary that an engine must also be able to compile: the original bytes of a job
 	// module, the metered bytes of a program, or the unmetered module of a kernel.

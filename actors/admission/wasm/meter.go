@@ -30,8 +30,8 @@ const (
 const minBlockCost = 3
 
 // maxRegionCost is the highest cost at which a function or loop iteration is still charged as a
-// whole when Options.Blocks is set. Charges take time, and only large functions pay for much code
-// that does not run.
+// whole when Options.Blocks is set. Charging a whole region is faster than charging each block, but
+// it also counts code that is skipped. That error is significant only in large regions.
 const maxRegionCost = 200
 
 // editor generates the code for the edits of one function body. Its scratch locals are numbered
@@ -136,7 +136,8 @@ func (m *module) plan(c *cursor, locals int, p planner) (edits []edit, vectors b
 		if !c.ok() {
 			return nil, false, c.err
 		}
-		// block and end are only labels, and a jump table has one per target
+		// When blocks are charged separately, block and end cost no fuel. They are only labels, and
+		// a jump table needs a pair of them for each of its targets.
 		if !p.blocks || i.op != opBlock && i.op != opEnd {
 			edits[current].cost++
 		}

@@ -46,7 +46,7 @@ var (
 )
 
 const (
-	pollInterval = 250 * time.Millisecond // between reads of the list
+	pollInterval = 250 * time.Millisecond // between reads of the membership stream
 	// a poll that is later than this indicates a pause of this process; also the shortest outage
 	// that counts
 	minPause   = time.Second
@@ -100,7 +100,7 @@ type Membership struct {
 	leaving       bool          // Leave was called, so it will not rejoin
 	polledAt      time.Time     // the start of the latest poll
 	resumedAt     time.Time     // the end of this process's latest pause
-	paused        bool          // there was a pause, and the list has not been read since
+	paused        bool          // there was a pause, and the membership stream has not been read since
 	outageStart   time.Time     // the start of the current outage of the log; zero if there is none
 	failedProbeAt time.Time     // the start of the latest poll that found the log unavailable
 	outageEnd     time.Time     // the end of the latest outage
@@ -237,7 +237,8 @@ func (m *Membership) end(cause error) {
 	}
 }
 
-// Leave removes the process from the list permanently. Cluster.Changed is still called afterwards.
+// Leave removes the process from the member list permanently. Cluster.Changed is still called
+// afterwards.
 func (m *Membership) Leave() {
 	m.mu.Lock()
 	m.leaving = true
@@ -262,8 +263,8 @@ func (m *Membership) Leave() {
 	}
 }
 
-// Close leaves the list, so that the next process can join without waiting for a doubt to time out.
-// The log must still be open.
+// Close leaves the member list, so that the next process can join without waiting for a doubt to
+// time out. The log must still be open.
 func (m *Membership) Close() error {
 	m.Leave()
 	m.stop()
@@ -271,7 +272,7 @@ func (m *Membership) Close() error {
 	return nil
 }
 
-// maintain polls the list until ctx is done or the membership has ended.
+// maintain polls the membership stream until ctx is done or the membership has ended.
 func (m *Membership) maintain(ctx context.Context) {
 	for m.awaitNextPoll(ctx) == nil {
 		err := m.poll(ctx)
@@ -289,8 +290,8 @@ func (m *Membership) maintain(ctx context.Context) {
 	}
 }
 
-// poll reads the new facts of the list and appends at most one fact in response. An unavailable log
-// is recorded as an outage, and is not an error.
+// poll reads the new facts of the membership stream and appends at most one fact in response. An
+// unavailable log is recorded as an outage, and is not an error.
 func (m *Membership) poll(ctx context.Context) error {
 	now := time.Now()
 	m.mu.Lock()
@@ -303,7 +304,7 @@ func (m *Membership) poll(ctx context.Context) error {
 	err := m.catchUp(call)
 	if err == nil {
 		m.markCaughtUp()
-		if wasMember && !m.Has() { // This process has just been removed from the list.
+		if wasMember && !m.Has() { // This process has just been removed from the member list.
 			return nil
 		}
 		if err := m.joinError(); err != nil {
@@ -356,7 +357,8 @@ func (m *Membership) joinError() error {
 	return nil
 }
 
-// markCaughtUp records that the list was read to its end, which ends a pause or an outage.
+// markCaughtUp records that the membership stream was read to its end, which ends a pause or an
+// outage.
 func (m *Membership) markCaughtUp() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -372,7 +374,7 @@ func (m *Membership) markCaughtUp() {
 	}
 }
 
-// catchUp reads and applies the new facts of the list.
+// catchUp reads and applies the new facts of the membership stream.
 func (m *Membership) catchUp(ctx context.Context) error {
 	m.mu.Lock()
 	from := m.nextRev

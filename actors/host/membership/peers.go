@@ -54,8 +54,8 @@ func (m *Membership) peer(node string) *peer {
 	return p
 }
 
-// apply folds a fact into the list and records when it was read. Timeouts are measured from that
-// moment, on the local clock.
+// apply folds a fact into the member list and records when it was read. Timeouts are measured from
+// that moment, on the local clock.
 func (m *Membership) apply(f events.Fact, r events.Record) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -10,8 +10,9 @@ import (
 // loads each weight once for all of them.
 const maxColumns = 4
 
-// pass builds the WGSL for the pass that computes a product. In an invocation's id, x selects four
-// output channels, y selects a run of columns, and z selects a row among all images of all samples.
+// pass builds the WGSL for the pass that computes a convolution or a matrix product. In an
+// invocation's id, x selects four output channels, y selects a run of columns, and z selects a row
+// among all images of all samples.
 type pass struct {
 	strings.Builder
 	*product

@@ -174,7 +174,7 @@ func (p *product) operations() int {
 	return p.images * p.oh * p.ow * p.groups * p.fours * p.kh * p.kw * p.words * p.planes
 }
 
-// rowWords returns the distance in words between adjacent pixels that have the given number of
+// rowWords returns the stride between adjacent pixels of v, in 32-bit words, if each pixel has in
 // channels.
 func (v *value) rowWords(in int) int {
 	if v.inner == in {

@@ -18,8 +18,8 @@ const (
 	framePart   byte = 'P' // next part of the shared data
 	frameRun    byte = 'R' // Task.header, input
 
-	frameDone    byte = 'K' // answers C, L, D, S, P
-	frameVerdict byte = 'V' // answers R: status, fuel, detail, output
+	frameDone    byte = 'K' // the response to C, L, D, S and P
+	frameVerdict byte = 'V' // the response to R: status, fuel, detail, output
 	frameError   byte = 'E' // code, text
 )
 

@@ -196,8 +196,9 @@ func (a *Allowances) run(ctx context.Context) {
 	}
 }
 
-// update resizes the accounts, commits to a new key if one is needed or the current one has
-// expired, and saves the accounts that have changed.
+// update adjusts the caps of the accounts and saves the accounts that have changed. If a secret key
+// for the draws is needed or the current one has expired, it first switches to a new key, whose
+// hash it records in the log.
 func (a *Allowances) update(ctx context.Context) error {
 	now := a.accountSizes()
 	a.mu.Lock()
@@ -214,7 +215,7 @@ func (a *Allowances) update(ctx context.Context) error {
 	return a.save(ctx, false)
 }
 
-// openDraws reads the entity, commits to a new key and starts to use it.
+// openDraws reads the entity, records the hash of a new draw key and starts to use that key.
 func (a *Allowances) openDraws(ctx context.Context) error {
 	state, _, err := a.host.Inspect(ctx, a.Address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {

@@ -292,8 +292,9 @@ func (tr *Tracker) searchBatch(tasks []actors.Task, others []string) {
 	})
 }
 
-// awaitLocally ends a search that has found no worker. The local gateway keeps the attempt until
-// the worker reconnects.
+// awaitLocally ends the search for the member that an attempt's worker is connected to. If no
+// member has the worker, it hands the attempt to the local gateway, which waits for the worker to
+// reconnect.
 func (tr *Tracker) awaitLocally(token uint64) {
 	tr.mu.Lock()
 	r := tr.searches[token]

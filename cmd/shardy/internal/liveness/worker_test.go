@@ -13,7 +13,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// worker is a machine on which an agent runs, one process after another.
+// worker is a simulated machine. It runs one worker agent at a time, and keeps its key across
+// restarts.
 type worker struct {
 	name       string
 	key        ed25519.PrivateKey
