@@ -110,14 +110,14 @@ func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopen
 func cancelSuperseded(jobs []string) []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range jobs {
-		effects = append(effects, cancel(job, "the pipeline's chunk is in other hands"))
+		effects = append(effects, cancel(job, "the pipeline no longer needs this job for its chunk"))
 	}
 	return effects
 }
 
 // cancelLateJobs returns the effects that cancel open jobs of a stage that is not running.
 func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
-	reason := "the stage of the pipeline is over"
+	reason := "the pipeline's stage has ended"
 	if s.Phase >= Completed {
 		reason = "the pipeline has ended"
 	}

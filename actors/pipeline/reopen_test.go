@@ -43,7 +43,7 @@ var (
 	second = events.DeriveEntityID([]byte("second edit"))
 )
 
-const supersededReason = "the pipeline's chunk is in other hands"
+const supersededReason = "the pipeline no longer needs this job for its chunk"
 
 // pipelineWithHole returns a running pipeline of three chunks, of which chunk 1 has failed.
 func pipelineWithHole(t *testing.T) *story.Story {
@@ -130,7 +130,7 @@ func TestJobReopenedAfterItsStageIsCancelled(t *testing.T) {
 	p := spec(2, stage(each), stage(each))
 	p.MaxFailures = 1
 	s := submitted(t, p).When(settle(0, verified(0), dead(1)))
-	over := "the stage of the pipeline is over"
+	over := "the pipeline's stage has ended"
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over)) // The pipeline is gathering.
 	s.When(&eventv1.StartStage{Stage: 1, Manifest: ref(50), Chunks: 1})
 	s.When(settle(0, open(1, 2))).Then().Effects(cancelled(own, over))

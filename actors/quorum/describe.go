@@ -23,7 +23,7 @@ func (v *Verdict) Describe() string {
 		b.WriteString("no results\n")
 	}
 	if v.Failed > 0 {
-		fmt.Fprintf(&b, "slots given up: %d\n", v.Failed)
+		fmt.Fprintf(&b, "failed slots: %d\n", v.Failed)
 	}
 	fmt.Fprintf(&b, "lead %d of %d: %s", v.Lead, v.Rule.Margin, v.Outcome)
 	switch v.Outcome {

@@ -146,7 +146,7 @@ func (c *Client) fetchValidatorPath(ctx context.Context, id peer.ID, version uin
 // applyChanges adds the changes in one response to path, until it reaches the given version.
 func applyChanges(path *chain.Road, m *ledgerv1.ValidatorChanges, version uint64) error {
 	if n := len(m.Changes); n > chain.MaxChanges || n == 0 && m.More {
-		return fmt.Errorf("%w: response has %d changes, which is too many, or none although more follow", ErrLiar, n)
+		return fmt.Errorf("%w: response has %d changes, want at most %d, and at least 1 if more follow", ErrLiar, n, chain.MaxChanges)
 	}
 	for _, p := range m.Changes {
 		if path.Version() >= version {

@@ -128,7 +128,7 @@ func removeOthers(dir, name string) error {
 func checkChunkList(m *ledgerv1.SnapshotManifest, limit int64) error {
 	switch n := len(m.GetChunks()); {
 	case n == 0 || n > chain.MaxChunks || int64(n) > max(limit/ledger.MaxChunkBytes, 1):
-		return fmt.Errorf("manifest has %d chunks, which is none or too many", n)
+		return fmt.Errorf("manifest has an invalid number of chunks (%d)", n)
 	case slices.ContainsFunc(m.Chunks, func(h []byte) bool { return len(h) != sha256.Size }):
 		return errors.New("manifest has a chunk hash of the wrong length")
 	}

@@ -174,7 +174,7 @@ func (j *replayer) checkDecision(s *streamState, r *events.Record, env *envelope
 	case !s.deciding():
 		j.abandonDecision(s, r, fmt.Sprintf("fact %d of %d appears without the preceding facts", env.index, env.count))
 	case command != s.command:
-		j.abandonDecision(s, r, fmt.Sprintf("command %s in the middle of the decision of %s", command, s.command))
+		j.abandonDecision(s, r, fmt.Sprintf("command %s appears in the middle of the decision of %s", command, s.command))
 	case env.index != s.at || env.count != s.count:
 		j.abandonDecision(s, r, fmt.Sprintf("got fact %d of %d, want %d of %d", env.index, env.count, s.at, s.count))
 	case env.rules != s.rules:

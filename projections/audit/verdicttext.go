@@ -15,7 +15,7 @@ func (t *storyWriter) writeVerdict(r *auditv1.Round) {
 	v := r.Verdict
 	t.blankLine()
 	if was := v.Corrects; was != nil {
-		t.line("At %s %s had been accepted, which was WRONG.", formatTime(was.AtUs), checksumText(was.Checksum))
+		t.line("At %s, %s had been accepted, which was WRONG.", formatTime(was.AtUs), checksumText(was.Checksum))
 	}
 	switch v.DeadLetter {
 	case eventv1.DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED:

@@ -145,7 +145,7 @@ func causalLinkInSlot(cause, effect events.Fact) string {
 	case *eventv1.AssignmentDispatched:
 		return "assigned the slot to the worker"
 	case *eventv1.TaskAcked:
-		return "the worker acknowledged the task"
+		return "acknowledged the task"
 	case *eventv1.ResultReturned:
 		return "returned the result"
 	}

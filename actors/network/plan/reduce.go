@@ -254,7 +254,7 @@ func (b *builder) normalized(x *value, axes []int, epsilon float32) *value {
 func (c *call) instanceNorm() *value {
 	x := c.arg(0)
 	if x.rank() < 3 {
-		fail("its input has %d axes", x.rank())
+		fail("the input has %d axes, want at least three", x.rank())
 	}
 	y := c.normalized(x, inOrder(x.rank())[2:], c.float("epsilon", 1e-5))
 	for i, op := range []string{"Mul", "Add"} {

@@ -47,7 +47,7 @@ func TestOCRReadsPage(t *testing.T) {
 	s := newScript(t)
 	s.step([]string{"workers", "compute"})
 	fakeNPM(t, s, "cp '"+file+"' .")
-	s.expect(t, 0, "right: ", "example", "run", "ocr", "--timeout", "15m")
+	s.expect(t, 0, "correct: ", "example", "run", "ocr", "--timeout", "15m")
 	if !strings.Contains(s.out, "\nhead, and a third one says which letters it sees.\n") {
 		t.Error(s.out)
 	}

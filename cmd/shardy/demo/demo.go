@@ -197,7 +197,7 @@ func (d *session) prepare() error {
 		d.dir = dir
 	}
 	if _, err := os.Stat(orchestrator.LogDir(d.dir)); err == nil {
-		return fmt.Errorf("%w: --data-dir %s holds a log already; choose a new directory, or inspect this one with: shardy serve --data-dir %s",
+		return fmt.Errorf("%w: --data-dir %s already contains a log; choose a new directory, or inspect this one with: shardy serve --data-dir %s",
 			ErrFlags, d.dir, d.dir)
 	}
 	logs := filepath.Join(d.dir, "processes")

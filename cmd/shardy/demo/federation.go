@@ -146,7 +146,7 @@ func (f *federation) newOperator(i int) (*operator, error) {
 	}
 	dir := filepath.Join(f.dir, name)
 	if _, err := os.Stat(orchestrator.LogDir(dir)); err == nil {
-		return nil, fmt.Errorf("%w: --data-dir %s holds a demo already; choose a new directory", ErrFlags, f.dir)
+		return nil, fmt.Errorf("%w: --data-dir %s already contains a demo; choose a new directory", ErrFlags, f.dir)
 	}
 	logs := filepath.Join(dir, "processes")
 	if err := os.MkdirAll(logs, 0o700); err != nil {

@@ -99,7 +99,7 @@ func (c Config) withDefaults() (Config, error) {
 	c.Nice = max(c.Nice, 0)
 	switch {
 	case compilers[c.Engine] == nil:
-		return c, fmt.Errorf("%w: engine %q: this binary has %s; wasmtime comes with `go build -tags wasmtime`", ErrConfig, c.Engine, strings.Join(Engines(), ", "))
+		return c, fmt.Errorf("%w: engine %q: this binary has %s; for wasmtime, build with `go build -tags wasmtime`", ErrConfig, c.Engine, strings.Join(Engines(), ", "))
 	case c.MaxModuleMemory > 4096*mebibyte:
 		return c, fmt.Errorf("%w: module memory limit of %d bytes exceeds 4 GiB", ErrConfig, c.MaxModuleMemory)
 	case c.MemoryLimit < c.MaxModuleMemory+engineReserve:

@@ -142,7 +142,7 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 	if len(x.Spots) > 0 {
 		spotter, ok := r.cfg.Referee.(Spotter)
 		if !ok || len(x.Candidates) != 1 {
-			return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "this orchestrator computes no parts"}
+			return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: "this orchestrator's referee cannot run this spot check"}
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}

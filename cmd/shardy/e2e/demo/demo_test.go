@@ -63,7 +63,7 @@ func TestQuickDemo(t *testing.T) {
 		t.Errorf("the image is not a PNG of width 640: %v", err)
 	}
 	again := site.Command(t, nil, "demo", "--quick", "--data-dir", dir)
-	if again.Code != 2 || !strings.Contains(again.ErrOut, "holds a log already") || again.Out != "" {
+	if again.Code != 2 || !strings.Contains(again.ErrOut, "already contains a log") || again.Out != "" {
 		t.Errorf("second run in the same directory: exit %d, want 2\n%s%s", again.Code, again.Out, again.ErrOut)
 	}
 	if r := site.Command(t, nil, "audit", "replay", "--data-dir", dir, "--json"); r.Code != 0 {

@@ -60,7 +60,7 @@ func TestFederationDemo(t *testing.T) {
 		t.Errorf("orchestrators spent %d, workers earned %d", spent, earned)
 	}
 	again := site.Command(t, nil, "demo", "--orchestrators", "4", "--quick", "--data-dir", dir)
-	if again.Code != 2 || !strings.Contains(again.ErrOut, "holds a demo already") || again.Out != "" {
+	if again.Code != 2 || !strings.Contains(again.ErrOut, "already contains a demo") || again.Out != "" {
 		t.Errorf("second run in the same directory: exit %d, want 2\n%s%s", again.Code, again.Out, again.ErrOut)
 	}
 }

@@ -94,7 +94,7 @@ type binaryFormat struct {
 }
 
 const (
-	saveAsUTF8 = "save it as UTF-8 to have it cut by lines"
+	saveAsUTF8 = "save it as UTF-8 so that it can be split into lines"
 	exportCSV  = "export it as CSV first"
 	useFiles   = "put such files into a directory and use --split files"
 )

@@ -157,9 +157,9 @@ func (s *Scanner) record(at int) (record, error) {
 }
 
 func (s *Scanner) refuseLong() error {
-	remedy := ": cut it anywhere with --split bytes=N"
+	remedy := ": use --split bytes=N to split inside lines"
 	if s.dialect.quotes {
 		remedy = ": is a quote left open? If fields are never quoted, add --no-quotes"
 	}
-	return refuse("line %d is longer than a chunk may be, %.1f MiB%s", s.line, float64(s.opts.MaxChunk)/(1<<20), remedy)
+	return refuse("line %d exceeds the maximum chunk size of %.1f MiB%s", s.line, float64(s.opts.MaxChunk)/(1<<20), remedy)
 }

@@ -247,7 +247,7 @@ func reportCorrectness(a *core.App, name string, right bool, err error) error {
 	if err == nil && !right {
 		return core.Exitf(core.ExitFailed, "the output of %s differs from the expected output", name)
 	}
-	a.Logf("right: the output matches the expected output")
+	a.Logf("correct: the output matches the expected output")
 	return err
 }
 

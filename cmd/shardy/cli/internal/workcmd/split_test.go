@@ -120,8 +120,8 @@ func TestSplitTextRejectsBadInput(t *testing.T) {
 		{"", "empty", false},
 		{"\ufeff", "empty", false},
 		{"\xff\xfea\x00", "UTF-16", false},
-		{"one\n" + long, "line 2 is longer", false},
-		{"a,b\n1,2\n\"" + long, "line 3 is longer than a chunk may be, 16.0 MiB: is a quote left open?", true},
+		{"one\n" + long, "line 2 exceeds the maximum chunk size", false},
+		{"a,b\n1,2\n\"" + long, "line 3 exceeds the maximum chunk size of 16.0 MiB: is a quote left open?", true},
 		{strings.Repeat("\n", MaxChunks+1), "100,000", false},
 	} {
 		if _, err := splitBothWays(t, t.TempDir(), c.input, 1, c.table); err == nil || !strings.Contains(err.Error(), c.want) {
