@@ -168,7 +168,7 @@ func TestRefusals(t *testing.T) {
 		{"a,b\n1,\"open\n2,\"x\ny\"\n", asCSV, "line 2 has an unmatched quote"},
 		{"a,b\n1,\"say \"hi\" now\nand go\"\n", asCSV, "line 2 has an unmatched quote"},
 		{"a,b\n1,\"say \\\"hi\\\"\nand go\"\n", asCSV, "line 2 has an unmatched quote"},
-		{"a,b\n1,234567890\n", Options{CSV: true, MaxChunk: 12}, "line 2 is longer"},
+		{"a,b\n1,234567890\n", Options{CSV: true, MaxChunk: 12}, "line 2 exceeds the maximum chunk size"},
 		{"\xfd7zXZ\x00\x00", asLines, "xz"},
 		{"PK\x03\x04\x14", asCSV, "xlsx"},
 		{"PAR1\x15\x04", asCSV, "Parquet"},
