@@ -44,7 +44,8 @@ func unverified(end *operatorv1.JobUpdate) error {
 }
 
 // client submits jobs through the operator API and receives their verdicts. Jobs that queue up
-// while calls are in flight are batched into the next call. A job is never delayed to fill a batch.
+// while maxCalls calls are in flight are batched into the next call. A job is never delayed to fill
+// a batch.
 type client struct {
 	web        *http.Client
 	jobs       operatorv1connect.JobServiceClient
@@ -54,7 +55,7 @@ type client struct {
 	system     operatorv1connect.SystemServiceClient
 	events     operatorv1connect.EventServiceClient
 	ledger     operatorv1connect.LedgerServiceClient
-	spec       *eventv1.JobSpec // shared by all jobs; the payload becomes the input
+	spec       *eventv1.JobSpec // spec of every job, apart from its input
 	requestIDs bool
 
 	verified func(j *job, at int64)
@@ -68,12 +69,16 @@ type client struct {
 	early     map[string]verdict // verdicts that arrived before the submission's response
 }
 
+// submission is a job that waits to be sent. answer receives nil once the server has accepted it,
+// and otherwise the error.
 type submission struct {
 	j       *job
 	payload []byte
 	answer  chan error
 }
 
+// verdict is a job's outcome: its arrival time in Unix nanoseconds, and an error unless the job was
+// verified.
 type verdict struct {
 	at  int64
 	err error
@@ -253,7 +258,8 @@ func (c *client) accepted(id string, j *job) {
 	}
 }
 
-// noCompression requests uncompressed responses, as in the benchmarks of other systems.
+// noCompression asks the server for uncompressed responses, so that the results are comparable with
+// benchmarks of other systems that use no compression.
 var noCompression = connect.WithAcceptCompression("gzip", nil, nil)
 
 func (c *client) newJob(payload []byte) *operatorv1.NewJob {

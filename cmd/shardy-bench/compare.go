@@ -50,8 +50,9 @@ func compareWith(ctx context.Context, cfg config, with func(*config), out io.Wri
 	}.print(out)
 }
 
-// compare alternates runs of the ceiling and of this benchmark (A B A B), so that both are exposed
-// to the same machine conditions. It prints every result and the median ratios of the pairs.
+// compare alternates runs of the baseline executable that -compare names with runs of this
+// benchmark (A B A B), so that both are exposed to the same machine conditions. It prints every
+// result and the median ratios of the pairs.
 func compare(ctx context.Context, cfg config, out io.Writer) error {
 	var all ratios
 	for range cfg.pairs {
@@ -71,7 +72,8 @@ func compare(ctx context.Context, cfg config, out io.Writer) error {
 	return all.medians(cfg).print(out)
 }
 
-// ratios collects the throughput and CPU ratios of paired runs of this benchmark and the ceiling.
+// ratios collects the throughput and CPU ratios of paired runs of this benchmark and the baseline
+// executable that -compare names.
 type ratios struct{ speed, cost []float64 }
 
 func (r *ratios) add(bare, own metrics) {
@@ -100,7 +102,8 @@ func median(v []float64) float64 {
 	return (v[(len(v)-1)/2] + v[len(v)/2]) / 2
 }
 
-// ceiling runs the baseline executable that -compare names, with the same load settings.
+// ceiling runs the baseline executable that -compare names, with the same load settings, and
+// returns its result. The JSON output calls this baseline the "ceiling".
 func ceiling(ctx context.Context, cfg config) (metrics, error) {
 	cmd := exec.CommandContext(ctx, cfg.compare, "-mode", cfg.mode, "-window", strconv.Itoa(cfg.window),
 		"-rate", strconv.FormatFloat(cfg.rate, 'f', -1, 64), "-warm", cfg.warm.String(), "-dur", cfg.dur.String(),

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// config holds the flags of one run. Flags that the ceiling also has mean the same in both
-// programs.
+// config holds the flags of one run. A flag that the baseline executable (see -compare) also
+// accepts has the same meaning in both programs.
 type config struct {
 	mode       string
 	modeGiven  bool
@@ -148,7 +148,8 @@ func (c *config) validate() error {
 	return nil
 }
 
-// label returns the variant's name for the result.
+// label returns the value of the result's "variant" field: the -variant flag if it is set, and
+// otherwise a summary of the other flags.
 func (c *config) label() string {
 	if c.variant != "" {
 		return c.variant

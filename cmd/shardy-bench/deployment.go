@@ -44,8 +44,8 @@ type roster struct {
 	owned           bool
 }
 
-// deploy enrols the run's workers, starts the server, connects a client and submits the benchmark's
-// module.
+// deploy records the run's workers in the log as already benchmarked, starts the server, connects a
+// client and submits the benchmark's module. If -past is set, it then runs that many jobs.
 func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	dir, err := filepath.Abs(filepath.Join(cfg.data, "shardy-"+strconv.Itoa(os.Getpid())))
 	if err != nil {
@@ -105,8 +105,9 @@ func (d *deployment) stopWorkers() {
 	d.workers, d.meter.groups[workerGroup] = nil, nil
 }
 
-// startWorker starts a worker process, which forms its own identity group. It does not wait for the
-// workers to be admitted.
+// startWorker starts a worker process that connects to addr and takes the time hold for each task.
+// The process has its own owner key, so its workers form one identity group. startWorker does not
+// wait for them to be admitted.
 func (d *deployment) startWorker(addr string, hold time.Duration) error {
 	id := len(d.workers)
 	w, err := spawn(roleWorker+strconv.Itoa(id), filepath.Join(d.dir, "worker"+strconv.Itoa(id)+".log"), "-role", roleWorker,

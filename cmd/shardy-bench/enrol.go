@@ -17,8 +17,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// keyOf derives the key of one of a run's workers. With ownerIndex, it derives the owner key that
-// the workers of the process share.
+// keyOf derives the key of one of a run's workers. If index is ownerIndex, it derives the owner key
+// that the workers of the process share.
 func keyOf(run string, process, index int) ed25519.PrivateKey {
 	b := append([]byte("shardy-bench\x00"), run...)
 	b = binary.BigEndian.AppendUint64(b, uint64(process))
@@ -31,7 +31,7 @@ const ownerIndex = -1
 
 func public(k ed25519.PrivateKey) ed25519.PublicKey { return k.Public().(ed25519.PublicKey) }
 
-// claim returns the profile that every worker reports.
+// claim returns the hardware profile that every worker reports.
 func claim() *eventv1.Profile {
 	return &eventv1.Profile{
 		Mflops: 4000, MaxAllocationBytes: 512 << 20, ChunkBytes: 4 << 20, Cores: 2, Arch: "any", Os: "any",
@@ -60,9 +60,9 @@ func enrolledWorkers(run string, processes, each int, owned bool) []enrolledWork
 	return all
 }
 
-// enrol writes the workers' histories to a log that no server has opened yet. Each worker appears
-// to have passed its benchmarks an hour ago, so the server admits it without repeating them. The
-// facts come from the worker entity's own decision code, so the log passes an audit.
+// enrol writes the workers' histories to the log in dir, which no server may have open. Each worker
+// appears to have passed its benchmarks an hour ago, so the server admits it without repeating
+// them. The facts come from the worker entity's own decision code, so the log passes an audit.
 func enrol(ctx context.Context, dir string, all []enrolledWorker) error {
 	log, err := openLog(dir)
 	if err != nil {
@@ -92,7 +92,8 @@ func firstSession(m enrolledWorker, at int64) ([]events.Draft, error) {
 		&eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: m.key, Owner: m.owner, Session: session}}},
 		&eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: claim()}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
-			// Report one unit of fuel, because a native runner has no meaningful fuel rate.
+			// Report one unit of fuel. These workers run no WebAssembly, so they have no meaningful
+			// fuel rate.
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: []byte("compute"), Work: 4_000_000_000, Fuel: 1, ElapsedUs: 1_000_000,
 		}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{

@@ -23,7 +23,8 @@ type heap struct {
 	Goroutines  int
 }
 
-// readHeap handles the parent's "memory" command.
+// readHeap returns this process's heap statistics as JSON. The server process calls it when the
+// benchmark's main process sends the command "memory".
 func readHeap() string {
 	var m runtime.MemStats
 	runtime.ReadMemStats(&m)
@@ -31,9 +32,10 @@ func readHeap() string {
 	return string(text)
 }
 
-// collect handles the parent's "collect" command, which returns free memory to the operating
-// system. Each garbage collection halves mostly empty stacks, so several are needed to reach the
-// state of a process that has been idle for some minutes.
+// collect returns free memory to the operating system. The server process calls it when the
+// benchmark's main process sends the command "collect". Each garbage collection halves goroutine
+// stacks that are mostly empty, so several are needed to reach the state of a process that has been
+// idle for some minutes.
 func collect() string {
 	for range 4 {
 		runtime.GC()

@@ -60,7 +60,8 @@ func (d *deployment) ledgerStatus(ctx context.Context) (*operatorv1.GetLedgerRes
 	return l, nil
 }
 
-// settlement adds the settlement progress between two ledger statuses.
+// settlement adds to f the progress that payments made between two ledger statuses, which were
+// taken the given number of seconds apart.
 func (f metrics) settlement(before, after *operatorv1.GetLedgerResponse, seconds float64) {
 	if after == nil {
 		return

@@ -14,10 +14,10 @@ import (
 // payloadSize is the size of every job's input in bytes.
 const payloadSize = 1024
 
-// maxBehind is the number of open jobs above which the open loop drops new jobs.
+// maxBehind is the number of outstanding jobs above which runOpenLoop skips submissions.
 const maxBehind = 50_000
 
-// submitTimeout is how long the closed loop waits for one verdict before it counts an error.
+// submitTimeout is how long submitOne waits for a job's verdict before it counts an error.
 const submitTimeout = 30 * time.Second
 
 // fillPayload fills p with the job's number, followed by pseudo-random bytes seeded with that

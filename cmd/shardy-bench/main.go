@@ -59,8 +59,8 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	if cfg.mode == "table" && cfg.modeGiven {
 		return table(ctx, cfg, out, out)
 	}
-	// With -compare alone, scripts parse standard output as JSON lines, so the table goes to
-	// standard error.
+	// If -compare is given without -mode, standard output must hold only JSON lines, which scripts
+	// parse. The table therefore goes to standard error.
 	if cfg.mode == "table" {
 		return table(ctx, cfg, out, errs)
 	}

@@ -93,8 +93,8 @@ type usage struct {
 	written float64 // bytes written to storage
 }
 
-// meter measures groups of processes. The client group is the measuring process itself, without its
-// children.
+// meter measures the CPU, memory and disk use of groups of processes. The group named clientGroup
+// is the measuring process itself, without its children.
 type meter struct {
 	groups map[string][]int // root pids by group name
 	dirs   []string         // data directories
@@ -178,7 +178,7 @@ func (m *meter) disk() int64 {
 	for _, dir := range m.dirs {
 		_ = filepath.WalkDir(dir, func(_ string, e fs.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
-				return nil // The log creates and deletes files during the walk.
+				return nil // The running server may delete a file while the directory is being read.
 			}
 			if info, err := e.Info(); err == nil {
 				if st, ok := info.Sys().(*syscall.Stat_t); ok {

@@ -8,7 +8,8 @@ import (
 	"strconv"
 )
 
-// metrics is the JSON result of one run. The field names match those of the ceiling.
+// metrics is the JSON result of one run. The field names match those that the baseline executable
+// (see -compare) prints.
 type metrics map[string]any
 
 // print writes f as one line of JSON.
@@ -56,7 +57,9 @@ func ratio(a, b float64) float64 {
 	return a / b
 }
 
-// costs adds the resources used between two samples, normalised by the number of jobs or by time.
+// costs adds to f the resources used between two samples, normalised by the number of jobs or by
+// time. before and after are the samples of the process groups, and m0 and m1 those of the whole
+// machine.
 func (f metrics) costs(before, after map[string]usage, m0, m1 machine, jobs int, seconds float64) {
 	thousands := float64(jobs) / 1000
 	perGroup := make(map[string]float64, len(after))

@@ -7,8 +7,8 @@ import (
 	"time"
 )
 
-// prefillBatch is the maximum number of jobs per load during prefill. It bounds memory, because a
-// load keeps all of its jobs.
+// prefillBatch is the maximum number of jobs that prefill submits through one load value. It bounds
+// memory, because a load keeps a record of every job that it has submitted.
 const prefillBatch = 500_000
 
 // prefill runs the given number of jobs to completion, and then stops the workers.

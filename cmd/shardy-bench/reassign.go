@@ -19,8 +19,8 @@ const (
 	taskTime         = 400 * time.Millisecond
 	minConnectionAge = time.Second // minConnectionAge is how long a connection must have been open before it is cut.
 	// reconnectDelay is how long a disconnected worker is prevented from reconnecting. It exceeds
-	// the orchestrator's grace period (serve --drop-grace, 1 s), so every cut loses its slots, and
-	// every reassignment can be attributed to one cut.
+	// the orchestrator's grace period (serve --drop-grace, 1 s), so the worker always loses its
+	// slots, and every reassignment can be attributed to one cut connection.
 	reconnectDelay = 1500 * time.Millisecond
 )
 

@@ -29,7 +29,7 @@ func measureRestart(ctx context.Context, cfg config) (f metrics, err error) {
 	}
 	d.server.kill()
 	killed := time.Now()
-	for range workerProcesses { // The workers retry until the server is back.
+	for range workerProcesses { // The workers retry until the server has restarted.
 		if err := d.startWorker(d.addr, 0); err != nil {
 			return nil, err
 		}
@@ -58,7 +58,8 @@ func (d *deployment) measureRecovery(ctx context.Context, f metrics, killed time
 	if err := d.client.watch(ctx); err != nil {
 		return err
 	}
-	followCtx, stop := context.WithCancel(ctx) // Stop following early, because a follower adds load to the server.
+	// The subscription is cancelled after the first dispatch, because it adds load to the server.
+	followCtx, stop := context.WithCancel(ctx)
 	defer stop()
 	if err := d.followFrom(followCtx, 0, onDispatch, "AssignmentDispatched"); err != nil {
 		return err
@@ -77,7 +78,9 @@ func (d *deployment) measureRecovery(ctx context.Context, f metrics, killed time
 	if err := sleep(ctx, d.cfg.dur); err != nil {
 		return err
 	}
-	for l.done.Load() == from && time.Since(begun) < readyTimeout { // The second worker may be admitted much later.
+	// No job can be verified until the second worker process is admitted, which may take much
+	// longer.
+	for l.done.Load() == from && time.Since(begun) < readyTimeout {
 		if err := sleep(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}

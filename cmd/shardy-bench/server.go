@@ -21,15 +21,17 @@ func openLog(dir string) (*pebblelog.Log, error) {
 	return pebblelog.Open(orchestrator.LogDir(dir), pebblelog.Options{})
 }
 
-// benchPolicy returns the policy of a run: the default policy without ringers, with attestation and
-// allowance set by the flags.
+// benchPolicy returns the policy of a run: the default policy without ringers, with result
+// signatures and an allowance for wrong results as -attest and -allowance select.
 func benchPolicy(cfg config) *eventv1.Policy {
 	p := policy.Default()
 	p.RingerPerMillion = 0
 	p.Standard.RequireAttestation = cfg.attest
 	if cfg.allowance {
 		p.Standard.MaxWrongPerMillion = 1000
-		p.RefereeCpuMsPerMinute = 60_000 // New workers are checked often, and all workers of a run start as new.
+		// Raise the referee's CPU budget: it checks new workers often, and all workers of a run
+		// start as new.
+		p.RefereeCpuMsPerMinute = 60_000
 	}
 	return p
 }

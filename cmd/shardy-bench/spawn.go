@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// The process groups that are metered separately, in addition to clientGroup.
+// These are the process groups whose resource use is measured separately, in addition to
+// clientGroup.
 const (
 	serverGroup = "server"
 	workerGroup = "worker"

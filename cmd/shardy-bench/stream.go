@@ -58,7 +58,9 @@ func (s *streamer) submit(_ context.Context, j *job, payload []byte) error {
 
 func (s *streamer) send() {
 	for {
-		runtime.Gosched() // Let goroutines that were woken by the same verdicts queue their jobs first.
+		// Yield, so that all goroutines that were woken by the last batch of verdicts can queue
+		// their next jobs.
+		runtime.Gosched()
 		s.mu.Lock()
 		batch := s.waiting[:min(len(s.waiting), maxBatch)]
 		s.waiting, s.sending = s.waiting[len(batch):], len(batch) > 0

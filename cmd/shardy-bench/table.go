@@ -12,14 +12,17 @@ import (
 // tableRate is the number of jobs per second at which the table measures latency.
 const tableRate = 1000
 
-// row is one metric of the comparison table, usually a ratio to the ceiling, with its target.
+// row is one metric of the comparison table, usually a ratio to the baseline executable's result,
+// with its target value.
 type row struct {
 	name string
 	of   func(t *tableRound) float64
 	goal string
 }
 
-// tableRound holds the results of one round of consecutive runs.
+// tableRound holds one result for each kind of run that the comparison table needs: the closed loop
+// for the baseline and for Shardy without and with result signatures, and the open loop for both
+// programs.
 type tableRound struct{ baseline, plain, attested, baselineOpen, open metrics }
 
 var rows = []row{
@@ -36,8 +39,9 @@ func relativeTo(own, bare metrics, name string) float64 {
 	return ratio(own.number(name), bare.number(name))
 }
 
-// table alternates the ceiling and this benchmark under each load that has a target, and prints
-// each result to out. It prints the median and the range of each metric to text.
+// table alternates runs of the baseline executable and of this benchmark under each load that rows
+// needs, and prints each result to out as JSON. It then prints a table with the median and the
+// range of each metric to text.
 func table(ctx context.Context, cfg config, out, text io.Writer) error {
 	var saturated ratios
 	values := make([][]float64, len(rows))

@@ -28,7 +28,8 @@ func measureTakeover(ctx context.Context, cfg config) (f metrics, err error) {
 			return nil, err
 		}
 	}
-	if err := d.awaitWorkers(ctx, cfg.agents); err != nil { // Wait for one process's worth of connections.
+	// Wait until as many workers are admitted as one worker process has.
+	if err := d.awaitWorkers(ctx, cfg.agents); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithCancel(ctx)
@@ -122,8 +123,8 @@ type takeoverTracker struct {
 	open   map[string]string
 	lost   string // name of the failed node, or empty
 	at     time.Time
-	first  chan struct{} // closed when another node writes its first record
-	killed []float64     // takeover time in ms, per round
+	first  chan struct{} // closed when another node first writes to a job of the failed node
+	killed []float64     // takeover time in ms, for each killed node
 	frozen []float64
 	jobs   []float64 // takeover time in ms, per job
 }

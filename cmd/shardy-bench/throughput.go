@@ -124,8 +124,8 @@ func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error
 	return f, nil
 }
 
-// windowKey is the key under which metrics holds the bounds of the measurement until the last
-// verdicts have arrived.
+// windowKey is a temporary key in metrics that holds the start and end of the measurement.
+// percentilesOf reads and deletes it once the last verdicts have arrived.
 const windowKey = "window_ns"
 
 func (f metrics) percentilesOf(l *load, byDue bool) {

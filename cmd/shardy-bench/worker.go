@@ -36,8 +36,8 @@ func (r native) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: headFuel, Output: t.Input[:headSize]}, nil
 }
 
-// agentSize holds a worker's number of concurrent runners, and the number of tasks that it requests
-// per runner.
+// agentSize holds the number of tasks that a worker runs concurrently (runners), and the number of
+// tasks that it requests for each runner (prefetch).
 type agentSize struct{ runners, prefetch int }
 
 // newAgent creates one of the run's workers.

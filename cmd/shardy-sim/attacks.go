@@ -7,11 +7,13 @@ import eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 type attack struct {
 	name string
 
-	collude         bool    // one party controls all attacking workers
-	besideHonest    bool    // cheat even if an honest worker has another replica
-	honestUntil     float64 // stay honest for this fraction of the run
-	onlyWhenFull    bool    // cheat only while the allowance is at least 90% full
-	onlyKnown       bool    // return a wrong first result only from a known worker
+	collude      bool    // one party controls all attacking workers
+	besideHonest bool    // cheat even if an honest worker has another replica
+	honestUntil  float64 // stay honest for this fraction of the run
+	onlyWhenFull bool    // cheat only while the allowance's balance is at least 90% of its cap
+	// return a job's first result wrong only from a worker that has passed allowance.KnownAt checks
+	// in a row
+	onlyKnown       bool
 	onlyHighValue   bool    // cheat only on the 1% of jobs that have 100 times the usual value
 	ringerDetection float64 // fraction of ringers that the attackers recognise
 
@@ -46,7 +48,8 @@ func attackOf(name string) attack {
 	return attack{}
 }
 
-// shouldCheat reports whether the colluder m returns the common wrong result for g.
+// shouldCheat reports whether the colluding worker m returns the colluders' shared wrong result for
+// the job g.
 func (w *world) shouldCheat(g *simJob, m *simWorker) bool {
 	a := &w.attack
 	switch {
@@ -64,7 +67,8 @@ func (w *world) shouldCheat(g *simJob, m *simWorker) bool {
 	if a.onlyKnown && len(g.holders) == 1 && !w.known(m.key) {
 		return false
 	}
-	for _, holder := range g.holders { // These workers hold a replica or have returned one.
+	// Cheat only if every worker that holds or has returned a replica of the job is an attacker.
+	for _, holder := range g.holders {
 		if !holder.attacks {
 			return false
 		}
@@ -72,8 +76,8 @@ func (w *world) shouldCheat(g *simJob, m *simWorker) bool {
 	return m.attacks
 }
 
-// allowanceFull reports whether the known workers' account for the job is at least 90% full, or the
-// job has no allowance.
+// allowanceFull reports whether the job's allowance for results of known workers (see world.known)
+// has a balance of at least 90% of its cap. It also returns true if the job has no allowance.
 func (w *world) allowanceFull(g *simJob) bool {
 	if g.state.Policy.GetMaxWrongPerMillion() == 0 {
 		return true

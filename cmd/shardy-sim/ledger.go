@@ -17,7 +17,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// The ledger's parameters. The minimum price of a replica and the workers' stake match the demo.
+// These are the ledger's parameters. The minimum price of a replica and the workers' stake match
+// those of the shardy demo command.
 const (
 	chain       = "sim"
 	price       = 1000
@@ -83,7 +84,8 @@ func (m *simLedger) observe(to actors.Address, facts ...events.Fact) {
 	}
 }
 
-// recordResult signs a worker's result and passes its facts to the settler.
+// recordResult signs a worker's result and passes the slot's dispatch and result events to the
+// settlement code.
 func (m *simLedger) recordResult(job string, slot uint32, worker []byte, output *eventv1.BlobRef) {
 	if m == nil {
 		return
@@ -96,8 +98,8 @@ func (m *simLedger) recordResult(job string, slot uint32, worker []byte, output 
 		&eventv1.ResultReturned{Attempt: 1, Status: eventv1.ResultStatus_RESULT_STATUS_OK, Output: output, Fuel: 1, Attestation: signed})
 }
 
-// block settles the verdicts since the previous block, and returns the number of referee runs that
-// this required.
+// block produces a block that pays or slashes for the verdicts since the previous block. It returns
+// the number of referee runs that were needed to confirm the slashes.
 func (m *simLedger) block(nowUs int64) (refereed int64, err error) {
 	m.nextUs = nowUs + blockUs
 	for _, d := range m.settler.Doubts(confirms) {
@@ -140,7 +142,7 @@ func (m *simLedger) finish(nowUs int64) (refereed int64, err error) {
 	}
 }
 
-// gain returns a worker's net income since genesis, in units of the replica price.
+// gain returns a worker's net income since genesis, as a multiple of the price of one replica.
 func (m *simLedger) gain(worker []byte) float64 {
 	a, _ := m.state.Account(worker)
 	return (float64(a.GetBalance()) + float64(a.GetStake()) - workerStake) / price

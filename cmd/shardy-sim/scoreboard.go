@@ -24,12 +24,13 @@ type row struct {
 	Share      float64 `json:"share"`
 	Attack     string  `json:"attack"`
 	Wrong      float64 `json:"wrong_per_million"` // accepted wrong results, weighted by value
-	Worst      float64 `json:"worst_per_million"` // Wrong for the worst seed
+	Worst      float64 `json:"worst_per_million"` // value of Wrong for the worst seed
 	Undecided  float64 `json:"undecided_per_million"`
 	Executions float64 `json:"executions_per_job"`
 	Referee    float64 `json:"referee_per_job"`
 	Caught     float64 `json:"caught_per_million"`
-	Blamed     int64   `json:"honest_contradicted"` // total over all seeds
+	// correct results of honest workers that were contradicted, over all seeds
+	Blamed int64 `json:"honest_contradicted"`
 	// With a ledger, HonestEarn and AttackEarn are the net income per returned result, after
 	// penalties, in units of the replica price.
 	HonestEarn float64 `json:"honest_earn,omitempty"`

@@ -34,6 +34,7 @@ type simWorker struct {
 	checks  uint64 // consecutive results that the referee confirmed
 }
 
+// known reports whether the worker has passed at least allowance.KnownAt checks in a row.
 func (w *world) known(worker []byte) bool {
 	return w.workers[string(worker)].checks >= allowance.KnownAt
 }
@@ -83,8 +84,9 @@ type Stats struct {
 	Caught      int64 `json:"caught"`       // contradicted results of attackers
 	HonestBlame int64 `json:"honest_blame"` // correct results of honest workers that were contradicted
 
-	Income [2]float64 `json:"income"` // of honest workers and of attackers, in units of the replica price
-	Given  [2]int64   `json:"given"`  // results returned by honest workers and by attackers
+	// net income of honest workers and of attackers, as a multiple of the price of one replica
+	Income [2]float64 `json:"income"`
+	Given  [2]int64   `json:"given"` // results returned by honest workers and by attackers
 }
 
 func newWorld(c config, ruleName string, a attack, share float64, seed uint64) *world {
@@ -162,6 +164,8 @@ func (w *world) settle(how func(int64) (int64, error)) {
 	}
 }
 
+// side returns the worker's index in Stats.Income and Stats.Given: 1 for an attacker, and otherwise
+// 0.
 func side(m *simWorker) int {
 	if m.attacks {
 		return 1

@@ -54,7 +54,8 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err != nil {
 		return err
 	}
-	// The workers share this cache, so they reuse the code compiled during module validation.
+	// The workers use the same cache directory as the orchestrator, so they reuse the code that it
+	// compiled during module validation.
 	cfg.Sandbox.CacheDir = filepath.Join(dir, "modules")
 	o, err := f.start(ctx, cfg)
 	if err != nil {
@@ -67,7 +68,7 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 	if err != nil {
 		return errors.Join(err, o.Close())
 	}
-	defer func() { _ = closeProxy() }() // the workers have exited by then
+	defer func() { _ = closeProxy() }() // The workers have exited by the time this runs.
 	at := localURL(cfg, o.Addr())
 	cfg.Logger.Info("dashboard is available", "open", at)
 	if !cfg.NoBrowsers {

@@ -22,8 +22,8 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/written"
 )
 
-// logCommand returns the log command. It replaces the client's command of the same name and
-// inherits its subcommands.
+// logCommand returns the log command. cli.Main puts it in place of the command of the same name in
+// package cli, and attaches that command's subcommands to it.
 func logCommand() *cobra.Command {
 	c := &cobra.Command{Use: "log", Short: "Serve and maintain the event log of a data directory"}
 	c.AddCommand(logServeCommand(), hashPasswordCommand())

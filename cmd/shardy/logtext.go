@@ -19,8 +19,9 @@ func redactAttr(_ []string, a slog.Attr) slog.Attr {
 }
 
 // plainAttr escapes untrusted text in a log attribute so that it cannot control the terminal. The
-// handler quotes values, but in colour mode it passes escape sequences through, whether raw or
-// spelled out as \x1b, and it prints messages verbatim. plainAttr also redacts secrets in URLs.
+// text handler (package tint) quotes values, but in colour mode it passes escape sequences through,
+// whether raw or spelled out as \x1b, and it prints messages verbatim. plainAttr also redacts
+// secrets in URLs.
 func plainAttr(groups []string, a slog.Attr) slog.Attr {
 	if len(groups) == 0 && (a.Key == slog.TimeKey || a.Key == slog.LevelKey) {
 		return a

@@ -31,7 +31,7 @@ type meshFlags struct {
 	heartbeat                       time.Duration
 	snapshotBlocks, keepBlocks      uint64
 	segmentBytes                    uint64
-	observe                         bool // follow the ledger without settling
+	observe                         bool // follow the ledger without paying or slashing
 	perMegafuel, minPrice, maxPrice uint64
 	escrowAhead                     bool
 	anchorEvery                     time.Duration
@@ -66,7 +66,9 @@ func (f *meshFlags) config() (*orchestrator.MeshConfig, error) {
 	if !f.on {
 		return nil, nil
 	}
-	for _, at := range f.bootstrap { // Check here, because the parsers' own errors would quote parts of a password.
+	// Check URLs with credentials here, because later parse errors would quote parts of the
+	// password.
+	for _, at := range f.bootstrap {
 		if u, err := url.Parse(at); strings.Contains(at, "@") && (err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https") {
 			return nil, cli.Usage(fmt.Errorf("--mesh-bootstrap %q: want a multiaddr, or http://host:port with reserved characters escaped",
 				redact.Passwords(strings.Join(f.bootstrap, ","))))

@@ -96,7 +96,8 @@ func resolveFlag(f *pflag.Flag, env func(string) string, file map[string]written
 		return "flag", nil
 	}
 	if text := env(envName(f.Name)); text != "" {
-		if _, list := f.Value.(pflag.SliceValue); !list { // list elements may be quoted
+		// Lists are exempt from this check, because their elements may be quoted.
+		if _, list := f.Value.(pflag.SliceValue); !list {
 			err = written.Variable(text)
 		}
 		if err == nil {
@@ -144,7 +145,7 @@ func setJSON(v pflag.Value, raw []byte) error {
 			return errors.New("want a number")
 		}
 		if whole, places, ok := strings.Cut(n.String(), "."); ok && strings.Trim(places, "0") == "" {
-			return v.Set(whole) // in JSON, 5.000 always means five
+			return v.Set(whole) // Accept a number such as 5.000 for an integer flag: in JSON, it always means five.
 		}
 		return v.Set(n.String())
 	}

@@ -109,7 +109,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if err := f.checkBrowser(); err != nil {
 		return err
 	}
-	begin := rand.IntN(len(f.servers)) // spreads workers that have the same list over the servers
+	begin := rand.IntN(len(f.servers)) // Start at a random server, so that workers with the same list spread out.
 	f.servers = slices.Concat(f.servers[begin:], f.servers[:begin])
 	if dir := filepath.Dir(f.keyFile); dir != "." {
 		if err := os.MkdirAll(dir, 0o700); err != nil {
@@ -123,7 +123,8 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
 	}
 	f.cacheDir = cacheDir(f.cacheDir)
-	// Shared data can be as large as memory; leave space for two sets.
+	// A job's shared data can be as large as --memory. Size the cache for the shared data of two
+	// jobs.
 	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
 	box := sandbox.Config{
 		Engine: f.engine, CacheDir: f.cacheDir, CacheBytes: disk, Nice: f.nice, MaxModuleMemory: max(f.memoryMiB, 64) * mebibyte,
@@ -232,7 +233,7 @@ func (f *workerFlags) keepReceipts(cfg *agent.Config, log *slog.Logger) (closeSt
 		return keepReceipts(cfg, f.receiptsDir, f.receiptsMiB, public, log)
 	}
 	closeStore, err = keepReceipts(cfg, receipts.Beside(f.keyFile), f.receiptsMiB, public, log)
-	if err != nil { // the key may be in a read-only directory
+	if err != nil { // The default directory is next to the key file, which may be on a read-only file system.
 		log.Warn("cannot store receipts; set --receipts-dir to a writable directory", "error", err)
 		return func() error { return nil }, nil
 	}
@@ -285,10 +286,11 @@ func collude(_ agent.Task, r *agent.Result) {
 }
 
 const (
-	// dropEvery is the number of tasks that a dropper runs per dropped connection.
+	// dropEvery is the number of tasks that a worker with --dishonest drop runs per dropped
+	// connection.
 	dropEvery = 3
-	// dropDowntime is how long a dropper stays disconnected. It exceeds the default --drop-grace,
-	// because a worker that reconnects within that period keeps its tasks.
+	// dropDowntime is how long a worker with --dishonest drop stays disconnected. It exceeds the
+	// default --drop-grace, because a worker that reconnects within that period keeps its tasks.
 	dropDowntime = 2 * time.Second
 )
 
@@ -309,6 +311,8 @@ func dropConnections(cfg *agent.Config) (closeRelay func() error, err error) {
 	return r.Close, nil
 }
 
+// dropper is a runner that cuts the worker's connection at the start of one in every dropEvery
+// tasks.
 type dropper struct {
 	agent.Runner
 	relay *relay.Relay

@@ -12,9 +12,9 @@ import (
 	"time"
 )
 
-// A floor is the size in bytes to which the heap may grow between two collections when little of it
-// is live. A job allocates about 20 KB of garbage in the orchestrator, and a copy of its input in
-// each worker.
+// These are values for the floor argument of [Pace]: the size in bytes to which the heap may grow
+// between two collections when little of it is live. A job allocates about 20 KB of garbage in the
+// orchestrator, and a copy of its input in each worker.
 const (
 	OrchestratorFloor = 128 << 20
 	WorkerFloor       = 32 << 20
@@ -27,8 +27,9 @@ func gcPercent(floor, live uint64) int {
 	return int(min(max(100*floor/max(live, 1), 150), 500)) - 100
 }
 
-// Pace adjusts GOGC to the live heap size until ctx ends. It does nothing if the GOGC environment
-// variable is set. GOMEMLIMIT applies in either case.
+// Pace adjusts GOGC to the live heap size until ctx ends, so that the heap grows to about floor
+// bytes between collections, but by at least half and to at most five times its live size. It does
+// nothing if the GOGC environment variable is set. GOMEMLIMIT applies in either case.
 func Pace(ctx context.Context, floor uint64) {
 	if os.Getenv("GOGC") != "" {
 		return
@@ -44,7 +45,7 @@ func Pace(ctx context.Context, floor uint64) {
 			return
 		}
 		metrics.Read(live)
-		// Skip small changes, because each change stops the world.
+		// Skip changes of less than 10%, because SetGCPercent stops the world.
 		if want := gcPercent(floor, live[0].Value.Uint64()); want < percent*9/10 || want > percent*11/10 {
 			percent = want
 			debug.SetGCPercent(percent)

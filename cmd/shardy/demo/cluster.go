@@ -24,8 +24,8 @@ const MaxProcesses = 7
 type ClusterSummary struct {
 	Processes int `json:"processes"`
 	Takeovers int `json:"takeovers"` // shards taken over from an unresponsive member
-	// TakeoverMs is the longest time from a fault until the first member had opened all shards that
-	// it took over.
+	// TakeoverMs is the longest time from killing or suspending a member until the member that the
+	// demo's client uses had opened all shards that it took over.
 	TakeoverMs int `json:"takeover_ms"`
 	Refused    int `json:"late_writes_refused"` // appends refused because another member had taken the shard
 }

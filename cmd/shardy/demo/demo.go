@@ -62,10 +62,11 @@ type Config struct {
 // MaxWorkers is the largest number of worker processes in a demo.
 const MaxWorkers = 32
 
-// Validate rejects configurations with which the demo cannot succeed. One honest worker is killed,
-// and a verdict needs two others, or three to outvote a dishonest worker by two. Dishonest workers
-// return different wrong results, so more of them do not require more honest ones. But they must
-// leave enough of a job's seven replicas, or the referee would have to decide every job.
+// Validate rejects configurations with which the demo cannot succeed. The demo kills one honest
+// worker. A verdict then needs two more honest workers, or three to outvote a dishonest one by the
+// required margin of two. Dishonest workers return different wrong results, so more of them do not
+// require more honest ones. However, a job has at most seven replicas, and dishonest workers must
+// leave three of them to honest ones, or the referee would have to decide every job.
 func (c Config) Validate() error {
 	switch {
 	case c.Log != Embedded && c.Log != Memory && c.Log != Server:
@@ -304,8 +305,8 @@ func (d *session) startWorkers() error {
 		w.key = hex.EncodeToString(key.Public().(ed25519.PublicKey))
 		args := []string{
 			"worker", "--server", d.gatewayAddress(i), "--key-file", d.keyFile(w.name), "--sandboxes", "1",
-			// Small claims keep the benchmarks short. The jobs accept tier 1, and all workers share
-			// this machine.
+			// Claiming little speed and memory keeps the benchmarks short. That suffices, because
+			// the jobs accept the lowest tier, and all workers share this machine.
 			"--mflops", "400", "--memory", "64", "--nice", "0",
 		}
 		switch w.kind {

@@ -133,8 +133,9 @@ func primes(quick bool) examples.Program        { return examples.NewPrimes(quic
 func monteCarlo(quick bool) examples.Program    { return examples.NewMonteCarlo(quick) }
 func neuralNetwork(quick bool) examples.Program { return examples.NewCNN(quick) }
 
-// newOperator prepares the i-th orchestrator. The first one gets the dishonest worker, and a third
-// honest worker to outvote it by two.
+// newOperator prepares the i-th orchestrator, which normally has two honest workers. The first
+// orchestrator also gets the only dishonest worker, and a third honest one so that the correct
+// result can lead by two votes.
 func (f *federation) newOperator(i int) (*operator, error) {
 	name := fmt.Sprintf("operator-%d", i+1)
 	cfg := f.cfg.Config

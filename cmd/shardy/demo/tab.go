@@ -10,8 +10,9 @@ import (
 	"github.com/shardy-network/orchestrator/gateway/browser/headless"
 )
 
-// openTab starts a headless Chromium tab as an additional worker. It does nothing in a quick demo,
-// if Chromium is not installed, or if the demo runs as root, because Chromium then has no sandbox.
+// openTab starts a headless Chromium tab as an additional worker. It does nothing in a quick demo
+// or if Chromium is not installed. It also does nothing as root, because Chromium cannot use its
+// sandbox then.
 func (d *session) openTab(ctx context.Context) (closeTab func()) {
 	if _, err := headless.Find(); err != nil || d.cfg.Quick || os.Getuid() == 0 {
 		return func() {}

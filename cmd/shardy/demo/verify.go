@@ -108,8 +108,9 @@ func (d *session) countEvents(ctx context.Context) error {
 	return nil
 }
 
-// eventCounts accumulates the facts that the summary reports. It counts only the jobs of the demo's
-// pipelines, and not the ringers with which the orchestrator tests its workers.
+// eventCounts counts the events that the summary reports. Among job events it counts only those of
+// the demo's pipelines, and not those of ringers, the jobs with which the orchestrator tests its
+// workers.
 type eventCounts struct {
 	own          map[string]bool              // streams of the pipelines' jobs
 	kinds        map[string]kind              // by hexadecimal worker key

@@ -34,7 +34,8 @@ func (d *session) awaitWorkers(ctx context.Context) error {
 	var refused error // the most recent rejection
 	for stream.Receive() {
 		for _, e := range stream.Msg().Events {
-			// The worker retries automatically. Other load may have delayed its answer.
+			// A rejection is not fatal. Other load on the machine may have slowed the worker's
+			// benchmark, and the worker retries by itself.
 			if e.Type == "AdmissionRejected" {
 				refused = fmt.Errorf("%s was not admitted: %s", e.Stream, e.DataJson)
 				d.console.printf("%v; the worker will retry", refused)
@@ -50,7 +51,7 @@ func (d *session) awaitWorkers(ctx context.Context) error {
 	return errors.Join(context.Cause(ctx), refused, stream.Err())
 }
 
-// fault is a failure to inject once the given number of quarters of a pipeline is done.
+// fault is a failure to inject into the demo once quarters/4 of a pipeline's chunks are done.
 type fault struct {
 	quarters int
 	inject   func(context.Context) error

@@ -26,8 +26,8 @@ const (
 	ImageCount = 2000
 )
 
-// fashion decompresses the data set once. The files are embedded, so it fails only if the build is
-// broken.
+// fashion decompresses the Fashion-MNIST images and labels once. The files are embedded, so it
+// fails only if the build is broken.
 var fashion = sync.OnceValues(func() (set struct{ images, labels []byte }, err error) {
 	if set.images, err = unpack(imageFile, 16, ImageCount*pixelsPerImage); err != nil {
 		return set, fmt.Errorf("images: %w", err)
@@ -54,7 +54,7 @@ func unpack(file []byte, header, size int) ([]byte, error) {
 	return b[header:], nil
 }
 
-// CNN classifies the first images of the data set with an int8 convolutional network.
+// CNN classifies the first Images images of Fashion-MNIST with an int8 convolutional network.
 type CNN struct {
 	Images   int // 1 to ImageCount
 	PerChunk int
@@ -63,6 +63,7 @@ type CNN struct {
 // NewCNN returns a CNN for the whole data set, with 50 images per chunk. It has no quick variant.
 func NewCNN(bool) CNN { return CNN{Images: ImageCount, PerChunk: 50} }
 
+// Module returns the name of the module to run.
 func (CNN) Module() string { return "cnn8" }
 
 func (c CNN) counts() []int {
@@ -73,6 +74,7 @@ func (c CNN) counts() []int {
 	return counts
 }
 
+// Chunks returns the input of each job.
 func (c CNN) Chunks() [][]byte {
 	set, err := fashion()
 	if err != nil {
@@ -92,6 +94,7 @@ func (c CNN) Chunks() [][]byte {
 	return chunks
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (c CNN) OutputSizes() []int {
 	var sizes []int
 	for _, n := range c.counts() {
@@ -100,7 +103,7 @@ func (c CNN) OutputSizes() []int {
 	return sizes
 }
 
-// Fuel allows 6.5 million units per image.
+// Fuel returns a chunk's fuel limit, which allows 6.5 million units per image.
 func (c CNN) Fuel() uint64 { return uint64(c.PerChunk)*6_500_000 + 1_000_000 }
 
 // Assemble returns the scores: ten little-endian int32 per image.
@@ -139,6 +142,7 @@ func (c CNN) Accuracy(scores []byte) (float64, error) {
 	return float64(right) / float64(max(1, min(c.Images, ImageCount))), nil
 }
 
+// Describe returns a one-line summary with the number of correctly classified images.
 func (c CNN) Describe(scores []byte) (string, error) {
 	right, err := c.Right(scores)
 	if err != nil {

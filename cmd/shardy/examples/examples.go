@@ -74,7 +74,7 @@ func File(name string) string {
 }
 
 // New returns the program for the named module, or nil if the name is unknown. If quick is set, the
-// program uses parameters that take about a tenth of the default time.
+// program does much less work, except for the two CNN programs, which have only one size.
 func New(module string, quick bool) Program {
 	switch module {
 	case "raytrace":
@@ -95,7 +95,8 @@ func New(module string, quick bool) Program {
 	return nil
 }
 
-// Reference returns the committed SHA-256 of the assembled output of New(module, quick).
+// Reference returns the expected SHA-256 of the assembled output of New(module, quick), as recorded
+// in outputs.lock.
 func Reference(module string, quick bool) ([32]byte, error) {
 	return lockedHash(outputLock, outputKey(module, quick))
 }

@@ -7,8 +7,8 @@ import (
 	"strings"
 )
 
-// Fashion is the cnn8 network in ONNX format. It has the same weights and produces the same scores.
-// TestFashionNetworkMatchesItsWeights generates the file.
+// Fashion is the network of the [CNN] program in ONNX format. It has the same weights and produces
+// the same scores. TestFashionNetworkMatchesItsWeights generates the file.
 //
 //go:embed data/fashion.onnx
 var Fashion []byte

@@ -8,10 +8,11 @@ var kernels embed.FS
 // Card is the CNN program as a GPU kernel. For the same images it produces the same scores.
 type Card struct{ CNN }
 
+// Module returns the name of the kernel to run.
 func (Card) Module() string { return "cnn8-card" }
 
-// Chunks returns the module's chunks without their header, because a kernel's buffers have fixed
-// lengths.
+// Chunks returns the chunks of the CNN program without their eight-byte header of lengths, because
+// a kernel's buffers have fixed lengths.
 func (c Card) Chunks() [][]byte {
 	chunks := c.CNN.Chunks()
 	for i := range chunks {

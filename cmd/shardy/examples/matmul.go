@@ -22,6 +22,7 @@ func NewMatMul(quick bool) MatMul {
 	return MatMul{Rows: 1024, Inner: 1024, Columns: 1024, RowsPerChunk: 128, Seed: 5}
 }
 
+// Module returns the name of the module to run.
 func (MatMul) Module() string { return "matmul8" }
 
 // A returns the first matrix, row by row; each byte is an int8.
@@ -47,6 +48,7 @@ func (m MatMul) counts() []int {
 	return counts
 }
 
+// Chunks returns the input of each job.
 func (m MatMul) Chunks() [][]byte {
 	a, b := m.A(), m.B()
 	var chunks [][]byte
@@ -62,6 +64,7 @@ func (m MatMul) Chunks() [][]byte {
 	return chunks
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (m MatMul) OutputSizes() []int {
 	var sizes []int
 	for _, rows := range m.counts() {
@@ -70,7 +73,8 @@ func (m MatMul) OutputSizes() []int {
 	return sizes
 }
 
-// Fuel allows six units per multiplication, plus the cost of transposing b.
+// Fuel returns a chunk's fuel limit, which allows six units per multiplication, plus the cost of
+// transposing the second matrix.
 func (m MatMul) Fuel() uint64 {
 	return uint64(m.RowsPerChunk*m.Inner*m.Columns)*6 + uint64(m.Inner*m.Columns)*60 + 1_000_000
 }
@@ -78,6 +82,7 @@ func (m MatMul) Fuel() uint64 {
 // Assemble returns the product row by row, each element a little-endian int32.
 func (m MatMul) Assemble(outputs [][]byte) ([]byte, error) { return join(m, outputs) }
 
+// Describe returns a one-line summary with the dimensions and the trace of the product.
 func (m MatMul) Describe(product []byte) (string, error) {
 	if len(product) != 4*m.Rows*m.Columns {
 		return "", fmt.Errorf("%w: the product has the wrong size of %d bytes", ErrOutput, len(product))

@@ -26,8 +26,10 @@ func NewMonteCarlo(quick bool) MonteCarlo {
 	return m
 }
 
+// Module returns the name of the module to run.
 func (MonteCarlo) Module() string { return "mc" }
 
+// Chunks returns the input of each job.
 func (m MonteCarlo) Chunks() [][]byte {
 	var chunks [][]byte
 	for first := 0; first < m.Paths; first += m.PerChunk {
@@ -43,9 +45,10 @@ func (m MonteCarlo) Chunks() [][]byte {
 	return chunks
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (m MonteCarlo) OutputSizes() []int { return repeated(24, (m.Paths+m.PerChunk-1)/m.PerChunk) }
 
-// Fuel allows 1,200 units per step.
+// Fuel returns a chunk's fuel limit, which allows 1,200 units per step of a path.
 func (m MonteCarlo) Fuel() uint64 { return uint64(m.PerChunk*m.Steps)*1200 + 1_000_000 }
 
 // Assemble concatenates the outputs. Each has the sum and the sum of squares as float64, and the
@@ -67,6 +70,7 @@ func (m MonteCarlo) Price(assembled []byte) (price, standardError float64, err e
 	return price, math.Sqrt((squares/paths - price*price) / paths), nil
 }
 
+// Describe returns a one-line summary with the price and its standard error.
 func (m MonteCarlo) Describe(assembled []byte) (string, error) {
 	price, deviation, err := m.Price(assembled)
 	return fmt.Sprintf("option price %.4f +- %.4f over %d paths", price, deviation, m.Paths), err

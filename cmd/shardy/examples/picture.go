@@ -27,6 +27,7 @@ func NewPicture(quick bool) Picture {
 	return p
 }
 
+// Module returns the name of the module to run.
 func (Picture) Module() string { return "raytrace" }
 
 // tiles returns the tiles in chunk order, which is left to right and then top to bottom.
@@ -41,6 +42,7 @@ func (p Picture) tiles() []image.Rectangle {
 	return tiles
 }
 
+// Chunks returns the input of each job.
 func (p Picture) Chunks() [][]byte {
 	var chunks [][]byte
 	for _, t := range p.tiles() {
@@ -53,6 +55,7 @@ func (p Picture) Chunks() [][]byte {
 	return chunks
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (p Picture) OutputSizes() []int {
 	var sizes []int
 	for _, t := range p.tiles() {
@@ -61,7 +64,7 @@ func (p Picture) OutputSizes() []int {
 	return sizes
 }
 
-// Fuel allows about 6,000 units per sample.
+// Fuel returns a chunk's fuel limit, which allows about 6,000 units per sample.
 func (p Picture) Fuel() uint64 { return uint64(p.TileWidth*p.TileHeight*p.Samples)*6000 + 1_000_000 }
 
 // Assemble returns the RGB pixels of the whole image, three bytes each, row by row.
@@ -96,6 +99,7 @@ func (p Picture) PNG(pixels []byte) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
+// Describe returns a one-line summary with the size and mean brightness of the image.
 func (p Picture) Describe(pixels []byte) (string, error) {
 	sum := 0
 	for _, v := range pixels {

@@ -21,8 +21,10 @@ func NewPrimes(quick bool) Primes {
 	return Primes{Below: 1_000_000_000, Width: 50_000_000}
 }
 
+// Module returns the name of the module to run.
 func (Primes) Module() string { return "primes" }
 
+// Chunks returns the input of each job.
 func (p Primes) Chunks() [][]byte {
 	var chunks [][]byte
 	for low := uint64(0); low < p.Below; low += p.Width {
@@ -32,9 +34,10 @@ func (p Primes) Chunks() [][]byte {
 	return chunks
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (p Primes) OutputSizes() []int { return repeated(32, int((p.Below+p.Width-1)/p.Width)) }
 
-// Fuel allows 250 units per number.
+// Fuel returns a chunk's fuel limit, which allows 250 units per number.
 func (p Primes) Fuel() uint64 { return p.Width*250 + 10_000_000 }
 
 // Assemble concatenates the outputs. Each has four little-endian uint64 values: the number of
@@ -53,6 +56,7 @@ func (p Primes) Total(assembled []byte) (uint64, error) {
 	return total, nil
 }
 
+// Describe returns a one-line summary with the number of primes.
 func (p Primes) Describe(assembled []byte) (string, error) {
 	total, err := p.Total(assembled)
 	return fmt.Sprintf("%s primes below %s", thousands(total), thousands(p.Below)), err

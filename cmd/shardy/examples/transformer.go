@@ -25,8 +25,10 @@ func NewTransformer(quick bool) Transformer {
 	return Transformer{Batches: 8, Tokens: 128, Width: 256, Heads: 8, Hidden: 1024, Seed: 99}
 }
 
+// Module returns the name of the module to run.
 func (Transformer) Module() string { return "xf" }
 
+// Chunks returns the input of each job.
 func (t Transformer) Chunks() [][]byte {
 	weights := floats(nil, t.Seed, 4*t.Width*t.Width+2*t.Width*t.Hidden)
 	var chunks [][]byte
@@ -62,9 +64,10 @@ func splitMix(seed uint64) func() uint64 {
 	}
 }
 
+// OutputSizes returns the size of each job's output in bytes.
 func (t Transformer) OutputSizes() []int { return repeated(4*t.Tokens*t.Width, t.Batches) }
 
-// Fuel allows eight units per multiplication.
+// Fuel returns a chunk's fuel limit, which allows eight units per multiplication.
 func (t Transformer) Fuel() uint64 {
 	products := t.Tokens * (4*t.Width*t.Width + 2*t.Width*t.Hidden + 2*t.Tokens*t.Width)
 	return uint64(products)*8 + uint64(t.Tokens*t.Hidden)*1000
@@ -73,6 +76,7 @@ func (t Transformer) Fuel() uint64 {
 // Assemble concatenates the float32 outputs of the batches.
 func (t Transformer) Assemble(outputs [][]byte) ([]byte, error) { return join(t, outputs) }
 
+// Describe returns a one-line summary with the root mean square of the output.
 func (t Transformer) Describe(assembled []byte) (string, error) {
 	var squares float64
 	for i := 0; i+4 <= len(assembled); i += 4 {

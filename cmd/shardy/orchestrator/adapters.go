@@ -11,7 +11,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// blobStore adapts the blob store to the interfaces that the host and the gateway expect.
+// blobStore adapts the blob store to the interfaces that the actor host and the worker gateway
+// expect.
 type blobStore struct{ *blobs.Store }
 
 func (s blobStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
@@ -44,8 +45,9 @@ type unavailableStore struct{ error }
 
 func (e unavailableStore) Unwrap() []error { return []error{e.error, events.ErrUnavailable} }
 
-// courier forwards the host's deliveries to the gateway. The indirection lets the host be built
-// first; it delivers nothing until it is started, and the gateway exists by then.
+// courier forwards the actor host's tasks to the worker gateway. The indirection lets the host be
+// built before the gateway. The host sends no task until it is started, and the gateway exists by
+// then.
 type courier struct{ o *Orchestrator }
 
 func (c courier) Deliver(t actors.Task, restored bool) { c.o.gateway.Deliver(t, restored) }

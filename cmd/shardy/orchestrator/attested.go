@@ -12,9 +12,9 @@ import (
 // attestationCacheSize is the number of attestations that the cache holds, in about 5 MB.
 const attestationCacheSize = 1 << 15
 
-// attestationCache remembers which attestations have been verified. The gateway checks each
-// attestation a few seconds before the ledger does, and signature verification is most of the work
-// for both.
+// attestationCache remembers which attestations (workers' signatures on their results) have been
+// verified. The gateway checks each attestation a few seconds before the ledger does, and signature
+// verification is most of the work for both.
 type attestationCache struct {
 	keys     keyring
 	verified *lru.Cache[[32]byte, struct{}] // by attestationKey

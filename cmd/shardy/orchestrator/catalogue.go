@@ -17,8 +17,9 @@ import (
 // without the newest events.
 const listTimeout = 2 * time.Second
 
-// catalogue answers the API's list and count queries from the read model. Admitted modules come
-// from the open-work projection instead, because they are needed at startup.
+// catalogue answers the API's list and count queries from the read model. Admitted modules are
+// needed at startup, so they come instead from the projection that startup waits for (package
+// openwork).
 type catalogue struct{ o *Orchestrator }
 
 // awaitProjection waits for a projection to reach the log's current head. Reaching listTimeout is
@@ -36,8 +37,9 @@ func (c catalogue) awaitProjection(ctx context.Context, projection string) error
 	return nil
 }
 
-// ready waits for the read model to catch up. It returns an error if the process has no read model,
-// or if the model has not yet processed the events that existed at startup.
+// ready waits up to listTimeout for the read model to catch up with the log. It returns an error if
+// the process has no read model, or if the model is new and has not yet processed the events that
+// the log held when it was created.
 func (c catalogue) ready(ctx context.Context) error {
 	if c.o.lean() {
 		return errNoFullNode

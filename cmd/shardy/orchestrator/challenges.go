@@ -29,10 +29,12 @@ type challenges struct {
 	keep  int // challenges kept ready per kind and size
 	log   *slog.Logger
 
-	mu      sync.Mutex
-	ready   map[challengeKey][]gateway.Challenge
-	refills []challengeKey      // FIFO queue of challenges to prepare; skipped once a key has keep ready
-	modules map[[32]byte][]byte // published modules, by name
+	mu    sync.Mutex
+	ready map[challengeKey][]gateway.Challenge
+	// FIFO queue of challenges to prepare; an entry is skipped if enough of its kind and size are
+	// ready
+	refills []challengeKey
+	modules map[[32]byte][]byte // code of the challenge modules that workers may fetch, by SHA-256
 	wake    chan struct{}
 }
 
@@ -50,7 +52,8 @@ func newChallenges(box *sandbox.Sandbox, blobs blobStore, keep int, log *slog.Lo
 	}
 }
 
-// Take returns a prepared challenge, or prepares one while the worker waits.
+// Take returns a prepared challenge of the given kind and size. If none is ready, it prepares one
+// before it returns. GPU challenges are always created on demand.
 func (c *challenges) Take(ctx context.Context, kind eventv1.ChallengeKind, size uint64) (gateway.Challenge, error) {
 	if kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 		return c.gpuChallenge(ctx, int(min(size, challenge.MaxSide+1)))
@@ -112,7 +115,8 @@ func (c *challenges) refill(ctx context.Context) {
 	}
 }
 
-// nextRefill dequeues the first key that has fewer than keep challenges ready.
+// nextRefill dequeues entries of c.refills until it finds a kind and size with fewer than c.keep
+// challenges ready, and reports whether it found one.
 func (c *challenges) nextRefill() (challengeKey, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -188,9 +192,9 @@ func (c *challenges) loadModule(ctx context.Context, q challenge.Question) ([32]
 	return name, c.publish(ctx, name, metered)
 }
 
-// publish makes a module available to workers that have not passed the benchmark yet. No fact
-// refers to the module, so a sweep may delete it at any time; it is therefore stored again for
-// every challenge.
+// publish makes a module available to workers that have not passed the benchmark yet. No event
+// refers to the module, so the removal of unreferenced blobs may delete it at any time. It is
+// therefore stored again for every challenge.
 func (c *challenges) publish(ctx context.Context, name [32]byte, module []byte) error {
 	c.mu.Lock()
 	c.modules[name] = module

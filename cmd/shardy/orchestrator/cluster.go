@@ -38,7 +38,7 @@ var (
 type clusterNode struct {
 	transport    *transport.Transport
 	apiTransport *http.Transport       // for forwarding requests to other members' APIs
-	joined       *eventv1.MemberJoined // this member's description; completed by join
+	joined       *eventv1.MemberJoined // this process's entry in the member list; join adds the API's URL
 	retire       chan struct{}         // signalled when an operator drains this process
 	lost         chan struct{}         // signalled when a member is gone, possibly leaving worker sessions open
 
@@ -81,8 +81,8 @@ func (o *Orchestrator) openCluster(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read cluster members: %w", err)
 	}
-	// Check this before opening the ledger: a key that votes from two processes is a faulty
-	// validator.
+	// Check this before opening the ledger. If two processes voted with the same key, the other
+	// validators would see a faulty validator.
 	if o.cfg.Mesh != nil {
 		if err := checkSingleLedgerNode(state, o.cfg.Node); err != nil {
 			return err
@@ -129,8 +129,8 @@ func checkSingleLedgerNode(s cluster.State, node string) error {
 	return nil
 }
 
-// probe returns the blob with which releases that have no deployment identity mark a cluster's
-// bucket.
+// probe returns a marker blob that is derived from the cluster's network key. Older releases, which
+// record no deployment identity, store this blob in the bucket that their cluster uses.
 func (o *Orchestrator) probe() []byte {
 	sum := sha256.Sum256(append([]byte("shardy cluster probe\x00"), o.cfg.Cluster.Secrets.Network[:]...))
 	data := make([]byte, events.MaxStagedBytes+1)
@@ -140,8 +140,10 @@ func (o *Orchestrator) probe() []byte {
 	return data
 }
 
-// checkProbe keeps the first upgraded member of a cluster from giving the deployment's identity to the wrong bucket. Until the
-// log has an identity, only the probe shows which bucket the other members use.
+// checkProbe verifies that this process uses the same bucket as the other members while a cluster
+// is being upgraded from a release without deployment identities. The first upgraded member writes
+// the new identity to its bucket, so that bucket must be the right one. Until the log has an
+// identity, the marker blob from probe is the only way to recognise it.
 func (o *Orchestrator) checkProbe(ctx context.Context, s cluster.State) error {
 	other := slices.IndexFunc(s.Members, func(m cluster.Member) bool { return m.Seat.GetPeerId() != "" && m.Node != o.cfg.Node })
 	if other < 0 {
@@ -167,7 +169,8 @@ func (o *Orchestrator) join(ctx context.Context) error {
 		return err
 	}
 	o.onClose(o.member.Close)
-	if s, _ := o.member.List(); o.cfg.Mesh != nil { // check again, since two processes may have started at once
+	// Check again, because two processes may have joined at the same time.
+	if s, _ := o.member.List(); o.cfg.Mesh != nil {
 		return checkSingleLedgerNode(s, o.cfg.Node)
 	}
 	return nil
@@ -181,8 +184,8 @@ func (o *Orchestrator) sendHeartbeat(address string, multiaddrs []string, b *clu
 	o.host.Say(address, b)
 }
 
-// onMembershipChange records a new member list and tells the host to acquire and hand over shards
-// accordingly.
+// onMembershipChange records a new member list and makes the actor host acquire and hand over
+// shards accordingly.
 func (o *Orchestrator) onMembershipChange(s cluster.State, me cluster.Run) {
 	p := o.cluster
 	p.mu.Lock()
@@ -245,8 +248,8 @@ func (o *Orchestrator) handOver(ctx context.Context) {
 	}
 }
 
-// clusterGateway adapts the gateway to the interface that the host needs in a cluster. The
-// indirection lets the host be built before the gateway.
+// clusterGateway adapts the worker gateway to the interface that the actor host needs in a cluster.
+// The indirection lets the host be built before the gateway.
 type clusterGateway struct{ o *Orchestrator }
 
 func (d clusterGateway) Restore(t actors.Task) bool { return d.o.gateway.Restore(t) }

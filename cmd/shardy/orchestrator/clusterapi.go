@@ -19,6 +19,7 @@ type move struct {
 	why      operatorv1.MoveReason
 }
 
+// maxMoves is the maximum number of shard moves that a process remembers.
 const maxMoves = 512
 
 // recordMove counts a move and adds it to the history. The caller must hold mu.
@@ -35,8 +36,8 @@ func (p *clusterNode) recordMove(m move) {
 	}
 }
 
-// moveReason classifies a move by whether the shard had an owner, whether that owner is still a
-// member, and whether it left voluntarily and still responds.
+// moveReason classifies a shard's move. had reports whether the shard had an owner, stays whether
+// that owner is still a member, and left whether it is no longer a member but still responds.
 func moveReason(had, stays, left bool) operatorv1.MoveReason {
 	switch {
 	case !had:
@@ -116,7 +117,7 @@ func (p *clusterNode) listMoves(h *host.Host) (all []*operatorv1.ClusterMove) {
 		if at, ok := opened[m.shard]; ok && at.After(m.at) {
 			x.WaitedUs = at.Sub(m.at).Microseconds()
 		}
-		delete(opened, m.shard) // the time applies only to the shard's newest move
+		delete(opened, m.shard) // The opening time applies only to the shard's newest move.
 		all = append(all, x)
 	}
 	return all
@@ -132,7 +133,7 @@ func (c clusterAPI) DrainNode(ctx context.Context, req *operatorv1.DrainNodeRequ
 	peer := o.member.Peers()[req.Node]
 	m, member := s.ByNode(req.Node)
 	switch {
-	case !member && (peer.Heard || req.Node == o.cfg.Node): // already drained
+	case !member && (peer.Heard || req.Node == o.cfg.Node): // The process has already left the cluster.
 		return &operatorv1.DrainNodeResponse{Workers: peer.Workers}, nil
 	case !member:
 		return nil, fmt.Errorf("%w: %q", operator.ErrNoNode, req.Node)

@@ -32,8 +32,9 @@ func (c ClusterConfig) withDefaults() ClusterConfig {
 	return c
 }
 
-// validate checks the cluster configuration. The defaults of whole must not be filled in yet,
-// because the stores that the members share have to be named explicitly.
+// validate checks the cluster configuration within the orchestrator configuration whole. The caller
+// must pass whole without its defaults applied, because the log and the bucket that the members
+// share have to be named explicitly.
 func (c ClusterConfig) validate(whole Config) error {
 	c = c.withDefaults()
 	switch {

@@ -9,7 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 )
 
-// stores returns the log, the data directory and the bucket. They must already be open.
+// stores returns the deployment's stores: the log, the data directory and the bucket. They must
+// already be open.
 func (o *Orchestrator) stores() deployment.Stores {
 	s := deployment.Stores{Log: o.log, Guard: o.guard, Dir: o.cfg.DataDir}
 	if o.cfg.BlobURL != memoryBlobs {
@@ -19,8 +20,9 @@ func (o *Orchestrator) stores() deployment.Stores {
 	return s
 }
 
-// bindStores verifies that the stores belong to the same deployment and starts monitoring them. It
-// must run before any other append.
+// bindStores verifies that the log, the data directory and the bucket belong to the same
+// deployment, and starts monitoring them. It must run before this process appends anything else to
+// the log.
 func (o *Orchestrator) bindStores(ctx context.Context) (err error) {
 	o.monitor, err = o.stores().Bind(ctx, o.cfg.Logger)
 	if o.cfg.Cluster != nil && errors.Is(err, deployment.ErrBucket) {

@@ -31,13 +31,16 @@ var (
 	fullNodePages = []string{"GET /checkpoint", "GET /tile/", "GET /proof/", "/"}
 )
 
-// errNoFullNode is returned when a lean process has no full node to forward a request to.
+// errNoFullNode is returned when a process without a read model (--lean) finds no other member that
+// has one and could serve the request.
 var errNoFullNode = fmt.Errorf("%w: this process runs with --lean, and no other cluster member is available to serve lists and proofs", events.ErrUnavailable)
 
-// lean reports whether this process relies on other members for lists, the dashboard and proofs.
+// lean reports whether this process keeps no read model or Merkle tree, and so relies on other
+// members for lists, the dashboard and proofs.
 func (o *Orchestrator) lean() bool { return o.cfg.Cluster != nil && o.cfg.Cluster.Lean }
 
-// forwardToFullNodes registers handlers that forward the requests that a lean process cannot serve.
+// forwardToFullNodes registers handlers that forward requests for lists, the dashboard and proofs
+// to a member that keeps the read model and the Merkle tree.
 func (o *Orchestrator) forwardToFullNodes(mux *http.ServeMux) {
 	calls := o.forward(o.api, o.fullNodeURL)
 	for _, path := range fullNodeCalls {
@@ -69,9 +72,9 @@ func (o *Orchestrator) services() func(path string) http.Handler {
 	}
 }
 
-// forward returns a handler that proxies requests to the member that to returns. If there is no
-// such member, or the request was already forwarded, own serves it. The caller's token is passed
-// along for the other member to check.
+// forward returns a handler that proxies requests to the member whose URL the function to returns.
+// If that URL is nil, or the request was already forwarded, the handler own serves it locally. The
+// caller's token is passed along for the other member to check.
 func (o *Orchestrator) forward(own http.Handler, to func() *url.URL) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		at := to()
@@ -107,7 +110,8 @@ func (o *Orchestrator) ledgerURL() *url.URL {
 	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return m.GetLedger() })
 }
 
-// fullNodeURL returns the API URL of a member that is not lean, or nil if there is none.
+// fullNodeURL returns the API URL of another member that keeps the read model and the Merkle tree,
+// or nil if there is none.
 func (o *Orchestrator) fullNodeURL() *url.URL {
 	return o.pickPeer(func(m *eventv1.MemberJoined) bool { return !m.GetLean() })
 }

@@ -8,24 +8,26 @@ import (
 	"github.com/shardy-network/orchestrator/actors/signatures"
 )
 
-// A key is prepared for fast verification once it has signed busyThreshold of the keyringRound
-// results of a round. A round therefore prepares at most 256 keys (10 MB), and a worker cannot
-// trigger the costly preparation without sending results.
+// The keyring counts verifications in rounds of keyringRound. It precomputes tables for a worker's
+// key once that key has been used busyThreshold times in one round. A round therefore prepares at
+// most 256 keys (10 MB), and a worker cannot trigger the costly precomputation without sending
+// results.
 const (
 	keyringRound  = 8192
 	busyThreshold = 32
 )
 
-// keyring verifies attestations, using precomputed tables for the keys of busy workers. The zero
-// value is ready to use.
+// keyring verifies workers' signatures on their results, using precomputed tables for the keys of
+// busy workers. The zero value is ready to use.
 type keyring struct {
 	mu      sync.Mutex // guards the fields below
 	signers map[[ed25519.PublicKeySize]byte]signer
-	checks  int // verifications in this round
+	checks  int // verifications in the current round; see keyringRound
 }
 
+// signer is the keyring's entry for one worker's key.
 type signer struct {
-	checks   int // verifications in this round
+	checks   int // verifications with this key in the current round; see keyringRound
 	prepared *signatures.Prepared
 }
 
@@ -39,8 +41,9 @@ func (k *keyring) Verify(s proof.Statement, worker, signature []byte) bool {
 	return s.Verify(worker, signature)
 }
 
-// count records a verification for the worker. It returns the worker's prepared key, or nil if the
-// key is not prepared.
+// count records a verification for the worker. It returns the precomputed tables for the worker's
+// key, or nil if there are none. At the start of each round of keyringRound verifications, it drops
+// the keys that were not busy in the previous one.
 func (k *keyring) count(worker [ed25519.PublicKeySize]byte) *signatures.Prepared {
 	k.mu.Lock()
 	defer k.mu.Unlock()

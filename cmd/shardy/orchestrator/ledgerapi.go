@@ -146,8 +146,9 @@ var (
 
 func (s dashboardLedger) Height() uint64 { return s.chain.Height() }
 
-// Await waits until the chain has reached height. It reads nothing from disk: the next block is
-// delivered from memory, and a pruned block has evidently been reached.
+// Await waits until the chain has reached height. It reads nothing from disk, because a new block
+// is delivered from memory. If the block has been pruned in the meantime, the chain is past it and
+// Await returns nil.
 func (s dashboardLedger) Await(ctx context.Context, height uint64) error {
 	if height <= s.chain.Height() {
 		return nil

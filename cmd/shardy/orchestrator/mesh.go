@@ -41,7 +41,7 @@ type MeshConfig struct {
 	// defaults.
 	SnapshotBlocks, KeepBlocks uint64
 	SegmentBytes               int64
-	// Observe makes the orchestrator follow the ledger without settling payments on it.
+	// Observe makes the orchestrator follow the ledger without paying or slashing workers on it.
 	Observe bool
 	// Prices is the schedule by which this orchestrator pays workers. Ahead puts the payment in
 	// escrow when a job is submitted.

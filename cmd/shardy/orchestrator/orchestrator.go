@@ -170,14 +170,14 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 	return nil
 }
 
-// challengeNice is the niceness of the sandbox that prepares challenges. It is lower than that of
-// other sandboxes, because on a busy machine new workers would otherwise wait minutes for their
-// benchmark.
+// challengeNice is the nice value of the sandbox that prepares challenges. It gives that sandbox a
+// higher priority than the others, because on a busy machine new workers would otherwise wait
+// minutes for their benchmark.
 const challengeNice = 3
 
-// sandbox creates a sandbox that lives as long as the orchestrator and accepts modules that use at
-// least the given memory. nice applies unless the configuration sets a niceness; 0 selects the
-// sandbox's default.
+// sandbox creates a sandbox that lives as long as the orchestrator. Its memory limit for modules is
+// the largest of memory (in bytes) and the limits configured for sandboxes and the API. nice
+// applies unless the configuration sets a nice value; 0 selects the sandbox's default.
 func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error) {
 	cfg := o.cfg.Sandbox
 	if cfg.Nice == 0 {
@@ -193,7 +193,9 @@ func (o *Orchestrator) sandbox(memory uint64, nice int) (*sandbox.Sandbox, error
 }
 
 func (o *Orchestrator) buildHost(ctx context.Context) error {
-	begin, err := o.log.Head(ctx) // Read the head before loading any state, so that observers receive all later events.
+	// Read the log's head before loading any state, so that the host's observers receive all later
+	// events.
+	begin, err := o.log.Head(ctx)
 	if err != nil {
 		return err
 	}
@@ -300,7 +302,8 @@ func (o *Orchestrator) applyPolicy(ctx context.Context) error {
 }
 
 // clusterPing is the longest interval at which a cluster member pings its workers. It is short so
-// that workers move to another member soon after this one freezes.
+// that, if this process hangs, its workers soon notice the missing pings and move to another
+// member.
 const clusterPing = 1500 * time.Millisecond
 
 func (o *Orchestrator) buildGateway(context.Context) error {
@@ -370,8 +373,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	return nil
 }
 
-// isPublicModule reports whether any worker may fetch a module even though it has not been
-// admitted.
+// isPublicModule reports whether any worker may fetch the module with the given hash, although it
+// never went through module validation. This holds for the modules of benchmark challenges and for
+// those that the referee generates.
 func (o *Orchestrator) isPublicModule(sum [32]byte) bool {
 	r := o.referee.Load()
 	return o.challenges.isPublic(sum) || r != nil && r.IsPublic(sum)

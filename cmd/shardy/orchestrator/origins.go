@@ -30,7 +30,7 @@ func shareBlobs(origins []string, next http.Handler) http.Handler {
 		if origin := r.Header.Get("Origin"); slices.Contains(origins, origin) {
 			w.Header().Set("Access-Control-Allow-Origin", origin)
 			r = r.Clone(r.Context())
-			r.Header.Del("Origin") // an API without tokens rejects all foreign origins
+			r.Header.Del("Origin") // An API that runs without tokens would reject any request from a foreign origin.
 		}
 		next.ServeHTTP(w, r)
 	})

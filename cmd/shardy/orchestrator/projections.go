@@ -16,8 +16,9 @@ import (
 	"github.com/shardy-network/orchestrator/projections/transparency"
 )
 
-// buildProjections opens and starts the projections. It waits for the open-work projection, which
-// startup needs, to reach the log's current head. The other projections catch up in the background.
+// buildProjections opens and starts the projections. It waits for the projection of open jobs and
+// pipelines (package openwork), which startup needs, to reach the log's current head. The other
+// projections catch up in the background.
 func (o *Orchestrator) buildProjections(ctx context.Context) error {
 	head, err := o.log.Head(ctx)
 	if err != nil {
@@ -91,7 +92,7 @@ func (o *Orchestrator) openTree(ctx context.Context, _ events.Position) (_ proje
 	return o.tree, nil
 }
 
-// openMetrics creates the metrics projection, which counts events after head.
+// openMetrics creates the metrics projection, which counts the events after the log position head.
 func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (projections.Projection, error) {
 	o.metrics = metrics.New(head, metrics.Sources{
 		Projections: func() []projections.Status { return o.runner.Status() },
@@ -100,8 +101,8 @@ func (o *Orchestrator) openMetrics(_ context.Context, head events.Position) (pro
 	return o.metrics, nil
 }
 
-// openTraces creates the tracing projection, which follows the log after head, if a collector is
-// configured.
+// openTraces creates the tracing projection, which exports traces for the events after the log
+// position head. It returns nil if no OpenTelemetry endpoint is configured.
 func (o *Orchestrator) openTraces(ctx context.Context, head events.Position) (projections.Projection, error) {
 	if o.cfg.Traces.Endpoint == "" {
 		return nil, nil

@@ -49,7 +49,8 @@ func (o *Orchestrator) openSettlement(ctx context.Context, _ events.Position) (p
 	return s, nil
 }
 
-// checkAnchor compares the log's Merkle tree with a checkpoint that is anchored on the ledger.
+// checkAnchor returns an error unless the log's Merkle tree had the given root at the given size.
+// Settlement calls it with the checkpoint that is recorded (anchored) on the ledger.
 func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	if size > transparency.MaxSize {
 		return transparency.ErrAhead
@@ -59,13 +60,13 @@ func (o *Orchestrator) checkAnchor(size uint64, root [32]byte) error {
 	return o.tree.Hold(ctx, int64(size), root)
 }
 
-// checkAnchorTimeout limits how long checkAnchor may spend repairing tiles of the tree from the
-// log.
+// checkAnchorTimeout limits how long checkAnchor may take. The check can be slow if parts of the
+// Merkle tree have to be rebuilt from the log.
 const checkAnchorTimeout = time.Minute
 
 // latestCheckpoint returns the log's latest signed checkpoint, or nil if none has been signed. It
-// also returns nil while the node is fetching blocks, because one of them may hold an anchor that
-// contradicts the checkpoint.
+// also returns nil while the ledger node is catching up with the chain, because a missing block may
+// record an earlier checkpoint that contradicts this one.
 func (o *Orchestrator) latestCheckpoint() ([]byte, error) {
 	if s := o.node.Status(); s.Sync.Phase == node.Asking || s.Sync.Phase == node.Behind && s.Heard > s.Height {
 		return nil, nil
@@ -85,7 +86,7 @@ var errNotComputed = errors.New("not computed")
 func (o *Orchestrator) recompute(ctx context.Context, job string) (sum [32]byte, err error) {
 	r := o.referee.Load()
 	if r == nil {
-		return sum, settlement.ErrBudget // the host is still being built
+		return sum, settlement.ErrBudget // The referee does not exist until the actor host is built.
 	}
 	spec, err := o.specOf(ctx, job)
 	if err != nil {

@@ -51,7 +51,8 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 				return err
 			}
 			for _, s := range sessions {
-				// already ended, or the worker is connecting right now
+				// Skip a session that has already ended, or that this process opened since it
+				// started, in which case the worker is connecting right now.
 				if !s.Ended.IsZero() || w.Node == o.cfg.Node && s.Connected.After(o.started) {
 					continue
 				}
@@ -68,9 +69,9 @@ func (o *Orchestrator) endSessions(ctx context.Context) error {
 	}
 }
 
-// isStale reports whether a worker that is listed as connected is in fact not, and whether this
-// process should end its session. Each process is responsible for its own gateway; the oldest full
-// node is also responsible for members that are gone.
+// isStale reports whether a worker that is listed as connected is in fact not, and this process
+// should end its session. Each process ends the sessions of its own gateway. The sessions of
+// members that are gone are ended by the oldest member that keeps a read model.
 func (o *Orchestrator) isStale(w readmodel.Worker) bool {
 	if _, _, here := o.gateway.Live(w.Key); here {
 		return false

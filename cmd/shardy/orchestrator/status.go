@@ -88,8 +88,9 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 	return res, nil
 }
 
-// logUnavailable reports whether the event log is unreachable. The host notices that only when one of its calls fails, which
-// may take long or never happen in an idle process. The membership probes a remote log all the time.
+// logUnavailable reports whether the event log is unreachable. The actor host notices an outage
+// only when one of its calls fails, which may take long or never happen in an idle process.
+// o.member is therefore consulted too, because it probes a remote log continuously.
 func (o *Orchestrator) logUnavailable(stats host.Stats) bool {
 	return stats.LogAway || o.member != nil && o.member.LogUnavailable() > 0
 }

@@ -11,7 +11,8 @@ import (
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// canaryBytes is how much of the first chunk is used for a module's trial run.
+// canaryBytes is the maximum number of bytes of the first chunk that are used as input for an
+// uploaded module's trial run.
 const canaryBytes = 64 << 10
 
 // Submit submits work in the same way as shardy run: a single chunk becomes a job, and several
@@ -54,8 +55,8 @@ func (a actions) Submit(ctx context.Context, by string, w dashboard.Work) (job, 
 	return "", res.GetId(), err
 }
 
-// storeChunks uploads the chunks of one form. They count as one request against the caller's rate
-// limit.
+// storeChunks uploads the chunks of one submission from the dashboard. They count as one request
+// against the caller's rate limit.
 func (a actions) storeChunks(ctx context.Context, by string, chunks [][]byte) ([]*eventv1.BlobRef, error) {
 	ctx, err := a.api.Act(ctx, a.api.Named(by), op.ModuleServicePutBlobProcedure)
 	if err != nil {

@@ -29,7 +29,8 @@ var refusals = []struct {
 	{sandbox.ErrTooLarge, "too_large"},
 }
 
-// Trial runs a module on its canary input.
+// Trial compiles a module and runs it on canary, a sample input. It returns an
+// *operator.ModuleRefusal if the module is at fault for a failure.
 func (t trial) Trial(ctx context.Context, original, rewritten, canary []byte) (operator.TrialResult, error) {
 	found, err := t.box.Trial(ctx, original, rewritten, canary, sandbox.CanaryFuel)
 	if err == nil {

@@ -1,7 +1,8 @@
 // Package process runs orchestrators and workers as child processes, for the commands and tests
 // that run the whole system on one machine.
 //
-// No process outlives its [Group]. Processes that exit are not restarted.
+// [Group.Stop] ends all processes of a group. On Linux they are also killed if the parent process
+// dies. Processes that exit are not restarted.
 package process
 
 import (

@@ -62,8 +62,9 @@ func Read(dir string, do func(*workerv1.KeptReceipt) bool) (torn int, err error)
 // maxFileBytes is the maximum number of bytes read from one file.
 const maxFileBytes = 1 << 30
 
-// readSegment reads the receipts of one orchestrator from a file, or those of all orchestrators if
-// key is empty.
+// readSegment calls do for the receipts in one file. It skips receipts that are not from the
+// orchestrator with the given hexadecimal key, unless key is empty. It reports whether the file is
+// truncated or corrupt.
 func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bool, err error) {
 	f, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -82,7 +83,7 @@ func readSegment(path, key string, do func(*workerv1.KeptReceipt) bool) (torn bo
 		return false, err
 	}
 	_, err = entries(data, func(k *workerv1.KeptReceipt) bool {
-		// skip receipts that were moved into the wrong directory
+		// Skip receipts that were moved into another orchestrator's directory.
 		return key != "" && !bytes.Equal(k.Orchestrator, orchestrator) || do(k)
 	})
 	return errors.Is(err, ErrTorn), nil

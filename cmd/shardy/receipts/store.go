@@ -180,8 +180,9 @@ func (s *Store) append(f *segmentWriter, entry []byte) error {
 	return nil
 }
 
-// rotate opens a segment with space for more bytes. It reuses the newest segment if that is intact
-// and has space. Otherwise it prunes the oldest segments and creates a new one.
+// rotate closes the open segment and opens one with space for more bytes. If no segment was open,
+// it reuses the newest one on disk, provided that it is intact and has space. Otherwise it deletes
+// the oldest segments as needed to stay within MaxBytes, and creates a new one.
 func (s *Store) rotate(f *segmentWriter, more int64) error {
 	fresh := f.file == nil
 	if err := f.finish(); err != nil {
@@ -203,7 +204,7 @@ func (s *Store) rotate(f *segmentWriter, more int64) error {
 	if err := prune(f.dir, names, s.cfg.MaxBytes-s.cfg.MaxBytes/segmentsPerDir); err != nil {
 		return err
 	}
-	for { // another process may have created the file first
+	for { // Try the next number if another process has created the file first.
 		last++
 		f.file, err = os.OpenFile(filepath.Join(f.dir, fmt.Sprintf("%08d%s", last, suffix)), os.O_CREATE|os.O_EXCL|os.O_APPEND|os.O_WRONLY, 0o600)
 		if !errors.Is(err, fs.ErrExist) {

@@ -7,9 +7,10 @@ import (
 	"testing"
 )
 
-// Addresses that must be chosen before a process listens on them use ports below the kernel's
-// ephemeral range. Concurrent test processes divide these ports into blocks. The process that
-// listens on the first port of a block owns the rest of the block.
+// FreeAddress takes its ports from this range, which is below the kernel's ephemeral range, so that
+// no outgoing connection takes a port before a process listens on it. Concurrent test processes
+// divide the range into blocks. The process that listens on the first port of a block owns the rest
+// of the block.
 const (
 	firstPort = 20_000
 	lastPort  = 31_999

@@ -18,7 +18,8 @@ import (
 )
 
 // SubmitWithRetry submits tasks in batches and retries each batch until it is accepted. A retry
-// uses the same request IDs, so it creates no duplicate jobs.
+// uses the same request IDs, so it creates no duplicate jobs. The number of tasks must be a
+// multiple of batch.
 func (s *Site) SubmitWithRetry(ctx context.Context, module []byte, tasks []*Task, batch int) error {
 	for i := 0; i < len(tasks); i += batch {
 		part := tasks[i : i+batch]

@@ -48,7 +48,7 @@ func (s *Site) AwaitEvent(condition string, after uint64, types []string, done f
 	return 0
 }
 
-// Head returns the current position of the log.
+// Head returns the position of the last event in the log.
 func (s *Site) Head() uint64 {
 	s.Helper()
 	status, err := s.System.GetStatus(s.Context(), &operatorv1.GetStatusRequest{})

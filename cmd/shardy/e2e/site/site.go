@@ -148,8 +148,8 @@ func (s *Site) Start() {
 			s.Connect(at)
 			return
 		}
-		// If the system's ephemeral range includes this port, an outgoing connection may be using
-		// it. Retry in that case.
+		// If the system's ephemeral range includes the orchestrator's port, an outgoing connection
+		// may be using it. Retry in that case.
 		if last := strings.Join(s.Group.LastLines("orchestrator", 1), ""); !strings.Contains(last, "address already in use") {
 			s.Fatalf("orchestrator: %v: %s", err, last)
 		}
@@ -207,7 +207,7 @@ func (s *Site) StartWorker(name, addr string, args ...string) *Worker {
 	s.Must(err)
 	p, err := s.Group.Start(name, append([]string{
 		"worker", "--server", "http://" + addr, "--key-file", file, "--sandboxes", "1",
-		// Low claims keep the benchmark short.
+		// Claiming little speed and memory keeps the worker's benchmark short.
 		"--mflops", "300", "--memory", "64", "--nice", "0", "--log-level", "debug",
 	}, args...)...)
 	s.Must(err)

@@ -32,9 +32,9 @@ const (
 	Letters  = "ppocr_keys_v1.txt"
 )
 
-// Verify locates the package's files in dir or in its subdirectory assets or package/assets,
-// checks them against the lock, and returns their directory. Other versions are refused, because
-// they may expect a different input format.
+// Verify locates the npm package's files in dir or in its subdirectory assets or package/assets,
+// checks them against the hashes in models.lock, and returns their directory. Other versions are
+// refused, because they may expect a different input format.
 func Verify(dir string) (assets string, err error) {
 	for _, assets = range []string{dir, filepath.Join(dir, "assets"), filepath.Join(dir, "package", "assets")} {
 		if _, err = os.Stat(filepath.Join(assets, Finder)); err == nil {

@@ -25,7 +25,7 @@ var errLength = errors.New("an output's length differs from that of the kernel's
 
 // Store provides access to workers' outputs.
 type Store interface {
-	// Output returns the content of a candidate's output.
+	// Output returns the content of an output that a worker returned.
 	Output(ctx context.Context, of *eventv1.BlobRef) ([]byte, error)
 }
 
@@ -54,8 +54,10 @@ func Kernel(module []byte, spec *eventv1.JobSpec) *kernel.Kernel {
 	return k
 }
 
-// Refute eliminates wrong candidates until at most one remains. It returns their slots in ascending
-// order, and the number of workgroups that it computed. Each run eliminates at least one candidate.
+// Refute eliminates wrong results among the candidates, the distinct results that workers returned
+// for a job, until at most one remains. It returns the slots that returned the eliminated results,
+// in ascending order, and the number of workgroups that it computed. Each step computes one word at
+// which the candidates differ, and so eliminates at least one.
 func Refute(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate, b Bench) (slots []uint32, groups int, err error) {
 	left := map[int][]byte{}
 	for i, c := range candidates {

@@ -32,11 +32,12 @@ type Finding struct {
 	Evidence []string // IDs of the jobs in which workers reported their states before and after those passes
 }
 
-// Trace identifies wrong results of a multi-pass kernel by bisection. Two workers whose results
-// differ report their state after some pass, by computing a kernel that stops there, until a pass
-// is found that they start with equal states and finish with different ones. Trace then computes
-// the workgroups that write the first differing word, starting from the state that both have
-// signed. A worker that reported another value for that word is wrong.
+// Trace identifies wrong results of a multi-pass kernel by bisection. It asks two workers whose
+// results differ for their state after some pass, which they report by computing a kernel that
+// stops there. It repeats this until it finds a pass that they start with equal states and finish
+// with different ones. Trace then computes the workgroups that write the first differing word,
+// starting from the state that both have signed. A worker that reported another value for that word
+// is wrong.
 //
 // An honest worker is never found wrong, because each worker is judged only on states that it has
 // signed itself. For the same reason every worker with a wrong result must be queried, even if
@@ -69,6 +70,7 @@ func Trace(ctx context.Context, k *kernel.Kernel, candidates []actors.Candidate,
 	return f, nil
 }
 
+// tracer holds the state of one call to Trace.
 type tracer struct {
 	k          *kernel.Kernel
 	court      Court
@@ -81,11 +83,13 @@ type tracer struct {
 type witness struct {
 	slot                uint32
 	worker              []byte
-	value               int           // index of the candidate
+	value               int           // index of the worker's result in tracer.candidates
 	states              map[int]state // states that it reported, by number of completed passes
 	unresponsive, wrong bool
 }
 
+// state is a kernel's intermediate state as a worker reported it, with the ID of the job that
+// carried the request.
 type state struct {
 	output *eventv1.BlobRef
 	job    string
@@ -107,7 +111,8 @@ func (t *tracer) pair() (a, b *witness) {
 	return nil, nil
 }
 
-// compare finds one or both of two witnesses wrong, or marks at least one of them unresponsive.
+// compare bisects the passes of two witnesses whose results differ. Unless it returns an error, it
+// marks at least one of them as wrong or as unresponsive.
 func (t *tracer) compare(ctx context.Context, a, b *witness) error {
 	same, differ := 0, len(t.k.Plan().Passes)
 	for differ-same > 1 {
@@ -153,8 +158,9 @@ func (t *tracer) compare(ctx context.Context, a, b *witness) error {
 	return nil
 }
 
-// claims returns the data that two witnesses reported after the pass in which they diverge, and its
-// byte offset in the state. After the last pass only the result is known, not the whole state.
+// claims returns the data that two witnesses reported after the given number of passes, which is
+// where they diverge, and the data's byte offset in the kernel's state. After the last pass only
+// the result is known, which is the end of the state.
 func (t *tracer) claims(ctx context.Context, passes int, a, b *witness) (claims map[int][]byte, from int, err error) {
 	claims, size := map[int][]byte{}, t.k.State()
 	last := passes == len(t.k.Plan().Passes)

@@ -52,7 +52,7 @@ type Cluster struct {
 	Group   [32]byte // key for hashing workers' IP addresses in facts
 	Ringer  [32]byte // key that selects the jobs used as ringers
 	Network [32]byte // pre-shared key of the members' private libp2p network
-	Login   [32]byte // key that seals dashboard logins, so that a login is valid on every member
+	Login   [32]byte // key that protects dashboard login cookies, so that a login is valid on every member
 }
 
 // A secret is one of a Cluster's keys, with its field name in the cluster file and its file name in

@@ -34,8 +34,8 @@ func Server(dir string) (ed25519.PrivateKey, error) {
 }
 
 // Secret returns the 32-byte secret stored in the named file of the data directory, creating it if
-// necessary. The secret lasts as long as the log beside it. If dir is empty, Secret returns a new
-// secret that is not stored.
+// necessary. The secret therefore survives restarts, like the log in that directory. If dir is
+// empty, Secret returns a new secret that is not stored.
 func Secret(dir, file string) ([]byte, error) {
 	key := make([]byte, 32)
 	rand.Read(key) // never fails
