@@ -16,7 +16,8 @@ import (
 	auditv1 "github.com/shardy-network/orchestrator/proto/shardy/audit/v1"
 )
 
-// BundleFormat is the format version of the bundles that this package writes.
+// BundleFormat is the format version of the bundles that this package writes. A bundle is a file
+// with the evidence for one verdict, which can be checked offline.
 const BundleFormat = 1
 
 // MaxBundleBytes is the maximum size of a bundle. Blobs that would exceed it are omitted; the
@@ -33,7 +34,7 @@ const (
 	contentData    = 2
 )
 
-// sumField is the tag and length that precede the SHA-256 at the end of the file.
+// sumField is the protobuf tag and length that precede the SHA-256 checksum at the end of a bundle.
 var sumField = protowire.AppendVarint(protowire.AppendTag(nil, bundleSum, protowire.BytesType), sha256.Size)
 
 // BundleOptions selects the data that a bundle contains in addition to the records.

@@ -11,7 +11,7 @@ import (
 // cache is an LRU cache whose entries can be pinned. It exceeds its capacity if too many are pinned.
 // It is not safe for concurrent use.
 type cache[V any] struct {
-	entries  *simplelru.LRU[string, V] // unbounded; put does the evicting
+	entries  *simplelru.LRU[string, V] // has no limit of its own; put evicts entries
 	capacity int
 	pinned   func(V) bool    // reports whether a value must not be evicted now
 	onEvict  func(string, V) // called for each evicted entry
@@ -32,7 +32,7 @@ func (c *cache[V]) put(key string, v V) {
 	for others := c.entries.Len() - 1; others > 0 && c.entries.Len() > c.capacity; others-- {
 		oldKey, old, _ := c.entries.GetOldest()
 		if c.pinned(old) {
-			c.entries.Get(oldKey) // move it out of the way
+			c.entries.Get(oldKey) // mark it as recently used, so that the next oldest entry is tried
 			continue
 		}
 		c.entries.Remove(oldKey)

@@ -50,7 +50,8 @@ type Checked struct {
 
 // Ruling is a job's latest verdict.
 type Ruling struct {
-	// quorum, referee, single, known answer, known worker, or empty
+	// Basis names the rule that decided the verdict: "quorum", "referee", "single", "known answer"
+	// or "known worker". It is empty if no result was decided.
 	Basis        string   `json:"basis"`
 	DeadLetter   string   `json:"dead_letter,omitempty"` // the dead-letter reason
 	Status       string   `json:"status"`
@@ -157,7 +158,7 @@ func (out *Checked) setVerdict(s *auditv1.Story) {
 		for _, n := range v.Contradicted {
 			a := attempts[n]
 			if a == nil {
-				continue // the replay has reported it
+				continue // the replay has already reported the missing result
 			}
 			out.Contradicted = append(out.Contradicted, Contradiction{
 				Slot: n, Attempt: a.Attempt, Worker: hex.EncodeToString(a.Worker), Group: a.Group,

@@ -14,7 +14,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// policyComparer compares the policies on the jobs of one partition. It is used by a single
+// policyComparer does the work of [WhatIf] for one partition of the log: it compares each job's
+// recorded outcome with its outcome under the alternative policies. It is used by a single
 // goroutine.
 type policyComparer struct {
 	log          Streams
@@ -27,7 +28,8 @@ type policyComparer struct {
 	jobs, open, cancelled, unreadable, events uint64
 	truth                                     Truth
 	recorded                                  Account
-	// by worker key; index 0 is the recorded policy, then one per alternative
+	// workers holds each worker's counts, by public key. In each slice, index 0 is for the recorded
+	// policy and index i+1 for the i-th alternative.
 	workers map[string][]workerCounts
 }
 
@@ -219,7 +221,8 @@ func boolToCount(is bool) uint64 {
 	return 0
 }
 
-// countWorkers adds the counted results to the given column of the per-worker counts.
+// countWorkers adds the agreed and contradicted results in done to each worker's counts for one
+// policy. Column 0 is the recorded policy, and column i+1 the i-th alternative.
 func (t *policyComparer) countWorkers(column int, done *verdictTotals) {
 	for i := range done.counted {
 		c := &done.counted[i]

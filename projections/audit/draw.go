@@ -9,13 +9,17 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// drawKeys holds the revealed keys that selected verdicts for checks. The first pass collects them,
-// and the second pass uses them to recompute the draws.
+// drawKeys holds the secret random keys that orchestrators have since revealed in the log. A key
+// determines the draws (the random choices of which verdicts the referee checks) and the seeds of
+// worker placements. The first pass of [Replay] collects the keys, and the second pass recomputes
+// those values.
 type drawKeys struct {
 	openings map[string]uint32 // number of DrawsOpened facts seen, by node
 	keys     map[opening]allowance.Key
 }
 
+// opening identifies the n-th secret key of a node. Each DrawsOpened fact starts the use of a new
+// key and reveals the previous one.
 type opening struct {
 	node string
 	n    uint32
@@ -61,15 +65,16 @@ func (d *drawKeys) keyOf(r *events.Record, n uint32) *allowance.Key {
 	return nil
 }
 
-// verifyDraw verifies the random number that accompanies the last result of a wave in a job's first
-// round.
+// verifyDraw recomputes the random number that decided whether the referee checks a verdict, if the
+// key behind it has been revealed. The number is recorded in the command that reports the last
+// result of a wave. Only a job's first round is verified.
 func (x *evidenceVerifier) verifyDraw(r *events.Record, job string) {
 	if x.draws == nil || len(x.draws.keys) == 0 {
 		return
 	}
 	env, err := events.DecodeEnvelope(*r)
 	if err != nil {
-		return // the first pass has reported it
+		return // the first pass of the audit has reported the invalid envelope
 	}
 	d := env.Command.GetRecordReplica().GetDraw()
 	key := x.draws.keyOf(r, d.GetOpening())

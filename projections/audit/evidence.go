@@ -15,7 +15,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// evidenceTypes lists the fact types that the second pass reads.
+// evidenceTypes lists the fact types that verifyEvidence reads.
 var evidenceTypes = []string{
 	events.TypeOf(&eventv1.JobSubmitted{}), events.TypeOf(&eventv1.AssignmentDispatched{}),
 	events.TypeOf(&eventv1.ResultReturned{}), events.TypeOf(&eventv1.ResultRejected{}),
@@ -23,15 +23,15 @@ var evidenceTypes = []string{
 	events.TypeOf(&eventv1.JobDeadLettered{}), events.TypeOf(&eventv1.JobCancelled{}),
 }
 
-// verifyEvidence is the second pass. It verifies the values that decisions took on trust, such as
-// signatures and placements.
+// verifyEvidence is the second pass of [Replay]. It verifies the values that decisions took on
+// trust, such as signatures and the choice of workers.
 func verifyEvidence(ctx context.Context, log Log, opts Options, found *findings) (Evidence, error) {
 	begun := time.Now()
 	verifiers := make([]*evidenceVerifier, opts.Workers)
 	for i := range verifiers {
 		verifiers[i] = newEvidenceVerifier(log, opts)
 	}
-	var order findings // discarded; the first pass has reported these
+	var order findings // discarded; the first pass has reported records that are out of order
 	if err := processInParallel(ctx, log, events.Filter{Types: evidenceTypes}, verifiers, &order); err != nil {
 		return Evidence{}, err
 	}
@@ -91,7 +91,7 @@ func (x *evidenceVerifier) finish(context.Context) error { return nil }
 func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error {
 	f, err := events.Decode(*r)
 	if err != nil {
-		return nil // the first pass has reported it
+		return nil // the first pass of the audit has reported the malformed record
 	}
 	job := partitionKey(r.Stream)
 	switch {
@@ -130,8 +130,9 @@ func (e *jobEvidence) setSubmission(f *eventv1.JobSubmitted) {
 	e.spec, e.policy = f.GetSpec(), f.GetPolicy()
 }
 
-// loadAttempt returns a slot's latest attempt. If it is not cached, loadAttempt reads the revisions
-// below before, or the whole stream if before is 0.
+// loadAttempt returns a slot's latest attempt. If the attempt is not cached, loadAttempt rebuilds
+// it from the slot's stream: from the records with a revision less than before, or from all records
+// if before is 0.
 func (x *evidenceVerifier) loadAttempt(ctx context.Context, e *jobEvidence, job string, slot uint32, before uint64) (*lastAttempt, error) {
 	if h, ok := e.slots[slot]; ok {
 		return h, nil
@@ -254,7 +255,7 @@ func statement(e *jobEvidence, h *lastAttempt, job string, slot, attempt uint32,
 	case !copyHash(&s.Module, e.spec.GetModule()), !named:
 		return s, "the job's module or input has no SHA-256"
 	case out == nil && status != eventv1.ResultStatus_RESULT_STATUS_OK:
-		s.Output = sha256.Sum256(nil) // a failed run has no output, so the worker signs the empty hash
+		s.Output = sha256.Sum256(nil) // a failed run has no output, so the worker signs the hash of empty data
 	case !copyHash(&s.Output, out.GetSha256()):
 		return s, "the output has no SHA-256"
 	}

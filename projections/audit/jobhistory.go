@@ -20,10 +20,12 @@ type jobHistory struct {
 	policy    *eventv1.JobPolicy
 	outcomes  []slotOutcome // outcomes of the slots of all rounds
 	answers   []refereeAnswer
-	drawn     map[uint32]bool // by round, whether the draw selected a check; only for jobs with an allowance
-	requeues  int
-	verdict   events.Fact   // latest verdict, possibly of an earlier round
-	tally     verdictTotals // totals over all verdicts
+	// by round, whether the verdict was randomly selected for a referee check; only for jobs with
+	// an allowance
+	drawn    map[uint32]bool
+	requeues int
+	verdict  events.Fact   // latest verdict, possibly of an earlier round
+	tally    verdictTotals // totals over all verdicts
 }
 
 // slotOutcome is the result or the failure of one slot.
@@ -43,7 +45,7 @@ type refereeAnswer struct {
 // individual checksums, so that they can be compared with the correct result once that is known.
 type verdictTotals struct {
 	executions, fuel, referee uint64
-	counted                   []countedResult // results that were counted on workers' records
+	counted                   []countedResult // results that affected their workers' reliability records
 	accepted                  [][32]byte
 }
 
@@ -138,8 +140,8 @@ func (t *verdictTotals) add(s job.State, f events.Fact) {
 	}
 }
 
-// count records the verdict's results if the job's rules count that verdict on the workers'
-// records.
+// count adds the verdict's agreeing and contradicted results to t.counted. It does nothing if the
+// job's rules do not apply this verdict to the workers' reliability records.
 func (t *verdictTotals) count(s job.State, verdict events.Fact, agreeing, contradicted []uint32) {
 	counts := slices.ContainsFunc(job.React(s, []events.Fact{verdict}), func(e actors.Effect) bool {
 		_, ok := e.(actors.CountWork)
@@ -188,6 +190,7 @@ type truth struct {
 	answer *eventv1.RecordReferee // the answer a referee would give; nil if only the checksum is known
 }
 
+// truthSource says how the correct result of a job is known. See [Truth] for the cases.
 type truthSource uint8
 
 const (
@@ -219,7 +222,8 @@ func (h *jobHistory) truth() truth {
 	var r *quorum.Result
 	switch f := h.verdict.(type) {
 	case *eventv1.TaskVerified:
-		// here the referee ran only part of the chunk
+		// A referee basis here means that the referee refuted some results by running part of the
+		// chunk, and the remaining votes decided. A run of the whole chunk was handled above.
 		byVotes := f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM || f.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE
 		if byVotes && len(f.Agreeing) > 0 {
 			r = resultOf(h.state, f.Agreeing[0])

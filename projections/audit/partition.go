@@ -16,7 +16,7 @@ const (
 	queuedBatches = 8   // batches queued per consumer
 )
 
-// A recordProcessor receives the records of its share of the streams, in log order. It is used by a
+// A recordConsumer receives the records of its share of the streams, in log order. It is used by a
 // single goroutine.
 type recordConsumer interface {
 	process(ctx context.Context, r *events.Record) error
@@ -24,7 +24,8 @@ type recordConsumer interface {
 }
 
 // processInParallel reads the log once and partitions its records among the consumers. A job and
-// its assignments go to the same consumer. Positions that do not increase are reported to order.
+// its assignments go to the same consumer. If a record's position does not exceed the previous one,
+// a divergence is added to order.
 func processInParallel[P recordConsumer](ctx context.Context, log Log, f events.Filter, consumers []P, order *findings) error {
 	group, ctx := errgroup.WithContext(ctx)
 	queues := make([]chan []events.Record, len(consumers))
@@ -63,6 +64,8 @@ func runConsumer(ctx context.Context, p recordConsumer, batches <-chan []events.
 	return p.finish(ctx)
 }
 
+// partitioner reads the log and sends its records in batches to one queue per consumer. It reuses
+// the emptied batches that the consumers return on free.
 type partitioner struct {
 	queues []chan []events.Record
 	free   chan []events.Record

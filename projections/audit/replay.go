@@ -36,8 +36,8 @@ type Options struct {
 	Rooms func(stream string) (entityType actors.Kind, id string, ok bool)
 	// Blobs supplies the content that facts refer to. If it is nil, content is not checked.
 	Blobs Blobs
-	// SkipEvidence skips the second pass, which verifies the stored evidence and costs one
-	// signature check per result.
+	// SkipEvidence skips the audit's second pass over the log, which verifies the stored evidence
+	// and costs one signature check per result.
 	SkipEvidence bool
 	// Unfenced states that the log does not support conditional appends. Writes by a shard's former
 	// owner are then not divergences.
@@ -96,7 +96,8 @@ func Replay(ctx context.Context, log Log, opts Options) (Report, error) {
 	return report, nil
 }
 
-// replay is the first pass. It folds every stream and decides every command again.
+// replay is the first pass of [Replay]. It rebuilds the state of every stream and decides every
+// command again.
 func replay(ctx context.Context, log Log, opts Options, found *findings) (Report, error) {
 	begun := time.Now()
 	replayers := make([]*replayer, opts.Workers)

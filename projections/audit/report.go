@@ -57,7 +57,8 @@ func (d Divergence) String() string {
 	return fmt.Sprintf("%s revision %d: %s: %s", d.Stream, d.Revision, d.Kind, d.Detail)
 }
 
-// Evidence counts the items that the second pass verified, and records how long it took.
+// Evidence counts the items that an audit verified in addition to replaying the commands, and
+// records how long that took.
 type Evidence struct {
 	Attestations uint64  `json:"attestations"` // signatures checked, including rejected ones
 	Unattested   uint64  `json:"unattested"`   // unsigned results that the policy allows
@@ -79,7 +80,7 @@ type Report struct {
 	Undecidable uint64         `json:"undecidable"` // commands whose rules version or stream state is unavailable
 	Evidence    Evidence       `json:"evidence"`
 	History     history.Counts `json:"history"`
-	Seconds     float64        `json:"seconds"` // duration of the first pass only
+	Seconds     float64        `json:"seconds"` // duration of the command replay, without the verification of evidence
 	EventsPerS  float64        `json:"events_per_s"`
 	Found       []Divergence   `json:"found"` // the first MaxFound divergences, in log order
 }

@@ -86,12 +86,14 @@ func (a *simulation) apply(cmd *eventv1.Command) error {
 	return nil
 }
 
-// drawKey generates the draws that a simulation needs and the log does not contain.
+// drawKey generates the random numbers that select verdicts for a referee check when a simulation
+// cannot take that choice from the log.
 var drawKey = allowance.KeyOf(nil, "what if", 1) // the label is hashed into the key
 
-// addDraw attaches a draw to cmd if it needs one. If the policy's allowance is the recorded one,
-// the draw reproduces the recorded choice of whether to check. Otherwise it assumes a full account,
-// as there would be with honest workers.
+// addDraw attaches a draw (the random choice of whether the referee checks the verdict) to cmd if
+// it needs one. If the simulated policy has the recorded allowance, the draw reproduces the
+// recorded choice. Otherwise the choice is made as if none of the allowance had been used up, as
+// would be the case with honest workers.
 func (h *jobHistory) addDraw(s *job.State, cmd *eventv1.Command) {
 	closing, closes := s.Closes(cmd)
 	if !closes {
@@ -144,7 +146,7 @@ func (h *jobHistory) refereeCommand(s *job.State, n int, known truth) (*eventv1.
 }
 
 // refutedSlots returns the slots of s that this answer refutes. It returns nil if more than one
-// value would remain, in which case the answer does not apply to s.
+// distinct result would remain unrefuted, in which case the answer does not apply to s.
 func (a *refereeAnswer) refutedSlots(s *job.State) (slots []uint32) {
 	left := 0
 	for _, c := range s.Candidates() {

@@ -10,8 +10,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Tell renders a story as text, one line per element. The lines contain untrusted strings (groups,
-// reasons, tenants), so a caller that prints them on a terminal must remove control characters.
+// Tell renders a job's story, as returned by [Explain], as lines of text. The lines contain
+// untrusted strings (groups, reasons, tenants), so a caller that prints them on a terminal must
+// remove control characters.
 func Tell(s *auditv1.Story) []string {
 	t := &storyWriter{s: s}
 	standing := phrase.Of(s.Phase)
@@ -30,6 +31,7 @@ func Tell(s *auditv1.Story) []string {
 	return t.lines
 }
 
+// storyWriter accumulates the lines of text that [Tell] returns.
 type storyWriter struct {
 	s     *auditv1.Story
 	lines []string
@@ -174,7 +176,8 @@ func (t *storyWriter) writeAttempt(s *auditv1.Slot, a *auditv1.Attempt) {
 	t.lines = append(t.lines, strings.TrimRight(b.String(), " "))
 }
 
-// attemptEvidenceText reports whether the attempt's signature and placement are valid.
+// attemptEvidenceText returns sentences that state whether the attempt's signature and placement
+// are valid.
 func attemptEvidenceText(a *auditv1.Attempt) string {
 	var parts []string
 	switch a.Result.GetSignature() {

@@ -104,8 +104,8 @@ func ruleText(r *auditv1.Round) string {
 	return ""
 }
 
-// checkRateText states how often the referee checks verdicts like this unchecked one. It returns ""
-// if the referee never does.
+// checkRateText returns a sentence for a verdict that the referee did not check, stating how often
+// such verdicts are checked. It returns "" if perMillion is 0.
 func checkRateText(perMillion uint32) string {
 	if perMillion == 0 {
 		return ""
@@ -234,7 +234,8 @@ func unproven(s *auditv1.Story) []string {
 	return out
 }
 
-// These entries of the unproven list have names because Check removes those that it has proven.
+// These are entries of the list that unproven returns. They have names so that Check can recognise
+// and remove those that a bundle proves.
 const (
 	unprovenQuorum  = "That the agreed result is correct. Workers that collude could agree on a wrong one. Run the module again to prove it."
 	unprovenSingle  = "That the result is correct. It comes from a single worker. Run the module again to prove it."

@@ -76,7 +76,8 @@ func (v Viewer) permissionKey() string {
 	return v.Role.String() + " of " + strings.Join(slices.Compact(tenants), "\x00")
 }
 
-// Cookie names. Unless Deps.LoginKey is set, no cookie holds a secret that outlives the process.
+// These are the names of the dashboard's cookies. Unless Deps.LoginKey is set, no cookie holds a
+// secret that outlives the process.
 const (
 	sessionCookie = "shardy_session"
 	flashCookie   = "shardy_flash"
@@ -88,8 +89,8 @@ type session struct {
 	viewer  Viewer
 	expires time.Time
 	ended   chan struct{} // closed on logout or eviction
-	// loggedOut marks a session that stays in the store after logout, so that its sealed cookie
-	// cannot create it again.
+	// loggedOut is set on a session that stays in the store after logout. Otherwise find would
+	// recreate the session from its encrypted cookie.
 	loggedOut bool
 }
 
@@ -142,8 +143,8 @@ func (s *sessionStore) add(id string, v Viewer, expires time.Time) *session {
 	return x
 }
 
-// removeExpired removes expired sessions from the front of order. All sessions have the same
-// lifetime, so the oldest expire first.
+// removeExpired removes expired sessions from the front of s.order, stopping at the first live one.
+// All sessions have the same lifetime, so the oldest normally expire first.
 func (s *sessionStore) removeExpired() {
 	now, n := s.now(), 0
 	for _, key := range s.order {

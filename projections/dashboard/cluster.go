@@ -179,7 +179,7 @@ func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 		nodes = append(nodes, m.GetNode())
 	}
 	for node := range owned {
-		if node != "" && !slices.Contains(nodes, node) { // a lost member whose shards have not been taken over yet
+		if node != "" && !slices.Contains(nodes, node) { // a departed member whose shards have not been taken over yet
 			nodes = append(nodes, node)
 		}
 	}
@@ -212,7 +212,7 @@ func newShardStrip(c *operatorv1.GetClusterResponse) shardStrip {
 type moveGroup struct {
 	newest, oldest *operatorv1.ClusterMove
 	shards         int
-	waitedUs       int64 // longest delay in the group
+	waitedUs       int64 // longest time that a request waited for one of the group's shards, in microseconds
 }
 
 // maxMoveGap is the maximum time between consecutive moves of one group.

@@ -12,7 +12,7 @@ import (
 )
 
 // maxBulk is the maximum number of dead letters in one bulk operation. If more match, the operator
-// repeats the operation.
+// must repeat the operation.
 const maxBulk = 500
 
 // The bulk operations, as they appear in the "do" parameter.
@@ -23,6 +23,7 @@ const (
 
 var pastTense = map[string]string{opRequeue: "requeued", opDiscard: "discarded"}
 
+// planView is the data of the page that shows the dry run of a bulk operation on dead letters.
 type planView struct {
 	Do       string
 	Done     string // past participle of Do
@@ -47,7 +48,8 @@ type planRow struct {
 	Why      string
 }
 
-// redirectToPlan handles the bulk form of the list by redirecting to the dry-run page.
+// redirectToPlan handles the bulk form of the dead-letter list by redirecting to the plan, a page
+// that shows the outcome of a dry run.
 func (pg *deadLetterPages) redirectToPlan(_ context.Context, q *pageRequest) (done, to string, err error) {
 	do, all := strings.CutSuffix(q.Form.Get("do"), "-all")
 	if pastTense[do] == "" {
@@ -135,8 +137,8 @@ func planBackLink(q *pageRequest) string {
 	return withQuery(linkDeadLetters(), pairs...)
 }
 
-// plannedIDs returns the IDs that the URL lists or that its filter matches. rest reports whether
-// the filter matches more than maxBulk.
+// plannedIDs returns the IDs of the dead letters that a bulk operation applies to: those that the
+// URL lists, or up to maxBulk that match its filter. rest reports whether the filter matches more.
 func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids []string, rest bool, err error) {
 	if q.Query.Get("all") == "" {
 		ids, err = parseBulkIDs(q.Query["ids"])
@@ -154,7 +156,7 @@ func (pg *deadLetterPages) plannedIDs(ctx context.Context, q *pageRequest) (ids 
 	return ids, next != "", err
 }
 
-// planRow returns the row for one dead letter of a plan and adds it to the totals in v.
+// planRow returns the row for one dead letter on the dry-run page and adds it to the totals in v.
 func (pg *deadLetterPages) planRow(ctx context.Context, q *pageRequest, o Outcome, v *planView) planRow {
 	l := planRow{ID: o.Job, Href: linkDeadLetter(o.Job), Reason: badge{toneQuiet, "unknown"}}
 	if j, err := pg.model.Job(ctx, o.Job); err == nil && q.Viewer.seesJob(j.Tenant, j.Kind) {

@@ -60,7 +60,8 @@ type deadLetterRow struct {
 	At        cell
 }
 
-// deadLetterReasons lists the reasons for dead-lettering, most frequent first.
+// deadLetterReasons lists the reasons for dead-lettering in display order. The reason that concerns
+// ringers must be last; see visibleReasonCount.
 var deadLetterReasons = []struct {
 	reason     eventv1.DeadLetterReason
 	name, text string
@@ -71,8 +72,8 @@ var deadLetterReasons = []struct {
 	{eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED, "ringer_failed", "Ringer failed"},
 }
 
-// visibleReasonCount returns how many leading entries of deadLetterReasons v may see. Clients do
-// not see the last one, which concerns ringers.
+// visibleReasonCount returns how many leading entries of deadLetterReasons v may see. A viewer who
+// is restricted to tenants does not see the last one, which concerns ringers.
 func visibleReasonCount(v Viewer) int {
 	if v.Tenants != nil {
 		return len(deadLetterReasons) - 1
@@ -96,7 +97,7 @@ func parseDeadLetterQuery(q *pageRequest) (query readmodel.DeadLetterQuery, f wo
 	return query, f
 }
 
-// deadLetterFilters lists the query parameters that filter the list.
+// deadLetterFilters lists the query parameters that filter the dead-letter list.
 var deadLetterFilters = []string{"reason", "kind", "tenant", "pipeline", "module", "within"}
 
 func (pg *deadLetterPages) list(ctx context.Context, q *pageRequest) (any, error) {
@@ -158,6 +159,7 @@ func newDeadLetterRow(r *readmodel.DeadLetter) deadLetterRow {
 	return l
 }
 
+// deadLetterRail returns the links that filter the dead-letter list by reason, with their counts.
 func deadLetterRail(q *pageRequest, counts map[eventv1.DeadLetterReason]int64) []choice {
 	known := deadLetterReasons[:visibleReasonCount(q.Viewer)]
 	var pairs []string

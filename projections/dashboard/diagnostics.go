@@ -81,7 +81,7 @@ func newSectionView(i int, s Section) sectionView {
 		out.Origins = out.Origins || r.Origin != ""
 		out.Rows = append(out.Rows, r)
 	}
-	if !out.Origins { // configuration keys keep their exact spelling
+	if !out.Origins { // rows with an origin are configuration keys, which keep their exact spelling
 		for i := range out.Rows {
 			out.Rows[i].Name = counterLabel(out.Rows[i].Name)
 		}

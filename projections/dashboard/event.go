@@ -112,8 +112,9 @@ func (pg *eventPages) newEventView(ctx context.Context, q *pageRequest, at decod
 	return v, nil
 }
 
-// relate adds links to the causes, effects and sibling records of the decision. describe adds their
-// summaries later, after redaction.
+// relate adds to v the links to the records of the event's decision, to their causes and effects,
+// and to the neighbouring records in the stream. The describe method adds the summaries later,
+// after the records have been redacted.
 func (v *eventView) relate(at decodedRecord, decision, near []decodedRecord) {
 	for _, x := range decision {
 		causes, effects := findRelated(x, near)

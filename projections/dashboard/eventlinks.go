@@ -37,7 +37,7 @@ type relatedRecord struct {
 }
 
 const (
-	maxEffects      = 96 // commands caused by one decision; a finished job notifies all its slots
+	maxEffects      = 96 // outgoing commands considered per decision; a finished job sends one to each of its slots
 	maxRelatedSlots = 16 // slots of a job that are searched
 	maxRelatedJobs  = 8  // jobs of a pipeline that are searched
 )
@@ -87,8 +87,9 @@ func isEffect(of, command events.CommandID) bool {
 	return false
 }
 
-// nearest filters related records by position. If before is true, it keeps the latest record of
-// each relation before at. Otherwise it keeps all records after at, oldest first.
+// nearest filters related records by position. If before is true, it keeps, for each kind of
+// relation, the latest record that precedes position at. Otherwise it keeps all records that follow
+// position at, oldest first.
 func nearest(all []relatedRecord, at events.Position, before bool) []relatedRecord {
 	slices.SortFunc(all, func(a, b relatedRecord) int { return cmp.Compare(a.Pos, b.Pos) })
 	all = slices.DeleteFunc(all, func(r relatedRecord) bool { return before && r.Pos >= at || !before && r.Pos <= at })
@@ -222,7 +223,8 @@ func endsJob(f events.Fact) bool {
 	return false
 }
 
-// chunkJob returns the ID of the job for a pipeline's chunk. It must match the host's derivation.
+// chunkJob returns the ID of the job for a pipeline's chunk. It must match the ID that the
+// orchestrator derives when it submits that job.
 func chunkJob(pipeline string, stage, chunk uint32) string {
 	s, c := binary.BigEndian.AppendUint32(nil, stage), binary.BigEndian.AppendUint32(nil, chunk)
 	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), s, c)

@@ -10,14 +10,15 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// seesContent reports whether the viewer may see inputs and outputs. As in the API, operators,
-// admins and clients may, and staff with only the viewer role may not.
+// seesContent reports whether the viewer may see inputs and outputs. As in the API, operators and
+// admins may, and so may viewers who are restricted to tenants. Viewers with only RoleViewer and no
+// such restriction may not.
 func (v Viewer) seesContent() bool {
 	return v.Role >= RoleOperator || v.Role >= RoleViewer && v.Tenants != nil
 }
 
 // seesJob reports whether the viewer may see a job. Ringers, the jobs that test workers, are
-// visible only to staff.
+// visible only to viewers without a tenant restriction.
 func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
 	return v.Sees(tenant) && (v.Tenants == nil || kind != eventv1.JobKind_JOB_KIND_LITE_TEST)
 }

@@ -31,8 +31,8 @@ func (pg *eventPages) routes() routeSet {
 
 const (
 	eventsPageSize = 50
-	// maxEventsScanned is the number of records that one page scans for matches. A link continues
-	// the scan.
+	// maxEventsScanned is the maximum number of records that are scanned for matches to build one
+	// page of the event list. The link to the next page continues the scan.
 	maxEventsScanned = 5000
 )
 
@@ -56,7 +56,8 @@ func (f eventFilter) matches(r *events.Record) bool {
 	return strings.HasPrefix(r.Stream, f.stream) && strings.HasPrefix(r.Type, f.types)
 }
 
-// streamPrefixes alternates between the stream prefix of an entity type and its label.
+// streamPrefixes holds the choices of the entity type filter as pairs of a stream prefix and its
+// label.
 var streamPrefixes = []string{
 	actors.JobType + "-", "Jobs", actors.AssignmentType + "-", "Assignments", actors.PipelineType + "-", "Pipelines",
 	actors.WorkerType + "-", "Workers", actors.ModuleType + "-", "Modules", actors.PolicyType + "-", "Policy", actors.ShardType + "-", "Shards",

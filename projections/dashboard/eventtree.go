@@ -21,7 +21,8 @@ type treeNode struct {
 	Children []treeNode
 }
 
-// Display limits of a tree. The tree notes where something was omitted.
+// These limits bound the display of a protobuf message as a tree of fields. A note in the tree
+// marks each omission.
 const (
 	treeDepth = 12
 	treeWidth = 64  // elements per list

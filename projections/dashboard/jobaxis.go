@@ -13,6 +13,8 @@ type axis struct {
 	beginUs int64
 }
 
+// axisPiece maps a period, in Unix microseconds, to a range of positions on an axis. If cut is set,
+// the period is a collapsed idle gap and is not drawn to scale.
 type axisPiece struct {
 	fromUs, toUs int64
 	from, to     float64
@@ -63,9 +65,9 @@ func mergeIntervals(busy []interval) []interval {
 	return merged
 }
 
-// cutGaps marks a gap, which is every second piece, as collapsed if it is more than twice as long
-// as the time drawn to scale. It considers short gaps first, because each gap that is kept adds to
-// that time.
+// cutGaps decides which idle gaps are collapsed. The gaps are the pieces at odd indexes. A gap is
+// collapsed if it is more than twice as long as the total time that is drawn to scale. Short gaps
+// are considered first, because each gap that is kept adds to that total.
 func cutGaps(pieces []axisPiece) {
 	drawn := int64(1000)
 	var gaps []int
@@ -89,7 +91,7 @@ func cutGaps(pieces []axisPiece) {
 	}
 }
 
-// joinPieces merges adjacent pieces that are drawn to scale.
+// joinPieces merges adjacent pieces of the axis unless one of them is a collapsed gap.
 func joinPieces(pieces []axisPiece) []axisPiece {
 	var joined []axisPiece
 	for _, p := range pieces {
@@ -191,7 +193,8 @@ func (a axis) ticks() []axisTick {
 	add := func(t axisTick) {
 		width := tickLabelWidth
 		if t.End() {
-			width = 2 * tickLabelWidth // both labels lie between the two ticks
+			// this label is drawn leftwards and the previous one rightwards, so both need room
+			width = 2 * tickLabelWidth
 		}
 		if n := len(ticks); (t.Break || t.At <= 100-tickLabelWidth/2) && (n == 0 || t.At-ticks[n-1].At >= width) {
 			ticks = append(ticks, t)

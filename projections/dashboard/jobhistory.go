@@ -22,7 +22,8 @@ import (
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 )
 
-// Limits on the history shown on a page. Only maxDownload applies to the download.
+// These limits bound the event history on a job's page. The downloadable history is limited only by
+// maxDownload, in records.
 const (
 	maxHistory      = 200 // events listed
 	maxHistorySlots = 32  // slots whose streams are read, most recently opened first
@@ -83,7 +84,7 @@ func (lr logReader) readHistory(ctx context.Context, j *readmodel.Job, slots boo
 	return all, older, nil
 }
 
-// historyFormats alternates between the name of a history format and its label.
+// historyFormats holds the formats of a job's history as pairs of a name and its label.
 var historyFormats = []string{"compact", "Compact", "feed", "Feed", "json", "JSON"}
 
 func (lr logReader) jobHistory(ctx context.Context, q *pageRequest, j *readmodel.Job) (history, error) {

@@ -136,8 +136,8 @@ func (f *workFilter) hash(q *pageRequest, param, wrong string) []byte {
 	return b
 }
 
-// kinds returns the job kinds to list, or nil for all. Jobs that test workers are visible only to
-// staff.
+// kinds returns the job kinds to list, or nil for all. Jobs that test workers are listed only for
+// viewers without a tenant restriction.
 func (f *workFilter) kinds(q *pageRequest) []eventv1.JobKind {
 	var all []eventv1.JobKind
 	for _, k := range jobKinds(q.Viewer) {
@@ -300,7 +300,8 @@ func jobBadge(s operatorv1.JobState) badge {
 
 func jobStateCell(s operatorv1.JobState) cell { b := jobBadge(s); return cell{Badge: &b} }
 
-// jobRail returns the links of the state filter, with the number of jobs in each state.
+// jobRail returns the links that filter the job list by state, each with the number of jobs in that
+// state.
 func jobRail(q *pageRequest, counts map[operatorv1.JobState]int64) []choice {
 	var pairs []string
 	var all int64

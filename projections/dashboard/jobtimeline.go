@@ -132,14 +132,16 @@ func attemptEnd(a slotAttempt, now time.Time) time.Time {
 	return now
 }
 
+// momentMark is a timeMark before layout. Its time us is in Unix microseconds.
 type momentMark struct {
 	us   int64
 	text string
 	tone tone
 }
 
-// timeMarks returns the job's marks. If cut is true, older attempts were omitted, and so are the
-// marks before the first attempt that is drawn.
+// timeMarks returns the job-wide events to mark on its timeline: the submission, each later round
+// and wave, and the outcome. If cut is true, the timeline omits the oldest attempts, and timeMarks
+// omits the events before the first attempt that is drawn.
 func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 	marks := []momentMark{{j.Submitted.UnixMicro(), "submitted", toneQuiet}}
 	for i, w := range j.Waves {
@@ -162,8 +164,8 @@ func timeMarks(j *readmodel.Job, drawn []slotAttempt, cut bool) []momentMark {
 	return slices.DeleteFunc(marks, func(m momentMark) bool { return m.us < from })
 }
 
-// placeMarks adds the marks to t, moving labels that would overlap to separate rows. It returns the
-// number of rows.
+// placeMarks adds the markers of job-wide events to t, moving labels that would overlap to separate
+// rows. It returns the number of rows.
 func (t *timeline) placeMarks(marks []momentMark, x axis) (rows int) {
 	const labelWidth, limit = 26.0, 4 // label width in percent on a narrow page, and maximum number of rows
 	type span struct{ from, to float64 }

@@ -194,8 +194,8 @@ func verdictBasis(j *readmodel.Job) string {
 	return "Verified by " + phrase.Of(v.Basis)
 }
 
-// voteLead returns the first vote's lead in identity groups, and the noun that goes with that
-// number.
+// voteLead returns the number of identity groups by which the first vote leads the second, and
+// "group" or "groups" to match.
 func voteLead(votes []readmodel.Vote) (uint32, string) {
 	var n uint32
 	if len(votes) > 0 {

@@ -15,7 +15,8 @@ import (
 )
 
 // ledgerPages serves the ledger summary and the pages of accounts, blocks and transactions. The
-// pages of a single block and a single transaction never change, so they are not live.
+// pages of a single block and a single transaction are not live: they do not update while they are
+// open.
 type ledgerPages struct {
 	model   *readmodel.Model
 	ledger  *ledgerReader
@@ -137,7 +138,8 @@ func microsCell(us int64) cell {
 	return timeCell(time.UnixMicro(us))
 }
 
-// exactTimeCell displays a time both relatively and in full, for pages that are not live.
+// exactTimeCell displays a time both relatively and in full, for pages that do not update
+// themselves.
 func exactTimeCell(us int64) cell {
 	c := microsCell(us)
 	if us > 0 {

@@ -15,8 +15,8 @@ import (
 
 const (
 	accountsPageSize = 50
-	// maxAccountsScanned is the number of accounts that a search by key prefix scans, in pages of
-	// accountScanPageSize.
+	// maxAccountsScanned is the maximum number of accounts that a search by key prefix scans, in
+	// pages of accountScanPageSize.
 	maxAccountsScanned  = 2_000
 	accountScanPageSize = 500
 )

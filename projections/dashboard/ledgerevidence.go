@@ -65,7 +65,7 @@ func (pg *ledgerPages) visibleJobSpan(ctx context.Context, q *pageRequest, id st
 	return textSpan{Text: phrase.Clip(sanitize(id), 100)}
 }
 
-// view builds the view of the action at the given index in the transaction of.
+// view builds the view of action a, which has the given index in its transaction.
 func (t actionDescriber) view(index int, a *ledgerv1.Action, of *operatorv1.TransactionView, p *ledgerv1.Params) actionView {
 	v := actionView{Number: index + 1, Kind: actionKindName(a), State: actionState(index, of.GetReceipt()), Summary: t.describe(a)}
 	switch k := a.GetKind().(type) {

@@ -15,8 +15,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ledgerReader adds the queries that several pages share to a Ledger. The Ledger is nil if the
-// orchestrator has none. In that case status returns errNoMesh, so pages call status first.
+// ledgerReader wraps a Ledger and adds the queries that several pages share. The Ledger is nil if
+// the orchestrator has none. In that case status returns errNoMesh, so pages call status first.
 type ledgerReader struct {
 	Ledger
 	self atomic.Pointer[[]byte] // key of this orchestrator's account, once known
@@ -76,15 +76,15 @@ func (lr *ledgerReader) accountProof(ctx context.Context, key []byte, now *opera
 	return a, c, nil
 }
 
-// readValue decodes the value at a key of the ledger state into into, and reports whether it
-// succeeded.
+// readValue reads the ledger state value that req selects and decodes it into the given message. It
+// reports whether the value exists and could be decoded.
 func (lr *ledgerReader) readValue(ctx context.Context, req *operatorv1.GetProofRequest, into proto.Message) bool {
 	res, err := lr.GetProof(ctx, req)
 	return err == nil && len(res.GetProof().GetValue()) > 0 && proto.Unmarshal(res.GetProof().GetValue(), into) == nil
 }
 
-// findAccounts returns accounts whose hex key has the prefix begin. The note explains why the
-// result is incomplete, if it is.
+// findAccounts returns the accounts whose key, in hex, starts with the given prefix. If the result
+// may be incomplete, note explains why.
 func (lr *ledgerReader) findAccounts(ctx context.Context, begin string) (found []*ledgerv1.Account, note string, err error) {
 	token := ""
 	for range maxAccountsScanned / accountScanPageSize {

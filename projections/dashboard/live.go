@@ -34,7 +34,8 @@ type liveHub struct {
 	streams         int
 }
 
-// fragment is one rendering of a page's live block.
+// fragment is one rendering of the "live" block of a page's template, which is the part of the page
+// that is updated in the browser.
 type fragment struct {
 	at   events.Position // position of the page's data source when rendering began
 	body []byte
@@ -61,8 +62,8 @@ func (f *fragment) hasPositionOf(id string) bool {
 	return at == strconv.FormatUint(uint64(f.at), 10)
 }
 
-// pageFeed holds the latest rendering of one page for its subscribers. It exists only while it has
-// any.
+// pageFeed holds the latest rendering of one live page for the streams that subscribe to it. It
+// exists only while it has subscribers.
 type pageFeed struct {
 	template    *pageTemplate
 	request     *pageRequest

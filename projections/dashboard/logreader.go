@@ -74,7 +74,8 @@ func (lr logReader) streamPage(ctx context.Context, stream string, rev uint64, n
 	return all, nil
 }
 
-// pipelineOf returns the pipeline of the job in whose stream at lies, or "" if there is none.
+// pipelineOf returns the ID of the pipeline that a job belongs to, given a record from the job's
+// stream. It returns "" if the record is from another kind of stream or the job has no pipeline.
 func (lr logReader) pipelineOf(ctx context.Context, at decodedRecord) (string, error) {
 	if _, ok := idOfStream(at.Stream, actors.JobType); !ok {
 		return "", nil
@@ -90,8 +91,9 @@ func (lr logReader) pipelineOf(ctx context.Context, at decodedRecord) (string, e
 	return s.GetSpec().GetPipeline(), nil
 }
 
-// readNearby reads the records to search for the causes and effects of at. It also returns the
-// records of the same decision as at.
+// readNearby reads the records among which to search for the causes and effects of the given
+// record: its neighbours in its own stream, and the newest records of related streams. It also
+// returns the records that were written by the same decision.
 func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, decision []decodedRecord, err error) {
 	from := at.Rev - min(at.Rev, scanBefore)
 	if near, err = lr.readSpan(ctx, at.Stream, events.Span{From: from, Limit: scanBefore + scanAfter}); err != nil {

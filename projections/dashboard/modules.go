@@ -26,8 +26,8 @@ func (pg *modulePages) routes() routeSet {
 	}
 }
 
-// moduleCatalog lists modules and resolves their display names. It caches the names of the modules
-// that Deps.ModuleNames lists.
+// moduleCatalog lists modules and resolves their display names, which come from Deps.ModuleNames.
+// It caches the names by module hash.
 type moduleCatalog struct {
 	model         *readmodel.Model
 	names         map[[32]byte]string                                                         // see Deps.ModuleNames

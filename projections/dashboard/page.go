@@ -15,8 +15,10 @@ import (
 type audience bool
 
 const (
-	everyone  audience = false // includes clients, who must be shown only their tenants' data
-	staffOnly audience = true  // viewers, operators and admins without a tenant restriction
+	// includes viewers who are restricted to tenants; the route must show them only their tenants'
+	// data
+	everyone  audience = false
+	staffOnly audience = true // viewers, operators and admins without a tenant restriction
 )
 
 // page describes one page. The package documentation has an example.
@@ -58,7 +60,7 @@ type rawRoute struct {
 	serve    func(http.ResponseWriter, *http.Request, *pageRequest) error
 }
 
-// routeSet holds the routes of one page group.
+// routeSet holds the routes of one pageGroup, such as the pages, forms and downloads for jobs.
 type routeSet struct {
 	pages   []page
 	actions []action

@@ -145,6 +145,7 @@ func (pg *pipelinePages) list(ctx context.Context, q *pageRequest) (any, error) 
 	return v, nil
 }
 
+// pipelineRail returns the links that filter the pipeline list by state, with their counts.
 func pipelineRail(q *pageRequest, counts map[operatorv1.PipelineState]int64) []choice {
 	var pairs []string
 	var all int64

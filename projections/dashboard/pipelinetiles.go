@@ -97,7 +97,7 @@ type stageImage struct {
 	canvas    *image.NRGBA
 	painted   map[uint32]bool // chunks that were drawn or found to be invalid
 	shown     int             // number of chunks that were drawn
-	png       []byte          // encoded canvas, as of pngChunks entries in painted
+	png       []byte          // the canvas encoded as PNG when len(painted) was pngChunks
 	pngChunks int
 }
 

@@ -118,7 +118,7 @@ type Refusal struct {
 
 func (r *Refusal) Error() string { return r.Text }
 
-// Figures holds the orchestrator's in-memory statistics.
+// Figures holds the statistics that the orchestrator keeps in memory rather than in the log.
 type Figures struct {
 	Tiers        []TierFigures // in ascending order of tier
 	WaitingSlots int           // slots that have no worker yet

@@ -270,8 +270,8 @@ func (br blobReader) sendBlob(w http.ResponseWriter, r *http.Request, ref *event
 	setUntrustedContentHeaders(w.Header())
 	w.Header().Set("Content-Disposition", `attachment; filename="`+file+`"`)
 	w.Header().Set("Content-Length", strconv.FormatInt(size, 10))
-	// If the copy fails or ends early, abort the connection so that the client cannot mistake
-	// unverified bytes for a complete file.
+	// If the copy fails or ends early, abort the connection so that the client cannot mistake a
+	// truncated or corrupt blob for a complete file.
 	if n, err := io.Copy(w, content); err != nil || n != size {
 		panic(http.ErrAbortHandler)
 	}

@@ -23,7 +23,7 @@ var templateFiles embed.FS
 type templateData struct {
 	Title      string
 	Nav        string // name of the highlighted navigation entry
-	Viewer     Viewer // has no Name in live fragments
+	Viewer     Viewer // Name is empty when only the live block is rendered
 	NoAuth     bool   // no tokens are configured, so there is no login
 	HasActions bool   // the dashboard is not read-only
 	Theme      string // "auto", "light" or "dark"
@@ -37,7 +37,7 @@ type templateData struct {
 	Mesh       bool   // whether there is a mesh
 	Cluster    bool   // whether there is a cluster
 	Join       string // see Deps.Join
-	// Rebuilding reports that the read model is still incomplete.
+	// Rebuilding reports that the read model is being rebuilt from the log and is still incomplete.
 	Rebuilding bool
 	View       any
 }
@@ -170,8 +170,8 @@ func (rd *renderer) baseData(p page, v Viewer, path string, now time.Time) templ
 	return f
 }
 
-// pageData returns the template data for a whole page, without its View. It consumes the request's
-// flash.
+// pageData returns the template data for a whole page, without its View. It consumes the one-time
+// message in the request's flash cookie, if there is one.
 func (rd *renderer) pageData(w http.ResponseWriter, r *http.Request, p page) templateData {
 	f := rd.baseData(p, identityFrom(r.Context()).Viewer, r.URL.RequestURI(), time.Now())
 	if c, err := r.Cookie(themeCookie); err == nil {

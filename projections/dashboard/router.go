@@ -199,7 +199,7 @@ func (rt *router) readForm(w http.ResponseWriter, r *http.Request, files bool) (
 		}
 		<-rt.uploads
 	}
-	// if this is unsupported, the server's own deadline applies
+	// If the connection does not support deadlines, the server's own read timeout applies.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Now().Add(uploadTimeout))
 	r.Body = http.MaxBytesReader(w, r.Body, rt.limits.UploadBytes+maxFormModule+rt.limits.BodyBytes)
 	if err := r.ParseMultipartForm(1 << 20); err != nil {

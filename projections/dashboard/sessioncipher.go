@@ -10,8 +10,8 @@ import (
 )
 
 // sessionCipher encrypts a session into its cookie, so that the session is valid on every process
-// with the same key. Across processes, such a session ends only when the browser deletes the cookie
-// or the session expires.
+// with the same key. A logout takes effect only in the process that handles it. The other processes
+// accept a copy of the cookie until the session expires.
 type sessionCipher struct{ aead cipher.AEAD }
 
 // sealedSession is the encrypted part of a cookie, which follows the session ID.

@@ -7,15 +7,17 @@ import (
 	"time"
 )
 
-// sinceParam is the query parameter with the position at which the page was rendered. It applies to
-// the first connection; a reconnecting browser sends Last-Event-ID instead.
+// sinceParam is the query parameter that holds the log position or ledger height at which a page
+// was rendered. It applies to the first connection of the page's update stream; a reconnecting
+// browser sends Last-Event-ID instead.
 const sinceParam = "since"
 
 // handler returns the handler that streams a page's updates as server-sent events. Each event
-// contains the whole live block, and its ID starts with the position that it shows. A client that
-// reconnects without having missed an update receives nothing.
+// contains the whole "live" block of the page's template, and its ID starts with the log position
+// or ledger height that it shows. A client that reconnects without having missed an update receives
+// nothing.
 //
-// Without TLS a browser uses HTTP/1.1 and opens at most six connections per host. The SSE extension
+// Without TLS a browser uses HTTP/1.1 and opens at most six connections per host. The page's script
 // therefore closes the streams of hidden tabs and reconnects them later.
 func (l *liveHub) handler(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -72,7 +74,9 @@ func (l *liveHub) stream(w *streamWriter, r *http.Request, feed *pageFeed, viewe
 		case frag == nil || sent != nil && frag.sum == sent.sum:
 		case sent == nil && frag.hasContentOf(seen):
 			sent = frag
-		// a page with a timer can change while its position does not
+		// The client already has this position, so nothing is sent. That does not apply to a page
+		// that is re-rendered on a timer, because its content can change while its position does
+		// not.
 		case sent == nil && feed.template.page.every == 0 && frag.hasPositionOf(seen):
 		default:
 			if w.event(frag.id(), "", frag.body) != nil {

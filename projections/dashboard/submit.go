@@ -41,7 +41,8 @@ const (
 	defaultFuel      = 1_000_000_000
 )
 
-// formFields lists the fields whose values are restored after a rejected submission.
+// formFields lists the fields of the submit form whose values are restored after a rejected
+// submission.
 var formFields = []string{"module", "name", "chunk", "fuel", "tier", "failures", "tenant"}
 
 type submitView struct {
@@ -190,8 +191,8 @@ func parseWork(q *pageRequest) (w Work, err error) {
 	return w, nil
 }
 
-// file returns the content and name of an uploaded file of at most limit bytes. It returns no error
-// if the field has no file.
+// file returns the content and name of the file that was uploaded in a form field. It rejects a
+// file of more than limit bytes. If the field has no file, it returns nil data and no error.
 func (q *pageRequest) file(field string, limit int64) (data []byte, name string, err error) {
 	if len(q.Files[field]) == 0 {
 		return nil, "", nil

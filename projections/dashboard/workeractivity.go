@@ -23,9 +23,9 @@ type activityBar struct {
 	Title               string
 }
 
-// newActivityChart builds the chart from a worker's latest attempts. If they fill a whole
-// read-model page, older attempts in the period may be missing, and the summary is worded
-// accordingly.
+// newActivityChart builds the chart from a worker's latest attempts. If there are readmodel.MaxPage
+// of them, the query may have cut off older attempts in the period, and the summary then does not
+// claim to cover the whole period.
 func newActivityChart(newest []readmodel.Attempt, now time.Time) activityChart {
 	tones := []tone{toneVerified, toneMismatch, toneDead}
 	var ended [activityMinutes]map[tone]int

@@ -251,8 +251,9 @@ func wrongResultsText(t *eventv1.Tally) string {
 	return strings.Join(parts, ", ")
 }
 
-// banForm returns an inline form that bans a worker, or nil if the viewer may not. The reason is
-// preset, so the form has no text input and can appear in a live block.
+// banForm returns an inline form that bans a worker, or nil if the viewer may not ban workers. The
+// reason is preset, so the form has no text input and can appear in the part of a page that is
+// updated live.
 func banForm(actions Actions, q *pageRequest, key []byte, reason string) *form {
 	if actions == nil || !q.Viewer.Staff() || q.Viewer.Role < RoleOperator {
 		return nil

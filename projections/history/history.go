@@ -47,8 +47,9 @@ type Counts struct {
 
 // A Checker checks the records of a log in order. It is not safe for concurrent use.
 type Checker struct {
-	// Unfenced states that the log does not support conditional appends. Late writes are then
-	// counted but are not faults, because stream revisions still order them into one history.
+	// Unfenced states that the log does not support conditional appends. Writes by a shard's former
+	// owner are then counted but are not faults, because stream revisions still order them into one
+	// history.
 	Unfenced bool
 
 	counts Counts

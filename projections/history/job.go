@@ -78,7 +78,7 @@ func (c *Checker) checkJob(id string, r *events.Record) {
 	}
 }
 
-// corrects reports whether r is a verdict that replaces a wrong one.
+// corrects reports whether r is a verdict that replaces an earlier, wrong verdict on the same job.
 func corrects(r *events.Record) bool {
 	fact, err := events.Decode(*r)
 	return err == nil && events.Corrects(fact)

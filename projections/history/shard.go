@@ -16,10 +16,12 @@ const shardCount = 256
 
 // owners tracks the owner of each shard.
 type owners struct {
-	epochs [shardCount]uint64 // the owner's epoch, which counts the shard's acquisitions
+	// the current owner's epoch, which is the number of times that the shard has been acquired
+	epochs [shardCount]uint64
 	nodes  [shardCount]string
-	// fenced is set at the first MemberJoined fact. Processes that register as members make their
-	// appends conditional. Before that, two processes could write for one shard.
+	// fenced is set at the log's first MemberJoined fact. Processes that register as cluster
+	// members make each append conditional on still owning the shard. Before that fact, two
+	// processes could write for one shard, so such writes are not faults.
 	fenced bool
 }
 

@@ -21,7 +21,7 @@ type series struct {
 	corrected   prometheus.Counter
 	waves       prometheus.Counter
 	referees    *prometheus.CounterVec // by outcome
-	replicas    *prometheus.CounterVec // by standing: agreeing, contradicted
+	replicas    *prometheus.CounterVec // by the "standing" label: agreeing or contradicted
 	fuel        prometheus.Counter
 	attempts    prometheus.Counter
 	returned    *prometheus.CounterVec // by status

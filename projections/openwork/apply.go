@@ -34,7 +34,7 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 	case *eventv1.JobRequeued:
 		open()
 	case *eventv1.RefereeRequested:
-		if f.Again { // a review of a verdict must be resumed after a restart
+		if f.Again { // Again marks a review of an accepted verdict, which must be resumed after a restart
 			open()
 		}
 	case *eventv1.RefereeDecided:

@@ -228,7 +228,7 @@ func (w *Work) decode(data []byte) error {
 	}
 	head := body[len(checkpointMagic):]
 	w.anchor = anchor{rev: binary.BigEndian.Uint64(head), pos: events.Position(binary.BigEndian.Uint64(head[8:])), id: events.ID(head[16:32])}
-	w.at = w.anchor.pos // later events, which the filter had excluded, are scanned again
+	w.at = w.anchor.pos // the events after the anchor did not match the filter, and are scanned again
 	r := bytes.NewReader(body[headLen:])
 	last := map[byte]uint64{}
 	for {

@@ -116,7 +116,9 @@ func (w *Work) Batch() projections.Batch {
 	return projections.Batch{MinCoalesce: 250 * time.Millisecond}
 }
 
-// Filter matches the facts that open, close or describe jobs, pipelines, workers and modules.
+// Filter matches the facts that open, close or describe jobs, pipelines, workers and modules. Facts
+// that change none of the tracked sets, such as those of workers, only advance the checkpoint's
+// anchor.
 func (w *Work) Filter() events.Filter {
 	return events.Filter{Types: []string{
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee",

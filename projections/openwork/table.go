@@ -5,13 +5,13 @@ import "sort"
 // table holds rows by ID, ordered by the log position at which they were added.
 type table[T any] struct {
 	rows map[string]row[T]
-	// order is sorted by position. Entries for removed or replaced rows are skipped, and are
-	// compacted away when there are many.
+	// order lists the rows by ascending log position. Entries for removed or replaced rows are
+	// skipped, and are compacted away when there are many.
 	order []orderEntry
 }
 
 type row[T any] struct {
-	v  T      // first, because a trailing zero-size field would be padded
+	v  T      // placed first, because Go pads a struct that ends in a zero-size field, and T is often struct{}
 	at uint64 // log position; unique and increasing
 }
 

@@ -3,7 +3,8 @@
 //
 // Spans are built from recorded facts, so tracing adds no work to the execution of a job. IDs are
 // derived from the job and pipeline IDs, so a trace that is sent twice is the same trace. Memory is
-// bounded: spans that a busy collector does not accept in time are dropped and counted.
+// bounded: spans that a busy collector does not accept in time are dropped, and work beyond
+// Config.MaxJobs is not traced but is counted by [Traces.Missed].
 //
 // Work that was submitted before the start position has no trace. Tracing is off unless an endpoint
 // is configured.

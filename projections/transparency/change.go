@@ -12,10 +12,11 @@ import (
 )
 
 const (
-	// maxSearchBytes limits the bytes hashed in the search for one changed byte. It corresponds to
-	// about 100 ms.
+	// maxSearchBytes limits the bytes that findChangedByte hashes in its brute-force search.
+	// Hashing that many takes about 100 ms.
 	maxSearchBytes = 128 << 20
-	// maxSearchRevisions is the number of revisions tried in the search for a changed revision.
+	// maxSearchRevisions is the number of revisions that findOriginalRevision tries for a changed
+	// record.
 	maxSearchRevisions = 4096
 )
 
@@ -83,8 +84,9 @@ func findChangedByte(r events.Record, want tlog.Hash) (string, bool) {
 	return "", false
 }
 
-// matchesWithDigest reports whether leaf hashes to want when the digest of its data is written at
-// offset at of its metadata. It leaves leaf unchanged.
+// matchesWithDigest reports whether leaf would hash to want if the digest in its metadata matched
+// its data. The argument at is the offset of that digest within the metadata. The leaf is restored
+// before matchesWithDigest returns.
 func matchesWithDigest(leaf []byte, r *events.Record, data leafField, at int, want tlog.Hash) bool {
 	meta := leaf[1+data.begin-4-len(r.Meta):]
 	field := meta[at : at+events.DigestSize]

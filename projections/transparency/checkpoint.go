@@ -7,7 +7,7 @@ import (
 )
 
 // A Checkpoint is a tree head: the root hash of the first Size leaves. Package checkpoint defines
-// its encoding and signature. The ledger anchors the same bytes.
+// its encoding and signature. The ledger's log anchors contain the same signed bytes.
 type Checkpoint = checkpoint.Head
 
 // These are the limits on untrusted input.

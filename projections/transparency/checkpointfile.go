@@ -26,8 +26,8 @@ const (
 	keptMark   = "== "
 	keepNewest = 256
 	keepHourly = 30 * 24 * time.Hour
-	// pruneEvery controls pruning, which is attempted when the number of checkpoints is a multiple
-	// of it.
+	// pruneEvery sets how often old checkpoints are pruned: pruning is attempted whenever the
+	// number of stored checkpoints is a multiple of it.
 	pruneEvery = 512
 )
 

@@ -14,8 +14,9 @@ import (
 // maxSearches limits the changed records on which describeChange runs its brute-force search.
 const maxSearches = 3
 
-// resolveWindow classifies the difference at the start of the window, and then compares the rest of
-// the window again.
+// resolveWindow classifies the difference at the start of c.window, the records buffered since a
+// leaf failed to match. It then compares the remaining buffered records again, and repeats this for
+// each further difference.
 func (c *comparer) resolveWindow() {
 	for c.window != nil {
 		w := c.window
@@ -49,8 +50,9 @@ func (c *comparer) recordedFrom(index int64, n int) []tlog.Hash {
 	return out
 }
 
-// classify reports how the window differs from the stored hashes was, given that their first leaves
-// differ. It returns the number of the window's leaves that the finding accounts for.
+// classify adds a finding that says how the records buffered in w differ from was, the leaf hashes
+// that the tree stored for them. Their first leaves must differ. It returns the number of buffered
+// records that the finding accounts for.
 func (c *comparer) classify(w *window, was []tlog.Hash) int {
 	r := &w.records[0]
 	is := w.hashes
@@ -86,8 +88,8 @@ func (c *comparer) classify(w *window, was []tlog.Hash) int {
 	return n
 }
 
-// resync returns the first index, at or after from, at which both slices are equal again, or
-// len(is) if there is none.
+// resync returns the first index, at or after from, at which the current and the stored leaf hashes
+// are equal again, or len(is) if there is none.
 func resync(is, was []tlog.Hash, from int) int {
 	for i := from; i < min(len(is), len(was)); i++ {
 		if is[i] == was[i] {
@@ -117,7 +119,7 @@ func (c *comparer) finish(broken error) {
 		c.found.add(newFinding(Truncated, size, c.tiles.edge.size-c.shift-size, nil, "%s missing at the end of the log; %s",
 			phrase.Count(int(c.tiles.edge.size-c.shift-size), "record"), last))
 	}
-	var good, outside int64 // sizes of the last matching stored and external checkpoints
+	var good, outside int64 // sizes of the last matching stored checkpoint and the last matching external one
 	for _, m := range c.checks {
 		switch {
 		case m.matches && m.outside >= 0:

@@ -27,14 +27,14 @@ type comparer struct {
 	all    *tileReader       // verifies tiles against the edge file
 	checks []checkpointCheck // sorted by size
 
-	live         edge // the tree of the log as it is now
-	next         int  // index of the next entry of checks
-	shift        int64
+	live         edge          // the tree of the log as it is now
+	next         int           // index of the next entry of checks
+	shift        int64         // stored leaf index minus current index: records removed minus records inserted
 	last         events.Record // the latest record read
 	found        findings
 	leafFindings int64 // number of findings about leaves
-	searches     int
-	ended        bool // the end of the log was reached
+	searches     int   // number of changed records found so far; see maxSearches
+	ended        bool  // the end of the log was reached
 
 	tileIndex   int64 // index of the loaded tile, or -1
 	tile        []tlog.Hash
@@ -79,7 +79,7 @@ func (c *comparer) readTile(level int, n int64) ([]tlog.Hash, error) {
 
 // addLeaves compares the next records of the log.
 func (c *comparer) addLeaves(records []events.Record, hashes []tlog.Hash) error {
-	c.checkRoots() // for a checkpoint of size 0
+	c.checkRoots() // a checkpoint of size 0 must be compared before the first leaf is added
 	for i := range records {
 		index := c.live.size
 		c.live.add(hashes[i], c.checkFullTile)
@@ -100,8 +100,9 @@ func (c *comparer) checkRoots() {
 	}
 }
 
-// checkFullTile compares a completed tile above level 0 with the stored one. Leaves are compared
-// individually by compare.
+// checkFullTile is called for each tile that the log's records complete. It compares a tile above
+// level 0 with the stored one. The leaves of a level 0 tile have been compared one by one, unless
+// the stored tile is damaged.
 func (c *comparer) checkFullTile(level int, n int64, hashes []tlog.Hash) {
 	if level == 0 {
 		c.checkDamagedTile(n, hashes)
@@ -150,8 +151,8 @@ func (c *comparer) compare(index int64, r *events.Record, h tlog.Hash) {
 	c.window = &window{first: index, records: []events.Record{*r}, hashes: []tlog.Hash{h}}
 }
 
-// recorded returns the stored hash of a leaf. A tile that a checkpoint covers is trusted only if it
-// is consistent with that checkpoint.
+// recorded returns the stored hash of a leaf, and false if that is unavailable. A tile that a
+// checkpoint covers is trusted only if it is consistent with that checkpoint.
 func (c *comparer) recorded(index int64) (tlog.Hash, bool) {
 	if index >= c.tiles.edge.size || index < 0 {
 		return tlog.Hash{}, false

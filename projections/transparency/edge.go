@@ -13,7 +13,8 @@ const (
 	tileBytes  = tileWidth * tlog.HashSize
 )
 
-// edge is the right edge of a tree. It suffices to append leaves and to compute the root.
+// edge is the right edge of a Merkle tree: the incomplete tile at each level, where a tile is a run
+// of 256 hashes. The edge is enough to append leaves and to compute the root.
 type edge struct {
 	size int64
 	// levels holds the partial tile of each level: leaf hashes at level 0, and the hashes of full

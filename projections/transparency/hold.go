@@ -18,8 +18,8 @@ var ErrAhead = errors.New("log is shorter than one of its signed checkpoints")
 // Hold compares the tree with an external checkpoint of this log, such as one anchored in the
 // ledger. If the roots differ, the tree stops with ErrHistory, as it does for its own checkpoints.
 // If the tree is shorter, Hold returns ErrAhead, and the tree signs nothing until it has reached
-// that size. Two checkpoints with the same size and different roots would be evidence of
-// misbehaviour by the key's owner.
+// that size. This keeps the server from signing a second root for the same size, which would be
+// evidence of misbehaviour by the key's owner.
 func (t *Tree) Hold(ctx context.Context, size int64, root tlog.Hash) error {
 	s, err := t.flushIfReached(size, root)
 	if err != nil {
@@ -38,8 +38,9 @@ func (t *Tree) Hold(ctx context.Context, size int64, root tlog.Hash) error {
 	return t.stopped
 }
 
-// flushIfReached writes the live tree to storage and returns a snapshot of it, if it has at least
-// size leaves. Otherwise it records the checkpoint in t.ahead and returns ErrAhead.
+// flushIfReached writes the in-memory tree to storage and returns a snapshot of it, if it has at
+// least size leaves. Otherwise it records the external checkpoint with the given size and root in
+// t.ahead, and returns ErrAhead.
 func (t *Tree) flushIfReached(size int64, root tlog.Hash) (*storedTree, error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

@@ -163,9 +163,10 @@ func (s *storedTree) tile(level int, n int64, want int) ([]tlog.Hash, error) {
 // edgeAt returns the edge that the tree had at an earlier size, without verifying the tiles.
 func (s *storedTree) edgeAt(size int64) (*edge, error) { return s.edge.atSize(size, s.tile) }
 
-// positionBefore returns the log position after which the tile that contains leaf first begins. At
-// most 255 records lie between that position and the leaf. The slice holds the position of the last
-// record of each full tile.
+// positionBefore returns the log position from which to read in order to reach the leaf with index
+// first. That is the position of the last record of the preceding tile, or 0 for a leaf in the
+// first tile, so at most 255 records must be skipped. The positions slice holds the position of the
+// last record of each full level 0 tile.
 func positionBefore(positions []events.Position, first int64) events.Position {
 	if tile := first >> tileHeight; tile > 0 {
 		return positions[tile-1]

@@ -72,8 +72,8 @@ func asMismatch(err error) error {
 	return err
 }
 
-// restore makes s the live tree and publishes the latest checkpoint. It fails if s does not match
-// that checkpoint, or if the leaves of its last tile do not match the log.
+// restore makes the stored tree s the in-memory tree and publishes the latest checkpoint. It fails
+// if s does not match that checkpoint, or if the leaves of its last tile do not match the log.
 func (t *Tree) restore(ctx context.Context, s *storedTree) error {
 	t.live, t.at, t.positions, t.written, t.writtenAt = s.edge, s.at, s.positions, s.edge.size, s.at
 	n := len(t.kept)

@@ -38,8 +38,9 @@ func (c *chunk) hash() {
 	close(c.done)
 }
 
-// scan reads the log from after to its end and hashes the records in parallel. It passes them to
-// each in log order, and stops if each returns an error. The callback MUST NOT retain the records.
+// scan reads the records after the given position, up to the end of the log, and hashes them in
+// parallel. It passes them to the callback in log order, and stops if the callback returns an
+// error. The callback MUST NOT retain the records.
 func scan(ctx context.Context, log Log, after events.Position, workers int, each func(records []events.Record, hashes []tlog.Hash) error) error {
 	if workers < 1 {
 		workers = runtime.GOMAXPROCS(0)

@@ -235,8 +235,9 @@ func (t *Tree) publishedTiles(ctx context.Context, h *head) *tileReader {
 	return t.tilesOf(ctx, &storedTree{dir: t.dir, edge: h.edge, positions: h.positions}, true)
 }
 
-// tilesOf returns a repairing reader for the tiles of s. If s is the published tree and the log
-// does not reproduce a damaged tile, the log has changed, and the tree stops.
+// tilesOf returns a reader for the tiles of s that rebuilds damaged tiles. If the log does not
+// reproduce a damaged tile, the log has changed. If published is set, meaning that s is the tree of
+// the latest published checkpoint, t then stops applying and signing.
 func (t *Tree) tilesOf(ctx context.Context, s *storedTree, published bool) *tileReader {
 	return &tileReader{
 		edge: s.edge, cache: t.cache,

@@ -22,10 +22,10 @@ func (t *Tree) signLoop() {
 	}
 }
 
-// idleInterval is the time that signLoop sleeps when nothing is due.
+// idleInterval is the time that signLoop sleeps when there is nothing to write or sign.
 const idleInterval = time.Hour
 
-// retryAfter is the delay after a failed write.
+// retryAfter is how long signLoop waits before it retries a failed write.
 const retryAfter = time.Second
 
 // step writes and signs the tree if that is due, and returns the delay until the next step.

@@ -80,20 +80,20 @@ type Tree struct {
 	cache *tileCache
 	head  atomic.Pointer[head] // nil until a checkpoint is published
 
-	mu          sync.Mutex // guards the fields below; held while writing to dir
-	live        *edge
+	mu          sync.Mutex        // guards the fields below; held while writing to dir
+	live        *edge             // the in-memory tree of all applied records
 	at          events.Position   // log position applied so far
 	positions   []events.Position // position of the last record of each full level 0 tile; append-only
 	tiles       []file            // full tiles not yet written
-	written     int64             // number of leaves that the edge file covers
+	written     int64             // number of leaves that are durable, which is the size in the edge file
 	writtenAt   events.Position
 	kept        []Kept
 	keptBytes   int64       // length of the valid prefix of the checkpoints file
-	checked     int         // number of entries of kept that the live tree has matched
-	unpublished *edge       // edge at the last entry of kept, until that is republished
+	checked     int         // number of stored checkpoints (entries of kept) whose root live has reproduced
+	unpublished *edge       // after a rebuild, the tree at the latest stored checkpoint; nil once it is published again
 	ahead       *Checkpoint // external checkpoint not yet reached; blocks signing
-	dueSince    time.Time
-	stopped     error // if set, nothing more is applied or signed
+	dueSince    time.Time   // when the oldest unwritten or unsigned change was applied; zero if none
+	stopped     error       // if set, nothing more is applied or signed
 	closed      bool
 
 	repairMu  sync.Mutex // guards dirClosed; held while a tile is replaced
@@ -152,7 +152,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 // Name returns "transparency".
 func (t *Tree) Name() string { return "transparency" }
 
-// Filter matches all leaves.
+// Filter matches all records, because each of them is a leaf.
 func (t *Tree) Filter() events.Filter { return events.Filter{} }
 
 // Batch limits the projection to about two batches per second, because checkpoints are signed only
@@ -230,7 +230,7 @@ func (t *Tree) signal() {
 	}
 }
 
-// add appends a leaf to the live tree. The caller must hold t.mu, as for checkLive and signedSize.
+// add appends a leaf to the in-memory tree. The caller must hold t.mu.
 func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
 	t.live.add(leaf, func(level int, n int64, hashes []tlog.Hash) {
 		if level == 0 {
@@ -240,8 +240,8 @@ func (t *Tree) add(leaf tlog.Hash, pos events.Position) {
 	})
 }
 
-// checkLive compares the live tree with the next stored or external checkpoint, if it has reached
-// that size.
+// checkLive compares the in-memory tree with the next stored or external checkpoint, if the tree
+// has just reached that checkpoint's size. The caller must hold t.mu.
 func (t *Tree) checkLive() error {
 	if a := t.ahead; a != nil && a.Size == t.live.size {
 		if t.live.root() != a.Root {
@@ -262,7 +262,7 @@ func (t *Tree) checkLive() error {
 	return nil
 }
 
-// signedSize returns the size of the latest signed checkpoint, or 0.
+// signedSize returns the size of the latest signed checkpoint, or 0. The caller must hold t.mu.
 func (t *Tree) signedSize() int64 {
 	if n := len(t.kept); n > 0 {
 		return t.kept[n-1].Checkpoint.Size
@@ -270,9 +270,9 @@ func (t *Tree) signedSize() int64 {
 	return 0
 }
 
-// Reset discards the live tree so that it is rebuilt from the log. Signed checkpoints are retained,
-// and the tree stops if the log no longer matches them. A tree that had stopped with ErrHistory
-// resumes if the log has been restored.
+// Reset discards the in-memory tree so that it is rebuilt from the log. Signed checkpoints are
+// retained, and the tree stops if the log no longer matches them. A tree that had stopped with
+// ErrHistory resumes if the log has been restored.
 func (t *Tree) Reset(ctx context.Context) error {
 	t.mu.Lock()
 	if t.key == nil {
@@ -300,7 +300,7 @@ func (t *Tree) Reset(ctx context.Context) error {
 	return t.stopped
 }
 
-// resetLive empties the live tree.
+// resetLive empties the in-memory tree, so that the log is applied again from its start.
 func (t *Tree) resetLive() {
 	t.live, t.at, t.positions, t.tiles, t.written, t.writtenAt, t.checked = new(edge), 0, nil, nil, 0, 0, 0
 	t.dueSince, t.unpublished = time.Time{}, nil

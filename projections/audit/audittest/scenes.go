@@ -196,7 +196,7 @@ func (w *World) Submitted(change func(*eventv1.SubmitJob)) string {
 	return id
 }
 
-// Lie makes the worker of the next task return the given wrong output.
+// Lie makes the worker of the next task sign and report the given wrong output.
 func (w *World) Lie(output string) {
 	t := w.Take(0)
 	w.Ack(t)
@@ -212,7 +212,8 @@ func (w *World) submitWithCollusion() string {
 	return id
 }
 
-// spotCheck finishes a job and then runs a spot check on it, which passes if right is set.
+// spotCheck finishes a job and then records the outcome of a spot check on it, which passes if
+// right is set.
 func (w *World) spotCheck(id string, right bool) string {
 	w.Work()
 	w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Spots: make([]byte, 32)}}})
@@ -225,7 +226,7 @@ func (w *World) spotCheck(id string, right bool) string {
 	return id
 }
 
-// Fail returns a signed result with the given status and an empty output.
+// Fail makes the worker of t report a signed result with the given status and an empty output.
 func (w *World) Fail(t actors.Task, status eventv1.ResultStatus) {
 	w.Answer(t, "", func(c *eventv1.ReturnResult) {
 		spec := w.SpecOf(t)
@@ -237,8 +238,8 @@ func (w *World) Fail(t actors.Task, status eventv1.ResultStatus) {
 	})
 }
 
-// Ringer submits a ringer, makes its worker return answer, and returns the job's ID. The correct
-// answer is "out of ringer".
+// Ringer submits a ringer (a job whose answer is already known), makes its worker report answer,
+// and returns the job's ID. The correct answer is "out of ringer".
 func (w *World) Ringer(answer string) string {
 	known := proof.Checksum(eventv1.ResultStatus_RESULT_STATUS_OK, 500, [32]byte(w.Blob([]byte("out of ringer")).Sha256))
 	id := w.Submitted(func(s *eventv1.SubmitJob) {

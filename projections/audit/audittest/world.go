@@ -40,7 +40,7 @@ type World struct {
 	count      uint64
 	entities   map[actors.Address]*entityState
 	nextWorker int
-	slots      map[string]map[uint32]int // by job and slot, the index of the last worker
+	slots      map[string]map[uint32]int // by job and slot, the index in Workers of the slot's latest worker
 	queue      []actors.Effect
 }
 

@@ -36,8 +36,8 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the worker disconnected before delivery began",
 }
 
-// Revoked describes an attempt that was taken from its worker. The argument counts reports whether
-// the attempt counts towards the slot's attempt limit.
+// Revoked describes an attempt that was taken from its worker. If counts is false, the text adds
+// that the attempt does not count towards the slot's attempt limit.
 func Revoked(reason eventv1.StripReason, detail string, counts bool) string {
 	cause, ok := stripReasons[reason]
 	if !ok {
