@@ -211,7 +211,8 @@ func indexOfType(t *testing.T, all []events.Record, name string, n int) int {
 func TestForgeries(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
-		// also returns the index of the record to be reported, or -1 for any
+		// forge tampers with the records. It also returns the index of the record at which the
+		// audit must report a divergence, or -1 if any record will do.
 		forge func(*testing.T, []events.Record) ([]events.Record, int)
 		kind  audit.Kind
 		says  string
@@ -392,7 +393,7 @@ func TestReplayAcceptsSeedOfRetriedPlacement(t *testing.T) {
 		c := e.Command.GetDispatchSlot()
 		c.Seed = again(c.Head, c.Worker, c.Candidates)
 	})
-	// other divergences are expected, because the token derives from the seed
+	// Other divergences are expected, because the attempt's fencing token derives from the seed.
 	for _, d := range replay(t, audittest.Forged{All: all}, audit.Options{}).Found {
 		if d.Kind == audit.Placement {
 			t.Error(d)

@@ -176,7 +176,7 @@ func TestWhatIfCoversEveryOutcome(t *testing.T) {
 		w.Tasks, w.Referees = nil, nil
 	}
 	c := whatIf(t, w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{{Name: "default", Policy: policy.Default()}}})
-	// the scene "edited" has two jobs
+	// The scene "edited" submits two jobs, and one scene each leaves its job open or cancelled.
 	if c.Open != 1 || c.Cancelled != 1 || c.Jobs != uint64(len(audittest.Scenes))-1 || c.Unreadable != 0 {
 		t.Errorf("%+v", c)
 	}

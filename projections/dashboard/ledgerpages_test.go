@@ -66,8 +66,9 @@ func (s *fixture) expectSafeText(path string, wants ...string) string {
 }
 
 var (
-	markup                 = regexp.MustCompile(`<[^>]*>`)
-	spaceBeforePunctuation = strings.NewReplacer(" .", ".", " ,", ",", " :", ":") // left by removing a link's tags
+	markup = regexp.MustCompile(`<[^>]*>`)
+	// removes the spaces that replacing a link's tags leaves before punctuation
+	spaceBeforePunctuation = strings.NewReplacer(" .", ".", " ,", ",", " :", ":")
 	nextLink               = regexp.MustCompile(`<a href="([^"]+)" rel="next">`)
 )
 
@@ -176,7 +177,7 @@ func TestAccountAndItsProof(t *testing.T) {
 	a, _ := m.state.Account(public(all.slashedWorker))
 	s.expectSafeText(linkAccount(public(all.slashedWorker)), "In good standing", formatMoney(a.Balance), formatMoney(a.Stake), formatMoney(a.Slashed), "48.4 %", "Slashes 2 workers",
 		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.slashedWorker)), "the worker with this key")
-	// released unbonding_blocks after block 7
+	// The stake is released unbonding_blocks after block 7, in which it was withdrawn.
 	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007")
 	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
 	s.expectSafeText(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
@@ -279,7 +280,7 @@ func TestTransactionDescriptions(t *testing.T) {
 	s.expectPage(at(all.settlement), linkJob(all.paidJob), linkAccount(public(w.workers[6])), linkBlock(2))
 	wrong := checksumOf(signedResult("x", all.slashedWorker, 0, 498_123))
 	s.expectSafeText(at(all.slash), "Slashes 2 workers for wrong results", "contradicted "+shortKey(wrong[:])+" 2 signed results", "agree", "4 agree, 2 contradicted",
-		// 1 % of 2,100; the other worker's penalty was voided
+		// The penalty is 1 % of a stake of 2,100. The other worker's penalty was voided.
 		"Confirmed by the referee yes", "Frozen", "21", "Closed distributed, or voided")
 	s.expectSafeText(at(all.votes), "voted for two blocks at height", "First vote", "Second vote")
 	s.expectSafeText(at(all.checkpoints), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")

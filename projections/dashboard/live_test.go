@@ -147,9 +147,9 @@ func TestLivePageStreamsChangesAndResumes(t *testing.T) {
 	}
 }
 
-// A fragment carries the position at which its rendering began, but it can include events applied
-// just afterwards. When the position catches up, the fragment must be sent even though its content
-// has not changed.
+// A rendering carries the read model's position from when it began, but it can include events
+// applied just afterwards. When the position catches up, the rendering must be sent even though its
+// content has not changed.
 func TestFragmentAheadOfItsPositionIsSent(t *testing.T) {
 	t.Parallel()
 	hub := &liveHub{ctx: t.Context(), limits: Limits{KeepAlive: time.Hour, WriteTimeout: time.Hour}}

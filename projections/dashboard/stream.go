@@ -17,8 +17,8 @@ const sinceParam = "since"
 // or ledger height that it shows. A client that reconnects without having missed an update receives
 // nothing.
 //
-// Without TLS a browser uses HTTP/1.1 and opens at most six connections per host. The page's script
-// therefore closes the streams of hidden tabs and reconnects them later.
+// Without TLS a browser uses HTTP/1.1 and opens at most six connections per host. The client, htmx's
+// SSE extension, therefore closes the streams of hidden tabs and reconnects them later.
 func (l *liveHub) handler(s *pageTemplate) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q, err := parseRequest(r, s.page.route, "/live")

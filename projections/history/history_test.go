@@ -17,7 +17,7 @@ type entry struct {
 	fact   events.Fact
 }
 
-// The test job is in shard 41.
+// These constants name the streams of the test job, its slots and its shard.
 const (
 	aJob  = "job-7k57qypgyt61hfy8e7t29jg000"
 	slot0 = "assignment-7k57qypgyt61hfy8e7t29jg000-0"

@@ -51,7 +51,7 @@ func TestSigningSchedule(t *testing.T) {
 		if err := tree.Close(); err != nil {
 			t.Fatal(err)
 		}
-		// Close also signs the records that were never passed to Apply
+		// Close also signs the records that were never passed to Apply.
 		if got := signed(); len(got) != 3 || got[2] != 2000 {
 			t.Errorf("after Close: %v", got)
 		}

@@ -152,7 +152,7 @@ func Open(ctx context.Context, dir string, log Log, key ed25519.PrivateKey, opts
 // Name returns "transparency".
 func (t *Tree) Name() string { return "transparency" }
 
-// Filter matches all records, because each of them is a leaf.
+// Filter matches every record that is a leaf, which is all but those whose type begins with "$".
 func (t *Tree) Filter() events.Filter { return events.Filter{} }
 
 // Batch limits the projection to about two batches per second, because checkpoints are signed only

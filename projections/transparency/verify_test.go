@@ -15,8 +15,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// sliceLog is a log whose records a test can modify freely, like a careful attacker. Its positions
-// are consecutive.
+// sliceLog is a log whose records a test can modify freely, as an attacker with access to the store
+// could. Its positions are consecutive.
 type sliceLog struct {
 	records []events.Record
 	broken  error // error yielded after the last record
