@@ -95,9 +95,9 @@ func highestTier(p *eventv1.Proven, policy *eventv1.AdmissionPolicy) (tier Tier)
 	return tier
 }
 
-// Sure returns the performance that can be relied on. It never exceeds the claim. Memory is the
-// proven amount, or [MemoryBelief] times that amount if at least [MaxMemoryChallenge] bytes were
-// proven. GPU speed counts only while the claim includes a GPU.
+// Sure returns the performance that a worker can be relied on to have: its benchmark results,
+// capped by its claim. Memory is the proven amount, or [MemoryBelief] times that amount if at least
+// [MaxMemoryChallenge] bytes were proven. GPU speed counts only while the claim includes a GPU.
 func Sure(claim *eventv1.Profile, proven *eventv1.Proven) *eventv1.Proven {
 	memory := proven.GetMemoryBytes()
 	if memory >= MaxMemoryChallenge && memory <= MaxAllocationBytes {

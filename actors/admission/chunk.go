@@ -22,7 +22,7 @@ func ChunkBytes(sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64 {
 	if limit == 0 {
 		limit = MostChunkBytes
 	}
-	perMs := min(sure.GetMflops(), MaxMFlops) * 1000 / flopPerByte // milli-GFLOPS are FLOP per microsecond
+	perMs := min(sure.GetMflops(), MaxMFlops) * 1000 / flopPerByte // one milli-GFLOPS is one FLOP per microsecond
 	n := max(min(perMs*chunkTargetMs, sure.GetMemoryBytes()/2, limit), MinChunkBytes)
 	return uint64(1) << (bits.Len64(n) - 1)
 }

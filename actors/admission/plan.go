@@ -17,8 +17,9 @@ const (
 	TopMemoryChallenge   = uint64(1) << 30   // for claims of the highest tier
 )
 
-// computeSizes maps a minimum claimed speed to the work of a compute challenge, in FLOP. A machine
-// at that minimum takes about a tenth of a second.
+// computeSizes maps a minimum claimed speed, in milli-GFLOPS, to the work of a compute challenge,
+// in FLOP. In the first two rows, a machine at the minimum takes about a tenth of a second. The
+// last row covers all slower claims.
 var computeSizes = [...]struct{ mflops, flop uint64 }{
 	{40_000, 1 << 32},
 	{2_000, 1 << 28},
@@ -31,7 +32,7 @@ const (
 	minDeadlineMs   = 5_000
 	maxDeadlineMs   = 30_000
 	fixedDeadlineMs = 2_000
-	deadlineSlack   = 3 // multiple of the predicted run time; a claim that is too high by more than this fails
+	deadlineSlack   = 3 // multiple of the predicted run time that a deadline allows
 )
 
 // Challenge is one benchmark that tests a claim.
@@ -45,10 +46,11 @@ type Challenge struct {
 // and then memory challenges of increasing size, which stop at the first failure. It returns nil if
 // the claim or the policy is invalid.
 //
-// A slow answer to a compute challenge lowers the proof instead of failing, so its deadline allows
-// for the slowest machine that could be admitted. The deadline of a memory challenge follows from
-// the claimed speed. As in Argon2d, a worker that stores only half of the blocks and recomputes the
-// others takes at least twice as long, and one that stores a third takes 12 times as long.
+// A slow answer to a compute challenge does not fail but only proves a lower speed, so its deadline
+// allows for the slowest machine that could be admitted. The deadline of a memory challenge follows
+// from the claimed speed. As in Argon2d, a worker that stores only half of the blocks and
+// recomputes the others takes at least twice as long, and one that stores a third takes 12 times as
+// long.
 func Plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []Challenge {
 	if CheckProfile(claim) != nil || CheckPolicy(policy) != nil {
 		return nil

@@ -15,7 +15,8 @@ func MayPass(reason eventv1.RejectionReason, claim *eventv1.Profile, policy *eve
 	return false
 }
 
-// Short reports whether a worker was admitted to a lower tier than its claim would reach.
+// Short reports whether the worker's confirmed performance (see [Sure]) reaches a lower tier than
+// its claim would.
 func Short(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) bool {
 	return highestTier(sure, policy) < highestTier(proofOfClaim(claim, sure.GetGpuMops()), policy)
 }
@@ -31,9 +32,9 @@ func GPUUnproven(claim *eventv1.Profile, proven *eventv1.Proven) bool {
 	return claim.GetGpu() != nil && proven.GetGpuMops() == 0
 }
 
-// Covers reports whether the existing proof makes a challenge unnecessary. A compute challenge is
-// unnecessary once the claimed speed is proven, and a memory challenge once at least its size is
-// proven.
+// Covers reports whether the worker's earlier benchmark results make a challenge unnecessary. A
+// compute challenge is unnecessary once the claimed speed is proven, and a memory challenge once at
+// least its size is proven.
 func Covers(proven *eventv1.Proven, claim *eventv1.Profile, c Challenge) bool {
 	if c.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE {
 		return proven.GetMflops() > 0 && proven.GetMflops() >= claim.GetMflops()

@@ -15,7 +15,8 @@ const (
 )
 
 // jailed reports whether the account is barred from earning the stake bonus and from slashing
-// others. An account stays jailed after JailedUntil has passed, until it sends an Unjail action.
+// others. An account stays jailed after JailedUntil has passed, until it sends an Unjail action. A
+// tombstoned account, one that was banned for equivocation, is jailed permanently.
 func jailed(a *ledgerv1.Account) bool { return a.JailedUntil != 0 || a.Tombstoned }
 
 func (d *draft) transfer(sender []byte, t *ledgerv1.Transfer) *refusal {
@@ -69,8 +70,8 @@ func (d *draft) unstake(sender []byte, t *ledgerv1.Unstake) *refusal {
 	return nil
 }
 
-// release moves the account's unbonding entries that have reached their release height into its
-// balance.
+// release moves unstaked amounts whose waiting period has ended from the account's Unbonding list
+// to its balance.
 func (d *draft) release(key []byte) {
 	a := d.account(key)
 	a.Unbonding = slices.DeleteFunc(a.Unbonding, func(u *ledgerv1.Unbonding) bool {
@@ -97,8 +98,8 @@ func (d *draft) unjail(sender []byte) *refusal {
 	return nil
 }
 
-// atRisk returns the amount that can be slashed from an account: its stake plus its unbonding
-// entries.
+// atRisk returns the amount that can be slashed from an account: its stake plus the unstaked
+// amounts that have not been released yet.
 func atRisk(a *ledgerv1.Account) uint64 {
 	all := a.Stake
 	for _, u := range a.Unbonding {

@@ -37,8 +37,9 @@ func Check(chain string, encoded []byte) (Checked, error) {
 	return CheckWith(chain, encoded, proof.Statement.Verify)
 }
 
-// CheckWith is like Check but verifies the attestations in decisions with attested, so that the
-// caller can skip those it has already verified.
+// CheckWith is like Check but calls attested to verify the workers' signatures (attestations) on
+// the results in settlements and slashes, so that the caller can skip those it has already
+// verified.
 func CheckWith(chain string, encoded []byte, attested proof.Attested) (Checked, error) {
 	if len(encoded) > MaxTransactionBytes {
 		return Checked{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(encoded), MaxTransactionBytes)

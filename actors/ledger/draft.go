@@ -33,7 +33,8 @@ type layer struct {
 // supplyTotals divides the money supply by category. See ledgerv1.Supply.
 type supplyTotals struct {
 	balances, stakes, escrows, penalties, treasury, burned uint64
-	inWindow                                               uint64 // amount slashed within the correlation window
+	// amount slashed in the last Params.CorrelationBlocks blocks
+	inWindow uint64
 }
 
 // scheduledTask is a state change, such as a refund, that the ledger makes at a later height.

@@ -9,8 +9,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// equivocation slashes and tombstones a key that signed two conflicting statements. The signatures
-// prove the fault, so no approval is needed.
+// equivocation slashes and permanently bans (tombstones) a key that signed two conflicting
+// statements. The signatures prove the fault, so the validators need not approve the action.
 func (d *draft) equivocation(e *ledgerv1.Equivocation) *refusal {
 	accused, r := d.accused(e)
 	if r != nil {

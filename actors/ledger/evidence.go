@@ -9,8 +9,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// checkEvidence verifies every signature in a well-formed action. Execute decides whether the
-// signed statements prove anything, so that such a refusal is recorded in a block.
+// checkEvidence verifies every signature in a well-formed action. It does not check whether the
+// signed statements prove anything. That is left to Execute, so that a refusal on those grounds is
+// recorded in a block.
 func checkEvidence(chain string, sender []byte, a *ledgerv1.Action, attested proof.Attested) error {
 	switch k := a.Kind.(type) {
 	case *ledgerv1.Action_TaskVerified:

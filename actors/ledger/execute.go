@@ -62,9 +62,10 @@ func (s State) checkBlockLimits(txs []Checked) error {
 	return nil
 }
 
-// Screen reports whether the next block would reject the transaction before running its actions,
-// because it is a replay, has expired, expires too far in the future, or its sender cannot pay the
-// fee. It is meant for selecting transactions; a block that contains a rejected one is still valid.
+// Screen returns the code with which the next block would reject the transaction before running its
+// actions, or RECEIPT_CODE_OK. A transaction is rejected if it is a replay, has expired or expires
+// too far in the future, or if its sender cannot pay the fee. Screen is meant for selecting
+// transactions; a block that contains a rejected one is still valid.
 func (s State) Screen(c Checked) ledgerv1.ReceiptCode {
 	if r := screen(c, s.height+1, s.params.WindowBlocks, s.Executed(c.id)); r != nil {
 		return r.code
@@ -87,8 +88,9 @@ func screen(c Checked, height, window uint64, executed bool) *refusal {
 	return nil
 }
 
-// executeTransaction executes one transaction. Its actions take effect atomically, but the fee and
-// the replay marker remain even if an action fails.
+// executeTransaction executes one transaction. Its actions take effect atomically. Even if one
+// fails, the fee is charged and the transaction is recorded as executed, so that it cannot be
+// replayed.
 func (d *draft) executeTransaction(c Checked) *ledgerv1.Receipt {
 	trieKey := seal.TransactionKey(c.id)
 	if r := screen(c, d.height, d.params.WindowBlocks, d.get(trieKey) != nil); r != nil {

@@ -101,7 +101,8 @@ func checkEndowments(endowments []*ledgerv1.Endowment) (map[string]uint64, error
 			return nil, fmt.Errorf("%w: an endowment's key has %d bytes, want 32", ErrGenesis, len(e.GetKey()))
 		case twice:
 			return nil, fmt.Errorf("%w: %x is endowed twice", ErrGenesis, e.Key)
-		// The sum cannot overflow.
+		// The sum is computed only if each of its three terms is at most MaxSupply, so it cannot
+		// overflow.
 		case e.Balance > MaxSupply || e.Stake > MaxSupply || total+e.Balance+e.Stake > MaxSupply:
 			return nil, fmt.Errorf("%w: the endowments exceed the maximum supply of %d", ErrGenesis, uint64(MaxSupply))
 		}

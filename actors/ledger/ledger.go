@@ -2,9 +2,9 @@
 // stakes, pays workers for verified jobs, and slashes stake on signed evidence.
 //
 // It guarantees that the same blocks produce the same state and receipts on every machine; that
-// balances, stakes, escrows, frozen penalties, the treasury and burned money always add up to the
-// supply at genesis; and that no input makes it panic, overflow or halt. Ordering transactions,
-// storing blocks and reading the clock are left to the caller.
+// balances, stakes, escrows, penalties held for appeal, the treasury and burned money always add up
+// to the supply at genesis; and that no input makes it panic, overflow or halt. Ordering
+// transactions, storing blocks and reading the clock are left to the caller.
 //
 // A transaction is processed in two steps. Check validates the bytes alone (size, structure and
 // every signature); it needs to run only once, and can run anywhere and in parallel. Execute
@@ -15,17 +15,17 @@
 //
 // The less obvious rules are these:
 //
-//   - Only a validator can slash, and only a validator's payments change reputations. Attestations
-//     do not name an orchestrator, so otherwise anyone who has read one could outvote it with two
-//     keys of their own.
+//   - Only a validator can slash, and only a validator's payments change reputations. An
+//     attestation (a worker's signature on its result) does not name an orchestrator, so otherwise
+//     anyone who has read one could outvote it with two keys of their own.
 //   - An attestation is slashed at most once, regardless of the reporter, and the record of that is
 //     permanent. An attestation carries no height, so it never expires as evidence.
 //   - A key that equivocates is tombstoned (banned permanently) and is not slashed for further
 //     equivocations. The penalty is taken immediately: half is burned and half goes to the
 //     treasury. The reporter gets nothing, because a reward would make it cheap to report oneself.
-//   - Tasks scheduled for a height are stored in pages. A block runs at most MaxDuePages of them
-//     and leaves the rest to the next block, so that an attacker cannot make one block expensive by
-//     scheduling everything for it.
+//   - State changes that are scheduled for a later height, such as refunds, are stored in pages. A
+//     block runs at most MaxDuePages pages and leaves the rest to the next block, so that an
+//     attacker cannot make one block expensive by scheduling everything for it.
 //   - A validator cannot unstake below the minimum stake until it has left the validator set.
 package ledger
 
@@ -52,7 +52,7 @@ const (
 	MaxResults           = 32        // agreeing or contradicted results per decision
 	MaxNoteBytes         = 1 << 10   // size of a signed log checkpoint
 	MaxUnbonding         = 32        // unbonding entries per account
-	MaxDuePages          = 64        // pages of 256 scheduled tasks run per block
+	MaxDuePages          = 64        // pages run per block, each of up to 256 scheduled state changes
 	MaxSupply            = 1<<62 - 1 // in micro-units; adding two amounts cannot overflow
 	MaxHeight            = 1<<62 - 1
 	duesPerPage          = 256

@@ -67,9 +67,9 @@ func reward(price, stake, bonusPpm, half uint64) (uint64, bool) {
 	return scale(price, million+bonus, million)
 }
 
-// penalty returns the amount to slash from a stake. The rate is basicPpm plus factor times the
-// fraction of all stake that was slashed within the window. This is Ethereum's correlation penalty:
-// an isolated fault is probably an accident, while many at once suggest collusion.
+// penalty returns the amount to slash from a stake. The rate is basicPpm plus factor times
+// inWindow/all, the fraction of all stake that was slashed recently. This is Ethereum's correlation
+// penalty: an isolated fault is probably an accident, while many at once suggest collusion.
 func penalty(stake, basicPpm, factor, inWindow, all uint64) uint64 {
 	ppm := uint64(million)
 	if all == 0 || inWindow == 0 {

@@ -21,36 +21,38 @@ const (
 // operators know each other.
 func DefaultParams() *ledgerv1.Params {
 	return &ledgerv1.Params{
-		// A transaction may be valid for ten minutes under load. That outlasts a leader change and
-		// a restart, yet the state has to remember few transactions to reject replays.
+		// A transaction may be valid for 600 blocks, which is ten minutes at one block per second.
+		// That outlasts a leader change and a restart, and is short enough that the state need not
+		// remember many transactions to reject replays.
 		WindowBlocks: 600,
-		// One week is longer than evidence is valid, so stake cannot be withdrawn before a fault is
-		// reported.
+		// Unstaked money is locked for one week. That is longer than evidence is valid, so stake
+		// cannot be withdrawn before a fault is reported.
 		UnbondingBlocks: 604_800,
 		EvidenceBlocks:  259_200, // three days, to cover a weekend
-		ClaimBlocks:     3_600,   // one hour, for a settlement that races with a dead letter
+		ClaimBlocks:     3_600,   // one hour in which a job can still be settled after its refund was requested
 		AppealBlocks:    86_400,  // one day for validators to void a slash before the money is distributed
-		JailBlocks:      86_400,  // one day without the bonus, enough to repair a broken machine
+		JailBlocks:      86_400,  // one day without the stake bonus, enough to repair a broken machine
 
-		// The rate is only 1 %, because a single wrong result may be due to faulty memory. The
-		// correlation penalty raises it if there are many.
+		// The penalty for a wrong result is only 1 % of the stake, because a single one may be due
+		// to faulty memory. CorrelationFactor raises the rate if there are many.
 		SlashWrongPpm:        10_000,
 		SlashEquivocationPpm: 50_000, // 5 %, because signing conflicting statements is not an accident
-		// As in Ethereum, the rate is 100 % once a third of all stake was slashed in the window.
+		// As in Ethereum, the penalty rate reaches 100 % once a third of all stake was slashed
+		// within CorrelationBlocks.
 		CorrelationFactor: 3,
 		CorrelationBlocks: 86_400, // one day, because colluders act at about the same time
 
-		// Stake at most doubles the base price, which limits the advantage of wealth.
+		// The stake bonus at most doubles the base price, which limits the advantage of wealth.
 		StakeBonusPpm: million,
 		// This stake earns half of the maximum bonus. Each further unit of stake adds less.
 		StakeHalf:   1_000 * microUnitsPerUnit,
 		TreasuryPpm: 20_000, // 2 % for shared costs
 		Fee:         100,    // 0.0001 units, for the cost of storing a transaction
-		// The referee must confirm a verdict, so that two dishonest workers cannot get an honest
-		// one slashed.
+		// A slash requires that the referee has confirmed the verdict, so that two dishonest
+		// workers cannot get an honest one slashed.
 		SlashOnQuorum: false,
 
-		MinValidatorStake: 10_000 * microUnitsPerUnit, // large enough that the penalty for equivocation deters
+		MinValidatorStake: 10_000 * microUnitsPerUnit, // large enough for the equivocation penalty to be a deterrent
 		// A worker at FirstReputation is jailed after about 22 consecutive wrong results.
 		ReputationJailPpm: 250_000,
 	}

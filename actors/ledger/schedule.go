@@ -38,7 +38,7 @@ func (d *draft) runDueTasks() {
 	d.commitTx()
 }
 
-// runTask runs one scheduled task.
+// runTask makes one scheduled state change.
 func (d *draft) runTask(task *ledgerv1.Due) {
 	switch k := task.Kind.(type) {
 	case *ledgerv1.Due_Forget:
@@ -56,7 +56,8 @@ func (d *draft) runTask(task *ledgerv1.Due) {
 	}
 }
 
-// storeScheduled appends the tasks scheduled by this block to the state's schedule for each height.
+// storeScheduled writes the state changes that this block scheduled for later heights to the state,
+// grouped by height.
 func (d *draft) storeScheduled() {
 	byHeight := map[uint64][]*ledgerv1.Due{}
 	var heights []uint64
@@ -72,8 +73,9 @@ func (d *draft) storeScheduled() {
 	d.commitTx()
 }
 
-// appendToSchedule fills the last page of a height and then adds new pages. The first page stores
-// the page count.
+// appendToSchedule adds dues to the state changes scheduled for a height. These are stored in pages
+// of duesPerPage entries. It fills the last page and then adds new ones. The first page stores the
+// page count.
 func (d *draft) appendToSchedule(height uint64, dues []*ledgerv1.Due) {
 	first := decode(d.get(seal.DueKey(height)), new(ledgerv1.DueList))
 	page := max(first.Pages, 1) - 1

@@ -127,8 +127,8 @@ func (d *draft) freeze(orchestrator, worker []byte, job string, beneficiaries []
 	}})
 }
 
-// addToSlashWindow counts a slashed amount towards the correlation penalty for the next
-// CorrelationBlocks blocks.
+// addToSlashWindow adds amount to the total of recent slashes for the next CorrelationBlocks
+// blocks. That total raises the rate of later penalties; see penalty.
 func (d *draft) addToSlashWindow(amount uint64) {
 	if amount == 0 {
 		return
@@ -164,8 +164,9 @@ func (d *draft) distributePenalty(orchestrator, worker []byte, job string) {
 	d.set(trieKey, nil)
 }
 
-// void returns a frozen penalty to the worker's stake and reverses the slash's effects on
-// reputation, statistics and jail.
+// void cancels a penalty that is still open to appeal, if a quorum of validators approves. It
+// returns the amount to the worker's stake and reverses the slash's effects on reputation,
+// statistics and jail.
 func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
 	if r := d.checkQuorum(t.Approvals); r != nil {
 		return r
@@ -194,8 +195,8 @@ func (d *draft) void(t *ledgerv1.SlashVoid) *refusal {
 	return nil
 }
 
-// attestationID identifies one signed result. An attestation carries no height, so it could be
-// resubmitted indefinitely and its marker is never deleted.
+// attestationID identifies one signed result. An attestation carries no height and could be
+// resubmitted indefinitely, so the state entry that marks this ID as slashed is never deleted.
 func attestationID(job string, r *ledgerv1.Result) Hash {
 	b := append([]byte("shardy/judged/v1\x00"), r.Worker...)
 	b = binary.BigEndian.AppendUint32(b, r.Slot)

@@ -21,7 +21,8 @@ var Types = []string{
 	"AssignmentDispatched", "ResultReturned",
 }
 
-// Hear applies the fact at a log position. It ignores positions that it has already processed.
+// Hear applies a fact that the event log holds at position at in the given stream, and queues the
+// ledger operations that follow from it. It ignores positions that it has already processed.
 func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	if uint64(at) <= s.state.Position {
 		return
@@ -38,7 +39,8 @@ func (s *Settler) Hear(at events.Position, stream string, fact events.Fact) {
 	}
 }
 
-// Skip advances the log position to to, when the records up to there need no processing.
+// Skip advances the Settler's log position to the given one without applying any fact, for example
+// to pass over records of other types than [Types].
 func (s *Settler) Skip(to events.Position) { s.state.Position = max(s.state.Position, uint64(to)) }
 
 func (s *Settler) applyJobFact(id string, fact events.Fact) {
@@ -95,7 +97,9 @@ func (s *Settler) requestRefund(j *ledgerv1.PendingJob, why eventv1.DeadLetterRe
 	s.queue(&ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_REFUND, Job: j.Id, Round: j.Round, Reason: max(why, 1)})
 }
 
-// applySlotFact records the parts of the statement that a slot's worker signs, and the signature.
+// applySlotFact records a slot's worker and token when it is dispatched, and its result and
+// attestation (the worker's signature) when they are returned. The ledger needs all of them to
+// verify that signature.
 func applySlotFact(j *ledgerv1.PendingJob, n uint32, fact events.Fact) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:

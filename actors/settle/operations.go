@@ -55,8 +55,8 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 }
 
 // onCorrection cancels the payment and slash for a verdict that was later corrected, if they are
-// not yet in a transaction. Operations that were sent stand, because the ledger has no evidence
-// that the paid workers were wrong.
+// not yet in a transaction. Operations that were already sent are not reversed, because the ledger
+// has no evidence that the paid workers were wrong.
 func (s *Settler) onCorrection(job string) {
 	of := func(d *ledgerv1.Deed) bool {
 		return d.Job == job && (d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY || d.Kind == ledgerv1.DeedKind_DEED_KIND_SLASH)
@@ -201,8 +201,9 @@ func (s *Settler) Confirm(job string, checksum [32]byte) {
 	}
 }
 
-// Anchor schedules a signed log checkpoint for the next Seal. It replaces any checkpoint that has
-// not been sealed yet, and ignores one larger than ledger.MaxNoteBytes.
+// Anchor schedules a signed checkpoint of the event log to be recorded on the ledger by the next
+// call to Seal. It replaces any checkpoint passed since the last Seal, and ignores one larger than
+// ledger.MaxNoteBytes.
 func (s *Settler) Anchor(checkpoint []byte) {
 	if len(checkpoint) <= ledger.MaxNoteBytes {
 		s.state.Checkpoint = checkpoint

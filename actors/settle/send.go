@@ -45,7 +45,8 @@ func (s *Settler) Seal() [][]byte {
 	return bodies
 }
 
-// Sent returns the bodies of all in-flight transactions.
+// Sent returns the bodies of the in-flight transactions: those that Seal has built and that are not
+// yet known to be executed or expired.
 func (s *Settler) Sent() [][]byte {
 	out := make([][]byte, len(s.state.Sent))
 	for i, t := range s.state.Sent {
@@ -139,7 +140,7 @@ func (s *Settler) Committed(height uint64, receipts []*ledgerv1.Receipt) []Refus
 	return refused
 }
 
-// Unheard tells the Settler that it has missed receipts up to the current height. executed reports
+// Unheard recovers from missed receipts up to the current height. The function executed must report
 // whether the ledger has executed a transaction. The outcome of such a transaction is unknown, so
 // its operations are queued again; the ledger rejects those that already succeeded.
 func (s *Settler) Unheard(executed func(ledger.Hash) bool) {
@@ -164,8 +165,8 @@ func (s *Settler) requeueSent(which func(*ledgerv1.SentDeeds) bool) {
 	s.requeue(late)
 }
 
-// requeue puts operations at the front of the queue. It drops an escrow that is no longer needed,
-// because no later operation would release it.
+// requeue puts operations at the front of the queue. It drops an escrow operation whose job has
+// ended or been refunded in the meantime, because no later operation would release that escrow.
 func (s *Settler) requeue(ops []*ledgerv1.Deed) {
 	ops = slices.DeleteFunc(ops, func(d *ledgerv1.Deed) bool {
 		d.Tries++
@@ -191,7 +192,7 @@ func (s *Settler) applyReceipt(t *ledgerv1.SentDeeds, r *ledgerv1.Receipt) (refu
 		// The balance did not cover an operation or the fee, so all operations back off.
 		case r.Code == ledgerv1.ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE:
 			if d.Kind == ledgerv1.DeedKind_DEED_KIND_ESCROW {
-				continue // Drop it: the payment will open its own escrow.
+				continue // Drop the escrow operation; the job's payment will open its own escrow.
 			}
 			if failed && d.Kind == ledgerv1.DeedKind_DEED_KIND_PAY && d.Escrow == 0 && d.Tries > maxTries {
 				s.state.Refused++ // The existing escrow is too small and cannot grow.
@@ -279,7 +280,7 @@ func (s *Settler) classifyFailure(d *ledgerv1.Deed, code ledgerv1.ReceiptCode) f
 	return permanent
 }
 
-// Broken reports that ledger.Check rejected one of the Settler's transactions. It drops and returns
+// Broken handles a transaction of the Settler that ledger.Check has rejected. It drops and returns
 // the operations with invalid attestations, or the only operation if there is just one, and
 // requeues the others.
 func (s *Settler) Broken(body []byte) (refused []Refusal) {

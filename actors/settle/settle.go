@@ -2,10 +2,11 @@
 // payments, slashes and refunds. Each such operation is a ledgerv1.Deed.
 //
 // It guarantees that each verdict is paid once. The same facts and blocks, applied to the same
-// checkpoint, produce the same transactions; a transaction is replaced only when the old one can no
-// longer be executed; and a payment that the ledger reports as already made counts as made. The
-// package does not compute verdicts, sign or send. It trusts the attestations in the log, which the
-// worker gateway has verified, unless ledger.Check rejects them.
+// saved state (a checkpoint made by Encode), produce the same transactions; a transaction is
+// replaced only when the old one can no longer be executed; and a payment that the ledger reports
+// as already made counts as made. The package does not compute verdicts, sign or send. It trusts
+// the workers' signatures (attestations) in the log, which the worker gateway has verified, unless
+// ledger.Check rejects them.
 //
 // The caller MUST follow this order:
 //
@@ -79,9 +80,9 @@ type Config struct {
 	Chain  string
 	Sender []byte // the orchestrator's Ed25519 public key
 	Prices Schedule
-	// Ahead opens an escrow when a job is submitted, so that workers can see that it is funded. The
-	// surplus is returned later. Otherwise escrow and payment are in one transaction, and no
-	// refunds are needed.
+	// Ahead makes the Settler open an escrow when a job is submitted, so that workers can see that
+	// it is funded. The surplus is returned later. Otherwise escrow and payment are in one
+	// transaction, and no refunds are needed.
 	Ahead bool
 	// BonusPpm is the chain's stake_bonus_ppm. Escrows must cover the maximum bonus.
 	BonusPpm uint64
@@ -181,7 +182,8 @@ func validState(state *ledgerv1.SettlerState) bool {
 	return true
 }
 
-// Encode returns a checkpoint of the Settler. The encoding is deterministic.
+// Encode returns a checkpoint of the Settler's state, from which Decode restores it. The encoding
+// is deterministic.
 func (s *Settler) Encode() ([]byte, error) {
 	whole := proto.CloneOf(s.state)
 	whole.Jobs = s.sortedJobs()

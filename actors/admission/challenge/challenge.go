@@ -52,6 +52,7 @@ var ErrSize = errors.New("challenge: size out of range")
 // Kind identifies the resource that a challenge measures.
 type Kind uint8
 
+// The kinds of challenge.
 const (
 	Compute Kind = modeCompute
 	Memory  Kind = modeMemory
@@ -112,9 +113,10 @@ func (q Question) Fuel() uint64 {
 	return fixed + uint64(q.Size)*20_000_000
 }
 
-// Module returns the unmetered module with exactly the memory that the question needs, so memory
-// challenges of the same size share a module. The module uses floating-point vectors (class V), but
-// it never produces a NaN and needs no NaN canonicalisation.
+// Module returns the module that computes the challenge, without fuel metering. It has exactly the
+// memory that the question needs, so memory challenges of the same size share a module. The module
+// uses floating-point vectors (wasm.FloatVector), but it never produces a NaN and needs no NaN
+// canonicalisation.
 func (q Question) Module() []byte {
 	if q.Kind != Memory {
 		return bytes.Clone(baseModule)
@@ -125,7 +127,8 @@ func (q Question) Module() []byte {
 // withPages returns the checked-in module with its memory resized to the given number of pages.
 // Tests verify that the module's memory section has the expected encoding.
 func withPages(pages uint32) []byte {
-	// section id, size, one memory, has a maximum, minimum, maximum
+	// The memory section consists of its ID (5), its length, the number of memories, a flag for
+	// "has a maximum", and the minimum and maximum numbers of pages.
 	declared := []byte{5, 4, 1, 1, basePages, basePages}
 	at := bytes.Index(baseModule, declared)
 	size := binary.AppendUvarint(nil, uint64(pages))

@@ -50,7 +50,7 @@ fn multiply(@builtin(global_invocation_id) id: vec3<u32>) {
 %[8]s}
 `
 
-// tile is the number of rows and columns that one invocation computes.
+// tile is the number of rows, and of columns, of the product that one shader invocation computes.
 const tile = 4
 
 // GPUKernel returns the kernel for matrices with the given side length, which must be a power of

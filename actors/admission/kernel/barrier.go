@@ -42,8 +42,8 @@ type sharedAccess struct {
 	write bool
 }
 
-// interval collects the workgroup memory accesses between two barriers, in source order.
-// Invocations may interleave them in any order.
+// interval collects the accesses to workgroup memory that occur between two barriers, in source
+// order. The accesses of different invocations within an interval may interleave in any order.
 type interval struct {
 	inner    []*variable // local invocation ids
 	accesses []sharedAccess
@@ -66,8 +66,9 @@ func (f *function) checkShared() {
 	}
 }
 
-// block walks statements and checks the interval at each barrier. Every loop runs at least once, so
-// a loop with a barrier separates the code before it from the code after it.
+// block adds the accesses in body to the interval. At each barrier it checks the interval for data
+// races and starts a new one. Every loop runs at least once, so a loop with a barrier separates the
+// code before it from the code after it.
 func (i *interval) block(body []*statement) {
 	for _, s := range body {
 		switch {
@@ -76,7 +77,8 @@ func (i *interval) block(body []*statement) {
 			i.accesses = nil
 		case s.hasBarrier:
 			i.block(s.body)
-			// the end of one iteration shares an interval with the start of the next
+			// No barrier separates the end of one iteration from the start of the next, so check
+			// their accesses together.
 			if s.trips > 1 && len(i.accesses) > 0 {
 				next := &interval{i.inner, slices.Clip(i.accesses)}
 				next.untilBarrier(s.body)
@@ -87,7 +89,8 @@ func (i *interval) block(body []*statement) {
 	}
 }
 
-// untilBarrier walks statements up to the first barrier and checks the interval there.
+// untilBarrier adds the accesses up to the first barrier in body to the interval, and then checks
+// the interval for data races.
 func (i *interval) untilBarrier(body []*statement) {
 	for _, s := range body {
 		switch {

@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// The WebAssembly opcodes that a twin uses.
+// The WebAssembly opcodes used in a twin, the module that runs a kernel on a CPU.
 const (
 	opUnreachable = 0x00
 	opBlock       = 0x02
@@ -66,7 +66,7 @@ var operators = map[string]byte{
 	"==": opEqual, "!=": opNotEqual, "<": opLess, ">": opGreater, "<=": opLessEqual, ">=": 0x4e, "&&": opAnd, "||": opOr,
 }
 
-// code builds the body of one function of the twin and computes an upper bound on its cost. The
+// code builds the body of one WebAssembly function and computes an upper bound on its cost. The
 // cost follows the rules for fuel: one unit for each instruction, counting both arms of an if, plus
 // one for every call and every loop iteration.
 type code struct {
@@ -76,7 +76,7 @@ type code struct {
 	loops         [][2]int // for each enclosing loop, the block depths for break and continue
 	exitDepth     int      // depth of the block whose end finishes an invocation, or 0 to use return
 	locals        uint32   // index of the first local that the source declares
-	frame         uint32   // index of the local that holds the offset of the invocation's frame
+	frame         uint32   // index of the local that holds the offset of the invocation's frame; see layOutFrame
 	scratch       uint32   // index of the scratch locals: five words, one vector, then the arguments of an inlined call
 	inlinedParams map[*variable]uint32
 	entry         *function // the entry point being compiled, if it has barriers

@@ -15,6 +15,7 @@ type constraints struct {
 	sums   []sum
 }
 
+// bounds is a range of integers that includes both ends.
 type bounds struct{ lo, hi int64 }
 
 // sum is a linear expression in several variables, with its bounds.
@@ -24,8 +25,8 @@ type sum struct {
 }
 
 const (
-	maxSums   = 8       // only the latest sums are kept, because a proof examines all of them
-	maxFactor = 1 << 25 // largest multiple of a sum in an index; a buffer has at most this many elements
+	maxSums   = 8       // limit on constraints.sums, which every proof scans; the oldest are dropped
+	maxFactor = 1 << 25 // limit on the result of multipleIn; a buffer has at most this many elements
 )
 
 var opposite = map[string]string{"==": "!=", "!=": "==", "<": ">=", ">=": "<", ">": "<=", "<=": ">"}
@@ -121,7 +122,7 @@ func (k *constraints) add(a *affine, b bounds) (more *constraints, ok bool) {
 	if s.lo > s.hi || !more.narrow(s) {
 		return nil, false
 	}
-	for range 2 { // the bounds that one sum puts on a variable can narrow other variables
+	for range 2 { // Narrowing a variable by one sum can let another sum narrow further variables, so make two rounds.
 		for _, s := range more.sums {
 			if !more.narrow(s) {
 				return nil, false
@@ -188,8 +189,8 @@ func (k *constraints) span(a *affine) (lo, hi int64) {
 	return -k.upperBound((&affine{}).plus(a, -1)), k.upperBound(a)
 }
 
-// upperBound returns an upper bound on a. It splits a into multiples of the known sums and a
-// remainder wherever that tightens the bound.
+// upperBound returns an upper bound on a. Where that gives a tighter bound, it writes a as
+// multiples of the expressions in k.sums, whose bounds are known, plus a remainder.
 func (k *constraints) upperBound(a *affine) int64 {
 	_, best := k.box(a)
 	sums := int64(0)
@@ -211,8 +212,9 @@ func (k *constraints) upperBound(a *affine) int64 {
 	return best
 }
 
-// multipleIn returns the multiple of s that a contains, or 0 if the variables of s do not agree on
-// one.
+// multipleIn returns the factor by which the coefficients in s must be multiplied to equal those in
+// a, considering only the variables that occur in both. It returns 0 if there is no single such
+// integer, or if its magnitude exceeds maxFactor.
 func (s *sum) multipleIn(a *affine) (factor int64) {
 	for v, one := range s.form.terms {
 		n := a.terms[v]

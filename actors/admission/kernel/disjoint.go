@@ -39,7 +39,8 @@ func disjoint(accesses []access, ids []*variable) bool {
 	provable := func(accesses []access) bool {
 		return newRadixView(accesses, ids, false).determinesIDs() || newRadixView(accesses, ids, true).determinesIDs()
 	}
-	unconditional := slices.Clone(accesses) // constraints help some proofs and defeat others, so try both ways
+	// Constraints help some proofs and defeat others, so try the proof both without and with them.
+	unconditional := slices.Clone(accesses)
 	for i := range unconditional {
 		unconditional[i].constraints = nil
 	}
@@ -70,8 +71,8 @@ func newRadixView(accesses []access, ids []*variable, stepwise bool) *radixView 
 	return r
 }
 
-// digit returns the bounds of v at an access, where the lower bound is the digit's zero, and the
-// weight of its digit.
+// digit returns the bounds of v at access s, and the weight of v's digit. The digit is zero when v
+// is at its lower bound.
 func (r *radixView) digit(s access, v *variable) (b bounds, factor int64) {
 	factor = s.index.terms[v]
 	b, id := r.ids[v]

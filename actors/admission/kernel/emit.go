@@ -189,8 +189,8 @@ func (c *code) loop(s *statement) {
 	c.end()
 }
 
-// atomic emits an atomic operation as a plain load and store, because a twin runs invocations one
-// at a time.
+// atomic emits an atomic operation as a plain load and store, because the WebAssembly module runs
+// one invocation at a time.
 func (c *code) atomic(s *statement) {
 	c.address(s.target)
 	c.address(s.target)

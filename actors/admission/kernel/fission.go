@@ -1,9 +1,9 @@
 package kernel
 
 // This file implements barriers by loop fission. Instead of running each invocation to completion,
-// the twin runs the code between two barriers for all invocations before it continues, and runs a
-// loop that contains a barrier once for the whole workgroup. Each invocation has a frame in memory
-// for the variables that are live across a barrier.
+// the generated WebAssembly runs the code between two barriers for all invocations before it
+// continues, and runs a loop that contains a barrier once for the whole workgroup. Each invocation
+// has a frame in memory for the variables that are live across a barrier.
 
 // layOutFrame assigns frame offsets to the variables of an entry point that are live across a
 // barrier, and returns the size of one frame in bytes. A variable that is used only between one
@@ -39,8 +39,8 @@ func (f *function) layOutFrame(base uint32) (bytes uint32) {
 	return bytes
 }
 
-// layOutFrames reserves memory for the frames. All entry points share it, because only one runs at
-// a time.
+// layOutFrames reserves memory for the invocations' frames (see layOutFrame). All entry points
+// share this memory, because only one runs at a time.
 func (t *twin) layOutFrames(functions []*function) {
 	largest := uint32(0)
 	for _, f := range functions {
@@ -52,8 +52,8 @@ func (t *twin) layOutFrames(functions []*function) {
 	t.top += largest
 }
 
-// visitVariables calls visit for every variable in the statement, and reports whether the statement
-// assigns to it.
+// visitVariables calls visit for every occurrence of a variable in the statement. The changes
+// argument is true where the statement declares the variable or assigns to it.
 func (s *statement) visitVariables(visit func(v *variable, changes bool)) {
 	if s.op == "declare" {
 		visit(s.v, true)
@@ -103,7 +103,7 @@ func (c *code) part(body []*statement) {
 	if len(body) == 0 {
 		return
 	}
-	var words []*variable // in source order
+	var words []*variable // scalar variables of body that are stored in the frame, in source order
 	changed, fresh := map[*variable]bool{}, map[*variable]bool{}
 	for _, s := range body {
 		if s.op == "declare" {
@@ -136,7 +136,9 @@ func (c *code) part(body []*statement) {
 		}
 		c.block(body)
 		for _, v := range words {
-			if changed[v] { // an invocation that has returned skips this, but no longer needs its variables
+			// An invocation that has returned skips this store, which is safe because it no longer
+			// needs its variables.
+			if changed[v] {
 				c.get(c.frame)
 				c.get(c.localIndex(v))
 				c.memory(opStore, v)

@@ -35,7 +35,8 @@ func (p *parser) function() {
 	}
 	f.number = uint32(len(p.functions))
 	p.functions = append(p.functions, f)
-	// defined after its body, so that a function can call only earlier ones and cannot recurse
+	// The name is defined only after the body is parsed, so that a function can call only earlier
+	// ones and cannot recurse.
 	p.define(f.at, f.name, f)
 }
 
@@ -132,7 +133,7 @@ func (f *function) builtinIDs() (all map[string]ids, index *variable) {
 	index.name = "index"
 	f.group, f.inner = group, inner
 	for i, v := range append(slices.Concat(group[:], inner[:], global[:]), index) {
-		v.number = uint32(i) // index of the local in the twin
+		v.number = uint32(i) // index of the WebAssembly local that holds the value
 	}
 	return map[string]ids{"global_invocation_id": global, "local_invocation_id": inner, "workgroup_id": group}, index
 }

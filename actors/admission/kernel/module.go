@@ -19,9 +19,9 @@ type export struct {
 	index uint32
 }
 
-// add adds a function with i32 parameters and own i32 locals, and returns the cost of calling it.
-// If scratch is set, the function also gets the scratch locals that built-ins and inlined calls
-// need.
+// add adds a function with body c and returns the cost of calling it. The arguments parameters and
+// own are its numbers of i32 parameters and i32 locals. If scratch is set, the function also gets
+// the scratch locals that built-ins and inlined calls need.
 func (m *module) add(c *code, parameters int, results []byte, own int, scratch bool) uint64 {
 	m.functions = append(m.functions, m.typeOf(parameters, results))
 	m.bodies = append(m.bodies, m.body(c, own, scratch))

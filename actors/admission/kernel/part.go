@@ -6,7 +6,8 @@ import (
 )
 
 // maxWriters is the largest number of workgroups that are reported as possible writers of a word.
-// In a valid kernel there is one, or only a few.
+// Validation proves that at most one workgroup writes it, but the search may be unable to rule out
+// a few others.
 const maxWriters = 64
 
 // Writers returns the workgroups that may write a word of the result. There is usually one, and

@@ -63,8 +63,9 @@ fn %[1]s_%[2]d(@builtin(global_invocation_id) %[1]s_at: vec3<u32>) {
 // copyWorkgroupSize is the workgroup size of the passes that After adds to copy buffers.
 const copyWorkgroupSize = 256
 
-// stripPasses returns the source without its dispatch directives and without those of entries that
-// are not in others. An entry point without a directive would be rejected.
+// stripPasses returns the kernel's source with all dispatch directives disabled, and without the
+// functions that are in entries but not in others. Those must be removed because Parse rejects an
+// entry point that has no directive.
 func (k *Kernel) stripPasses(entries, others []*function) string {
 	text := []byte(strings.TrimPrefix(k.plan.Source, "\ufeff"))
 	lines := []int{0} // offset of the start of each line

@@ -5,8 +5,9 @@ import (
 	"encoding/json"
 )
 
-// Section is the name of the custom section in which a twin carries its Plan as JSON. The section
-// is part of the bytes that are hashed for the module's name.
+// Section is the name of the custom section in which a kernel's WebAssembly module (see
+// [Kernel.Twin]) carries its Plan as JSON. The section is part of the bytes that are hashed for the
+// module's name.
 const Section = "shardy_kernel"
 
 // Buffer describes one binding of group 0.

@@ -6,8 +6,8 @@ import (
 	"encoding/json"
 )
 
-// PlanIn returns the JSON plan that is embedded in a module, or nil if the module has none and so
-// is not a twin.
+// PlanIn returns the JSON [Plan] that is embedded in a module, or nil if the module has none and so
+// was not compiled from a kernel.
 func PlanIn(module []byte) []byte {
 	rest := module[min(8, len(module)):]
 	for len(rest) > 1 {
@@ -24,7 +24,8 @@ func PlanIn(module []byte) []byte {
 	return nil
 }
 
-// Of returns the kernel whose twin is exactly module, or nil if there is none.
+// Of returns the kernel that module was compiled from. It compiles the source in the module's plan
+// again, and returns nil unless that reproduces module exactly (see [Kernel.Twin]).
 func Of(module []byte) *Kernel {
 	var plan Plan
 	if json.Unmarshal(PlanIn(module), &plan) != nil {

@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// The number of sample kernels, without and with workgroup memory, for which a GPU must match the
-// twin.
+// The numbers of kernels that Samples returns, without and with workgroup memory.
 const (
 	plainSamples  = 8
 	sharedSamples = 4
@@ -33,8 +32,8 @@ func Samples() iter.Seq2[*Kernel, []byte] {
 }
 
 // Sample returns a random kernel of nested arithmetic, loops and look-ups, and an input for it. The
-// same seed always gives the same result. A GPU is given kernels only if it computes the samples as
-// their twins do.
+// same seed always gives the same result. A GPU is given kernels only if its results for the
+// samples equal those of their WebAssembly modules.
 func Sample(seed uint64) (*Kernel, []byte) { return sample(seed, SampleText) }
 
 // SampleShared is like Sample, but the kernel's invocations exchange values through workgroup
@@ -45,7 +44,7 @@ func sample(seed uint64, text func(seed, try uint64) string) (*Kernel, []byte) {
 	for try := uint64(0); ; try++ {
 		k, err := Parse([]byte(text(seed, try)))
 		if err != nil {
-			continue // for example, a constant division by zero
+			continue // The random source is invalid, for example because it divides by a constant zero.
 		}
 		input := make([]byte, k.Input())
 		d := rand.New(rand.NewPCG(seed, try))

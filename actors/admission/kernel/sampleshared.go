@@ -29,8 +29,9 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>, @builtin(local_invocation_
 	return r.String()
 }
 
-// exchange writes pairs of barrier intervals. In the first of a pair all invocations read workgroup
-// memory, and in the second each writes only its own elements.
+// exchange generates code in which invocations exchange values. It alternates between two phases
+// that are separated by barriers: in the first, all invocations read workgroup memory, and in the
+// second, each writes only its own elements.
 func (r *sampler) exchange(depth int, indent string) {
 	for range 1 + r.IntN(2) {
 		if depth > 0 && r.IntN(2) == 0 {

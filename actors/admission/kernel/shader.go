@@ -75,6 +75,7 @@ func (k *Kernel) shader() string {
 	return b.String()
 }
 
+// writer builds the canonical WGSL source.
 type writer struct {
 	strings.Builder
 	indent string
@@ -121,7 +122,8 @@ func (b *writer) block(body []*statement) {
 func (b *writer) statement(s *statement) {
 	switch s.op {
 	case "declare":
-		// without an initialiser, some drivers keep the value from the previous loop iteration
+		// Always write an initialiser. Without one, some drivers keep the value from the previous
+		// loop iteration.
 		word, value := "var", s.v.typeName()+"()"
 		if s.v.immutable {
 			word = "let"

@@ -3,6 +3,7 @@ package kernel
 // position is a location in the source. Lines and columns start at 1.
 type position struct{ line, column int }
 
+// kind is the type of a scalar or of an array's elements.
 type kind uint8
 
 const (
@@ -28,6 +29,8 @@ const (
 	identity               // a built-in invocation id
 )
 
+// variable is a named scalar or array: a local, a parameter, a constant array, a buffer, an array
+// in workgroup memory or a built-in id.
 type variable struct {
 	name      string
 	at        position
@@ -41,11 +44,15 @@ type variable struct {
 	step      int64   // step of a loop variable
 	form      *affine // value of an immutable variable, if it is linear
 	words     []uint32
-	number    uint32 // index within its address space; for locals, it also determines the local index in the twin
-	offset    uint32 // address in the twin's memory
-	inFrame   bool   // live across a barrier, so the twin stores one copy per invocation
+	// index within its address space; for a local, it also determines the index of the WebAssembly
+	// local
+	number  uint32
+	offset  uint32 // address in the WebAssembly module's memory
+	inFrame bool   // live across a barrier, so each invocation has a copy in its frame; see layOutFrame
 }
 
+// function is a parsed function or entry point, with the information that validation and
+// compilation collect about it.
 type function struct {
 	name        string
 	at          position
@@ -60,7 +67,7 @@ type function struct {
 	shared      map[*variable]bool   // workgroup arrays that it reads or writes
 	firstReturn position             // position of the first return statement
 	hasBarrier  bool
-	frameSize   uint32 // bytes that the twin stores per invocation across barriers
+	frameSize   uint32 // bytes of variables that each invocation keeps across barriers; see layOutFrame
 	expanded    int    // number of expressions after inlining all calls
 	arrays      uint32 // bytes of local arrays, including those of its callees
 	calls       int    // depth of nested calls, counting itself

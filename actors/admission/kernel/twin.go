@@ -6,7 +6,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// base is the address of the first buffer in the twin's memory.
+// base is the address of the first buffer in the WebAssembly module's memory.
 const base = 64
 
 // identities is the number of locals of an entry point that identify an invocation: three each for
@@ -88,7 +88,7 @@ func (t *twin) function(f *function) {
 	}
 	f.cost = t.add(c, parameters, results, own, true)
 	t.size += len(c.bytes)
-	perInvocation := f.cost // or per call, for a function that is not an entry point
+	perInvocation := f.cost // for a function that is not an entry point, the cost of one call
 	if f.entry {
 		perInvocation /= uint64(f.invocations())
 	}
@@ -191,10 +191,10 @@ func (f *function) dispatch(run *code) {
 	})
 }
 
-// Twin returns the kernel's WebAssembly module in two forms. The plain form counts no fuel; it has
-// passed wasm.Lint, which produced info. Workers get the metered form, which has the Plan in the
-// custom section [Section]. It charges the whole cost up front, so that the fuel is the same for
-// every input and also on a GPU.
+// Twin returns the WebAssembly module that computes the same result as the kernel, in two forms.
+// The plain form counts no fuel; it has passed wasm.Lint, which produced info. Workers get the
+// metered form, which has the Plan in the custom section [Section]. It charges the whole cost up
+// front, so that the fuel is the same for every input and also on a GPU.
 func (k *Kernel) Twin() (plain, metered []byte, info wasm.Info) {
 	metered = k.metered(k.code.run, k.plan.Cost)
 	return k.plain, append(metered, section(0, append(sized([]byte(Section)), k.plan.encode()...))...), k.info

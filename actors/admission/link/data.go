@@ -11,7 +11,8 @@ const (
 	// maxCheapGap is the largest gap between two segments, in bytes, that is cheaper to fill with
 	// zeros than to encode as a separate segment.
 	maxCheapGap = 12
-	// maxSegments is the number of data segments that browsers accept. Go's linker and wasm-opt produce up to exactly so many.
+	// maxSegments is the largest number of data segments that browsers accept. The output of Go's
+	// linker and of wasm-opt can have exactly this many.
 	maxSegments = 100_000
 )
 

@@ -85,7 +85,8 @@ func (l *linker) describeImport(imported uint32) string {
 				library = names[c]
 			}
 			switch own := isProgramFunction(names[c]); {
-			// for example, serve calls accept
+			// Outside Go, the name may be that of a C library function, so name its caller too, as
+			// in "serve calls accept (sock_accept)".
 			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "":
 				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), importName)
 			case own:
@@ -110,7 +111,9 @@ func isProgramFunction(n string) bool {
 		return true
 	}
 	path, _, slash := strings.Cut(n, "/")
-	return n != "" && n[0] != '_' && (!strings.Contains(n, ".") || slash && strings.Contains(path, ".")) // example.org/module.Function
+	// A path that starts with a domain, as in example.org/module.Function, is outside Go's standard
+	// library.
+	return n != "" && n[0] != '_' && (!strings.Contains(n, ".") || slash && strings.Contains(path, "."))
 }
 
 // functionNames parses the name section. The names are used only in messages, so a malformed

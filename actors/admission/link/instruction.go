@@ -35,6 +35,7 @@ const (
 	empty        = 0x40 // type of a block without a result
 )
 
+// instruction is a decoded instruction that occupies the bytes from offset at up to next.
 type instruction struct {
 	op       byte
 	arg      uint32 // function index for call and ref.func, type index for call_indirect, second opcode after 0xfc

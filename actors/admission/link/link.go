@@ -23,8 +23,8 @@ var host []byte
 var ErrImport = errors.New("program has an unsupported import")
 
 const (
-	defaultPages  = 1024 // memory size in pages, unless the program and its files start with more than half of it
-	headroomPages = 512  // pages added to the initial size of such a program
+	defaultPages  = 1024 // default memory size, in 64 KiB pages
+	headroomPages = 512  // the default is raised to leave this many pages beyond the program's initial memory and files
 	maxLinked     = 64 << 20
 	// maxDepth is the budget for nested calls. A function costs one unit plus one for every 43
 	// locals, so that the calls fit both in an interpreter's 2,000 frames and in a browser's 1 MiB
@@ -100,6 +100,8 @@ func Link(program []byte, turn uint32) ([]byte, error) {
 	})
 }
 
+// linker holds the state of one call to Link. The embedded module is the program, and host is the
+// WASI implementation that is linked into it.
 type linker struct {
 	*module
 	host        *module
@@ -108,7 +110,7 @@ type linker struct {
 	size        uint32 // memory size in pages
 	args        []byte // encoded arguments, environment and files, stored below the host's state
 
-	stubs         []importedFunction // imports that the host does not implement
+	stubs         []importedFunction // imports that the WASI host does not implement
 	target        []uint32           // new index of each imported function
 	exits         []bool             // whether each function may reach proc_exit, by its index in the program
 	indirectExits map[signature]bool // signatures through which such a function may be called indirectly
@@ -290,7 +292,7 @@ func (l *linker) hostFunction(f function) []byte {
 	return out
 }
 
-// stateAddress returns the address of the host's state.
+// stateAddress returns the address of the WASI host's state, which is at the end of the memory.
 func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
 // argsAddress returns the address of the encoded arguments. The input chunk is placed below it.

@@ -2,6 +2,7 @@ package link
 
 import "github.com/shardy-network/orchestrator/actors/admission/wasm"
 
+// signature is a function type. Each byte of params and results is a value type.
 type signature struct{ params, results string }
 
 type importedFunction struct {
@@ -22,15 +23,16 @@ type function struct {
 // module holds the parts of a module that the linker needs. Sections that need no change are kept
 // undecoded.
 type module struct {
-	types      []signature
-	byType     map[signature]uint32 // first type index of each signature
-	imports    []importedFunction   // imported functions
-	functions  []function
-	exports    map[string]export
-	raw        map[byte][]byte   // undecoded sections by identifier
-	tableIndex map[uint32]uint32 // table index of each function in an element segment; 0 if it is not known
-	pages      uint32            // initial memory size in 64 KiB pages
-	maxPages   uint32            // maximum memory size, or 0 if there is none
+	types     []signature
+	byType    map[signature]uint32 // first type index of each signature
+	imports   []importedFunction   // imported functions
+	functions []function
+	exports   map[string]export
+	raw       map[byte][]byte // undecoded sections by identifier
+	// table index of each function that an element segment lists; 0 if the index is not known
+	tableIndex map[uint32]uint32
+	pages      uint32 // initial memory size in 64 KiB pages
+	maxPages   uint32 // maximum memory size, or 0 if there is none
 	globals    uint32
 	compiler   string // "go" or ""
 	names      []byte // contents of the name section

@@ -17,9 +17,9 @@ type Form struct {
 	Program   bool
 }
 
-// Metering holds the rewrite options for a linked program. Its limits are generous because
-// compilation in the sandbox, with bounded time and memory, decides whether a program is too
-// complex.
+// Metering holds the options with which Prepare rewrites a linked program. Its limits are generous,
+// because a program that is too complex is caught later, when the sandbox compiles it with bounded
+// time and memory.
 var Metering = wasm.Options{CanonicalNaN: true, Blocks: true, Limits: wasm.Limits{
 	ModuleBytes: maxLinked, RewrittenBytes: maxLinked, Types: 50_000, Functions: 200_000, Globals: 10_000, TableElements: 1 << 20,
 	Segments: maxSegments, BodyBytes: 4 << 20, Locals: 20_000, LoopsPerFunction: 2000, Loops: 500_000, Nesting: 20_000, Counted: true,

@@ -140,9 +140,9 @@ func readFiles(r *reader) (files []File) {
 	return files
 }
 
-// encode returns the settings in the layout that the host reads. It starts with the count and total
-// size of the arguments and of the environment variables. The zero-terminated strings follow. The
-// files start at the next multiple of 16 bytes.
+// encode returns the settings in the layout that host/host.c reads. It starts with the count and
+// total size of the arguments and of the environment variables. The zero-terminated strings follow.
+// The files start at the next multiple of 16 bytes.
 func (s Settings) encode() []byte {
 	counts, all := []byte(nil), []byte(nil)
 	for _, list := range [][]string{append([]string{"program"}, s.Args...), s.Env} {

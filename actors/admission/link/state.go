@@ -31,8 +31,8 @@ var hostFailures = map[uint32]string{
 	3: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go",
 }
 
-// ReadEnd decodes the host's state after a job has trapped. It accepts any bytes, because the
-// program may have overwritten the state.
+// ReadEnd decodes the WASI host's state (see [StateGlobal]) after a job has trapped. It accepts any
+// bytes, because the program may have overwritten the state.
 func ReadEnd(state []byte) End {
 	if len(state) < stateHead+2*stderrKeep {
 		return End{}

@@ -3,9 +3,12 @@ package wasm
 // The bit pattern of a NaN depends on the machine and even on the engine's compilation tier.
 // Whether a value is a NaN does not. Scalars are therefore canonicalised only where their bits
 // become observable: before a store, a reinterpretation or the sign operand of a copysign, and when
-// they are moved into a vector. A vector has no static lane type, so the instruction that produced
-// it determines the type, and planRepairs traces it to the points where its bits become observable.
+// they are moved into a vector. A vector has no static lane type, so only the instruction that
+// produced it shows whether it holds f32 or f64 values. planRepairs follows each vector from that
+// instruction to the points where its bits become observable.
 
+// planNaN appends an edit that canonicalises the scalar on top of the stack, if instruction i would
+// expose the bits of a NaN.
 func planNaN(edits []edit, i instruction) []edit {
 	switch i.op {
 	case opF32Store, opI32Reinterp, opF32Copysign:
@@ -23,8 +26,8 @@ func planNaN(edits []edit, i instruction) []edit {
 	return edits
 }
 
-// planVectors returns the edits that canonicalise NaNs in the vectors of function f. It falls back
-// to planEager if first is set or if tracing fails.
+// planVectors returns the edits that canonicalise NaNs in the vectors of function f. It uses
+// planEager if first (Options.First) is set or if planRepairs fails.
 func (m *module) planVectors(f, begin, locals int, first bool) []edit {
 	if !first {
 		if edits, ok := m.planRepairs(f, begin, locals); ok {

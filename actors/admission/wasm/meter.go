@@ -25,13 +25,14 @@ const (
 	editCheck           // trap if the fuel counter is negative
 )
 
-// minBlockCost is the cost below which a block is charged as part of its enclosing region, because
-// updating the counter would take longer than running the block.
+// minBlockCost is the cost below which a basic block is charged as part of its enclosing function
+// or loop iteration, because updating the fuel counter would take longer than running the block.
 const minBlockCost = 3
 
-// maxRegionCost is the highest cost at which a function or loop iteration is still charged as a
-// whole when Options.Blocks is set. Charging a whole region is faster than charging each block, but
-// it also counts code that is skipped. That error is significant only in large regions.
+// maxRegionCost is the highest cost at which a region (a function or loop iteration) is still
+// charged as a whole when Options.Blocks is set. Charging a whole region is faster than charging
+// each block, but it also counts code that is skipped. That error is significant only in large
+// regions.
 const maxRegionCost = 200
 
 // editor generates the code for the edits of one function body. Its scratch locals are numbered
@@ -85,8 +86,8 @@ func (m *module) rewriteBody(f int, options Options, limits Limits) ([]byte, err
 }
 
 // planBody returns the edits for a function body and reports whether it uses vectors. It charges
-// blocks separately if Options.Blocks is set, the function is not exported, and some region costs
-// more than maxRegionCost.
+// basic blocks separately if Options.Blocks is set, the function is not exported, and the function
+// or one of its loop iterations costs more than maxRegionCost.
 func (m *module) planBody(c *cursor, locals int, options Options, exported bool) (edits []edit, vectors bool, err error) {
 	begin := c.at
 	p := planner{canonical: options.CanonicalNaN, exported: options.Blocks && exported}
@@ -110,8 +111,9 @@ func maxCharge(edits []edit) (cost int64) {
 type planner struct {
 	canonical bool // canonicalise scalar NaNs
 	blocks    bool // charge each sufficiently large block separately
-	// exported adds a check after every call. An exported function must not return with a negative
-	// counter, and its callees may use unchecked block charges.
+	// exported adds a check of the fuel counter after every call. An exported function must not
+	// return with a negative counter, and its callees may charge fuel without checking it
+	// (editChargeUnchecked).
 	exported bool
 }
 

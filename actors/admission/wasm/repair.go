@@ -26,8 +26,8 @@ func (m *module) planRepairs(f int, begin int, locals int) ([]edit, bool) {
 	return t.placeRepairs(), true
 }
 
-// propagate computes the state of every merged value as the intersection of the states of its
-// inputs. It reports whether it reached a fixed point.
+// propagate computes the nanState of every merged value (phi node) as the intersection of the
+// states of its inputs. It reports whether it reached a fixed point.
 func (t *tracer) propagate() bool {
 	for range 20 { // about one round is needed per level of loop nesting
 		stable := true
@@ -46,9 +46,9 @@ func (t *tracer) propagate() bool {
 	return false
 }
 
-// collectRepairs attaches to each value the uses that require it to be repaired. If the inputs of a
-// merged value cannot all be repaired with the same lane type, each input is repaired before the
-// merge.
+// collectRepairs attaches to each value the uses that require its NaNs to be canonicalised. If the
+// inputs of a merged value cannot all be canonicalised with the same lane type, each input is
+// canonicalised before the merge.
 func (t *tracer) collectRepairs() {
 	for pending := t.uses; len(pending) > 0; {
 		u := pending[len(pending)-1]
@@ -64,8 +64,8 @@ func (t *tracer) collectRepairs() {
 	}
 }
 
-// requireExactInputs marks a merged value as exact and returns the uses of its inputs, which must
-// now be exact too.
+// requireExactInputs marks a merged value as exact (see nanState) and returns the uses of its
+// inputs, which must now be exact too.
 func (v *value) requireExactInputs() []use {
 	v.state |= isExact | likeF32 | likeF64
 	for i := range v.inputs {
@@ -74,8 +74,8 @@ func (v *value) requireExactInputs() []use {
 	return v.inputs
 }
 
-// placeRepairs decides for each value whether to repair it once where it is produced or at each of
-// its uses, and returns the edits in order.
+// placeRepairs decides for each value whether to canonicalise it once where it is produced or at
+// each of its uses, and returns the edits in order.
 func (t *tracer) placeRepairs() (edits []edit) {
 	for n := len(t.values) - 1; n > 0; n-- {
 		v := &t.values[n]

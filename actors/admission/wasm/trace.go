@@ -23,10 +23,11 @@ type value struct {
 	loops  int   // number of enclosing loops
 	inputs []use // for a merged value, its input on each incoming edge; otherwise nil
 	alias  int32 // index of the value that this one was found to equal, or its own index
-	uses   []use // uses that require a repair
+	uses   []use // uses that require the value to be canonicalised
 }
 
-// use is a point that a value reaches and at which it could be repaired.
+// use is a point in the code that a value reaches and at which its NaNs could be canonicalised
+// ("repaired").
 type use struct {
 	value int32
 	at    int      // offset at which a repair would be inserted
@@ -37,8 +38,8 @@ type use struct {
 
 const onStack = -1
 
-// tracer follows the data flow of vectors through a function. Value 0 represents every value that
-// is already exact.
+// tracer follows the data flow of vectors through a function. The entry values[0] stands for every
+// value that needs no canonicalisation.
 type tracer struct {
 	m       *module
 	locals  []int   // indices of the locals of vector type
@@ -54,6 +55,7 @@ type tracer struct {
 	failed  bool // the budget is exhausted or the code is invalid
 }
 
+// frame is an open block, loop or if on the tracer's control stack.
 type frame struct {
 	op              byte // opBlock for the function body too
 	dead            bool // the block is in unreachable code
@@ -102,8 +104,8 @@ func (t *tracer) spend(steps int) {
 	}
 }
 
-// stepsPerValue is the budget charged for a value, which takes about this many times the memory of
-// a list entry.
+// stepsPerValue is the amount of tracer.budget that creating a value uses up. A value takes about
+// this many times the memory of one entry in tracer.current, which costs one step.
 const stepsPerValue = 32
 
 func (t *tracer) add(v value) int32 {
@@ -143,8 +145,8 @@ func (t *tracer) require(u use, need nanState) {
 	}
 }
 
-// escape requires the top n stack entries to be exact, because they flow to a place where they are
-// not traced.
+// escape requires the top n stack entries to have canonical NaNs, because the tracer does not
+// follow them any further.
 func (t *tracer) escape(n int) {
 	t.spend(n)
 	if len(t.stack)-n < t.frames[len(t.frames)-1].height {

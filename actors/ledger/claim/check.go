@@ -71,8 +71,8 @@ func Check(c *ledgerv1.Claim, client light.Client) (Verdict, error) {
 	return v, nil
 }
 
-// verifyReceipt verifies the orchestrator's signature on the receipts and returns the result that
-// the claim refers to.
+// verifyReceipt verifies the orchestrator's signature on the claim's batch of receipts and returns
+// the recorded result that the claim refers to.
 func verifyReceipt(c *ledgerv1.Claim) (worker []byte, atUs int64, r *workerv1.RecordedResult, err error) {
 	if len(c.GetOrchestrator()) != ed25519.PublicKeySize {
 		return nil, 0, nil, fmt.Errorf("%w: orchestrator key has %d bytes, want 32", ErrMalformed, len(c.GetOrchestrator()))

@@ -42,12 +42,13 @@ type Fate uint8
 const (
 	// Paid means that the settlement pays the worker.
 	Paid Fate = iota
-	// LeftOut means that the settlement is for the same result but does not pay the worker. The
-	// worker was cheated.
+	// LeftOut means that the job was settled with the same result as the worker's, but the
+	// settlement does not pay the worker. The worker was cheated.
 	LeftOut
 	// Contradicted means that the verdict was for a different result.
 	Contradicted
-	// Unattested means that the result had no attestation, so the ledger cannot pay for it.
+	// Unattested means that the worker's result had no attestation (signature), so the ledger
+	// cannot pay for it.
 	Unattested
 	// EarlierRound means that, according to the orchestrator, the job was requeued after the
 	// result.
@@ -110,6 +111,7 @@ type Verdict struct {
 	Paid         [][]byte // public keys of the workers that were paid
 }
 
+// String describes the proven facts in one sentence.
 func (v Verdict) String() string {
 	return fmt.Sprintf("orchestrator %x recorded the result %x of worker %x for job %s, and settled the job with it in block %d without that worker",
 		v.Orchestrator, v.Checksum, v.Worker, v.Job, v.Height)

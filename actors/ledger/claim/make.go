@@ -19,7 +19,7 @@ type Evidence struct {
 	Receipts     *workerv1.Receipts
 	Result       int // index of the claimed result in Receipts
 	Block        *ledgerv1.CertifiedBlock
-	Results      []*ledgerv1.Receipt // receipts of the block's transactions
+	Results      []*ledgerv1.Receipt // the ledger's receipts for the block's transactions
 	Index        int                 // index of the settlement's transaction in the block
 	Action       int                 // index of the settlement among the transaction's actions
 	Changes      []*ledgerv1.ValidatorsProof

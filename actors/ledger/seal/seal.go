@@ -166,7 +166,8 @@ func EscrowKey(owner []byte, job string) trie.Hash { return trie.Key("escrow", j
 // AnchorKey returns the trie key of an orchestrator's latest log checkpoint.
 func AnchorKey(orchestrator []byte) trie.Hash { return trie.Key("anchor", orchestrator) }
 
-// PenaltyKey returns the trie key of a worker's frozen penalty for an orchestrator's job.
+// PenaltyKey returns the trie key of a worker's penalty for an orchestrator's job. The entry exists
+// while the penalty is open to appeal.
 func PenaltyKey(orchestrator, worker []byte, job string) trie.Hash {
 	return trie.Key("penalty", append(joinKey(orchestrator, ""), joinKey(worker, job)...))
 }
@@ -176,11 +177,12 @@ func SettledKey(orchestrator []byte, job string) trie.Hash {
 	return trie.Key("settled", joinKey(orchestrator, job))
 }
 
-// DueKey returns the trie key of the first page of tasks scheduled for a height.
+// DueKey returns the trie key of the first page of the state changes, such as refunds, that are
+// scheduled for a height.
 func DueKey(height uint64) trie.Hash { return DuePageKey(height, 0) }
 
-// DuePageKey returns the trie key of a page of tasks scheduled for a height. Pages are numbered
-// from 0.
+// DuePageKey returns the trie key of a page of the state changes that are scheduled for a height.
+// Pages are numbered from 0.
 func DuePageKey(height uint64, page uint32) trie.Hash {
 	b := binary.BigEndian.AppendUint64(nil, height)
 	if page > 0 {
@@ -189,8 +191,8 @@ func DuePageKey(height uint64, page uint32) trie.Hash {
 	return trie.Key("due", b)
 }
 
-// DueCursorKey returns the trie key of the cursor into the scheduled tasks. The entry exists only
-// while there is a backlog.
+// DueCursorKey returns the trie key of the position of the next scheduled state changes to run. The
+// entry exists only while some are overdue.
 func DueCursorKey() trie.Hash { return trie.Key("cursor", nil) }
 
 // EvidenceKey returns the trie key that marks a piece of evidence as used.

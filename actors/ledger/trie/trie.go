@@ -172,8 +172,8 @@ func (u *updater) update(n *node, changes []Change, depth int) *node {
 	return join(u.update(left, changes[:cut], depth+1), u.update(right, changes[cut:], depth+1))
 }
 
-// reinsertLeaf removes leaf n from the count and adds it to changes, unless a change already
-// replaces it.
+// reinsertLeaf returns changes with an insertion of leaf n added, unless a change already replaces
+// or deletes its key. It decrements u.size, because insertLeaf counts the key again if it remains.
 func (u *updater) reinsertLeaf(n *node, changes []Change) []Change {
 	u.size--
 	i, found := slices.BinarySearchFunc(changes, n.key, func(c Change, k Hash) int { return bytes.Compare(c.Key[:], k[:]) })

@@ -59,9 +59,8 @@ func Program(plan []byte, needs int64) (module []byte, memory uint64, err error)
 	if len(plan) > MaxInside {
 		plan = make([]byte, headBytes) // a zero header makes the program read the plan from File
 	}
-	// The program has no data of its own (TestProgram checks this), so the plan is the only
-	// segment.
-	// a passive segment, which the program copies into memory
+	// The program has no data of its own (TestProgram checks this), so the plan is the only data
+	// segment. The segment is passive, and the program copies it into memory.
 	segment := append(binary.AppendUvarint([]byte{1, 1}, uint64(len(plan))), plan...)
 	return section(module, dataSection, segment), memory, nil
 }

@@ -76,8 +76,8 @@ func detectOtherFormat(b []byte) string {
 	return ""
 }
 
-// reader counts the nodes and other items that it has parsed. They must be limited because a small
-// message takes more memory than its encoding.
+// reader counts the nodes and other items that it has parsed. Their number must be limited, because
+// a small protobuf message takes much more memory once it is decoded.
 type reader struct{ nodes, items int }
 
 func (r *reader) countItem() {

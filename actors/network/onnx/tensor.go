@@ -33,7 +33,8 @@ var widths = map[Type]int64{
 func (r *reader) tensor(s []byte) (name string, t *Tensor) {
 	r.countItem()
 	t = &Tensor{Dims: []int64{}}
-	join := func(to *[]byte, s []byte) { // usually there is a single packed list, which is not copied
+	// Usually the values are a single packed protobuf field, which is used without copying.
+	join := func(to *[]byte, s []byte) {
 		if *to == nil {
 			*to = s[:len(s):len(s)]
 		} else {

@@ -15,6 +15,7 @@ type port struct {
 	pixels bool
 }
 
+// builder translates the nodes of a network into steps and collects their weights.
 type builder struct {
 	opset       int64
 	steps       []*step
@@ -22,13 +23,13 @@ type builder struct {
 	placed      map[*float32]weightBlock // constants already among the weights, keyed by their first element
 	values      map[string]*value
 	uses        map[string]int
-	lowered     int // number of nodes lowered so far
+	lowered     int // number of nodes translated into steps so far
 	inputs      []port
 	outputs     []port
 	operations  int64
 	work        int64
 	integerSums bool       // always sum quantised values as integers; see List
-	node        *onnx.Node // node being lowered
+	node        *onnx.Node // node that is being translated into steps
 }
 
 // Make plans a network for samples whose inputs have the given sizes. An input that is not in sizes
@@ -38,8 +39,8 @@ func Make(m *onnx.Model, sizes map[string][]int) (p *Plan, err error) {
 	return MakeForPixels(m, sizes, nil)
 }
 
-// MakeForPixels is like Make, but if pixels is not nil, the input is an image that arrives as
-// bytes.
+// MakeForPixels is like Make, but if pixels is not nil, the network's input is an image that is
+// sent as bytes instead of float32 values.
 func MakeForPixels(m *onnx.Model, sizes map[string][]int, pixels *Pixels) (*Plan, error) {
 	return catchError(func() *Plan {
 		b := build(m, sizes, pixels, false)
@@ -88,7 +89,9 @@ func build(m *onnx.Model, sizes map[string][]int, pixels *Pixels, integerSums bo
 	for _, out := range graph.Outputs {
 		b.outputs = append(b.outputs, b.output(out.Name))
 	}
-	b.values = nil // release the original weights, which would otherwise be in memory next to the packed ones
+	// Release the original weights, which would otherwise stay in memory beside the rearranged
+	// copies that pack makes.
+	b.values = nil
 	b.pack()
 	return b
 }
@@ -266,7 +269,9 @@ func countUses(g *onnx.Graph) map[string]int {
 			}
 		}
 		for _, o := range g.Outputs {
-			n[o.Name] += 2 // an output counts as shared, so that nothing is fused into it
+			// Count a graph output twice, so that no later operation is fused into the step that
+			// produces it.
+			n[o.Name] += 2
 		}
 	}
 	count(g)

@@ -8,7 +8,7 @@ import (
 
 const maxLowered = 1_000_000
 
-// call holds a node and its input values while the node is lowered to steps.
+// call holds a node and its input values while the node is lowered (translated) to steps.
 type call struct {
 	*builder
 	node *onnx.Node

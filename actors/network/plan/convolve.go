@@ -93,7 +93,8 @@ func (c *call) spans(in, kernel []int) []span {
 			fail("a kernel of size %d does not fit an axis of size %d", reach, n)
 		}
 		out[i] = span{k, s, d, before, extent/s + 1}
-		// a window must not start past the end of the image
+		// With ceil_mode, add a window for the remaining elements, unless it would start past the
+		// end of the image.
 		if c.int("ceil_mode", 0) != 0 && extent%s != 0 && out[i].out*s < n+before {
 			out[i].out++
 		}

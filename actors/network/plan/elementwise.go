@@ -13,7 +13,7 @@ var binaryCodes = map[string]int{
 	"Greater": 11, "GreaterOrEqual": 12, "And": 4, "Or": 5, "Xor": 13,
 }
 
-const combineFirst = 14 // returns the first operand unchanged
+const combineFirst = 14 // code of the binary operation that returns its first operand unchanged
 
 var booleanOperators = []string{"Equal", "Less", "LessOrEqual", "Greater", "GreaterOrEqual", "And", "Or", "Xor"}
 

@@ -84,7 +84,8 @@ func (b *builder) convolveQuantized(x *value, q *integerProduct, groups int, win
 	if taps*per > maxTerms || win.kernel[0] > 64 || win.kernel[1] > 4096 {
 		fail("each output is a sum of %d terms, but at most %d are supported, from a kernel of at most 64x4096", taps*per, maxTerms)
 	}
-	// for a depthwise convolution, float32 is faster and equally exact
+	// A depthwise convolution is faster in float32, and is exact as long as every sum stays below
+	// maxExactInt.
 	if groups == in && per == 1 && !b.integerSums && q.maxSum() < maxExactInt {
 		return b.convolveInFloats(x, q, groups, win)
 	}
@@ -117,8 +118,8 @@ func (b *builder) denseQuantized(x *value, q *integerProduct) *value {
 	return y
 }
 
-// emitIntegerProduct emits the step for q. The shape argument holds the geometry words of a
-// convolution step.
+// emitIntegerProduct emits the step for q. The shape argument holds the sizes, strides and padding,
+// in the order of the arguments of a convolution step.
 func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg) {
 	if x.kind != onnx.Uint8 && x.kind != onnx.Int8 {
 		fail("the input has type %s, but must be quantised to 8 bits", x.kind)
@@ -137,7 +138,8 @@ func (b *builder) emitIntegerProduct(x, y *value, q *integerProduct, shape []arg
 		return
 	}
 	least, span := quantizedRange(q.to.kind)
-	wide := make([]float32, len(biases)) // padded to panels, like the biases
+	// requantisation factors, padded like the biases to a multiple of panel for each group
+	wide := make([]float32, len(biases))
 	each := q.w.dims[0] / shape[15].n
 	for o, by := range q.to.by {
 		wide[o/each*padded(each)+o%each] = by

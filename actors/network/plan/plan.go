@@ -60,12 +60,13 @@ type Pixels struct {
 // Count returns the number of elements of the port in one sample.
 func (p Port) Count() int { return size(p.Dims) }
 
-// Plan is a network that has been compiled for samples of one size.
+// Plan is a network that has been compiled for samples of one size. Bytes is its encoding,
+// including the weights, which the program in package kernel executes.
 type Plan struct {
 	Inputs, Outputs []Port
 	Steps           int
 	Operations      int64 // multiplications and additions in matrix products and convolutions, per sample
-	Work            int64 // elements that all steps read or write, per sample
+	Work            int64 // estimated number of elements that the steps read or write, per sample
 	Bytes           []byte
 	MemoryBytes     int64 // memory that the program needs, including the plan
 }
@@ -84,7 +85,8 @@ type section struct {
 	inputs, outputs []port
 	steps           []*step
 	weights         weights
-	// maps a weight's offset in the network to its offset in this section; nil if they are the same
+	// relocate maps a weight's offset in the network to its offset in this section. It is nil if
+	// they are the same.
 	relocate         func(n int) int
 	operations, work int64
 

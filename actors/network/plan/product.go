@@ -9,9 +9,9 @@ import (
 // panel is the number of output channels that a convolution or matrix product computes at once.
 const panel = 8
 
-// packPanels lays out weights and biases in panels, as the C program reads them. The function w
-// returns the weight for an output channel, a tap (a position in the convolution kernel) and an
-// input channel.
+// packPanels lays out weights and biases as the C program reads them, in sets of [panel] output
+// channels. The function w returns the weight for an output channel, a tap (a position in the
+// convolution kernel) and an input channel.
 func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias []float64) (weights, biases []float32) {
 	each := out / groups
 	wide := (each + panel - 1) / panel * panel
@@ -41,8 +41,8 @@ func packPanels(groups, out, taps, in int, w func(o, tap, c int) float64, bias [
 	return weights, biases
 }
 
-// pack adds the weights of all products to the plan. It runs last, when no more operations can be
-// folded into them.
+// pack adds the weights of all convolutions and matrix products to the plan. It runs last, when no
+// more operations can be folded into them.
 func (b *builder) pack() {
 	for _, s := range b.steps {
 		if f := s.weights; f != nil {
@@ -161,7 +161,8 @@ func (b *builder) product(x, y *value) *value {
 	return out.view(dims, strides, 0)
 }
 
-// multiply lowers a general matrix product, whose right operand is packed at run time.
+// multiply lowers a general matrix product. The C program rearranges the right operand into a
+// scratch buffer at run time.
 func (b *builder) multiply(x, y *value) *value {
 	r, q := x.rank(), y.rank()
 	m, k, n := x.dims[r-2], x.dims[r-1], y.dims[q-1]

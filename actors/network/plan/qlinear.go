@@ -17,7 +17,8 @@ func (c *call) scalarInput(i int) *value {
 }
 
 // integerConvInputs reads the inputs that ConvInteger and QLinearConv have in common. The arguments
-// are the positions of those inputs.
+// are the positions, among the node's inputs, of the image, its zero point, the weights and their
+// zero points.
 func (c *call) integerConvInputs(x, zero, w, shifts int) (*value, *integerProduct, window) {
 	in, weights := c.arg(x), c.requireConstant(c.arg(w), "weights")
 	if weights.rank() != in.rank() || weights.rank() < 3 {
@@ -50,8 +51,9 @@ func (c *call) requantizationScales(x, w, y, n int) []float32 {
 	return by
 }
 
-// outputQuantization returns the quantisation of the result, given its scales and the position of
-// its zero point input.
+// outputQuantization returns the parameters for quantising a node's sums. The argument by holds the
+// factor for each output channel, and zero is the position of the result's zero point among the
+// node's inputs.
 func (c *call) outputQuantization(by []float32, zero int) *requantization {
 	z := c.requireConstant(c.arg(zero), "zero point")
 	if size(z.dims) != 1 {

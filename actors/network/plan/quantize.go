@@ -152,7 +152,7 @@ func (c *call) dynamicQuantizeLinear() []*value {
 	}
 	low, high := end(reduceMin, binaryCodes["Min"]), end(reduceMax, binaryCodes["Max"])
 	scale := c.markShared(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], high, low), scalar(255)))
-	// the scale is 1 if the input is all zeros
+	// Replace a scale of 0, which results if the input is all zeros, with 1.
 	scale = c.markShared(c.combined(binaryCodes["Add"], scale, c.combined(binaryCodes["Equal"], scale, scalar(0))))
 	zero := c.rounded(c.combined(binaryCodes["Div"], c.combined(binaryCodes["Sub"], scalar(0), low), scale), scalar(0), onnx.Uint8)
 	one := func(v *value) *value { return c.markShared(v.view([]int{}, []int{}, 0)) }

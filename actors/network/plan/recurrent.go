@@ -11,7 +11,8 @@ import (
 type recurrent struct {
 	*call
 	gates, hidden, length, batch int
-	x, w, r, bias                *value // for all directions; bias may be nil
+	// the input, input weights, recurrent weights and biases, for all directions; bias may be nil
+	x, w, r, bias *value
 }
 
 func (c *call) recurrent(gates, bias int, defaults []string) (*recurrent, []string) {

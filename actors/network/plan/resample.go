@@ -13,8 +13,9 @@ type tap struct {
 	weight float64
 }
 
-// resampled resamples axis a to m elements. Each is the weighted sum of a group of consecutive
-// entries in taps, and each is the size of a group.
+// resampled resamples axis a to m elements. The slice taps has a group of consecutive entries for
+// every output element, which is the weighted sum of that group. The argument each is the number of
+// entries in a group.
 func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	order, ok := x.order()
 	if !ok || x.constant() {
@@ -38,7 +39,7 @@ func (b *builder) resampled(x *value, a, m, each int, taps []tap) *value {
 	y := b.newValue(x.kind, dims, order)
 	table := make([]float32, 0, 2*len(taps))
 	for _, t := range taps {
-		// exact, because the axis is checked below to be shorter than 2^24
+		// The index is exact in float32, because the axis is checked below to be shorter than 2^24.
 		table = append(table, float32(t.index), float32(t.weight))
 	}
 	if x.dims[a] >= 1<<24 {
@@ -131,6 +132,7 @@ func (c *call) scales(x *value) (scales []float64, sizes []int) {
 	return scales, nil
 }
 
+// resizing holds the attributes of a Resize or Upsample node.
 type resizing struct {
 	mode, round, transform string
 	cubic                  float64

@@ -30,6 +30,7 @@ func simplified(g *onnx.Graph) []*onnx.Node {
 	return slices.DeleteFunc(out, func(n *onnx.Node) bool { return s.removed[n] })
 }
 
+// simplifier finds patterns of several nodes that a single node can replace.
 type simplifier struct {
 	producers map[string]*onnx.Node
 	uses      map[string]int

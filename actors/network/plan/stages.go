@@ -13,8 +13,8 @@ import (
 // the output of the previous stage. Together they compute the same bits as a single plan.
 type Network struct {
 	b             *builder
-	cutSize       []int64 // for each step, the number of elements passed on by a cut just before it
-	weightsBefore []int64 // for each step, the size of the weights of all earlier steps, plus one per step
+	cutSize       []int64 // for each step, the number of elements passed between stages if a stage starts at that step
+	weightsBefore []int64 // for each step, the number of weights that earlier steps use, plus the number of those steps
 }
 
 // Prepare plans a network like MakeForPixels, for splitting into stages.
@@ -39,7 +39,8 @@ func (n *Network) measure() {
 	steps := n.b.steps
 	n.cutSize, n.weightsBefore = make([]int64, len(steps)+1), make([]int64, len(steps)+1)
 	for _, x := range n.b.wholeSection().liveRanges() {
-		// the buffer crosses every cut between its first and last use; see liveRanges
+		// The buffer must be passed on at every stage boundary between its first and last use. See
+		// liveRanges for the numbering.
 		if from, to := x.first-1, x.last-1; from < to {
 			n.cutSize[min(from, len(steps))] += int64(x.size)
 			if to <= len(steps) {
@@ -66,7 +67,8 @@ func (n *Network) measure() {
 }
 
 // cuts returns the step indices at which to split the network, including 0 and the end. Near each
-// point that divides the weights evenly, it picks the cut that passes on the least data.
+// point that divides the weights evenly, it picks the index at which the least data passes to the
+// next stage.
 func (n *Network) cuts(stages int) []int {
 	steps := len(n.b.steps)
 	if stages > steps {
@@ -79,7 +81,8 @@ func (n *Network) cuts(stages int) []int {
 		for k := out[i-1] + 1; k <= steps-(stages-i); k++ {
 			off := max(n.weightsBefore[k]-want, want-n.weightsBefore[k])
 			width := n.cutSize[k]
-			// too far from an even split; the nearest such cut is used only if there is no other
+			// This cut is too far from an even split. The nearest such cut is used only if there is
+			// no other.
 			if off > total/int64(4*stages) {
 				width = math.MaxInt64 - 1
 			}

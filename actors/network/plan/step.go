@@ -88,15 +88,16 @@ type step struct {
 	code     int
 	args     []arg
 	act      int              // index in args of the activation's five words, or 0 if the step cannot have one
-	weights  *foldableWeights // the step's own weights, if it is a product
+	weights  *foldableWeights // the step's own weights, if it is a convolution or a product with a constant matrix
 	foldInto *foldableWeights // weights into which a following constant operation can be folded; usually the step's own
 
 	operations, work int64      // totals of all earlier steps
 	node             *onnx.Node // node that the step belongs to, or nil for input preprocessing
 }
 
-// foldableWeights holds the weights of a product. They are packed last, because a scale or offset
-// that follows the product can be folded into them.
+// foldableWeights holds the weights of a convolution or matrix product. They are put into their
+// final layout (packed) only after all nodes are lowered, because a scale or offset that follows
+// the step can be folded into them.
 type foldableWeights struct {
 	scale, bias []float64 // per output channel
 	pack        func(scale, bias []float64) (weights, biases []float32)
@@ -166,6 +167,7 @@ func (b *builder) constantAt(v []float32) arg {
 // into one slice before that, because they may take up most of the available memory.
 type weights []weightBlock
 
+// weightBlock is one constant and its offset, in elements, among the weights.
 type weightBlock struct {
 	at      int
 	numbers []float32

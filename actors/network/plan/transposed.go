@@ -95,7 +95,9 @@ func (b *builder) transposeByBlocks(x, w *value) *value {
 	}
 	rows := b.arranged(x, channelsLast(4)).view([]int{n * h * width, in}, []int{in, 1}, 0)
 	y := b.denseWithWeights(rows, []int{in, out * taps}, f)
-	y.in.producer.foldInto = nil // this step's channels are not those of the final result
+	// The channels of the matrix product are not those of the final result, so later operations are
+	// folded through the interleaving step instead.
+	y.in.producer.foldInto = nil
 	y = b.markShared(y.view([]int{n, h, width, kh, kw, out}, rowMajor([]int{n, h, width, kh, kw, out}), 0))
 	order := []int{0, 1, 3, 2, 4, 5}
 	y = y.view(pick(y.dims, order), pick(y.strides, order), 0)
@@ -125,7 +127,9 @@ func flipWeights(w *value, groups int) *value {
 // filled returns a new value in which every element is f.
 func (b *builder) filled(f float32, dims, order []int) *value {
 	out := b.newValue(onnx.Float32, dims, order)
-	out.in.shared = true // later steps copy into it, so nothing may be fused into this one
+	// Later steps overwrite parts of the buffer, so no operation may be fused into the step that
+	// fills it.
+	out.in.shared = true
 	b.copyTo(out, scalar(f).broadcastTo(dims))
 	return out
 }

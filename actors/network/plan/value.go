@@ -111,8 +111,8 @@ func (v *value) order() (order []int, ok bool) {
 	return order, v.isContiguous(order)
 }
 
-// view returns a view of the same data with another shape and strides, starting from elements
-// further on.
+// view returns a view of the same data with another shape and strides. The argument from is added
+// to the offset of the first element.
 func (v *value) view(dims, strides []int, from int) *value {
 	w := *v
 	w.dims, w.strides, w.offset = slices.Clone(dims), slices.Clone(strides), v.offset+from

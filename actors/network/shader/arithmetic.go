@@ -138,8 +138,8 @@ var routines = []routine{
   }
   return select(i32(r), -i32(r), n < 0);
 }`},
-	// found returns how many of 255 sorted thresholds, stored in the weights, a number reaches. For
-	// NaN it returns none.
+	// found returns how many of 255 sorted thresholds, stored in the weights at offset at, are less
+	// than or equal to a. If a is NaN, it returns the argument none.
 	{"found", `fn found(a: u32, at: u32, none: i32) -> i32 {
   if ((a & 0x7fffffff) > 0x7f800000) { return none; }
   let key = select(i32(a), -i32(a & 0x7fffffff), a >= 0x80000000);

@@ -65,8 +65,8 @@ func isMonotonic(op int, by float32) bool {
 	return op == opAdd || op == opSubtract || (op == opTimes || op == opDivide) && by > 0 && !math.IsInf(float64(by), 1)
 }
 
-// thresholds returns the smallest inputs for which the function of reaches low+1, low+2 and so on
-// up to low+255. Each is encoded as a signed integer that sorts like the float.
+// thresholds returns the smallest inputs x for which of(x) reaches low+1, low+2 and so on up to
+// low+255. Each is encoded as a signed integer that sorts like the float.
 func thresholds(low int, of func(x float32) float32) (all []uint32) {
 	const infinite = 0x7f800000
 	at := -infinite

@@ -15,8 +15,9 @@ const (
 	maxWorkgroups = 65535 // per dimension of a dispatch
 )
 
-// kernel returns the kernel's source: the routines, and then the values in the order in which they
-// are computed. Each stored value has a pass.
+// kernel returns the kernel's source: the helper routines, and then the code for each value in the
+// order in which the values are computed. Each value that is stored in memory gets its own pass
+// (dispatch).
 func (w *writer) kernel() string {
 	for _, out := range w.l.Outputs {
 		w.markUsed(w.values[out.At.Buffer], true)
@@ -56,7 +57,8 @@ func (w *writer) kernel() string {
 	slices.SortStableFunc(products, func(a, b int) int {
 		return cmp.Compare(parts[a].product.product.operations(), parts[b].product.product.operations())
 	})
-	// shorten the source, starting with the cheapest products
+	// While the source is too long, compute fewer columns per invocation, which needs less code.
+	// Start with the cheapest products.
 	for columns := maxColumns / 2; columns > 0 && len(text) > maxText; columns /= 2 {
 		for _, i := range products {
 			if v := parts[i].product; len(text) > maxText {
@@ -127,12 +129,13 @@ func (w *writer) markUsed(v *value, called bool) {
 	}
 }
 
-// cheap reports whether v is a function of at most one byte, which is cheaper to recompute than to
-// store.
+// cheap reports whether each element of v depends on at most one quantised byte. Such a value is a
+// table look-up, which is cheaper to repeat than to store.
 func (v *value) cheap() bool { return v.byteFormula != nil && len(v.byteFormula.inputs) < 2 }
 
-// allocate decides which values are stored and assigns each a buffer and an offset. A pass never
-// reads the buffer that it writes. It returns the size of each buffer in words.
+// allocate decides which values are stored in memory instead of being recomputed, and assigns each
+// a buffer and an offset. A pass never reads the buffer that it writes. allocate returns the size
+// of each buffer in words.
 func (w *writer) allocate(all []*value) (sizes []int) {
 	for _, v := range slices.Backward(all) {
 		if v.cheap() && (v.uses > 1 || v.reread) {

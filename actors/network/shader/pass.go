@@ -18,7 +18,8 @@ type pass struct {
 	*product
 	to *value
 
-	// output rows of all images of all samples; size of an input image; output width
+	// rows is the number of output rows in all images of all samples, height and width are the size
+	// of an input image, and outColumns is the width of the output.
 	rows, height, width, outColumns int
 	row                             int // words per input pixel
 	count, fours, runs              int // columns per invocation; invocations in x; invocations in y
@@ -68,7 +69,8 @@ func (p *pass) loop(name string, count int) bool {
 	return count > 1
 }
 
-// accumulate emits the loops over the kernel's taps and, within each tap, over the input channels.
+// accumulate emits the loops over the taps (the positions in the convolution kernel) and, within
+// each tap, over the input channels.
 func (p *pass) accumulate() {
 	tap := p.words * p.planes * 4 // words of weights per tap
 	line, column := fmt.Sprintf("id.z %% %d * %d - %d", p.oh, p.sh, p.top), fmt.Sprintf("id.y * %d - %d", p.count*p.sw, p.left)

@@ -16,14 +16,17 @@ type product struct {
 
 	images, height, width, in, kh, kw, sh, sw, top, left, dh, dw, oh, ow, out int
 
-	columns      int // adjacent output columns per invocation
-	groups       int // number of groups, after merging them so that each fills whole words
-	words        int // words of input channels per group
-	fours        int // sets of four output channels per group
-	planes       int // number of signed bytes whose sum represents each weight
+	columns int // adjacent output columns per invocation
+	groups  int // number of groups, after merging them so that each fills whole words
+	words   int // words of input channels per group
+	fours   int // sets of four output channels per group
+	// number of signed bytes that are added up to represent one weight, which may not fit in a
+	// single byte
+	planes       int
 	outputOffset int // added to each requantised result
 
-	// offsets in the weight buffer; biases and scales alternate in sets of four channels
+	// weights and biasesAndScales are offsets in the weight buffer. At the latter, the biases of
+	// four channels alternate with their four scales.
 	weights, biasesAndScales int
 	paddingWord              uint32 // the input's zero point in each of four bytes
 }
@@ -58,8 +61,9 @@ func (w *writer) multiply(v *value, s *plan.Step) {
 	w.pack(p, a[19], int(w.l.Weights(s.Args[26])[0]), rise)
 }
 
-// rows returns the stored value and word offset from which a product reads its input x. If x cannot
-// be stored in the layout that products need, it adds a copy that is.
+// rows returns the stored value and word offset from which a product reads its input x. Products
+// need the channels of each pixel to start on a word boundary. If x cannot be stored that way, rows
+// adds a copy of x that can.
 func (w *writer) rows(s *plan.Step, x *value, at, in, count int) (from *value, word int) {
 	if x.bytes && !x.input {
 		if x.inner == 0 && x.size%in == 0 {

@@ -45,11 +45,12 @@ func Write(l *plan.Listing, samples int) (k *Kernel, err error) {
 	return k, nil
 }
 
+// writer holds the state of compiling one listing to a kernel.
 type writer struct {
 	l                 *plan.Listing
 	samples           int
 	values            []*value // one for each buffer of the listing
-	copiesForProducts []*value // copies in the layout that products need
+	copiesForProducts []*value // copies of values in the layout that products need; see rows
 	input             int      // input elements per sample
 	data              []uint32 // contents of the weight buffer
 	placed            map[constant]int

@@ -17,14 +17,14 @@ type value struct {
 	node  *onnx.Node
 	steps []*plan.Step // steps that write it
 	form
-	ready bool // the value has been resolved, and no further step may write it
+	ready bool // resolve has translated the value, or it is an input
 
 	body        func() string // generates the body of the function for element i of sample n
 	sources     []*value      // values that it reads
-	byteFormula *formula      // nil unless it is a function of at most two bytes
+	byteFormula *formula      // the value as a function of at most two quantised bytes, or nil if it is not one
 	product     *product      // not nil if it is a product, which has its own pass
 	input       bool
-	from        int // for a copy, the index of its first element in the source
+	from        int // for an entry of writer.copiesForProducts, the index of its first element in the source
 
 	uses   int
 	reread bool // its elements are read more than once
@@ -39,10 +39,11 @@ type form struct {
 	low   int
 }
 
-// storage describes where a stored value is. Its samples follow each other in memory.
+// storage describes where a value is kept in GPU memory, if it is stored there. Its samples follow
+// each other.
 type storage struct {
 	stored      bool
-	inner       int // elements per padded row, for bytes and sums; 0 if there is no padding
+	inner       int // elements per row, if each row is padded as pitch describes; otherwise 0
 	words       int // words per sample
 	binding, at int
 	first, last int // the pass that writes it and the last pass that reads it

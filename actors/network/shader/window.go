@@ -105,7 +105,9 @@ func (w *writer) reduce(v *value, s *plan.Step) {
 		w.refuse(s.Node, "")
 	}
 	w.addSources(v, x)
-	x.reread = true // store x, or a single invocation would compute all its elements
+	// Force x to be stored. Otherwise the one invocation that reduces x would also compute all its
+	// elements.
+	x.reread = true
 	v.body = func() string {
 		begin := fmt.Sprintf("  let from = i / %d * %d + i %% %d;\n", step, n*step, step)
 		next := map[int]string{reduceMax: "most", reduceMin: "least"}[op]
