@@ -45,7 +45,8 @@ func OneLine(s string) string { return core.OneLine(s) }
 // ParsePolicy parses a policy in the JSON form that "shardy policy show --json" prints.
 func ParsePolicy(data []byte) (*eventv1.Policy, error) { return core.ParsePolicy(data) }
 
-// ReadNumbers makes the numeric flags of c and of its subcommands use the number syntax of the client commands.
+// ReadNumbers makes the numeric flags of c and of its subcommands parse numbers as the client
+// commands do: leading zeros do not mean octal, and ambiguous separators are rejected.
 func ReadNumbers(c *cobra.Command) { core.ReadNumbers(c) }
 
 // Usage marks err as a usage error, which makes the command exit with code 2.

@@ -18,7 +18,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// ImageOptions controls how images are converted to network input.
+// ImageOptions controls how images are converted to network input. The fields hold the values of
+// the flags --pixels, --colors, --fit, --mean and --std of "shardy infer".
 type ImageOptions struct {
 	Pixels, Colors, Fit string
 	Mean, Deviation     []float32
@@ -157,8 +158,8 @@ func (t *ImageTarget) configure(metadata map[string]string, f *ImageOptions) err
 	return nil
 }
 
-// Pixels returns the normalisation for the plan to apply to each channel: (low + pixel*span/255 -
-// mean) / deviation.
+// Pixels returns the normalisation that the network applies to each colour channel of its input. It
+// maps a pixel value from 0 to 255 to (low + pixel*span/255 - mean) / deviation.
 func (t *ImageTarget) Pixels() *plan.Pixels {
 	p := &plan.Pixels{Axis: len(t.port.Dims) - 3}
 	if t.channelsLast {

@@ -46,7 +46,7 @@ type ResultOptions struct {
 	FileName    string // the name of the output file
 	Top         int    // the number of best classes per sample; 0 writes all numbers, and a negative value selects the default
 	ClassesFile string // a file with one class name or letter per line; may be empty unless Text is set
-	Text        bool   // decode the outputs as lines of text (CTC)
+	Text        bool   // decode each output as a line of text; see DecodeLine
 }
 
 // NewResultWriter returns a writer for the results of a network with the given outputs.
@@ -119,7 +119,8 @@ func (r *ResultWriter) readClasses(file string) (err error) {
 	return nil
 }
 
-// Begin sets the samples and the outputs. It must be called before Write.
+// Begin sets the samples whose results will be written, and the network's outputs, which replace
+// those given to [NewResultWriter]. It must be called before Write.
 func (r *ResultWriter) Begin(s *Samples, ports []plan.Port) {
 	r.samples, r.ports = s, ports
 	if r.top < 0 {

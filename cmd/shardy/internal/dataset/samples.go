@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/network/plan"
 )
 
-// Samples is the input of a network. Samples are read only when they are sent, so that few are in
-// memory at a time.
+// Samples is the input of a network. The data is read on demand, chunk by chunk, so that little of
+// it is in memory at a time.
 type Samples struct {
 	Count       int
 	MaxPerChunk int      // 0 means as many as fit in a job

@@ -97,8 +97,9 @@ func (t *table) readerAt(at int64) *csv.Reader {
 	return r
 }
 
-// appendRow appends the fields to to as little-endian float32 values. bad is the first field that
-// is not a number.
+// appendRow parses the fields as numbers, appends them to the given slice as little-endian float32
+// values, and returns the extended slice. bad is the first non-empty field that is not a number. An
+// empty field is appended as 0.
 func (t *table) appendRow(to []byte, fields []string) (all []byte, bad string) {
 	for _, field := range fields {
 		text := strings.TrimSpace(field)

@@ -3,8 +3,9 @@ package dataset
 import "strings"
 
 // readLetters loads the alphabet of a text recognition network. Such a network outputs a vector of
-// class scores for each column of the image. Class 0 is the CTC blank, and some networks add a
-// class for the space after the letters in the file.
+// class scores for each column of the image. Class 0 is the blank of connectionist temporal
+// classification (CTC), which means "no letter". Some networks have one more class after the
+// letters in the file, for the space character.
 func (r *ResultWriter) readLetters(file string) error {
 	if file == "" {
 		return inputErrorf("--text requires --classes FILE, which lists the network's letters")

@@ -1,20 +1,22 @@
-// Package deployment ensures that a log, its data directories and its bucket are only used
-// together. All three store the deployment's identity. The directories and the bucket also store a
-// bookmark of a recent event, which detects an older copy of the right log.
+// Package deployment ensures that an event log, its data directories and its blob store (the
+// bucket) are only used together. All three store the deployment's identity, a random ID. The
+// directories and the bucket also store a bookmark, which is a reference to a recent event. A log
+// that has the right identity but lacks that event is an older copy.
 //
 // The log is the authority on the identity. The identity is written in the following order, so that
 // there is exactly one identity and one bucket even after a crash between any two steps, or when
 // many processes start at once:
 //
-//  1. A process generates a random id and writes a claim with that id to its bucket.
-//  2. It appends the id to the log, unless another process was first.
-//  3. A process whose bucket has the claim of the log's id writes the bucket's marker and removes
-//     the claim.
-//  4. It writes the record of its data directory.
+//  1. A process generates a random ID and writes a claim, a small file named after that ID, to its
+//     bucket.
+//  2. It appends the ID to the log, unless another process has already appended one.
+//  3. A process whose bucket has the claim for the log's ID writes that ID to the bucket's identity
+//     file and removes the claim.
+//  4. It writes the ID to deployment.json in its data directory.
 //
 // Readers check the stores in the opposite order. The bookmarks lag behind the log by up to a
-// second in a directory and ten seconds in the bucket, so after a crash the loss of only those last
-// events goes unnoticed.
+// second in a directory and ten seconds in the bucket. After a crash, a log that has lost only
+// events newer than the bookmarks is therefore accepted.
 package deployment
 
 import (
@@ -34,7 +36,8 @@ import (
 // Stores are the parts of a deployment that one process has opened.
 type Stores struct {
 	Log events.Log
-	// Guard is the guard of a remote log, from NewGuard. It is nil for an embedded log.
+	// Guard detects that a remote log was replaced while the process runs. It comes from NewGuard,
+	// and is nil for an embedded log.
 	Guard *kurrent.Guard
 	// Dir is the data directory, or empty.
 	Dir string
@@ -65,7 +68,8 @@ func (s Stores) observe(ctx context.Context) (o observation, err error) {
 		if o.claimed, err = s.hasClaim(ctx, o.log); err != nil {
 			return o, err
 		}
-		if o.bucket, err = s.bucketID(ctx); err != nil { // another process may just have replaced the claim with the marker
+		// Another process may just have written the bucket's identity and removed the claim.
+		if o.bucket, err = s.bucketID(ctx); err != nil {
 			return o, err
 		}
 	}
@@ -90,7 +94,8 @@ func (s Stores) lost(ctx context.Context, b events.Bookmark) (events.Bookmark, e
 	return b, nil
 }
 
-// check observes the stores and returns their mismatch, if any.
+// check reads the state of the stores and returns an ErrMismatch if they do not belong together. It
+// also pins the log's identity event in the guard of a remote log.
 func (s Stores) check(ctx context.Context) (observation, error) {
 	o, err := s.observe(ctx)
 	if err != nil {
@@ -102,15 +107,17 @@ func (s Stores) check(ctx context.Context) (observation, error) {
 	return o, o.mismatch()
 }
 
-// Verify returns an ErrMismatch unless the stores belong together. It writes nothing, and it reports whether the log has an
-// identity: stores of earlier releases have none, and little can be checked there.
+// Verify returns an ErrMismatch unless the stores belong together. It writes nothing. identified
+// reports whether the log has an identity. A log from an earlier release has none, and Verify then
+// cannot detect most mismatches.
 func (s Stores) Verify(ctx context.Context) (identified bool, err error) {
 	o, err := s.check(ctx)
 	return !o.log.isZero(), err
 }
 
-// Bind verifies the stores and writes the identity to those that have none. From then on the bucket counts as unavailable
-// while it lacks the identity.
+// Bind verifies the stores, writes the deployment's identity to those that have none, and returns a
+// Monitor for them. From then on, the bucket reports itself as unavailable whenever its identity
+// file is missing or different, as when its disk is unmounted.
 func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error) {
 	o, err := s.check(ctx)
 	if err == nil && s.Dir == "" {
@@ -138,8 +145,9 @@ func (s Stores) Bind(ctx context.Context, logger *slog.Logger) (*Monitor, error)
 	return &Monitor{stores: s, id: o.log, logger: logger}, nil
 }
 
-// bindInMemory handles a process without a data directory. Its log ends with it, so its bucket gets no identity and can be
-// used again. A marker without an identity still shows whether the bucket is mounted.
+// bindInMemory is Bind for a process without a data directory. Such a process loses its log when it
+// exits, so it writes no identity to the bucket, which another deployment may use later. It writes
+// a placeholder file instead, whose absence shows that the bucket is not mounted.
 func (s Stores) bindInMemory(ctx context.Context, logger *slog.Logger) (*Monitor, error) {
 	if s.Bucket != nil {
 		text := []byte("An orchestrator without a data directory has used this blob store.\n")
@@ -156,7 +164,9 @@ func newID() (id ID) {
 	return id
 }
 
-// propose claims the bucket for an id and appends the id to the log. It is no error if another process was first.
+// propose writes a claim for id to the bucket and appends id to the log as its identity. If another
+// process has already given the log an identity, propose removes the claim and does not treat the
+// conflict as an error.
 func (s Stores) propose(ctx context.Context, id ID) error {
 	if err := s.writeClaim(ctx, id); err != nil {
 		return err
@@ -165,10 +175,12 @@ func (s Stores) propose(ctx context.Context, id ID) error {
 	if errors.Is(err, events.ErrConflict) {
 		return s.deleteClaim(ctx, id)
 	}
-	return err // the append may have succeeded all the same, so the claim stays
+	return err // A failed append may still have been written, so the claim must stay.
 }
 
-// mark writes the log's identity and a bookmark to the stores that have no identity, or with overwrite to both.
+// mark writes the log's identity to the bucket if the bucket has none, and the identity with the
+// bookmark last to the data directory if the directory has none. If overwrite is set, it also
+// replaces the existing bookmarks of both with last.
 func (s Stores) mark(ctx context.Context, o observation, last events.Bookmark, overwrite bool) error {
 	r := record{ID: o.log, Last: last}
 	if s.Bucket != nil && overwrite {
@@ -212,7 +224,7 @@ func (s Stores) Adopt(ctx context.Context) (Adopted, error) {
 	if err != nil {
 		return Adopted{}, err
 	}
-	if o.log.isZero() { // a backup from before the log had an identity
+	if o.log.isZero() { // The log was restored from a backup that predates its identity.
 		if id.isZero() {
 			id = newID()
 		}

@@ -88,7 +88,7 @@ func TestStoresThatDoNotBelongTogetherAreRefused(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		change    func(s *Stores)
-		want      string // empty: accepted
+		want      string // part of the expected error; empty if the stores are accepted
 		adoptable bool
 	}{
 		"unchanged":       {func(*Stores) {}, "", true},
@@ -161,7 +161,8 @@ func TestBindResumesAfterACrash(t *testing.T) {
 	}
 }
 
-// TestProcessesThatStartAtOnceAgreeOnOneBucket gives half of the processes another bucket. Exactly one half may start.
+// TestProcessesThatStartAtOnceAgreeOnOneBucket starts several processes on one log, half of them
+// with one bucket and half with another. Only the processes of one of the buckets may start.
 func TestProcessesThatStartAtOnceAgreeOnOneBucket(t *testing.T) {
 	for range 10 {
 		log, buckets := newLog(t), [2]string{t.TempDir(), t.TempDir()}

@@ -10,7 +10,8 @@ import (
 	"strings"
 )
 
-// OpenWorkFile is the checkpoint of the open work in a data directory.
+// OpenWorkFile is the name of the file in a data directory in which package openwork saves the open
+// jobs and pipelines.
 const OpenWorkFile = "openwork"
 
 // LogDir returns the directory of the embedded log within a data directory.
@@ -24,7 +25,8 @@ func lacksLog(dataDir string) bool {
 	return errors.Is(err, fs.ErrNotExist)
 }
 
-// IsBackup reports whether a directory holds the files of a log itself, as `shardy log backup` writes them.
+// IsBackup reports whether dir is a backup as "shardy log backup" writes it: the log's files are
+// directly in dir, and not in a log subdirectory as in a data directory.
 func IsBackup(dir string) bool {
 	entries, _ := os.ReadDir(dir) // the error is reported when the directory is opened
 	return lacksLog(dir) && slices.ContainsFunc(entries, func(e fs.DirEntry) bool { return strings.HasPrefix(e.Name(), "MANIFEST-") })

@@ -16,7 +16,8 @@ import (
 
 var identityAddress = actors.Address{Room: actors.DeploymentType, ID: "identity"}
 
-// NewGuard returns the guard for a remote log. It watches the product's own streams, which are never deleted.
+// NewGuard returns a guard that detects when a remote log is replaced by an empty, different or
+// older one. The guard remembers only events of entity streams, because those are never deleted.
 func NewGuard() *kurrent.Guard {
 	var prefixes []string
 	for _, kind := range rooms.All() {
@@ -25,7 +26,7 @@ func NewGuard() *kurrent.Guard {
 	return kurrent.NewGuard(prefixes...)
 }
 
-// Identified reports whether a log has an identity.
+// Identified reports whether a log contains a deployment identity.
 func Identified(ctx context.Context, log events.Log) (bool, error) {
 	id, _, err := readIdentity(ctx, log)
 	return !id.isZero(), err
@@ -71,7 +72,8 @@ func appendIdentity(ctx context.Context, log events.Log, id ID) error {
 	return nil
 }
 
-// LastEvent returns the newest event of the product's own streams after a position, or the zero record.
+// LastEvent returns the newest event of any entity stream, ignoring streams that other programs
+// wrote. It returns the zero record if there is no such event after the given position.
 func LastEvent(ctx context.Context, log events.Log, after events.Position) (events.Record, error) {
 	back, ok := log.(events.Backward)
 	if !ok {

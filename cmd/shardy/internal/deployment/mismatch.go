@@ -22,10 +22,14 @@ type observation struct {
 	dirName       string
 	hasBucket     bool
 	selfContained bool
-	claimed       bool // the bucket has the claim of the log's identity
+	claimed       bool // the bucket has a claim file for the log's identity; see the package comment
 
-	lostByDir, lostByBucket events.Bookmark // events that the store has bookmarked but the log lacks
-	otherCheckpoint         bool            // a directory without an identity has a checkpoint that is not of this log
+	// lostByDir and lostByBucket hold that store's bookmark if the log lacks its event, and are
+	// otherwise zero.
+	lostByDir, lostByBucket events.Bookmark
+	// otherCheckpoint is set if the directory has no identity and its OpenWorkFile refers to an event
+	// that the log lacks.
+	otherCheckpoint bool
 }
 
 const (
@@ -33,7 +37,7 @@ const (
 	afterRestore = "If you restored the log from a backup on purpose, run `shardy log adopt`"
 )
 
-// mismatch decides whether the stores may be used together.
+// mismatch returns an error that wraps ErrMismatch if the stores must not be used together.
 func (o observation) mismatch() error {
 	if err := o.foreign(); err != nil {
 		return err
@@ -77,16 +81,19 @@ func (o observation) shorter() bool {
 	return o.otherCheckpoint || cmp.Or(o.lostByDir, o.lostByBucket) != events.Bookmark{}
 }
 
-// unclaimedBucket reports whether the log got its identity together with some other bucket than this unmarked one.
+// unclaimedBucket reports whether the log has an identity but the bucket has neither an identity
+// nor a claim for it. The log then received its identity together with a different bucket.
 func (o observation) unclaimedBucket() bool {
 	return o.hasBucket && o.bucket.isZero() && !o.log.isZero() && !o.claimed
 }
 
-// unpackedBackup reports whether a log has been placed in a new, self-contained directory. Such a
-// directory shares nothing with the deployment that the log came from.
+// unpackedBackup reports whether the log appears to be a backup that was copied into a new data
+// directory: the directory has no identity, and the log and the bucket are both inside it. Such a
+// directory shares no store with the deployment that the log came from, so its bucket may be empty.
 func (o observation) unpackedBackup() bool { return o.selfContained && o.dir.isZero() }
 
-// adoptable returns the identity under which an operator may join the stores. It is zero if none of them has one.
+// adoptable returns the identity that Adopt gives to all stores, or zero if none of them has one.
+// It returns an error if the log is empty or two stores have different identities.
 func (o observation) adoptable(emptyLog bool) (ID, error) {
 	if emptyLog {
 		return ID{}, fmt.Errorf("%w: the log is empty. Restore it first; a new log needs a new data directory and blob store", ErrMismatch)

@@ -13,24 +13,26 @@ import (
 )
 
 const (
-	dirInterval    = time.Second      // between two bookmarks in the data directory
-	bucketInterval = 10 * time.Second // between two checks of the bucket, and two bookmarks in it
-	checkTimeout   = 2 * time.Second  // a bucket that takes longer counts as unavailable
+	dirInterval    = time.Second      // how often the bookmark in the data directory is updated
+	bucketInterval = 10 * time.Second // how often the bucket is checked and its bookmark updated
+	checkTimeout   = 2 * time.Second  // a bucket that takes longer to respond counts as unavailable
 )
 
-// Monitor watches the stores of a running process and keeps their bookmarks current.
+// Monitor checks that the stores of a running process remain usable. It also records a bookmark of
+// the log's newest event in the data directory and the bucket, so that the next start can detect a
+// log that has lost events.
 type Monitor struct {
 	stores Stores
 	id     ID // zero for a log in memory
 	logger *slog.Logger
 
-	checks     singleflight.Group // one check of the bucket at a time, also when it hangs
-	bucketDown bool               // owned by the running check
+	checks     singleflight.Group // allows only one check of the bucket at a time, even if that check hangs
+	bucketDown bool               // whether the last check failed; accessed only by the running check
 
 	// The remaining fields are owned by the goroutine that calls Run.
 	head            events.Position // head of an embedded log when newest was last updated
 	newest          events.Bookmark
-	inDir, inBucket events.Bookmark // as last written
+	inDir, inBucket events.Bookmark // the bookmarks that were last written to each store
 	dirFailed       bool
 }
 
@@ -62,12 +64,13 @@ func (m *Monitor) checkBucket() error {
 	select {
 	case r := <-result:
 		return r.Err
-	case <-time.After(checkTimeout): // a call to a file system ignores its context
+	case <-time.After(checkTimeout): // A file system call ignores its context, so the check may outlast it.
 		return fmt.Errorf("%w: no answer within %s", blobs.ErrUnavailable, checkTimeout)
 	}
 }
 
-// Run writes the bookmarks until ctx ends, and then once more. The stores must stay open until it returns.
+// Run periodically writes a bookmark of the log's newest event to the data directory and the
+// bucket, and does so one last time when ctx ends. The stores must stay open until it returns.
 func (m *Monitor) Run(ctx context.Context) {
 	if m.id.isZero() {
 		return
@@ -92,7 +95,9 @@ func (m *Monitor) Run(ctx context.Context) {
 	}
 }
 
-// save writes the bookmarks that have changed. A failure leaves an older bookmark, which is still true, until the next call.
+// save writes a bookmark of the log's newest event to the data directory and, if withBucket is set,
+// to the bucket, unless they already have it. A failed write is retried by a later call. Until then
+// the store keeps an older bookmark, which is harmless because the log also contains that event.
 func (m *Monitor) save(ctx context.Context, withBucket bool) {
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -108,7 +113,8 @@ func (m *Monitor) save(ctx context.Context, withBucket bool) {
 		m.dirFailed = err != nil
 	}
 	if withBucket && m.stores.Bucket != nil && m.checkBucket() == nil && m.inBucket != r.Last {
-		if m.stores.writeBucketRecord(ctx, r) == nil { // the next check reports a failure
+		// An error is not logged here, because checkBucket reports an unavailable bucket.
+		if m.stores.writeBucketRecord(ctx, r) == nil {
 			m.inBucket = r.Last
 		}
 	}

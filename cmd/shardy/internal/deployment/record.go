@@ -34,7 +34,9 @@ func parseID(text string) (ID, error) {
 
 const (
 	dirRecordFile = "deployment.json"
-	// The bucket's identity is written once and its record often, so that no routine write can mark the wrong bucket.
+	// These are the names of the bucket's markers, the small files that it holds besides blobs. The
+	// identity is written once, and the often rewritten bookmark is in a separate marker, so that a
+	// routine write can never give the identity to the wrong bucket.
 	bucketIDMarker     = "deployment-id"
 	bucketRecordMarker = "deployment-last-event.json"
 	inMemoryMarker     = "deployment-none"
@@ -100,7 +102,8 @@ func writeDir(dir string, r record) error {
 	return durable.Replace(filepath.Join(dir, dirRecordFile), r.encode())
 }
 
-// readMarker parses a marker of the bucket. It returns the zero value if there is none.
+// readMarker reads and parses a marker, a small named file in the bucket. It returns the zero value
+// if the marker does not exist or bucket is nil.
 func readMarker[T any](ctx context.Context, bucket *blobs.Store, name string, parse func([]byte) (T, error)) (none T, _ error) {
 	if bucket == nil {
 		return none, nil

@@ -51,6 +51,7 @@ func Sequence(n int) []float32 {
 	return v
 }
 
+// These aliases shorten the literals that describe a test network.
 type (
 	Ports      = []onnxtest.Port
 	Nodes      = []onnxtest.Node
@@ -93,7 +94,7 @@ func DeepNetwork() onnxtest.Graph {
 }
 
 const (
-	Uint8s = 2 // ONNX tensor element types
+	Uint8s = 2 // ONNX's codes for the element types uint8, int8 and int32
 	Int8s  = 3
 	Int32s = 6
 )

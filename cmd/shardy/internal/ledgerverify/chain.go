@@ -24,7 +24,7 @@ import (
 type ChainReport struct {
 	ChainID string `json:"chain_id"`
 	Genesis string `json:"genesis"`
-	// whether the user supplied the genesis, as opposed to the orchestrator
+	// Trusted reports whether the genesis came from the user rather than from the orchestrator.
 	Trusted      bool      `json:"genesis_trusted"`
 	From         uint64    `json:"from"`
 	Height       uint64    `json:"height"` // height of the last valid block

@@ -134,7 +134,7 @@ func (p Peer) fetchSide(ctx context.Context, height uint64) (s forkSide, h *ledg
 		return s, h, nil
 	}
 	if height == 0 {
-		return s, h, nil // the caller has already compared the genesis
+		return s, h, nil // Block 0 is the genesis, which has no certificate and which the caller has already compared.
 	}
 	client := p.Genesis.LightClient()
 	if _, err := followValidators(ctx, p.Source, client, h.ValidatorsVersion); err != nil {

@@ -35,8 +35,8 @@ func ParseGenesis(encoded []byte) (*Genesis, error) {
 	return &Genesis{Encoded: encoded, Document: g, State: state, Header: header, Hash: seal.HeaderHash(header)}, nil
 }
 
-// FetchGenesis returns the genesis that the orchestrator reports. Nothing proves that it is the
-// right one.
+// FetchGenesis returns the genesis that the orchestrator reports. The result is unauthenticated, so
+// it can be trusted only if its hash is known from another source.
 func FetchGenesis(ctx context.Context, c Source) (*Genesis, error) {
 	res, err := c.GetGenesis(ctx, &operatorv1.GetGenesisRequest{})
 	if err != nil {

@@ -10,8 +10,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// A ReceiptRow describes one receipt. A receipt that covers several recorded results has one row
-// per result.
+// A ReceiptRow describes a receipt that an orchestrator signed for a worker when it recorded a
+// result, refused a result, or rejected the worker. A receipt that covers several recorded results
+// has one row per result.
 type ReceiptRow struct {
 	Kind         string         `json:"kind"` // recorded, refused or rejected
 	Orchestrator string         `json:"orchestrator"`

@@ -18,7 +18,9 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// Values of [ReceiptResult.Verdict]. The remaining values are in verdicts.
+// These are values of [ReceiptResult.Verdict]. The remaining ones are in the verdicts map below.
+// VerdictCheated means that the job was settled with the worker's result, but without paying the
+// worker.
 const (
 	VerdictCheated = "cheated"
 	verdictSlashed = "slashed"
@@ -59,8 +61,9 @@ type receiptChecker struct {
 	claims  []*ledgerv1.Claim         // one per row with VerdictCheated
 }
 
-// CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in the row's Check field.
-// It returns a claim for each result that was left out of its job's settlement.
+// CheckReceipts compares every recorded result in rows with the ledger and stores the outcome in
+// the row's Check field. For each result whose job was settled with that result but without paying
+// the worker, it returns a claim: a proof of the omission that anyone with the genesis can verify.
 func CheckReceipts(ctx context.Context, api Source, genesis *Genesis, rows []*ReceiptRow) ([]*ledgerv1.Claim, error) {
 	x := &receiptChecker{api: api, genesis: genesis, blocks: map[uint64]*verifiedBlock{}}
 	if err := x.checkRows(ctx, rows); err != nil {
@@ -104,7 +107,9 @@ func (x *receiptChecker) findSettlement(ctx context.Context, r *ReceiptRow) (hei
 	}
 	r.Check = &ReceiptResult{Verdict: verdictOpen, AsOf: h.Header.Height}
 	settled, _ := h.Value.(*ledgerv1.Settled)
-	if settled == nil { // the state drops entries of old settlements
+	// The state drops a settlement after EvidenceBlocks blocks, so its absence proves that the job
+	// is open only on a younger chain.
+	if settled == nil {
 		r.Check.Proven = h.Header.Height <= x.genesis.State.Params().EvidenceBlocks
 		return 0, nil
 	}
@@ -298,7 +303,7 @@ func (x *receiptChecker) findSlash(ctx context.Context, r *ReceiptRow, settled u
 		if err != nil || b == nil {
 			return true, err
 		}
-		txs := b.Block.GetBlock().GetTransactions() // v is untrusted; use the signed block
+		txs := b.Block.GetBlock().GetTransactions() // v is untrusted, so read the transaction from the verified block
 		if int(v.Index) >= len(txs) || b.Results[v.Index].GetCode() != ledgerv1.ReceiptCode_RECEIPT_CODE_OK {
 			return v.Height > settled, nil
 		}

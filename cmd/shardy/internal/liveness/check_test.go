@@ -123,7 +123,8 @@ func (s *simulation) awaitIdle(limit time.Duration) {
 	s.t.Errorf("not idle after %v:\n%s", limit, strings.Join(problems, "\n"))
 }
 
-// manyAttempts is more than the faults of one run can cost a slot, unless it is dispatched to an absent worker in a loop.
+// manyAttempts is more attempts than the faults of one run can cause for a slot. A slot that
+// reaches it was dispatched to an absent worker in a loop.
 const manyAttempts = 20
 
 // checkHistory replays the log. It also checks that every verdict is right, that no slot was dispatched in a loop, and that

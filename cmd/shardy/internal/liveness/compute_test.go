@@ -38,7 +38,7 @@ func reversed(b []byte) []byte {
 func compute(ctx context.Context, in []byte) (agent.Result, error) {
 	var runs time.Duration
 	var traps bool
-	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // challenges have neither
+	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // The input of a benchmark challenge has neither value.
 	select {
 	case <-time.After(runs):
 	case <-ctx.Done():
@@ -71,7 +71,7 @@ func (r *runner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 	}
 	result, err := compute(ctx, t.Input)
 	if len(result.Output) > 0 && r.lies.Swap(false) {
-		result.Output = binary.BigEndian.AppendUint64(nil, t.Token) // no two lies agree
+		result.Output = binary.BigEndian.AppendUint64(nil, t.Token) // The token makes every wrong result different.
 	}
 	return result, err
 }

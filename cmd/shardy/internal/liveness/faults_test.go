@@ -7,7 +7,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/hosttest"
 )
 
-// A fault begins when it is called, and has ended when it returns.
+// A fault injects one failure into the simulation. It returns when the failure is over.
 type fault func(*simulation, *rand.Rand)
 
 // faults lists the faults that can happen in the simulation's topology.
@@ -22,7 +22,8 @@ func (s *simulation) faults() []fault {
 	return all
 }
 
-// duration is the length of a fault: from a few milliseconds to longer than every timeout.
+// duration returns a random length for a fault, from a few milliseconds to longer than every
+// timeout.
 func duration(random *rand.Rand) time.Duration {
 	if random.IntN(25) == 0 {
 		return between(random, 30*time.Second, time.Minute)
@@ -30,7 +31,8 @@ func duration(random *rand.Rand) time.Duration {
 	return between(random, 0, pick(random, []time.Duration{50 * time.Millisecond, 2 * time.Second, 6 * time.Second, 20 * time.Second}))
 }
 
-// disturb imposes one of the conditions on the valves for a random time.
+// disturb puts the simulated connections that the valves control into one of the given conditions
+// for a random time.
 func (s *simulation) disturb(random *rand.Rand, name string, valves []*valve, conditions ...hosttest.Condition) {
 	c, d := pick(random, conditions), duration(random)
 	s.note("%s: %s for %v", name, [...]string{hosttest.Lossy: "lossy", hosttest.Stalled: "stalled", hosttest.Down: "down"}[c], d)

@@ -140,8 +140,8 @@ func newSimulation(t *testing.T, shape topology, random *rand.Rand) *simulation 
 	return s
 }
 
-// disturbAndLoad starts workloads and faults at random times, and returns when all of them have ended. Half of the faults
-// begin right after a workload, when most is in flight.
+// disturbAndLoad starts workloads and faults at random times, and returns when all of them have
+// ended. Half of the faults begin right after a workload, when the most work is in flight.
 func (s *simulation) disturbAndLoad(random *rand.Rand) {
 	var running sync.WaitGroup
 	schedule := func(at time.Duration, action func(*simulation, *rand.Rand)) {
@@ -167,7 +167,7 @@ func (s *simulation) disturbAndLoad(random *rand.Rand) {
 	running.Wait()
 }
 
-// shutDown stops everything. The bubble then fails the test if a goroutine is left.
+// shutDown stops everything. The synctest bubble then fails the test if a goroutine is left.
 func (s *simulation) shutDown() {
 	if *onlySeed > 0 {
 		s.printLog()

@@ -26,7 +26,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// mailbox is smaller than in the product, so that mailboxes are often full.
+// mailbox is the capacity of an entity's mailbox. It is smaller than in production, so that
+// mailboxes are often full.
 const mailbox = 8
 
 // node is a machine on which an orchestrator runs, one process after another.
@@ -53,13 +54,13 @@ type process struct {
 	client   *logClient
 	log      events.Log
 	listener *listener
-	serving  atomic.Bool // the fields below are set
+	serving  atomic.Bool // true once the fields below are set
 	runner   *projections.Runner
 	open     *openwork.Work
 	host     *host.Host
 	gateway  *gateway.Gateway
 	member   *membership.Membership // nil without a cluster
-	list     cluster.State          // as the membership reported it last
+	list     cluster.State          // the membership list as member last reported it
 }
 
 // start begins a new process on the node. The previous one has ended.

@@ -37,7 +37,8 @@ func (l *listener) Addr() net.Addr { return loopback }
 
 var loopback = &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: 1}
 
-// dial connects to the listener. Data passes all valves, and the connection breaks when reset ends.
+// dial connects to the listener. The connection stalls or fails according to the valves, and breaks
+// when the context reset ends.
 func (l *listener) dial(ctx, reset context.Context, valves ...*valve) (net.Conn, error) {
 	for _, v := range valves {
 		if err := v.pass(ctx); err != nil {

@@ -20,10 +20,10 @@ import (
 
 const (
 	logLatency = 500 * time.Microsecond // in each direction
-	logTimeout = 10 * time.Second       // after which a client gives up a stalled call
+	logTimeout = 10 * time.Second       // time after which a client abandons a stalled call
 )
 
-// logClient is the access of one run of a process to the log.
+// logClient is the simulated connection of one process to the log.
 type logClient struct {
 	*memlog.Log
 	path    *valve
@@ -31,7 +31,7 @@ type logClient struct {
 	running context.Context // ends when the process is killed
 }
 
-// cross takes a request or its answer across the connection.
+// cross simulates the transit of one request or response over the connection to the log.
 func (c *logClient) cross(ctx context.Context) error {
 	time.Sleep(logLatency)
 	if c.running.Err() != nil {
@@ -49,8 +49,8 @@ func (c *logClient) cross(ctx context.Context) error {
 	return nil
 }
 
-// AppendAll may fail before or after the events are written. A request that the caller gave up during a stall is still
-// written when the stall ends.
+// AppendAll may fail before or after the events are written. A request that the caller abandoned
+// during a stall is still written when the stall ends.
 func (c *logClient) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
 	c.calls.Add(1)
 	if err := c.cross(ctx); err != nil {

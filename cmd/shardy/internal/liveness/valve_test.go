@@ -10,7 +10,8 @@ import (
 
 var errDown = errors.New("the connection is down")
 
-// valve is the condition of one simulated connection. Faults may overlap, and the worst of them applies.
+// valve holds the condition of one simulated connection, such as stalled or down. Faults may
+// overlap, and the worst of them applies.
 type valve struct {
 	mu      sync.Mutex
 	active  [hosttest.Down + 1]int // faults by condition; guarded by mu

@@ -2,11 +2,13 @@ package member
 
 import "slices"
 
-// transfers returns how many workers the member at index self sends to each member in one round, given the number of workers
-// at each. All members compute the same plan from the same loads, so together they do not overload a receiver.
+// transfers returns how many workers the member at index self sends to each member in one round of
+// rebalancing, given the number of workers at each. All members compute the same plan from the same
+// loads, so together they do not overload a receiver.
 //
-// A difference of one worker, or of a tenth of the larger load, is left alone. A worker gets no new tasks while it moves, so
-// a member sends at most a twentieth of its workers in a round, or four if that is more.
+// Two loads count as balanced if they differ by at most one worker or a tenth of the larger load. A
+// worker gets no new tasks while it moves, so a member sends at most a twentieth of its workers in
+// a round, or four if that is more.
 func transfers(loads []int, self int) []int {
 	loads = slices.Clone(loads)
 	sent, budget := make([]int, len(loads)), make([]int, len(loads))

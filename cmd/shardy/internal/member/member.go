@@ -15,14 +15,15 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/membership"
 )
 
-// Change is a change of the membership list, as one process sees it.
+// Change is a change of the cluster's membership list, as the process Me observed it.
 type Change struct {
 	Before, Now cluster.State
 	Me          cluster.Run
-	Peers       map[string]membership.Peer // by node
+	Peers       map[string]membership.Peer // heartbeat status of the other processes, by node name
 }
 
-// View returns the placement of the given number of shards after the change.
+// View returns the owner of each of the given number of shards after the change, together with the
+// previous owner of each shard that moved, if that process can still hand it over.
 func (c Change) View(shards int) host.View {
 	v := host.View{Owners: make([]string, shards), Before: make([]string, shards)}
 	for _, m := range c.Now.Members {
@@ -40,7 +41,8 @@ func (c Change) View(shards int) host.View {
 	return v
 }
 
-// Left reports whether another process is no longer a member but still answers, and so can hand over its shards.
+// Left reports whether m is another process that is no longer a member but still sends heartbeats,
+// and so can still hand over its shards.
 func (c Change) Left(m cluster.Member) bool {
 	peer := c.Peers[m.Node]
 	return !c.Now.Has(m.Run) && m.Run != c.Me && peer.Heard && peer.Address == m.Seat.GetPeerId()

@@ -16,7 +16,9 @@ const (
 	balanceTick = 6 * time.Second
 )
 
-// Steer decides which member the workers of this process should be connected to, until ctx ends.
+// Steer redirects this process's workers to other members until ctx ends. It sends all of them away
+// while the process is isolated from its cluster, and otherwise moves some periodically to even out
+// the number of workers per member.
 func Steer(ctx context.Context, m *membership.Membership, gw *gateway.Gateway, logger *slog.Logger) {
 	isolation, balance := time.NewTicker(isolationTick), time.NewTicker(balanceTick)
 	defer isolation.Stop()
@@ -43,8 +45,9 @@ func Steer(ctx context.Context, m *membership.Membership, gw *gateway.Gateway, l
 	}
 }
 
-// rebalance carries out this process's part of the plan. It does nothing while any member is
-// suspected, unresponsive or cut off from the log.
+// rebalance redirects the workers that [transfers] assigns from this process to other members. It
+// does nothing while any member is suspected to have failed, is unresponsive, or is cut off from
+// the log.
 func rebalance(m *membership.Membership, gw *gateway.Gateway, logger *slog.Logger) {
 	list, me := m.List()
 	if !list.Has(me) || m.LogUnavailable() > 0 {

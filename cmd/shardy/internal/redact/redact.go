@@ -46,8 +46,9 @@ func URL(value string) string {
 	return u.String()
 }
 
-// Passwords hides the passwords of a value that is one URL or a list of them, however malformed. A password reaches from
-// the first colon after a scheme to the last "@" before the next scheme, so it may hold unescaped reserved characters.
+// Passwords hides the passwords of a value that is one URL or a list of them, however malformed. A
+// password is taken to extend from the first colon after a scheme to the last "@" before the next
+// scheme, so it may contain unescaped reserved characters.
 func Passwords(value string) string {
 	parts := strings.Split(value, "://")
 	for i, part := range parts {

@@ -23,9 +23,10 @@ const (
 	disconnectTimeout = 15 * time.Second // how long a check waits for a disconnected worker
 )
 
-// checkJobs runs the referee's computations on workers: on the operator's trusted workers or,
-// during a trace, on one particular worker. A check is a job with one replica that no other worker
-// may run, so it survives lost connections like any other job.
+// checkJobs runs the referee's computations on workers: on the operator's trusted workers or, for
+// [Referee.trace], on one of the workers in a dispute. Each computation, called a check, is
+// submitted as a job with one replica that only those workers may run, so it survives lost
+// connections like any other job.
 type checkJobs struct {
 	host      Host // set by Referee.Attach
 	trusted   [][]byte
@@ -33,8 +34,8 @@ type checkJobs struct {
 	policy    func() *eventv1.Policy
 	logger    *slog.Logger
 
-	// Number of waiters. It lets observe, which sees every verdict, skip the lock in the common
-	// case of none.
+	// numWaiting is the number of goroutines that wait for a job. It lets observe, which is called
+	// for every job's events, skip the lock in the common case that there are none.
 	numWaiting atomic.Int32
 	mu         sync.Mutex
 	waiting    map[string][]chan struct{} // by job ID; guarded by mu
@@ -47,7 +48,8 @@ func newCheckJobs(cfg Config) *checkJobs {
 	}
 }
 
-// observe wakes the goroutines that wait for a job when the facts end that job.
+// observe is called with the new events of every entity. If they end a job, it wakes the goroutines
+// that wait for that job.
 func (j *checkJobs) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.JobType || j.numWaiting.Load() == 0 {
 		return

@@ -56,7 +56,7 @@ type Referee struct {
 	blobs     host.Blobs
 	budget    *cpuBudget
 	sandboxMu sync.Mutex // held while the sandbox runs
-	public    moduleSet  // modules that workers are currently asked to run for a trace
+	public    moduleSet  // modules that Referee.trace has generated and is asking workers to run; see IsPublic
 
 	divisible *lru.Cache[[32]byte, bool] // results of HasSpots, by module
 }
@@ -92,14 +92,14 @@ func (r *Referee) Concurrency() int {
 // because the referee has generated it and is waiting for a worker to run it.
 func (r *Referee) IsPublic(module [32]byte) bool { return r.public.has(module) }
 
-// budgetTimeout is how long a job waits for CPU time when the budget is exhausted. On a busy
-// machine every run consumes more of the budget, which is charged in elapsed time.
+// budgetTimeout is how long a dispute waits for the sandbox's CPU budget to refill. The budget is
+// charged in elapsed time, so on a busy machine every run consumes more of it and waits are longer.
 const budgetTimeout = time.Minute
 
 // Run computes a whole chunk, on a trusted worker if one is connected and in the local sandbox
 // otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
-// is not a result. If check is set, the run does not wait for CPU time and leaves a quarter of the
-// budget for disputes.
+// is not a result. check is set if the run only verifies an accepted result and does not decide a
+// dispute. Such a run does not wait for CPU time, and leaves a quarter of the budget for disputes.
 func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling

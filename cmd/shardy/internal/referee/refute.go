@@ -15,8 +15,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// minRefuteFuel is the fuel that the sandbox consumes in about one second. For a cheaper chunk a
-// full run is better than a partial one, because it also establishes the correct result.
+// minRefuteFuel is the cost below which Refute declines a kernel. The sandbox consumes this much
+// fuel in about one second. For a cheaper chunk a full run is better than a partial one, because it
+// also establishes the correct result.
 const minRefuteFuel = 1_000_000_000
 
 // Refute identifies wrong results of a kernel by computing individual workgroups. It returns nil if
@@ -70,7 +71,8 @@ func (b partRunner) Run(ctx context.Context, module []byte, fuel uint64) ([]byte
 	return b.run(ctx, module, fuel, nil)
 }
 
-// run runs a module on the job's input with more appended to it.
+// run runs a module in the sandbox. The module's input is the job's input followed by the bytes in
+// more.
 func (b partRunner) run(ctx context.Context, module []byte, fuel uint64, more []byte) ([]byte, error) {
 	input, err := b.r.blobs.Get(ctx, [32]byte(b.spec.Input.Sha256))
 	if err != nil {

@@ -14,8 +14,8 @@ import (
 // divisibleCacheSize is the maximum number of modules for which the result of HasSpots is cached.
 const divisibleCacheSize = 1024
 
-// HasSpots reports whether a job's module is a kernel whose workgroups can be computed
-// individually.
+// HasSpots reports whether [Referee.Spot] can check a job, that is, whether its module is a GPU
+// kernel whose workgroups can be computed individually.
 func (r *Referee) HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return false

@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	traceTimeout  = 5 * time.Minute // per dispute; afterwards the whole chunk must be run
+	traceTimeout  = 5 * time.Minute // limit for one call of trace; after it, the whole chunk must be run
 	answerTimeout = time.Minute     // per request to a worker
 )
 

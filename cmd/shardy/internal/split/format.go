@@ -18,10 +18,12 @@ import (
 // magicBytes is the length of the longest signature of a compressed stream.
 const magicBytes = 10
 
-// bzip2Magic includes the marker of the first block or of the end, because text may begin with "BZh9" too.
+// bzip2Magic matches the start of a bzip2 stream. It includes the marker of the first block or of
+// the stream's end, because plain text may begin with "BZh9" too.
 var bzip2Magic = regexp.MustCompile(`^BZh[1-9](1AY&SY|\x17rE8P)`)
 
-// compression names the format of a stream that [Decompress] can read, or returns "".
+// compression returns the name of the compression format of a stream that begins with head, or ""
+// if it is not one that [Decompress] can read.
 func compression(head []byte) string {
 	switch {
 	case bytes.HasPrefix(head, []byte("\x1f\x8b")):
@@ -63,6 +65,7 @@ func Decompress(r io.Reader) (content io.Reader, format string, err error) {
 	return decompressor{content, format}, format, nil
 }
 
+// decompressor wraps a decompressing reader and converts its errors with damaged.
 type decompressor struct {
 	io.Reader
 	format string
@@ -130,8 +133,9 @@ var binaryFormats = []binaryFormat{
 	{"an executable (ELF)", 0, "\x7fELF", useFiles},
 }
 
-// matches reports whether a file begins as the format does. A signature of letters and digits could also be the first word of a
-// text, so it counts only if a control character is near.
+// matches reports whether head, the beginning of a file, has the format's signature. A signature of
+// only letters and digits could also be the first word of a text, so it counts only if the first
+// 512 bytes contain a control character.
 func (f binaryFormat) matches(head []byte) bool {
 	if !bytes.HasPrefix(head[min(f.at, len(head)):], []byte(f.magic)) {
 		return false
@@ -140,7 +144,8 @@ func (f binaryFormat) matches(head []byte) bool {
 	return !isWord || slices.ContainsFunc(head[:min(len(head), 512)], func(c byte) bool { return c < '\t' || c > '\r' && c < '\x1a' })
 }
 
-// refuseBinary names the format of an input that begins with a known signature, and refuses any other one with a NUL byte.
+// refuseBinary returns an error if head, the beginning of the input, has the signature of a known
+// binary format or contains a NUL byte. The error names the format if it is known.
 func refuseBinary(head []byte) error {
 	if format := compression(head); format != "" {
 		return refuse("the input is still compressed with %s after it was decompressed once: pipe it through %[1]s -dc", format)

@@ -10,7 +10,8 @@ import (
 	"unicode"
 )
 
-// usualDelimiters are tried when none is named.
+// usualDelimiters are the CSV delimiters that are tried if neither the options nor a "sep=" line
+// specify one.
 const usualDelimiters = ",;\t|"
 
 // sampleRows is the number of records from which the delimiter and the header are inferred.
@@ -19,7 +20,8 @@ const sampleRows = 200
 // sepLine matches the "sep=" line with which a file declares its delimiter to Excel.
 var sepLine = regexp.MustCompile(`^(?i)"?sep=([^"\r\n\x{80}-\x{10ffff}])"?[,;\t ]*[\r\n]*$`)
 
-// readHeader skips what precedes the header, chooses the dialect, and reads the header.
+// readHeader skips the lines above the CSV header, infers the delimiters and stores them in
+// s.dialect, and reads the header into s.header.
 func (s *Scanner) readHeader() error {
 	delimiters := usualDelimiters
 	named, err := s.skipToHeader()
@@ -106,18 +108,20 @@ type table struct {
 	rows      []row
 }
 
+// A row holds the statistics of one sampled record, from which the header is inferred.
 type row struct {
 	line       int
 	text       []byte
 	afterBlank bool
 	fields     int
-	used       int // the fields up to the last one that is not empty
-	filled     int // the fields that are not empty
+	used       int // number of fields up to and including the last non-empty one
+	filled     int // number of non-empty fields
 	numbers    int
 	firstEmpty bool
 }
 
-// sample reads the records in the buffer, up to the first one that is incomplete or malformed.
+// sample parses up to sampleRows records from the buffer with the given delimiter, without
+// consuming them. It stops at the first record that is incomplete or malformed.
 func (s *Scanner) sample(delimiter byte) table {
 	t, d := table{delimiter: delimiter}, s.dialect
 	d.delimiters[delimiter] = true
@@ -177,7 +181,9 @@ func (t table) width() (fields, rows int) {
 	return fields, rows
 }
 
-// fitHeader returns the tables whose delimiter divides the first row, and in which most rows have as many fields as it has.
+// fitHeader selects the delimiters that best fit the header. Among the tables whose first row has
+// more than one field, it returns those with the largest number of rows that have as many fields as
+// the first.
 func fitHeader(tables []table) (best []table) {
 	most := 0
 	for _, t := range tables {
@@ -193,7 +199,9 @@ func fitHeader(tables []table) (best []table) {
 	return best
 }
 
-// checkHeader refuses a table whose first row may be a title, a comment or metadata.
+// checkHeader returns an error if the first row looks like a title, a comment or metadata rather
+// than a header. tables has the input parsed with each candidate delimiter, and fitting is the
+// result of fitHeader.
 func checkHeader(tables, fitting []table) error {
 	t := slices.MaxFunc(slices.Concat(fitting, tables), func(a, b table) int {
 		aFields, aRows := a.width()
@@ -202,7 +210,7 @@ func checkHeader(tables, fitting []table) error {
 	})
 	for _, f := range fitting {
 		if fields := f.rows[0].fields; len(f.rows) == 1 || f.rows[1].fields == fields && 2*f.rowsWith(fields) > len(f.rows) {
-			t = f // another delimiter may be more regular, but then it is part of the data
+			t = f // Prefer a delimiter that fits the header. Any other that occurs more regularly is part of the data.
 		}
 	}
 	other, why := t.otherHeader()
@@ -214,7 +222,8 @@ func checkHeader(tables, fitting []table) error {
 		"which leaves out the lines above it; otherwise add --header-line %[1]d", first.line, first.text, why, other.line, other.text)
 }
 
-// otherHeader returns a row that is more likely to be the header than the first one, and the reason; or an empty reason.
+// otherHeader returns a row that is more likely to be the header than the first one, and the
+// reason. The reason is empty if there is no such row.
 func (t table) otherHeader() (other row, why string) {
 	if len(t.rows) < 2 {
 		return row{}, ""
@@ -243,7 +252,8 @@ func (t table) otherHeader() (other row, why string) {
 	return row{}, ""
 }
 
-// fullest returns the first of the rows with the most non-empty fields.
+// fullest returns the first of the rows with the most non-empty fields. An empty first field counts
+// as non-empty, because a header may leave the column of row names unnamed.
 func fullest(rows []row) row {
 	filled := func(r row) int {
 		if r.firstEmpty {

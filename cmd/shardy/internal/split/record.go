@@ -7,7 +7,7 @@ import (
 
 // A dialect defines where records end. The zero value reads lines that end with LF.
 type dialect struct {
-	cr         bool      // a CR that no LF follows ends a line too
+	cr         bool      // a CR that is not followed by LF also ends a line
 	quotes     bool      // a field may be quoted, and may then contain line ends
 	delimiters [256]bool // the bytes after which a field starts
 }
@@ -18,7 +18,8 @@ type record struct {
 	lines int
 }
 
-// Results of scanning a record. The last two continue the sentence "the record on line 7".
+// These errors are returned by dialect.scan. The texts of the last two are appended to a phrase
+// such as "the record on line 7".
 var (
 	errIncomplete = errors.New("more input is needed")
 	errUnclosed   = errors.New("has a quote that is never closed")
@@ -77,7 +78,7 @@ func (d *dialect) scan(text []byte, atEOF bool, delimiter func(at int)) (r recor
 		}
 		for i := start; i < r.size; i++ {
 			if c := text[i]; c > '"' && !d.delimiters[c] && (q.state == quoted || q.state == unquoted) {
-				q.previous, q.bareQuote = c, false // most bytes change nothing else
+				q.previous, q.bareQuote = c, false // Fast path: an ordinary byte inside a field changes no other state.
 			} else if q.step(d, c) && delimiter != nil {
 				delimiter(i)
 			}
@@ -97,7 +98,7 @@ func (d *dialect) scan(text []byte, atEOF bool, delimiter func(at int)) (r recor
 // replaceCR changes each CR that ends a record into LF. The text must consist of whole records.
 func (d *dialect) replaceCR(text []byte) {
 	for d.cr && len(text) > 0 {
-		r, _ := d.scan(text, true, nil) // Scanner.Next has reported any error
+		r, _ := d.scan(text, true, nil) // Scanner.Next has already reported any error in these records
 		if text[r.size-1] == '\r' {
 			text[r.size-1] = '\n'
 		}
@@ -105,26 +106,28 @@ func (d *dialect) replaceCR(text []byte) {
 	}
 }
 
+// fieldState is the position of the parser within a CSV field.
 type fieldState int
 
 const (
-	fieldStart fieldState = iota // nothing but spaces so far
+	fieldStart fieldState = iota // the field has only spaces so far
 	unquoted
 	quoted
-	afterQuote // the quote closes the field unless another quote follows
+	afterQuote // just after a quote in a quoted field, which closes the field unless another quote follows
 )
 
-// quoting follows the quotes of one record as spreadsheets do: a quote opens a field only at the field's start, and is an
-// ordinary character elsewhere (5" nails).
+// quoting tracks the quotes of one record as spreadsheets do: a quote opens a field only at the
+// field's start, and is an ordinary character elsewhere, as in 5" nails.
 //
-// Readers disagree about a closing quote that is followed by more text: for some it ends the quoted part, for others it is
-// data. This is tolerated ("Big" Joe) unless it affects where the record ends.
+// CSV parsers disagree about a closing quote that is followed by more text, as in "Big" Joe: for
+// some it ends the quoted part, for others it is data. Such a field is tolerated unless it affects
+// where the record ends.
 type quoting struct {
 	state     fieldState
 	previous  byte
 	bareQuote bool // previous is a quote that no backslash precedes
 	multiline bool // the current field has a line end inside its quotes
-	odd       bool // the record has an odd number of such quotes
+	odd       bool // the record so far has an odd number of quotes that no backslash precedes
 	doubtful  bool // text followed a closing quote, and no field has ended with a quote since
 	broken    bool // text followed the closing quote of a multiline field, which suggests that two stray quotes were paired
 }

@@ -15,7 +15,8 @@ import (
 	"slices"
 )
 
-// sampleBytes is how much of the input is examined to infer its format, and the least that is read at a time.
+// sampleBytes is the amount of input that is examined to infer its format. It is also the minimum
+// size of each refill of the buffer.
 const sampleBytes = 1 << 20
 
 // An Error reports input that cannot be split. Its text names the cause and the remedy, in terms of
@@ -31,10 +32,12 @@ const ErrEmpty = Error("the input is empty")
 
 // Options control how the input is cut. The last three fields apply to CSV only.
 type Options struct {
-	MaxChunk   int  // maximum size in bytes of a line, or of a record together with the header
-	CSV        bool // cut between records instead of lines
-	HeaderLine int  // the header's line, counted from 1; 0 requires the first line that is not blank to look like a header
-	Delimiter  byte // 0 infers it
+	MaxChunk int  // maximum size in bytes of a line, or of a record together with the header
+	CSV      bool // cut between records instead of lines
+	// HeaderLine is the header's line number, counted from 1. If it is 0, the first non-blank line is
+	// used and must look like a header.
+	HeaderLine int
+	Delimiter  byte // field separator; if 0, it is inferred
 	NoQuotes   bool // quotes are ordinary characters, so every line is a record
 }
 
@@ -76,7 +79,7 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 	return s, nil
 }
 
-// Header returns the CSV header with its line end, or nil for lines.
+// Header returns the CSV header with its line end, or nil if the input is not split as CSV.
 func (s *Scanner) Header() []byte { return s.header }
 
 // Notes describes the parts of the input that were left out or changed.
@@ -85,7 +88,8 @@ func (s *Scanner) Notes() []string { return s.notes }
 // Offset returns the position in the input at which the next chunk starts.
 func (s *Scanner) Offset() int64 { return s.offset }
 
-// Next returns as many records as fit into size bytes together with the header, and at least one. The caller may keep them.
+// Next returns the next records, or lines if the input is not CSV. It returns as many as fit into
+// size bytes together with the header, and at least one. The caller may keep the returned slice.
 // After the last record it returns io.EOF.
 func (s *Scanner) Next(size int) ([]byte, error) {
 	size = min(size, s.opts.MaxChunk) - len(s.header)

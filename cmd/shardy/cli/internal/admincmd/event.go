@@ -87,8 +87,8 @@ type jsonEvent struct {
 	Meta     any    `json:"meta"`
 }
 
-// printEvents prints the events that req selects, and resumes after the last one if the connection
-// fails. It omits the unset fields of facts and envelopes.
+// printEvents prints the events that req selects, and resumes after the last printed one if the
+// connection fails. It omits the unset fields of each event's data and metadata.
 func printEvents(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ReadEventsRequest) error {
 	req = proto.CloneOf(req)
 	limited := req.Limit > 0
@@ -127,8 +127,8 @@ func printEvent(a *core.App, e *operatorv1.Event) error {
 	return a.PrintLine("%d  %s  %s/%d  %s  %s", e.Position, core.FormatTime(e.TimeUs), e.Stream, e.Revision, e.Type, fact)
 }
 
-// decodeFact returns the fact of an event in the form that JSON.md specifies. If this build cannot
-// decode the fact, it returns the server's JSON.
+// decodeFact returns the data of an event in the form that cmd/shardy/JSON.md specifies. If this
+// build cannot decode the data, it returns the JSON rendering that the server sent with the event.
 func decodeFact(e *operatorv1.Event) any {
 	fact, err := events.Decode(events.Record{Draft: events.Draft{Type: e.Type, Data: e.Data}})
 	if err != nil {

@@ -52,7 +52,9 @@ func auditReplay(a *core.App) *cobra.Command {
 	return c
 }
 
-// replay audits a whole log. It verifies content only if a blob store is available.
+// replay decides every recorded command of a log again and compares the outcome with the recorded
+// events. If skip is set, it verifies neither signatures nor stored content. Content is also left
+// unverified if there is no blob store.
 func replay(ctx context.Context, from logcmd.Flags, skip bool) (r audit.Report, err error) {
 	log, err := openForAudit(ctx, &from)
 	if err != nil {
@@ -87,8 +89,9 @@ func showReport(a *core.App, r audit.Report) error {
 	return err
 }
 
-// drawsText formats the number of verified random draws, which occur only under an allowance. It
-// returns "" for zero.
+// drawsText formats the number of verified draws as a suffix, or returns "" for zero. A draw is the
+// random choice of whether the referee checks a job. Only jobs with an allowance (a bound on the
+// rate of wrong results) have one.
 func drawsText(n uint64) string {
 	if n == 0 {
 		return ""

@@ -107,8 +107,8 @@ func writeBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	return name, b, err
 }
 
-// fetchBundle downloads a bundle from the orchestrator and writes it. The summary is read from the
-// bundle itself.
+// fetchBundle downloads a bundle from the orchestrator and writes it to the output file. It fills
+// in b by parsing the downloaded bundle.
 func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) (name string, b bundleResult, err error) {
 	if f.noProof || f.tree.tiles != "" || f.tree.key != "" || f.tree.log.Blobs != "" {
 		return "", b, core.Usagef("--no-proof, --tiles, --key and --blobs require direct access to the log: give --data-dir or --log")
@@ -123,7 +123,7 @@ func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 	}
 	var file bytes.Buffer
 	err = core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
-		file.Reset() // a retry produces a new bundle
+		file.Reset() // a retry receives a newly built bundle from its first byte
 		return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
 	}, func(res *operatorv1.GetBundleResponse) (bool, error) {
 		if file.Len()+len(res.Data) > audit.MaxBundleBytes {

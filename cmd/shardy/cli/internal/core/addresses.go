@@ -29,8 +29,8 @@ func CleanAddresses(text string) ([]string, error) {
 	var all []string
 	for part := range strings.SplitSeq(text, ",") {
 		at, err := CleanAddress(strings.TrimSpace(part))
-		// A comma may have split a password, so that the error for one part would reveal half of
-		// it.
+		// If a password contains a comma, the split has cut it in two, and the error for one part
+		// would reveal half of it. Report the whole list with its passwords hidden instead.
 		if hidden := redact.Passwords(text); err != nil && hidden != text {
 			return nil, Usagef("invalid address %q: want http://host:port, with reserved characters escaped", hidden)
 		}
@@ -71,6 +71,7 @@ func (l *AddressList) advance(failed int) {
 	}
 }
 
+// addressIndexKey is the context key for the index of the address that a request is sent to.
 type addressIndexKey struct{}
 
 // routingClient redirects requests, which the generated clients build for the first address. It
@@ -169,8 +170,9 @@ func callAddress(ctx context.Context, index int, limited bool, next connect.Unar
 // shouldFailOver reports whether err is specific to one address: the connection failed, or that
 // orchestrator cannot serve requests at the moment.
 func shouldFailOver(err error) bool {
-	// The proxy of another address may accept the request, but credentials and paths are the same
-	// everywhere.
+	// An HTTP error from a proxy may be specific to this address (a size limit or a redirect, for
+	// example), so the next address is worth trying. Authentication and path errors would recur at
+	// every address.
 	if isRefusal(err) {
 		code := connect.CodeOf(err)
 		return code == connect.CodeResourceExhausted || code == connect.CodeFailedPrecondition
@@ -184,8 +186,8 @@ func wasNotDelivered(err error) bool {
 	return ok && e.Op == "dial" || isRefusal(err)
 }
 
-// isIdempotent reports whether a call is safe to repeat, because it has no side effects, carries a
-// request ID, or identifies its result by content.
+// isIdempotent reports whether a call is safe to repeat: it has no side effects, it carries a
+// request ID, or repeating it has the same effect as sending it once.
 func isIdempotent(req connect.AnyRequest) bool {
 	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects {
 		return true
@@ -204,8 +206,8 @@ func isIdempotent(req connect.AnyRequest) bool {
 
 // RequestID returns the idempotency key for a submission. It is the given key if there is one.
 // Otherwise it is a random key if there are several addresses, because failover may repeat the
-// submission. With a single address it is empty, which lets the orchestrator choose the entity's ID
-// freely.
+// submission. With a single address it is empty, and the orchestrator generates the ID of the job
+// or pipeline instead of deriving it from the key.
 func (l *AddressList) RequestID(given string) string {
 	if given != "" || len(l.all) == 1 {
 		return given

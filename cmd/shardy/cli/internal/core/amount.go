@@ -15,8 +15,8 @@ const MicroPerUnit = 1_000_000
 // AmountHelp describes the syntax of amounts, for use in help texts.
 const AmountHelp = "Amounts are in units with up to six decimal places, for example 12.5. One unit is 1,000,000 micro-units; --json prints micro-units."
 
-// ParseAmount parses an amount in units and returns it in micro-units. Errors refer to the amount
-// by name.
+// ParseAmount parses an amount in units and returns it in micro-units. name is the flag or argument
+// that error messages mention.
 func ParseAmount(name, text string) (uint64, error) {
 	if _, err := written.Fraction(text); err != nil {
 		return 0, Usagef("%s %w", name, err)

@@ -76,6 +76,7 @@ var sharedTransport = func() *http.Transport {
 	return t
 }()
 
+// bearerTransport adds the token, if there is one, to every request.
 type bearerTransport struct {
 	token string
 	next  http.RoundTripper

@@ -76,8 +76,9 @@ var exitCodes = map[connect.Code]int{
 	connect.CodeDeadlineExceeded:   ExitTimeout,
 }
 
-// ExitCode returns the exit code for a non-nil error. It is the only place that maps errors to exit
-// codes.
+// ExitCode returns the exit code for a non-nil error. A code that was attached with [Exitf],
+// [Usagef] or [Usage] takes precedence. Otherwise the code follows from the error's type or its
+// Connect code.
 func ExitCode(err error) int {
 	if e, ok := errors.AsType[*exitError](err); ok {
 		return e.code

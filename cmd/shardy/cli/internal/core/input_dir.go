@@ -27,7 +27,7 @@ func (a *App) AddNotes(texts ...string) {
 	}
 }
 
-// HiddenFlag adds the --hidden flag to c. Its value is the argument of [App.ListFiles].
+// HiddenFlag adds the --hidden flag to c. Commands pass its value to [App.ListFiles].
 func HiddenFlag(c *cobra.Command, hidden *bool) {
 	c.Flags().BoolVar(hidden, "hidden", false, "if the input is a directory, include files and directories whose names begin with a dot")
 }
@@ -49,7 +49,8 @@ func (a *App) ListFiles(dir string, hidden bool) (files []DirFile, err error) {
 			return err
 		}
 		for _, e := range entries {
-			// Join would clean the path, and after a symbolic link ".." is not the lexical parent.
+			// filepath.Join would clean the path, which changes its meaning if ".." follows a
+			// symbolic link.
 			f := DirFile{Path: strings.TrimSuffix(path, string(filepath.Separator)) + string(filepath.Separator) + e.Name(), Name: filepath.Join(name, e.Name())}
 			var omitted string
 			switch f.Info, omitted, err = statEntry(f.Path, e, hidden); {

@@ -57,8 +57,9 @@ func ParsePolicy(data []byte) (*eventv1.Policy, error) {
 	return p, nil
 }
 
-// ReadSigned reads a file that contains a signed text and returns the text in the form that was
-// signed.
+// ReadSigned reads a file that contains a signed text, such as a checkpoint, and returns the text
+// in the form that was signed, undoing changes such as the line endings that an editor may have
+// introduced.
 func ReadSigned(name string, limit int64) ([]byte, error) {
 	data, err := written.File(name, limit)
 	if errors.Is(err, written.ErrTooLarge) {
@@ -74,8 +75,9 @@ func ReadSigned(name string, limit int64) ([]byte, error) {
 	return signed, nil
 }
 
-// ReadBinary is like [App.ReadInput] for a binary file that a command wrote. It rejects a file that
-// a text editor or a text conversion has visibly damaged.
+// ReadBinary is like [App.ReadInput], but for a binary file that another shardy command wrote, such
+// as a genesis or a proof. It rejects a file that a text editor or a text conversion has visibly
+// damaged.
 func (a *App) ReadBinary(name string, limit int64) ([]byte, error) {
 	data, err := a.ReadInput(name, limit)
 	if err != nil {

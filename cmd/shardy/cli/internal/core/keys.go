@@ -22,7 +22,8 @@ func DecodeServerKey(text string) (ed25519.PublicKey, bool) {
 	if b, err := hex.DecodeString(text); err == nil && len(b) == ed25519.PublicKeySize {
 		return b, true
 	}
-	// verifier key of a signed note: name, key ID, and base64 of the byte 1 and the key
+	// A verifier key (c2sp.org/signed-note) has the form NAME+ID+DATA, where DATA is the base64
+	// encoding of the byte 1 followed by the Ed25519 key.
 	parts := strings.SplitN(text, "+", 3)
 	if len(parts) != 3 {
 		return nil, false
@@ -91,7 +92,8 @@ func decodePublic(text string) (ed25519.PublicKey, bool) {
 
 // LoadPublicKey returns the public key that text denotes: a literal key, a public or private key
 // file, or an orchestrator's data directory. A file with one line of hex is taken for a worker's
-// private key unless its name ends in .pub. Errors refer to the key by name.
+// private key unless its file name ends in .pub. name is the flag or argument that error messages
+// mention.
 func LoadPublicKey(name, text string) (ed25519.PublicKey, error) {
 	if key, ok := decodePublic(text); ok {
 		return key, nil

@@ -49,7 +49,7 @@ func ReadNumbers(c *cobra.Command) {
 			if _, done := f.Value.(numberValue); !done {
 				f.Value = numberValue{f.Value}
 				if f.DefValue == "0s" {
-					f.DefValue = "0" // Help omits a default of "0".
+					f.DefValue = "0" // pflag leaves a default of "0" out of the help, but not "0s" for a wrapped value.
 				}
 			}
 		}

@@ -21,7 +21,7 @@ import (
 // is writable before the command starts.
 type OutputFlagValue struct{ to *string }
 
-// OutputFlag adds to c a flag that names an output file, with the default value.
+// OutputFlag adds to c a flag that names an output file. value is the flag's default.
 func OutputFlag(c *cobra.Command, to *string, name, short, value, usage string) {
 	*to = value
 	c.Flags().VarP(OutputFlagValue{to}, name, short, usage)
@@ -102,7 +102,8 @@ var fdDirPattern = regexp.MustCompile(`^(/dev|/proc/[^/]+)/fd/$`)
 // place, because the process that opened it continues to use it.
 func followLinks(name string) (end string, open bool, err error) {
 	for range maxLinks {
-		// Split does not clean the path. After a symbolic link, ".." is not the lexical parent.
+		// filepath.Split is used because filepath.Dir would clean the path, which changes its
+		// meaning if ".." follows a symbolic link.
 		dir, _ := filepath.Split(name)
 		if fdDirPattern.MatchString(dir) {
 			return name, true, nil
@@ -240,7 +241,9 @@ func openDirect(ctx context.Context, name string) (*Output, error) {
 			return nil, o.err
 		}
 		stop := context.AfterFunc(ctx, func() {
-			_ = o.file.SetWriteDeadline(time.Unix(1, 0)) // Files that do not support deadlines do not block either.
+			// A file that does not support deadlines does not block either, so the error is
+			// ignored.
+			_ = o.file.SetWriteDeadline(time.Unix(1, 0))
 		})
 		return &Output{o.file, func(err error) error {
 			if !stop() && err != nil {

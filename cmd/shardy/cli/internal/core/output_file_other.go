@@ -19,5 +19,6 @@ func CheckWritable(name string) error {
 
 func copyOwner(*os.File, fs.FileInfo) {}
 
-// fileNumber returns a number that is the same for all names of a file, and rarely for different files.
+// fileNumber returns a hash key for a file. All names of one file have the same number, and
+// different files rarely do.
 func fileNumber(info fs.FileInfo) uint64 { return uint64(info.ModTime().UnixNano() ^ info.Size()) }

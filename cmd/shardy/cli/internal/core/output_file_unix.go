@@ -18,15 +18,17 @@ func CheckWritable(name string) error {
 	return nil
 }
 
-// copyOwner gives f the owner and group of the file that it replaces. It ignores errors: only root
-// may change the owner, and for other users the file belongs to the writing user.
+// copyOwner gives f the owner and group of the file that it replaces. It ignores errors, because
+// only root may change a file's owner. For other users, the new file belongs to the user who wrote
+// it.
 func copyOwner(f *os.File, old fs.FileInfo) {
 	if s, ok := old.Sys().(*syscall.Stat_t); ok {
 		_ = f.Chown(int(s.Uid), int(s.Gid))
 	}
 }
 
-// fileNumber returns a number that is the same for all names of a file, and rarely for different files.
+// fileNumber returns a hash key for a file: its inode number. All names of one file have the same
+// number, and different files rarely do.
 func fileNumber(info fs.FileInfo) uint64 {
 	if s, ok := info.Sys().(*syscall.Stat_t); ok {
 		return s.Ino

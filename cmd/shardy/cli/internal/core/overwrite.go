@@ -67,8 +67,9 @@ func (g *FileGuard) addOutput(name string, info fs.FileInfo) error {
 	return nil
 }
 
-// declare passes a file to add; "-" stands for a standard stream, which the shell may have redirected. A file that cannot be
-// examined is skipped, because opening it reports the cause.
+// declare calls add with the file info of the named file. The name "-" stands for the given
+// standard stream, which the shell may have redirected to a file. If Stat fails, declare returns
+// nil, because the command reports the cause when it opens the file.
 func declare(add func(string, fs.FileInfo) error, name string, stream any, streamName string) error {
 	info, err := os.Stat(name)
 	if name == "-" {
@@ -145,7 +146,8 @@ var (
 	inputFlags = []string{"input", "canary", "classes", "fork", "check", "verify"}
 	// otherFileFlags name further files that a command reads.
 	otherFileFlags = []string{"genesis", "key", "key-file", "receipts-dir"}
-	// inputDirFlags name directories that a command reads through another package. No existing file in them may be an output.
+	// inputDirFlags name directories whose files are opened by other packages, and so are not
+	// declared one by one. An output must not replace any existing file in them.
 	inputDirFlags = []string{"data-dir", "blobs", "tiles", "receipts-dir"}
 )
 

@@ -40,8 +40,8 @@ func FetchPages[T any](ctx context.Context, p Paging, fetch func(ctx context.Con
 	}
 }
 
-// PrintList prints rows as a table. With --json it prints one document that has the rows in the
-// field name.
+// PrintList prints rows as a table, followed by a hint if next, the token of the next page, is not
+// empty. With --json it prints one JSON object instead, in which name is the key of the rows.
 func PrintList[T proto.Message](a *App, name string, rows []T, next, heading string, cells func(T) []any) error {
 	if a.JSON {
 		items := make([]any, len(rows))

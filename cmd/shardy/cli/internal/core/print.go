@@ -11,9 +11,10 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 )
 
-// All printed text passes through OneLine, because worker names, failure details, labels, reasons
-// and server errors are untrusted. Commands must therefore print with the methods of App and never
-// write to App.Out or App.Err directly. A test in package cli enforces this.
+// Printed text passes through OneLine, because worker names, failure details, labels, reasons and
+// server errors are untrusted. Commands must therefore print with the methods of App instead of
+// writing to App.Out or App.Err. TestCommandsDoNotWriteToStreamsDirectly in package cli enforces
+// this. The progress displays, which print only numbers, are an exception.
 
 // OneLine makes untrusted text safe to print as one line of a terminal. It replaces control
 // characters, invisible characters and bidirectional overrides with JSON escapes, so JSON text

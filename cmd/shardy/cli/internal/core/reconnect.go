@@ -121,7 +121,8 @@ func IsConnectionError(err error) bool {
 	switch e.Code() {
 	case connect.CodeUnavailable:
 		return true
-	case connect.CodeResourceExhausted: // rate limited, or a watcher that fell behind
+	// If it comes from the orchestrator, this code means a rate limit or a watch that fell behind.
+	case connect.CodeResourceExhausted:
 		return len(e.Details()) > 0
 	case connect.CodeUnknown, connect.CodeInternal, connect.CodeInvalidArgument:
 		return len(e.Details()) == 0
@@ -167,9 +168,10 @@ func (o *Outage) Reset(a *App) {
 	*o = Outage{}
 }
 
-// Download writes the content that a stream carries to a writer and returns its size. After a
-// reconnection it skips the bytes that it has already written, taking into account the offset that
-// a message may declare. This is correct because the content is immutable.
+// Download writes the content that a stream carries to a writer and returns its size. data extracts
+// the bytes from a message. A reopened stream may repeat bytes that were already written, and
+// Download skips those, which is correct because the content is immutable. A reopened stream starts
+// at offset 0 unless its messages declare an offset with GetAt.
 func Download[T any](
 	ctx context.Context, a *App, api *Client, to io.Writer, open func(context.Context) (*connect.ServerStreamForClient[T], error), data func(*T) []byte,
 ) (size uint64, err error) {

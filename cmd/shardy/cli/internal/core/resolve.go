@@ -12,7 +12,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// ResolveSlot expands an abbreviated job ID in an assignment ID of the form JOB-SLOT.
+// ResolveSlot expands the abbreviated job ID in a slot's ID, which has the form JOB-SLOT, and
+// returns the full slot ID.
 func (c *Client) ResolveSlot(ctx context.Context, text string) (string, error) {
 	job, slot, ok := strings.Cut(text, "-")
 	if !ok {
@@ -56,8 +57,8 @@ const (
 type IDLister func(token string) (ids []string, next string, err error)
 
 // CompleteID returns the only listed ID that begins with text. If isComplete accepts text, it
-// returns text in lower case without listing anything. Errors call the object by kind, for example
-// "job".
+// returns text in lower case without listing anything. kind is the noun for the object in error
+// messages, for example "job".
 func CompleteID(kind, text string, isComplete func(string) bool, list IDLister) (string, error) {
 	text = strings.ToLower(strings.TrimSpace(text))
 	if isComplete(text) {
@@ -202,7 +203,7 @@ func (c *Client) WorkerKeys(ctx context.Context) IDLister {
 	}
 }
 
-// ResolveModule expands a unique hex prefix to a module's name.
+// ResolveModule expands a unique hex prefix to a module's name, which is its SHA-256 hash.
 func (c *Client) ResolveModule(ctx context.Context, text string) ([]byte, error) {
 	id, err := CompleteID("module", text, IsHex32, c.ModuleNames(ctx))
 	if err != nil {

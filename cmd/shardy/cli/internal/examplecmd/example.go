@@ -44,7 +44,7 @@ var descriptions = map[string]string{
 type example struct {
 	name, about string
 	chunks      func() (few, full int, err error)
-	// nil if the example has its own subcommand
+	// run is nil for an example that has its own subcommand of "example run".
 	run    func(ctx context.Context, api *core.Client, full bool, to string) error
 	export func(ctx context.Context, dir string, full bool) error
 }
@@ -190,7 +190,7 @@ func exampleRun(a *core.App) *cobra.Command {
 func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.Program, full bool, to string) error {
 	name, chunks := p.Module(), p.Chunks()
 	f := workcmd.RunFlags{Name: "example " + name}
-	f.Fuel, f.Tier = p.Fuel(), 1 // any worker that passed the benchmark
+	f.Fuel, f.Tier = p.Fuel(), 1 // tier 1 is the lowest, so any benchmarked worker qualifies
 	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
 	done, err := workcmd.Compute(ctx, a, api, b, &f)
 	if err != nil {

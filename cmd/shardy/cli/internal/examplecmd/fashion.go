@@ -18,10 +18,12 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 )
 
-const fashionChunks = 10 // small chunks, so that slow workers get some too
+// fashionChunks is the number of chunks of the fashion example. It keeps the chunks small enough
+// for slow workers to get some too.
+const fashionChunks = 10
 
-// runFashion classifies the images of the cnn8 example as the infer command would, and expects the
-// scores of cnn8.
+// runFashion classifies the images of the cnn8 example with the equivalent ONNX network, as the
+// infer command would, and checks that the scores equal the expected output of cnn8.
 func runFashion(ctx context.Context, a *core.App, api *core.Client, to string) error {
 	images, err := examples.Photographs()
 	if err != nil {
@@ -59,7 +61,8 @@ type ExportedNetwork struct {
 	Run     string `json:"run"`
 }
 
-const SmallSampleCount = 200 // images exported without --full
+// SmallSampleCount is the number of images that "example export fashion" writes without --full.
+const SmallSampleCount = 200
 
 func exportFashion(ctx context.Context, a *core.App, dir string, full bool) error {
 	images, err := examples.Photographs()

@@ -22,7 +22,9 @@ import (
 	"github.com/shardy-network/orchestrator/events/phrase"
 )
 
-const samplePageChunks = 9 // chunks for the built-in sample page, over all three networks
+// samplePageChunks is the total number of chunks that the three networks need for the built-in
+// sample page.
+const samplePageChunks = 9
 
 type ocrFlags struct {
 	input, output, models string

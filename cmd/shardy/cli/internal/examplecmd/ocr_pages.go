@@ -84,8 +84,8 @@ func (r *ocrRun) readPages(ctx context.Context, pages []*scan) error {
 	return nil
 }
 
-// runNetwork runs one of the networks, whose only input is an image, and calls handle with the
-// outputs of each sample.
+// runNetwork runs one of the three OCR networks on the images in s, and calls handle with the
+// outputs for each image.
 func (r *ocrRun) runNetwork(ctx context.Context, name, file string, size image.Point, colors *plan.Pixels, topClassOnly bool, s *dataset.Samples, handle func(i int, numbers []float32) error) error {
 	n, err := infercmd.OpenNetwork(r.App, filepath.Join(r.modelDir, file), []string{fmt.Sprintf("1x3x%dx%d", size.Y, size.X)}, nil, 0)
 	if err != nil {
@@ -111,7 +111,8 @@ var (
 	linePixels = &plan.Pixels{Axis: 1, By: []float32{2 / 255.0, 2 / 255.0, 2 / 255.0}, Shift: []float32{-1, -1, -1}}
 )
 
-const middleGrey = 128 // linePixels maps it to about 0
+// middleGrey is the pixel value for padding line images. linePixels normalises it to about 0.
+const middleGrey = 128
 
 // detectLines finds the lines on all pages. The pages are padded to a common size.
 func (r *ocrRun) detectLines(ctx context.Context, pages []*scan) error {

@@ -26,7 +26,8 @@ type gpuKernel struct {
 	parsed *kernel.Kernel
 }
 
-// listing returns the network in the form from which a kernel is generated.
+// listing returns the network's planned steps and buffers, from which compileKernel generates a GPU
+// kernel.
 func (n *Network) listing() (*plan.Listing, error) {
 	if n.planErr != nil {
 		return nil, n.planErr
@@ -55,9 +56,9 @@ func (n *Network) checkGPUSupport() error {
 	return err
 }
 
-// gpuBatch is like batch, but compiles the network to a kernel. A kernel's chunks have a fixed
-// size, so the last chunk is padded with zeros. padded is the number of samples including that
-// padding.
+// gpuBatch is like [Network.batch], but compiles the network to a GPU kernel. A kernel's chunks
+// have a fixed size, so the last chunk is padded with zeros. padded is the number of samples
+// including that padding.
 func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batch, padded int, err error) {
 	l, err := n.listing()
 	if err != nil {
@@ -107,7 +108,8 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 	if !f.Changed("fuel") {
 		f.Fuel = k.parsed.Cost()
 	}
-	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // every worker has at least 64 MiB
+	// Every worker has 64 MiB, so less need not be requested.
+	if memory := k.parsed.Memory(); memory > 64<<20 && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}
 	return b, chunks * perChunk, nil

@@ -78,7 +78,8 @@ func Command(a *core.App) *cobra.Command {
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
 	f.WorkFlags.AddFlags(c)
 	fuel := fl.Lookup("fuel")
-	fuel.Usage, fuel.DefValue = "maximum fuel per chunk (default: calculated from the network)", "0" // Help omits a default of "0".
+	// pflag leaves a default of "0" out of the help.
+	fuel.Usage, fuel.DefValue = "maximum fuel per chunk (default: calculated from the network)", "0"
 	f.Changed = fl.Changed
 	return c
 }

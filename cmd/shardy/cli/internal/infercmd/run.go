@@ -22,8 +22,8 @@ type inferResult struct {
 const (
 	chunkFuel  = 4_000_000_000 // estimated fuel; a few seconds of work
 	chunkBytes = 8 << 20
-	// An output may exceed the size of its chunk by this many bytes, up to workcmd.MaxInput. See
-	// link/host/host.c.
+	// maxOutputGrowth is the number of bytes by which a program's output may exceed its input
+	// chunk. The output is also limited to workcmd.MaxInput. See actors/admission/link/host/host.c.
 	maxOutputGrowth = 4 << 20
 )
 
@@ -134,7 +134,7 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 		return done, n.planError()
 	}
 	f := workcmd.RunFlags{Name: name}
-	f.Tier = 1 // any worker that passed the benchmark
+	f.Tier = 1 // tier 1 is the lowest, so any benchmarked worker qualifies
 	b, err := n.batch(s, &f)
 	if err != nil {
 		return done, err

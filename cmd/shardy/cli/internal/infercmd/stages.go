@@ -15,7 +15,7 @@ import (
 
 const (
 	maxStages  = 16      // per pipeline
-	maxWeights = 1 << 30 // bytes per network; planning needs several times as much local memory
+	maxWeights = 1 << 30 // bytes of weights per network; planning takes several times as much memory on this machine
 
 	defaultJobMemory = 512 << 20 // a worker's default memory limit; larger networks are split into stages
 )
@@ -59,7 +59,7 @@ func (n *Network) makePlan(pixels *plan.Pixels) {
 }
 
 // A memoryError reports that a stage does not fit in a job's memory.
-type memoryError struct{ needs, withoutWeights uint64 } // in bytes
+type memoryError struct{ needs, withoutWeights uint64 } // the stage's memory in bytes, with and without its weights
 
 func (e *memoryError) Error() string {
 	return fmt.Sprintf("a sample needs %s of memory, but a job has only %s", core.FormatBytes(e.needs), core.FormatBytes(defaultJobMemory))
@@ -148,8 +148,9 @@ func (n *Network) samplesPerChunk() (int, error) {
 	return max(limit, 1), nil
 }
 
-// settings returns the link settings of the stage's program for chunks of the given size in bytes:
-// its memory and, if the plan is too large to embed, the plan as a shared file.
+// settings returns the link settings of the stage's program for chunks of the given size in bytes.
+// They set the program's memory. If the encoded plan, which includes the weights, is too large to
+// embed in the program, they also declare it as a file that all chunks share.
 func (s *stage) settings(chunk int) link.Settings {
 	set := link.Settings{Memory: s.memory + uint64(chunk+min(chunk+maxOutputGrowth, workcmd.MaxInput)) + 1<<20}
 	if large := len(s.plan.Bytes); large > kernel.MaxInside {

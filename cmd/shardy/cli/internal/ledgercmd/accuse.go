@@ -105,8 +105,9 @@ func accuseValidators(ctx context.Context, a *core.App, s *txFlags, file string)
 	return cmp.Or(errs...)
 }
 
-// resolveAccused returns the key of the orchestrator that owns a log. Unless it is given, it is
-// looked up by the key prefix in the log's origin.
+// resolveAccused returns the key of the orchestrator that owns a log. given is the value of
+// --accused. If it is empty, the account is looked up by the key prefix in origin, the first line
+// of the log's checkpoints.
 func resolveAccused(ctx context.Context, a *core.App, given, origin string) ([]byte, error) {
 	api, err := a.Dial()
 	if err != nil {

@@ -214,7 +214,7 @@ func showBlock(a *core.App, res *operatorv1.GetBlockResponse) error {
 		if i < len(res.Receipts) {
 			return res.Receipts[i]
 		}
-		return nil // a block that was installed with a snapshot has no receipts
+		return nil // The node has no receipts for a block that it got from a snapshot instead of executing it.
 	}
 	if a.JSON {
 		rows := make([]any, len(txs))

@@ -23,7 +23,8 @@ func compareLedgers(ctx context.Context, a *core.App, addresses []string, genesi
 		if err != nil {
 			return err
 		}
-		// Send no token: it belongs to a different orchestrator, and the ledger API is public.
+		// Send no token. The configured token is for one orchestrator and must not leak to the
+		// others, and the ledger API is public.
 		api := core.DialAt("", clean)
 		p := ledgerverify.Peer{Address: clean, Source: api}
 		if p.Status, err = api.GetLedger(ctx, &operatorv1.GetLedgerRequest{}); err != nil {

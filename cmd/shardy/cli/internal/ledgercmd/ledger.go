@@ -107,8 +107,8 @@ func ledgerAccounts(a *core.App) *cobra.Command {
 	return c
 }
 
-// accountState returns "tombstoned", "jailed until" or "unbonding" with its details, or "" for an
-// account in good standing.
+// accountState describes an account that is tombstoned (permanently barred from being a validator),
+// is jailed, or has unstaked funds that are not yet released. It returns "" for any other account.
 func accountState(c *ledgerv1.Account) string {
 	switch {
 	case c.GetTombstoned():

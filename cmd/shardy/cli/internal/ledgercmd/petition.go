@@ -197,7 +197,10 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 			if err := core.CheckOutput(to); err != nil {
 				return err
 			}
-			a.Files = core.FileGuard{} // the flags have been checked, and the approval may replace the petition that it extends
+			// Forget the declared files, so that the output may overwrite the petition that it
+			// extends. RunE has already checked the output against the other files that the flags
+			// name.
+			a.Files = core.FileGuard{}
 			p, err := readPetition(a, args[0], isKind)
 			if err != nil {
 				return err

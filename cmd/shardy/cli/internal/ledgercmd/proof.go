@@ -216,7 +216,7 @@ func checkProofFile(a *core.App, args []string, f proofFlags) error {
 	return showProof(a, f.check, len(encoded), file, h)
 }
 
-// showProof prints the entry that a verified proof establishes.
+// showProof prints the state entry that a verified proof establishes.
 func showProof(a *core.App, name string, size int, file *operatorv1.ProofFile, h ledgerverify.StateValue) error {
 	if a.JSON {
 		doc := map[string]any{

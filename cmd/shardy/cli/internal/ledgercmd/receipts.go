@@ -138,7 +138,7 @@ func printReceipts(a *core.App, rows []*ledgerverify.ReceiptRow, checked bool) e
 	})
 }
 
-// verdictText formats the verdict for the LEDGER column.
+// verdictText formats the outcome of checking a receipt against the ledger, for the LEDGER column.
 func verdictText(c *ledgerverify.ReceiptResult) string {
 	text := strings.ReplaceAll(c.Verdict, "_", " ")
 	if c.Verdict == ledgerverify.VerdictCheated && c.Proven {

@@ -13,7 +13,9 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// exportClaim writes a claim, the proof that the worker was cheated. There must be exactly one.
+// exportClaim writes a claim: the proof that an orchestrator recorded this worker's result and then
+// settled the job with that result without paying the worker. It returns an error unless claims has
+// exactly one element.
 func exportClaim(ctx context.Context, a *core.App, f receiptFlags, root *ledgerverify.Genesis, claims []*ledgerv1.Claim, rows []*ledgerverify.ReceiptRow) error {
 	switch n := len(claims); {
 	case n == 0:

@@ -18,8 +18,9 @@ import (
 )
 
 const (
-	maxValidityBlocks = 100              // number of blocks for which a transaction from this program stays valid
-	maxWaitPerRequest = 30 * time.Second // proxies close idle connections after a minute
+	// maxValidityBlocks limits the number of blocks for which a transaction from this program stays valid.
+	maxValidityBlocks = 100
+	maxWaitPerRequest = 30 * time.Second // stays below the minute after which proxies commonly close an idle connection
 )
 
 // txFlags holds the flags of the commands that sign and submit a transaction.
@@ -52,7 +53,8 @@ func runAction(a *core.App, s *txFlags, build func(ctx context.Context, args []s
 	})
 }
 
-// amountCommand completes c as a command that takes an AMOUNT argument and sends one action.
+// amountCommand sets up c to take one AMOUNT argument, convert it to a ledger action with action,
+// and send that in a transaction. flags adds the flags that select the signing key. It returns c.
 func amountCommand(a *core.App, c *cobra.Command, flags func(*txFlags, *cobra.Command), action func(text string) (*ledgerv1.Action, error)) *cobra.Command {
 	var s txFlags
 	c.Args = cobra.ExactArgs(1)

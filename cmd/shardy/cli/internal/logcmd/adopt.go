@@ -57,7 +57,8 @@ func storeFlags(c *cobra.Command, to *Flags) {
 	c.Flags().StringVar(&to.Blobs, "blobs", "", "location of the blob store, as for serve --blob-url (default: the one in the data directory)")
 }
 
-// openStores opens a deployment's log and bucket. The caller closes both.
+// openStores opens the log that the flags select, and the blob store at the location bucket. The
+// caller must close both.
 func openStores(ctx context.Context, from Flags, bucket string) (s deployment.Stores, err error) {
 	if err := deployment.RefuseBackup(from.Dir); err != nil {
 		return s, core.Exitf(core.ExitRefused, "%w", err)

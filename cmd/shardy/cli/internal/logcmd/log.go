@@ -59,7 +59,7 @@ func DataDirFlag(c *cobra.Command, to *string) {
 // fsckResult is the --json output of "log fsck".
 type fsckResult struct {
 	Clean    bool   `json:"clean"`
-	Events   uint64 `json:"events"` // like the other counts, only up to the first corruption
+	Events   uint64 `json:"events"` // like the other counts, covers the log only up to the first corruption
 	Streams  uint64 `json:"streams"`
 	Blobs    uint64 `json:"blobs"`
 	Head     uint64 `json:"head"`

@@ -32,7 +32,8 @@ func (l *Flags) IsSet() bool { return l.Dir != "" || l.URI != "" }
 // connectTimeout limits the time to connect to a remote log.
 const connectTimeout = 15 * time.Second
 
-// OpenRemote connects to the remote log at uri. guard may be nil.
+// OpenRemote connects to the remote log at uri. If guard is not nil, it makes calls fail after the
+// server's log has been replaced.
 func OpenRemote(ctx context.Context, uri string, guard *kurrent.Guard) (events.Log, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()

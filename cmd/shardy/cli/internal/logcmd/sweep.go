@@ -68,8 +68,9 @@ func logSweep(a *core.App) *cobra.Command {
 	return c
 }
 
-// bucketToSweep returns the location of the blob store that the flags select. If the data directory
-// has no blob store, it returns an empty in-memory one and sets none.
+// bucketToSweep returns the location of the blob store that the flags select. If the log is
+// embedded and its data directory has no blob store, it returns the location of an empty in-memory
+// store, with none set to true.
 func bucketToSweep(from Flags) (at string, none bool, err error) {
 	switch {
 	case !from.IsSet():
@@ -90,8 +91,8 @@ func bucketToSweep(from Flags) (at string, none bool, err error) {
 	return at, false, nil
 }
 
-// sweep removes unreferenced content that is older than age. It keeps an embedded log open
-// throughout, so that no orchestrator can start meanwhile.
+// sweep removes unreferenced content that is older than age. It keeps an embedded log open, and
+// thus locked, throughout, so that no orchestrator can start meanwhile.
 func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry bool) (res sweepResult, err error) {
 	at, none, err := bucketToSweep(from)
 	if err != nil {
@@ -138,8 +139,10 @@ func sweep(ctx context.Context, a *core.App, from Flags, age time.Duration, dry 
 
 const missingIdentityHint = "Start the orchestrator once with this version and its usual flags to record the identity, then sweep again"
 
-// refuseNewerContent protects a bucket without an identity. An earlier release left the embedded log behind when a data
-// directory moved to a remote log, and content that is newer than the log's last event may be the remote log's.
+// refuseNewerContent returns an error if the blob store has an unreferenced blob that is newer than
+// the log's last event. It is used for a log without a deployment identity, which may be the wrong
+// log for the store: an earlier release left the embedded log behind when a data directory moved to
+// a remote log, and the newer blobs may belong to that remote log.
 func refuseNewerContent(ctx context.Context, log events.Log, store *blobs.Store, referenced projections.BlobSet) error {
 	last, err := deployment.LastEvent(ctx, log, 0)
 	if err != nil {

@@ -36,14 +36,16 @@ func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (ch
 	if !f.Changed("fuel") {
 		f.Fuel = k.Cost()
 	}
-	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") { // Every worker has at least 64 MiB.
+	// Every worker has 64 MiB, so less need not be requested.
+	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}
 	return chunk, nil
 }
 
-// fillBuffers turns the --data files into data that all chunks share, and returns its size. Shared
-// data precedes each chunk in the kernel's input, so it fills the first read buffers.
+// fillBuffers assigns the --data files to the kernel's read buffers, adds them to p.SharedData, and
+// returns their total size. The kernel's input is the shared data followed by the chunk, so the
+// files must fill the first read buffers.
 func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err error) {
 	files := map[string]string{}
 	for _, d := range p.data {

@@ -10,7 +10,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// These are the maximum sizes of a module and of the input of its trial run, in bytes.
+// MaxModule is the maximum size of a module, and MaxCanary that of the input on which the
+// orchestrator test-runs a module before admitting it. Both are in bytes.
 const (
 	MaxModule = 32 << 20
 	MaxCanary = 64 << 10

@@ -131,7 +131,7 @@ func followPipeline(ctx context.Context, a *core.App, api *core.Client, id strin
 		return api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
 	}, func(res *operatorv1.WatchPipelineResponse) (bool, error) {
 		if last != nil && proto.Equal(last, res.Pipeline) {
-			return false, nil // heartbeat
+			return false, nil // An unchanged state is only a heartbeat.
 		}
 		last = res.Pipeline
 		return last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING, show(last)

@@ -20,7 +20,7 @@ import (
 )
 
 // ProgramFuel is the default fuel limit per chunk for WASI programs. It corresponds to roughly ten
-// seconds.
+// seconds of computation.
 const ProgramFuel = 100_000_000_000
 
 // ProgramFlags are the flags that configure a WASI program. Their values become part of the module.
@@ -159,9 +159,9 @@ func SharedData(p *Chunks) *sandbox.Shared {
 	return shared
 }
 
-// reportProgramStderr reruns a failed chunk locally and prints the program's stderr, which workers
-// do not return. Execution is deterministic, so the local run fails in the same way. It reports
-// whether it printed anything.
+// reportProgramStderr reruns a chunk that trapped in a local sandbox and prints the program's
+// stderr, which workers do not return. Execution is deterministic, so the local run fails in the
+// same way. It reports whether it printed anything.
 func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b Batch, d *operatorv1.DeadLetter, dead *operatorv1.Job) bool {
 	if dead.GetDeadLetter().GetStatus() != eventv1.ResultStatus_RESULT_STATUS_TRAP || !link.IsProgram(b.Module) {
 		return false
@@ -193,8 +193,8 @@ func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b B
 	return true
 }
 
-// maxErrorLines is the maximum number of lines of a program's stderr to show. Longer output loses
-// its middle.
+// maxErrorLines is the maximum number of lines of a program's stderr to show. If there are more,
+// the lines in the middle are omitted.
 const maxErrorLines = 40
 
 // PrintStderr prints the captured stderr of a program, quoted and limited to [maxErrorLines].

@@ -17,12 +17,13 @@ type progress struct {
 	bar   bool
 	begin time.Time
 
-	mu         sync.Mutex // mu guards the fields below, because hints arrive from another goroutine than updates.
+	// mu guards the fields below, because explainWaits calls idle and note from its own goroutine.
+	mu         sync.Mutex
 	last       *operatorv1.Pipeline
 	first      *operatorv1.Pipeline // first update of the current stage, the baseline of the time estimate
-	firstAt    time.Time            // when first arrived
+	firstAt    time.Time            // arrival time of the update stored in first
 	printedAt  time.Time
-	advancedAt time.Time // when a chunk last settled or the stage changed
+	advancedAt time.Time // when a chunk last finished or the stage changed
 	lineOpen   bool      // the progress line is on the terminal, without a final newline
 }
 

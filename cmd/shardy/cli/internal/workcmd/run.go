@@ -91,7 +91,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
-	fuel.DefValue = "0" // Help omits a default of "0".
+	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
 	return c
@@ -109,7 +109,8 @@ type RunResult struct {
 	Notes       []string `json:"notes,omitempty"` // messages about input that was skipped or changed
 }
 
-// A Batch is a module together with the chunks to run it on.
+// A Batch is a module together with the chunks to run it on. Canary is the input on which the
+// orchestrator test-runs the module before admitting it.
 type Batch struct {
 	Title          string
 	File           string // path of the module
@@ -250,7 +251,8 @@ func (f *RunFlags) applyProgramDefaults(program []byte) {
 		f.Fuel = ProgramFuel
 	}
 	memory, err := link.Memory(program)
-	// Every worker has at least 64 MiB. Module validation reports any error later.
+	// Every worker has 64 MiB, so less need not be requested. An error is ignored here, because the
+	// orchestrator reports it when it validates the module.
 	if err == nil && memory > 64<<20 && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}

@@ -67,7 +67,7 @@ func explainWaits(ctx context.Context, a *core.App, api *core.Client, w waitTarg
 		}
 		explanation, err := api.ExplainJob(ctx, &operatorv1.ExplainJobRequest{Id: id})
 		if err != nil {
-			continue // The watch reports connection problems itself.
+			continue // The command's watch stream reports connection problems.
 		}
 		lines := []string{waitLine(explanation.Lines)}
 		if strings.HasSuffix(lines[0], "worker is connected") { // This matches both "no worker" and "no tier N worker".
@@ -179,7 +179,8 @@ func reportStillRunning(a *core.App, id string) {
 }
 
 // findDeadLetter returns a dead letter of a failed pipeline and its job, or nil for both. It polls
-// for up to [hintDelay], because the read model lags slightly behind the watch.
+// for up to [hintDelay], because the list of dead letters comes from the orchestrator's read model,
+// which may be updated slightly after the failure is reported.
 func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operatorv1.DeadLetter, *operatorv1.Job) {
 	ctx, cancel := context.WithTimeout(ctx, hintDelay)
 	defer cancel()

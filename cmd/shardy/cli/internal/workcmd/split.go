@@ -13,9 +13,11 @@ import (
 )
 
 const (
-	MaxChunks       = 100_000   // per pipeline
-	minDefaultChunk = 64 << 10  // lower bound of the automatic size of text chunks, in bytes
-	maxDefaultChunk = 512 << 10 // upper bound, which is the largest input offered to the slowest tier 1 worker
+	MaxChunks       = 100_000  // per pipeline
+	minDefaultChunk = 64 << 10 // lower bound of the automatic size of text chunks, in bytes
+	// maxDefaultChunk is the upper bound of the automatic size of text chunks. It is the largest input
+	// that the slowest tier 1 worker is offered.
+	maxDefaultChunk = 512 << 10
 )
 
 // Chunks is an input that has been split. The chunks come from exactly one source: a pipe,
@@ -26,8 +28,8 @@ type Chunks struct {
 	Names    []string // file of each chunk, relative to the input directory; nil unless a directory was split
 	extents  []extent
 	data     []byte // content of the extents that have no file
-	// scanner found the extents and adds the header to each chunk. If it is nil, the extents are
-	// used unchanged.
+	// scanner is the text scanner that found the extents. Chunk uses it to prepend the CSV header
+	// and to convert line ends. If it is nil, the extents are used unchanged.
 	scanner *split.Scanner
 	notes   []string // messages about input that was skipped or changed
 	Sizes   []int    // sizes of the chunks that Load produces on demand
@@ -134,8 +136,9 @@ type Input struct {
 	rest    io.Reader // remainder of a pipe after Data; nil if Data is complete
 }
 
-// openInput opens the named input, or stdin for "-". It only examines a regular file. From any
-// other file it reads the beginning, which may be all of it.
+// openInput opens the named input, or stdin for "-". For a regular file it records the size and
+// modification time and reads nothing. From any other file, such as a pipe, it reads the beginning,
+// which may be the whole content.
 func openInput(a *core.App, name string) (in Input, err error) {
 	if err := a.DeclareInput(name); err != nil {
 		return in, err
@@ -156,7 +159,7 @@ func openInput(a *core.App, name string) (in Input, err error) {
 		if info.Mode().IsRegular() {
 			return Input{file: name, Size: info.Size(), modTime: info.ModTime().UnixNano()}, f.Close()
 		}
-		r = f // f stays open until the command exits, because closing a pipe would affect its writer.
+		r = f // f stays open until the command exits, because the upload may read the rest of it later.
 	}
 	return readStream(r)
 }

@@ -10,9 +10,9 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// A pipe yields the chunks of an input of unknown size that can be read only once. Up to 12 GiB, it
-// produces the same chunks as a file with the same content. Beyond that, automatically sized chunks
-// grow, so that a very long input fits in [MaxChunks].
+// A pipe yields the chunks of an input of unknown size that can be read only once. For the first 12
+// GiB, it produces the same chunks as a file with the same content. Beyond that, automatically
+// sized chunks grow, so that a very long input fits in [MaxChunks].
 type pipe struct {
 	read  func() ([]byte, error) // returns the next chunk, or io.EOF
 	count int

@@ -49,7 +49,9 @@ func textError(err error) error {
 	return err
 }
 
-// decompressed returns the content of a compressed input, which can then be read only once, or else the input itself.
+// decompressed returns an Input with the decompressed content if in is compressed with gzip, zstd
+// or bzip2. A large result is a pipe, which can be read only once. If in is not compressed, the
+// result has the same content as in.
 func (in Input) decompressed() (Input, error) {
 	raw, err := in.open()
 	if err != nil {
@@ -60,7 +62,7 @@ func (in Input) decompressed() (Input, error) {
 		return in, errors.Join(textError(err), raw.Close())
 	}
 	out, err := readStream(content)
-	if out.rest == nil { // Otherwise the upload continues reading, and the file stays open until the command exits.
+	if out.rest == nil { // If there is more, the upload reads it, and the file stays open until the command exits.
 		err = errors.Join(textError(err), raw.Close())
 	}
 	return out, err
@@ -90,7 +92,8 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 		switch {
 		case errors.Is(err, io.EOF) && len(p.extents) > 0:
 			return p, nil
-		case err != nil && !errors.Is(err, io.EOF): // A header without records is a chunk too.
+		// On io.EOF, the input is a header without records, which still makes one chunk.
+		case err != nil && !errors.Is(err, io.EOF):
 			return p, textError(err)
 		case len(p.extents) == MaxChunks:
 			return p, core.Usagef("a chunk size of %s would produce more than 100,000 chunks: set a larger --chunk-size", core.FormatBytes(size))
@@ -99,7 +102,8 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 	}
 }
 
-// open reads the input from its start. A file is read only up to the size that it had when it was first examined.
+// open returns a reader for the input from its start. A file is read only up to the size that
+// openInput recorded.
 func (in Input) open() (io.ReadCloser, error) {
 	if in.rest != nil {
 		return io.NopCloser(io.MultiReader(bytes.NewReader(in.Data), in.rest)), nil

@@ -17,8 +17,8 @@ const (
 	// maxUploadMemory limits the total size of the chunks in flight, in bytes. It does not count
 	// their encoded copies or the connections' buffers.
 	maxUploadMemory = MaxInput
-	// maxProbeMisses is the number of consecutive chunks that the orchestrator may lack before the
-	// upload stops probing for existing ones.
+	// maxProbeMisses limits the probes, which ask the orchestrator whether it already has a chunk.
+	// After this many consecutive negative answers, the upload stops asking.
 	maxProbeMisses = 2 * core.ParallelUploads
 )
 
@@ -92,10 +92,11 @@ type uploader struct {
 
 	mu         sync.Mutex // guards the fields below
 	seen       map[[32]byte]bool
-	probesLeft int // number of further misses after which probing stops
+	probesLeft int // number of further negative probes after which probing stops; see maxProbeMisses
 }
 
-// put uploads a chunk unless it is a duplicate or a probe finds it on the orchestrator.
+// put uploads a chunk, unless this upload has already handled an identical one or a probe shows
+// that the orchestrator has it.
 func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Lock()
 	known, probe := u.seen[sum], u.probesLeft > 0
