@@ -15,7 +15,8 @@ type Bookmark struct {
 	Stream string
 	Rev    uint64
 	ID     ID
-	// Checksum is the CRC-32 of the event's metadata. Event ids are derived from commands and can repeat in another log.
+	// Checksum is the CRC-32 of the event's metadata. The ID alone is not enough, because IDs are
+	// derived from commands and can recur in another log.
 	Checksum uint32
 }
 
@@ -27,7 +28,7 @@ func (d *Draft) Bookmark(stream string, rev uint64) Bookmark {
 // String returns the stream and revision of the event.
 func (b Bookmark) String() string { return fmt.Sprintf("%q revision %d", b.Stream, b.Rev) }
 
-// In reports whether a log has the event. The argument is the log's Read method.
+// In reports whether a log has the bookmarked event. The argument read is that log's Read method.
 func (b Bookmark) In(ctx context.Context, read func(context.Context, string, Span) iter.Seq2[Record, error]) (bool, error) {
 	if b == (Bookmark{}) {
 		return true, nil

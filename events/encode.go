@@ -7,9 +7,10 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 )
 
-// These are the field numbers of Envelope, which Encode writes by hand. Envelopes are most of the
-// bytes that a decision writes, and encoding everything into one buffer saves most of the cost.
-// TestEncode compares the result with the generated code.
+// These are the field numbers of Envelope, which Encode serialises without the protobuf library.
+// Envelopes make up most of the bytes that a decision writes, and encoding all of them into one
+// buffer is much cheaper than building a message for each. TestEncode compares the result with that
+// of the generated code.
 const (
 	envelopeIndex       = 1
 	envelopeCount       = 2

@@ -116,7 +116,8 @@ func Digest(data []byte) [DigestSize]byte {
 	return [DigestSize]byte(sum[:DigestSize])
 }
 
-// Origin holds the fields that all envelopes of one decision share.
+// Origin holds the command behind one decision, and the envelope fields that all events of that
+// decision share.
 type Origin struct {
 	ID          CommandID
 	Command     *eventv1.Command

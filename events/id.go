@@ -6,8 +6,8 @@ import (
 	"encoding/hex"
 )
 
-// CommandID identifies a command. Its last two bytes are zero; the IDs of the command's events
-// store their index there.
+// CommandID identifies a command. Its last two bytes are zero. The ID of each event that the
+// command causes is the same, except that these two bytes hold the event's index.
 type CommandID [16]byte
 
 // NewCommandID derives an ID from the parts that make a command unique, so that a retried command

@@ -11,7 +11,7 @@ import (
 type Stager interface {
 	// Stage copies a blob and returns without waiting for it to be durable. Every Append that
 	// begins after Stage has returned MUST fail unless the blob becomes durable with it or before
-	// it. Staging a blob that is already stored costs nothing.
+	// it. Staging a blob that is already stored is allowed, and is cheap.
 	Stage(ctx context.Context, b Blob) error
 	// Staged returns the content of a staged blob, or ErrNotFound.
 	Staged(ctx context.Context, sum [32]byte) ([]byte, error)

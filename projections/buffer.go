@@ -8,8 +8,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// buffer is a source that holds the records that a projection's own tail has read ahead. It has one
-// producer and one consumer.
+// buffer is a source that holds the records that a projection's own call of Log.Tail has read
+// ahead. It has one producer and one consumer.
 type buffer struct {
 	maxRecords, maxBytes int
 
@@ -83,7 +83,7 @@ func (b *buffer) next(ctx context.Context) (batch []events.Record, upTo events.P
 	return batch, upTo, live, nil
 }
 
-// waitFull waits until the buffer is full, d has passed or hurry is signalled.
+// waitFull waits until the buffer is full, d has passed, or the channel hurry is signalled.
 func (b *buffer) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
 	waitFull(ctx, d, hurry, b.filled, func() bool {
 		_, full := b.progress()
@@ -91,8 +91,9 @@ func (b *buffer) waitFull(ctx context.Context, d time.Duration, hurry <-chan str
 	})
 }
 
-// waitFull waits until full reports true, d has passed or hurry is signalled. It calls full again
-// after each signal on filled, because the signal may be left over from an earlier batch.
+// waitFull waits until the function full reports true, d has passed, or the channel hurry is
+// signalled. It calls full again after each signal on filled, because the signal may be left over
+// from an earlier batch.
 func waitFull(ctx context.Context, d time.Duration, hurry, filled <-chan struct{}, full func() bool) {
 	t := time.NewTimer(d)
 	defer t.Stop()

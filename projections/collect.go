@@ -19,8 +19,9 @@ type pendingBatch struct {
 	folding time.Duration
 }
 
-// collect waits for the first record, then briefly for more to fill a batch. The argument took is
-// the duration of the previous Apply.
+// collect returns the next batch to apply. It waits for the first record, then briefly for more to
+// fill the batch. For a Lazy projection it passes the records to Fold as they arrive. The argument
+// took is the duration of the previous Apply.
 func (r *projectionRun) collect(ctx context.Context, src source, took time.Duration) (b pendingBatch, err error) {
 	if b.records, b.upTo, b.live, err = src.next(ctx); err != nil || len(b.records) == 0 {
 		return b, err
@@ -54,8 +55,8 @@ func (r *projectionRun) collect(ctx context.Context, src source, took time.Durat
 	}
 }
 
-// readAheadWait is how long a lazy projection that is catching up waits for the next batch before
-// it applies the records that it has folded.
+// readAheadWait is how long a Lazy projection that is catching up waits for more records before it
+// applies those that it has already passed to Fold.
 const readAheadWait = 5 * time.Millisecond
 
 // coalesceDelay returns how long a batch waits for more records.

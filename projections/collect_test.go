@@ -15,7 +15,7 @@ import (
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
-// foldingRecorder is a lazy recorder that writes 100 records at a time.
+// foldingRecorder is a recorder that implements Lazy and writes 100 records at a time.
 type foldingRecorder struct {
 	coalescingRecorder
 	folded []events.Record

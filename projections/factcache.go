@@ -6,9 +6,10 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// factCache keeps facts from the time of their append until the feed reads their records, which
-// then need no decoding. A fact that was overwritten by a later one is decoded, like the facts of
-// other processes.
+// factCache keeps the facts that this process has appended until the shared feed reads their
+// records from the log, which then need no decoding. It is a fixed array indexed by position. If a
+// later fact has overwritten an entry, the record is decoded as usual, like those that other
+// processes append.
 type factCache struct {
 	mu    sync.Mutex
 	slots [1 << 13]cachedFact // guarded by mu
@@ -40,8 +41,8 @@ func (r *Runner) Written(pos events.Position, fact events.Fact) {
 	}
 }
 
-// factOf returns the fact of a record, or nil if the record does not decode. In that case a
-// projection that needs the fact decodes it again and gets the error.
+// factOf returns the fact of a record, from the cache if possible. It returns nil if the record
+// does not decode; a projection that needs the fact then decodes it again and gets the error.
 func (w *factCache) factOf(r *events.Record) (fact events.Fact) {
 	w.mu.Lock()
 	if s := w.slot(r.Pos); s.pos == r.Pos {

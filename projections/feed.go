@@ -77,8 +77,8 @@ func (f *feed) subscribe(at events.Position, filter events.Filter, records, byte
 	return s
 }
 
-// loop starts the tail whenever a projection subscribes to the stopped feed. It returns when ctx is
-// done.
+// loop starts the feed's call of Log.Tail whenever a projection subscribes while the feed is
+// stopped. It returns when ctx is done.
 func (f *feed) loop(ctx context.Context) {
 	for {
 		select {
@@ -117,7 +117,7 @@ func (f *feed) follow(ctx context.Context, after events.Position) error {
 	return errTailEnded
 }
 
-// abort stops the tail with err. The next subscription starts a new one.
+// abort cancels the feed's call of Log.Tail with err. The next subscription starts a new call.
 func (f *feed) abort(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -234,8 +234,8 @@ func (s *subscription) next(ctx context.Context) (batch []events.Record, upTo ev
 	}
 }
 
-// readAndUnlock appends the next records to into, up to maxRecords in total. It is called with f.mu
-// held, and releases it before it filters and copies the records.
+// readAndUnlock appends the next records to the slice into, until it has maxRecords elements. It is
+// called with f.mu held, and releases it before it filters and copies the records.
 func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Record, upTo events.Position, live bool, err error) {
 	f, shared := s.f, s.shared[:0]
 	for len(into)+len(shared) < s.maxRecords {
@@ -265,7 +265,7 @@ func (s *subscription) readAndUnlock(into []events.Record) (batch []events.Recor
 	return into, max(upTo, s.begin), live, nil
 }
 
-// waitFull waits until a full batch is available, d has passed or hurry is signalled.
+// waitFull waits until a full batch is available, d has passed, or the channel hurry is signalled.
 func (s *subscription) waitFull(ctx context.Context, d time.Duration, hurry <-chan struct{}) {
 	waitFull(ctx, d, hurry, s.filled, func() bool {
 		s.f.mu.Lock()

@@ -16,8 +16,8 @@ import (
 // tell which blobs they refer to.
 var ErrForeign = errors.New("written by a newer version")
 
-// MaxManifestBytes is the maximum size of a ChunkManifest. It is more than pipeline.MaxChunks
-// references need.
+// MaxManifestBytes is the maximum size of a ChunkManifest. It is enough for a manifest with
+// pipeline.MaxChunks chunks.
 const MaxManifestBytes = 16 << 20
 
 // BlobReader is the part of the blob store that References uses. Get MUST fail for a blob of more

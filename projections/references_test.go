@@ -261,8 +261,8 @@ type noBlobs struct{ err error }
 
 func (n noBlobs) Get(context.Context, [32]byte, int64) ([]byte, error) { return nil, n.err }
 
-// TestReferencesFailsOnUnreadableRecords matters because a missed reference would let a sweep
-// delete content that is still needed.
+// TestReferencesFailsOnUnreadableRecords checks that References fails rather than skip a record,
+// because a missed reference would let a sweep delete content that is still needed.
 func TestReferencesFailsOnUnreadableRecords(t *testing.T) {
 	started := &eventv1.StageStarted{Manifest: &eventv1.BlobRef{Sha256: make([]byte, 32)}}
 	for name, c := range map[string]struct {

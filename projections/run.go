@@ -21,7 +21,8 @@ type projectionRun struct {
 
 	mu     sync.Mutex // guards the following fields
 	status Status
-	// when the projection fell behind the head that the watchdog saw; zero if it is not behind
+	// behindSince is when the watchdog first saw the projection behind the head of the log. It is
+	// zero if the projection is not behind.
 	behindSince   time.Time
 	advanced      chan struct{} // closed and replaced when the projection's position changes
 	waiters       int           // the number of callers in waitFor
@@ -76,9 +77,9 @@ func (r *projectionRun) loop(ctx context.Context) error {
 	}
 }
 
-// attempt follows the log from the projection's position until an error occurs. It uses up to three
-// goroutines: one reads ahead unless the feed does, the calling one applies batches, and one runs
-// the watchdog.
+// attempt follows the log from the projection's position until an error occurs. The calling
+// goroutine applies the batches. Other goroutines read ahead (unless the shared feed does), run the
+// watchdog and, for a Loser, wait for a loss of data.
 func (r *projectionRun) attempt(ctx context.Context) error {
 	ctx, stop := context.WithCancelCause(ctx)
 	defer stop(nil)

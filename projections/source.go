@@ -18,9 +18,10 @@ type source interface {
 	progress() (events.Position, bool)
 }
 
-// switchingSource switches from the projection's own tail to the feed on reaching the end of the
-// log, and back if the feed drops the subscription. A batch continues across a switch, because
-// forcing a write at each switch would make a slow projection slower still.
+// switchingSource reads from the projection's own tail until that reaches the end of the log, and
+// then from the shared feed. It switches back if the projection falls so far behind that the feed
+// drops its subscription. A batch continues across the switch to the feed, because forcing a write
+// at each switch would make a slow projection slower still.
 type switchingSource struct {
 	source
 	run     *projectionRun
@@ -57,8 +58,9 @@ func (r *switchingSource) toTail() {
 	r.run.setSource(r.source)
 }
 
-// toFeed subscribes to the feed, and switches to the subscription once the tail has reached its
-// first position.
+// toFeed subscribes to the shared feed. The subscription may begin ahead of the projection's own
+// tail, so toFeed switches to it only once upTo, the position read so far, has reached that
+// beginning.
 func (r *switchingSource) toFeed(upTo events.Position) {
 	if r.run.feed == nil || r.endTail == nil {
 		return

@@ -43,8 +43,9 @@ func (f *localDir) sync(key string) error {
 func (f *localDir) path(key string) string { return filepath.Join(f.root, filepath.FromSlash(key)) }
 
 // touch sets a file's modification time to now and returns its size. If it reports true, a
-// concurrent removeOlder keeps the file: the file still had its name after the time was set, so
-// removeOlder renames it later and sees the new time.
+// concurrent removeOlder keeps the file. This holds because touch checks, after setting the time,
+// that the file still has its name. removeOlder can therefore only rename the file afterwards, and
+// it then sees the new time.
 func (f *localDir) touch(key string) (size int64, ok bool) {
 	if os.Chtimes(f.path(key), time.Time{}, time.Now()) != nil {
 		return 0, false
@@ -75,7 +76,7 @@ func (f *localDir) removeOlder(key string, before time.Time) (removed bool, err 
 	return err == nil, ignoreMissing(err)
 }
 
-// restore gives a file that removeOlder renamed its original name.
+// restore renames a file that removeOlder has moved aside back to its original name.
 func (f *localDir) restore(aside string) error {
 	if err := os.Rename(f.path(aside), f.path(aside[:keyLen])); err != nil {
 		return ignoreMissing(err)

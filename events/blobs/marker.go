@@ -78,8 +78,9 @@ func (s *Store) checkMarker(ctx context.Context) error {
 	return err
 }
 
-// writeChecked writes an object. A write to a directory also succeeds on an empty mount point, so the required marker must
-// be there before and after it.
+// writeChecked writes an object to the bucket. A write to a directory would also succeed on an
+// empty mount point, so for a directory it checks before and after the write that the file set by
+// RequireMarker exists.
 func (s *Store) writeChecked(ctx context.Context, key string, data []byte) error {
 	mounted := func() error {
 		if s.dir == nil {

@@ -5,11 +5,14 @@ import (
 	"time"
 )
 
-// A sweep, possibly in another process, determines a blob's age from its modification time. Every
-// call that acknowledges a blob in the bucket therefore updates that time first.
+// A sweep, which removes unused blobs and may run in another process, determines a blob's age from
+// its modification time. Put and Renew therefore update that time before they report that a blob is
+// in the bucket.
 
-// objectStoreSlack is how far the modification time in an object store may lag behind the last acknowledgement. There the
-// time changes only by writing the whole blob again. A sweep adds the slack to its minimum age.
+// objectStoreSlack is how far a blob's modification time in an object store may lag behind its last
+// Put or Renew. An object store can update that time only by writing the whole blob again, so a
+// recently written blob is left as it is. Sweep adds this slack to the minimum age of the blobs
+// that it removes.
 const objectStoreSlack = 10 * time.Minute
 
 // Renew resets a blob's age as Put does, so that a sweep keeps it until an event refers to it. It
@@ -29,7 +32,9 @@ func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 	return int64(len(data)), s.upload(ctx, sum, data)
 }
 
-// touch renews a blob in the bucket without writing it. If it reports false, the blob must be written.
+// touch resets the age of a blob in the bucket without writing its content. In an object store it
+// only checks that the blob is younger than objectStoreSlack. If it reports false, the caller must
+// write the blob.
 func (s *Store) touch(ctx context.Context, sum [32]byte) (size int64, ok bool) {
 	if s.dir != nil {
 		return s.dir.touch(Key(sum))

@@ -47,7 +47,8 @@ func TestPutRestoresBlobSweptByAnotherProcess(t *testing.T) {
 	must(t, err)
 }
 
-// TestAnAcknowledgedBlobSurvivesASweep acknowledges an old blob after the sweep has listed it.
+// TestAnAcknowledgedBlobSurvivesASweep resets the age of an old blob after the sweep has listed it,
+// and checks that the sweep keeps the blob.
 func TestAnAcknowledgedBlobSurvivesASweep(t *testing.T) {
 	data := content(1, 100)
 	for name, acknowledge := range map[string]func(*Store, Ref) error{

@@ -289,8 +289,8 @@ func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, int
 	return r, r.Size(), nil
 }
 
-// readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the required
-// marker shows that the right bucket is mounted.
+// readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the blob is
+// missing and the file set by RequireMarker, if any, shows that the right bucket is mounted.
 func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
 	if gcerrors.Code(err) != gcerrors.NotFound {
 		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))

@@ -104,7 +104,7 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 			continue
 		}
 		data, err := s.stager.Staged(ctx, sum)
-		// A corrupt blob is removed too.
+		// A corrupt blob is still removed. Its content is read only to count the bytes.
 		if err != nil && !errors.Is(err, events.ErrNotFound) && !errors.Is(err, events.ErrCorrupt) {
 			return err
 		}
@@ -125,8 +125,8 @@ func (s *Store) sweepLog(ctx context.Context, w *sweep) error {
 	return log.Reclaim(ctx)
 }
 
-// listAttempts limits how often one prefix of a bucket is listed. A listing fails if a file
-// disappears during it, as the temporary file of an upload does.
+// listAttempts limits how often a sweep tries to list one key prefix of the bucket. A listing fails
+// if a file disappears during it, as the temporary file of an upload does.
 const listAttempts = 16
 
 func (s *Store) sweepBucket(ctx context.Context, w *sweep) error {

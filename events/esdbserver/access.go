@@ -52,8 +52,10 @@ type user struct {
 }
 
 const (
-	hashSlots   = 2
-	maxVerified = 1024 // Each user adds at most one entry, so only a large configuration reaches this limit.
+	hashSlots = 2
+	// maxVerified limits the cache of verified credentials. Each user adds at most one entry, so
+	// only a large configuration reaches the limit.
+	maxVerified = 1024
 )
 
 func newAuthenticator(cfg Config) *authenticator {

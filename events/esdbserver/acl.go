@@ -65,7 +65,8 @@ func parseACL(b json.RawMessage) acl {
 }
 
 // aclAllows reports whether the ACL of a stream grants a caller the permission. The caller's role
-// must have been checked already, because an ACL can only restrict it.
+// must have been checked already, because an ACL can only take away permissions that the role
+// grants.
 func (s *Server) aclAllows(ctx context.Context, principal caller, stream string, perm permission) (bool, error) {
 	if principal.role == RoleCluster {
 		return true, nil

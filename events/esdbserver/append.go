@@ -60,9 +60,9 @@ func (s *Server) append(ss *appendStream) error {
 	return ss.SendMsg(&esdbv1.AppendResponse{Result: &esdbv1.AppendResponse_Success_{Success: got}})
 }
 
-// These constants limit how much of a rejected append is read so that the client can finish
-// sending. If an official client is cut off earlier, it reports the end of the stream instead of
-// the cause.
+// These constants limit how much of a rejected append the server reads and discards so that the
+// client can finish sending. An official EventStoreDB client that is cut off while sending reports
+// only the end of the gRPC stream, and not the reason for the rejection.
 const (
 	drainMessages = events.MaxAppendEvents
 	drainBytes    = 8 * events.MaxAppendBytes

@@ -21,8 +21,9 @@ const atomicService = "kurrentdb.protocol.v2.streams.StreamsService"
 
 type sessionStream = grpc.GenericServerStream[esdbv1.SessionPart, esdbv1.SessionResponse]
 
-// atomicAppend collects an append to several streams, ordered by their first mention. The order of
-// records is preserved within each stream, but not between streams.
+// atomicAppend collects an atomic append to several streams. It groups the records into one part
+// per stream, in the order in which the request first names the streams. The order of records is
+// therefore preserved within each stream, but not between streams.
 type atomicAppend struct {
 	s     *Server
 	ctx   context.Context

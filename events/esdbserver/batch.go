@@ -22,7 +22,7 @@ type batchStream = grpc.GenericServerStream[esdbv1.BatchAppendRequest, esdbv1.Ba
 const (
 	openBatches = 64       // the number of batches that have begun but are not yet final
 	batchBytes  = 16 << 20 // the bytes in open batches, and separately the bytes in batches being appended
-	batchWeight = 1 << 10  // the fixed cost of a batch, in bytes
+	batchWeight = 1 << 10  // the bytes that each batch counts for in addition to its events
 )
 
 // batchCall is one BatchAppend call. It carries many appends and responds to each when it
@@ -163,7 +163,8 @@ func (b *batchCall) begin(o *esdbv1.BatchAppendRequest_Options) *batch {
 }
 
 // start appends a complete batch after the previous one for the same stream. It waits for space in
-// the budget, which applies backpressure to a client that does not read its responses.
+// the call's memory budget, which applies backpressure to a client that does not read its
+// responses.
 func (b *batchCall) start(id *esdbv1.UUID, t *batch) error {
 	weight := int64(min(t.payload.weight(), batchBytes) + batchWeight)
 	if err := b.budget.Acquire(b.ctx, weight); err != nil {

@@ -8,10 +8,11 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// cursor is a subscriber's position in the whole log or in one stream. It switches between history
-// and live events without gaps or duplicates. For a stream, it records the head of the log before
-// reading the history to its end, and then uses the next revision to skip the events from the hub
-// that it has already seen.
+// cursor is a subscriber's position in the whole log or in one stream. It switches without gaps or
+// duplicates between reading history from the log and receiving live events from the hub, the tail
+// that all subscribers share. For a stream, it notes the head of the log before it reads the
+// history to its end. It then reads from the hub after that head, and skips the revisions that it
+// has already delivered.
 type cursor struct {
 	s      *Server
 	stream string // empty for the whole log

@@ -9,9 +9,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// delete soft-deletes a stream: it hides the events, and replaces the stream's metadata with a
-// deletion mark. As in EventStoreDB, deleting a missing stream is an error only if the client
-// expected the stream to exist.
+// delete soft-deletes a stream: it hides the events, and replaces the stream's metadata with a $tb
+// ("truncate before") of softDeleted. As in EventStoreDB, deleting a missing stream is an error
+// only if the client expected the stream to exist.
 func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
 	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {

@@ -7,17 +7,17 @@
 // metadata pass through unchanged. If the log lacks an optional interface (events.Atomic,
 // events.Tombstoner, events.Backward), the calls that need it fail.
 //
-// In a stream's metadata, $maxCount, $maxAge and $tb limit the events that reads return, but
-// nothing is ever removed. $acl restricts the permissions of a user's role (acl.go). There is one
-// exception: a group (a persistent subscription) on the whole log receives the events of all
-// streams.
+// In a stream's metadata, $maxCount, $maxAge and $tb ("truncate before") limit the events that
+// reads return, but nothing is ever removed. $acl restricts the permissions of a user's role
+// (acl.go). There is one exception: a group (a persistent subscription) on the whole log receives
+// the events of all streams.
 //
-// Shardy's own processes write through an additional service, the log link (loglink.go). Package
-// events/kurrent detects it in the server's list of features.
+// Shardy's own processes write through an additional gRPC service, the log link (loglink.go).
+// Package events/kurrent detects it in the server's list of features.
 //
-// A retried append is recognised by its event IDs. If it has an expected revision, the log finds it
-// however old it is. Otherwise it is found among the last 65,536 events, including those from
-// before a restart (ids.go).
+// A retried append is recognised by its event IDs. If it has an expected revision, the log finds
+// the first attempt however old it is. Otherwise the first attempt is found if it is among the last
+// 65,536 events, including those from before a restart (ids.go).
 //
 // A call is authenticated and authorised (access.go), its messages are converted to drafts or
 // positions (append.go, read.go), and the log executes it. Every error is converted in one place

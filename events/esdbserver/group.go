@@ -10,7 +10,7 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// These are the limits and timeouts of a group.
+// These are the limits and timeouts of a group (a persistent subscription).
 const (
 	maxOutstanding  = 10_000           // the number of unsettled events at which the group stops reading
 	groupTimeout    = 10 * time.Second // the timeout of the group's reads and writes of the log
@@ -19,10 +19,11 @@ const (
 
 var errGroupDropped = errors.New("group was dropped")
 
-// group is a persistent subscription. It delivers each event of its source to one of its readers,
-// and redelivers it until the event is settled: acknowledged, skipped or parked. One goroutine
-// reads the log, saves progress and dispatches events. The handlers of calls change the state with
-// mu held and wake that goroutine.
+// group is a persistent subscription. It delivers each event of its source, which is a stream or
+// the whole log, to one of its readers. It redelivers the event until it is settled, which means
+// acknowledged, skipped, or parked (set aside for a later replay). One goroutine reads the log,
+// saves progress and dispatches events. The gRPC handlers change the state with mu held and wake
+// that goroutine.
 //
 // Every event below the saved checkpoint is settled. After a restart, the events from the
 // checkpoint onwards are delivered again.
@@ -47,7 +48,7 @@ type group struct {
 	ready      []*groupEvent // events that have been read but not yet dispatched
 	retries    []*groupEvent // events to redeliver; they are dispatched before ready
 	inFlight   map[events.ID][]*groupEvent
-	expiry     []expiry // in order of dispatch
+	expiry     []expiry // the message timeouts of dispatched events, in order of dispatch
 	toPark     []parkRequest
 
 	unsettled      outstanding // keyed by revision for a stream, and by position for the whole log
@@ -59,7 +60,7 @@ type group struct {
 	parked parkedState
 }
 
-// groupEvent is an event that a group has read and is trying to settle.
+// groupEvent is an event that a persistent subscription has read, with the state of its delivery.
 type groupEvent struct {
 	record     *events.Record
 	number     uint64 // its number in group.unsettled, or in parkedState.unsettled if replay is set
@@ -170,7 +171,7 @@ func (g *group) run() {
 	timer := time.NewTimer(time.Hour)
 	defer timer.Stop()
 	for {
-		g.expire(time.Now()) // This comes first, because expired events may have to be parked or dispatched.
+		g.expire(time.Now()) // Expire events first, because they may then have to be parked or dispatched again.
 		parkErr := g.parkAll()
 		saveErr := g.saveProgress(false)
 		wait := g.dispatch()

@@ -391,7 +391,7 @@ func TestGroupRefusals(t *testing.T) {
 	}
 }
 
-// TestOutstanding compares the low watermark with a naive model.
+// TestOutstanding compares outstanding.low, the lowest unsettled key, with a naive model.
 func TestOutstanding(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var o outstanding

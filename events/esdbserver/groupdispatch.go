@@ -55,7 +55,9 @@ func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 		if t := messageTimeout(g.cfg.GetSettings()); t > 0 {
 			g.expiry = append(g.expiry, expiry{f: f, delivery: f.deliveries, at: now.Add(t)})
 		}
-		// This never blocks, because r.free tracks the channel's free capacity.
+		// r.free limits the unacknowledged events to the channel's capacity, so this normally does
+		// not block. It can block if an event timed out while it was still in the channel, because
+		// reclaim then increases r.free without emptying the channel.
 		r.ch <- &delivery{record: f.record, tries: f.tries}
 		return true
 	}
@@ -116,7 +118,7 @@ func (g *group) requeue(f *groupEvent) {
 	g.retries = slices.Insert(g.retries, at, f)
 }
 
-// settle marks an event as finished, which allows the checkpoint to pass it.
+// settle marks an event as finished, so that the group's checkpoint may advance past it.
 func (g *group) settle(f *groupEvent) {
 	if f.settled {
 		return

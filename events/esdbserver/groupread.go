@@ -192,7 +192,8 @@ func (g *group) info() *esdbv1.GroupInfo {
 	return i
 }
 
-// formatPosition formats a revision or position in the group's source.
+// formatPosition formats n, which is a revision if the group follows a stream and a position if it
+// follows the whole log.
 func (g *group) formatPosition(n uint64) string {
 	if g.source == "" {
 		return fmt.Sprintf("C:%d/P:%d", n, n)
@@ -200,8 +201,8 @@ func (g *group) formatPosition(n uint64) string {
 	return strconv.FormatUint(n, 10)
 }
 
-// formatLastPosition formats the revision or position that precedes below. It returns "" if there
-// is none.
+// formatLastPosition formats the revision or position below-1 as formatPosition does. It returns ""
+// if there is no such revision or position.
 func (g *group) formatLastPosition(below uint64) string {
 	if below == 0 || g.source == "" && below == 1 {
 		return ""

@@ -12,8 +12,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/fanout"
 )
 
-// errBehind means that the hub no longer holds a subscriber's next record, so the subscriber must
-// read from the log.
+// errBehind means that the hub, the tail that all subscribers share, no longer holds a subscriber's
+// next record. The subscriber must then read from the log.
 var errBehind = errors.New("the subscriber has fallen behind the shared tail")
 
 // The hub keeps the newest records, within these limits, for the subscribers that keep up.

@@ -9,21 +9,21 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// These constants limit the memory of recently appended events.
+// These constants limit the memory that recentIDs uses.
 const (
-	// the minimum number of IDs kept, at about 60 bytes each; the maximum is twice as many plus one
-	// append per generation
+	// rememberedIDs is the number of IDs at which recentIDs starts a new map and drops the older of
+	// its two. An ID takes about 60 bytes. A map can exceed this size by one append.
 	rememberedIDs = 1 << 16
 	maxLoadBytes  = 64 << 20 // the maximum number of bytes of the log that load reads after a restart
 )
 
 // recentIDs maps the IDs of recently appended events to their revisions, so that an append that a
-// client retries after a lost response is not written twice. With an expected revision the log
-// itself detects the duplicate, but with "any" only the IDs can. After a restart they are loaded
-// from the end of the log.
+// client retries after a lost response is not written twice. If the append has an expected
+// revision, the log itself detects the duplicate. With the expectations Any and Exists, only these
+// IDs reveal it. After a restart they are loaded from the end of the log.
 //
-// The IDs are kept in two generations, and the older one is dropped as a whole. Unlike an LRU
-// cache, this never forgets a part of an append.
+// The IDs are kept in two maps. When the current one is full, the previous one is dropped as a
+// whole. Unlike an LRU cache, this never forgets only a part of an append.
 type recentIDs struct {
 	seed maphash.Seed
 
@@ -32,9 +32,11 @@ type recentIDs struct {
 
 	mu                sync.Mutex // guards the following fields
 	current, previous map[idKey]uint64
-	// keyed by the first event of each append in flight; closed when the append completes
+	// busy has a channel for each append in flight, keyed by the ID of its first event. The channel
+	// is closed when the append completes.
 	busy map[events.ID]chan struct{}
-	// hashes of the streams whose metadata is known to have no deletion mark
+	// notDeleted holds the hashed names of the streams whose metadata is known not to mark them as
+	// soft-deleted.
 	notDeleted map[uint64]struct{}
 }
 
@@ -99,7 +101,7 @@ func (m *recentIDs) lockAppend(ctx context.Context, first events.ID) (release fu
 }
 
 // add records the events of one append, the last of which has the given revision. They all go into
-// the same generation.
+// the same map, so they are later dropped together.
 func (m *recentIDs) add(stream string, last uint64, drafts []events.Draft) {
 	hash := maphash.String(m.seed, stream)
 	m.mu.Lock()

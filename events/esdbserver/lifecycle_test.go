@@ -104,7 +104,8 @@ func TestClosedLogIsUnavailable(t *testing.T) {
 	}
 }
 
-// TestCursorFallsBehindAndCatchesUp makes subscribers fall behind the hub and catch up again.
+// TestCursorFallsBehindAndCatchesUp makes subscribers fall behind the hub, the tail that they
+// share, and catch up again.
 func TestCursorFallsBehindAndCatchesUp(t *testing.T) {
 	soaktest.SkipShort(t)
 	log := memlog.New()

@@ -23,8 +23,8 @@ const linkService = "shardy.log.v1.Link"
 
 type linkStream = grpc.GenericServerStream[esdbv1.LinkRequest, esdbv1.LinkResponse]
 
-// logLink is one call of the link's Append method, which carries all appends of a client process.
-// It has the same memory budget as a BatchAppend call.
+// logLink is one call of the Append method of linkService, which carries all appends of a client
+// process. It has the same memory budget as a BatchAppend call.
 type logLink struct {
 	s      *Server
 	ss     *linkStream
@@ -168,8 +168,8 @@ func (a *linkAppend) add(m *esdbv1.LinkPart) error {
 	return nil
 }
 
-// start executes a complete append. It waits for space in the budget, which applies backpressure to
-// a client that does not read its responses.
+// start executes a complete append. It waits for space in the call's memory budget, which applies
+// backpressure to a client that does not read its responses.
 func (k *logLink) start(a *linkAppend) error {
 	weight := int64(min(a.size.weight(), batchBytes) + batchWeight)
 	if err := k.budget.Acquire(k.ctx, weight); err != nil {
@@ -202,7 +202,9 @@ func (k *logLink) append(a *linkAppend) ([]*esdbv1.LinkPlace, error) {
 		err := error(nil)
 		if len(p.Events) > 0 {
 			err = k.s.authorizeWrite(k.ctx, p.Stream, permWrite)
-		} else { // A failed condition reveals the state of the stream, so it needs read permission.
+		} else {
+			// A part without events only checks an expectation. A failed check reveals the state of
+			// the stream, so it needs read permission.
 			err = k.s.authorizeRead(k.ctx, p.Stream)
 		}
 		if err != nil {

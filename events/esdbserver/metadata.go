@@ -15,8 +15,8 @@ import (
 // that stream holds the metadata as JSON.
 const metadataPrefix = "$$"
 
-// softDeleted is the value of $tb that marks a stream as deleted. The stream is also deleted in the
-// log itself, so reads need not consider this value.
+// softDeleted is the value of the metadata key $tb ("truncate before") that marks a stream as
+// deleted. The stream is also deleted in the log itself, so reads need not consider this value.
 const softDeleted = math.MaxInt64
 
 // visibleRange is the part of a stream that its metadata allows clients to read.

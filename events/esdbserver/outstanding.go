@@ -1,7 +1,8 @@
 package esdbserver
 
-// outstanding tracks which of an increasing sequence of keys are not settled yet, and so the key
-// below which all are settled.
+// outstanding tracks which events of a persistent subscription are not yet settled (acknowledged,
+// skipped or parked). Each event has a key, its revision or position, and keys are added in
+// increasing order. The lowest unsettled key is the point from which the subscription must resume.
 type outstanding struct {
 	items []item
 	first uint64 // the number of items[0]; items are numbered in the order in which they are added

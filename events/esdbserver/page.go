@@ -62,7 +62,7 @@ func (s *Server) pageAll(ctx context.Context, p *page, after events.Position) (e
 	if n := len(p.records); n > 0 {
 		after = p.records[n-1].Pos
 	}
-	if atEnd { // Every event that existed before the read began is in the page or was skipped.
+	if atEnd { // The read reached the end, so it has covered every event up to head.
 		after = max(after, head)
 	}
 	return after, nil

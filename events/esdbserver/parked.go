@@ -13,8 +13,9 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// parkedState tracks the events that a group has parked. They are stored as links in a separate
-// stream. The links below that stream's $tb have been replayed and settled.
+// parkedState tracks the events that a group has parked, that is, set aside until a client requests
+// a replay. They are stored as link events in a separate stream. The links below that stream's $tb
+// ("truncate before") have been replayed and need no further delivery.
 type parkedState struct {
 	next          uint64 // the revision of the first link that has not been replayed
 	end           uint64 // the revision after the last link
@@ -74,8 +75,8 @@ type parkedMetadata struct {
 	Added  time.Time `json:"added"`
 }
 
-// parkAll writes the links for the events in toPark. Those that it cannot write stay queued for the
-// next call.
+// parkAll writes a link to the group's stream of parked events for each event in g.toPark. Those
+// that it cannot write stay queued for the next call.
 func (g *group) parkAll() error {
 	g.mu.Lock()
 	requests := g.toPark
@@ -129,7 +130,7 @@ func (g *group) unpark(ctx context.Context) (more bool, err error) {
 		return false, err
 	}
 	var found []*groupEvent
-	next := until // This value remains if the stream has no links left.
+	next := until // If the stream has no links left to replay, the replay is complete.
 	for _, l := range p.records {
 		if l.Rev >= until {
 			break
@@ -181,8 +182,9 @@ func (g *group) loadCheckpoint(ctx context.Context) (uint64, error) {
 	return g.cfg.GetStart(), nil
 }
 
-// saveProgress writes the group's checkpoint and the $tb of its parked stream if they are due. If
-// final is set, it does not wait for the checkpoint interval or the minimum count.
+// saveProgress writes the group's checkpoint if it is due. It likewise records, as the $tb
+// ("truncate before") of the stream of parked events, how far they have been replayed. If final is
+// set, it does not wait for the checkpoint interval or the minimum count.
 func (g *group) saveProgress(final bool) error {
 	g.mu.Lock()
 	t := g.cfg.GetSettings()

@@ -136,7 +136,8 @@ func (r *reader) passes(e *events.Record) (bool, error) {
 	return r.access.canRead(r.ss.Context(), e.Stream)
 }
 
-// sendCounted sends an event if it passes and the requested count has not been reached.
+// sendCounted sends an event and counts it, unless r.passes rejects it or the client has received
+// as many events as it requested.
 func (r *reader) sendCounted(e *events.Record) error {
 	if r.remaining == 0 {
 		return nil

@@ -22,8 +22,8 @@ const (
 	gossipService   = "event_store.client.gossip.Gossip"
 )
 
-// services describes the services that the server registers. The descriptions are written by hand,
-// because the schema's names differ from those on the wire.
+// services describes the services that the server registers. The descriptions are not generated,
+// because the names in our protobuf schema differ from those that EventStoreDB uses on the wire.
 var services = []*grpc.ServiceDesc{
 	{
 		ServiceName: streamsService, HandlerType: (*any)(nil),

@@ -16,8 +16,8 @@ func (s *Server) detachedContext() (context.Context, context.CancelFunc) {
 	return context.WithTimeout(s.abort, s.cfg.CallTimeout)
 }
 
-// write appends to one stream and returns the protocol's response. Writing metadata with a deletion
-// mark also deletes the stream that it describes.
+// write appends to one stream and returns the protocol's response. Writing metadata whose $tb is
+// softDeleted also deletes the stream that it describes.
 func (s *Server) write(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (*esdbv1.AppendResponse_Success, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -115,15 +115,16 @@ func (s *Server) appendToLog(ctx context.Context, stream string, want events.Exp
 		return got, infoErr
 	case m.deleted: // EventStoreDB distinguishes a deleted stream from one that never existed.
 		return got, events.ErrDeleted
-	case m.exists: // It also treats a stream that has only metadata as existing.
+	case m.exists: // EventStoreDB treats a stream that has only metadata as existing.
 		return s.log.Append(ctx, stream, events.Absent, drafts...)
 	}
 	return got, err
 }
 
-// clearDeletedMark runs after an append, and removes the deletion mark from the stream's metadata
-// if there is one. It skips streams that are known not to be deleted. It also skips new streams,
-// unless a stream without events has been deleted.
+// clearDeletedMark runs after an append whose first event has the revision first. If the stream's
+// metadata still marks it as soft-deleted, it updates the metadata. To save reading the metadata,
+// it skips streams that are known not to be deleted. It also skips an append at revision 0, unless
+// this server has deleted a stream that had no events.
 func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
 	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.Load() || s.ids.isNotDeleted(stream) {
 		return
@@ -139,8 +140,8 @@ func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint
 	s.ids.setNotDeleted(stream, true)
 }
 
-// revive updates the metadata of a deleted stream that has events again, setting $tb to the
-// revision of the first of them.
+// revive updates the metadata of a soft-deleted stream that has events again. It sets $tb
+// ("truncate before") to the revision of the first new event.
 func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error {
 	values := map[string]json.RawMessage{}
 	if err := json.Unmarshal(m.data, &values); err != nil {

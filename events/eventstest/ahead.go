@@ -12,9 +12,10 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// AheadLog adds [events.Ahead] to a log that lacks it, so that tests can run the append mode of the embedded log in
-// memory and in virtual time. An append goes to the inner log at once. It becomes durable, and visible to readers, with
-// the next simulated sync.
+// AheadLog adds [events.Ahead] to a log that lacks it, so that tests can exercise appends that
+// return before their sync, as those of pebblelog do, in memory and in virtual time. An append goes
+// to the inner log at once. It becomes durable, and visible to readers, with the next simulated
+// sync.
 type AheadLog struct {
 	events.Log
 	syncTime time.Duration
@@ -87,7 +88,8 @@ func (l *AheadLog) failure() error {
 	return nil
 }
 
-// Crash makes every later sync fail. It returns the position up to which the inner log survives the crash.
+// Crash makes every later sync fail. It returns the position up to which events were durable, and
+// so would survive a real crash.
 func (l *AheadLog) Crash() events.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -50,8 +50,8 @@ func (l *Log) append(ctx context.Context, stream string, want events.Expect, evs
 		return l.locate(ctx, stream, noPos.rev, evs[len(evs)-1].ID)
 	}
 	if errors.Is(err, errConflictUnknownState) || want == events.Exists && errors.Is(err, events.ErrDeleted) {
-		// The conflict must be read from the stream. Servers also report "deleted" for a
-		// soft-deleted stream, which an append may recreate.
+		// The response does not give the stream's state, so read it. This includes "deleted", which
+		// servers also report for a soft-deleted stream that an append may recreate.
 		err = l.readConflict(ctx, stream, want)
 	}
 	var conflict *events.Conflict
@@ -84,9 +84,9 @@ func safeToRetry(want events.Expect) bool {
 	return at || want == events.Absent
 }
 
-// retryAppend calls put. If the response is lost, usually together with the connection, and the
-// append is safe to retry, it calls put once more. The retry also reveals the outcome of the first
-// attempt.
+// retryAppend calls put, which makes one append. If the response is lost, usually together with the
+// connection, and the append is safe to retry, it calls put once more. The retry also reveals the
+// outcome of the first attempt.
 func retryAppend[T any](ctx context.Context, l *Log, repeatable bool, put func(*grpc.ClientConn) (T, error)) (T, error) {
 	got, err := callLeader(ctx, l, put)
 	var dialErr *unreachableError

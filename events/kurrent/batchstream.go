@@ -14,9 +14,10 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// batchStream is one long-lived BatchAppend call that carries all appends of the Log. It needs a
-// third of the work of one call per append, and uses a single HTTP/2 stream however many goroutines
-// append. If it breaks, its pending appends fail and the next append opens a new one.
+// batchStream is one long-lived BatchAppend call that carries all appends of a Log that does not
+// use Shardy's own append service (see logLink). Compared with one gRPC call per append, it takes a
+// third of the work, and it uses a single HTTP/2 stream however many goroutines append. If it
+// breaks, its pending appends fail and the next append opens a new one.
 type batchStream struct {
 	cc     *grpc.ClientConn
 	call   streams.Streams_BatchAppendClient
@@ -90,7 +91,7 @@ func (ln *batchStream) send() {
 		case all := <-ln.queue:
 			for _, req := range all {
 				if ln.call.Send(req) != nil {
-					return // The receiving goroutine gets the cause.
+					return // The receive goroutine gets the cause from Recv and fails the pending appends.
 				}
 			}
 		case <-ln.ctx.Done():
@@ -161,8 +162,8 @@ func (l *Log) appendBatched(ctx context.Context, cc *grpc.ClientConn, stream str
 	}
 }
 
-// appendOnce makes one append by the best method that the server supports: the log link, the batch
-// stream, or a call of its own.
+// appendOnce makes one append by the best method that the server supports: Shardy's own service
+// (see logLink), EventStoreDB's BatchAppend, or a separate Append call.
 func (l *Log) appendOnce(ctx context.Context, cc *grpc.ClientConn, stream string, want events.Expect, evs []events.Draft) (events.Appended, error) {
 	if l.linked {
 		at, err := l.appendOverLink(ctx, cc, []events.Batch{{Stream: stream, Want: want, Events: evs}})
@@ -171,7 +172,9 @@ func (l *Log) appendOnce(ctx context.Context, cc *grpc.ClientConn, stream string
 			return at[0], &noPositionError{rev: at[0].Rev}
 		case err == nil:
 			return at[0], nil
-		// Otherwise the server that offered the link has been replaced by one without it.
+		// ErrUnsupported means that the server has been replaced by one without the link. The
+		// append then falls back to the methods below, unless it depends on staged blobs that only
+		// the link can send.
 		case !errors.Is(err, events.ErrUnsupported) || l.links.hasPendingBlobs():
 			return events.Appended{}, err
 		}

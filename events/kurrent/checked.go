@@ -29,9 +29,10 @@ type checkedConn struct {
 	connections atomic.Uint64 // the number of handshakes begun
 	checked     atomic.Uint64 // value of connections when the last successful check began
 
-	// A proxy keeps the connection open while the server behind it is replaced. Failed calls are
-	// then the only sign of the change.
-	breaks        *atomic.Uint64 // the number of calls that failed that way, on all connections of the Log
+	// A proxy can keep the connection open while the server behind it is replaced. Calls that fail
+	// with Unavailable, Internal or Unknown are then the only sign of the change, so they also
+	// trigger a new check.
+	breaks        *atomic.Uint64 // the number of such failed calls, on all connections of the Log
 	checkedBreaks atomic.Uint64  // value of breaks when the last successful check began
 
 	checking chan struct{} // holds a token during a check
@@ -78,8 +79,9 @@ func (c *checkedConn) GetRequestMetadata(ctx context.Context, _ ...string) (map[
 // RequireTransportSecurity returns false because no credentials are sent.
 func (*checkedConn) RequireTransportSecurity() bool { return false }
 
-// current reports whether there has been no reconnect and no broken call since the last check.
-// Without a Guard, c is nil and current returns true.
+// current reports whether the Guard's last check is still valid, because since then there has been
+// no reconnect and no failed call that counts in c.breaks. Without a Guard, c is nil and current
+// returns true.
 func (c *checkedConn) current() bool {
 	return c == nil || c.checked.Load() == c.connections.Load() && c.checkedBreaks.Load() == c.breaks.Load()
 }

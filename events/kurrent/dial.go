@@ -32,7 +32,7 @@ type dialer struct {
 	cluster  bool // whether to discover the node by asking the seeds
 	opts     []grpc.DialOption
 	security credentials.TransportCredentials
-	breaks   atomic.Uint64 // see checkedConn
+	breaks   atomic.Uint64 // the counter that checkedConn.breaks points to
 }
 
 func newDialer(cfg *esdb.Configuration) (*dialer, error) {

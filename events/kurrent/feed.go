@@ -156,7 +156,8 @@ func subscribeRequest(after events.Position) *streams.ReadReq {
 // handleResponse stores the event or checkpoint in a message of the subscription.
 func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	if c := resp.GetCheckpoint(); c != nil {
-		if c.GetCommitPosition() > maxRev { // Accepting it would make the feed skip all later events.
+		// Accepting a position this large would make the feed skip all later events.
+		if c.GetCommitPosition() > maxRev {
 			return unavailable("the server sent a checkpoint whose position is out of range")
 		}
 		f.update(func() { f.window.Advance(events.Position(c.GetCommitPosition())) })

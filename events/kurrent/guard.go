@@ -17,13 +17,14 @@ import (
 // because the right log may still return.
 var ErrReplaced = errors.New("the server's event log is empty, different or shorter than before")
 
-// Guard keeps a Log from using a server whose log was replaced. It remembers the newest event that the Log has appended or
-// read. After every reconnect the server must show that event, and the pinned one, before any other call reaches it.
+// Guard keeps a Log from using a server whose log was replaced. It remembers the newest event that
+// the Log has appended or read. After every reconnect, the Log checks that the server has that
+// event, and the one passed to Pin, before it sends any other call.
 //
 // A Guard serves one Log and is safe for concurrent use.
 type Guard struct {
 	streams []string
-	at      atomic.Uint64 // the position of newest; written with mu held
+	at      atomic.Uint64 // the log position of the event in g.newest; written with mu held
 
 	mu       sync.Mutex // guards the following fields
 	pinned   events.Bookmark
@@ -35,7 +36,7 @@ type Guard struct {
 // must never be deleted or truncated.
 func NewGuard(streams ...string) *Guard { return &Guard{streams: slices.Clone(streams)} }
 
-// Pin sets an event that identifies the log.
+// Pin sets an event that identifies the log. A server that lacks this event is rejected.
 func (g *Guard) Pin(b events.Bookmark) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -79,8 +80,9 @@ func (g *Guard) observeRecord(r *events.Record) {
 	g.observe(r.Stream, events.Appended{Rev: r.Rev, Pos: r.Pos}, &r.Draft)
 }
 
-// check uses has to look for the remembered events. It reports whether this is the first check to
-// find the log replaced.
+// check calls the function has for the pinned and the newest event, and returns an ErrReplaced if
+// the server lacks either. The result first is true if this check found the log replaced and the
+// previous one did not.
 func (g *Guard) check(ctx context.Context, has func(context.Context, events.Bookmark) (bool, error)) (first bool, err error) {
 	g.mu.Lock()
 	wanted := []events.Bookmark{g.pinned, g.newest}

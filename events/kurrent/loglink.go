@@ -23,8 +23,9 @@ import (
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
-// These are the feature name under which Shardy's log server announces the log link, and the names
-// of the link's methods.
+// linkFeature is the name under which Shardy's log server announces the log link, its own gRPC
+// service for appends, staged blobs and filtered reads. The other constants name the service's
+// methods.
 const (
 	linkFeature  = "shardy.log.v1.link"
 	linkMethod   = "/shardy.log.v1.Link/Append"
@@ -98,7 +99,8 @@ type linkResult struct {
 // such an append takes the whole budget.
 const maxQueuedBytes = 4 << 20
 
-// logLinks holds the current logLink, and the blobs that each new one must send first.
+// logLinks holds the current logLink, and the staged blobs that each new logLink must send first
+// because they may not be durable yet.
 type logLinks struct {
 	mu      sync.Mutex // guards the following fields
 	current *logLink
@@ -106,7 +108,8 @@ type logLinks struct {
 }
 
 // openLink returns the current link if it is alive and uses cc, and otherwise opens a new one. It
-// also returns the number of the last blob that precedes anything queued on the link from now on.
+// also returns the sequence number of the last staged blob. All blobs up to that number reach the
+// server before anything that the caller queues on the link.
 func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 	l.links.mu.Lock()
 	defer l.links.mu.Unlock()
@@ -195,7 +198,7 @@ func (k *logLink) send() {
 		k.queueMu.Unlock()
 		for _, m := range all {
 			if k.call.SendMsg(m.bytes) != nil {
-				return // The receiving goroutine gets the cause.
+				return // The receive goroutine gets the cause from RecvMsg and fails the pending appends.
 			}
 			k.sendBudget.Release(m.reserved)
 		}

@@ -115,7 +115,8 @@ func (n *nodeConn) node(ctx context.Context) (*grpc.ClientConn, error) {
 	}
 }
 
-// switchTo replaces the current connection with one to addr.
+// switchTo replaces the current connection with one to addr. The argument found indicates that addr
+// came from discovery or a redirect.
 func (n *nodeConn) switchTo(addr string, found bool) error {
 	var checked *checkedConn
 	if n.guard != nil {
@@ -139,8 +140,8 @@ func (n *nodeConn) switchTo(addr string, found bool) error {
 	return nil
 }
 
-// followLeader follows a redirect received on the connection from, unless that connection has
-// already been replaced.
+// followLeader switches to the leader that a redirect named. The argument from is the connection
+// that received the redirect; if it has already been replaced, followLeader does nothing.
 func (n *nodeConn) followLeader(from *grpc.ClientConn, leader string) error {
 	n.mu.Lock()
 	current := n.cc

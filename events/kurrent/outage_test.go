@@ -19,7 +19,7 @@ import (
 )
 
 // slack is how long after its deadline a call may return on a busy machine. A call that ignores its
-// deadline takes twice as long.
+// deadline would block for testTimeout, which is twice as long.
 const slack = testTimeout / 2
 
 // within appends with a deadline, and fails the test if the call returns much later.

@@ -83,7 +83,7 @@ func parseReadResponse(resp *streams.ReadResp, stream string) (r events.Record, 
 		}
 		return r, false, events.ErrNotFound
 	case nil:
-		// Otherwise it is a kind of response that only newer servers send.
+		// A response with unknown fields is of a kind that only newer servers send, and is ignored.
 		if len(resp.ProtoReflect().GetUnknown()) == 0 {
 			return r, false, unavailable("the server sent an empty response")
 		}

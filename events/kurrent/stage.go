@@ -14,8 +14,8 @@ import (
 )
 
 // pendingBlobs holds the staged blobs that may not be durable yet, in the order in which they were
-// staged. A server that stops may lose them, so they are sent again at the start of every new link,
-// until a later append has succeeded.
+// staged. A server that stops may lose them, so each new logLink sends them again first. A blob is
+// forgotten once an append that followed it has succeeded.
 type pendingBlobs struct {
 	queue []stagedBlob
 	at    map[[32]byte][]byte // the blobs in queue, by hash
@@ -67,7 +67,8 @@ func (ls *logLinks) stage(sum [32]byte, data []byte) bool {
 	u.queue = append(u.queue, b)
 	u.at[sum] = b.data
 	u.bytes += size
-	if k := ls.current; k != nil && k.ctx.Err() == nil { // Otherwise the next link sends it first.
+	// Without a live link, the next link sends the blob when it opens.
+	if k := ls.current; k != nil && k.ctx.Err() == nil {
 		k.enqueue(0, b.message())
 	}
 	return true

@@ -11,7 +11,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// tailBatch is the number of events that a tail copies from the feed at a time.
+// tailBatch is the number of events that a tail copies at a time from the feed, the subscription
+// that all tails share.
 const tailBatch = 256
 
 // Tail yields the events after the given position and then follows the log. An outage shorter than
@@ -45,7 +46,7 @@ type tail struct {
 	reported   events.Position // the last position yielded to the caller
 	live       bool
 	batch      []events.Record
-	stuckSince time.Time // when history reads stopped making progress; zero if they have not
+	stuckSince time.Time // when reads of history stopped making progress; zero while they progress
 }
 
 // step yields the next events from the feed or from history, or waits for new ones.
@@ -77,7 +78,8 @@ func (t *tail) step(ctx context.Context, yield func(events.Tick, error) bool) (m
 	return true, nil
 }
 
-// readHistory reads and yields one page of events that precede the feed's window.
+// readHistory reads from the server, and yields, one page of events that are older than those that
+// the feed keeps in memory.
 func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) bool) (bool, error) {
 	q := &query{after: t.at, filter: &t.f}
 	rs, _, err := t.l.readPageWithRetry(ctx, q)
@@ -109,8 +111,9 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 	return true, nil
 }
 
-// yield yields the records that match the filter. While the tail is catching up, it also yields the
-// last position if that record was filtered out.
+// yield yields the records that match the filter, and copies their bytes if other tails share them.
+// If the tail is catching up and the last record was filtered out, it also yields a tick with only
+// that position.
 func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield func(events.Tick, error) bool) (bool, error) {
 	for i := range rs {
 		if err := t.l.doneErr(ctx); err != nil {

@@ -101,10 +101,10 @@ func (l *Log) Tombstone(ctx context.Context, stream string, want events.Expect, 
 	return got, err
 }
 
-// runWrite calls apply with the sequencer locked and returns its result once the open group is
-// durable. It also waits if apply returns an error, because a conflict may depend on events that
-// are not yet durable. parts names the streams whose heads apply needs. If apply returns
-// errNotDurable, it is called again after the sync.
+// runWrite calls apply with the sequencer locked, and returns its result once the open group, the
+// writes that the next sync covers, is durable. It also waits if apply returns an error, because a
+// conflict may depend on events that are not yet durable. parts names the streams whose heads apply
+// needs. If apply returns errNotDurable, it is called again after the sync.
 func (l *Log) runWrite(ctx context.Context, parts []part, apply func() error) error {
 	for {
 		if err := l.lockWithHeads(ctx, parts); err != nil {

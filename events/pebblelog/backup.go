@@ -87,8 +87,8 @@ func (l *Log) copySegments(to string) error {
 	return renameIntoPlace(s.fs, name)
 }
 
-// linkAll creates the directory to and fills it with the named immutable files of the directory
-// from. It uses hard links where possible and copies otherwise.
+// linkAll copies the named immutable files from one directory to another, which it creates. It uses
+// hard links where possible.
 func linkAll(fs vfs.FS, from, to string, names []string) error {
 	if err := makeDir(fs, to); err != nil {
 		return err

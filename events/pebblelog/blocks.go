@@ -71,7 +71,8 @@ func (c *blockCache) record(pos uint64) []byte {
 }
 
 func (c *blockCache) cache(b block) {
-	if len(b.records) == 1 { // Such a block serves no other record and may be large.
+	// Caching a block with a single record would help no other read, and the block may be large.
+	if len(b.records) == 1 {
 		return
 	}
 	c.mu.Lock()
@@ -81,8 +82,8 @@ func (c *blockCache) cache(b block) {
 }
 
 // block reads the durable record at pos and some adjacent records into memory that the caller owns.
-// For legacy records, which are not stored in blocks, it chooses the records between pos and
-// towards.
+// The records of formats 1 and 2 (see legacyRecords) are not stored in blocks. For those, it reads
+// from pos in the direction of the position towards, and not beyond it.
 func (l *Log) block(pos, towards uint64) (block, error) {
 	if pos <= l.legacy.last {
 		return l.legacy.block(pos, min(towards, l.legacy.last))

@@ -12,15 +12,15 @@ func (l *Log) commitLoop() {
 		}
 	}
 	<-l.seq.previous.indexed
-	// Flush the last generation so that the next Open has nothing to replay.
+	// Write the remaining index changes to Pebble, so that the next Open has nothing to replay.
 	l.flushGeneration(l.seq.active, l.writer.tip)
 	if err := l.writer.close(); err != nil {
 		l.disk.fail(err)
 	}
 }
 
-// commitGroup writes and syncs a group, makes it visible to readers, and then notifies its callers,
-// in that order. It reports whether the group is durable.
+// commitGroup writes and syncs a group of writes, makes it visible to readers, and then notifies
+// its callers, in that order. It reports whether the group is durable.
 func (l *Log) commitGroup(g *group) bool {
 	if (g.bytes() > 0 || g.roll) && !l.disk.hasFailed() {
 		began := time.Now()

@@ -12,9 +12,10 @@ import (
 // them.
 const maxSublevels = 24
 
-// compactLoop calls compactLevel0 after each flush of a generation, until the log is closed. Pebble
-// compacts level 0 only where many tables cover the same key. Tables of time-sorted IDs overlap
-// only their neighbours, so they would otherwise build up hundreds of sublevels.
+// compactLoop calls compactLevel0 each time that index changes have been written to Pebble, until
+// the log is closed. Pebble itself compacts level 0 only where many tables cover the same key. A
+// table of time-sorted stream names overlaps only its neighbours, so without this loop such tables
+// would build up hundreds of sublevels.
 func (l *Log) compactLoop() {
 	defer l.calls.Done()
 	for {

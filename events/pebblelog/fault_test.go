@@ -21,8 +21,8 @@ import (
 // errDisk is the error of injected faults.
 var errDisk = errors.New("no space left on device (injected)")
 
-// A faultyDisk is an in-memory disk on which write number at fails. Unless once is set, all later
-// writes fail too.
+// A faultyDisk is an in-memory disk that numbers its writes and fails the one whose number is in
+// the field at. Unless once is set, all later writes fail too.
 type faultyDisk struct {
 	mem    *vfs.MemFS
 	fs     vfs.FS

@@ -40,8 +40,8 @@ const (
 	frameHide    // frameHide deletes events of a stream: number of hidden revisions (8), stream name.
 	frameUnstage // frameUnstage removes a blob: SHA-256.
 	frameErased  // frameErased replaces reclaimed blobs: zeros.
-	// frameCommit ends a group: offset of the group's first frame (4), time (8). A group without it
-	// was never acknowledged.
+	// frameCommit ends a group, the frames that one sync made durable: offset of the group's first
+	// frame (4), time (8). A group without this frame was never acknowledged.
 	frameCommit
 )
 
@@ -86,8 +86,8 @@ func parseTip(b *[tipSize]byte) tip {
 	return tip{address{le.Uint32(b[:]), le.Uint32(b[4:])}, le.Uint64(b[8:]), int64(le.Uint64(b[16:]))}
 }
 
-// appendFrame appends a frame to b, calling fill to append the body. The checksum depends on the
-// frame's offset, so sealFrames sets it later.
+// appendFrame appends a frame to b, calling fill to append the body. It leaves the checksum zero,
+// because that depends on the frame's offset in the segment. sealFrames sets it later.
 func appendFrame(b []byte, kind byte, fill func([]byte) []byte) []byte {
 	from := len(b)
 	b = fill(append(b, 0, 0, 0, 0, 0, 0, 0, 0, kind))

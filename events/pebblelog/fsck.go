@@ -131,7 +131,7 @@ func (c *checker) events() (err error) {
 func (c *checker) unreadable(problem string, pos uint64, cause error) error {
 	d := &Damage{What: problem, Pos: events.Position(pos), Err: cause}
 	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
-		e, _ := parseStreamEntry(k, v) // The corrupt record is reported in preference to a corrupt entry.
+		e, _ := parseStreamEntry(k, v) // An error is ignored here, because the corrupt record is the damage to report.
 		if i := slices.Index(e.positions, pos); i >= 0 {
 			d.Stream, d.Rev = string(e.stream), e.rev+uint64(i)
 			return errStopIteration
@@ -185,8 +185,9 @@ func (c *checker) checkDigest(r *rawRecord, at *Damage) error {
 	return nil
 }
 
-// streams checks the order of the entries of every stream. The events pass has found an entry for
-// each record, so comparing the totals detects any entry without a record.
+// streams checks that the index entries of every stream have consecutive revisions and increasing
+// positions. checker.events has already found an entry for each record, so comparing the numbers of
+// entries and records detects any entry without a record.
 func (c *checker) streams() error {
 	var entries, next, last, hidden uint64
 	var name string
@@ -196,7 +197,8 @@ func (c *checker) streams() error {
 		}
 		return nil
 	}
-	indexed := c.log.indexed.last // Later records were verified when load replayed them.
+	// Records after this position are not in Pebble yet; load verified them when it replayed them.
+	indexed := c.log.indexed.last
 	err := eachKey(c.log.db, streamPrefix, streamsEnd, func(k, v []byte) error {
 		e, err := parseStreamEntry(k, v)
 		if err != nil {

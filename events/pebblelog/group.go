@@ -2,8 +2,8 @@ package pebblelog
 
 import "github.com/shardy-network/orchestrator/events"
 
-// These are the default limits of a group. They are checked before a call is added, so the last
-// call may exceed them.
+// These are the default size limits of a group, the writes that one sync makes durable. They are
+// checked before a write is added, so the last write may exceed them.
 const (
 	maxGroupEvents = 4096
 	maxGroupBytes  = 2 << 20
@@ -23,15 +23,17 @@ type group struct {
 	blobs   []*blob
 	events  int
 	calls   int  // number of calls in the group
-	roll    bool // whether the group starts a new segment
+	roll    bool // whether a new segment is started before the group is written
 
 	callbacks []func(error) // from AppendAhead
 	outcome   *outcome      // shared by the blocked callers; nil if there are none
 
 	// The committer owns the following fields.
-	at             address
-	blocks         []blockEntry
-	endsGeneration *generation // the generation that this group completes, or nil
+	at     address
+	blocks []blockEntry
+	// endsGeneration holds the index changes to write to Pebble once this group is durable. It is
+	// nil unless this is the last group of a generation.
+	endsGeneration *generation
 }
 
 // A blockSpan is the byte range of group.records that becomes one block.

@@ -196,8 +196,8 @@ func (f *journalFile) Close() error {
 	return nil
 }
 
-// A regularFile is a file other than a journal that is open for writing. Its writes return an error
-// once the disk has failed.
+// A regularFile is a file that is open for writing and is not a write-ahead log, manifest or marker
+// (see isJournal). Its writes return an error once the disk has failed.
 type regularFile struct {
 	vfs.File
 	d *guardedFS
@@ -249,7 +249,8 @@ func (f *dirFile) Sync() error {
 	return nil
 }
 
-// A discardFile replaces a journal that could not be created. It discards all writes.
+// A discardFile stands in for a write-ahead log, manifest or marker that could not be created. It
+// discards all writes.
 type discardFile struct{ vfs.File }
 
 func (discardFile) Close() error                   { return nil }

@@ -13,9 +13,11 @@ import (
 // A head is the current state of a stream. A head that belongs to a [generation] (index changes
 // that are not yet flushed) lists in recent only the revisions that were added in that generation.
 type head struct {
-	stream        string
-	next          uint64    // revision of the next event; 0 if the stream never existed
-	hidden        uint64    // revisions below this are deleted; tombstoned if the stream is permanently deleted
+	stream string
+	next   uint64 // revision of the next event; 0 if the stream never existed
+	// revisions below this are deleted; the constant tombstoned if the stream is permanently
+	// deleted
+	hidden        uint64
 	id            events.ID // ID of the last event; zero if unknown
 	hiddenChanged bool      // whether hidden changed in this generation
 	recent        []uint64  // log positions of the latest revisions
@@ -48,9 +50,9 @@ func (h *head) conflict(want events.Expect) error {
 	return &events.Conflict{Stream: h.stream, Want: want, Got: got}
 }
 
-// head returns the stream's head in the active generation, adding it if necessary. The pointer is
-// valid while the sequencer stays locked. head reads Pebble only during recovery; all other callers
-// have loaded the stream with lockWithHeads.
+// head returns the stream's head in the active generation (the in-memory index changes that writers
+// update), adding it if necessary. The pointer is valid while the sequencer stays locked. head
+// reads Pebble only during recovery; all other callers have loaded the stream with lockWithHeads.
 func (l *Log) head(stream string) (*head, error) {
 	seq := &l.seq
 	if h := seq.active.heads.byKey[stream]; h != nil {
@@ -69,13 +71,14 @@ func (l *Log) head(stream string) (*head, error) {
 	return seq.active.heads.byKey[stream], nil
 }
 
-// inMemory reports whether either generation holds the stream's head. The sequencer must be locked.
+// inMemory reports whether the stream's head is in the in-memory part of the index, that is, in the
+// active or the previous generation. The sequencer must be locked.
 func (seq *sequencer) inMemory(stream string) bool {
 	return seq.active.heads.byKey[stream] != nil || seq.previous.heads.byKey[stream] != nil
 }
 
-// addHead adds a head to the active generation that continues where from ends. The sequencer must
-// be locked.
+// addHead adds a copy of a stream's head to the active generation. The copy starts with an empty
+// list of recent positions. The sequencer must be locked.
 func (seq *sequencer) addHead(from *head) *head {
 	h := seq.active.heads.add(from.stream)
 	*h = head{stream: from.stream, next: from.next, hidden: from.hidden, id: from.id}
@@ -90,8 +93,9 @@ func (seq *sequencer) advance(h *head, id events.ID) {
 	h.next, h.id, h.recent = h.next+1, id, append(h.recent, seq.last)
 }
 
-// memoryHead returns a copy of the stream's head with the positions from both generations, and
-// reports whether either has the stream. The sequencer must be locked.
+// memoryHead returns a copy of the stream's head from the in-memory part of the index, with the
+// positions from both the previous and the active generation. It reports false if neither has the
+// stream. The sequencer must be locked.
 func (seq *sequencer) memoryHead(stream string) (h head, ok bool) {
 	for _, g := range []*generation{seq.previous, seq.active} {
 		if x := g.heads.byKey[stream]; x != nil {
@@ -129,7 +133,8 @@ func (l *Log) indexedHead(stream string) (head, error) {
 }
 
 func (h *head) read(it *pebble.Iterator) error {
-	// Format 1 stores the number of hidden revisions in the first entry.
+	// The last entry gives the next revision. The first entry is read too, because format 1 stores
+	// the number of hidden revisions there.
 	for _, move := range []func() bool{it.Last, it.First} {
 		if !move() {
 			break

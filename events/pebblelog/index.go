@@ -11,8 +11,8 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// generationBytes limits the segment bytes that one generation covers, and thereby the amount that
-// recovery replays after a crash.
+// generationBytes is the number of segment bytes after which the in-memory index changes (a
+// generation) are flushed to Pebble. This bounds the amount that recovery replays after a crash.
 const generationBytes = 32 << 20
 
 // A generation is an in-memory part of the index. It holds the changes made by consecutive groups
@@ -76,8 +76,8 @@ func (t *reusedMap[K, V]) reset() {
 // sorted returns the current value of every key, sorted by order.
 func (t *reusedMap[K, V]) sorted(order func(a, b *V) int) []*V {
 	values := make([]*V, 0, len(t.byKey))
-	// No key was added twice, so every used value is current. In this order they are adjacent in
-	// memory.
+	// If no key was added twice, every used value is current. Take them from the slice then,
+	// because there they are in memory order, unlike in the map.
 	if len(t.byKey) == t.used {
 		values = append(values, t.values[:t.used]...)
 	} else {
@@ -126,8 +126,8 @@ func (seq *sequencer) dropGeneration(g *generation) {
 	g.reset()
 }
 
-// flushGeneration writes a generation, whose groups are durable up to the tip to, into Pebble.
-// Calls never overlap.
+// flushGeneration writes a generation's index changes to Pebble. The argument to is the end of the
+// log after the generation's last group, which must be durable. Calls never overlap.
 func (l *Log) flushGeneration(g *generation, to tip) {
 	defer close(g.indexed)
 	if l.disk.hasFailed() || g.bytes == 0 {

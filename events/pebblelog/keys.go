@@ -94,9 +94,9 @@ func parseExtent(v []byte) (extent, error) {
 }
 
 // keyRangeEnd returns the end of the key range that contains key, or nil for the last range. Pebble
-// splits its tables at these boundaries. The keys of most jobs, and those of most slots, arrive in
-// sorted order, so a table with keys of only one range overlaps few older tables and is rarely
-// rewritten.
+// splits its tables at these boundaries. Job streams and assignment streams have separate ranges,
+// because within each the keys mostly arrive in sorted order. A table with keys of only one range
+// therefore overlaps few older tables and is rarely rewritten.
 func keyRangeEnd(key []byte) []byte {
 	for _, end := range []string{blobsEnd, eventsEnd, blocksEnd, streamPrefix + "assignment.", streamPrefix + "job-", streamPrefix + "job."} {
 		if string(key) < end {

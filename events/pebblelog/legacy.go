@@ -112,8 +112,8 @@ func (t *legacyRecords) archived() uint64 {
 // block implements Log.block for a legacy record.
 func (t *legacyRecords) block(pos, towards uint64) (block, error) {
 	if pos > t.archived() {
-		// An archive is registered before its records are deleted from Pebble, so after a failed
-		// read t.archived shows whether the record has just moved.
+		// An archive is registered before its records are deleted from the main database. After a
+		// failed read, t.archived therefore shows whether the record has just moved to an archive.
 		if b, err := legacyBlock(t.db, pos, towards); err == nil || pos > t.archived() {
 			return b, err
 		}

@@ -106,7 +106,7 @@ type Log struct {
 
 	filesMu sync.RWMutex // locked while files are moved or replaced; read-locked while they are copied
 	seq     sequencer
-	indexed indexState // extent of the Pebble index; owned by the running flushGeneration
+	indexed indexState // how much of the log the Pebble index covers; owned by the running flushGeneration
 
 	// The committer owns the following fields.
 	writer        segmentWriter

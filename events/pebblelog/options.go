@@ -30,11 +30,15 @@ type Options struct {
 	archiveEvery     time.Duration // interval between checks for old events
 	archiveMinEvents uint64        // minimum number of events in an automatic archive
 
-	groupEvents, groupBytes int    // group size at which appends wait for the next group
-	generationEntries       int    // number of records, streams and blobs at which a generation is flushed
-	lingerFrom              int    // average calls per group at which a commit starts to wait for more calls
-	missesBeforeBloom       uint64 // lookups of new streams after which a small log builds its Bloom filters
-	segmentBytes            int    // size after which a new segment is started
+	// number of events, or bytes, in one commit at which further appends wait for the next
+	groupEvents, groupBytes int
+	// number of records, streams and blobs at which the in-memory index changes are flushed to
+	// Pebble
+	generationEntries int
+	// average number of calls per commit from which a commit briefly waits for more calls
+	lingerFrom        int
+	missesBeforeBloom uint64 // lookups of new streams after which a small log builds its Bloom filters
+	segmentBytes      int    // size after which a new segment is started
 }
 
 // Validate returns an error if an option is out of range.

@@ -117,8 +117,9 @@ func (l *Log) ReadAllBack(ctx context.Context, before events.Position, f events.
 	})
 }
 
-// readBlock reads from pos towards to, in either direction, and stops at the edge of the block. It
-// emits the records that match f and returns the last position that it examined.
+// readBlock reads the records from position pos through position to, in either direction, but stops
+// at the edge of the block that holds pos. It emits the records that match f and returns the last
+// position that it examined.
 func (l *Log) readBlock(ctx context.Context, pos, to uint64, f *events.Filter, emit func(events.Record) error) (uint64, error) {
 	b, err := l.block(pos, to)
 	if err != nil {

@@ -35,8 +35,8 @@ const (
 
 var castagnoli = crc32.MakeTable(crc32.Castagnoli)
 
-// appendRecord appends the encoding of d to b. It leaves the time, revision and checksum for seal
-// to set.
+// appendRecord appends the encoding of d to b. It leaves the time, revision and checksum zero; the
+// function seal sets them.
 func appendRecord(b []byte, stream string, d *events.Draft) []byte {
 	var head [offNames]byte
 	head[0] = recordVersion

@@ -117,9 +117,10 @@ func (s *segments) lastCompleteGroupEnd(from address, sync bool) (end address, e
 	return end, err
 }
 
-// hasLaterGroup reports whether rest contains the commit frame of a group after the broken one.
-// This distinguishes corruption from a torn write: a group is written only after its predecessor is
-// durable, so a broken group that has a successor was acknowledged.
+// hasLaterGroup reports whether rest, the bytes of a segment from the address broken onwards,
+// contains the commit frame of a group that starts after that address. This distinguishes
+// corruption from a torn write: a group is written only after its predecessor is durable, so a
+// broken group that has a successor was acknowledged.
 func hasLaterGroup(rest []byte, salt uint32, broken address) bool {
 	mark := append(le.AppendUint32(nil, commitSize-frameHeader), frameCommit)
 	for at := 0; at+commitSize <= len(rest); at++ {

@@ -143,7 +143,7 @@ type fullLog interface {
 	Unstage(context.Context, [32]byte, time.Time) (bool, error)
 }
 
-// both runs call on both logs and compares the results.
+// both runs the function call on the log under test and on the model, and compares the results.
 func (w *modelTest) both(call func(fullLog) (any, error)) {
 	w.t.Helper()
 	got, err := call(w.log)
@@ -252,7 +252,8 @@ func FuzzFrames(f *testing.F) {
 		if err == nil {
 			l := new(Log)
 			l.seq.init(tip{})
-			// This gap covers all names, because the test has no Pebble to read.
+			// Make the stream filter treat every name as new, because the test has no Pebble to
+			// read.
 			l.seq.filter.gaps[0].to = strings.Repeat("\xff", 1+maxFrame)
 			err = l.replay(frame)
 		}

@@ -101,8 +101,7 @@ func (s *segments) setDir(n uint32, segDir string) {
 	s.evict(n)
 }
 
-// evict removes segment n from the cache of open files. s.mu must be held, as it must for
-// segment.unref.
+// evict removes segment n from the cache of open files. s.mu must be held.
 func (s *segments) evict(n uint32) {
 	if seg := s.open[n]; seg != nil {
 		delete(s.open, n)
@@ -192,8 +191,8 @@ func (seg *segment) frame(at address, buf []byte) (frame, error) {
 	return parseFrame(buf[:n], seg.salt, at)
 }
 
-// scan calls each for every frame from at up to the offset end, and stops at the first error. A
-// frame's body is valid only until each returns.
+// scan calls the function each for every frame from the address at up to the offset end, and stops
+// at the first error. A frame's body is valid only during that call.
 func (seg *segment) scan(at address, end uint32, each func(frame) error) error {
 	in := bufio.NewReaderSize(seg.readerAt(at), 256<<10)
 	var buf []byte
@@ -226,7 +225,7 @@ func (seg *segment) readerAt(at address) io.Reader {
 	return io.NewSectionReader(seg.file, int64(at.offset), math.MaxUint32)
 }
 
-// scan calls each for every frame between two addresses of the same segment.
+// scan calls the function each for every frame between two addresses of the same segment.
 func (s *segments) scan(from, end address, each func(frame) error) error {
 	seg, err := s.acquire(from.segment)
 	if err != nil {
@@ -239,8 +238,8 @@ func (s *segments) scan(from, end address, each func(frame) error) error {
 // firstGroup returns the address of a segment's first group.
 func firstGroup(segment uint32) address { return address{segment, beginSize} }
 
-// tipAfter returns the tip of the log at the end of segment n. It reads the header of segment n+1,
-// so n must not be the last segment.
+// tipAfter returns the end of the log as it was when segment n was complete. It reads this from the
+// header of segment n+1, so n must not be the last segment.
 func (s *segments) tipAfter(n uint32) (tip, error) {
 	seg, err := s.acquire(n + 1)
 	if err != nil {

@@ -10,13 +10,13 @@ import (
 )
 
 // A sequencer orders writes and assigns their positions. Holding mu, each caller checks its own
-// expectation and encodes its records into the open group. Meanwhile the committer syncs the
-// previous group.
+// expectation and encodes its records into the open group, the writes that the next sync will
+// cover. Meanwhile the committer goroutine writes and syncs the previous group.
 type sequencer struct {
 	mu               sync.Mutex // guards the fields below, except wake
 	active, previous *generation
-	// blobEpoch increases when a generation is dropped or a blob is removed. A blob location that
-	// was read without the lock is valid only while blobEpoch is unchanged.
+	// blobEpoch increases when flushed index changes are dropped from memory or a blob is removed.
+	// A blob location that was read without the lock is valid only while blobEpoch is unchanged.
 	blobEpoch uint64
 	filter    streamFilter
 	tip       tip    // end of the durable log
@@ -127,8 +127,9 @@ func (seq *sequencer) signalSpace() {
 	}
 }
 
-// nextGroup waits until the open group has at least one call, replaces it with empty, and returns
-// it. It returns nil when the log is closed and there is nothing left to commit.
+// nextGroup waits until the open group has at least one call, and returns it. The given empty group
+// becomes the new open group. nextGroup returns nil when the log is closed and there is nothing
+// left to commit.
 func (l *Log) nextGroup(empty *group) *group {
 	seq := &l.seq
 	seq.mu.Lock()
@@ -151,8 +152,8 @@ func (l *Log) nextGroup(empty *group) *group {
 	return g
 }
 
-// unlockAndIdle marks the committer as idle and unlocks the sequencer. The caller that grows the
-// open group to want calls wakes the committer.
+// unlockAndIdle marks the committer as idle and unlocks the sequencer. The committer is woken when
+// the number of calls in the open group reaches want, or when the group is full.
 func (l *Log) unlockAndIdle(want int) {
 	l.seq.idle, l.seq.wakeAt = true, want
 	l.seq.mu.Unlock()
@@ -178,8 +179,8 @@ func (l *Log) fillGroup() {
 }
 
 // maxLinger is the longest that a commit waits for its group to reach the size of recent groups.
-// Only a log whose groups take longer than this to build waits at all. Such a log is limited by CPU
-// time, and each sync uses some.
+// Only a log whose groups average at least Options.lingerFrom calls waits at all. Such a log is
+// limited by CPU time, and since every sync costs CPU time, fewer syncs raise its throughput.
 const maxLinger = time.Millisecond
 
 // linger waits until the committer is woken, but at most maxLinger.

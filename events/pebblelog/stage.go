@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// lookupBytes is the blob size at which Stage checks for an existing copy before it writes. A
+// lookupBytes is the blob size from which Stage checks for an existing copy before it writes. A
 // smaller blob is faster to write again than to look up, and Reclaim erases the duplicates.
 const lookupBytes = 4 << 10
 
@@ -66,7 +66,9 @@ func (l *Log) Stage(ctx context.Context, content events.Blob) error {
 	case stored.size > 0 && epoch == seq.blobEpoch:
 		stored.micros = now
 		seq.addBlob(stored)
-		seq.active.bytes++ // Mark the generation as non-empty so that it is flushed.
+		// Only the index entry changes, but flushGeneration skips a generation whose byte count is
+		// zero.
+		seq.active.bytes++
 	default:
 		g, from := seq.open, len(seq.open.frames)
 		g.frames = appendFrame(g.frames, frameBlob, func(b []byte) []byte {

@@ -13,12 +13,13 @@ import (
 // A streamFilter recognises most new streams as new without reading Pebble. This matters because
 // three of the seven appends of a short-lived job create a stream. The sequencer's lock guards it.
 //
-// It uses two techniques. IDs that sort by time fall into a gap, an empty key range after the
-// existing streams with the same prefix. One lookup finds that gap, however large the log is.
-// Hashed IDs need Bloom filters, and building those requires a scan of all streams. The filters are
-// therefore built only after misses (lookups that find no stream) have cost as much as that scan.
+// It uses two techniques. A new stream whose ID sorts by time falls into a gap, the empty key range
+// after the existing streams with the same prefix. One lookup finds that gap, however large the log
+// is, and the filter remembers it. Streams with hashed IDs need Bloom filters, and building those
+// requires a scan of all streams. The filters are therefore built only after misses (lookups that
+// find no stream) have cost as much as that scan.
 type streamFilter struct {
-	gaps       [8]gap // valid until the next generation is dropped
+	gaps       [8]gap // known empty key ranges; cleared when a generation is dropped from memory
 	nextGap    int    // index of the gap to replace next
 	drops      uint64 // number of generations dropped so far
 	streams    uint64 // estimated number of streams
@@ -26,7 +27,8 @@ type streamFilter struct {
 	baseBudget uint64 // missBudget of an empty log
 
 	seed maphash.Seed
-	// streams that have been in memory since the filters were started; nil before that
+	// recent holds the streams that have been in memory since buildBloomFilters ran. It is nil
+	// before that.
 	recent  *bloomFilter
 	indexed atomic.Pointer[bloomFilter] // streams found by the scan of Pebble; nil until the scan completes
 }
@@ -35,8 +37,9 @@ const (
 	// scanPerLookup is the number of streams that a scan reads in the time of one lookup that
 	// misses the cache.
 	scanPerLookup = 1024
-	// streamsPerFreeMiss sets the refill rate of the miss budget: one miss per this many streams is
-	// free, because finding a gap costs a miss.
+	// streamsPerFreeMiss is the number of streams written to the index for which missBudget regains
+	// one miss. Time-sorted IDs also cause an occasional miss, to find their gap, and those misses
+	// alone should not trigger the building of the Bloom filters.
 	streamsPerFreeMiss = 64
 )
 
@@ -76,7 +79,7 @@ func (s *streamFilter) generationDropped(g *generation) {
 	}
 }
 
-// A lookup is the result of searching Pebble for a stream that is in neither generation.
+// A lookup is the result of searching Pebble for a stream whose head is not in memory.
 type lookup struct {
 	head head
 	gap  gap // the unused names from this stream's up to the next in Pebble; zero if the stream exists
@@ -88,7 +91,8 @@ func (l *Log) lookUp(stream string) (found lookup, err error) {
 	if err == nil && next != stream {
 		return lookup{head: head{stream: stream}, gap: gap{stream, next}}, nil
 	}
-	// An error above is ignored, because it may come from a corrupt key of the next stream.
+	// An error from firstStreamFrom is ignored, because it may come from a corrupt key of the next
+	// stream.
 	if found.head, err = l.indexedHead(stream); err != nil {
 		return found, fmt.Errorf("event log: stream %q: %w", stream, err)
 	}
@@ -104,7 +108,7 @@ func (l *Log) installLookup(found lookup) {
 		return
 	}
 	seq.addHead(&found.head)
-	s.add(stream) // The Bloom filters may have been started during the lookup.
+	s.add(stream) // buildBloomFilters may have run during the lookup, and would then have missed this stream.
 	if found.gap == (gap{}) || s.inGap(stream) {
 		return
 	}
@@ -126,7 +130,8 @@ func (l *Log) lockWithHeads(ctx context.Context, parts []part) error {
 		if err := l.lockForWrite(ctx); err != nil {
 			return err
 		}
-		if drops == seq.filter.drops { // Otherwise the lookups may be stale and are repeated.
+		// If a generation was dropped during the lookups, they may be stale and are repeated.
+		if drops == seq.filter.drops {
 			for _, f := range found {
 				l.installLookup(f)
 			}

@@ -57,8 +57,9 @@ func TestBloomFilter(t *testing.T) {
 	}
 }
 
-// TestNoStreamIsCreatedTwice checks that an existing stream is always recognised: in a generation,
-// in Pebble, next to a gap, and when it predates the Bloom filters or a restart.
+// TestNoStreamIsCreatedTwice checks that an existing stream is always recognised: in memory, in
+// Pebble, next to a key range known to be empty, and when it predates the Bloom filters or a
+// restart.
 func TestNoStreamIsCreatedTwice(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()

@@ -25,7 +25,7 @@ func (l *Log) StagedBefore(ctx context.Context, at time.Time) iter.Seq2[[32]byte
 	})
 }
 
-// eachBlob calls each once for every existing blob.
+// eachBlob calls the function each once for every existing blob.
 func (l *Log) eachBlob(each func(*blob) error) error {
 	recent := map[[32]byte]blob{}
 	l.seq.mu.Lock()
@@ -52,8 +52,8 @@ func (l *Log) eachBlob(each func(*blob) error) error {
 	})
 }
 
-// eachKey calls each for every key in [lower, upper). It replaces its iterator periodically, so
-// that a slow caller does not keep obsolete tables on disk.
+// eachKey calls the function each for every key in [lower, upper). It replaces its iterator
+// periodically, so that a slow caller does not keep obsolete tables on disk.
 func eachKey(db *pebble.DB, lower, upper string, each func(k, v []byte) error) error {
 	const atOnce = 4096
 	for from := []byte(lower); from != nil; {
@@ -173,8 +173,8 @@ func addHole(holes []extent, next extent) []extent {
 	return append(holes, next)
 }
 
-// copy writes a segment, up to the address end, to the new file name and syncs it. Each hole is
-// replaced by a frameErased.
+// copy writes a segment, up to the address end, to a new file with the given name and syncs it.
+// Each extent in holes is replaced by a frameErased, whose body is left unwritten.
 func (s *segments) copy(name string, end address, holes []extent) (err error) {
 	seg, err := s.acquire(end.segment)
 	if err != nil {

@@ -9,19 +9,21 @@ import (
 )
 
 // Syncing a file that has grown also writes its size and block allocation, which takes about 50%
-// longer. A small group that reaches the end of the file therefore writes zeros after itself, for
-// the next groups to overwrite. Large groups do not, since that would only double the bytes
-// written.
+// longer. While commits average fewer than smallGroup bytes, a commit that reaches the end of the
+// file therefore extends it with zeros for the next commits to overwrite. Large commits do not,
+// since that would only double the bytes written.
 const (
 	smallGroup = 8 << 10
 	zerosAhead = 64 << 10
 	pageSize   = 4 << 10
 )
 
-// A segmentWriter appends groups to the last segment. The committer owns it.
+// A segmentWriter appends groups of writes to the last segment. The committer goroutine owns it.
 //
-// It writes only to segments that it created itself. A write torn by a crash thus stays beyond the
-// end that the next segment's header records, and a backup can share every segment except the last.
+// It writes only to segments that it created itself, so the first write after Open starts a new
+// segment. A write torn by a crash is thus never overwritten, and readers ignore it because it lies
+// beyond the end that the next segment's header records. A backup can also hard-link every segment
+// except the last.
 type segmentWriter struct {
 	fs       vfs.FS
 	segments *segments

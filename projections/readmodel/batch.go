@@ -15,8 +15,8 @@ import (
 // maxDetail is the maximum length, in bytes, of an explanatory text stored in a row.
 const maxDetail = 512
 
-// A batch folds records in memory, so that each affected row is written once. It gets existing rows
-// from its store's caches or reads them from the database.
+// A batch accumulates ("folds") the changes of many records in memory, so that each affected row is
+// written once. It gets existing rows from its store's caches or reads them from the database.
 type batch struct {
 	ctx context.Context
 	s   *store
@@ -25,8 +25,8 @@ type batch struct {
 	ordinal     int64          // number of rec among all applied records, from 1
 	at          int64          // append time of rec, in Unix microseconds
 	err         error          // first database read error; if set, the batch is discarded
-	checkpoint  checkpoint     // checkpoint of the last record, with position unset
-	newRows     int            // estimated number of new jobs that will not be packed
+	checkpoint  checkpoint     // identifies the last folded record; its position field is not used
+	newRows     int            // estimated number of new jobs that will need rows of their own (see packed.go)
 	changedRows int            // number of modified jobs that already have rows
 	bytes       int            // total size of the facts
 
@@ -50,9 +50,9 @@ func newBatch(s *store) *batch {
 	return &batch{s: s, checkpoint: s.checkpoint, ordinal: s.checkpoint.ordinal, counts: make(map[counter]int64), series: make(map[int64]*Point), latencies: map[latencyAt]int64{}}
 }
 
-// These are the limits of a batch. A job with its attempts takes about 1.5 KiB. A job that is still
-// open when a batch ends costs ten times as much as a finished one, so a batch should hold all jobs
-// of a busy second.
+// These are the limits of a batch. A job with its attempts takes about 1.5 KiB of memory. A job
+// that is still open when a batch ends is ten times as expensive to store as one that starts and
+// finishes within it (see packed.go), so a batch should hold all jobs of a busy second.
 const (
 	maxBatchJobs    = 16_000
 	maxBatchRecords = 160_000
@@ -66,7 +66,8 @@ func (b *batch) full() bool {
 		b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 
-// data returns a copy of the current record's data, which shares its memory with adjacent records.
+// data returns a copy of the current record's data. The original shares its memory with adjacent
+// records, and would keep them alive.
 func (b *batch) data() []byte { return bytes.Clone(b.rec.Data) }
 
 // foldRecord folds one record into the batch. A malformed record is counted and otherwise skipped;

@@ -69,7 +69,8 @@ func (b *attemptBody) fields(c *coder) {
 	number(c, &b.misfit)
 }
 
-// A body lists its fields to a coder. The same method serves for encoding and decoding.
+// A body is a value that passes each of its fields to a coder. The same method serves for encoding
+// and decoding.
 type body interface{ fields(*coder) }
 
 func encodeBody(b body, into []byte) []byte {
@@ -94,8 +95,8 @@ type coder struct {
 	bytes  []byte
 	writes bool
 
-	// These fields save allocations when a packed row is decoded. whole is the entire input, from
-	// which strings are sliced, and attempts is preallocated memory.
+	// These fields save allocations when a row of many jobs is decoded (see decodePackedRow). whole
+	// is the entire input, from which strings are sliced, and attempts is preallocated memory.
 	whole    string
 	attempts []packedAttempt
 }

@@ -1,8 +1,8 @@
 package readmodel
 
-// A cache holds recently used rows in two generations. Using an entry moves it to the recent
-// generation. Once that has more than size entries, evict drops the older generation and the recent
-// one takes its place. The cache therefore holds about 2*size entries.
+// A cache holds recently used rows in two maps, recent and older. Using an entry moves it to
+// recent. Once that has more than size entries, evict drops the older map and the recent one takes
+// its place. The cache therefore holds about 2*size entries.
 //
 // Unlike an LRU cache, it does not allocate per entry and never evicts on insertion, so the rows
 // that a batch has modified stay cached until the batch ends.
@@ -33,9 +33,9 @@ func (c *cache[K, V]) drop(k K) {
 	delete(c.older, k)
 }
 
-// evict drops the older generation if the recent one is full. It must be called only between
-// batches. Otherwise a modified row could be evicted and then read back from the database without
-// its changes.
+// evict drops the older map if the recent one is full. It must be called only between batches.
+// Otherwise a modified row could be evicted and then read back from the database without its
+// changes.
 func (c *cache[K, V]) evict() {
 	if len(c.recent) > c.size {
 		c.older, c.recent = c.recent, make(map[K]V, c.size)

@@ -20,8 +20,8 @@ type conn struct {
 	dc    driver.Conn
 	stmts map[string]*stmt
 
-	// These caches last for one query.
-	packedRows map[int64][]packedJob // decoded packed rows, by their first column
+	// These fields cache packed jobs (see packed.go) for the duration of one query.
+	packedRows map[int64][]packedJob // decoded rows of the shelf table, by the column "first"
 	listed     map[int64]*packedJob  // packed jobs found by the current list, by sort key
 }
 

@@ -12,8 +12,8 @@ type counter struct {
 	a, b   int64
 }
 
-// These are the counter families, stored in the column "what". The brackets give the meanings of a
-// and b.
+// These are the counter families, stored in the column "what". The brackets give the meanings of
+// counter.a and counter.b.
 const (
 	countJobs            = iota + 1 // all jobs [kind, state]
 	countTenantJobs                 // jobs of a tenant [kind, state]
@@ -26,7 +26,7 @@ const (
 	countTotals                     // overall totals [one of the total constants]
 )
 
-// These are the values of a in the family countTotals.
+// These are the values of counter.a in the family countTotals.
 const (
 	totalVerdicts = iota + 1
 	totalContradicted
@@ -144,7 +144,7 @@ func (b *batch) writeSeries(ctx context.Context) error {
 	return nil
 }
 
-// mod returns the non-negative remainder of n divided by by.
+// mod returns n%by, adjusted to be non-negative.
 func mod(n, by int64) int64 { return (n%by + by) % by }
 
 func (p *Point) add(q *Point) {

@@ -67,8 +67,9 @@ func (c *conn) findJobs(ctx context.Context, s *search) error {
 	})
 }
 
-// findPacked searches the packed jobs. It stops only between two indexed ID prefixes, because the
-// jobs that share one are not sorted by ID.
+// findPacked searches the jobs that are stored in packed rows (see packed.go). The index holds only
+// the first idPrefixLen bytes of their IDs, and jobs that share those bytes are not sorted by ID.
+// The search therefore stops only after it has examined all jobs of one indexed prefix.
 func (c *conn) findPacked(ctx context.Context, s *search) error {
 	indexed := idPrefix(s.prefix)
 	return c.each(ctx, findPacked, []any{markIDPrefix, []byte(indexed), []byte(prefixEnd(indexed))}, func(r row) error {

@@ -37,8 +37,9 @@ type job struct {
 	deadSeq      int64
 	submitFact   []byte // encoded JobSubmitted; cleared once the row is stored
 
-	stored           bool
-	packed           bool                     // whether the job is in a packed row instead of its own rows
+	stored bool
+	// whether the job is stored in a row shared with other jobs; see packed.go
+	packed           bool
 	hasFacts         bool                     // whether keepFact was called for the job
 	touched          bool                     // whether the current batch modified the job
 	storedState      operatorv1.JobState      // state in the database
@@ -48,7 +49,8 @@ type job struct {
 	loaded           []*attempt // attempts that are in memory; others are read on demand
 }
 
-// A jobFact is one of a job's less common facts, stored verbatim in the turns table.
+// A jobFact is one of a job's less common facts, such as a mismatch or a cancellation. It is stored
+// verbatim in the table "turns".
 type jobFact struct {
 	job, seq, at, position int64
 	kind                   string

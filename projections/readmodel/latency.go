@@ -15,7 +15,8 @@ const (
 	readLatencies = `SELECT bucket, n FROM latencies WHERE step = ? AND at >= ? AND at < ?`
 )
 
-// bucketsPerOctave makes each latency bucket 9% wide, so its midpoint is off by at most 4.5%.
+// bucketsPerOctave is the number of latency buckets per doubling of the latency. Each bucket is
+// thus 9% wide, and its midpoint is off by at most 4.5%.
 const bucketsPerOctave = 8
 
 // maxBucket is the bucket for all latencies above about 12 days.
@@ -95,8 +96,8 @@ func (m *Model) Latency(ctx context.Context, since, until time.Time) (Latency, e
 	return l, nil
 }
 
-// quantile returns the duration that the given share of the samples did not exceed. all is the
-// number of samples.
+// quantile returns the duration that the given share of the samples did not exceed. The argument
+// all is the total number of samples in the buckets.
 func quantile(buckets []uint64, all uint64, share float64) time.Duration {
 	rank, seen := uint64(math.Ceil(share*float64(all))), uint64(0)
 	for i, n := range buckets {

@@ -90,14 +90,14 @@ func (m *Model) Attempts(ctx context.Context, q AttemptQuery) (rows []Attempt, n
 	return rows, next, err
 }
 
-// includesReturned reports whether the query matches OutcomeReturned, the outcome of every packed
-// attempt.
+// includesReturned reports whether the query matches OutcomeReturned. Only then can it match
+// attempts in packed rows (see packed.go), which all have this outcome.
 func (q *AttemptQuery) includesReturned() bool {
 	return len(q.Outcomes) == 0 || slices.Contains(q.Outcomes, OutcomeReturned)
 }
 
-// ofPackedJob returns the matching attempts of a packed job whose sort keys in the given order are
-// below before.
+// ofPackedJob returns the matching attempts of a job from a packed row. It omits those whose sort
+// key in the given order is not less than the argument before.
 func (q *AttemptQuery) ofPackedJob(j *packedJob, order byte, before int64) (all []keyedAttempt) {
 	for i := len(j.attempts) - 1; i >= 0 && q.includesReturned(); i-- {
 		t := &j.attempts[i]
@@ -109,8 +109,8 @@ func (q *AttemptQuery) ofPackedJob(j *packedJob, order byte, before int64) (all 
 	return all
 }
 
-// packedAttempts returns the first matching attempts of all packed jobs. It returns none if the
-// query names a job.
+// packedAttempts returns the newest matching attempts that are stored in packed rows, enough for
+// one page. It returns none if the query names a job.
 func (q *AttemptQuery) packedAttempts(ctx context.Context, c *conn, order byte, before int64, limit int) (all []keyedAttempt, err error) {
 	if !q.includesReturned() || q.Job != "" {
 		return nil, nil
@@ -173,7 +173,8 @@ func (q *AttemptQuery) args(w source, job any) []any {
 	return append([]any{q.Worker, job}, w.args...)
 }
 
-// gather merges the results of the scans with the matching packed attempts into one page.
+// gather runs the index scans, and merges their results with the matching attempts in packed rows
+// into one page.
 func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before int64, limit int, walks []source) (rows []Attempt, next string, err error) {
 	all, err := q.packedAttempts(ctx, c, order, before, limit)
 	if err != nil {
@@ -203,8 +204,8 @@ func (q *AttemptQuery) gather(ctx context.Context, c *conn, order byte, before i
 	return rows, next, nil
 }
 
-// attemptPage sorts the attempts and returns the first page and the next cursor. more indicates
-// that further attempts exist beyond those in all.
+// attemptPage sorts the attempts and returns the first page and the next cursor. The argument more
+// indicates that attempts exist beyond the given ones.
 func attemptPage(all []keyedAttempt, order byte, limit int, more bool) (rows []Attempt, next string) {
 	slices.SortStableFunc(all, func(a, b keyedAttempt) int { return int(min(max(b.n-a.n, -1), 1)) })
 	end := min(limit, len(all))

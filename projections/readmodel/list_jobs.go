@@ -17,8 +17,8 @@ var jobStates = []operatorv1.JobState{open, verified, dead, cancelled, discarded
 const (
 	jobColumns = `seq, id, kind, state, tenant, pipeline, module, submitted, decided, contradicted, reason, body`
 
-	// jobRest applies the filters that the chosen index may not cover: ?4 kinds, ?5 tenants, ?6
-	// module, ?7 and ?8 time range.
+	// jobRest is the part of a WHERE clause that applies the filters that the chosen index may not
+	// cover: ?4 kinds, ?5 tenants, ?6 module, ?7 and ?8 time range.
 	jobRest = ` AND (?4 >> kind) & 1 AND (?5 IS NULL OR tenant IN (SELECT value FROM json_each(?5))) AND (?6 IS NULL OR module = ?6)
 		AND submitted >= ?7 AND submitted < ?8`
 	jobOrder = ` AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
@@ -77,7 +77,8 @@ func (r row) jobAndBody() (JobRow, *jobBody) {
 	return j, &b
 }
 
-// clockSlack is the clock skew between submitters that a lookup by time range tolerates.
+// clockSlack is the margin by which a time range is widened before it is converted to sequence
+// numbers. It allows for clock skew between the processes that submit jobs.
 const clockSlack = 5_000_000 // in microseconds
 
 // jobRange converts a time range to a range of sequence numbers. This works because jobs are
@@ -94,8 +95,9 @@ func jobRange(ctx context.Context, c *conn, from, to int64) (low, high int64, er
 }
 
 // seqAtTime returns, by binary search, the sequence number just after the last row that is older
-// than us. The query ends selects the first and last sequence numbers. The query after selects the
-// number and time of the first row at or after a given number.
+// than the time us, in Unix microseconds. The arguments ends and after are SQL queries. The first
+// selects the lowest and highest sequence numbers, and the second selects the number and time of
+// the first row at or after a given number.
 func seqAtTime(ctx context.Context, c *conn, ends, after string, us int64) (int64, error) {
 	var a, b int64
 	if _, err := c.one(ctx, ends, nil, func(r row) { a, b = r.int(0), r.int(1)+1 }); err != nil {
@@ -123,8 +125,9 @@ type jobSource struct {
 	state operatorv1.JobState // unspecified means all states
 }
 
-// sources returns the index scans that together find the query's jobs with sequence numbers less
-// than before. If split is set, each scan covers a single state.
+// sources returns the index scans that together find the query's jobs. The argument before is an
+// exclusive upper bound on the sequence numbers in the scans of packed rows; the SQL scans get
+// their bounds when they are run. If split is set, each scan covers a single state.
 func (q *JobQuery) sources(ctx context.Context, c *conn, split bool, before int64) ([]jobSource, error) {
 	from, to := timeRange(q.Since, q.Until)
 	rest := []any{mask(q.Kinds), jsonList(q.Tenants), orNone(q.Module), from, to}
@@ -220,8 +223,8 @@ func (m *Model) Jobs(ctx context.Context, q JobQuery) (rows []JobRow, next strin
 	return rows, next, err
 }
 
-// fetchJobs returns the jobs with the given sequence numbers. It takes packed jobs from c.listed
-// and reads the others.
+// fetchJobs returns the jobs with the given sequence numbers. It takes those in packed rows from
+// c.listed, where the scan left them, and reads the others from the jobs table.
 func fetchJobs(ctx context.Context, c *conn, seqs []int64) ([]JobRow, error) {
 	rows := make([]JobRow, 0, len(seqs))
 	for _, seq := range seqs {

@@ -79,7 +79,8 @@ func (m *Model) Verdicts(ctx context.Context, q VerdictQuery) (rows []Verdict, n
 	return rows, next, err
 }
 
-// packedSources returns the scans of the matching verdicts of packed jobs.
+// packedSources returns the scans that find the query's verdicts among the jobs in packed rows (see
+// packed.go).
 func (q *VerdictQuery) packedSources(ctx context.Context, c *conn, before int64) (walks []source, err error) {
 	add := func(list int, value string, fits func(*packedJob) bool) {
 		walks = append(walks, source{packed: &packedWalk{list: list, value: value, before: before, pick: func(j *packedJob, show func(int64, int)) {

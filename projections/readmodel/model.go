@@ -75,7 +75,8 @@ func (m *Model) openOrRecreate(ctx context.Context, path string) (*store, error)
 	return m.recreate(ctx, path)
 }
 
-// setGoal records that an empty database is partial until it reaches the current end of the log.
+// setGoal sets the goal of an empty database to the current end of the log. The database counts as
+// incomplete (see Model.Partial) until it has reached that position.
 func (m *Model) setGoal(ctx context.Context, s *store) (*store, error) {
 	var err error
 	if s.goal, err = m.head(ctx); err != nil {

@@ -105,7 +105,8 @@ func line[T any](values ...T) string {
 	return l.String()
 }
 
-// checkedPackedJobs returns all packed jobs, after verifying the bounds and marks of their rows.
+// checkedPackedJobs returns all packed jobs, after verifying the sequence number bounds and index
+// entries of their rows.
 func checkedPackedJobs(t tb, s *store) (all []packedJob) {
 	t.Helper()
 	ctx := context.Background()

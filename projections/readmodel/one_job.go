@@ -25,8 +25,8 @@ const (
 	attemptColumnCount = 5
 )
 
-// A shownAttempt is an Attempt plus whether its job has recorded the result, which is needed to
-// count votes.
+// A shownAttempt is an Attempt together with a flag that says whether the job has recorded its
+// result. Only recorded results count as votes.
 type shownAttempt struct {
 	Attempt
 	recorded bool
@@ -124,7 +124,7 @@ func (v *jobView) loadRow(r row) {
 	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: submitted.GetFirstSlot(), Slots: submitted.GetSlots(), Opened: v.job.Submitted}}
 }
 
-// loadPacked initialises the view from a packed job.
+// loadPacked initialises the view from a job that is stored in a packed row.
 func (v *jobView) loadPacked(j *packedJob) {
 	v.loadRow(j.row())
 	for i := max(0, len(j.attempts)-maxShownAttempts); i < len(j.attempts); i++ {

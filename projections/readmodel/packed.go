@@ -12,10 +12,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A job that is submitted and verified within one batch, without any incident, is stored in packed
-// form. Up to jobsPerPackedRow such jobs share one compressed row of the shelf table, and one index
-// entry (a mark) for each value that they have in common. An unpacked job with its attempts takes
-// three rows and twelve index entries.
+// A job that is submitted and verified within one batch, with no lost attempt, mismatch or other
+// uncommon fact, is stored in packed form. Up to jobsPerPackedRow such jobs share one compressed
+// row of the table "shelf". That row has one index entry (a mark) for each distinct tenant, module,
+// worker and so on of its jobs. In comparison, an unpacked job with its attempts takes three rows
+// and twelve index entries.
 //
 // All records of a packed job are within its batch. Packed rows of different batches are therefore
 // in order by every sort key that a list uses; only rows of the same batch can overlap.
@@ -48,8 +49,9 @@ const (
 	markIDPrefix // first idPrefixLen bytes of the job ID
 )
 
-// idPrefixLen is the length of the job ID prefix that is indexed. Time-based IDs share a prefix for
-// 8 ms, so a row needs few entries. Hashed IDs each have their own.
+// idPrefixLen is the length of the job ID prefix by which packed rows are indexed. Time-based IDs
+// from the same 8 ms share this prefix, so a row needs few index entries for them. Each hashed ID
+// needs an entry of its own.
 const idPrefixLen = 9
 
 func idPrefix(id string) string { return id[:min(len(id), idPrefixLen)] }
@@ -132,7 +134,8 @@ func (j *packedJob) attemptRow(i int) row {
 	return row{int64(t.slot), int64(t.attempt), t.worker, int64(OutcomeReturned), t.body, j.id, j.body}
 }
 
-// A mark is an attribute value under which a packed row is indexed.
+// A mark is an index key of a packed row: an attribute (list), such as markTenant, and a value that
+// a job in the row has for it.
 type mark struct {
 	list  int
 	value string
@@ -143,7 +146,7 @@ func tenantMark(tenant string, kind int64) string {
 	return string(binary.AppendVarint(nil, kind)) + tenant
 }
 
-// marksOf returns the marks of a packed row that holds the given jobs.
+// marksOf returns the index keys of a packed row that holds the given jobs.
 func marksOf(jobs []packedJob) map[mark]bool {
 	all := make(map[mark]bool)
 	add := func(list int, value []byte) {
@@ -247,7 +250,7 @@ func (b *batch) packJobs(ctx context.Context) error {
 	return nil
 }
 
-// A markChange adds a mark to a packed row or removes one.
+// A markChange is a pending insertion or deletion of one index entry of a packed row.
 type markChange struct {
 	mark
 	first     int64
@@ -255,8 +258,8 @@ type markChange struct {
 	nth       int    // order of the change within the batch
 }
 
-// writeMarks applies all mark changes in index order, in one pass. This matters because hashed IDs
-// touch every page of the index.
+// writeMarks applies the batch's changes to the index of packed rows, in key order. The order
+// matters because the entries for hashed job IDs are spread over every page of the index.
 func (b *batch) writeMarks(ctx context.Context) error {
 	slices.SortFunc(b.marks, func(x, y markChange) int {
 		return cmp.Or(x.list-y.list, strings.Compare(x.value, y.value), cmp.Compare(x.first, y.first), x.nth-y.nth)
@@ -273,8 +276,8 @@ func (b *batch) changeMark(statement string, m mark, first int64) {
 	b.marks = append(b.marks, markChange{m, first, statement, len(b.marks)})
 }
 
-// toPacked converts the job to its packed form. The result points into bodies and attempts, which the
-// caller reuses.
+// toPacked converts the job to its packed form. The result points into the buffers bodies and
+// attempts, so it is valid only until the caller reuses them.
 func (j *job) toPacked(bodies *coder, attempts []packedAttempt) packedJob {
 	x := packedJob{
 		seq: j.seq, id: j.id, kind: j.kind, tenant: j.tenant, pipeline: j.pipeline, module: j.module, submitted: j.submitted, decided: j.decided,
@@ -362,8 +365,9 @@ func (b *batch) removePacked(ctx context.Context, seqs []int64) error {
 	return nil
 }
 
-// rewritePackedRow replaces a packed row that held jobs with one that holds only remaining, and
-// deletes the marks that no longer apply. It deletes the row if no job remains.
+// rewritePackedRow removes jobs from a packed row. The argument jobs is the row's old content, and
+// remaining is its new content. It deletes the index entries that no longer apply, and the row
+// itself if no job remains.
 func (b *batch) rewritePackedRow(ctx context.Context, first int64, jobs, remaining []packedJob) error {
 	kept := marksOf(remaining)
 	for m := range marksOf(jobs) {

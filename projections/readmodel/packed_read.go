@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// These scans select the packed rows whose first column is in [?2, ?1), newest first.
+	// These scans select the packed rows whose column "first" is in [?2, ?1), newest first.
 	walkPackedRows = `SELECT first, most, data FROM shelf WHERE first < ?1 AND first >= ?2 ORDER BY first DESC`
 	walkMarkedRows = `SELECT s.first, s.most, s.data FROM shelf_marks k CROSS JOIN shelf s ON s.first = k.first
 		WHERE k.list = ?3 AND k.value = ?4 AND k.first < ?1 AND k.first >= ?2 ORDER BY k.first DESC`
@@ -60,17 +60,17 @@ type packedWalk struct {
 	list   int // the attribute, such as markKind; 0 scans all rows
 	value  string
 	before int64 // exclusive upper bound of the sort keys
-	// Only rows whose first column is in [begin, end) are scanned. An end of 0 means no bound.
+	// Only rows whose column "first" is in [begin, end) are scanned. An end of 0 means no bound.
 	begin, end int64
-	// pick calls show for each list item that a job contributes, with the item's sort key and, if
-	// it is an attempt, the attempt's index.
+	// pick selects the results that a job contributes to the scan. It calls show for each, with its
+	// sort key and, if it is an attempt, its index in j.attempts.
 	pick func(j *packedJob, show func(n int64, attempt int))
 	// byJob is set if the sort keys are job sequence numbers. The rows are then strictly ordered,
 	// so the scan can stop as soon as it has enough items.
 	byJob bool
 }
 
-// A packedItem is a list item found by a packedWalk.
+// A packedItem is a job or attempt that a packedWalk has found, with its sort key n.
 type packedItem struct {
 	n       int64
 	job     *packedJob
@@ -78,7 +78,8 @@ type packedItem struct {
 }
 
 // eachPackedRow calls yield for each row of the scan, until yield returns errStopWalk or another
-// error. The row is decoded only if yield calls jobs.
+// error. It passes an upper bound of the sort keys in this and all older rows, and a function that
+// decodes the row on demand.
 func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxSeq int64, jobs func() ([]packedJob, error)) error) error {
 	end := w.before
 	if w.end > 0 {
@@ -97,8 +98,8 @@ func (c *conn) eachPackedRow(ctx context.Context, w *packedWalk, yield func(maxS
 	return err
 }
 
-// walkPacked returns the newest items of a scan with sort keys of at least from, in descending
-// order. It returns at least limit items if there are that many, and may return more.
+// walkPacked returns the newest items of a scan whose sort keys are in [from, w.before), in
+// descending order. It returns at least limit items if there are that many, and may return more.
 func (c *conn) walkPacked(ctx context.Context, w *packedWalk, from int64, limit int) (found []packedItem, err error) {
 	newestFirst := func(a, b packedItem) int { return int(min(max(b.n-a.n, -1), 1)) }
 	err = c.eachPackedRow(ctx, w, func(most int64, decode func() ([]packedJob, error)) error {
@@ -153,13 +154,14 @@ func (q *JobQuery) matches(j *packedJob) bool {
 		j.submitted >= from && j.submitted < to
 }
 
-// packedWalks returns the scans of the packed jobs that match a query without Worker and have
-// sequence numbers below before. If all is set, a single scan covers every row.
+// packedWalks returns the scans of the packed jobs that match a query without Worker. The argument
+// before is an exclusive upper bound on their sequence numbers. If all is set, a single scan covers
+// every row.
 func (q *JobQuery) packedWalks(ctx context.Context, c *conn, kinds []int64, all bool, before int64) (walks []*packedWalk, err error) {
 	begin, end := int64(0), int64(math.MaxInt64)
 	if !q.Since.IsZero() {
 		begin, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Since.UnixMicro()-clockSlack)
-		begin-- // The last row that starts before that time may contain later jobs.
+		begin-- // The last row that starts before that time may also contain jobs submitted after it.
 	}
 	if !q.Until.IsZero() && err == nil {
 		end, err = seqAtTime(ctx, c, packedRowEnds, packedRowAfter, q.Until.UnixMicro()+clockSlack)

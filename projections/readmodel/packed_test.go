@@ -210,7 +210,8 @@ func TestUpgradeFromVersion3(t *testing.T) {
 	}
 }
 
-// TestUpgradeFromVersion4 checks that the table of packed job IDs is converted to ID prefix marks.
+// TestUpgradeFromVersion4 checks that the table of packed job IDs is converted to index entries for
+// their ID prefixes.
 func TestUpgradeFromVersion4(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()

@@ -25,8 +25,8 @@ const (
 	maxCursor = math.MaxInt64
 )
 
-// parse validates the page's cursor for the given order. The page consists of up to limit rows with
-// sort keys below before.
+// parse validates the page's cursor for the given order. It returns the exclusive upper bound of
+// the page's sort keys, and the maximum number of rows.
 func (p Page) parse(order byte) (before int64, limit int, err error) {
 	limit = p.Limit
 	if limit <= 0 {
@@ -56,7 +56,8 @@ type source struct {
 	packed *packedWalk // if non-nil, used instead of text
 }
 
-// numbers appends the source's first limit sort keys in [from, before) to seqs.
+// numbers appends to seqs the highest sort keys of the source that are in [from, before), at most
+// limit of them.
 func (s *source) numbers(ctx context.Context, c *conn, before, from int64, limit int, seqs []int64) ([]int64, error) {
 	if s.packed == nil {
 		err := c.each(ctx, s.text, append([]any{before, from, limit}, s.args...), func(r row) error {

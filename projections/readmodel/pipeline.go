@@ -153,7 +153,8 @@ func (p *pipeline) at(n uint32) *stage {
 	return &p.progress[i]
 }
 
-// holesOf returns a stage's holes, or nil if reading them failed.
+// holesOf returns the chunks of a stage whose jobs are dead-lettered, or nil if reading them
+// failed.
 func (b *batch) holesOf(p *pipeline, s *stage) map[uint32]bool {
 	if s.holes == nil {
 		holes, err := b.s.readHoles(b.ctx, p.seq, s.stage)
@@ -166,7 +167,8 @@ func (b *batch) holesOf(p *pipeline, s *stage) map[uint32]bool {
 	return s.holes
 }
 
-// settled counts settled chunks. If a hole is settled again as verified, it stops being a hole.
+// settled counts the chunks whose jobs have ended. A chunk whose job was not verified becomes a
+// hole (a chunk without output). It stops being one if a later fact reports its job as verified.
 func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 	s := p.at(f.GetStage())
 	if s == nil {
@@ -204,7 +206,8 @@ func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {
 	b.holes = append(b.holes, holeChange{p.seq, s.stage, chunk, false})
 }
 
-// reopened marks reopened holes as pending again, so they count as neither settled nor failed.
+// reopened marks dead-lettered chunks that are being retried as pending again, so that they count
+// as neither ended nor failed.
 func (b *batch) reopened(p *pipeline, f *eventv1.ChunksReopened) {
 	s := p.at(f.GetStage())
 	if s == nil {

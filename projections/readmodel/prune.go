@@ -12,8 +12,8 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// pruneStep limits how many more rows a batch prunes than it adds, so that a lowered limit is
-// reached gradually.
+// pruneStep limits how many more rows a batch prunes than it adds. If a retention limit in Options
+// is lowered, the excess rows are thus deleted over many batches.
 const pruneStep = 1000
 
 const (
@@ -47,9 +47,12 @@ func (b *batch) prune(ctx context.Context) error {
 	return nil
 }
 
-// excess returns the number of rows to prune, which may be negative. *have caches the current
-// number of rows and is loaded with the query sum if it is negative. excess adds to it the batch's
-// changes to those counters of family that counts selects, and compares the result with limit.
+// excess returns the number of rows to prune so that at most limit remain. The result may be
+// negative.
+//
+// *have caches the current number of rows. If it is negative, it is first loaded with the SQL query
+// in sum. excess then adds the batch's changes to the counters that belong to family and for which
+// the function counts returns true.
 func (b *batch) excess(ctx context.Context, have *int64, sum string, family, limit int, counts func(counter) bool) (int, error) {
 	if limit < 0 {
 		return 0, nil
@@ -77,7 +80,7 @@ type pruneCandidate struct {
 	packed           bool
 }
 
-// oldest sorts all by creation order and returns the first n.
+// oldest sorts the candidates in order of creation and returns the first n.
 func oldest(all []pruneCandidate, n int) []pruneCandidate {
 	slices.SortFunc(all, func(a, b pruneCandidate) int { return int(a.seq - b.seq) })
 	return all[:min(n, len(all))]
@@ -153,8 +156,8 @@ type packedRow struct {
 	jobs  []packedJob
 }
 
-// oldestPacked returns the oldest packed rows, enough to hold n jobs if there are that many, and
-// the jobs in them.
+// oldestPacked returns the oldest packed rows (see packed.go), enough to hold n jobs if there are
+// that many. It also returns their jobs as candidates for pruning.
 func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, rows []packedRow, err error) {
 	all = make([]pruneCandidate, 0, n+jobsPerPackedRow)
 	err = b.s.w.each(ctx, oldestPackedRows, nil, func(r row) error {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// maxCoalesce is the longest that a batch waits for more records while no caller is waiting for it.
+// maxCoalesce is the longest that a batch waits for more records before it is written. It does not
+// wait while a caller is in Runner.WaitFor.
 const maxCoalesce = 2 * time.Second
 
 // errLost signals that the model's position has moved back, so the runner must resume reading from
@@ -42,7 +43,8 @@ func (m *Model) Reset(ctx context.Context) error {
 	return nil
 }
 
-// finishRebuild replaces the current database with the rebuilt one once that has reached its goal.
+// finishRebuild replaces the current database with the rebuilt one, once that has reached the log
+// position in its goal field.
 func (m *Model) finishRebuild(ctx context.Context) error {
 	m.mu.RLock()
 	done := m.next != nil && m.next.position() >= m.next.goal

@@ -141,8 +141,8 @@ type PipelineRow struct {
 	Stage        uint32 // the current stage, or the last one that ran
 	Stages       uint32
 	Chunks       uint32 // number of chunks in that stage
-	Settled      uint32 // number of settled chunks in that stage
-	StageFailed  uint32 // number of those settled chunks that failed
+	Settled      uint32 // number of chunks in that stage whose job has ended
+	StageFailed  uint32 // number of those ended chunks that failed
 	StageStarted time.Time
 	Failed       uint32 // number of dead-lettered jobs in all stages
 	Submitted    time.Time
@@ -168,7 +168,7 @@ type Stage struct {
 	Manifest  *eventv1.BlobRef // nil until the stage's input is split into chunks
 	Chunks    uint32           // 0 until the stage's input is split into chunks
 	Settled   uint32
-	Failed    uint32 // number of settled chunks that failed
+	Failed    uint32 // number of chunks whose job is dead-lettered
 	Started   time.Time
 	Completed time.Time
 }

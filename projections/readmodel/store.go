@@ -13,11 +13,11 @@ import (
 	"github.com/shardy-network/orchestrator/projections"
 )
 
-// cachedWorkers is the size of one generation of the worker cache.
+// cachedWorkers is the size parameter of the worker cache, which holds up to about twice as many.
 const cachedWorkers = 16_384
 
-// cachedJobs is the size of one generation of the job cache. Queued jobs that were evicted are read
-// back when they are dispatched.
+// cachedJobs is the size parameter of the job cache, which holds up to about twice as many. Queued
+// jobs that were evicted are read back when they are dispatched.
 const cachedJobs = 4096
 
 // A store is one SQLite database, with one connection for writing and several for reading.
@@ -259,7 +259,8 @@ func remove(path string) error {
 // position returns the log position up to which all records are applied.
 func (s *store) position() events.Position { return events.Position(s.reached.Load()) }
 
-// partial reports whether the database is unusable or has not yet reached its goal.
+// partial reports whether the database is unusable, or has not yet reached the log position at
+// which it is complete.
 func (s *store) partial() bool { return s.unusable.Load() || s.position() < s.goal }
 
 func (s *store) resetCaches() {

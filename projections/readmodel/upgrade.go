@@ -9,7 +9,7 @@ import (
 // keeps all rows.
 type upgrade struct{ from, script string }
 
-// schemaShelfIDs is the table in which version 4 indexed the IDs of packed jobs.
+// schemaShelfIDs is the table in which version 4 indexed the IDs of the jobs in packed rows.
 const schemaShelfIDs = `CREATE TABLE shelf_ids (id TEXT PRIMARY KEY, seq INTEGER NOT NULL) WITHOUT ROWID;`
 
 // upgrades maps an old version to its upgrade.
@@ -21,8 +21,8 @@ var upgrades = map[int64]upgrade{
 		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen)},
 }
 
-// upgrade applies u and returns the resulting schema text. If found, the database's schema text,
-// does not match u.from, it leaves the database unchanged.
+// upgrade applies u and returns the resulting schema text. The argument found is the database's
+// current schema text. If that does not match u.from, upgrade leaves the database unchanged.
 func (s *store) upgrade(ctx context.Context, u upgrade, found string) (shape string, err error) {
 	want, err := schemaTextOf(u.from)
 	if err != nil || found != want {

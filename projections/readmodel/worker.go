@@ -148,7 +148,7 @@ func (w *worker) evolve(fact events.Fact) bool {
 		w.flags &^= flagRejected
 	case *eventv1.ChallengeFailed:
 		if f.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
-			break // This is not a fault, because the worker can run without a GPU.
+			break // A failed GPU benchmark changes nothing, because the worker can run without a GPU.
 		}
 		w.detail = clipDetail(f.GetDetail())
 		if f.GetReason() == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {

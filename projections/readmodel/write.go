@@ -89,7 +89,8 @@ func (b *batch) writeJob(ctx context.Context, j *job) (err error) {
 	case !j.stored:
 		err = w.run(ctx, insertJob, j.seq, j.id, int64(j.kind), int64(j.state), j.tenant, j.pipeline, j.module, j.submitted, j.decided,
 			j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq), b.scratch, j.submitFact)
-	case stateChanged || j.verdictSeq != j.storedVerdictSeq: // A correction changes only the verdict.
+	// A corrected verdict can replace the earlier one without a change of state.
+	case stateChanged || j.verdictSeq != j.storedVerdictSeq:
 		err = w.run(ctx, updateJobState, int64(j.state), j.decided, j.contradicted, int64(j.reason), orNull(j.verdictSeq), orNull(j.deadSeq),
 			b.scratch, j.seq)
 	default:
@@ -262,8 +263,8 @@ func moduleCounter(admitted bool) counter {
 }
 
 // A checkpoint records how far the log has been applied. It also identifies the last applied
-// record, so that a database built from a different log can be detected. It is stored in the place
-// table.
+// record, so that a database built from a different log can be detected. It is stored in the table
+// "place".
 type checkpoint struct {
 	position events.Position
 	ordinal  int64
