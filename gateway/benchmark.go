@@ -15,9 +15,10 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// benchmarker measures one worker: it sends challenges, times the answers, and records the outcomes with the worker's
-// entity. It does not decide on admission. The session's reader goroutine calls handleAnswer. All other methods belong to
-// the benchmark goroutine, of which a session has at most one.
+// benchmarker measures one worker: it sends challenges (benchmark tasks with known answers), times
+// the answers, and records the outcomes with the worker's entity. It does not decide on admission.
+// The session's reader goroutine calls handleAnswer. All other methods belong to the benchmark
+// goroutine, of which a session has at most one.
 type benchmarker struct {
 	gw     *Gateway
 	conn   *socket.Conn
@@ -43,7 +44,7 @@ type pendingChallenge struct {
 // benchmarkProgress is the state of a worker's benchmark. It belongs to the benchmark goroutine.
 type benchmarkProgress struct {
 	steps       []admission.Challenge // remaining challenges; if empty, the next run makes a new plan
-	proven      *eventv1.Proven       // the best results so far
+	proven      *eventv1.Proven       // the best measured speed and memory so far
 	module      []byte                // hash of the last challenge's module; nil before the first challenge
 	lastFailure *rejection            // nil if the last challenge was passed
 	timedOut    *pendingChallenge     // a challenge that timed out; the worker is busy with it until it answers
@@ -57,7 +58,8 @@ type benchmarkProgress struct {
 // maxPauseRetries limits how many challenges are repeated because this process was paused.
 const maxPauseRetries = 8
 
-// plan lists the challenges that the claim requires and that the proven results do not cover yet.
+// plan sets p.steps to the challenges that are needed to verify the capabilities that the worker
+// claims, leaving out those that its measured results already cover.
 func (p *benchmarkProgress) plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) {
 	p.steps = []admission.Challenge{}
 	for _, step := range admission.Plan(claim, policy) {
@@ -90,7 +92,7 @@ func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 			p.steps = p.steps[1:]
 		}
 	default:
-		if compute { // The worker's entity also discards the proof in this case.
+		if compute { // The worker's entity also discards the measured results in this case.
 			p.proven = nil
 		}
 		p.steps = nil
@@ -99,8 +101,9 @@ func (p *benchmarkProgress) record(r *eventv1.RecordChallenge) bool {
 }
 
 // predictRejection returns the reason for which the worker would be rejected with its current
-// results, or nil. The actual decision is made and recorded by the worker's entity, so it is
-// requested only once, after the last retry.
+// results, or nil. It lets the caller decide whether to retry the benchmark without asking the
+// worker's entity, which records every decision and is therefore asked only once, after the last
+// retry.
 func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) error {
 	_, err := admission.PassesAdmission(claim, p.proven, policy, time.Now().UnixMicro())
 	var r *admission.Rejection
@@ -113,7 +116,8 @@ func (p *benchmarkProgress) predictRejection(claim *eventv1.Profile, policy *eve
 	return &rejection{reason: r.Reason, detail: r.Detail}
 }
 
-// run waits for the host's benchmark slot and then runs the remaining challenges.
+// run waits until the worker's host may be benchmarked (see benchmarkSlots), and then runs the
+// remaining challenges.
 func (b *benchmarker) run(policy *eventv1.AdmissionPolicy) error {
 	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
 	defer cancel()
@@ -125,8 +129,8 @@ func (b *benchmarker) run(policy *eventv1.AdmissionPolicy) error {
 	return b.runChallenges(ctx, policy)
 }
 
-// runChallenges sends challenges until the plan is complete or one fails, and records each outcome.
-// The caller holds the host's benchmark slot.
+// runChallenges sends challenges until none remain or one fails, and records each outcome. The
+// caller must have acquired a slot from benchmarkSlots.
 func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.AdmissionPolicy) error {
 	b.gw.count.benchmarked.Add(1)
 	p := &b.progress
@@ -222,7 +226,8 @@ func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eve
 	return r, nil
 }
 
-// withoutRTT deducts the network round trip from a measured time.
+// withoutRTT deducts the network round-trip time from a measured time. It deducts at most
+// Benchmark.MaxRTT, and at most a quarter of the measurement.
 func (b *benchmarker) withoutRTT(took time.Duration) time.Duration {
 	return took - min(b.conn.RTT(), b.gw.cfg.Benchmark.MaxRTT, took/4)
 }
@@ -260,9 +265,10 @@ func (b *benchmarker) handleAnswer(a *workerv1.BenchmarkAnswer) {
 	}
 }
 
-// waitBeforeRetry gives a worker that may have been busy time to recover. It waits for any
-// outstanding late answer, and then for pause. It sends the reason to the worker in a request to
-// prepare the previous module again.
+// waitBeforeRetry gives a worker that may have been busy time to recover. It waits for the answer
+// to a challenge that timed out, if any, and then for pause. It tells the worker why the benchmark
+// is repeated, in the Again field of a BenchmarkChallenge that merely asks it to load the previous
+// module.
 func (b *benchmarker) waitBeforeRetry(why error, pause time.Duration) error {
 	r := new(rejection)
 	errors.As(why, &r)

@@ -6,9 +6,9 @@ import (
 	"sync"
 )
 
-// benchmarkSlots is a semaphore that limits how many hosts are benchmarked at once, and allows one
-// worker per host. Two workers on one host would slow each other down, and one machine could pass
-// for two.
+// benchmarkSlots is a semaphore that limits how many hosts are benchmarked at once. A host is a
+// worker's machine, identified by its address prefix. Only one worker per host is benchmarked at a
+// time, because two would slow each other down.
 type benchmarkSlots struct {
 	slots chan struct{}
 

@@ -28,8 +28,9 @@ func (b *budget) acquire(n uint64) {
 	b.used += n
 }
 
-// tryAcquireLongLived reserves n bytes without blocking, and reports whether it did. Long-lived
-// reservations may use only half of the budget, so that they cannot starve active results.
+// tryAcquireLongLived reserves n bytes without blocking, and reports whether it did. It is for
+// results that may be buffered for many seconds. It fails if more than half of the budget would
+// then be in use, so that such results cannot starve those that are being stored.
 func (b *budget) tryAcquireLongLived(n uint64) bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()

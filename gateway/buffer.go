@@ -6,9 +6,9 @@ import (
 )
 
 const (
-	metaBuffer = 4 << 10
-	minClass   = 10 // 1 KiB
-	maxClass   = 22 // 4 MiB; larger buffers are not pooled
+	metaBuffer = 4 << 10 // initial buffer size for a message without its payload
+	minClass   = 10      // 1 KiB
+	maxClass   = 22      // 4 MiB; larger buffers are not pooled
 )
 
 // buffer is a byte slice that belongs to the pool of its size class. Class n holds slices of 1<<n

@@ -16,7 +16,8 @@ import (
 type checkOutcome struct {
 	reject eventv1.RejectReason
 	detail string
-	// set only if the result is not rejected; the job decides whether the worker is to blame
+	// violation tells how the output breaks the job's requirements, if it does. It is set only if
+	// the result is not rejected; the job then decides whether the worker is to blame.
 	violation eventv1.OutputMisfit
 }
 

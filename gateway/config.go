@@ -60,8 +60,8 @@ type Config struct {
 	// PingInterval is the time between pings to each worker. A worker disconnects from an
 	// orchestrator that is silent for 2.5 intervals. Default 20 s.
 	PingInterval time.Duration
-	// Silence is how long a worker may send nothing before its session is closed. The default is
-	// 2.5 times PingInterval.
+	// Silence is how long a worker may send nothing, not even a pong, before its session is closed.
+	// The default is 2.5 times PingInterval.
 	Silence time.Duration
 	// PayloadTimeout limits the time between a TaskResult and the end of its payload. Default 30 s.
 	PayloadTimeout time.Duration
@@ -73,7 +73,7 @@ type Config struct {
 	// MaxBytesInFlight limits the total size, over all sessions, of the results being checked and
 	// written to the blob store. Default 512 MiB.
 	MaxBytesInFlight uint64
-	// SessionBytesInFlight is the same limit for one session. Default 64 MiB.
+	// SessionBytesInFlight is like MaxBytesInFlight, but for one session. Default 64 MiB.
 	SessionBytesInFlight uint64
 	// MaxCredits limits a worker's credits, the number of tasks that it may hold at once. Default
 	// 256.
@@ -116,21 +116,21 @@ type BenchmarkConfig struct {
 	// limited to a quarter of the measurement, because a worker could delay its pongs on purpose.
 	// Default 250 ms.
 	MaxRTT time.Duration
-	// Parallel is the number of hosts that are benchmarked at once. The default is half of this
-	// machine's CPUs, and at least 1.
+	// Parallel is the number of worker machines that are benchmarked at once. The default is half
+	// of GOMAXPROCS, and at least 1.
 	Parallel int
 	// Wait limits how long a worker waits for a benchmark slot and for challenges to be generated.
 	// Default 2 min.
 	Wait time.Duration
 	// Tests is the number of benchmarks that a worker may fail, possibly because it was busy,
-	// before it is told to reconnect later. It also limits the rechecks of a worker that was
-	// admitted for less than it claims. Default 8.
+	// before it is told to reconnect later. It also limits how often an admitted worker is
+	// benchmarked again because it measured below its claims. Default 8.
 	Tests int
 	// Pause is the delay before the first retry of a benchmark. It doubles up to MaxPause. The
 	// defaults are 2 s and 1 min.
 	Pause, MaxPause time.Duration
-	// Look is the delay before the first recheck of a worker that was admitted for less than it
-	// claims. It doubles with each recheck. Default 15 s.
+	// Look is the delay before an admitted worker that measured below its claims is benchmarked
+	// again. It doubles with each repetition. Default 15 s.
 	Look time.Duration
 }
 

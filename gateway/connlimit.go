@@ -11,8 +11,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// maxHosts limits the size of the host table. While it is full, new hosts are refused until the
-// next sweep frees entries.
+// maxHosts limits the number of address prefixes that a connLimiter tracks. At the limit,
+// connections from new addresses are refused until connLimiter.sweep removes idle entries.
 const maxHosts = 1 << 16
 
 // connLimiter enforces the limits on connections and handshakes before any resources are spent on a

@@ -21,8 +21,9 @@ type disconnectedWorker struct {
 	tasks    map[uint64]*task
 	reported map[uint64]bool // tokens that the worker reported in an unfinished handshake; only used in a cluster
 	until    time.Time
-	reason   eventv1.StripReason // for stripping the tasks if the worker does not reconnect, or no longer holds them
-	timer    *time.Timer
+	// why the tasks are taken away if the worker does not reconnect, or no longer holds them
+	reason eventv1.StripReason
+	timer  *time.Timer
 }
 
 // add adds tasks to a worker's entry. If the entry is new, onTimeout is called at until. An
@@ -160,15 +161,16 @@ func (g *Gateway) awaitReconnect(worker [32]byte, grace time.Duration, why event
 	g.disconnected.add(worker, until, why, func() { g.reconnectTimedOut(worker) }, tasks...)
 }
 
-// reconnectTimedOut strips the tasks of a worker that did not reconnect in time. A gateway that is
-// shutting down accepts no workers, so it leaves the tasks assigned, to be resumed after the next
-// start.
+// reconnectTimedOut takes away the tasks of a worker that did not reconnect in time. A gateway that
+// is shutting down accepts no workers, so it leaves the tasks assigned, to be resumed after the
+// next start.
 func (g *Gateway) reconnectTimedOut(worker [32]byte) {
 	if g.ctx.Err() != nil || g.draining.Load() {
 		return
 	}
 	now := time.Now()
-	// The worker may have been trying to connect during the pause.
+	// If this process was recently paused, the worker may have been unable to connect, so wait
+	// longer.
 	if _, graceEnd := g.lastPause(); now.Before(graceEnd) {
 		g.disconnected.extendDeadline(worker, graceEnd)
 		return

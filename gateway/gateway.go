@@ -40,11 +40,11 @@ type Gateway struct {
 
 	ctx            context.Context // cancelled by Close; the parent context of all calls that sessions make
 	cancel         context.CancelFunc
-	goroutines     sync.WaitGroup                  // sessions, benchmarks and the sweeper
+	goroutines     sync.WaitGroup                  // sessions, benchmarks and sweep
 	pool           *crew.Pool                      // runs socket writers and records results
 	smallBlobQueue *crew.Queue                     // reads and stores small blobs
-	poller         *socket.Lobby                   // watches the connections of parked sessions
-	sharedDeadline atomic.Pointer[context.Context] // see sharedContext; renewed by the sweeper
+	poller         *socket.Lobby                   // waits for data on idle connections, which have no reader goroutine
+	sharedDeadline atomic.Pointer[context.Context] // see sharedContext; renewed by sweep
 
 	spawnMu   sync.Mutex // orders trySpawn with Close
 	closed    bool       // guarded by spawnMu
@@ -206,7 +206,7 @@ func (g *Gateway) Recall(worker []byte, token uint64, reason string) {
 		here := s != nil && s.recall(token, reason)
 		if g.disconnected.deleteTask(worker, token) || here || g.sessions.get(worker) == s {
 			return
-		} // Otherwise the worker connected between the lookups, so try again.
+		} // Otherwise the worker connected between the two lookups of its session, so try again.
 	}
 }
 
@@ -221,7 +221,9 @@ func (g *Gateway) Drain(ctx context.Context) error {
 	defer tick.Stop()
 	for {
 		busy := g.sessions.taskCount()
-		if g.deps.Elsewhere != nil { // Workers that are moving to another gateway will fetch their tasks through it.
+		// In a cluster, also wait for disconnected workers: the gateway that they move to will ask
+		// this one for their tasks.
+		if g.deps.Elsewhere != nil {
 			busy += g.disconnected.awaitedTasks(time.Now())
 		}
 		if busy == 0 {
@@ -304,7 +306,9 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 		case *eventv1.WorkerReinstated:
 			g.withSession(to, func(s *session) { s.reinstate() })
 		case *eventv1.TierChanged:
-			if f.GetTo() == 0 { // All other tier changes result from the gateway's own commands.
+			// Tier 0 revokes the worker's admission. All other tier changes result from the
+			// gateway's own commands.
+			if f.GetTo() == 0 {
 				g.withSession(to, func(s *session) { s.requalify() })
 			}
 		}
@@ -401,8 +405,8 @@ func parseAddr(text string) (netip.Addr, bool) {
 	return a.Unmap(), err == nil
 }
 
-// renewSharedDeadline replaces the context that sharedContext returns. The sweeper calls it every
-// CommandTimeout, so the deadline is always between one and two CommandTimeouts in the future.
+// renewSharedDeadline replaces the context that sharedContext returns. Gateway.sweep calls it every
+// CommandTimeout, so the deadline stays roughly between one and two CommandTimeouts in the future.
 func (g *Gateway) renewSharedDeadline() {
 	ctx, cancel := context.WithTimeout(g.ctx, 2*g.cfg.CommandTimeout)
 	context.AfterFunc(ctx, cancel)
@@ -413,8 +417,9 @@ func (g *Gateway) renewSharedDeadline() {
 // it avoids a timer per call.
 func (g *Gateway) sharedContext() context.Context { return *g.sharedDeadline.Load() }
 
-// runBlobJob runs a job that reads or stores a blob of the given size. Small blobs share a queue,
-// because the log handles them in microseconds. Each large blob gets its own goroutine.
+// runBlobJob runs a function that reads or stores a blob of the given size. Small blobs share a
+// queue, because they are stored in the event log, which handles them in microseconds. Each large
+// blob gets its own goroutine.
 func (g *Gateway) runBlobJob(size uint64, job crew.Job) {
 	if size > events.MaxStagedBytes {
 		g.pool.Go(job.Run)

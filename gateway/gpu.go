@@ -16,8 +16,9 @@ const gpuTimeout = 30 * time.Second
 
 // measureGPU benchmarks the GPU that the worker claims, at most once per session. It times
 // multiplications of growing matrices and records the fastest. The outcome does not affect
-// admission: a worker that answers late or wrongly is treated as having no GPU, without penalty. No
-// benchmark slot is needed, because the cost to this machine is negligible.
+// admission: a worker that answers wrongly, or never in time, is treated as having no GPU, without
+// penalty. It does not acquire a slot from benchmarkSlots, because the cost to this machine is
+// negligible.
 func (b *benchmarker) measureGPU() error {
 	if b.progress.gpuMeasured || !admission.GPUUnproven(b.worker.profile, b.progress.proven) {
 		return nil
@@ -26,7 +27,7 @@ func (b *benchmarker) measureGPU() error {
 	var best *eventv1.RecordChallenge
 	for side := challenge.NextSide(0, 0); side > 0; {
 		r, err := b.timeMatrixProduct(side)
-		b.progress.timedOut = nil // A busy GPU must not delay other challenges.
+		b.progress.timedOut = nil // Do not wait for a late answer from the GPU before sending other challenges.
 		if errors.Is(err, errSessionEnded) {
 			return err
 		}

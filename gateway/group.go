@@ -46,8 +46,9 @@ func (g *Gateway) trusted(ip netip.Addr) bool {
 	return false
 }
 
-// identityGroup returns a worker's identity group: its proven owner, if any, and its network. The owner never replaces
-// the network, because owner keys are free. Both are keyed hashes, so that the log holds no addresses.
+// identityGroup returns a worker's identity group, which consists of its authenticated owner, if
+// any, and its network. The network counts even if there is an owner, because anyone can generate
+// more owner keys. Both parts are keyed hashes, so that the log holds no addresses.
 func identityGroup(groupKey, owner []byte, ip netip.Addr) string {
 	ownerHash := ""
 	if len(owner) > 0 {

@@ -18,7 +18,7 @@ import (
 type rejection struct {
 	reason eventv1.RejectionReason
 	detail string
-	retry  time.Duration // when the worker should reconnect; 0 means not until the cause is fixed
+	retry  time.Duration // delay before the worker should reconnect; 0 if none is suggested
 }
 
 func (r *rejection) Error() string { return "rejected: " + r.reason.String() + ": " + r.detail }
@@ -41,7 +41,8 @@ func (s *session) handshake() error {
 	if err := s.verifyKeys(nonce, proof); err != nil {
 		return err
 	}
-	// Any further delay is the gateway's, not the worker's.
+	// The worker has authenticated, so any further delay is the gateway's and must not cost the
+	// worker its tasks.
 	s.gw.disconnected.extendDeadline(s.key, time.Now().Add(s.gw.cfg.CommandTimeout))
 	s.gw.fetchRemoteTasks(s.key, s.id, proof.GetHeld())
 	if err := s.recordConnection(); err != nil {
@@ -144,8 +145,9 @@ func (s *session) recordConnection() error {
 	return nil
 }
 
-// sendWelcome sends Welcome, which lists the held tokens that are still valid. It sends under mu,
-// so that the list cannot change before the message is queued.
+// sendWelcome sends Welcome. held lists the tokens of the tasks that the worker says it still has,
+// and Welcome lists those that it may resume. It is sent under mu, so that this list cannot change
+// before the message is queued.
 func (s *session) sendWelcome(held []uint64) {
 	cfg := s.gw.cfg
 	s.in.maxFrame.Store(cfg.MaxFrame)
@@ -176,8 +178,8 @@ func (s *session) sendWelcome(held []uint64) {
 	s.conn.Kick()
 }
 
-// recordProfile records the worker's profile and starts to admit the worker. The benchmark is
-// skipped if the worker's recorded benchmark results are still valid.
+// recordProfile records the capabilities that the worker claims, and starts its admission in the
+// background. The benchmark is skipped if the worker's recorded benchmark results are still valid.
 func (s *session) recordProfile() error {
 	reply, err := s.gw.workerCommand(&s.workerIdentity, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{
 		ReportProfile: &eventv1.ReportProfile{Profile: s.profile},

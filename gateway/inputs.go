@@ -83,8 +83,8 @@ func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 		}
 		pause := 50 * time.Millisecond << attempt
 		if errors.Is(err, events.ErrNotFound) {
-			// The blob is unlikely to appear, so keep the slot from being reassigned in a tight
-			// loop.
+			// The blob is unlikely to appear soon. Wait longer, so that the task does not fail and
+			// get reassigned in a tight loop.
 			pause = time.Second
 		}
 		if ctxtime.Sleep(g.ctx, pause) != nil {

@@ -22,8 +22,9 @@ type messageReader struct {
 
 	// maxFrame is the payload limit of the worker's tier, in bytes.
 	maxFrame atomic.Uint64
-	// maxOutput is the largest output that any of the worker's tasks has allowed, in bytes. It overrides maxFrame, so
-	// that a worker that received a task in tier 3 can still return the result in tier 2.
+	// maxOutput is the largest output that any of the worker's tasks has allowed, in bytes. It is
+	// the payload limit if it exceeds maxFrame, so that a worker that is demoted from tier 3 can
+	// still return a large result.
 	maxOutput atomic.Uint64
 	// payloadAnnounced is the socket.Clock time at which the outstanding payload was announced, or 0 if there is none.
 	payloadAnnounced atomic.Int64

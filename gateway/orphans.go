@@ -8,12 +8,14 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// orphanTimeout is how long a worker may continue with orphans before they are cancelled.
+// orphanTimeout is how long a worker may continue with unclaimed tasks (see orphan) before they are
+// cancelled.
 const orphanTimeout = 30 * time.Second
 
-// orphan is an attempt that a worker brought from another member and that no slot has claimed yet.
-// This happens when the slot's owner has just died and the new owner is still reading the log. The
-// worker's messages about the attempt are buffered until the new owner calls Restore.
+// orphan is a task that a worker brought from another cluster member and that this gateway cannot
+// match with a slot yet. This happens when the member that owned the slot has just died and the new
+// owner is still reading the log. The worker's messages about the task are buffered until the new
+// owner claims it by calling Restore.
 type orphan struct {
 	acked         bool
 	uploadAtAck   time.Duration        // the session's total upload time when the attempt was acknowledged
@@ -104,8 +106,9 @@ func (s *session) cancelOrphans() {
 	}
 }
 
-// holdOrphanResult buffers a result if it belongs to an orphan, and reports whether it does. A
-// result that exceeds the budget is dropped and requested again later.
+// holdOrphanResult buffers a result if it belongs to an orphan, and reports whether it does. If the
+// memory limits leave no space for the result, it is dropped, and matchKnownTask later makes the
+// worker send it again.
 func (s *session) holdOrphanResult(m *workerv1.TaskResult, in wire.Incoming[*workerv1.FromWorker], buf *buffer) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -144,12 +147,12 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	case old != nil:
 		s.addTaskLocked(old.updated(t))
 	case s.tasks.isRecording(t.Token):
-	case s.tasks.isReported(t.Token): // The handshake has not sent Welcome yet.
+	case s.tasks.isReported(t.Token): // The worker listed the task in a handshake that is still in progress.
 		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil && x.failed != nil:
 	case x != nil && x.result != nil:
 		s.processOrphanResult(x, t)
-	case x != nil && x.resultDropped: // The task is sent again below, and the worker acknowledges it again.
+	case x != nil && x.resultDropped: // The task is sent again below, which makes the worker send its result again.
 		s.addTaskLocked(&task{Task: t, acked: t.Acked})
 	case x != nil:
 		s.addTaskLocked(&task{Task: t, acked: t.Acked || x.acked, uploadAtAck: x.uploadAtAck})

@@ -72,9 +72,9 @@ type Deps struct {
 	// Progress, if set, is called for each task_progress message. It MUST NOT block.
 	Progress func(worker []byte, job string, slot, permille uint32)
 	// Paused, if set, reports on pauses of this process, such as being stopped or running on a
-	// suspended or overloaded machine. woke is the time at which the last pause ended. Until
-	// forgiven, workers are not blamed for deadlines that they missed because of a pause or an
-	// outage of the log. Zero times mean that there was none.
+	// suspended or overloaded machine. woke is the time at which the last pause ended. forgiven is
+	// the end of the grace period that follows a pause or an outage of the log; until then, workers
+	// are not blamed for missed deadlines. Zero times mean that there was no pause.
 	Paused func() (woke, forgiven time.Time)
 	// Elsewhere, if set, ends the session that a worker had at another member of the cluster, by
 	// calling that member's Gateway.Yield, and returns the tasks that this gateway takes over. It

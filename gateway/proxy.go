@@ -12,8 +12,10 @@ const proxyWarningInterval = 10 * time.Minute
 // forwardingHeaders are the headers in which proxies pass on the client's address.
 var forwardingHeaders = []string{"X-Forwarded-For", "Forwarded", "X-Real-Ip"}
 
-// warnOfProxy warns if a request seems to come through a proxy, but is attributed to the proxy's own address: either the
-// proxy is not trusted, or it sends no X-Forwarded-For. Its workers are then all in one network, or in none.
+// warnOfProxy warns if a request seems to come through a proxy, but is attributed to the proxy's
+// own address: either the proxy is not trusted, or it sends no X-Forwarded-For. All workers behind
+// the proxy then count as one network for identity groups or, if the proxy's address is private, as
+// having no network.
 func (g *Gateway) warnOfProxy(r *http.Request) {
 	peer, _ := parseAddr(r.RemoteAddr)
 	for _, header := range forwardingHeaders {

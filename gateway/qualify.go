@@ -20,10 +20,10 @@ import (
 // errSessionEnded aborts a benchmark whose session has ended.
 var errSessionEnded = errors.New("gateway: session ended")
 
-// qualify gets the worker admitted. It uses the recorded proof if that is still sufficient, and
-// benchmarks the worker otherwise. After a failure that load on the worker's machine could explain,
-// the worker stays connected and is benchmarked again. qualify runs in the benchmark goroutine,
-// while status.benchmarking is set.
+// qualify benchmarks the worker and requests its admission. If proven is set, it first tries the
+// recorded results of an earlier benchmark, and skips the benchmark if they suffice. After a
+// failure that load on the worker's machine could explain, the worker stays connected and is
+// benchmarked again. qualify runs in the benchmark goroutine, while status.benchmarking is set.
 func (s *session) qualify(proven bool) {
 	if proven {
 		err := s.admit(s.gw.deps.Admission())
@@ -31,7 +31,7 @@ func (s *session) qualify(proven bool) {
 			s.closeIfFailed(err)
 			return
 		}
-		// The proof has expired in the meantime, or the policy now requires more.
+		// The recorded results have expired in the meantime, or the policy now requires more.
 		s.bench.progress.proven, s.bench.progress.steps = nil, nil
 	}
 	begin := time.Now()
@@ -175,8 +175,8 @@ func (s *session) waitUntilIdle() bool {
 	return true
 }
 
-// recheckSchedule times the repeated benchmarks of a worker that was admitted for less than it claims. The session's mu
-// guards all fields.
+// recheckSchedule times the repeated benchmarks (rechecks) of an admitted worker that measured
+// below its claims. The session's mu guards all fields.
 type recheckSchedule struct {
 	count int         // rechecks that have started
 	timer *time.Timer // starts the next recheck; nil until first needed
@@ -195,7 +195,7 @@ func (r *recheckSchedule) stop() {
 	}
 }
 
-// scheduleRecheck schedules another benchmark for a worker that proved less than it claims, because
+// scheduleRecheck schedules another benchmark for a worker that measured below its claims, because
 // it may have been busy. The growing delay and the limited count bound the cost of an exaggerated
 // claim.
 func (s *session) scheduleRecheck() {
@@ -208,7 +208,7 @@ func (s *session) scheduleRecheck() {
 }
 
 // recheck benchmarks an admitted worker again if it is idle and a benchmark slot is free, and is
-// rescheduled otherwise. The worker keeps its proven results unless it answers wrongly.
+// rescheduled otherwise. The worker keeps its earlier results unless it answers wrongly.
 func (s *session) recheck() {
 	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
 	if !free || !s.pauseForBenchmark() {
@@ -250,8 +250,8 @@ func (s *session) pauseForBenchmark() bool {
 	return idle
 }
 
-// requalify stops dispatching to a worker whose proof was revoked, lets it finish its tasks, and
-// benchmarks it again.
+// requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
+// and benchmarks it again.
 func (s *session) requalify() {
 	s.mu.Lock()
 	busy := s.ended || !s.status.working()

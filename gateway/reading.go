@@ -7,9 +7,9 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// readUntilParked handles messages until the session parks, the connection fails, or the worker
-// violates the protocol. Its stack frame stays allocated while a session waits for data, so it is
-// kept small by moving all work into processFrame.
+// readUntilParked handles messages until the session parks (goes idle and leaves waiting to the
+// poller), the connection fails, or the worker violates the protocol. Its stack frame stays
+// allocated while it waits for data, so all work is done in processFrame to keep that frame small.
 func (s *session) readUntilParked() error {
 	for {
 		if s.conn.Await() {
@@ -29,7 +29,8 @@ func (s *session) readUntilParked() error {
 	}
 }
 
-// deactivateIfIdle allows the session to park again if it has no tasks and has received only pongs for a while.
+// deactivateIfIdle allows the session to give up its reader goroutine again if it has no tasks and
+// has received only pongs for two seconds.
 func (s *session) deactivateIfIdle() {
 	const idleSeconds = 2
 	if s.in.secondsSinceMessage() < idleSeconds {

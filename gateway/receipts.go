@@ -98,7 +98,7 @@ func (q *receiptQueue) stopTimer() {
 
 // addToReceipt queues a recorded result for the worker's next receipt. It reports false if the
 // session has ended. It leaves the signing to another goroutine, because it is called on an
-// entity's goroutine.
+// entity's goroutine, which must not be delayed.
 func (s *session) addToReceipt(r proof.Recorded) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -175,8 +175,9 @@ func (s *session) saveUnsignedReceipts() {
 	s.gw.deliverOfflineReceipts(s.key)
 }
 
-// deliverOfflineReceipts passes a worker's offline receipts to its current session, if it has one.
-// This covers receipts that were added after that session had collected the earlier ones.
+// deliverOfflineReceipts passes a worker's entries in g.offlineReceipts to its current session, if
+// it has one. A session collects these entries when it registers, so this covers those that are
+// added later.
 func (g *Gateway) deliverOfflineReceipts(worker [32]byte) {
 	if now := g.sessions.get(worker[:]); now != nil && !now.hasEnded() {
 		now.inheritReceipts(g.offlineReceipts.remove(worker))

@@ -16,7 +16,8 @@ func (g *Gateway) Suspend(reason string) {
 	g.suspended.Store(why)
 	addresses := g.peerAddresses()
 	g.sessions.each(func(s *session) {
-		if len(addresses) > 0 && s.isWelcomed() { // The worker may not know members that joined after it connected.
+		// Send the current addresses, because members may have joined since the worker connected.
+		if len(addresses) > 0 && s.isWelcomed() {
 			s.requestDrain(reason, addresses)
 		}
 		s.close(why)

@@ -32,10 +32,12 @@ type pendingResult struct {
 	reserved   uint64 // bytes reserved with acquireBytes
 	outcome    checkOutcome
 	receivedAt time.Time
-	// upload time since the task was acknowledged, for this result and those that were sent before
-	// it
-	upload   time.Duration
-	sinceAck time.Duration    // time since the task's acknowledgement if that is not recorded separately; otherwise 0
+	// upload is the time that the worker spent uploading between acknowledging the task and
+	// delivering this result. It includes the results of other tasks that were sent in between.
+	upload time.Duration
+	// time from the task's acknowledgement to the result, if the acknowledgement was not recorded
+	// as an event (see ackDelay); otherwise 0
+	sinceAck time.Duration
 	command  *eventv1.Command // set once the output is stored
 	tries    int
 }
@@ -125,7 +127,7 @@ func (s *session) endRecording(token uint64) {
 	s.mu.Unlock()
 }
 
-// Run verifies any additional proof, stages the output in the blob store, and submits the result to
+// Run verifies any additional proof, writes the output to the blob store, and submits the result to
 // the slot.
 func (p *pendingResult) Run() {
 	defer p.session.releaseBytes(p.reserved)
@@ -156,7 +158,8 @@ func (p *pendingResult) Run() {
 	}
 	if p.outcome.reject != 0 {
 		r.Reject, r.Detail, r.Misfit = p.outcome.reject, clip(p.outcome.detail), 0
-		// These are the worker's claims, which may be false.
+		// The output was not stored. This hash and size are the worker's claims, which may be
+		// false.
 		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()}
 		g.count.rejected.Add(1)
 	}
@@ -266,8 +269,8 @@ func (p *pendingResult) finish(err error) {
 	if err == nil && p.outcome.reject == 0 {
 		g.count.recorded.Add(1)
 		s := p.detach()
-		// This comes first, so that every acknowledged result gets a receipt however the session
-		// ends.
+		// Queue the receipt before the acknowledgement, so that every acknowledged result gets a
+		// receipt however the session ends.
 		p.addToReceipt(s)
 		s.replyRecorded(p.task.Token)
 		return
@@ -276,8 +279,8 @@ func (p *pendingResult) finish(err error) {
 	switch {
 	case err == nil:
 		refuse := func() { p.replyRejected(m) }
-		// Signing is too slow for an entity's goroutine, so it is only done here if the gateway is
-		// closing.
+		// Signing the rejection is too slow for the entity's goroutine, on which finish runs. It is
+		// done inline only if the gateway is closed.
 		if !g.trySpawn(refuse) {
 			refuse()
 		}
@@ -294,8 +297,9 @@ func (p *pendingResult) finish(err error) {
 	p.detach().replyNotRecorded(m)
 }
 
-// postpone gives up on a result that cannot be stored now. The worker keeps a result until it is answered, and sends it again
-// only in a new session. The task therefore counts as in flight again, and the worker is asked to reconnect.
+// postpone gives up on a result that cannot be stored now. A worker keeps a result until it
+// receives TaskSettled, and resends it after reconnecting. postpone therefore marks the task as in
+// flight again and asks the worker to reconnect.
 func (p *pendingResult) postpone(cause error) {
 	g := p.session.gw
 	g.log.Error("result cannot be stored; its worker will send it again", "job", p.task.Job, "slot", p.task.Slot, "error", cause)

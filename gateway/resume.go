@@ -28,21 +28,22 @@ func (s *session) register(held []uint64) {
 }
 
 // resumeTask takes over a task from an earlier session if the worker still holds it. A task that
-// was never acknowledged may not have arrived, so it is sent again. Any other task is stripped with
-// the given reason. If s has ended in the meantime, the task waits for the worker to reconnect
-// again.
+// was never acknowledged may not have arrived, so it is sent again. Any other task is taken from
+// the worker with the given reason. If s has ended in the meantime, the task waits for the worker
+// to reconnect again.
 func (s *session) resumeTask(t *task, why eventv1.StripReason) {
 	if lost := s.tryResumeTask(t, why); lost != keepTasks {
 		s.gw.strip(t.Task, lost, "the worker reconnected without the task")
 	}
 }
 
-// tryResumeTask implements resumeTask. It returns the reason for stripping the task, or keepTasks.
+// tryResumeTask implements resumeTask. It returns the reason for taking the task from the worker,
+// or keepTasks.
 func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripReason {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {
-	// The slot's owner has already restored or recalled the task.
+	// During the handshake, the task was already added to this session or recalled.
 	case s.tasks.get(t.Token) != nil, s.tasks.wasRecalled(t.Token):
 		return keepTasks
 	case s.tasks.isReported(t.Token):
@@ -101,8 +102,9 @@ func (s *session) closeAsReplaced(messages ...[]byte) {
 	s.closeConn(wire.CloseCode(why.Code), why.Error(), append(messages, last)...)
 }
 
-// resumableTokens returns those of the held tokens that are valid or may turn out to be valid. In a
-// cluster, unknown tokens become orphans. The caller holds mu.
+// resumableTokens returns those of the worker's reported tokens that it may continue with. In a
+// cluster this includes unknown tokens, which are kept in s.orphans because a slot's new owner may
+// yet claim them. The caller holds mu.
 func (s *session) resumableTokens(held []uint64) (resume []uint64) {
 	for _, token := range held {
 		switch {
@@ -113,7 +115,7 @@ func (s *session) resumableTokens(held []uint64) (resume []uint64) {
 			continue
 		default:
 			s.orphans.add(token, s.cancelOrphans)
-			s.in.allowOutput(s.gw.cfg.MaxFrameTier3) // The task's output limit is unknown.
+			s.in.allowOutput(s.gw.cfg.MaxFrameTier3) // The task's own output limit is unknown, so allow the maximum.
 		}
 		resume = append(resume, token)
 	}

@@ -18,9 +18,10 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// session is one WebSocket connection of a worker. It owns the lifecycle of the connection and coordinates the parts
-// below, none of which refers back to it except through a narrow callback. One goroutine at a time reads from the
-// connection. Methods that do not handle incoming messages may be called from any goroutine.
+// session is one WebSocket connection of a worker. It owns the lifecycle of the connection and
+// coordinates its components (the struct-typed fields below), none of which refers back to it
+// except through a narrow callback. One goroutine at a time reads from the connection. Methods that
+// do not handle incoming messages may be called from any goroutine.
 type session struct {
 	gw   *Gateway
 	conn *socket.Conn
@@ -30,10 +31,11 @@ type session struct {
 	in    messageReader
 	bench benchmarker
 
-	// mu guards all fields below, except for the atomic fields of the parts. The parts share one lock because many
-	// operations change several of them in one step, and because a result then needs few lock acquisitions.
+	// mu guards all fields below, except for their atomic members. They share one lock because many
+	// operations change several of them in one step, and because handling a result then needs few
+	// lock acquisitions.
 	mu       sync.Mutex
-	ended    bool // once set, nothing is added to the parts
+	ended    bool // once set, no tasks, replies or receipts are added
 	welcomed bool // Welcome has been sent; tasks, replies and receipts must not precede it
 	status   workStatus
 	tasks    taskTable
@@ -83,7 +85,7 @@ func (s *session) start() {
 	})
 	err := s.handshake()
 	stop()
-	if s.hasEnded() { // The handshake may have cleared the deadline that closing the connection had set.
+	if s.hasEnded() { // The handshake may have cleared the read deadline that closeConn had set.
 		s.conn.SetReadDeadline(time.Now().Add(s.gw.cfg.CloseLinger))
 	}
 	if err != nil {
@@ -151,10 +153,11 @@ func (s *session) close(cause *wire.Error) {
 	}
 	var grace time.Duration
 	switch {
-	// A pause of this process may have caused the timeout.
+	// A pause of this process may have caused the timeout, so let the worker reconnect and keep its
+	// tasks.
 	case cause.Code == workerv1.ErrorCode_ERROR_CODE_TIMEOUT && s.gw.inPauseGrace():
 		grace = s.gw.cfg.DropGrace
-	// The worker can reconnect here or at another member.
+	// Keep the tasks while the worker reconnects, here or at another member.
 	case reason == keepTasks && (!s.gw.draining.Load() || s.gw.deps.Elsewhere != nil):
 		grace = s.gw.cfg.ReconnectGrace
 	}
@@ -163,7 +166,8 @@ func (s *session) close(cause *wire.Error) {
 	}
 	s.gw.count.closed[min(int(cause.Code), len(s.gw.count.closed)-1)].Add(1)
 	var messages [][]byte
-	// A worker that timed out or reads too slowly would not receive them.
+	// Send the outstanding receipts, unless the worker timed out or reads too slowly to receive
+	// them.
 	if reason != eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED {
 		messages = s.finalReceipts()
 	}
@@ -210,9 +214,9 @@ func (s *session) closeConn(code int, reason string, last ...[]byte) {
 // keepTasks is used in place of a strip reason when the tasks should stay assigned.
 const keepTasks = eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 
-// unregister ends the session and removes it from the session table. Its tasks are stripped at once
-// or, if grace is positive, when the worker has not reconnected within that time. It reports false
-// if the session had already ended.
+// unregister ends the session and removes it from the session table. If grace is positive, the
+// worker keeps its tasks for that long, in case it reconnects. Otherwise they are taken from it at
+// once, unless reason is keepTasks. unregister reports false if the session had already ended.
 func (s *session) unregister(reason eventv1.StripReason, why string, grace time.Duration) bool {
 	tasks, awaited, ok := s.markEnded(grace)
 	if !ok {
@@ -224,8 +228,8 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 	}
 	in := s.gw.sessions.remove(s, gone)
 	if reason != keepTasks {
-		// Strip them even if a new session has just replaced s, because that session found s ended
-		// and took nothing over.
+		// Take the tasks away even if a new session has just replaced s, because that session found
+		// s ended and took none of them over.
 		for _, t := range tasks {
 			s.gw.strip(t.Task, reason, why)
 		}
@@ -239,9 +243,9 @@ func (s *session) unregister(reason eventv1.StripReason, why string, grace time.
 }
 
 // markEnded marks the session as ended and returns its in-flight tasks. If grace is positive and
-// the worker is not leaving, it moves them to the disconnected workers instead and sets awaited.
-// This happens under mu, so that a session that replaces s finds the tasks in one place or the
-// other. ok is false if the session had already ended.
+// the worker has not announced that it is leaving, it moves the tasks to Gateway.disconnected
+// instead and sets awaited. This happens under mu, so that a session that replaces s finds the
+// tasks in one place or the other. ok is false if the session had already ended.
 func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaited, ok bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -16,12 +16,12 @@ type counters struct {
 
 // Stats is a snapshot of a gateway's gauges and counters.
 type Stats struct {
-	Connections int    // open WebSocket connections
-	Sessions    int    // connections whose worker has authenticated
-	Waiting     int    // tasks of workers that may still reconnect after a restart or a broken connection
-	Refused     uint64 // requests refused before the upgrade
-	Delivered   uint64 // tasks sent
-	Stripped    uint64
+	Connections int               // open WebSocket connections
+	Sessions    int               // connections whose worker has authenticated
+	Waiting     int               // tasks of workers that may still reconnect after a restart or a broken connection
+	Refused     uint64            // requests refused before the upgrade
+	Delivered   uint64            // tasks sent
+	Stripped    uint64            // tasks taken from workers so that they can be reassigned
 	Recorded    uint64            // results recorded and acknowledged
 	Rejected    uint64            // results that failed the gateway's checks
 	Stale       uint64            // messages about tokens that are no longer valid

@@ -16,7 +16,7 @@ type workStatus struct {
 	// ready is the description of the worker that the dispatcher has received or will receive. Its Tier is 0 while the
 	// worker is not admitted.
 	ready        dispatch.Worker
-	credits      uint32 // the worker's most recent request
+	credits      uint32 // the number of tasks that the worker last offered to hold
 	draining     bool   // the worker receives no new tasks
 	leaving      bool   // the worker itself has asked to drain
 	unresponsive bool   // the worker missed ackDeadline, and receives no new tasks until it sends a message
@@ -68,9 +68,9 @@ func (w *workStatus) ackOverdue() bool {
 	return due != 0 && socket.Clock() >= due
 }
 
-// markUnresponsive stops dispatching to a worker that has missed an acknowledgement, such as a
-// closed laptop or a frozen page. Pongs do not undo this, because a browser also answers pings for
-// frozen pages.
+// markUnresponsive stops dispatching to a worker that did not acknowledge a task in time, for
+// example because its laptop was closed or its page is frozen. Pongs do not undo this, because a
+// browser also answers pings for frozen pages.
 func (s *session) markUnresponsive() {
 	s.mu.Lock()
 	first := !s.status.unresponsive && !s.ended

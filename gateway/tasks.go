@@ -11,7 +11,7 @@ import (
 )
 
 // deliver sends a task unless the worker already holds it. If the session cannot accept the task,
-// deliver strips it. It does not block.
+// deliver gives it back to its slot for reassignment. It does not block.
 func (s *session) deliver(t actors.Task) {
 	if s.matchKnownTask(t) {
 		return
@@ -43,11 +43,11 @@ func (s *session) sendTask(t actors.Task) {
 		s.assign(t, input)
 		return
 	}
-	later := t // Only this copy escapes to the heap.
+	later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
 	s.gw.runBlobJob(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
 }
 
-// addNewTask adds a task to the table before it is sent, so that it is stripped if the connection
+// addNewTask adds a task to the table before it is sent, so that it is reassigned if the connection
 // ends in the meantime. fresh is false if another goroutine has just added it. If the session
 // cannot accept the task, why is the reason.
 func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
@@ -89,10 +89,11 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 }
 
 // fetchAndAssign reads a task's input and sends the task. It retries until shortly before the
-// slot's acknowledgement deadline. A slot that is stripped at once would be assigned again at once,
-// so a store outage of a minute would use up all of the job's deliveries.
+// slot's acknowledgement deadline. If it gave up early, the slot would be reassigned and fail again
+// at once, and a blob store outage of a minute would use up all deliveries that the job is allowed.
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
-	const spare = time.Second // This leaves time to strip the task before the deadline blames the worker.
+	// This leaves time to give the task back before the missed deadline is blamed on the worker.
+	const spare = time.Second
 	for end := time.UnixMicro(t.AckDeadlineUs).Add(-spare); ; {
 		input, err := s.gw.readBlob(sum)
 		if err == nil {
@@ -143,7 +144,7 @@ func (s *session) assign(t actors.Task, input []byte) {
 }
 
 // recall tells the worker to drop a task that is no longer needed. It reports false if the session
-// has ended, in which case the task may be with the disconnected workers.
+// has ended, in which case the task may have moved to Gateway.disconnected.
 func (s *session) recall(token uint64, reason string) (here bool) {
 	s.mu.Lock()
 	if s.ended {
@@ -157,7 +158,9 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 	orphaned := s.orphans.discard(token, s.gw.budget)
 	s.mu.Unlock()
 	if _, ok := s.deleteTask(token); early || !ok && !orphaned {
-		return true // Welcome will omit the task, or its result has arrived, or the gateway has already stripped it.
+		// No message is needed: Welcome will omit the task, or its result has arrived, or it was
+		// already taken away.
+		return true
 	}
 	if s.status.ackOverdue() {
 		s.markUnresponsive()
@@ -210,8 +213,7 @@ func (s *session) handleProgress(m *workerv1.TaskProgress) {
 	s.gw.deps.Progress(s.key[:], t.Job, t.Slot, m.GetPermille())
 }
 
-// handleTaskFailed strips a task that the worker could not run, or that it returns because it is
-// leaving.
+// handleTaskFailed gives a task back to its slot because the worker could not run it or is leaving.
 func (s *session) handleTaskFailed(m *workerv1.TaskFailed) {
 	if s.holdOrphanFailure(m) {
 		return

@@ -44,8 +44,8 @@ type taskTable struct {
 	reported map[uint64]bool // tokens that the worker reported as held
 	recalled []uint64        // tokens that were recalled in the meantime
 
-	// active is set from the time a task is added until deactivateIfEmpty succeeds. An active session keeps its reader
-	// goroutine instead of parking.
+	// active is set from the time a task is added until deactivateIfEmpty succeeds. An active
+	// session keeps its reader goroutine while it waits for data.
 	active atomic.Bool
 }
 

@@ -22,10 +22,11 @@ const (
 	maxPeerAddresses, maxPeerAddressLen = 64, 512
 )
 
-// Restore looks for the worker of an attempt that a slot's new owner has read from the log after
-// another member died. It reports whether this gateway is now responsible for the attempt. If it
-// returns false, nothing has changed. A task that the worker already holds is not sent again, even
-// if the worker is currently disconnected. Restore does not block.
+// Restore is called by a slot's new owner, after another member died, for an attempt that the log
+// shows as still running. It looks for the attempt's worker at this gateway, and reports whether
+// this gateway is now responsible for the attempt. If it returns false, nothing has changed. A task
+// that the worker already holds is not sent again, even if the worker is currently disconnected.
+// Restore does not block.
 func (g *Gateway) Restore(t actors.Task) (here bool) {
 	if len(t.Worker) != ed25519.PublicKeySize {
 		return false
@@ -67,9 +68,9 @@ func (s *session) restore(t actors.Task) bool {
 
 // Yield hands a worker over to another member, at which it has opened the given session. It ends
 // the worker's session or grace period here, and returns the attempts that the other member becomes
-// responsible for: those that the worker still holds and those that it never acknowledged. The
-// remaining attempts are stripped. Results that are being recorded are not interrupted. Yield does
-// nothing if the given session is the local one.
+// responsible for: those whose tokens are in held, and those that the worker never acknowledged.
+// The remaining attempts are taken from the worker. Results that are being recorded are not
+// interrupted. Yield does nothing if the given session is the local one.
 func (g *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 	if len(worker) != ed25519.PublicKeySize {
 		return nil
@@ -110,8 +111,8 @@ func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	return transferred
 }
 
-// appendTransferable appends the tasks that move to another gateway with their worker. It strips
-// those that the worker acknowledged but no longer holds.
+// appendTransferable appends the tasks that move to another gateway with their worker. Those that
+// the worker acknowledged but no longer holds are given back to their slots.
 func (g *Gateway) appendTransferable(transferred []actors.Task, tasks map[uint64]*task, has map[uint64]bool, why eventv1.StripReason) []actors.Task {
 	for token, t := range tasks {
 		if t.acked && !has[token] {

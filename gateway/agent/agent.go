@@ -24,7 +24,7 @@ import (
 
 // RejectedError reports that the orchestrator refused to admit the worker. Receipt is the
 // orchestrator's signature over the refusal, which the worker can keep as evidence. Proven reports
-// whether that signature is valid.
+// whether that signature is valid for ServerKey.
 type RejectedError struct {
 	Reason    eventv1.RejectionReason
 	Detail    string
@@ -90,8 +90,8 @@ func (a *Agent) PublicKey() ed25519.PublicKey { return a.public }
 // Stats returns the current task counters.
 func (a *Agent) Stats() Stats { return a.tasks.snapshotStats() }
 
-// Quit cuts a drain short: once its context has ended, Run returns the running tasks to the
-// orchestrator instead of finishing them.
+// Quit cuts a graceful shutdown short: once its context has ended, Run returns the running tasks to
+// the orchestrator instead of finishing them.
 func (a *Agent) Quit() { a.quitOnce.Do(func() { close(a.quit) }) }
 
 // Run keeps a session open until ctx ends. It then returns the tasks that have not started, waits
@@ -167,7 +167,7 @@ func (a *Agent) runSessions(ctx context.Context) error {
 			a.cfg.Log.Info("trying another orchestrator", "server", a.gateways.current().base, "cause", err)
 			continue
 		}
-		if errors.As(err, new(*RejectedError)) { // the machine may have been busy when its speed was measured
+		if errors.As(err, new(*RejectedError)) { // Measure again, because the machine may have been busy the last time.
 			if err := a.buildProfile(ctx); err != nil {
 				return ignoreIfStopped(ctx, err)
 			}

@@ -110,7 +110,8 @@ func (l *blobStore) get(ctx context.Context, name [32]byte, ticket string) ([]by
 		}
 		l.writeToDisk(name, data)
 	}
-	// shared data is large and each sandbox has a copy, so prefer to cache it on disk only
+	// Shared data, which comes with a ticket, is large and each sandbox has a copy. It is cached in
+	// memory only if there is no disk cache.
 	if ticket == "" || l.cfg.CacheDir == "" {
 		l.addToMemory(name, data)
 	}

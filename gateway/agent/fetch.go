@@ -26,7 +26,7 @@ func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (da
 			if ctx.Err() != nil {
 				return nil, errors.Join(err, failed)
 			}
-			if len(data) <= before { // no progress
+			if len(data) <= before { // This attempt added no bytes, so try the next orchestrator.
 				err = errors.Join(err, failed)
 				break
 			}

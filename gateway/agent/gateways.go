@@ -27,7 +27,7 @@ const (
 
 // errWrongServerKey means that an advertised gateway address now belongs to an orchestrator with a
 // different key. The worker disconnects before it lists its tasks, because that orchestrator would
-// make it drop them.
+// not know them and would make the worker drop them.
 var errWrongServerKey = errors.New("agent: the orchestrator at the advertised address has an unexpected key")
 
 // gatewayAddr is the address of one orchestrator's worker gateway.
@@ -45,7 +45,7 @@ type gatewayList struct {
 	configured []gatewayAddr // guarded by mu
 	advertised []gatewayAddr // guarded by mu
 	active     gatewayAddr   // the address in use, or the last one tried; guarded by mu
-	tried      int           // failed addresses in the current round; guarded by mu
+	tried      int           // addresses that failed since the last pause or successful connection; guarded by mu
 }
 
 func newGatewayList(cfg Config) *gatewayList {
@@ -80,8 +80,8 @@ func (l *gatewayList) others() []gatewayAddr {
 	return l.all()[1:]
 }
 
-// advance switches to the next address and returns true. If every address has been tried in this
-// round, it goes back to the first and returns false; the caller should then pause.
+// advance switches to the next address and returns true. If every address has failed in turn, it
+// goes back to the first and returns false; the caller should then pause.
 func (l *gatewayList) advance() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -93,7 +93,7 @@ func (l *gatewayList) advance() bool {
 	return false
 }
 
-// markConnected records that an address works, and starts a new round from it.
+// markConnected makes a working address the current one, and resets the count of failed addresses.
 func (l *gatewayList) markConnected(at gatewayAddr) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -115,7 +115,7 @@ func (l *gatewayList) learn(urls []string, key []byte) {
 			advertised = append(advertised, x)
 		}
 	}
-	if l.active.key != nil { // an orchestrator does not advertise its own address
+	if l.active.key != nil { // Keep the advertised address in use, because an orchestrator does not list its own.
 		add(l.active)
 	}
 	for _, i := range rand.Perm(len(urls)) {

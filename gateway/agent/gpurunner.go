@@ -16,8 +16,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// GPU runs kernels on a GPU. An error means that the GPU failed; it does not imply anything about
-// the kernel.
+// GPU runs kernels on a GPU. An error means that the GPU failed, not that the kernel is faulty.
 type GPU interface {
 	// Compute runs k on an input of exactly k.Input() bytes. It MUST return soon after ctx has
 	// ended.
@@ -32,9 +31,10 @@ type gpuRunner struct {
 	device GPU
 	log    *slog.Logger
 
-	token      chan struct{} // holds one token; only its holder may use device, shared and sharedName
-	shared     []byte        // the most recent shared data, which is prepended to each input
-	sharedName [32]byte      // identifies shared
+	// a lock that guards device, shared and sharedName; receive to acquire it, send to release it
+	token      chan struct{}
+	shared     []byte   // the most recent shared data, which is prepended to each input
+	sharedName [32]byte // identifies shared
 
 	mu              sync.Mutex
 	kernels         map[[32]byte]*gpu.Kernel // by module hash; guarded by mu
@@ -137,7 +137,7 @@ func (g *gpuRunner) compute(ctx context.Context, k *gpu.Kernel, t Task) ([]byte,
 	return output, err
 }
 
-// loadShared makes sure that g.shared holds the given shared data. The caller holds the token.
+// loadShared makes sure that g.shared holds the given shared data. The caller holds g.token.
 func (g *gpuRunner) loadShared(ctx context.Context, x *sandbox.Shared) error {
 	if g.shared != nil && g.sharedName == x.Name {
 		return nil

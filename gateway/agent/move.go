@@ -30,7 +30,9 @@ func (s *session) move(ctx, sessionCtx context.Context, suggested []string) {
 			}
 			s.agent.gateways.markConnected(addr)
 			s.moved.Store(next)
-			_ = s.conn.Close() // no close frame, which would give up the tasks
+			// A close frame would make the orchestrator reassign the worker's tasks at once, so
+			// none is sent.
+			_ = s.conn.Close()
 			return
 		}
 		select {

@@ -28,8 +28,8 @@ type Receipt struct {
 }
 
 // maxUnreceipted is the number of results that are remembered until their receipts arrive, which
-// normally takes seconds. Beyond this the oldest are forgotten, and their receipts can no longer be
-// checked against them.
+// normally takes seconds. Beyond this the oldest are forgotten, and their receipts count as
+// mismatches.
 const maxUnreceipted = 16_384
 
 // sentResult is a result whose receipt has not arrived yet.
@@ -37,7 +37,7 @@ type sentResult struct {
 	job      string
 	slot     uint32
 	checksum [32]byte
-	recorded bool // the orchestrator has settled it as recorded, so a receipt is due
+	recorded bool // the orchestrator has acknowledged it as recorded, so a receipt is due
 }
 
 // outbox remembers sent results until their receipts arrive, across sessions. The caller provides

@@ -24,8 +24,8 @@ type Task struct {
 	Timeout   time.Duration // 0 selects the runner's default
 }
 
-// Result is the outcome of running a module on an input. It is deterministic: every machine gets
-// the same.
+// Result is the outcome of running a module on an input. It is deterministic: every machine
+// computes the same Result.
 type Result struct {
 	Status eventv1.ResultStatus
 	Fuel   uint64
@@ -34,8 +34,8 @@ type Result struct {
 }
 
 // Runner runs modules. Its methods MUST be safe for concurrent use: up to Config.Runners tasks run
-// at once. An error from Run means that this worker could not run the task; it does not imply
-// anything about the module.
+// at once. An error from Run means that this worker could not run the task, not that the module is
+// faulty.
 type Runner interface {
 	// Load prepares a module for Run. The caller has verified that name is the SHA-256 of module.
 	// Loading a module again is cheap.

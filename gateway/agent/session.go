@@ -347,7 +347,7 @@ func (s *session) watch(ctx, sessionCtx context.Context) {
 	tick := time.NewTicker(interval / 2)
 	defer tick.Stop()
 	done := ctx.Done()
-	// time during which this process was paused does not count as silence
+	// Time during which this process was paused does not count as the orchestrator's silence.
 	lastCheck, resumedAt := time.Now(), time.Now()
 	for {
 		select {

@@ -15,8 +15,8 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// taskTable holds the agent's tasks from their arrival until the orchestrator settles them. It
-// outlives sessions.
+// taskTable holds the agent's tasks from their arrival until they fail, are cancelled, or the
+// orchestrator acknowledges their results. It outlives sessions.
 type taskTable struct {
 	agent *Agent
 
@@ -62,8 +62,8 @@ func newTaskTable(a *Agent) *taskTable {
 func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte) bool {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
-	// redelivery: the orchestrator that received the result may have exited, or lacked the capacity
-	// for it
+	// A task may be delivered again, because the orchestrator that received its result exited or
+	// had no memory for it. Send the result again if there is one.
 	if it := tt.byToken[m.GetToken()]; it != nil {
 		if s := tt.session; s != nil && it.meta != nil {
 			s.sendResult(it.meta, it.output, m.GetToken())
@@ -167,7 +167,9 @@ func (tt *taskTable) finish(it *heldTask, r Result, err error) {
 	}
 	tt.mu.Unlock()
 	if s == nil {
-		return // the next session sends the result, or reveals a failure by not listing the token
+		// The next session sends the result. After a failure it omits the token from its handshake,
+		// so the task is reassigned.
+		return
 	}
 	if err == nil {
 		s.sendResult(meta, r.Output, it.assign.GetToken())
@@ -201,8 +203,8 @@ func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, e
 	return meta, out, err
 }
 
-// settle removes the tasks that the orchestrator has settled. Their results are either in its log
-// or will never be.
+// settle removes the tasks whose results a TaskSettled message acknowledges. Those results are
+// either in the orchestrator's log or will never be.
 func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
 	n := uint64(len(m.GetTokens()))
 	tt.mu.Lock()
@@ -274,7 +276,8 @@ func (tt *taskTable) heldTokens() []uint64 {
 	return tokens
 }
 
-// resume removes the held tasks that the orchestrator did not resume after a reconnect.
+// resume removes the tasks that the worker listed in its handshake (held) and that the orchestrator
+// did not let it continue (resumed).
 func (tt *taskTable) resume(held, resumed []uint64) {
 	keep := make(map[uint64]bool, len(resumed))
 	for _, token := range resumed {
@@ -289,8 +292,8 @@ func (tt *taskTable) resume(held, resumed []uint64) {
 	}
 }
 
-// attach makes s the current session. It resends the unsettled results, and acknowledges the other
-// tasks again.
+// attach makes s the current session. It resends the results that have not been acknowledged, and
+// acknowledges the other tasks again.
 func (tt *taskTable) attach(s *session) {
 	tt.mu.Lock()
 	tt.session = s

@@ -151,7 +151,7 @@ func (p *Page) servePage(w http.ResponseWriter, r *http.Request) {
 		urls
 		Theme, Scheme string
 	}{p.urls, "auto", "light dark"}
-	// the theme chosen on the dashboard
+	// Use the theme that the user chose on the dashboard.
 	if c, err := r.Cookie("shardy_theme"); err == nil && (c.Value == "light" || c.Value == "dark") {
 		view.Theme, view.Scheme = c.Value, c.Value
 	}

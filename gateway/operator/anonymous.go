@@ -33,8 +33,9 @@ type AnonymousLimits struct {
 	AnswerBytes int
 }
 
-// Costs for anonymous clients, in addition to the one unit per request. Responses and block reads
-// are charged afterwards, which delays the client's next requests.
+// These constants set the rate-limit cost of an anonymous request, in addition to the one unit that
+// every request costs. Each constant that ends in PerUnit is the amount of work that costs one more
+// unit. Responses and block reads are charged afterwards, which delays the client's next requests.
 const (
 	responseBytesPerUnit = 64 << 10  // bytes of a response
 	readBytesPerUnit     = 256 << 10 // bytes of blocks that were read
@@ -205,8 +206,8 @@ func (vs *anonymousClients) clientLocked(from netip.Prefix) *anonymousClient {
 	return v
 }
 
-// acquireWait reserves capacity for a request that waits for a block. v is nil for a caller with a
-// token or in this process, to which only the overall limit applies.
+// acquireWait reserves capacity for a request that waits for a ledger block. v is nil for a caller
+// that has a token or is in this process; only the overall limit applies to those.
 func (vs *anonymousClients) acquireWait(v *anonymousClient) (release func(), err error) {
 	if v != nil && !v.waits.acquire() {
 		return nil, errWaits

@@ -64,8 +64,8 @@ func isFinalPhase(p auditv1.JobPhase) bool {
 		p == auditv1.JobPhase_JOB_PHASE_DISCARDED
 }
 
-// GetBundle streams a file that proves a job's verdict. The bundle contains the unredacted records,
-// so only admins may fetch it before the job has reached a final state.
+// GetBundle streams an audit bundle, a file that proves a job's verdict. The bundle contains the
+// unredacted records, so only admins may fetch it before the job has reached a final state.
 func (a *API) GetBundle(ctx context.Context, req *operatorv1.GetBundleRequest, out *connect.ServerStream[operatorv1.GetBundleResponse]) error {
 	c := callerOf(ctx)
 	v, err := a.readJob(ctx, c, req.Id)

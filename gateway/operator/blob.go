@@ -74,8 +74,8 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 }
 
 // findBlob looks up a blob by its hash, so that the caller can skip uploading it again. A client
-// finds only its own uploads, because the request names no tenant and those are the blobs that it
-// may use for all of its tenants.
+// finds only blobs that were uploaded with its own set of tenants. The request names no tenant, and
+// only those blobs are certain to be usable by each of them.
 func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobResponse, error) {
 	if len(name) != 32 {
 		return nil, invalidField("sha256", "must be 32 bytes long")
@@ -135,9 +135,9 @@ func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(p
 	}
 }
 
-// mayFetch authorises a download of a blob by its hash. Modules are public, shared data requires a
-// worker's ticket, and everything else is restricted to admins and operators. Clients use
-// DownloadResult for the results of their jobs instead.
+// mayFetch authorises a download of a blob by its hash. Modules are public, a job's shared data
+// requires the ticket that a worker receives with its task, and everything else is restricted to
+// admins and operators. Clients use DownloadResult for the results of their jobs instead.
 func (a *API) mayFetch(sum [32]byte, r *http.Request) (public bool, status int, err error) {
 	if a.modules.admitted(sum[:]) || a.deps.Public != nil && a.deps.Public(sum) {
 		return true, 0, nil

@@ -11,8 +11,9 @@ import (
 
 // repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
 // are enforced before decoding, because an empty job takes two bytes on the wire but hundreds in
-// memory. Limits that reject only one job of a batch are tighter and are checked later. A repeated
-// field that is missing here is always rejected, and a test fails.
+// memory. Exceeding one fails the whole request. Some fields have a tighter limit that is checked
+// after decoding, and that fails only the affected job of a batch. A repeated field that is missing
+// here is always rejected, and a test fails.
 var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.SubmitJobsRequest.jobs":       MaxBatch,
 	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,

@@ -25,8 +25,8 @@ type Role string
 // The roles that a token can have.
 const (
 	Admin Role = "admin" // may do everything
-	// manages all tenants' work, workers and dead letters, but cannot change the policy or see
-	// ringers' answers
+	// Operator manages all tenants' work, workers and dead letters, but cannot change the policy or
+	// see ringers' answers.
 	Operator Role = "operator"
 	Client   Role = "client" // submits and manages the work of its own tenants
 	Viewer   Role = "viewer" // may read everything except inputs and outputs
@@ -55,7 +55,7 @@ type Config struct {
 
 	MaxRequestBytes int // Maximum size of a decoded request. Default 20 MiB, at least 64 KiB.
 	MaxRequests     int // Concurrent requests, not counting streams. Default 512.
-	MaxStreams      int // Concurrent watches, downloads and tails. Default 1,024.
+	MaxStreams      int // Concurrent streaming calls, such as watches and downloads. Default 1,024.
 	MaxStreamsToken int // Concurrent streams per token. Default 256.
 	WatchQueue      int // Updates by which a watch may fall behind. Default 65,536.
 	// RequestRate is in requests per second per token. Default 5,000. There is no limit if it is

@@ -23,7 +23,7 @@ import (
 const (
 	MaxLetters        = 10_000 // dead letters per call
 	defaultBulkLimit  = 1000   // used for a filter without a limit
-	bulkConcurrency   = 64     // commands in flight; far below the capacity of a mailbox
+	bulkConcurrency   = 64     // commands in flight; far below the capacity of an entity's mailbox
 	busyTimeout       = 5 * time.Second
 	busyRetryInterval = 20 * time.Millisecond
 )
@@ -146,7 +146,9 @@ func (w *bulkSelection) explicitIDs() ([]string, error) {
 // cannot be resolved or is cancelled.
 func (a *API) applyBulk(ctx context.Context, which bulkSelection, reason string, dry bool, act bulkAction) ([]*operatorv1.DeadLetterOutcome, string, error) {
 	if !callerOf(ctx).hasRole(submitters) {
-		return nil, "", errRole // An in-process caller did not use Act.
+		// The caller is in this process and did not get its context from Act, which checks the
+		// role.
+		return nil, "", errRole
 	}
 	if err := checkReason(reason, !dry); err != nil {
 		return nil, "", err

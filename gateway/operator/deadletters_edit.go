@@ -41,7 +41,9 @@ type editedJob struct {
 func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetterRequest) (*operatorv1.EditDeadLetterResponse, error) {
 	c := callerOf(ctx)
 	if !c.hasRole(submitters) {
-		return nil, errRole // An in-process caller did not use Act.
+		// The caller is in this process and did not get its context from Act, which checks the
+		// role.
+		return nil, errRole
 	}
 	if err := checkReason(req.Reason, !req.DryRun); err != nil {
 		return nil, err
@@ -115,7 +117,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 // applyEdit returns a copy of the spec with the fields that are set in the edit replaced.
 func applyEdit(old *eventv1.JobSpec, edit *operatorv1.DeadLetterEdit) *eventv1.JobSpec {
 	spec := proto.CloneOf(old)
-	spec.Replaces, spec.ReplacedRound = "", 0 // left from an earlier edit
+	spec.Replaces, spec.ReplacedRound = "", 0 // These are set if the old job was itself created by an edit.
 	if edit == nil {
 		return spec
 	}

@@ -45,7 +45,8 @@ type Blobs interface {
 	Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error)
 }
 
-// ModuleTrial compiles and runs a module in a sandbox. Trial returns a *ModuleRefusal if the module
+// ModuleTrial compiles and runs a module in a sandbox. Trial receives the module before and after
+// fuel metering was added, and a test input (canary). It returns a *ModuleRefusal if the module
 // must not be admitted. Any other error means that the trial was inconclusive.
 type ModuleTrial interface {
 	Trial(ctx context.Context, original, rewritten, canary []byte) (TrialResult, error)
@@ -53,7 +54,7 @@ type ModuleTrial interface {
 
 // TrialResult is the result of a successful trial.
 type TrialResult struct {
-	Fuel uint64 // fuel used on the canary input
+	Fuel uint64 // fuel used on the test input
 }
 
 // ModuleRefusal is the error for a module that failed validation.

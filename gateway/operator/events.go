@@ -109,7 +109,8 @@ func (a *API) source(ctx context.Context, req *operatorv1.ReadEventsRequest) ite
 			position = max(position, t.Pos)
 		}
 		for t, err := range a.deps.Log.Tail(ctx, position, events.Filter{Streams: []string{req.Stream}}) {
-			if t.Event != nil && t.Event.Stream != req.Stream { // The filter matches by prefix.
+			// Skip other streams whose names start with this one's, which the filter also matches.
+			if t.Event != nil && t.Event.Stream != req.Stream {
 				continue
 			}
 			if !yield(t, err) || err != nil {

@@ -60,7 +60,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	var pending atomic.Int64
 	pending.Store(int64(n))
 	done := make(chan struct{})
-	finish := func(i int, err error) { // also called by the host, so it must not block
+	finish := func(i int, err error) { // finish is also called on the actor host's goroutines, so it must not block.
 		if err != nil {
 			setRefusal(&out[i], err)
 		}

@@ -17,7 +17,7 @@ import (
 // jobView is a job's state as the API shows it, folded from the job's facts.
 type jobView struct {
 	job             *operatorv1.Job
-	firstSlot       uint32 // not necessarily 0 for a ringer
+	firstSlot       uint32 // the job's lowest slot number, which for a ringer need not be 0
 	endSlot         uint32 // one past the highest slot number ever opened
 	deadAtUs        int64
 	awaitingReferee bool // the referee was asked to decide the job and has not answered

@@ -19,7 +19,8 @@ const (
 	defaultBlocks = 20
 	maxBlockBytes = 16 << 20 // bytes of blocks that a list reads
 	maxRun        = 256      // blocks per GetBlocks response
-	// size of a GetBlocks response with several blocks; the default receive limit of gRPC clients
+	// maxRunBytes limits the size of a GetBlocks response with several blocks. It is the default
+	// receive limit of gRPC clients.
 	maxRunBytes    = 4 << 20
 	maxHashes      = 10_000   // most recent blocks that can be found by hash
 	maxIndexBlocks = 2000     // blocks that one call adds to the hash index
@@ -54,7 +55,8 @@ func blockResponse(b LedgerBlock) *operatorv1.GetBlockResponse {
 	return &operatorv1.GetBlockResponse{Hash: b.Hash[:], Block: b.Block, Receipts: b.Receipts}
 }
 
-// readBlock reads a block under the scan semaphore and charges an anonymous client for it.
+// readBlock reads a block while holding a.scans. If the client is anonymous, the read counts
+// against its rate limit.
 func (a *API) readBlock(ctx context.Context, l Ledger, height uint64) (LedgerBlock, error) {
 	if err := a.scans.acquire(ctx); err != nil {
 		return LedgerBlock{}, err
@@ -88,9 +90,9 @@ func (a *API) GetBlocks(ctx context.Context, req *operatorv1.GetBlocksRequest) (
 }
 
 // readRun reads up to n consecutive blocks, starting at height from. It stops when the response is
-// full, but always returns at least one block or an error. An error in a later block only ends the
-// run; the client gets it when it asks for that block. read is the number of bytes read, including
-// a block that did not fit.
+// full, but always returns at least one block or an error. If a block other than the first cannot
+// be read, readRun returns those before it; the client gets the error when it asks for that block.
+// read is the number of bytes read, including a block that did not fit.
 func readRun(ctx context.Context, l Ledger, from uint64, n int) (run []*operatorv1.GetBlockResponse, read int, err error) {
 	for size := 0; len(run) < n; {
 		if ctx.Err() != nil {
@@ -190,7 +192,8 @@ func (x *hashIndex) advance(ctx context.Context, l Ledger, top uint64) error {
 	}
 	for ; x.hi < top; x.hi++ {
 		err := x.indexBlock(ctx, l, x.hi)
-		if errors.Is(err, ErrLedgerPruned) { // The chain was restored from a snapshot. Restart the index at the top.
+		// The chain was restored from a snapshot. Restart the index at the newest block.
+		if errors.Is(err, ErrLedgerPruned) {
 			x.heights, x.hashes, x.lo, x.hi = map[ledger.Hash]uint64{}, map[uint64]ledger.Hash{}, top, top
 			return nil
 		}

@@ -14,8 +14,8 @@ func transactionID(t *ledgerv1.SignedTransaction) ledger.Hash { return seal.Tran
 
 // transactionFilter selects transactions. An empty field matches everything.
 type transactionFilter struct {
-	// an account that is involved: as sender, recipient, paid or slashed worker, owner of an
-	// escrow, or accused party
+	// account matches a transaction that involves it as sender, recipient, paid or slashed worker,
+	// owner of an escrow, or accused party.
 	account []byte
 	job     string
 }

@@ -63,7 +63,7 @@ func (a *API) SubmitTransaction(ctx context.Context, req *operatorv1.SubmitTrans
 		return nil, err
 	}
 	release := func() {}
-	if wait > 0 { // Reserve the wait first, so that a rejected request has submitted nothing.
+	if wait > 0 { // Reserve capacity for waiting first, so that a rejected request has submitted nothing.
 		if release, err = a.anonymous.acquireWait(anonymousClientOf(ctx)); err != nil {
 			return nil, err
 		}
@@ -92,8 +92,8 @@ func (a *API) verifyTransaction(ctx context.Context, l Ledger, encoded []byte) (
 	return l.Check(encoded)
 }
 
-// checkScreenCode rejects a transaction that cannot be executed in the next block, so that it takes
-// no space in the queue.
+// checkScreenCode converts the result of ledger.State.Screen to an error if the transaction cannot
+// be executed in the next block, so that it takes no space in the queue.
 func checkScreenCode(code ledgerv1.ReceiptCode) error {
 	switch code {
 	case ledgerv1.ReceiptCode_RECEIPT_CODE_OK, ledgerv1.ReceiptCode_RECEIPT_CODE_REPLAYED:
@@ -114,8 +114,9 @@ func enqueueTransaction(ctx context.Context, l Ledger, encoded []byte) error {
 	return err
 }
 
-// tooEarly reports whether a block may have included the transaction without executing it. Such a
-// transaction may be submitted again.
+// tooEarly reports whether a receipt means that a block may have included the transaction without
+// executing it, because its expiry was still too far in the future. Such a transaction may be
+// submitted again.
 func tooEarly(r *ledgerv1.Receipt) bool {
 	return r.GetCode() == ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE
 }

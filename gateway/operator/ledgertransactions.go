@@ -152,7 +152,8 @@ func openScan(req *operatorv1.ListTransactionsRequest, top uint64) (*transaction
 		return s, c, err
 	}
 	at, err := parseTransactionPosition(page.After)
-	// The position is above the top only if the chain that this node followed has been restarted.
+	// A token's height can exceed that of the last block (top) only if the chain has been
+	// restarted. The list then starts at the last block.
 	if err == nil && at.height <= top {
 		s.from = at
 	}

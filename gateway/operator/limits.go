@@ -94,7 +94,8 @@ func (a *API) limitAnonymous(next http.Handler) http.Handler {
 func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		rc := http.NewResponseController(w)
-		// This request's body lasts as long as the call.
+		// RunJobs is a bidirectional stream whose request body lasts as long as the call, so it
+		// gets no read deadline.
 		if r.URL.Path == op.JobStreamServiceRunJobsProcedure && r.ProtoMajor > 1 {
 			r = r.WithContext(context.WithValue(r.Context(), controllerKey{}, rc))
 		} else if r.Body != nil && r.Body != http.NoBody {

@@ -101,9 +101,9 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	return &operatorv1.AdmitModuleResponse{Module: known}, nil
 }
 
-// knownModule returns the recorded verdict for a module, with a refusal as an error, or nil, nil if
-// there is none. An admitted module keeps its name permanently. A refusal applies only until the
-// rewriter's version changes.
+// knownModule returns the recorded outcome of a module's validation, with a refusal as an error, or
+// nil, nil if there is none. An admitted module keeps its name (the hash of its rewritten form)
+// permanently. A refusal applies only until wasm.RewriterVersion increases.
 func (a *API) knownModule(ctx context.Context, at actors.Address) (admitted *eventv1.ModuleAdmitted, err error) {
 	var verdict events.Fact
 	err = a.readFacts(ctx, at.Stream(), events.Span{Back: true, Limit: 1}, func(f events.Fact, _ events.Record) bool {
@@ -169,7 +169,8 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 	if err != nil {
 		return nil, moduleRefusal(err)
 	}
-	// This is not the module's fault, so it is not recorded.
+	// Exceeding this orchestrator's memory limit is not the module's fault, so no refusal is
+	// recorded.
 	if needs := uint64(form.Info.MemoryPages) << 16; needs > a.cfg.MaxModuleMemory {
 		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; raise the limit with --module-memory",
 			needs>>20, a.cfg.MaxModuleMemory>>20))

@@ -9,8 +9,8 @@
 //   - A client sees only the work of its own tenants and can refer only to their content (see
 //     owners.go).
 //   - A result stays hidden until its job is decided. Package secrecy defines which data is hidden.
-//   - Anonymous clients, which use the ledger without a token, have their own limits and cannot
-//     take capacity from callers with tokens beyond them (see anonymous.go).
+//   - Anonymous clients, which use the ledger without a token, have separate limits, so they cannot
+//     use up the request capacity of callers with tokens (see anonymous.go).
 //
 // The API makes no decisions and stores no state of its own. It reads entities from the log, lists
 // from the [Catalogue], and the ledger through the [Ledger] interface. Watches see the events that
@@ -173,7 +173,8 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewJobServiceHandler(a, opts...))
 	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
 	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
-	// Base64 in JSON adds a third.
+	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
+	// larger.
 	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))

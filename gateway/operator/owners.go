@@ -12,10 +12,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// checkOwner returns the error unknown if the caller may not refer to this content in the tenant's
-// work. Call it before reading the store, and pass the error for missing content, so that the
-// refusal does not reveal whether the content exists. Admins and operators can read all content, so
-// they may refer to all of it.
+// checkOwner returns its argument unknown if the caller may not refer to this content in the
+// tenant's work. Call it before reading the store, and pass the error for missing content as
+// unknown, so that the refusal does not reveal whether the content exists. Admins and operators can
+// read all content, so they may refer to all of it.
 func (a *API) checkOwner(ctx context.Context, tenant string, sum []byte, unknown error) error {
 	c := callerOf(ctx)
 	if c.role != Client {

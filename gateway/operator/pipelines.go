@@ -211,9 +211,9 @@ func (a *API) CancelPipeline(ctx context.Context, req *operatorv1.CancelPipeline
 	return &operatorv1.CancelPipelineResponse{}, err
 }
 
-// DownloadOutput streams the outputs of the last stage in chunk order. A chunk that failed within
-// the pipeline's tolerance is skipped, and an empty chunk is sent as one empty response. When a
-// download resumes at an offset, chunks that lie entirely before it are not read.
+// DownloadOutput streams the outputs of the last stage in chunk order. A failed chunk, which the
+// pipeline's max_failures may allow, is skipped, and an empty chunk is sent as one empty response.
+// When a download resumes at an offset, chunks that lie entirely before it are not read.
 func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
 	v, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
 	if err != nil {

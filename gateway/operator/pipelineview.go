@@ -18,9 +18,10 @@ type pipelineView struct {
 	p       *operatorv1.Pipeline
 	next    uint64                      // next revision to read
 	outputs map[uint32]*eventv1.BlobRef // outputs of the current stage, by chunk
-	claims  map[uint32]pipeline.Claim   // the job responsible for each reopened chunk of the current stage
-	idle    bool                        // a stage has completed and the next one has not started
-	known   bool
+	// the job responsible for each chunk of the current stage that was reopened
+	claims map[uint32]pipeline.Claim
+	idle   bool // a stage has completed and the next one has not started
+	known  bool
 }
 
 func newPipelineView(id string) *pipelineView {

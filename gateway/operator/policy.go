@@ -153,7 +153,9 @@ func newVersionedPolicy(p *eventv1.Policy, version uint64) versionedPolicy {
 		kind := eventv1.JobKind(kind)
 		if job, err := policy.Resolve(p, kind, nil); err == nil {
 			job.Version = version
-			job = proto.CloneOf(job) // Copy it, so that GetPolicy does not show the output limit again under each kind.
+			// Resolve may return part of p, which GetPolicy shows. Copy it before setting the
+			// output limit.
+			job = proto.CloneOf(job)
 			job.OutputLimit = cmp.Or(job.OutputLimit, p.GetMaxOutputBytes())
 			s.defaults[kind] = job
 		}

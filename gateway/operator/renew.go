@@ -27,8 +27,9 @@ func (a *API) renew(ctx context.Context, sum [32]byte) (int64, error) {
 	return size, content.Close()
 }
 
-// putAgain renews a small blob by storing it again. Small blobs may be stored in the log, and a log
-// server can be stopped and garbage-collected between a blob's upload and its use.
+// putAgain protects a small blob from garbage collection by storing it again. renew is not enough,
+// because a small blob may be stored in the event log, and a log server can be stopped and cleared
+// of unused blobs between the blob's upload and its use.
 func (a *API) putAgain(ctx context.Context, sum [32]byte) error {
 	content, _, err := a.deps.Blobs.Open(ctx, sum)
 	if err != nil {

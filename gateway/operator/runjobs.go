@@ -91,7 +91,8 @@ func (r *jobRun) receive(ctx context.Context) error {
 			r.wake.signal()
 			return nil
 		}
-		// The call would end before the rate limit allows the request.
+		// Wait for the token's rate limit. Wait fails if the call would end before the limit allows
+		// the request.
 		if err == nil && r.caller.limit != nil && r.caller.limit.Wait(ctx) != nil {
 			err = errRate
 		}

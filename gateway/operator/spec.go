@@ -11,14 +11,14 @@ import (
 
 // Limits on the requests that clients send.
 const (
-	MaxBatch       = 256     // jobs per SubmitJobs request
-	MaxWatched     = 10_000  // job ids per WatchJobs request
-	MaxChunks      = 100_000 // chunks in a pipeline's first stage
-	MaxStages      = 16
-	MaxBlobBytes   = 16 << 20
-	MaxModuleBytes = 32 << 20
-	MaxCanaryBytes = 64 << 10
-	MaxReason      = 500 // length of a reason, in bytes
+	MaxBatch       = 256      // jobs per SubmitJobs request
+	MaxWatched     = 10_000   // job ids per WatchJobs request
+	MaxChunks      = 100_000  // chunks in a pipeline's first stage
+	MaxStages      = 16       // stages per pipeline
+	MaxBlobBytes   = 16 << 20 // size of the data in a PutBlob request
+	MaxModuleBytes = 32 << 20 // size of a module
+	MaxCanaryBytes = 64 << 10 // size of the input for a module's trial run
+	MaxReason      = 500      // length of a reason, in bytes
 	maxName        = 128
 	// DefaultTenant is the tenant of work that an admin or operator submits without naming one.
 	DefaultTenant = "default"

@@ -49,7 +49,7 @@ func (a *API) checkVerificationKey(ctx context.Context, tenant string, p *eventv
 		return fmt.Errorf("%s: %w", field, err)
 	}
 	defer content.Close()
-	// Read to the end, where the store verifies the hash.
+	// Read to the end of the blob, because the store verifies the hash only there.
 	key, err := io.ReadAll(io.LimitReader(content, MaxKeyBytes+1))
 	if err != nil {
 		return fmt.Errorf("%s: %w: %w", field, events.ErrUnavailable, err)

@@ -34,7 +34,7 @@ type bufferedConn struct {
 	raw          net.Conn
 	rawConn      syscall.RawConn // nil if raw does not expose a file descriptor
 	writeTimeout time.Duration
-	poller       *Lobby // nil if the connection cannot be parked
+	poller       *Lobby // nil if idle connections keep their reader goroutine; see Conn.Rest
 	gather       func() // Options.Gather; may be nil
 	start        func(func())
 	writer       func() // the method value flush, stored to avoid an allocation per use
@@ -56,7 +56,7 @@ type bufferedConn struct {
 	queued     int       // in bytes, including the write in progress; guarded by mu
 	flushing   bool      // the flusher goroutine is running; guarded by mu
 	kicked     bool      // gather must be called again; guarded by mu
-	zeroCopy   bool      // large writes may be queued by reference; guarded by Conn.sendMu
+	zeroCopy   bool      // large writes may be queued by reference; set by Accept before the connection is shared
 	ending     bool      // shut down the sending side once the queue is empty; guarded by mu
 	readDone   bool      // reading has ended, so close completely once the queue is empty; guarded by mu
 	err        error     // the first write error, or net.ErrClosed; guarded by mu

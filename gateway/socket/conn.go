@@ -22,9 +22,9 @@ const (
 	// DefaultWriteTimeout is the default for Options.WriteTimeout.
 	DefaultWriteTimeout = 10 * time.Second
 
-	// The library's read buffer only has to hold a frame header, because bufferedConn does the real
-	// buffering. It must exceed 256 bytes, or the library does not reuse the reader that hijacker
-	// returns.
+	// readBuffer is the size of the WebSocket library's read buffer. It only has to hold a frame
+	// header, because bufferedConn does the real buffering. It must exceed 256 bytes, or the
+	// library does not reuse the reader that hijacker returns.
 	readBuffer = 512
 	// A client's messages are masked, which requires a copy. dialWriteBuffer is the size of their
 	// fragments.
@@ -43,8 +43,8 @@ type Options struct {
 	Gather func()
 	// Go starts the writer goroutine. The default is the go statement.
 	Go func(func())
-	// Lobby, if set, is the poller that watches the connection while it is parked. It MUST be
-	// closed after the connection.
+	// Lobby, if set, is the poller that watches the connection while it is parked (see Conn.Rest).
+	// It MUST be closed after the connection.
 	Lobby *Lobby
 	// Dial, if set, opens the network connection of an outgoing WebSocket. Default: TCP.
 	Dial func(ctx context.Context, network, address string) (net.Conn, error)

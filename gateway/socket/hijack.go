@@ -20,8 +20,8 @@ func (h *hijacker) Hijack() (net.Conn, *bufio.ReadWriter, error) {
 		return nil, nil, err
 	}
 	h.conn.buffered = newBufferedConn(raw, h.opt)
-	// Otherwise keep the server's reader, so that the library sees the early data and refuses the
-	// upgrade.
+	// Replace the server's reader only if it is empty. If the client sent data too early, the
+	// library must see that data, so that it refuses the upgrade.
 	if rw.Reader.Buffered() == 0 {
 		h.conn.in = new(bufio.Reader)
 		h.conn.acquireReadBuffer()

@@ -6,12 +6,12 @@ import (
 	"syscall"
 )
 
-// Lobby is an epoll-based poller that watches all parked connections with one goroutine. Its
-// methods are safe for concurrent use.
+// Lobby is an epoll-based poller that watches all parked connections (see [Conn.Rest]) with one
+// goroutine. Its methods are safe for concurrent use.
 //
-// Connections are identified by their descriptor numbers. A descriptor is only registered while it
-// is protected from being closed. An event for a number that has since been reused causes a
-// harmless spurious wakeup of the new connection.
+// Connections are identified by their descriptor numbers. A descriptor is registered only inside
+// RawConn.Control, which keeps it from being closed meanwhile. An event for a number that has since
+// been reused causes a harmless spurious wakeup of the new connection.
 type Lobby struct {
 	mu     sync.Mutex
 	parked map[int32]*bufferedConn // by file descriptor; guarded by mu
@@ -45,7 +45,8 @@ func (l *Lobby) open() error {
 	if err != nil {
 		return os.NewSyscallError("epoll_create1", err)
 	}
-	// This lets the runtime's network poller wait for it without blocking a thread.
+	// A non-blocking descriptor lets the runtime's network poller wait for epoll events without
+	// blocking a thread.
 	if err := syscall.SetNonblock(fd, true); err != nil {
 		_ = syscall.Close(fd)
 		return os.NewSyscallError("fcntl", err)
@@ -98,7 +99,7 @@ func (l *Lobby) arm(bc *bufferedConn, fd int32) error {
 	return nil
 }
 
-const oneShot = 1 << 30 // EPOLLONESHOT, which package syscall lacks
+const oneShot = 1 << 30 // EPOLLONESHOT
 
 // remove removes a connection that is about to be closed. Closing the descriptor also removes it
 // from epoll.

@@ -10,9 +10,9 @@ type Phase uint8
 const (
 	PhaseHello   Phase = iota // waiting for Hello
 	PhaseProof                // waiting for Proof
-	PhaseProfile              // waiting for ProfileV2; resumed tasks continue
-	PhaseTest                 // benchmarking the worker; resumed tasks continue
-	PhaseWork
+	PhaseProfile              // waiting for ProfileV2; tasks from an earlier session continue
+	PhaseTest                 // benchmarking the worker; tasks from an earlier session continue
+	PhaseWork                 // the worker is admitted
 )
 
 func (p Phase) String() string {

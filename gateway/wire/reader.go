@@ -62,8 +62,8 @@ func (r *Reader[M]) Pending() (size uint64, payload bool) { return r.size, r.pen
 //
 // Every error is an *Error and is permanent. The codes are MALFORMED (a text message or undecodable
 // data), TOO_LARGE, PAYLOAD_MISSING (another message in place of the payload) and PAYLOAD_MISMATCH
-// (wrong length or SHA-256). With the last two, in.Message is the message that announced the
-// payload.
+// (wrong length or SHA-256). If the error concerns a payload, in.Message is the message that
+// announced it.
 func (r *Reader[M]) Feed(binary bool, data []byte) (in Incoming[M], done bool, err error) {
 	if r.err != nil {
 		return in, false, r.err

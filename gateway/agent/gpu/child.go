@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Argument is the command-line argument that starts this program as a GPU child process. The
-// library's name follows it, and main must then call [Child].
+// Argument is the command-line argument that starts this program as a GPU child process. The next
+// argument names the wgpu-native library, and main must then call [Child].
 const Argument = "gpu-child"
 
 // errNoAdapter means that the library was loaded but found no GPU.
@@ -25,7 +25,8 @@ type backend interface {
 	isLost() bool // reports whether the device has become unusable
 }
 
-// request holds a kernel's plan, as stored in its module, and an input of the required size.
+// request asks the child to run a kernel. It holds the encoded kernel.Plan, as stored in the
+// kernel's module, and an input of the required size.
 type request struct{ Kernel, Input []byte }
 
 // response is the outcome of the preceding request. A child's first response reports whether it

@@ -13,10 +13,11 @@ import (
 	"github.com/ebitengine/purego"
 )
 
-// Operating systems reset a GPU that is busy for two seconds, and the display freezes while it is
-// busy. Work is therefore split into submissions of about submissionTarget. A plan's cost is an
-// upper bound and early workgroups may be cheaper than later ones, so the measured speed can be too
-// high; maxSubmissionOps limits the effect.
+// An operating system may reset a GPU that is busy for two seconds, and the display freezes while
+// it is busy. Work is therefore split into submissions that should each take about submissionTarget
+// at the speed measured so far. That speed can be too high, because a kernel's cost in operations
+// is an upper bound and early workgroups may be cheaper than later ones. maxSubmissionOps therefore
+// caps each submission.
 const (
 	submissionTarget = 50 * time.Millisecond
 	maxSubmissionOps = 1e10 // even a slow GPU does this many operations within a second
@@ -33,10 +34,11 @@ type device struct {
 	device, deviceQueue handle
 	name                Name
 
-	// These are C callbacks. Besides a status and a message, they receive an object, nothing, and
-	// an error type.
+	// These are C function pointers that record their arguments in the fields below. Each receives
+	// a status and a message. objectCallback also receives an object, and scopeCallback an error
+	// type.
 	objectCallback, statusCallback, scopeCallback uintptr
-	// status, object and message hold the arguments of the last callback
+	// status, object and message hold the arguments of the last callback.
 	status  uint32
 	object  handle
 	message string

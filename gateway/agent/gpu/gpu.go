@@ -54,7 +54,7 @@ type GPU struct {
 	Name Name
 
 	cfg        Config
-	token      chan struct{} // holds one token; only its holder may use child
+	token      chan struct{} // a lock that guards child; receive to acquire it, send to release it
 	child      *child        // if nil, the next run starts one
 	closed     context.Context
 	markClosed context.CancelCauseFunc
@@ -73,7 +73,9 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 		}
 		cfg.Command = []string{self, Argument}
 	}
-	if _, err := os.Stat(cfg.Library); err == nil { // the loader would search its own directories for a bare file name
+	// Make an existing file's path absolute, or the dynamic loader would search its own directories
+	// for it.
+	if _, err := os.Stat(cfg.Library); err == nil {
 		if cfg.Library, err = filepath.Abs(cfg.Library); err != nil {
 			return nil, err
 		}
@@ -91,7 +93,8 @@ func Open(ctx context.Context, cfg Config) (*GPU, error) {
 // startTimeout limits the start of a child process. It is generous because the machine may be busy.
 const startTimeout = 2 * time.Minute
 
-// start starts a child process and returns the GPU's name. The caller holds the token.
+// start starts a child process and returns the GPU's name. The caller must have exclusive use of
+// c.child.
 func (c *GPU) start(ctx context.Context) (Name, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, errors.New("the library did not answer within "+startTimeout.String()))
 	defer cancel()
@@ -112,8 +115,8 @@ func (c *GPU) start(ctx context.Context) (Name, error) {
 }
 
 // Compute runs k on an input of exactly k.Input() bytes, and returns the output and the time that
-// the GPU took. An error means that the GPU failed; it does not imply anything about the kernel. If
-// ctx ends, the child process is killed.
+// the GPU took. An error means that the GPU failed, not that the kernel is faulty. If ctx ends, the
+// child process is killed.
 func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []byte, took time.Duration, err error) {
 	if len(input) != k.Input() {
 		return nil, 0, fmt.Errorf("the kernel needs an input of %d bytes, got %d", k.Input(), len(input))
@@ -130,7 +133,7 @@ func (c *GPU) Compute(ctx context.Context, k *Kernel, input []byte) (output []by
 	if err := context.Cause(c.closed); err != nil {
 		return nil, 0, err
 	}
-	if c.child != nil && !c.child.alive() { // the system may have killed it while it was idle
+	if c.child != nil && !c.child.alive() { // The operating system may have killed the child while it was idle.
 		c.child.stop()
 		c.child = nil
 	}

@@ -7,7 +7,8 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 )
 
-// Kernel is the GPU plan of a module, which module validation stores in a custom section.
+// Kernel describes how to run a module on a GPU: its shader, buffers and passes. Module validation
+// stores this plan in a custom section of the module.
 type Kernel struct {
 	kernel.Plan
 	text []byte // the encoded plan, which identifies the kernel

@@ -234,8 +234,8 @@ func (s *childServer) send(kind byte, parts ...[]byte) error {
 	return nil
 }
 
-// collectIfNeeded runs the garbage collector if the heap exceeds collectAfter, not counting kept
-// bytes that are known to be live.
+// collectIfNeeded runs the garbage collector if the heap exceeds collectAfter by more than kept,
+// the number of bytes that are known to be live.
 func collectIfNeeded(kept int) {
 	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
 	metrics.Read(heap)

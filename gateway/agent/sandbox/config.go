@@ -61,8 +61,8 @@ type Config struct {
 	// Nice is the child's nice value, from 0 to 19. Default 10; a negative value selects 0.
 	Nice int
 	// CacheDir is a directory in which compiled code is kept for later child processes. Its
-	// contents are executed as native code, so only this user may be able to write to it. Default:
-	// no cache.
+	// contents are executed as native code, so it must not be writable by other users. Default: no
+	// cache.
 	CacheDir string
 	// CacheBytes limits the size of the cache. The oldest files are deleted first. Default 1 GiB.
 	CacheBytes int64

@@ -198,7 +198,7 @@ type job struct {
 	alloc, start func(args ...uint64) (uint64, error)
 	memory       memory
 	fuel         counter // nil when the task is unmetered
-	state        global  // address of the WASI host's state in a linked program; otherwise nil
+	state        global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
 }
 
 func bind(instance instance, r runRequest) (job, error) {
@@ -283,8 +283,8 @@ func (j job) result(status Status, r runRequest, detail string) Result {
 	return v
 }
 
-// withProgramErrors adds the failure reason and the standard error output of a linked (WASI)
-// program to its result.
+// withProgramErrors adds the failure reason and the standard error output to the result of a module
+// that was built from a WASI program. It leaves other results unchanged.
 func (j job) withProgramErrors(v Result) Result {
 	if j.state == nil {
 		return v

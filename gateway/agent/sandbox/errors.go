@@ -2,7 +2,8 @@ package sandbox
 
 import "errors"
 
-// These errors reject the caller's request. They do not end the child process.
+// These errors reject the caller's request. They do not end the child process, except for an
+// ErrCompile that also matches ErrTimeout.
 var (
 	ErrConfig    = errors.New("sandbox: bad configuration")
 	ErrTask      = errors.New("sandbox: bad task")

@@ -18,8 +18,10 @@ const (
 	framePart   byte = 'P' // next part of the shared data
 	frameRun    byte = 'R' // Task.header, input
 
-	frameDone    byte = 'K' // the response to C, L, D, S and P
-	frameVerdict byte = 'V' // the response to R: status, fuel, detail, output
+	frameDone byte = 'K' // the response to C, L, D, S and P
+	// the response to R: status, fuel, detail, and the output or, after a failure, the standard
+	// error
+	frameVerdict byte = 'V'
 	frameError   byte = 'E' // code, text
 )
 

@@ -13,8 +13,8 @@ import (
 	"time"
 )
 
-// child is a child process and the pipes to it. Only the holder of the sandbox's token may exchange
-// frames with it, but any goroutine may call kill.
+// child is a child process and the pipes to it. Only the goroutine that holds Sandbox.token may
+// exchange frames with it, but any goroutine may call kill.
 type child struct {
 	cmd    *exec.Cmd
 	in     *os.File

@@ -94,7 +94,7 @@ type Result struct {
 	FuelUsed uint64 // equals the limit if Status is OutOfFuel
 	Output   []byte // set when Status is OK; owned by the caller
 	Detail   string // human-readable; the same on every machine, but not part of any checksum
-	Errors   string // for a linked program that failed, the beginning and end of its standard error
+	Errors   string // for a WASI program that failed, the beginning and end of its standard error
 }
 
 // Sandbox runs tasks in one child process, which is started on first use and replaced after a
@@ -103,7 +103,8 @@ type Result struct {
 type Sandbox struct {
 	cfg Config
 
-	// token holds one value. Only the goroutine that has received it may use child.
+	// token is a lock that guards child. It is a channel, so that waiting for it can be cancelled:
+	// receive to acquire it, and send to release it.
 	token chan struct{}
 	child *child
 
@@ -231,8 +232,8 @@ func (s *Sandbox) checkTask(t Task) (Task, error) {
 	return t, nil
 }
 
-// acquire waits for the token, and returns a context and a function that releases the token. The
-// context also ends when the sandbox is closed.
+// acquire locks the sandbox by receiving s.token. It returns a context that also ends when the
+// sandbox is closed, and a function that releases the lock.
 func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) {
 	select {
 	case <-s.token:
@@ -256,7 +257,7 @@ func (s *Sandbox) acquire(ctx context.Context) (context.Context, func(), error) 
 	}, nil
 }
 
-// load makes sure that a child is running and has compiled the module. The caller holds the token.
+// load makes sure that a child is running and has compiled the module. The caller holds s.token.
 func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error {
 	if err := s.ensureChild(ctx); err != nil {
 		return err
@@ -287,7 +288,7 @@ func (s *Sandbox) load(ctx context.Context, name [32]byte, module []byte) error 
 	return nil
 }
 
-// sendShared makes sure that the child has a task's shared data. The caller holds the token.
+// sendShared makes sure that the child has a task's shared data. The caller holds s.token.
 func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 	if x == nil || s.child.shared == x.Name {
 		return nil
@@ -316,7 +317,7 @@ func (s *Sandbox) sendShared(ctx context.Context, x *Shared) error {
 }
 
 // dropEvicted makes the child free the modules that are no longer in s.modules. The caller holds
-// the token.
+// s.token.
 func (s *Sandbox) dropEvicted(ctx context.Context) error {
 	for name := range s.child.loaded {
 		if s.modules.has(name) {
@@ -330,8 +331,7 @@ func (s *Sandbox) dropEvicted(ctx context.Context) error {
 	return nil
 }
 
-// ensureChild starts a child if there is none or the last one has exited. The caller holds the
-// token.
+// ensureChild starts a child if there is none or the last one has exited. The caller holds s.token.
 func (s *Sandbox) ensureChild(ctx context.Context) error {
 	if s.child != nil && s.child.alive() {
 		return nil
@@ -354,7 +354,7 @@ func (s *Sandbox) ensureChild(ctx context.Context) error {
 }
 
 // exchange sends a request and returns the payload of the response. It stops the child after any
-// error other than a refusal (see isRefusal). The caller holds the token.
+// error other than a refusal (see isRefusal). The caller holds s.token.
 func (s *Sandbox) exchange(ctx context.Context, kind byte, parts ...[]byte) ([]byte, error) {
 	reply, err := s.child.roundTrip(ctx, kind, parts...)
 	if err != nil && !isRefusal(err) {

@@ -17,11 +17,12 @@ type Canary struct {
 	Compile time.Duration // time to compile both the original and the rewritten module
 }
 
-// Trial is the part of module validation that needs an engine. It compiles the original and the
-// rewritten module, runs the rewritten one on input with both the compiler and the interpreter, and
-// compares status, fuel and output. The original must compile too, because an invalid module could
-// refer to a local or global that exists only after rewriting. A run that traps or runs out of fuel
-// is not an error; the caller inspects Result.
+// Trial is the part of module validation that needs an engine. It compiles the original module and
+// the rewritten one, to which validation has added fuel metering. It runs the rewritten one on
+// input with both the compiler and the interpreter, and compares status, fuel and output. The
+// original must compile too, because an invalid module could refer to a local or global that exists
+// only after rewriting. A run that traps or runs out of fuel is not an error; the caller inspects
+// Result.
 //
 // ErrCompile, ErrABI, ErrUnmetered and ErrDiverged indicate a defect of the module. Other errors
 // are failures of the child.

@@ -29,8 +29,8 @@ type wasmtimeCompiler struct {
 
 func newWasmtime(cfg childConfig) (compiler, error) {
 	config := wasmtime.NewConfig()
-	// a thread has at least 2 MiB; validated modules need less than browsers provide, which is also
-	// 1 MiB
+	// A 1 MiB stack fits into a thread's stack, which has at least 2 MiB. It is also what browsers
+	// provide, and validated modules need less.
 	config.SetMaxWasmStack(mebibyte)
 	config.SetWasmRelaxedSIMD(false)
 	config.SetWasmThreads(false)
@@ -89,7 +89,7 @@ func (c *wasmtimeCompiler) loadCached(file string) *wasmtime.Module {
 }
 
 // Each cache file ends with a CRC-32C of its contents. This detects corruption but not tampering,
-// so only the owner may be able to write to the directory.
+// so the directory must not be writable by other users.
 var castagnoli = crc32.MakeTable(crc32.Castagnoli) // CPUs have an instruction for it
 
 func checksumValid(file string) bool {
@@ -156,7 +156,7 @@ func (i *wasmtimeInstance) memory() memory {
 	if e == nil || e.Memory() == nil {
 		return nil
 	}
-	region := e.Memory().UnsafeData(i.store) // the memory never grows
+	region := e.Memory().UnsafeData(i.store) // The slice stays valid, because a validated module's memory never grows.
 	adviseHugePages(region)
 	return wasmtimeMemory(region)
 }

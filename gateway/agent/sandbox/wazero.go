@@ -11,8 +11,9 @@ import (
 	"github.com/tetratelabs/wazero/experimental"
 )
 
-// sharedAllocator serves both the compiler and the interpreter. With separate allocators, the spare
-// region of one would use up address space that the other needs.
+// sharedAllocator serves both the compiler and the interpreter. An allocator keeps one freed memory
+// region for reuse, so with two allocators, the region kept by one would use up address space that
+// the other needs.
 var sharedAllocator = newAllocator()
 
 // wazeroCompiler wraps wazero's compiler or its interpreter.

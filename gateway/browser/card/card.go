@@ -41,7 +41,8 @@ type GPU struct {
 	output        []byte
 }
 
-// page runs kernels with the join page's Web Worker script. It uses no other part of the join page.
+// page is a minimal HTML page that runs kernels with browser.Thread, the Web Worker script of the
+// page at /join. It uses no other part of that page.
 const page = `<!doctype html><title>GPU</title><script>
 const thread = new Worker("thread.js"), get = async (name) => new Uint8Array(await (await fetch(name)).arrayBuffer());
 globalThis.adapterName = async () => {

@@ -1,5 +1,6 @@
-// Package headless runs the join page in an installed Chromium without a window. This lets a
-// machine without a display contribute its GPU through the browser's WebGPU implementation.
+// Package headless runs the orchestrator's /join page, which turns a browser tab into a worker, in
+// an installed Chromium without a window. This lets a machine without a display contribute its GPU
+// through the browser's WebGPU implementation.
 package headless
 
 import (
@@ -45,9 +46,9 @@ func Find() (string, error) {
 
 // Config configures a headless browser worker. Server and Profile are required.
 type Config struct {
-	Server  string // the orchestrator's base URL
-	Profile string // the browser's profile directory, which holds the worker's key
-	Drain   time.Duration
+	Server  string        // the orchestrator's base URL
+	Profile string        // the browser's profile directory, which holds the worker's key
+	Drain   time.Duration // how long Run waits for running tasks after its context has ended
 	Log     *slog.Logger
 	Flags   []chromedp.ExecAllocatorOption // added after the default flags
 }

@@ -97,7 +97,8 @@ func (x *index) catchUp(ctx context.Context) error {
 
 func (x *index) apply(ctx context.Context, record events.Record) error {
 	fact, err := events.Decode(record)
-	if errors.Is(err, events.ErrUnknownType) { // the filter matches prefixes
+	// The filter matches type names by prefix, so it can let unknown types through.
+	if errors.Is(err, events.ErrUnknownType) {
 		return nil
 	}
 	if err != nil {
