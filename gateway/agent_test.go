@@ -75,7 +75,7 @@ func runAgent(t *testing.T, r *rig, edit func(*agent.Config)) (a *agent.Agent, e
 		t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(context.Background())
-	c := make(chan error, 3) // One each for the test, stop and the cleanup.
+	c := make(chan error, 3) // One copy of the error each for the test, stop and the cleanup.
 	go func() {
 		err := a.Run(ctx)
 		for range cap(c) {

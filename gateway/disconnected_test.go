@@ -258,7 +258,8 @@ func (f *flakyWorker) expire(m *workerv1.TaskAssign) {
 	if _, err := f.rig.host.Do(f.Context(), slot, cmd); err != nil {
 		f.Fatal(err)
 	}
-	// The repeat is refused, and serves as a barrier for the effects of the first command.
+	// The repeated command is refused. Its reply shows that the effects of the first one have been
+	// carried out.
 	if _, err := f.rig.host.Do(f.Context(), slot, cmd); err == nil {
 		f.Fatal("the same deadline expired twice")
 	}
@@ -287,7 +288,7 @@ func TestAgentReconnectsImmediately(t *testing.T) {
 	r.host.submit("job", r.spec(t, []byte("input")))
 	r.host.dispatch(t, "job", 0, key)
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("job", 0), nil)
-	time.Sleep(time.Second) // The agent does not consider a shorter session to have been stable.
+	time.Sleep(time.Second) // The agent reconnects without a pause only after a session that lasted a second.
 	_ = (<-taken).Close()
 	<-taken
 	close(hold)

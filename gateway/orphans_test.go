@@ -20,7 +20,8 @@ import (
 
 func noRemoteTasks(context.Context, []byte, []byte, []uint64) []actors.Task { return nil }
 
-// joinWithOrphan connects a worker that holds a task whose slot's owner has died.
+// joinWithOrphan connects a worker that holds a task whose slot was owned by a cluster member that
+// has died.
 func joinWithOrphan(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) (r *rig, w *scriptedWorker, m *workerv1.TaskAssign, task actors.Task) {
 	t.Helper()
 	r = newRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -128,7 +129,8 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	})
 }
 
-// An orphan that is not restored within 30 seconds is cancelled and discarded.
+// A task that a worker brought from another member, and that no slot's owner claims within 30
+// seconds, is cancelled and discarded.
 func TestUnclaimedOrphanIsCancelled(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -106,7 +106,7 @@ func TestSameKeyConnectsAgain(t *testing.T) {
 	}
 }
 
-// A worker whose proof is still valid is not benchmarked again.
+// A worker whose earlier benchmark results are still valid is not benchmarked again.
 func TestValidProofSkipsBenchmark(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)

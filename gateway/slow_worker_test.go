@@ -156,8 +156,8 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 	}
 }
 
-// A worker that proves less than it claims is admitted for that much, and is benchmarked again when
-// it is idle.
+// A worker that measures below its claims is admitted with the measured values, and is benchmarked
+// again when it is idle.
 func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, fastRetries)
@@ -297,7 +297,7 @@ func (p *slowPool) Take(ctx context.Context, kind eventv1.ChallengeKind, size ui
 	return p.Challenges.Take(ctx, kind, size)
 }
 
-// A benchmark is also retried when the orchestrator is the busy side.
+// A benchmark is also retried when the orchestrator is too busy to generate a challenge.
 func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -17,7 +17,7 @@ import (
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// A protocol violation ends the session with the matching code and strips the worker's task.
+// A protocol violation ends the session with the matching code and takes the worker's task away.
 func TestProtocolViolations(t *testing.T) {
 	t.Parallel()
 	garbage := bytes.Repeat([]byte{0xff}, 40)

@@ -13,7 +13,7 @@ func bases(list []gatewayAddr) (b []string) {
 	return b
 }
 
-// Configured addresses come first, and each address is tried once per round.
+// Configured addresses come first, and each address is tried once before the agent pauses.
 func TestGatewaysAreTriedInOrder(t *testing.T) {
 	d := newGatewayList(Config{Server: "http://a", Servers: []string{"http://b", "http://a"}})
 	d.learn([]string{"ws://c/ws/worker", "ws://b/ws/worker", "http://d", "ws://", "ws://user@e", "ftp://f", "%"}, []byte("key"))

@@ -368,7 +368,7 @@ func TestLimits(t *testing.T) {
 func TestStalledReaderIsDisconnected(t *testing.T) {
 	soaktest.SkipShort(t)
 	cfg := configWithTokens()
-	// The timeout also applies to the well-behaved readers in this test.
+	// The write timeout also applies to the well-behaved readers in this test.
 	cfg.WriteTimeout, cfg.MaxStreamsToken = 2*time.Second, 2
 	w := operatortest.Start(t, cfg)
 	module, alice := w.Module(t), dial(w, "alice")

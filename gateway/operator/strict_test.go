@@ -105,7 +105,7 @@ func TestRefusedRequestsCostLittle(t *testing.T) {
 			t.Fatal(err)
 		}
 		res.Body.Close()
-		// Decoding them would take about a gigabyte.
+		// Decoding these requests would take about a gigabyte.
 		if got := after.TotalAlloc - before.TotalAlloc; res.StatusCode != http.StatusBadRequest || got > 16*size {
 			t.Errorf("%s: %d after %d MiB of memory", kind, res.StatusCode, got>>20)
 		}

@@ -121,7 +121,7 @@ func TestCompileBombIsStopped(t *testing.T) {
 	if rounds < 3 {
 		t.Errorf("the parent was blocked: it made progress only %d times while the child ran", rounds)
 	}
-	s.cfg.CompileTimeout = time.Minute // the short limit was only for the bomb
+	s.cfg.CompileTimeout = time.Minute // The short limit was only for the module that is slow to compile.
 	checkUsable(t, s)
 }
 
