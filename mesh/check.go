@@ -14,7 +14,8 @@ import (
 )
 
 // announceDepth is how many blocks an announcement may be below the local height and still be
-// forwarded. Old announcements are still useful because validators commit before observers do.
+// forwarded. A slightly old announcement is still useful to nodes that do not vote, because they
+// commit each block later than the validators do.
 const announceDepth = 16
 
 // These constants bound the number of transaction and block IDs that are remembered to detect
@@ -164,7 +165,9 @@ func (c *gossipChecks) checkAnnouncement(_ context.Context, m *pubsub.Message) e
 	return nil
 }
 
-// forget marks the contents of a message as unseen, because the message never reached its reader.
+// forget marks the transactions or the block in a message as unseen, so that a later copy is
+// accepted. It is called when pubsub drops an accepted message because the local subscriber is too
+// slow.
 func (c *gossipChecks) forget(m *pubsub.Message) {
 	switch d := m.ValidatorData.(type) {
 	case batch:

@@ -56,8 +56,9 @@ type Config struct {
 	// orchestrator to probe its internal network.
 	PublicOnly bool
 
-	// LowPeers and HighPeers are the connection manager's watermarks. Validators and bootstrap
-	// peers do not count. Default 96 and 192.
+	// LowPeers and HighPeers are the connection manager's watermarks: when there are more than
+	// HighPeers connections, it closes some, down to LowPeers. It never closes those to validators
+	// and bootstrap peers. The defaults are 96 and twice LowPeers.
 	LowPeers, HighPeers int
 	// MaxMemory bounds the memory that libp2p reserves, in bytes. Default 256 MiB.
 	MaxMemory int64
@@ -80,8 +81,8 @@ type Config struct {
 	// PingEvery is how often latencies are measured. Default 30 s.
 	PingEvery time.Duration
 
-	// PresenceEvery is how often this orchestrator publishes its presence (a heartbeat). Default 5
-	// s.
+	// PresenceEvery is how often this orchestrator publishes its presence, a heartbeat that
+	// announces it to the mesh. Default 5 s.
 	PresenceEvery time.Duration
 	// PresenceExpiry is how long an orchestrator counts as alive after its last presence message.
 	// Default four times PresenceEvery.
@@ -102,8 +103,8 @@ type Config struct {
 	// MessagesPerSecond and BytesPerSecond limit the gossip from one peer, with a burst of two
 	// seconds' worth. Default 1,000 and 16 MiB.
 	MessagesPerSecond, BytesPerSecond int
-	// CheckTimeout bounds the validation of a message, including its time in the queue. Default 5
-	// s.
+	// CheckTimeout bounds the validation of a gossip message, including the time that the message
+	// waits for its turn. Default 5 s.
 	CheckTimeout time.Duration
 	// Checks is how many messages are validated concurrently. Default GOMAXPROCS.
 	Checks int

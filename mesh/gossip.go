@@ -16,12 +16,13 @@ import (
 )
 
 const (
-	validateQueue = 1_024           // messages waiting for signature verification
-	outboundQueue = 1_024           // RPCs waiting to be sent to one peer
-	readerQueue   = 512             // messages waiting for a Ports callback
-	seenTTL       = 2 * time.Minute // for message IDs; see Config.Remember for transactions and blocks
-	maxControl    = 128 << 10       // bytes of control messages in an RPC
-	maxSubscribed = 16              // subscriptions in an RPC
+	validateQueue = 1_024 // messages waiting for signature verification
+	outboundQueue = 1_024 // RPCs waiting to be sent to one peer
+	readerQueue   = 512   // messages waiting for a Ports callback
+	// how long pubsub remembers message IDs; see Config.Remember for transactions and blocks
+	seenTTL       = 2 * time.Minute
+	maxControl    = 128 << 10 // bytes of control messages in an RPC
+	maxSubscribed = 16        // subscriptions in an RPC
 	scoresEvery   = time.Second
 )
 

@@ -46,8 +46,8 @@ var protocolLimits = []protocolLimit{
 	{pubsub.GossipSubID_v11, 2_048, 8, 16 * mebibyte},
 }
 
-// newResources creates the resource manager. A limit of zero would select libp2p's default instead
-// of allowing nothing, so the limits are set explicitly.
+// newResources creates libp2p's resource manager, with limits on connections, on each protocol and
+// on each address. A limit that is left at zero selects libp2p's default.
 func newResources(c Config) (network.ResourceManager, error) {
 	partial := rcmgr.PartialLimitConfig{
 		Protocol:     map[protocol.ID]rcmgr.ResourceLimits{},
@@ -67,7 +67,7 @@ func newResources(c Config) (network.ResourceManager, error) {
 	}
 	// These limits bound the number of connections per address. Their rate is bounded by connGater
 	// for inbound connections and by the redial backoff for outbound ones. libp2p's own rate limit
-	// (one connection per 5 s) is disabled, because it also applies to outbound dials and four
+	// (one connection per 5 s) is disabled, because it also applies to outbound dials and several
 	// operators may share an address.
 	v4 := []rcmgr.ConnLimitPerSubnet{{ConnCount: 2 * c.PeersPerIP, PrefixLength: 32}}
 	v6 := []rcmgr.ConnLimitPerSubnet{

@@ -46,7 +46,7 @@ type Mesh struct {
 
 	once       sync.Once
 	stop       context.CancelFunc // stops the goroutines in wg
-	stopPubsub context.CancelFunc // stops pubsub; called after they have exited
+	stopPubsub context.CancelFunc // stops pubsub; called after the goroutines in wg have exited
 	wg         sync.WaitGroup
 	closeErr   error // result of Close
 }

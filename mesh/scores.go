@@ -17,7 +17,7 @@ const (
 	publishThreshold  = -1_000
 	graylistThreshold = -2_500
 	invalidWeight     = -100
-	validatorScore    = 100 // bonus that keeps non-validators from eclipsing this node
+	validatorScore    = 100 // score bonus for validators, so that other peers cannot crowd them out (an eclipse attack)
 )
 
 // scoreParams returns scoring parameters close to those of other low-traffic chains. Penalties for

@@ -15,7 +15,7 @@ import (
 // block.
 type traffic struct {
 	self   peer.ID
-	forget func(*pubsub.Message) // called for a message dropped because its reader was too slow
+	forget func(*pubsub.Message) // called for a message that was dropped because the local subscriber was too slow
 
 	mu     sync.Mutex
 	topics map[string]*Counts
@@ -23,15 +23,16 @@ type traffic struct {
 
 // Counts holds the message counts of one topic since the Mesh started.
 type Counts struct {
-	In         int64            `json:"in"`         // accepted from other peers
-	Out        int64            `json:"out"`        // published by this orchestrator
-	Bytes      int64            `json:"bytes"`      // total size of the messages counted by In
-	Duplicates int64            `json:"duplicates"` // received more than once
-	Rejected   int64            `json:"rejected"`   // provably invalid; lowered the sender's score
-	Ignored    int64            `json:"ignored"`    // old, already known or not wanted
-	Throttled  int64            `json:"throttled"`  // dropped because validation was overloaded
-	Overflowed int64            `json:"overflowed"` // accepted and forwarded, but the reader was too slow
-	NotSent    int64            `json:"not_sent"`   // dropped because a peer's outbound queue was full
+	In         int64 `json:"in"`         // accepted from other peers
+	Out        int64 `json:"out"`        // published by this orchestrator
+	Bytes      int64 `json:"bytes"`      // total size of the messages counted by In
+	Duplicates int64 `json:"duplicates"` // received more than once
+	Rejected   int64 `json:"rejected"`   // provably invalid; lowered the sender's score
+	Ignored    int64 `json:"ignored"`    // old, already known or not wanted
+	Throttled  int64 `json:"throttled"`  // dropped because validation was overloaded
+	// accepted and forwarded, but dropped locally because the subscriber was too slow
+	Overflowed int64            `json:"overflowed"`
+	NotSent    int64            `json:"not_sent"` // dropped because a peer's outbound queue was full
 	Reasons    map[string]int64 `json:"reasons,omitempty"`
 }
 

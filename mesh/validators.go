@@ -11,7 +11,7 @@ import (
 
 // validatorPeers caches the peer IDs of the current validator set.
 type validatorPeers struct {
-	current func() *ledgerv1.ValidatorSet // nil if there are no validators
+	current func() *ledgerv1.ValidatorSet // Ports.Validators; may be nil
 
 	mu      sync.Mutex
 	set     *ledgerv1.ValidatorSet // the set from which ids and ordered were derived

@@ -36,7 +36,7 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 			c.cfg.Log.Warn("cannot sync from a snapshot", "height", height, "error", snapshotErr)
 		}
 		err := c.syncBlocks(ctx, target)
-		// The peers that claimed to have the blocks did not serve them.
+		// If the peers that claimed to have the blocks did not serve them, fall back to a snapshot.
 		if errors.Is(err, ErrNobody) && snapshotErr == nil && c.cfg.Dir != "" {
 			if snapshotErr = c.joinBySnapshot(ctx); snapshotErr == nil {
 				continue
@@ -49,9 +49,10 @@ func (c *Client) CatchUp(ctx context.Context) (uint64, error) {
 	}
 }
 
-// targets returns the peers' status reports and the height to sync to. It asks the validators, or
-// all peers if too few validators respond, because a joining node may know only an outdated
-// validator set. A false height is harmless, because only certified blocks are accepted.
+// targets returns the peers' status reports and the height to sync to. It asks the validators. If
+// too few of them respond, it asks all peers, because a joining node may know only an outdated
+// validator set. A falsely reported height cannot corrupt the chain, because only certified blocks
+// are accepted.
 func (c *Client) targets(ctx context.Context) ([]statusReport, uint64) {
 	validators, faults := c.validators()
 	reports := c.statuses(ctx, c.ranks.sort(validators, time.Now()))

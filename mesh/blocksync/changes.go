@@ -15,12 +15,13 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// maxParallelPaths is how many peers are asked for validator changes concurrently, so that one slow
-// peer delays few others.
+// maxParallelPaths is how many snapshot offers are verified concurrently. Each may have to fetch
+// validator set changes from a peer, and a slow peer should not delay the other offers.
 const maxParallelPaths = 4
 
-// validatorPaths holds the verified sequences of validator changes (chain.Road) that led to the
-// validators of an offer. A sequence is not modified after it is added.
+// validatorPaths holds the verified sequences of validator set changes (chain.Road) that lead from
+// the local set to the set that signed an offered snapshot. A sequence is not modified after it is
+// added.
 type validatorPaths struct {
 	mu  sync.Mutex
 	all []*chain.Road
@@ -38,9 +39,9 @@ func (r *validatorPaths) list() []*chain.Road {
 	return slices.Clone(r.all)
 }
 
-// verifyOffers calls verifyOffer for each offer that has no error yet, and stores the results in
-// failed. It verifies the first offer alone, because its validator changes usually cover the others
-// too.
+// verifyOffers calls verifyOffer for each offers[i] whose failed[i] is nil, and stores the result
+// in failed[i]. It verifies the first offer before starting the others, because the validator set
+// changes that it fetches can usually be reused for them.
 func (c *Client) verifyOffers(ctx context.Context, offers []*offer, failed []error) {
 	var known validatorPaths
 	var all errgroup.Group
@@ -83,8 +84,9 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 			return nil
 		}
 	}
-	// The operator trusts this block. The changes are then fetched only to serve them to other
-	// peers.
+	// If err is nil here, the snapshot is of the block that the operator trusts and needs no
+	// further proof. The validator set changes are then fetched only so that this node can serve
+	// them to other peers.
 	trusted := err == nil
 	for _, id := range o.peers {
 		path, problem := c.fetchValidatorPath(ctx, id, header.ValidatorsVersion)
@@ -96,7 +98,8 @@ func (c *Client) verifyOffer(ctx context.Context, o *offer, known *validatorPath
 				return nil
 			}
 		}
-		// No peer vouches for a manifest that was read from disk.
+		// A resumed offer's manifest was read from disk, so a peer whose valid changes contradict
+		// it is not at fault.
 		if o.resumed && errors.Is(problem, ErrLiar) && path != nil {
 			problem = nil
 		}

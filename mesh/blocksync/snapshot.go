@@ -22,13 +22,13 @@ import (
 // several MiB.
 const maxManifestPeers = 16
 
-// offer is a snapshot together with the peers that have it.
+// offer is a snapshot that peers have offered for download, together with those peers.
 type offer struct {
 	manifest *ledgerv1.SnapshotManifest
 	height   uint64
 	peers    []peer.ID
 	resumed  bool        // whether a partial download is on disk
-	path     *chain.Road // validator changes up to the snapshot's set; nil if none are needed
+	path     *chain.Road // changes from the local validator set to the snapshot's; nil if none are needed
 }
 
 // joinBySnapshot installs the best available snapshot. Peers that offered a snapshot that turns out
@@ -66,9 +66,10 @@ func (c *Client) offers(ctx context.Context, errs *[]error) []*offer {
 	}
 	all.Wait()
 	if m := interruptedManifest(c.cfg.Dir); m != nil {
-		// The original source is unknown.
+		// The peer that offered the interrupted download is unknown, so its ID is left empty.
 		ids = append(ids, "")
-		// Any peer may still have it besides its newest snapshot.
+		// Peers retain older snapshots than the one that they offer, so try all of them for its
+		// chunks.
 		lists = append(lists, &offer{manifest: m, peers: ids[:len(ids)-1], resumed: true})
 		failed = append(failed, nil)
 	}
@@ -213,7 +214,7 @@ func (c *Client) downloadChunks(ctx context.Context, o *offer, d *download) erro
 	return context.Cause(ctx)
 }
 
-// downloadChunk tries the holders in turn until one returns chunk n, and stores it.
+// downloadChunk asks the peers in h in turn until one returns chunk n, and stores the chunk.
 func (c *Client) downloadChunk(ctx context.Context, height uint64, n uint32, d *download, h *holders) error {
 	var last error
 	for tries := 0; ctx.Err() == nil; tries++ {
@@ -272,7 +273,8 @@ type holders struct {
 	turn      int
 }
 
-// next returns the remaining peers in rotation, to spread the load.
+// next returns the next peer to ask for a chunk, rotating to spread the load. It returns false if
+// every peer is banned or has failed too often.
 func (h *holders) next(c *Client) (peer.ID, bool) {
 	h.mu.Lock()
 	defer h.mu.Unlock()

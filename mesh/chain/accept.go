@@ -141,9 +141,9 @@ func (c *Chain) checkLinks(s ledger.State, blocks []*ledgerv1.CertifiedBlock) (i
 	return len(blocks), nil
 }
 
-// checkCertificates returns the number of leading blocks that a quorum of set has signed. It stops
-// without an error at a later block that names a different validator set, because that set is known
-// only after the preceding blocks are executed.
+// checkCertificates returns the number of leading blocks that a quorum of set has signed. If a
+// block other than the first names a different validator set, it stops there without an error,
+// because that set is known only after the preceding blocks are executed.
 func (c *Chain) checkCertificates(set *ledgerv1.ValidatorSet, blocks []*ledgerv1.CertifiedBlock) (int, error) {
 	count := len(blocks)
 	for i, b := range blocks {
@@ -164,7 +164,9 @@ func (c *Chain) checkCertificates(set *ledgerv1.ValidatorSet, blocks []*ledgerv1
 // checkAll checks the blocks' transactions in parallel and returns those of the blocks before the
 // first invalid one.
 func (c *Chain) checkAll(blocks []*ledgerv1.CertifiedBlock) ([][]ledger.Checked, error) {
-	if len(blocks) == 1 { // Fast path: the engine commits a block that it has already proposed or verified.
+	// Fast path: the consensus engine is committing a block that Propose or Verify has already
+	// checked.
+	if len(blocks) == 1 {
 		if d, ok := c.drafts.get(blocks[0].GetBlock().GetHeader()); ok && d.hasTransactions(blocks[0].Block.Transactions) {
 			return [][]ledger.Checked{d.checked}, nil
 		}
@@ -209,8 +211,8 @@ func (c *Chain) checkTransactionRoot(b *ledgerv1.Block) error {
 	return nil
 }
 
-// execute returns the result of executing a block. It reuses the cached draft if the block was
-// proposed or verified locally, as most are.
+// execute returns the result of executing a block. Most blocks have already been executed by
+// Propose or Verify, and their result is taken from c.drafts.
 func (c *Chain) execute(s ledger.State, header []byte, checked []ledger.Checked) (ledger.Next, error) {
 	if d, ok := c.drafts.get(header); ok {
 		return d.Next, nil

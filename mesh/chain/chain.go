@@ -102,7 +102,8 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// view is an immutable view of the chain after one block.
+// view is an immutable record of the chain's last block and the state after it. It is unrelated to
+// the views of the consensus protocol.
 type view struct {
 	state    ledger.State
 	block    *ledgerv1.CertifiedBlock

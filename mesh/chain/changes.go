@@ -32,8 +32,8 @@ const (
 )
 
 // changes is the append-only file of proofs of validator set changes. It has one writer and any
-// number of readers. A change is written before its block; if the block is missing after a crash,
-// Open truncates the change.
+// number of readers. A change is written before the block that made it. If that block is missing
+// after a crash, Open removes the change from the file.
 type changes struct {
 	file *os.File
 
@@ -139,8 +139,8 @@ type provenChange struct {
 	proof *ledgerv1.ValidatorsProof
 }
 
-// validatorChangeOf returns the change that v's block made to the set before, or false if it made
-// none.
+// validatorChangeOf returns the change that v's block made to the preceding validator set, before.
+// It returns false if the block left the set unchanged.
 func validatorChangeOf(before *ledgerv1.ValidatorSet, v view) (provenChange, bool, error) {
 	after := v.state.Validators()
 	if after.GetVersion() <= before.GetVersion() {
@@ -203,7 +203,8 @@ func (s *changes) truncateFrom(height uint64) error {
 	return cutTail(s.file, int(s.size))
 }
 
-// restore ensures that the file has a change that Open found while replaying blocks.
+// restore appends a change that Open found while replaying blocks, unless the file already has it.
+// It first removes any stored changes from that height on.
 func (s *changes) restore(m provenChange) error {
 	for _, c := range s.all {
 		if c.height == m.height && c.from == m.from && c.to == m.to {
@@ -298,7 +299,8 @@ func (c *Chain) Changes(after uint64, limit int) (_ []*ledgerv1.ValidatorsProof,
 	return proofs, more, nil
 }
 
-// storeChanges writes the validator set changes made by views, which follow the state before.
+// storeChanges writes the validator set changes that the blocks in views made. before is the state
+// that precedes the first of these blocks.
 func (c *Chain) storeChanges(before ledger.State, views []view) error {
 	var all []provenChange
 	for _, v := range views {

@@ -54,8 +54,9 @@ func (d *drafts) clear() {
 	d.next = nil
 }
 
-// Place is the consensus context of a proposed block, which the proposer and the verifiers know
-// independently of the block's bytes.
+// Place is the position of a proposed block in the chain: its height, its proposer and its
+// validator set. The proposer and the verifiers know these values independently of the block's
+// bytes.
 type Place struct {
 	Height            uint64
 	Proposer          []byte // public key of the leader
@@ -99,8 +100,8 @@ func (v *view) checkNext(at Place) error {
 	return nil
 }
 
-// Verify returns an error unless an honest leader could have proposed b as the next block in
-// context at. It does not change the chain.
+// Verify returns an error unless an honest leader could have proposed b as the next block, with the
+// height, proposer and validator set in at. It does not change the chain.
 func (c *Chain) Verify(at Place, b *ledgerv1.Block) error {
 	v := c.view.Load()
 	if err := v.checkNext(at); err != nil {

@@ -96,7 +96,8 @@ type Outcome struct {
 func (c *Chain) Await(ctx context.Context, id ledger.Hash) (Outcome, error) {
 	for {
 		v := c.view.Load()
-		// A higher block is indexed but not yet published.
+		// publish indexes a block's transactions before it makes the block visible, so ignore an
+		// entry above the current height.
 		if s, ok := c.recent.get(id); ok && s.height <= v.state.Height() {
 			return c.outcome(s, id)
 		}
@@ -206,7 +207,7 @@ func (f *Follower) Next(ctx context.Context) (Committed, error) {
 func (f *Follower) Skip() uint64 {
 	low := f.chain.Status().Low
 	if h := f.chain.Height(); low > h {
-		low = h // Only the block of an installed snapshot is available.
+		low = h // The chain has just installed a snapshot, so only the snapshot's own block is available.
 	}
 	f.next = max(f.next, low)
 	return f.next

@@ -58,7 +58,7 @@ func (c *Chain) Install(m *ledgerv1.SnapshotManifest, path *Road, chunk func(n u
 		}
 		return errors.Join(err, os.RemoveAll(temp))
 	}
-	// As with blocks, the validator changes are written first.
+	// Write the validator set changes before the snapshot, just as they are written before a block.
 	if err := c.storePath(path, header, m.Block, state); err != nil {
 		return errors.Join(err, os.RemoveAll(temp))
 	}

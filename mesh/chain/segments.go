@@ -51,8 +51,9 @@ func (s *segments) path(first uint64, suffix string) string {
 	return filepath.Join(s.dir, fmt.Sprintf("%020d%s", first, suffix))
 }
 
-// openSegmentsIn opens a directory of segments. It truncates a damaged tail, unless later records
-// prove that it was acknowledged.
+// openSegmentsIn opens a directory of segments. It truncates a damaged record at the end of the
+// last segment. It returns ErrDamaged instead if a later record proves that the damaged one had
+// been synced.
 func openSegmentsIn(dir string, genesis ledgerHash, limit int64) (*segments, error) {
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return nil, err
@@ -140,9 +141,10 @@ func (s *segments) readAll(f *os.File, first uint64) ([]byte, error) {
 	return data, nil
 }
 
-// scan visits the intact records of a segment and returns the offset at which they end and the next
-// height. Any remaining data is a torn tail, unless it contains a record written after that height
-// was synced, in which case scan returns ErrDamaged.
+// scan visits the intact records at the start of a segment, and returns the offset at which they
+// end and the height that follows them. Any remaining data is taken to be a write that a crash
+// interrupted. However, if that data contains a record that was written after block next had been
+// synced, durable data was lost, and scan returns ErrDamaged.
 func scan(data []byte, first uint64, visit func(at int, r record)) (end int, next uint64, err error) {
 	end, next = segmentHeaderSize, first
 	for end < len(data) {
@@ -400,8 +402,8 @@ func (s *segments) remove(first uint64) error {
 	return durable.SyncDir(s.dir)
 }
 
-// restart removes all blocks and continues at height next, which follows a snapshot that is ahead
-// of them.
+// restart removes all blocks and makes next the height of the next block to append. It is used for
+// an empty chain, and after a snapshot that is ahead of the stored blocks.
 func (s *segments) restart(next uint64) error {
 	s.mu.Lock()
 	first, last := s.first, s.last

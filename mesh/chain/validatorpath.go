@@ -14,15 +14,19 @@ import (
 )
 
 // Trusted identifies a block that the operator has obtained from a trusted source. A different
-// block at that height is never accepted. Until the chain reaches that height, a snapshot is
-// accepted only if it is of this block or is signed by the chain's current validators. Otherwise a
-// snapshot may also be signed by a later set that a Road proves.
+// block at that height is never accepted.
+//
+// While the chain is below that height, it accepts only a snapshot of this block or one signed by
+// its current validators. Once it has reached that height, or if no block is trusted, it also
+// accepts a snapshot signed by a later validator set, given a proof of the changes that lead to
+// that set (see [Road]).
 type Trusted struct {
 	Height uint64
 	Hash   []byte // hash of the block's header
 }
 
-// Limits on a Road. A node that is further behind needs a trusted block.
+// These constants limit the number and total size of the validator set changes in a Road. A node
+// that is further behind needs a trusted block.
 const (
 	maxPathChanges = 1 << 16
 	maxPathBytes   = 32 << 20
@@ -151,8 +155,9 @@ func (r *Road) matchesSnapshot(h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, s
 	return stored.GetVersion() != r.Version() || proto.Equal(stored, r.client.Validators)
 }
 
-// storePath writes the validator set changes that lead to a snapshot. Only the trusted snapshot may
-// lack a matching path; that leaves a gap, which Changes reports as ErrPruned.
+// storePath writes the validator set changes that lead to a snapshot. Only a snapshot of the
+// trusted block may be installed without them. The stored changes then have a gap, which Changes
+// reports as ErrPruned.
 func (c *Chain) storePath(path *Road, h *ledgerv1.Header, b *ledgerv1.CertifiedBlock, state ledger.State) error {
 	if len(path.changes) == 0 {
 		path = c.Road()

@@ -20,7 +20,8 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// This file implements SmartBFT's dependency interfaces on instance.
+// This file has the methods of instance that implement the interfaces through which SmartBFT calls
+// its application.
 
 var (
 	errProposal         = errors.New("invalid proposal")
@@ -36,8 +37,8 @@ func (in *instance) AssembleProposal(metadata []byte, txs [][]byte) bft.Proposal
 	defer e.chain.Unlock()
 	m := e.members()
 	at := Place{Height: md.GetLatestSequence(), Proposer: m.keys[m.leader(md.GetViewId())], ValidatorsVersion: m.set.Version}
-	// The pool may hold transactions that were committed in a pulled block or forwarded late by a
-	// slow peer.
+	// SmartBFT's pool may still hold transactions that are already committed, because their block
+	// was fetched from a peer or a slow peer forwarded them late.
 	txs = slices.DeleteFunc(txs, func(tx []byte) bool {
 		done := e.pending.isCommitted(sha256.Sum256(tx))
 		if done {
@@ -119,8 +120,8 @@ func (in *instance) decodeBatch(payload []byte) (*batch, error) {
 	return b, nil
 }
 
-// removeFromPool removes a transaction from the library's pool. The library does not do this itself
-// for pulled blocks.
+// removeFromPool removes a transaction from SmartBFT's pool. SmartBFT does not do this itself for
+// blocks that were fetched from peers.
 func (in *instance) removeFromPool(tx []byte) {
 	if in.ready.Load() {
 		_ = in.core.Pool.RemoveRequest(infoOf(sha256.Sum256(tx))) // The transaction may not be in the pool.
@@ -150,8 +151,8 @@ func (in *instance) Deliver(p bft.Proposal, signatures []bft.Signature) bft.Reco
 			runtime.Goexit()
 		}
 	}
-	// The library does not track the transactions of a proposal restored from the vote log, and
-	// would propose them again.
+	// SmartBFT does not track the transactions of a proposal restored from the vote log, and would
+	// propose them again.
 	if md.LatestSequence == in.restored {
 		for _, info := range b.infos {
 			_ = in.core.Pool.RemoveRequest(info) // The transaction may not be in the pool.
@@ -178,7 +179,7 @@ func certificateOf(p bft.Proposal, md *smartbftprotos.ViewMetadata, signatures [
 	return c
 }
 
-// decisionOf converts a committed block to the library's representation.
+// decisionOf converts a committed block to SmartBFT's representation.
 func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	h, err := light.ParseHeader("", b.GetBlock().GetHeader())
 	if err != nil {
@@ -200,8 +201,8 @@ func decisionOf(b *ledgerv1.CertifiedBlock) (bft.Decision, error) {
 	return d, nil
 }
 
-// Sync pulls missing blocks from peers. Messages that arrive meanwhile are held until the library
-// has collected the state of the other validators and restarted its view.
+// Sync pulls missing blocks from peers. Messages that arrive meanwhile are held until SmartBFT has
+// collected the state of the other validators and restarted its view.
 func (in *instance) Sync() bft.SyncResponse {
 	e := in.engine
 	in.ingress.pausing(math.MaxInt32)
@@ -234,8 +235,8 @@ func (in *instance) VerifyRequest(tx []byte) (bft.RequestInfo, error) {
 	return infoOf(sha256.Sum256(tx)), nil
 }
 
-// RequestID returns the ID of a transaction. The library asks repeatedly for the ID of the
-// transaction being offered, so that one is cached.
+// RequestID returns the ID of a transaction. SmartBFT calls it several times for the transaction
+// that offer is adding to its pool, so that ID is cached.
 func (in *instance) RequestID(tx []byte) bft.RequestInfo {
 	if o := in.offered.Load(); o != nil && len(tx) == len(o.tx) && len(tx) > 0 && &tx[0] == &o.tx[0] {
 		return o.info
@@ -243,9 +244,9 @@ func (in *instance) RequestID(tx []byte) bft.RequestInfo {
 	return infoOf(sha256.Sum256(tx))
 }
 
-// offeredTx caches the ID of the transaction being offered. The address of its first byte
-// identifies it, because the bytes are never modified and this reference keeps their memory from
-// being reused.
+// offeredTx caches the ID of the transaction that instance.offer last added to SmartBFT's pool. The
+// address of its first byte identifies the transaction, because the bytes are never modified and
+// this reference keeps their memory from being reused.
 type offeredTx struct {
 	tx   []byte
 	info bft.RequestInfo
@@ -260,7 +261,7 @@ func (in *instance) RequestsFromProposal(p bft.Proposal) []bft.RequestInfo {
 	return b.infos
 }
 
-// infoOf converts a transaction ID to the library's form. The library only compares and logs IDs.
+// infoOf converts a transaction ID to SmartBFT's form. SmartBFT only compares and logs IDs.
 func infoOf(id txID) bft.RequestInfo { return bft.RequestInfo{ID: string(id[:])} }
 
 func idsOf(txs [][]byte) []txID {
@@ -292,9 +293,9 @@ func (in *instance) VerifyConsenterSig(s bft.Signature, p bft.Proposal) ([]byte,
 	return nil, nil
 }
 
-// matchesHeader reports whether the payload and metadata of a proposal match its header. Votes do
-// not cover the payload directly, yet the library accepts a block from a view change on its votes
-// alone.
+// matchesHeader reports whether the payload and metadata of a proposal match its header. The check
+// is needed because a vote does not sign the payload itself, and during a view change SmartBFT
+// accepts a block after verifying only its votes.
 func (in *instance) matchesHeader(p bft.Proposal) bool {
 	if last := in.lastMatched.Load(); last != nil && sameProposal(*last, p) {
 		return true
@@ -358,8 +359,8 @@ const (
 	frameTransaction
 )
 
-// SendConsensus sends a protocol message to one validator. For a broadcast, the library calls it
-// once per peer with the same message, so the encoding is cached.
+// SendConsensus sends a protocol message to one validator. For a broadcast, SmartBFT calls it once
+// per peer with the same message, so the encoding is cached.
 func (in *instance) SendConsensus(node uint64, m *message) {
 	if in.stopped.Load() {
 		return

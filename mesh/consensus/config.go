@@ -27,7 +27,9 @@ var ErrConfig = errors.New("invalid configuration")
 type Config struct {
 	Chain string             // chain ID, 1 to 32 characters
 	Key   ed25519.PrivateKey // signs votes; the chain decides whether it is a validator's
-	Dir   string             // directory of the vote log; keep it for as long as the key
+	// directory of the vote log (the write-ahead log of signed messages); keep it as long as Key is
+	// used
+	Dir string
 
 	Application Application
 	Transport   Transport // closed by Engine.Close
@@ -117,10 +119,10 @@ func (c Config) Validate() error {
 	return nil
 }
 
-// smartBFTConfig returns the library's configuration. Leader rotation is disabled, because a
-// follower that is one step behind would permanently drop the next leader's proposal. SyncOnStart
-// is disabled, because the library cannot receive replies while it starts; the supervisor catches
-// up beforehand instead.
+// smartBFTConfig returns SmartBFT's configuration. Leader rotation is disabled, because a follower
+// that is one step behind would permanently drop the next leader's proposal. SyncOnStart is
+// disabled, because SmartBFT cannot receive replies while it starts; the supervisor catches up
+// beforehand instead.
 func (c Config) smartBFTConfig(self uint64) bft.Configuration {
 	return bft.Configuration{
 		SelfID:                    self,
@@ -128,7 +130,8 @@ func (c Config) smartBFTConfig(self uint64) bft.Configuration {
 		RequestBatchMaxBytes:      uint64(c.BatchBytes),
 		RequestBatchMaxInterval:   c.BatchInterval,
 		IncomingMessageBufferSize: 256,
-		// The second half is for transactions that followers forward.
+		// The pool has twice the configured size, to leave capacity for transactions that followers
+		// forward.
 		RequestPoolSize:               2 * uint64(c.PoolSize),
 		RequestMaxBytes:               uint64(c.TxBytes),
 		RequestPoolSubmitTimeout:      c.Heartbeat / 3,

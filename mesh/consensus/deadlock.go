@@ -10,8 +10,8 @@ import "errors"
 
 var errDeadlock = errors.New("smartbft is deadlocked after delivering a block")
 
-// setDeciding records that the library has delivered a decided block (true) or has proceeded past
-// it (false).
+// setDeciding records that SmartBFT has delivered a decided block (true) or has proceeded past it
+// (false).
 func (in *instance) setDeciding(delivered bool) {
 	if delivered {
 		in.deciding.Store(in.decisions.Add(1))
@@ -20,8 +20,8 @@ func (in *instance) setDeciding(delivered bool) {
 	}
 }
 
-// checkProgress fails the instance if the library is still at the same decision as at the previous
-// check. It takes the previous call's result as last.
+// checkProgress fails the instance if SmartBFT is still stuck after the same delivered block as at
+// the previous call. last is the result of that call.
 func (in *instance) checkProgress(last uint64) (now uint64) {
 	now = in.deciding.Load()
 	if now != 0 && now == last {

@@ -149,12 +149,12 @@ func (e *Engine) updatePeers() {
 	e.cfg.Transport.Peers(m.set.Validators, maxFrame(len(m.nodes)))
 }
 
-// Submit accepts a transaction and, for as long as this process runs, keeps offering it until it is
-// in a block. If the pool is full, Submit waits until ctx is done and then returns ErrFull.
-// Submitting a known transaction succeeds and has no effect.
+// Submit accepts a transaction and, for as long as this process runs, keeps trying to get it into a
+// block. If Config.PoolSize transactions are pending, Submit waits for capacity, and returns
+// ErrFull if ctx is done first. Submitting a known transaction succeeds and has no effect.
 //
-// An observer also accepts transactions, but offers them only once it votes. Callers should
-// therefore also spread the transaction by other means, such as gossip.
+// An observer also accepts transactions, but cannot pass them to the leader until it votes. Callers
+// should therefore also spread the transaction by other means, such as gossip.
 func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	if len(tx) == 0 || len(tx) > e.cfg.TxBytes {
 		return fmt.Errorf("%w: %d bytes, want 1 to %d", ErrTooBig, len(tx), e.cfg.TxBytes)
@@ -182,7 +182,7 @@ func (e *Engine) Submit(ctx context.Context, tx []byte) error {
 	return nil
 }
 
-// offer puts a transaction into the library's pool. Errors are ignored, because feedLoop offers the
+// offer puts a transaction into SmartBFT's pool. Errors are ignored, because feedLoop offers the
 // transaction again.
 func (in *instance) offer(id txID, tx []byte) {
 	if in.ready.Load() {

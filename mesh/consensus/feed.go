@@ -2,14 +2,14 @@ package consensus
 
 import "time"
 
-// Keeping a transaction in the library's pool costs a validator as much as the rest of ordering it,
-// and only the leader needs it there immediately. A follower therefore offers only transactions
-// that are still uncommitted after a delay. The library then forwards them to the leader, and
-// eventually complains about the leader. A validator that becomes the leader offers all its pending
-// transactions.
+// Adding a transaction to SmartBFT's pool ("offering" it) costs a validator as much as all the
+// other work of ordering it, and only the leader needs it there immediately. A follower therefore
+// offers only transactions that are still uncommitted after a delay. SmartBFT then forwards them to
+// the leader and, if they stay uncommitted, requests a new leader. A validator that becomes the
+// leader offers all its pending transactions.
 
-// feedEvery returns the interval of feedLoop. At each tick, a follower offers the pending
-// transactions that it accepted before the previous tick.
+// feedEvery returns the interval of feedLoop. At each tick, a follower adds to SmartBFT's pool the
+// pending transactions that it accepted before the previous tick.
 func (c Config) feedEvery() time.Duration { return max(c.Heartbeat/8, 2*c.BatchInterval) }
 
 // isLeader reports whether this validator leads the last view that it knows to have started.
@@ -17,8 +17,8 @@ func (in *instance) isLeader() bool {
 	return in.engine.members().leader(in.view.Load()) == in.node
 }
 
-// viewStarted records that a view has started. The library calls it, so it must not call back into
-// the library.
+// viewStarted records that a view has started. SmartBFT calls it, so it must not call back into
+// SmartBFT.
 func (in *instance) viewStarted(view uint64) {
 	in.view.Store(view)
 	in.deciding.Store(0)
@@ -30,8 +30,9 @@ func (in *instance) viewStarted(view uint64) {
 	}
 }
 
-// feedLoop does the instance's periodic work. It offers the transactions that Submit has not
-// offered, retransmits messages that may have been lost, and checks for a deadlock.
+// feedLoop does the instance's periodic work. It adds to SmartBFT's pool the pending transactions
+// that Submit has not added, retransmits messages that may have been lost, and checks for a
+// deadlock.
 //
 // Transactions numbered up to cutoff have been pending at least since the previous tick. Later ones
 // may still be on their way into a block.
@@ -59,18 +60,18 @@ func (in *instance) feedLoop() {
 	}
 }
 
-// maxReoffered bounds the number of transactions that are offered again per tick.
+// maxReoffered bounds the number of transactions that offerAgain passes to SmartBFT per tick.
 const maxReoffered = 256
 
-// offerAgain offers the oldest transactions that were offered before and are still pending, because
-// the library may not have been ready or its pool may have been full. The library ignores
-// duplicates.
+// offerAgain retries adding the oldest pending transactions to SmartBFT's pool, because SmartBFT
+// may not have been ready or its pool may have been full the first time. It considers those
+// numbered up to offeredUpTo. SmartBFT ignores duplicates.
 func (in *instance) offerAgain(offeredUpTo uint64) {
 	waiting := in.engine.pending.between(0, offeredUpTo)
 	in.offerAll(waiting[:min(len(waiting), maxReoffered)])
 }
 
-// offerAll offers txs, and returns early if the instance stops.
+// offerAll adds txs to SmartBFT's pool, and returns early if the instance stops.
 func (in *instance) offerAll(txs []pendingTx) {
 	for _, tx := range txs {
 		if in.ctx.Err() != nil {

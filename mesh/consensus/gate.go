@@ -20,9 +20,9 @@ const (
 	maxReason       = 256
 )
 
-// The library accepts messages for heightWindow blocks after the last committed one. A message for
-// a later block is held for at most maxWindowWaitTicks. If no block is committed in that time, the
-// message is delivered so that the library notices that it is behind.
+// SmartBFT accepts messages for heightWindow blocks after the last committed one. A message for a
+// later block is held for at most maxWindowWaitTicks. If no block is committed in that time, the
+// message is delivered so that SmartBFT notices that it is behind.
 const (
 	heightWindow       = 2
 	maxWindowWaitTicks = 3
@@ -37,29 +37,29 @@ const (
 
 type message = smartbftprotos.Message
 
-// admitted is a message that may now be delivered to the library.
+// admitted is a message that may now be delivered to SmartBFT.
 type admitted struct {
 	from uint64
 	m    *message
 	size int
 }
 
-// gate decides which messages from peers reach the library, and when. It is pure: it has no clock,
+// gate decides which messages from peers reach SmartBFT, and when. It is pure: it has no clock,
 // lock or goroutine, and measures time in calls to Tick.
 //
-// The library discards messages that arrive early, and it abandons a new view if the NewView
-// arrives twice or late. The gate therefore applies these rules:
+// SmartBFT discards messages that arrive early, and it abandons a new view if the NewView arrives
+// twice or late. The gate therefore applies these rules:
 //
 //   - A ViewData or NewView is held until quorum-1 peers have requested that view.
 //   - Messages of a view that is about to start are held until it has started.
-//   - Messages above a block that changes the validator set are held until the library has
-//     restarted its view.
-//   - While the library synchronises, messages above the last committed block are held until it has
+//   - Messages above a block that changes the validator set are held until SmartBFT has restarted
+//     its view.
+//   - While SmartBFT synchronises, messages above the last committed block are held until it has
 //     restarted its view. At other times, messages beyond heightWindow are held briefly. Otherwise
 //     a lagging validator would stay behind the others, block after block.
 //   - A NewView is admitted once per leader and view, in ascending order of views. Every ViewData
-//     in it must be signed by a different validator, and it must not be so old that the library
-//     would move backwards.
+//     in it must be signed by a different validator, and it must not be so old that SmartBFT would
+//     move backwards.
 //
 // Messages that an honest validator would never send are dropped.
 type gate struct {
@@ -70,11 +70,11 @@ type gate struct {
 	maxHoldTicks   int                                       // longest time a message is held
 
 	now      int
-	view     uint64 // view that the library is running
+	view     uint64 // view that SmartBFT is running
 	next     uint64 // view whose NewView was admitted but that has not started; 0 if none
 	nextAt   int    // tick at which next was set
 	changing uint64 // height of the block after which the validator set changes; 0 if none
-	pausing  bool   // whether the library is synchronising
+	pausing  bool   // whether SmartBFT is synchronising
 	pauseEnd int    // tick at which the pause ends at the latest
 
 	peers map[uint64]*gatePeer
@@ -83,7 +83,7 @@ type gate struct {
 
 // gatePeer is the gate's state for one peer.
 type gatePeer struct {
-	requested []uint64 // views most recently requested, at most rememberedViews
+	requested []uint64 // views to which the peer most recently asked to change; at most rememberedViews
 	viewData  uint64   // newest view for which its ViewData was admitted
 	newView   uint64   // newest view for which its NewView was examined
 	held      int
@@ -92,7 +92,7 @@ type gatePeer struct {
 
 type heldMessage struct {
 	admitted
-	view uint64 // nonzero for a ViewData or NewView, which waits for quorum-1 requests
+	view uint64 // for a ViewData or NewView, the view that quorum-1 peers must request first; otherwise 0
 	at   int    // tick of arrival
 }
 
@@ -118,7 +118,7 @@ func (g *gate) setMembers(m *members) {
 	g.held = slices.DeleteFunc(g.held, func(h heldMessage) bool { return g.peers[h.from] == nil })
 }
 
-// Admit processes a message from a peer and returns the messages to deliver to the library now.
+// Admit processes a message from a peer and returns the messages to deliver to SmartBFT now.
 func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	p := g.peers[from]
 	if p == nil || size > maxMessageSize(m) {
@@ -157,8 +157,8 @@ func (g *gate) Admit(from uint64, m *message, size int) []admitted {
 	return []admitted{{from, m, size}}
 }
 
-// Pausing records that the library is synchronising. The pause ends when a view starts, or after
-// the given number of ticks, because not every synchronisation ends by starting a view.
+// Pausing records that SmartBFT is synchronising. The pause ends when a view starts, or after the
+// given number of ticks, because not every synchronisation ends by starting a view.
 func (g *gate) Pausing(ticks int) { g.pausing, g.pauseEnd = true, g.now+ticks }
 
 // Committed records that another block is final, and returns the messages that this releases.
@@ -169,7 +169,7 @@ func (g *gate) Committed() []admitted {
 	return g.release()
 }
 
-// ViewStarted records that the library has started a view, after a view change or a change of the
+// ViewStarted records that SmartBFT has started a view, after a view change or a change of the
 // validator set. It returns the messages that this releases.
 func (g *gate) ViewStarted(view uint64) []admitted {
 	g.view, g.changing, g.pausing = view, 0, false
@@ -180,13 +180,13 @@ func (g *gate) ViewStarted(view uint64) []admitted {
 }
 
 // Changing records that the block at the given height changes the validator set to m. Messages
-// about later blocks are held until the library has restarted its view.
+// about later blocks are held until SmartBFT has restarted its view.
 func (g *gate) Changing(height uint64, m *members) {
 	g.changing = height
 	g.setMembers(m)
 }
 
-// Tick advances time and returns the messages that have been held too long. The library cannot use
+// Tick advances time and returns the messages that have been held too long. SmartBFT cannot use
 // them, but they may show it that it is behind.
 func (g *gate) Tick() []admitted {
 	g.now++
@@ -230,8 +230,8 @@ func (g *gate) plausible(from uint64, m *message) bool {
 	return false
 }
 
-// tooEarly reports whether a message must be held. forNextView is true if it has to wait until the
-// library starts or restarts a view. beyondWindow is true if its height is more than heightWindow
+// tooEarly reports whether a message must be held. forNextView is true if it has to wait until
+// SmartBFT starts or restarts a view. beyondWindow is true if its height is more than heightWindow
 // above the last committed block.
 func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
 	view, height, ok := viewAndHeight(m)
@@ -248,8 +248,8 @@ func (g *gate) tooEarly(m *message) (forNextView, beyondWindow bool) {
 }
 
 // obsolete reports whether a held message is for an earlier view or a committed block. It must then
-// be dropped: the library treats a message of an earlier view as a fault of the current leader,
-// even if that validator sent it before it became the leader.
+// be dropped: SmartBFT treats a message of an earlier view as a fault of the current leader, even
+// if that validator sent it before it became the leader.
 func (g *gate) obsolete(m *message) bool {
 	view, height, ok := viewAndHeight(m)
 	return ok && m.GetHeartBeat() == nil && (view < g.view || height <= g.tip())
@@ -384,9 +384,9 @@ func (p *gatePeer) recordRequest(view uint64) {
 	p.requested = append(p.requested, view)
 }
 
-// validNewView performs the checks that the library omits. The library counts old ViewData without
-// verifying the signatures, processes duplicates, and panics if the block in flight is below its
-// own height.
+// validNewView performs the checks of a NewView that SmartBFT omits. SmartBFT counts old ViewData
+// without verifying the signatures, processes duplicates, and panics if the block in flight is
+// below the local height.
 func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	statements := nv.GetSignedViewData()
 	if len(statements) < g.members.quorum || len(statements) > len(g.members.nodes) {
@@ -405,8 +405,8 @@ func (g *gate) validNewView(nv *smartbftprotos.NewView, view uint64) bool {
 	return newest+1 >= g.tip()
 }
 
-// viewDataOf decodes a validator's ViewData. It returns nil for malformed data that the library
-// could not handle.
+// viewDataOf decodes a validator's ViewData. It returns nil for malformed data that SmartBFT could
+// not handle.
 func viewDataOf(s *smartbftprotos.SignedViewData) *smartbftprotos.ViewData {
 	vd := new(smartbftprotos.ViewData)
 	if proto.Unmarshal(s.GetRawViewData(), vd) != nil || vd.NextView == 0 || vd.LastDecision == nil ||

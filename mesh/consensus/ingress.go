@@ -42,14 +42,14 @@ func (p *rateLimits) wait(ctx context.Context, from Key, size int) error {
 }
 
 // A peer's stream is blocked once maxInbox of its messages, or more than maxInboxBytes, are waiting
-// for the library.
+// for SmartBFT.
 const (
 	maxInbox      = 256
 	maxInboxBytes = 2 * maxProposal
 )
 
-// ingress passes messages from peers through the gate to one instance of the library. Each peer has
-// its own delivery goroutine, so the library can block on one peer without delaying the others.
+// ingress passes messages from peers through the gate to one instance of SmartBFT. Each peer has
+// its own delivery goroutine, so SmartBFT can block on one peer without delaying the others.
 type ingress struct {
 	handle func(from uint64, m *message)
 

@@ -14,8 +14,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// instance is one run of the library, from start to stop. An engine has at most one, and replaces
-// it when it fails or falls behind.
+// instance is one run of SmartBFT, from start to stop. An engine has at most one, and replaces it
+// when it fails or falls behind.
 type instance struct {
 	engine       *Engine
 	node         uint64
@@ -30,25 +30,25 @@ type instance struct {
 	ticks        [3]*time.Ticker
 	lastProposed bft.Proposal                 // last proposal built here; guarded by engine.chain
 	lastMatched  atomic.Pointer[bft.Proposal] // last proposal found to match its header
-	setVersion   uint64                       // validator set version known to the library; guarded by engine.chain
+	setVersion   uint64                       // validator set version known to SmartBFT; guarded by engine.chain
 	restored     uint64                       // height of the proposal restored from the vote log; 0 if none
 	clockDone    chan struct{}                // closed when tickGate has returned
 	feedDone     chan struct{}                // closed when feedLoop has returned
 	viewChanged  chan struct{}                // signals that a view has started
 
-	decisions atomic.Uint64 // number of blocks that the library has delivered
-	deciding  atomic.Uint64 // number of the delivery that it has not yet proceeded past; 0 if none
+	decisions atomic.Uint64 // number of blocks that SmartBFT has delivered
+	deciding  atomic.Uint64 // value of decisions while SmartBFT has not yet proceeded past that block; otherwise 0
 	lastSent  atomic.Pointer[encodedMessage]
 	lastBatch atomic.Pointer[batch]
 	offered   atomic.Pointer[offeredTx]
-	view      atomic.Uint64 // last view started; the library cannot be queried while it reconfigures
-	ready     atomic.Bool   // whether the library accepts messages
+	view      atomic.Uint64 // last view started; SmartBFT cannot be queried while it reconfigures
+	ready     atomic.Bool   // whether SmartBFT accepts messages
 	stopped   atomic.Bool
 	evicted   atomic.Bool
 	failure   atomic.Pointer[error]
 }
 
-// startInstance opens the vote log and starts the library at the last committed block.
+// startInstance opens the vote log and starts SmartBFT at the last committed block.
 func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	in := &instance{
 		engine: e, node: nodeOf(e.self), config: e.cfg.smartBFTConfig(nodeOf(e.self)), clockDone: make(chan struct{}),
@@ -108,7 +108,7 @@ func (e *Engine) startInstance(ctx context.Context) (*instance, error) {
 	return in, nil
 }
 
-// start calls the library's Start on a separate goroutine, because libraryLog.Panicf may exit that
+// start calls SmartBFT's Start on a separate goroutine, because libraryLog.Panicf may exit that
 // goroutine before Start returns.
 func (in *instance) start() error {
 	result := make(chan error, 1)
@@ -144,12 +144,12 @@ func (in *instance) tickGate() {
 	}
 }
 
-// errStuck reports that the library did not stop in time. Its goroutines leak, but they can neither
+// errStuck reports that SmartBFT did not stop in time. Its goroutines leak, but they can neither
 // send nor vote.
 var errStuck = errors.New("smartbft did not stop in time")
 
-// stop stops the library. After it returns, the instance no longer writes to the vote log or
-// delivers messages.
+// stop stops SmartBFT. After it returns, the instance no longer writes to the vote log or delivers
+// messages.
 func (in *instance) stop() error {
 	in.ready.Store(false)
 	in.stopped.Store(true)

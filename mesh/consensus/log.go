@@ -17,9 +17,8 @@ const (
 	logDecided     = "view(%d) + (decisionsInView(%d) / decisionsPerLeader(%d)), N(%d), blacklist(%v)"
 )
 
-// libraryLog is the logger given to the library. Instead of panicking, its Panicf fails the
-// instance and exits the goroutine, whose deferred calls release the library's locks and wait
-// groups.
+// libraryLog is the logger given to SmartBFT. Instead of panicking, its Panicf fails the instance
+// and exits the goroutine, whose deferred calls release SmartBFT's locks and wait groups.
 type libraryLog struct {
 	log         *slog.Logger
 	viewStarted func(view uint64)

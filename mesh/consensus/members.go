@@ -14,7 +14,7 @@ import (
 // ErrValidators reports a validator set with which no engine can run.
 var ErrValidators = errors.New("invalid validator set")
 
-// members is an immutable validator set, indexed by the numeric node IDs that the library uses.
+// members is an immutable validator set, indexed by the numeric node IDs that SmartBFT uses.
 type members struct {
 	set    *ledgerv1.ValidatorSet
 	nodes  []uint64 // ascending; the leader of view v is nodes[v % n]

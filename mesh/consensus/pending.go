@@ -14,8 +14,8 @@ type txID = [sha256.Size]byte
 const rememberedTxs = 1 << 16
 
 // pendingPool holds the transactions that were accepted here and are not yet in a block, and the
-// IDs of recently committed ones. The library has its own pool, but that is lost with its instance
-// and drops transactions that wait too long.
+// IDs of recently committed ones. SmartBFT has its own pool, but that is lost with its instance and
+// drops transactions that wait too long.
 type pendingPool struct {
 	limit int
 
@@ -42,8 +42,8 @@ func newPendingPool(limit int) *pendingPool {
 	}
 }
 
-// add adds a transaction and reports whether it was new. If the pool is full, it waits until ctx is
-// done and then returns ErrFull.
+// add adds a transaction and reports whether it was new. If the pool is full, it waits for
+// capacity, and returns ErrFull if ctx is done first.
 func (p *pendingPool) add(ctx context.Context, id txID, tx []byte) (bool, error) {
 	for {
 		p.mu.Lock()

@@ -7,8 +7,8 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// The library sends each message about a block only once. A peer that is starting, or whose stream
-// is breaking, never receives it. Likewise, a leader that restarts with a proposal in its vote log
+// SmartBFT sends each message about a block only once. A peer that is starting, or whose stream is
+// breaking, never receives it. Likewise, a leader that restarts with a proposal in its vote log
 // never proposes it again. In both cases the chain stalls until validators complain about the
 // leader. The latest messages are therefore retransmitted until their block is final.
 // Retransmission is always safe, and a peer that is one block ahead replies with the votes that
@@ -90,7 +90,7 @@ func (s *sentMessages) retransmit(tip uint64, send func(frame []byte)) {
 }
 
 // restoreSent records the proposal and prepare found in the vote log for retransmission. After a
-// restart, the library itself resends only its last message about the block in flight.
+// restart, SmartBFT itself resends only its last message about the block in flight.
 func (in *instance) restoreSent(entries [][]byte) {
 	for _, e := range entries {
 		saved := new(smartbftprotos.SavedMessage)

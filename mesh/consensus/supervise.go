@@ -52,9 +52,9 @@ func (e *Engine) run(ctx context.Context) {
 	}
 }
 
-// An instance is checked once per heartbeat, and checksPerHeartbeat times as often while it is new.
-// A new instance may have missed the last blocks before the leader failed, and the next leader does
-// not count validators that are behind.
+// The supervisor checks an instance for lag once per heartbeat, and checksPerHeartbeat times as
+// often while the instance is new. A new instance may have missed the last blocks before a leader
+// failed, and until it catches up, it does not count towards the quorum that the next leader needs.
 const (
 	checksPerHeartbeat = 4
 	freshFor           = 3 // heartbeats for which an instance counts as new
@@ -130,9 +130,9 @@ func (s *supervisor) start(ctx context.Context) {
 }
 
 // checkVoteLog handles a missing vote log, once, when the engine starts. Either this key has never
-// voted, or its last votes are lost and it might contradict them. In both cases, voting is safe
-// once a block beyond the current height is final. A node that becomes a validator while the engine
-// runs need not wait.
+// voted, or its last votes are lost and a new vote might contradict them. In both cases, voting is
+// safe once a block beyond the current height is final, so checkVoteLog sets minHeight to that
+// block. A node that becomes a validator while the engine runs need not wait.
 func (s *supervisor) checkVoteLog(target uint64) {
 	if s.voteLogChecked {
 		return
@@ -173,13 +173,13 @@ func (s *supervisor) stop() {
 	}
 }
 
-// offer offers all pending transactions to the instance.
+// offer adds all pending transactions to the pool of the instance's SmartBFT.
 func (s *supervisor) offer(in *instance) {
 	s.offeredAt = time.Now()
 	in.offerAll(s.e.pending.between(0, s.e.pending.last()))
 }
 
-// checkLag restarts the instance if the chain advances without it. The library detects most such
+// checkLag restarts the instance if the chain advances without it. SmartBFT detects most such
 // cases. It misses a gap of exactly one block on an idle chain, and some gaps that arise while the
 // process is paused.
 func (s *supervisor) checkLag(ctx context.Context, fresh bool) {

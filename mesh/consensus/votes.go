@@ -57,8 +57,8 @@ func viewDataText(chain string, raw []byte) []byte {
 	return append(append(b, chain...), raw...)
 }
 
-// The detector remembers votes within rememberedHeights of the tip, and votesPerHeight views for
-// each validator and height.
+// The equivocationDetector remembers votes within rememberedHeights of the last committed block,
+// and at most votesPerHeight votes for each validator and height.
 const (
 	rememberedHeights = 128
 	votesPerHeight    = 4

@@ -42,7 +42,7 @@ func openVoteLog(dir string, log api.Logger) (*wal.WriteAheadLogFile, [][]byte, 
 }
 
 // truncateTornRecord truncates the last file at the first record that extends beyond the end of the
-// file. The library does the same, but it first allocates the length given in the record's header,
+// file. SmartBFT does the same, but it first allocates the length given in the record's header,
 // which can be up to 4 GiB if a crash left garbage there.
 func truncateTornRecord(dir string) error {
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
@@ -57,7 +57,7 @@ func truncateTornRecord(dir string) error {
 	const header = 8 // length and checksum; the data is padded to a multiple of 8 bytes
 	for at := 0; at+header <= len(b); {
 		next := at + header + (int(binary.LittleEndian.Uint32(b[at:]))+7)&^7
-		if next > len(b) && at > 0 { // A file without a complete first record is left to the library.
+		if next > len(b) && at > 0 { // A file without a complete first record is left to SmartBFT.
 			return os.Truncate(last, int64(at))
 		}
 		at = next
@@ -77,17 +77,17 @@ func moveVoteLogAside(dir string) error {
 	return errors.New("too many unreadable vote logs (votes.bad*) have been moved aside")
 }
 
-// restorable selects the vote log entries from which the library can restart on a chain of the
-// given height.
+// restorable selects the vote log entries from which SmartBFT can restart on a chain of the given
+// height.
 //
-// The library reads only the last entry, or the last two if the last is a commit, and treats any
-// other order as corruption. However, a view change may be recorded between a proposal and its
-// commit. The commit must then be kept, because it may have been sent. A proposal whose height is
-// final is dropped, whether the block was agreed on here or pulled.
+// SmartBFT reads only the last entry, or the last two if the last is a commit, and treats any other
+// order as corruption. However, a view change may be recorded between a proposal and its commit.
+// The commit must then be kept, because it may have been sent. A proposal whose height is final is
+// dropped, whether the block was agreed on here or pulled.
 func restorable(entries [][]byte, height uint64) ([][]byte, error) {
 	var proposed, committed []byte // the newest proposal and its commit
 	var at uint64
-	last := false // whether the last entry is one of these
+	last := false // whether the last entry is that proposal or commit
 	for i, e := range entries {
 		m := new(smartbftprotos.SavedMessage)
 		if err := proto.Unmarshal(e, m); err != nil || m.GetContent() == nil {

@@ -131,8 +131,8 @@ func addTCP(net *swarm.Swarm, c Config) error {
 	var options []upgrader.Option
 	if c.Network != nil {
 		key = bytes.Clone(c.Network[:])
-		// A silent peer without the key occupies one of the limited handshake slots and delays
-		// legitimate peers.
+		// A peer that connects without the key and stays silent occupies one of the limited
+		// handshake slots and delays legitimate peers, so time it out early.
 		if c.DialTimeout > 0 {
 			options = append(options, upgrader.WithAcceptTimeout(c.DialTimeout))
 		}

@@ -43,7 +43,7 @@ type accuser struct {
 	accusations []*accusation // mu guards the slice; only run modifies its elements
 }
 
-// accusation is evidence that has not yet led to a final receipt.
+// accusation is evidence of equivocation that this node is trying to get onto the ledger.
 type accusation struct {
 	evidence       *ledgerv1.Equivocation
 	accused        []byte
@@ -51,7 +51,7 @@ type accusation struct {
 	next           uint64      // earliest height for the next attempt
 	backoff        uint64      // blocks to wait after the next failed attempt
 	tx             ledger.Hash // ID of the transaction in flight, or zero
-	until          uint64      // expiry height of tx
+	until          uint64      // last height at which tx is valid
 	warnedLowFunds bool        // the lack of funds for the fee has been logged
 }
 

@@ -33,7 +33,8 @@ type Config struct {
 
 	// Heartbeat is how long to wait for a silent leader; see consensus.Config. The default is 3 s.
 	Heartbeat time.Duration
-	// FreshLog allows starting without a vote log. It is safe only if this key has never voted.
+	// FreshLog lets a validator vote immediately although its vote log is missing. It is safe only
+	// if this key has not voted at the chain's current height; see consensus.Config.
 	FreshLog bool
 
 	// Trusted identifies a block that the operator trusts. The node may start from a snapshot of

@@ -10,13 +10,14 @@ import (
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
 
-// searchedBlocks is how many blocks back to search for a conflicting checkpoint, if the sender has
-// since anchored a later one.
+// searchedBlocks is how many blocks back to search for the checkpoint that a rejected one conflicts
+// with. The search is needed if the sender has since recorded a later checkpoint, because the
+// ledger's state holds only the latest.
 const searchedBlocks = 64
 
-// scanBlock reports orchestrators that forked their log. The ledger rejects a checkpoint if a
-// different one of the same size is anchored. Both are signed, so together they are evidence of
-// equivocation.
+// scanBlock reports orchestrators that have forked their event log. The ledger rejects a signed
+// checkpoint of a log if it has already recorded a different one of the same size. Together, the
+// two checkpoints are evidence of equivocation.
 func (a *accuser) scanBlock(b chain.Committed) {
 	for i, r := range b.Receipts {
 		if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_CONTRADICTS {

@@ -11,9 +11,9 @@ import (
 const maxBudgetSenders = 1 << 16
 
 // feeBudget counts gossiped transactions against the fees that their senders can pay. A fee is
-// charged only on execution, and each transaction is screened against the sender's whole balance.
-// Without this count, a sender that can pay one fee could fill every pool with thousands of
-// transactions.
+// charged only on execution, and State.Screen compares each transaction's fee with the sender's
+// whole balance. Without this count, a sender that can pay one fee could fill every pool with
+// thousands of transactions.
 type feeBudget struct {
 	mu       sync.Mutex
 	height   uint64            // height of the state that the counts apply to

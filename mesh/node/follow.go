@@ -34,7 +34,8 @@ func (n *Node) follow(ctx context.Context, f *chain.Follower) {
 		}
 		ids := make([]ledger.Hash, 0, len(b.Receipts))
 		for _, r := range b.Receipts {
-			// A transaction that was too early may succeed later.
+			// Keep a transaction whose expiry height was too far ahead, because it may succeed in a
+			// later block.
 			if r.Code != ledgerv1.ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE {
 				ids = append(ids, ledger.Hash(r.Transaction))
 			}
@@ -63,8 +64,8 @@ func (n *Node) announce(ctx context.Context, b chain.Committed) {
 	if err == nil {
 		err = n.mesh.PublishAnnounce(ctx, b.Block.Block.Header, certificate)
 	}
-	// This is expected for a block that changed the validator set. Peers learn of it from the next
-	// announcement.
+	// An error is expected for a block that changed the validator set, because the mesh verifies
+	// announcements against the new set. Peers learn of that block from the next announcement.
 	if err != nil && ctx.Err() == nil {
 		n.log.Debug("cannot announce block", "height", b.Height, "error", err)
 	}

@@ -38,9 +38,9 @@ func (n *Node) meshConfig() mesh.Config {
 	return c
 }
 
-// checkGossiped validates a transaction received by gossip. One that the next block would reject
-// before execution yields mesh.ErrNotNow, which does not penalise the peer, because honest nodes
-// may be a few blocks apart.
+// checkGossiped validates a transaction received by gossip. If the next block would reject the
+// transaction without executing it, the error wraps mesh.ErrNotNow. That error does not penalise
+// the peer, because honest nodes may be a few blocks apart.
 func (n *Node) checkGossiped(tx []byte) error {
 	c, err := n.chain.Check(tx)
 	if err != nil {
@@ -102,7 +102,9 @@ type faultyPeer struct {
 func (n *Node) reportFaultyPeer(id peer.ID, err error) {
 	select {
 	case n.faultyPeers <- faultyPeer{id, err}:
-	default: // The ban queue is full. The client does not use this peer again in any case.
+	// The queue is full. The peer stays connected, but the block sync client has already banned it
+	// for its own requests.
+	default:
 	}
 }
 

@@ -63,7 +63,8 @@ func (n *Node) Submit(ctx context.Context, tx []byte) (ledger.Hash, error) {
 		return c.ID(), &Refusal{Code: code}
 	}
 	fresh, err := n.pool.add(c, affordableFees(s, c.Body().Sender))
-	// The pending transactions may just have been committed, so remove those and retry.
+	// The sender's pending transactions may just have been committed, so remove those from the pool
+	// and retry.
 	if errors.Is(err, errFeesExceedBalance) {
 		n.pool.sweep(s, c.Body().Sender)
 		fresh, err = n.pool.add(c, affordableFees(s, c.Body().Sender))

@@ -17,11 +17,12 @@ import (
 
 // stuckChecks is the number of consecutive checks that must find peers ahead and no local progress
 // before the engine is restarted. Checks are two heartbeats apart, which gives the engine time to
-// catch up by itself.
+// catch up by itself. The number doubles, up to maxStuckChecks, after each engine that made no
+// progress.
 const (
 	stuckChecks    = 5
 	maxStuckChecks = 80
-	maxEngineLag   = 64 // in blocks; the engine closes a smaller gap just as fast by itself
+	maxEngineLag   = 64 // lag in blocks up to which the engine is left to catch up by itself
 )
 
 // superviseEngine catches up and keeps a consensus engine running until ctx is done. An engine can
@@ -133,9 +134,11 @@ func (n *Node) expectsPeers() bool {
 }
 
 // waitUntilStuck returns when ctx is done, or when the given number of consecutive checks found
-// peers ahead and no local progress. If no peer was reachable before the engine was opened, it also
-// queries the height as soon as a peer connects and returns if the node is far behind. Such a node
-// should not wait for the engine to discover that the blocks are unavailable.
+// peers ahead and no local progress.
+//
+// If no peer was reachable before the engine was opened, it also queries the height whenever a peer
+// connects, and returns at once if the node is more than maxEngineLag blocks behind. Such a node
+// may need a snapshot, which the engine cannot fetch.
 func (n *Node) waitUntilStuck(ctx context.Context, checks int) {
 	var peerEvents <-chan any
 	if errors.Is(n.sync.Load().Err, blocksync.ErrNoTarget) {

@@ -8,16 +8,16 @@ import (
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 )
 
-// anchorState tracks the anchoring of the log's checkpoints on the ledger.
+// anchorState tracks anchoring, which records signed checkpoints of the event log on the ledger.
 type anchorState struct {
 	next    time.Time // when to fetch the next checkpoint
-	size    uint64    // size of the last checkpoint passed to the settler
-	pending bool      // that checkpoint has not been sealed yet
+	size    uint64    // log size of the last checkpoint passed to Settler.Anchor
+	pending bool      // that checkpoint is not yet in a transaction
 	err     error     // why the log cannot be anchored, or nil
 }
 
-// anchorIfDue verifies the log against its anchor on the ledger and queues its newest checkpoint if
-// the log has grown.
+// anchorIfDue runs once per Config.AnchorEvery. It verifies the event log against the checkpoint
+// recorded on the ledger and, if the log has grown, queues the newest checkpoint to be recorded.
 func (s *Settlement) anchorIfDue() {
 	if s.config.Checkpoint == nil {
 		return
@@ -44,8 +44,8 @@ func (s *Settlement) anchorIfDue() {
 	}
 }
 
-// anchorNewest queues the newest checkpoint. While there is no checkpoint or the account lacks
-// funds, it retries at least once a second.
+// anchorNewest queues the event log's newest checkpoint to be recorded on the ledger. If there is
+// no checkpoint yet or the account lacks funds, it schedules another attempt within a second.
 func (s *Settlement) anchorNewest() error {
 	signed, err := s.config.Checkpoint()
 	if err != nil {
@@ -75,9 +75,9 @@ func (s *Settlement) verifyAnchor() error {
 	return nil
 }
 
-// queueAnchor passes a checkpoint to the settler if it is larger than the anchored one. The caller
-// MUST have called verifyAnchor, because a conflicting checkpoint would be evidence of equivocation
-// against the orchestrator's own key.
+// queueAnchor passes a checkpoint to the Settler if it covers more of the log than the one on the
+// ledger. The caller MUST have called verifyAnchor, because a conflicting checkpoint would be
+// evidence of equivocation against the orchestrator's own key.
 func (s *Settlement) queueAnchor(signed []byte) error {
 	head, err := checkpoint.Open(signed, s.key().Public().(ed25519.PublicKey))
 	if err != nil {

@@ -25,8 +25,8 @@ func (s *Settlement) Name() string { return "settlement" }
 // Filter selects the event types in settle.Types.
 func (s *Settlement) Filter() events.Filter { return filter() }
 
-// Batch asks the runner for a few batches per second, each small enough that the CPU throttling
-// pause after it is short.
+// Batch asks the projection runner for a few small batches per second. Apply sleeps after each
+// batch to limit its CPU use, and small batches keep that sleep short.
 func (s *Settlement) Batch() projections.Batch {
 	return projections.Batch{Records: 1024, Bytes: 2 << 20, MinCoalesce: 250 * time.Millisecond}
 }
@@ -38,9 +38,10 @@ func (s *Settlement) Position() events.Position {
 	return s.settler.Position()
 }
 
-// Apply processes a batch of records. It first blocks while too many operations are queued, and
-// afterwards sleeps to stay within the CPU share. If settlement lags as a result, the runner reads
-// the log for it separately, so other projections are not delayed.
+// Apply processes a batch of records. It first blocks while too many ledger operations (such as
+// payments) are queued, and afterwards sleeps to keep its CPU use within Config.Share. If
+// settlement lags as a result, the projection runner reads the log for it separately, so other
+// projections are not delayed.
 func (s *Settlement) Apply(ctx context.Context, batch []events.Record, upTo events.Position) error {
 	if err := s.awaitCapacity(ctx); err != nil {
 		return err
@@ -147,21 +148,24 @@ func (s *Settlement) updateQueueState() {
 	}
 }
 
-// horizon is the time back to which the ledger still has settlement records.
+// horizon is the time back to which the ledger still remembers which jobs were paid. The ledger
+// would not reject a second payment for an older job.
 type horizon struct {
 	height uint64    // chain height at which the horizon was computed
-	time   time.Time // zero if no record has expired yet
+	time   time.Time // zero if the ledger has not forgotten any payment yet
 }
 
 const (
-	horizonBlocks     = 100       // blocks between recomputations
-	horizonMargin     = time.Hour // allows for clock skew between chain and log, and for the delay until payment
+	horizonBlocks = 100 // blocks between recomputations
+	// added to the horizon, for clock skew between chain and log and for the delay until payment
+	horizonMargin     = time.Hour
 	freshMargin       = time.Minute
 	freshPollInterval = 250 * time.Millisecond
 )
 
-// updateHorizon recomputes the horizon while records that predate the state file are being
-// processed. It first waits until the chain has a block from about the file's creation time or
+// updateHorizon recomputes s.horizon, the time before which jobs are not paid because the ledger
+// could not detect a duplicate payment. It does so only for a batch of records that predate the
+// state file. It first waits until the chain has a block from about the file's creation time or
 // later. Until then the node may still be syncing, and the horizon would be wrong.
 func (s *Settlement) updateHorizon(ctx context.Context, batch []events.Record) error {
 	s.mu.Lock()

@@ -40,7 +40,8 @@ type Config struct {
 	Referee     Referee       // if nil, slashes that need the referee's confirmation are never sent
 	RefereeTime time.Duration // timeout for recomputing one job; default 10 min
 
-	// Checkpoint returns the newest checkpoint of the log, signed by Key. If Checkpoint is nil, the
+	// Checkpoint returns the newest checkpoint of the event log, signed by Key. Settlement
+	// periodically records it on the ledger, which is called anchoring. If Checkpoint is nil, the
 	// log is not anchored.
 	Checkpoint func() ([]byte, error)
 	// Hold verifies the log against the size and root anchored on the ledger. It MUST return an
@@ -53,7 +54,9 @@ type Config struct {
 	// default is 0.03. It does not include the node's work on a transaction after Submit returns.
 	Share float64
 
-	Linger time.Duration // Linger is how long operations wait for others to batch with. The default is 1 s.
+	// Linger is how long a payment or other ledger operation waits for others to share its
+	// transaction. The default is 1 s.
+	Linger time.Duration
 	// Resubmit is the delay before an uncommitted transaction is submitted again. It doubles with
 	// each attempt, up to eight times its value. The default is 10 s.
 	Resubmit time.Duration

@@ -9,8 +9,8 @@ import (
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// burst is the CPU time that may be used without a pause. maxDebt caps the CPU time that later
-// pauses must make up for.
+// burst is the CPU time that a pacer allows without a pause. maxDebt caps the excess CPU time that
+// it makes up for with later pauses.
 const (
 	burst   = 2 * time.Millisecond
 	maxDebt = 2 * time.Second
@@ -55,7 +55,8 @@ func (p *pacer) startWork() (end func()) {
 	}
 }
 
-// repay reduces the debt by the CPU time earned since the last call. p.mu must be held.
+// repay reduces p.debt, the CPU time used beyond the permitted share, by the share of the time that
+// has elapsed since the last call. p.mu must be held.
 func (p *pacer) repay() {
 	now := p.now()
 	p.debt = max(0, p.debt-time.Duration(float64(max(0, now.Sub(p.at)))*p.cores))

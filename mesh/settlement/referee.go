@@ -76,7 +76,7 @@ func (s *Settlement) askReferee(ctx context.Context, tries map[string]int) refer
 			return retryLater
 		}
 		s.config.Logger.Info("dropping a slash because the referee cannot compute the job", "job", job, "error", err)
-		sum = [32]byte{} // The zero checksum matches no verdict.
+		sum = [32]byte{} // The zero checksum matches no verdict, so Confirm drops the slash.
 	}
 	clear(tries)
 	s.settler.Confirm(job, sum)

@@ -22,20 +22,20 @@ const (
 	lowFundsLingerFactor = 10               // multiplies Config.Linger while funds are short
 )
 
-// inFlightTx is a transaction that is sealed (built by Settler.Seal, so that its body is final) but
-// not yet in a block.
+// inFlightTx is a transaction that Settler.Seal has built but that is not yet in a block. Its body
+// no longer changes.
 type inFlightTx struct {
 	id          ledger.Hash
 	body        []byte
 	until       uint64 // last height at which it is valid
 	need        uint64 // balance that it requires, excluding the fee
-	speculative bool   // may be sent without that balance, because a failed advance escrow is simply dropped
+	speculative bool   // it has an escrow without a payment (Config.Ahead), which may fail, so only the fee is required
 	stored      bool   // saved in the state file, so it may be signed
 	submissions int    // number of successful Submit calls
 	next        time.Time
 }
 
-// newInFlightTx decodes a sealed transaction body.
+// newInFlightTx decodes a transaction body that Settler.Seal returned.
 func newInFlightTx(body []byte) (*inFlightTx, error) {
 	t := new(ledgerv1.Transaction)
 	if err := proto.Unmarshal(body, t); err != nil {
@@ -69,8 +69,8 @@ func (s *Settlement) sendLoop(ctx context.Context) {
 	}
 }
 
-// sendOnce seals, stores, signs and submits whatever is due, in that order, and returns how long to
-// sleep.
+// sendOnce does the work that is due: it builds transactions, saves them in the state file, and
+// only then signs and submits them. It returns how long to sleep.
 func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	s.anchorIfDue()
 	s.sealIfDue()
@@ -92,7 +92,8 @@ func (s *Settlement) sendOnce(ctx context.Context) time.Duration {
 	return s.sleepFor()
 }
 
-// sealIfDue batches queued operations into transactions if sealDue allows it.
+// sealIfDue builds transactions from the queued ledger operations, if sealDue reports that it is
+// time.
 func (s *Settlement) sealIfDue() {
 	height := s.config.Ledger.State().Height()
 	s.mu.Lock()
@@ -109,7 +110,7 @@ func (s *Settlement) sealIfDue() {
 	s.updateQueueState()
 }
 
-// addInFlight adds a sealed body to s.inFlight. s.mu must be held.
+// addInFlight adds a transaction body from Settler.Seal to s.inFlight. s.mu must be held.
 func (s *Settlement) addInFlight(body []byte) {
 	t, err := newInFlightTx(body)
 	if err != nil { // This is unexpected, because the settler has just encoded the body.
@@ -120,25 +121,31 @@ func (s *Settlement) addInFlight(body []byte) {
 	s.dirty = true
 }
 
-// sealDue reports whether to seal now, given the chain's height. s.mu must be held.
+// sealDue reports whether to build transactions from the queued ledger operations now, given the
+// chain's height. s.mu must be held.
 func (s *Settlement) sealDue(height uint64) bool {
 	_, waiting, sent := s.settler.Open()
 	switch {
 	case waiting == 0 && !s.anchor.pending, sent >= settle.MaxSent, s.hasUnstored():
 		return false
 	case height < s.settler.Height() || height-s.settler.Height() > s.settlerConfig.Life/4:
-		return false // The chain is behind the settler, or the settler is too far behind the chain.
+		// The local chain lacks blocks that the Settler has seen, or the Settler is so far behind
+		// that its transactions would expire early.
+		return false
 	case s.anchor.pending && s.shortfall == nil:
 		return true
 	}
 	return !s.now().Before(s.sealTime())
 }
 
-// sealTime returns the time at which the queued operations should be sealed. s.mu must be held.
+// sealTime returns the time at which the queued ledger operations should be put into transactions.
+// s.mu must be held.
 func (s *Settlement) sealTime() time.Time {
 	_, waiting, sent := s.settler.Open()
 	if waiting >= largeBacklog && sent <= settle.MaxSent/2 && s.shortfall == nil {
-		return s.stored.at.Add(10 * s.stored.took) // Spend at most a tenth of the time on writing the file.
+		// Every new transaction needs a write of the state file. Spend at most a tenth of the time
+		// on these writes.
+		return s.stored.at.Add(10 * s.stored.took)
 	}
 	linger := s.config.Linger
 	if s.shortfall != nil {
@@ -186,7 +193,7 @@ func (s *Settlement) readyToSubmit() []*inFlightTx {
 		if !t.stored || s.now().Before(t.next) || t.until <= state.Height() {
 			continue
 		}
-		if state.Executed(t.id) { // Its block has not been applied yet.
+		if state.Executed(t.id) { // The ledger has executed it, but applyBlock has not seen its block yet.
 			t.next = s.now().Add(s.config.Resubmit)
 			continue
 		}

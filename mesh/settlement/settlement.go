@@ -16,8 +16,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 )
 
-// maxWaiting is the number of queued operations at which Apply blocks. It equals the number of
-// payments that can be in flight.
+// maxWaiting is the number of queued ledger operations at which Apply blocks. It equals the number
+// of payments that can be in flight.
 const maxWaiting = 2048
 
 // Settlement pays for the jobs that the log records as verified. It is a projection: a runner
@@ -39,12 +39,12 @@ type Settlement struct {
 	settler      *settle.Settler
 	header       fileHeader
 	inHistory    bool          // records older than the state file may still arrive
-	horizon      horizon       // used while inHistory is true
-	stale        bool          // older records are waiting for a block as recent as the state file
+	horizon      horizon       // records before it are skipped while inHistory is true
+	stale        bool          // Apply is waiting for a block as recent as the state file; see updateHorizon
 	dirty        bool          // there are changes that the file lacks
 	stored       storeStats    // describes the last successful write
-	inFlight     []*inFlightTx // sealed transactions that are not yet in a block, oldest first
-	gap          bool          // blocks were skipped before the next one
+	inFlight     []*inFlightTx // transactions that are built but not yet in a block, oldest first
+	gap          bool          // pruned blocks were skipped, so the next applyBlock must recover their receipts
 	waitingSince time.Time     // when the queue became non-empty; zero if it is empty
 	hasCapacity  chan struct{} // closed and replaced when the queue is below maxWaiting
 	retry        backoff       // delays retries after a failed submit or write
@@ -119,7 +119,9 @@ func (s *Settlement) createState() (err error) {
 	s.settler.Committed(s.config.Ledger.State().Height(), nil)
 	s.header = fileHeader{genesis: s.config.Ledger.Genesis(), sender: [32]byte(s.settlerConfig.Sender), created: s.now()}
 	s.inHistory, s.dirty = true, true
-	s.anchor.next = s.now() // Anchor at once, so that even an idle chain gets a block newer than the state file.
+	// Submit a log checkpoint at once, so that even an idle chain gets the block newer than the
+	// state file that updateHorizon waits for.
+	s.anchor.next = s.now()
 	if err := s.store(); err != nil {
 		return fmt.Errorf("settlement: %w", err)
 	}

@@ -38,10 +38,12 @@ type Status struct {
 	Sent    int // transactions that are not yet in a block
 	Doubts  int // slashes that await the referee
 
-	Stale       bool     // new state is waiting for a recent block before it processes older records
+	// settlement started without a state file, and waits for a recent block before it processes
+	// older records
+	Stale       bool
 	LastRefusal *Refused // nil if there was none since Open
 	Poor        *Poverty // nil if the account has enough funds
-	Anchored    uint64   // log size anchored on the ledger
+	Anchored    uint64   // size of the event log at the last checkpoint recorded on the ledger
 	Unanchored  error    // why anchoring fails (ErrAnchor or an error from Config.Checkpoint), or nil
 
 	Stored    time.Time     // when the state file was last written

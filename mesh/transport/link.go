@@ -15,10 +15,11 @@ import (
 )
 
 const (
-	relinkDelay   = 100 * time.Millisecond // pause before the next link, after a failed dial or a short-lived link
-	youngLinkAge  = time.Second            // a link that ends sooner may have collided with the peer's
-	maxKeptBuffer = 1 << 20                // a larger write buffer is not reused
-	watchReserve  = 1 << 20                // extra buffer bytes for watch messages
+	relinkDelay = 100 * time.Millisecond // pause before the next link, after a failed dial or a short-lived link
+	// a link that ends sooner may have been opened by both sides at once; see link.run
+	youngLinkAge  = time.Second
+	maxKeptBuffer = 1 << 20 // a larger write buffer is not reused
+	watchReserve  = 1 << 20 // extra buffer bytes for watch messages
 )
 
 // Reasons why a link ends or refuses a message.
@@ -47,7 +48,7 @@ type link struct {
 	cancel context.CancelFunc
 
 	mu            sync.Mutex
-	queued        []byte // length-prefixed parcels to send
+	queued        []byte // length-prefixed messages (clusterv1.Parcel) to send
 	messages      int    // number of parcels in queued
 	writing       int    // bytes in the write that is in progress
 	full          bool   // whether a full buffer has been logged
@@ -152,15 +153,15 @@ func (l *link) dial() (network.Stream, error) {
 	}
 	l.t.logged.Delete(unreachable(l.address))
 	l.resetAtEnd(out)
-	l.wg.Go(func() { // The peer never writes here, so the read only detects the end of the stream.
+	l.wg.Go(func() { // The peer never writes to this stream, so the read only detects its end.
 		_, err := out.Read(make([]byte, 1))
 		l.end(errors.Join(errClosedByPeer, err))
 	})
 	return out, nil
 }
 
-// resetAtEnd resets s when the link ends, which unblocks its reader or writer. The caller must be
-// covered by Transport.wg.
+// resetAtEnd resets s when the link ends, which unblocks its reader or writer. It adds to
+// Transport.wg, so it must be called while that wait group's counter is above zero.
 func (l *link) resetAtEnd(s network.Stream) {
 	l.t.wg.Go(func() {
 		<-l.ctx.Done()
@@ -197,7 +198,7 @@ func (l *link) swapBuffer(written []byte) []byte {
 	return b
 }
 
-// send queues a parcel, or returns the reason why it cannot.
+// send queues a message for the other process, or returns the reason why it cannot.
 func (l *link) send(p *clusterv1.Parcel, size int) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()

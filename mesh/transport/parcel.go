@@ -41,7 +41,7 @@ var messageFields = func() map[protoreflect.FullName]protoreflect.FieldDescripto
 	return m
 }()
 
-// pack wraps an actor's message in a parcel.
+// pack wraps an actor's message in a Parcel, the envelope that names its recipient and sender.
 func pack(to, from string, message any) (*clusterv1.Parcel, error) {
 	m, ok := message.(proto.Message)
 	if !ok {

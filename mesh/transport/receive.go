@@ -99,7 +99,7 @@ func (l *link) deliver(p *clusterv1.Parcel) error {
 	}
 	m := unpack(p)
 	if m == nil {
-		return nil // The type is from a newer release, which falls back to another message or does without.
+		return nil // Ignore a message type that only a newer release knows.
 	}
 	t.received.Add(1)
 	var message any = m

@@ -22,7 +22,8 @@ var errSender = errors.New("sender is an actor of another process; messages cann
 func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	t := r.t
 	_, m, sender := actor.UnwrapEnvelope(message)
-	if _, ok := m.(*actor.DeadLetterResponse); ok { // Remote requesters use watches instead of dead-letter responses.
+	// Do not forward it: a remote sender learns that an actor is gone by watching it.
+	if _, ok := m.(*actor.DeadLetterResponse); ok {
 		return
 	}
 	from := ""

@@ -75,14 +75,15 @@ type Transport struct {
 	buffer      int
 	dialTimeout time.Duration
 	log         *slog.Logger
-	logged      sync.Map // keys of messages that are logged only once: message types and process IDs
+	// set of message types and process IDs whose problem has been logged, so that it is logged once
+	logged sync.Map
 
 	sent, received, dropped atomic.Uint64
 
 	ctx   context.Context // cancelled by Close
 	stop  context.CancelFunc
 	close func() error
-	wg    sync.WaitGroup // added to under mu, or by a goroutine that it already counts
+	wg    sync.WaitGroup // goroutines are added under mu, or by a goroutine that wg already counts
 
 	mu     sync.RWMutex
 	closed bool
