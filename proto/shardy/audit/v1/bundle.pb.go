@@ -236,13 +236,13 @@ func (x *Anchor) GetKey() []byte {
 type Record struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"` // Index of the record in its stream.
 	Position      uint64                 `protobuf:"varint,3,opt,name=position,proto3" json:"position,omitempty"` // Not covered by the Merkle tree, which authenticates the leaf index instead.
-	Id            []byte                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
+	Id            []byte                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`              // The 16-byte event id.
 	Type          string                 `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
-	Json          bool                   `protobuf:"varint,6,opt,name=json,proto3" json:"json,omitempty"`
-	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
-	Meta          []byte                 `protobuf:"bytes,8,opt,name=meta,proto3" json:"meta,omitempty"`
+	Json          bool                   `protobuf:"varint,6,opt,name=json,proto3" json:"json,omitempty"`                   // The data is JSON rather than binary.
+	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`                    // The encoded fact.
+	Meta          []byte                 `protobuf:"bytes,8,opt,name=meta,proto3" json:"meta,omitempty"`                    // The encoded shardy.event.v1.Envelope.
 	TimeNs        int64                  `protobuf:"varint,9,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"` // Time of the append, in nanoseconds since the Unix epoch. Not covered by the Merkle tree.
 	Leaf          uint64                 `protobuf:"varint,10,opt,name=leaf,proto3" json:"leaf,omitempty"`                  // Index in the Merkle tree.
 	Path          [][]byte               `protobuf:"bytes,11,rep,name=path,proto3" json:"path,omitempty"`                   // The inclusion proof: 32-byte hashes, from the leaf upwards.

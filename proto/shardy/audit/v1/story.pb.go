@@ -149,7 +149,7 @@ const (
 	AttemptEnd_ATTEMPT_END_UNSPECIFIED AttemptEnd = 0 // The attempt has not ended.
 	AttemptEnd_ATTEMPT_END_RETURNED    AttemptEnd = 1
 	AttemptEnd_ATTEMPT_END_REJECTED    AttemptEnd = 2 // The result failed the gateway's checks.
-	AttemptEnd_ATTEMPT_END_STRIPPED    AttemptEnd = 3
+	AttemptEnd_ATTEMPT_END_STRIPPED    AttemptEnd = 3 // The attempt was revoked from its worker, for example after a timeout.
 	AttemptEnd_ATTEMPT_END_CANCELLED   AttemptEnd = 4
 )
 
@@ -250,8 +250,8 @@ func (SignatureState) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_audit_v1_story_proto_rawDescGZIP(), []int{3}
 }
 
-// Story is a job's history as reconstructed from its records, with a summary of the checks made on
-// them.
+// Story is a job's history as reconstructed from its records in the event log, with a summary of
+// the checks made on them.
 type Story struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
@@ -264,12 +264,12 @@ type Story struct {
 	By            string                 `protobuf:"bytes,8,opt,name=by,proto3" json:"by,omitempty"`         // The caller that cancelled or discarded the job.
 	Reason        string                 `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"` // The reason for cancelling or discarding the job.
 	Evidence      *Evidence              `protobuf:"bytes,10,opt,name=evidence,proto3" json:"evidence,omitempty"`
-	Unproven      []string               `protobuf:"bytes,11,rep,name=unproven,proto3" json:"unproven,omitempty"` // Statements that the records do not prove, one sentence each.
-	Records       uint64                 `protobuf:"varint,12,opt,name=records,proto3" json:"records,omitempty"`
-	FirstPosition uint64                 `protobuf:"varint,13,opt,name=first_position,json=firstPosition,proto3" json:"first_position,omitempty"`
-	LastPosition  uint64                 `protobuf:"varint,14,opt,name=last_position,json=lastPosition,proto3" json:"last_position,omitempty"`
-	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // For a job that was discarded by an edit, the id of its replacement.
-	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                      // Results are omitted because the caller may not see them, or not yet.
+	Unproven      []string               `protobuf:"bytes,11,rep,name=unproven,proto3" json:"unproven,omitempty"`                                 // Statements that the records do not prove, one sentence each.
+	Records       uint64                 `protobuf:"varint,12,opt,name=records,proto3" json:"records,omitempty"`                                  // Number of records from which the history was reconstructed.
+	FirstPosition uint64                 `protobuf:"varint,13,opt,name=first_position,json=firstPosition,proto3" json:"first_position,omitempty"` // Log position of the first record.
+	LastPosition  uint64                 `protobuf:"varint,14,opt,name=last_position,json=lastPosition,proto3" json:"last_position,omitempty"`    // Log position of the last record.
+	ReplacedBy    string                 `protobuf:"bytes,16,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`           // For a job that was discarded by an edit, the id of its replacement.
+	Withheld      bool                   `protobuf:"varint,15,opt,name=withheld,proto3" json:"withheld,omitempty"`                                // Results are omitted because the caller may not see them, or not yet.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -660,13 +660,13 @@ type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // Starts at 1.
 	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`    // The worker's ed25519 public key.
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`      // The worker's identity group.
+	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`      // The worker's identity group (its owner and address prefix).
 	DispatchedUs  int64                  `protobuf:"varint,4,opt,name=dispatched_us,json=dispatchedUs,proto3" json:"dispatched_us,omitempty"`
 	AckedUs       int64                  `protobuf:"varint,5,opt,name=acked_us,json=ackedUs,proto3" json:"acked_us,omitempty"` // 0 if the task was never acknowledged.
 	EndedUs       int64                  `protobuf:"varint,6,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"` // 0 if the attempt has not ended.
 	End           AttemptEnd             `protobuf:"varint,7,opt,name=end,proto3,enum=shardy.audit.v1.AttemptEnd" json:"end,omitempty"`
-	Strip         v1.StripReason         `protobuf:"varint,8,opt,name=strip,proto3,enum=shardy.event.v1.StripReason" json:"strip,omitempty"`
-	Reject        v1.RejectReason        `protobuf:"varint,9,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
+	Strip         v1.StripReason         `protobuf:"varint,8,opt,name=strip,proto3,enum=shardy.event.v1.StripReason" json:"strip,omitempty"`    // The reason, if the attempt was revoked from its worker.
+	Reject        v1.RejectReason        `protobuf:"varint,9,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"` // The reason, if the result was rejected.
 	Detail        string                 `protobuf:"bytes,10,opt,name=detail,proto3" json:"detail,omitempty"`
 	Counts        bool                   `protobuf:"varint,11,opt,name=counts,proto3" json:"counts,omitempty"` // The attempt failed and counts towards the slot's max_attempts.
 	Result        *Result                `protobuf:"bytes,12,opt,name=result,proto3" json:"result,omitempty"`  // Set if a result was returned or rejected.
@@ -804,7 +804,7 @@ type Result struct {
 	Output        *v1.BlobRef            `protobuf:"bytes,4,opt,name=output,proto3" json:"output,omitempty"`
 	RunMs         uint32                 `protobuf:"varint,5,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // 0 if the run time was not measured.
 	Signature     SignatureState         `protobuf:"varint,6,opt,name=signature,proto3,enum=shardy.audit.v1.SignatureState" json:"signature,omitempty"`
-	Misfit        v1.OutputMisfit        `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Misfit        v1.OutputMisfit        `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1026,6 +1026,7 @@ func (x *Tally) GetFailed() uint32 {
 	return 0
 }
 
+// Referee describes the orchestrator's own recomputation of a job in one round.
 type Referee struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	AskedUs    int64                  `protobuf:"varint,1,opt,name=asked_us,json=askedUs,proto3" json:"asked_us,omitempty"`
@@ -1037,8 +1038,8 @@ type Referee struct {
 	Checksum   []byte                 `protobuf:"bytes,7,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Output     *v1.BlobRef            `protobuf:"bytes,8,opt,name=output,proto3" json:"output,omitempty"`
 	Detail     string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit     v1.OutputMisfit        `protobuf:"varint,10,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Drawn      bool                   `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"` // The votes had already decided, and the job was selected for a check.
+	Misfit     v1.OutputMisfit        `protobuf:"varint,10,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Drawn      bool                   `protobuf:"varint,11,opt,name=drawn,proto3" json:"drawn,omitempty"`                                     // The votes had already decided, and the job was selected for a check.
 	// Slots whose results differ from the part of the chunk that the referee computed.
 	RefutedSlots  []uint32 `protobuf:"varint,12,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
 	Evidence      []string `protobuf:"bytes,13,rep,name=evidence,proto3" json:"evidence,omitempty"` // Ids of the check jobs in which workers reported their intermediate state.
@@ -1167,6 +1168,7 @@ func (x *Referee) GetEvidence() []string {
 	return nil
 }
 
+// Verdict is the outcome of a round.
 type Verdict struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	AtUs     int64                  `protobuf:"varint,1,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
@@ -1183,7 +1185,8 @@ type Verdict struct {
 	Contradicted  []uint32            `protobuf:"varint,11,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                // Slots whose results differ from the verdict.
 	KnownChecksum []byte              `protobuf:"bytes,12,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For a ringer, the checksum of the known answer.
 	Misfit        v1.OutputMisfit     `protobuf:"varint,13,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // The output violation of the agreed output, if any.
-	// The rate at which the referee checks verdicts with the same backing. 0 means never.
+	// How many of a million verdicts with the same class of workers (shardy.event.v1.Backing) the
+	// referee checks. 0 means none.
 	CheckedPerMillion uint32   `protobuf:"varint,14,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"`
 	Corrects          *Verdict `protobuf:"bytes,15,opt,name=corrects,proto3" json:"corrects,omitempty"` // The earlier, wrong verdict that this one replaces.
 	unknownFields     protoimpl.UnknownFields
@@ -1330,11 +1333,11 @@ type Evidence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Commands      uint64                 `protobuf:"varint,1,opt,name=commands,proto3" json:"commands,omitempty"`       // Commands that were replayed.
 	Undecidable   uint64                 `protobuf:"varint,2,opt,name=undecidable,proto3" json:"undecidable,omitempty"` // Commands whose version of the decision code is no longer available.
-	Signatures    uint64                 `protobuf:"varint,3,opt,name=signatures,proto3" json:"signatures,omitempty"`
-	Unsigned      uint64                 `protobuf:"varint,4,opt,name=unsigned,proto3" json:"unsigned,omitempty"` // Results without a signature, where the policy allows that.
-	Placements    uint64                 `protobuf:"varint,5,opt,name=placements,proto3" json:"placements,omitempty"`
-	Checksums     uint64                 `protobuf:"varint,6,opt,name=checksums,proto3" json:"checksums,omitempty"` // Verdicts that were compared with their results.
-	Faults        []*Fault               `protobuf:"bytes,7,rep,name=faults,proto3" json:"faults,omitempty"`        // The first faults found. fault_count is the total.
+	Signatures    uint64                 `protobuf:"varint,3,opt,name=signatures,proto3" json:"signatures,omitempty"`   // Signatures of results that were checked.
+	Unsigned      uint64                 `protobuf:"varint,4,opt,name=unsigned,proto3" json:"unsigned,omitempty"`       // Results without a signature, where the policy allows that.
+	Placements    uint64                 `protobuf:"varint,5,opt,name=placements,proto3" json:"placements,omitempty"`   // Selections of a worker that were checked against their seed.
+	Checksums     uint64                 `protobuf:"varint,6,opt,name=checksums,proto3" json:"checksums,omitempty"`     // Verdicts that were compared with their results.
+	Faults        []*Fault               `protobuf:"bytes,7,rep,name=faults,proto3" json:"faults,omitempty"`            // The first faults found. fault_count is the total.
 	FaultCount    uint64                 `protobuf:"varint,8,opt,name=fault_count,json=faultCount,proto3" json:"fault_count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

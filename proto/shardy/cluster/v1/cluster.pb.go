@@ -432,6 +432,7 @@ func (*Watch) Descriptor() ([]byte, []int) {
 	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{1}
 }
 
+// Unwatch cancels a Watch.
 type Unwatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -598,8 +599,8 @@ type Order struct {
 	Id        string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	CommandId []byte                 `protobuf:"bytes,3,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"` // 16 bytes. A retried request has the same id.
 	Command   *v1.Command            `protobuf:"bytes,4,opt,name=command,proto3" json:"command,omitempty"`
-	// Fail during an outage of the log instead of waiting, because the sender's caller is waiting for
-	// the reply.
+	// If set, the receiver fails the request during an outage of the log instead of waiting, because
+	// a caller is waiting for the reply.
 	Prompt        bool `protobuf:"varint,5,opt,name=prompt,proto3" json:"prompt,omitempty"`
 	Repeated      bool `protobuf:"varint,6,opt,name=repeated,proto3" json:"repeated,omitempty"` // The command may have been executed already, so the receiver first looks for its facts.
 	unknownFields protoimpl.UnknownFields
@@ -683,7 +684,7 @@ type Answer struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	CommandId []byte                 `protobuf:"bytes,1,opt,name=command_id,json=commandId,proto3" json:"command_id,omitempty"`
 	Shard     uint32                 `protobuf:"varint,11,opt,name=shard,proto3" json:"shard,omitempty"`        // The shard of the request's entity.
-	Elsewhere bool                   `protobuf:"varint,2,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // The receiver does not own the shard and did not execute the command.
+	Elsewhere bool                   `protobuf:"varint,2,opt,name=elsewhere,proto3" json:"elsewhere,omitempty"` // The responding member does not own the shard and did not execute the command.
 	Refusal   *Refusal               `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`      // If set, no other outcome is set.
 	// Types that are valid to be assigned to Reply:
 	//
@@ -927,10 +928,11 @@ func (x *Refusal) GetText() string {
 	return ""
 }
 
+// Submitted is the reply to SubmitJob and SubmitPipeline.
 type Submitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"`
+	Existing      bool                   `protobuf:"varint,2,opt,name=existing,proto3" json:"existing,omitempty"` // The job or pipeline had already been submitted.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -979,13 +981,14 @@ func (x *Submitted) GetExisting() bool {
 	return false
 }
 
+// Connected is the reply to ConnectWorker. It holds the worker's stored state.
 type Connected struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
 	Profile       *v1.Profile            `protobuf:"bytes,2,opt,name=profile,proto3" json:"profile,omitempty"`
-	Proven        *v1.Proven             `protobuf:"bytes,3,opt,name=proven,proto3" json:"proven,omitempty"`
-	ProofValid    bool                   `protobuf:"varint,4,opt,name=proof_valid,json=proofValid,proto3" json:"proof_valid,omitempty"`
-	Drained       bool                   `protobuf:"varint,5,opt,name=drained,proto3" json:"drained,omitempty"`
+	Proven        *v1.Proven             `protobuf:"bytes,3,opt,name=proven,proto3" json:"proven,omitempty"`                            // The worker's capacity as measured by benchmarks.
+	ProofValid    bool                   `protobuf:"varint,4,opt,name=proof_valid,json=proofValid,proto3" json:"proof_valid,omitempty"` // The worker's benchmark results are complete and have not expired.
+	Drained       bool                   `protobuf:"varint,5,opt,name=drained,proto3" json:"drained,omitempty"`                         // The worker gets no new tasks until it is reinstated.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1055,11 +1058,12 @@ func (x *Connected) GetDrained() bool {
 	return false
 }
 
+// Admission is the reply to AdmitWorker.
 type Admission struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
-	Proven        *v1.Proven             `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`
-	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
+	Proven        *v1.Proven             `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`                                             // The worker's capacity as measured by benchmarks.
+	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`                  // The largest input that the worker will receive.
 	Rejection     v1.RejectionReason     `protobuf:"varint,4,opt,name=rejection,proto3,enum=shardy.event.v1.RejectionReason" json:"rejection,omitempty"` // Unspecified if the worker was admitted.
 	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1131,10 +1135,11 @@ func (x *Admission) GetDetail() string {
 	return ""
 }
 
+// Returned is the reply to ReturnResult.
 type Returned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Accepted      bool                   `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
-	Reject        v1.RejectReason        `protobuf:"varint,2,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
+	Reject        v1.RejectReason        `protobuf:"varint,2,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"` // The reason, if the result was rejected.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1236,10 +1241,11 @@ func (x *Explain) GetJob() string {
 	return ""
 }
 
+// Explained is the reply to Explain.
 type Explained struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Question      uint64                 `protobuf:"varint,1,opt,name=question,proto3" json:"question,omitempty"`
-	Lines         []string               `protobuf:"bytes,2,rep,name=lines,proto3" json:"lines,omitempty"`
+	Lines         []string               `protobuf:"bytes,2,rep,name=lines,proto3" json:"lines,omitempty"` // The explanation as human-readable text.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1376,7 +1382,7 @@ func (x *Released) GetShards() []uint32 {
 type Borrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wants         []*Want                `protobuf:"bytes,1,rep,name=wants,proto3" json:"wants,omitempty"`
-	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // The receiver's loans that the sender still holds. Listing a loan renews it.
+	Loans         []uint64               `protobuf:"varint,2,rep,packed,name=loans,proto3" json:"loans,omitempty"` // Loans from the receiver that the sender still holds. Listing a loan renews it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1425,14 +1431,14 @@ func (x *Borrow) GetLoans() []uint64 {
 	return nil
 }
 
-// Want is a slot that none of the sender's own workers can take at present.
+// Want is a slot that none of the borrowing member's own workers can take at present.
 type Want struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"` // Has only the fields that are used to select a worker.
-	Barred        []*Party               `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`
-	SinceUs       int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	Spec          *v1.JobSpec            `protobuf:"bytes,3,opt,name=spec,proto3" json:"spec,omitempty"`                       // Has only the fields that are used to select a worker.
+	Barred        []*Party               `protobuf:"bytes,4,rep,name=barred,proto3" json:"barred,omitempty"`                   // Workers that must not take the slot.
+	SinceUs       int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"` // Time since which the job has been waiting for workers.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1502,10 +1508,11 @@ func (x *Want) GetSinceUs() int64 {
 	return 0
 }
 
+// Party is a worker and its identity group.
 type Party struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1623,18 +1630,19 @@ func (x *Lend) GetEnded() []uint64 {
 	return nil
 }
 
+// Loan is the right to assign one task to a worker of another member. It describes that worker.
 type Loan struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"` // Assigned by the lender.
-	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
+	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`        // Assigned by the lender.
+	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group         string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
 	Tier          uint32                 `protobuf:"varint,4,opt,name=tier,proto3" json:"tier,omitempty"`
 	MemoryBytes   uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	ChunkBytes    uint64                 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
-	Mflops        uint64                 `protobuf:"varint,7,opt,name=mflops,proto3" json:"mflops,omitempty"`
+	ChunkBytes    uint64                 `protobuf:"varint,6,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The largest input that the worker accepts.
+	Mflops        uint64                 `protobuf:"varint,7,opt,name=mflops,proto3" json:"mflops,omitempty"`                           // Measured speed in millions of floating-point operations per second.
 	FuelPerMs     uint64                 `protobuf:"varint,8,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"`
-	SharedData    bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"`
-	Referee       bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`
+	SharedData    bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // The worker accepts jobs with shared data.
+	Referee       bool                   `protobuf:"varint,10,opt,name=referee,proto3" json:"referee,omitempty"`                        // The operator trusts the worker to run jobs for the referee.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1790,12 +1798,12 @@ type Task struct {
 	Job                string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot               uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
 	Attempt            uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`
-	Worker             []byte                 `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group              string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
+	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`  // The attempt's fencing token.
+	Worker             []byte                 `protobuf:"bytes,5,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group              string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
 	AckDeadlineUs      int64                  `protobuf:"varint,7,opt,name=ack_deadline_us,json=ackDeadlineUs,proto3" json:"ack_deadline_us,omitempty"`
 	ExecutionTimeoutMs uint32                 `protobuf:"varint,8,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
-	Acked              bool                   `protobuf:"varint,9,opt,name=acked,proto3" json:"acked,omitempty"`
+	Acked              bool                   `protobuf:"varint,9,opt,name=acked,proto3" json:"acked,omitempty"` // The worker has acknowledged the task.
 	Spec               *v1.JobSpec            `protobuf:"bytes,10,opt,name=spec,proto3" json:"spec,omitempty"`
 	Policy             *v1.JobPolicy          `protobuf:"bytes,11,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -1957,8 +1965,8 @@ func (x *Deliver) GetTask() *Task {
 // Recall asks the receiver to cancel a task of one of its workers.
 type Recall struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Token         uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`  // The attempt's fencing token.
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2015,8 +2023,8 @@ func (x *Recall) GetReason() string {
 	return ""
 }
 
-// Restore asks which member is connected to the workers of these attempts, which the sender took
-// over with a shard.
+// Restore asks whether the receiver is connected to the workers of these attempts. A member sends
+// it for the running attempts of a shard that it has taken over.
 type Restore struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tasks         []*Task                `protobuf:"bytes,1,rep,name=tasks,proto3" json:"tasks,omitempty"`
@@ -2115,11 +2123,11 @@ func (x *Restored) GetAsked() []uint64 {
 	return nil
 }
 
-// Resume asks for the attempts of a worker that has reconnected to the sender. The worker's
-// previous member releases the worker.
+// Resume asks for the running attempts of a worker that has reconnected to the sender. The member
+// to which the worker was connected before stops tracking it.
 type Resume struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`     // The worker's public key.
 	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`   // The worker's new session.
 	Held          []uint64               `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"` // Tokens of the tasks that the worker claims to hold.
 	unknownFields protoimpl.UnknownFields
@@ -2177,9 +2185,10 @@ func (x *Resume) GetHeld() []uint64 {
 	return nil
 }
 
+// Resumed is the reply to Resume.
 type Resumed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
 	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
 	Tasks         []*Task                `protobuf:"bytes,3,rep,name=tasks,proto3" json:"tasks,omitempty"`
 	unknownFields protoimpl.UnknownFields

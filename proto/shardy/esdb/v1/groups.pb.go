@@ -25,7 +25,7 @@ type GroupReadRequest_Nack_Action int32
 
 const (
 	GroupReadRequest_Nack_ACTION_UNSPECIFIED GroupReadRequest_Nack_Action = 0 // The server chooses the action.
-	GroupReadRequest_Nack_ACTION_PARK        GroupReadRequest_Nack_Action = 1
+	GroupReadRequest_Nack_ACTION_PARK        GroupReadRequest_Nack_Action = 1 // Set the event aside until it is replayed.
 	GroupReadRequest_Nack_ACTION_RETRY       GroupReadRequest_Nack_Action = 2
 	GroupReadRequest_Nack_ACTION_SKIP        GroupReadRequest_Nack_Action = 3
 	GroupReadRequest_Nack_ACTION_STOP        GroupReadRequest_Nack_Action = 4
@@ -548,7 +548,7 @@ type isGroupSettings_MessageTimeout interface {
 }
 
 type GroupSettings_MessageTimeoutTicks struct {
-	MessageTimeoutTicks int64 `protobuf:"varint,4,opt,name=message_timeout_ticks,json=messageTimeoutTicks,proto3,oneof"`
+	MessageTimeoutTicks int64 `protobuf:"varint,4,opt,name=message_timeout_ticks,json=messageTimeoutTicks,proto3,oneof"` // In units of 100 ns.
 }
 
 type GroupSettings_MessageTimeoutMs struct {
@@ -564,7 +564,7 @@ type isGroupSettings_CheckpointAfter interface {
 }
 
 type GroupSettings_CheckpointAfterTicks struct {
-	CheckpointAfterTicks int64 `protobuf:"varint,6,opt,name=checkpoint_after_ticks,json=checkpointAfterTicks,proto3,oneof"`
+	CheckpointAfterTicks int64 `protobuf:"varint,6,opt,name=checkpoint_after_ticks,json=checkpointAfterTicks,proto3,oneof"` // In units of 100 ns.
 }
 
 type GroupSettings_CheckpointAfterMs struct {

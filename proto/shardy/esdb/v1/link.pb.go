@@ -191,6 +191,7 @@ func (x *FilteredReadRequest) GetTypes() []string {
 	return nil
 }
 
+// StagedRequest asks for a blob that was sent in LinkRequest.blobs.
 type StagedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
@@ -353,8 +354,8 @@ func (x *LinkAppend) GetPatienceMs() uint32 {
 // condition.
 type LinkPart struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"` // If empty, the events continue the append's previous part.
-	Expected      int64                  `protobuf:"zigzag64,2,opt,name=expected,proto3" json:"expected,omitempty"`
+	Stream        string                 `protobuf:"bytes,1,opt,name=stream,proto3" json:"stream,omitempty"`        // If empty, the events continue the append's previous part.
+	Expected      int64                  `protobuf:"zigzag64,2,opt,name=expected,proto3" json:"expected,omitempty"` // The expected revision, or -1 for no stream, -2 for any, -4 for stream exists.
 	Events        []*LinkEvent           `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -415,7 +416,7 @@ type LinkEvent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            []byte                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // 16 bytes.
 	Type          string                 `protobuf:"bytes,2,opt,name=type,proto3" json:"type,omitempty"`
-	Json          bool                   `protobuf:"varint,3,opt,name=json,proto3" json:"json,omitempty"`
+	Json          bool                   `protobuf:"varint,3,opt,name=json,proto3" json:"json,omitempty"` // The data is JSON rather than binary.
 	Data          []byte                 `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	Meta          []byte                 `protobuf:"bytes,5,opt,name=meta,proto3" json:"meta,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -531,6 +532,7 @@ func (x *LinkResponse) GetAnswers() []*LinkAnswer {
 	return nil
 }
 
+// LinkAnswer is the outcome of the LinkAppend with the same number.
 type LinkAnswer struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`

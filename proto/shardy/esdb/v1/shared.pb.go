@@ -349,7 +349,7 @@ func (*StreamFrom_Start) isStreamFrom_From() {}
 
 func (*StreamFrom_End) isStreamFrom_From() {}
 
-// AllFrom is a starting point in the whole log. Only groups use the filter.
+// AllFrom is a starting point in the whole log. Only persistent subscriptions use the filter.
 type AllFrom struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to From:

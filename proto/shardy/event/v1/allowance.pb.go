@@ -22,7 +22,7 @@ const (
 )
 
 // Allowance is the number of wrong results that may still be accepted among a tenant's jobs with
-// the same max_wrong_per_million.
+// the same max_wrong_per_million. It has one account for each Backing.
 type Allowance struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Tenant             string                 `protobuf:"bytes,1,opt,name=tenant,proto3" json:"tenant,omitempty"`
@@ -92,7 +92,8 @@ func (x *Allowance) GetFull() bool {
 	return false
 }
 
-// DrawsOpened commits to the secret key of subsequent random draws and reveals the previous key.
+// DrawsOpened commits to the secret key of subsequent random draws, such as the choice of jobs that
+// the referee checks, and reveals the previous key.
 type DrawsOpened struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Commitment    []byte                 `protobuf:"bytes,1,opt,name=commitment,proto3" json:"commitment,omitempty"`          // SHA-256 of the new key.
@@ -145,6 +146,7 @@ func (x *DrawsOpened) GetLastKey() []byte {
 	return nil
 }
 
+// AllowanceNoted records the current balances of allowances.
 type AllowanceNoted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Accounts      []*Allowance           `protobuf:"bytes,1,rep,name=accounts,proto3" json:"accounts,omitempty"` // Only the accounts that changed.

@@ -96,16 +96,17 @@ func (StripReason) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{0}
 }
 
+// RejectReason is the reason why the gateway rejected a worker's result.
 type RejectReason int32
 
 const (
 	RejectReason_REJECT_REASON_UNSPECIFIED RejectReason = 0
-	RejectReason_REJECT_REASON_LENGTH      RejectReason = 1
-	RejectReason_REJECT_REASON_SHAPE       RejectReason = 2
+	RejectReason_REJECT_REASON_LENGTH      RejectReason = 1 // The output's length does not match the result's shape or status.
+	RejectReason_REJECT_REASON_SHAPE       RejectReason = 2 // The element type or shape is invalid, or is not the one that the job requires.
 	RejectReason_REJECT_REASON_NON_FINITE  RejectReason = 3
 	RejectReason_REJECT_REASON_CHECKSUM    RejectReason = 4
 	RejectReason_REJECT_REASON_SIGNATURE   RejectReason = 5
-	RejectReason_REJECT_REASON_FUEL        RejectReason = 6
+	RejectReason_REJECT_REASON_FUEL        RejectReason = 6 // The reported fuel exceeds the job's fuel limit.
 	RejectReason_REJECT_REASON_PROOF       RejectReason = 7
 	RejectReason_REJECT_REASON_STATUS      RejectReason = 8 // The status is unknown.
 	RejectReason_REJECT_REASON_TOO_LARGE   RejectReason = 9
@@ -166,16 +167,18 @@ func (RejectReason) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{1}
 }
 
+// AssignmentDispatched records that a slot was assigned to a worker, which starts an attempt.
 type AssignmentDispatched struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Attempt            uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"` // Starts at 1.
-	Worker             []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group              string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`
-	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"` // The fencing token of this attempt.
+	Worker             []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`    // The worker's public key.
+	Group              string                 `protobuf:"bytes,3,opt,name=group,proto3" json:"group,omitempty"`      // The worker's identity group (its owner and address prefix).
+	Token              uint64                 `protobuf:"varint,4,opt,name=token,proto3" json:"token,omitempty"`     // The fencing token of this attempt.
 	AckDeadlineUs      int64                  `protobuf:"varint,5,opt,name=ack_deadline_us,json=ackDeadlineUs,proto3" json:"ack_deadline_us,omitempty"`
 	ExecutionTimeoutMs uint32                 `protobuf:"varint,6,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
-	MaxAttempts        uint32                 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
-	// The first 8 bytes of each shortlisted worker's key, in the order to which the seed was applied.
+	MaxAttempts        uint32                 `protobuf:"varint,7,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // Maximum number of attempts for the slot.
+	// The first 8 bytes of the key of each worker on the shortlist, in the order in which they were
+	// when the seed selected one.
 	Candidates    [][]byte `protobuf:"bytes,8,rep,name=candidates,proto3" json:"candidates,omitempty"`
 	Seed          []byte   `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`         // H(log head, job, slot, attempt), 16 bytes.
 	Head          uint64   `protobuf:"varint,10,opt,name=head,proto3" json:"head,omitempty"`       // The log position from which the seed was derived.
@@ -621,7 +624,7 @@ type ResultRejected struct {
 	Status        ResultStatus           `protobuf:"varint,4,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Output        *BlobRef               `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"` // The output that the worker claimed, kept as evidence.
 	Fuel          uint64                 `protobuf:"varint,6,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"`
+	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's signature of the result.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -801,10 +804,11 @@ func (x *AssignmentCancelled) GetReason() string {
 	return ""
 }
 
+// DispatchSlot assigns a slot to a worker. See AssignmentDispatched for the meaning of the fields.
 type DispatchSlot struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Worker             []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group              string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
+	Worker             []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group              string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
 	AckTimeoutMs       uint32                 `protobuf:"varint,3,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`
 	ExecutionTimeoutMs uint32                 `protobuf:"varint,4,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
 	MaxAttempts        uint32                 `protobuf:"varint,5,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`
@@ -911,7 +915,7 @@ func (x *DispatchSlot) GetOpening() uint32 {
 
 type AckTask struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -957,11 +961,11 @@ func (x *AckTask) GetToken() uint64 {
 // reason.
 type ReturnResult struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
-	Token       uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token       uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Status      ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Output      *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel        uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Attestation []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"`
+	Attestation []byte                 `protobuf:"bytes,5,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's signature of the result.
 	Proof       []byte                 `protobuf:"bytes,6,opt,name=proof,proto3" json:"proof,omitempty"`
 	ProofSeed   []byte                 `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`
 	Reject      RejectReason           `protobuf:"varint,8,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
@@ -969,7 +973,7 @@ type ReturnResult struct {
 	// The part of the time since the acknowledgement that was spent on uploading and checking rather
 	// than computing.
 	TransferMs uint32       `protobuf:"varint,10,opt,name=transfer_ms,json=transferMs,proto3" json:"transfer_ms,omitempty"`
-	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	// Time since the worker acknowledged the task, if the acknowledgement was not recorded
 	// separately. Otherwise 0.
 	SinceAckMs    uint32 `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
@@ -1091,6 +1095,7 @@ func (x *ReturnResult) GetSinceAckMs() uint32 {
 	return 0
 }
 
+// ExpireAck reports that the deadline for acknowledging an attempt has passed.
 type ExpireAck struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -1135,6 +1140,7 @@ func (x *ExpireAck) GetAttempt() uint32 {
 	return 0
 }
 
+// ExpireExecution reports that the deadline for an attempt's result has passed.
 type ExpireExecution struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -1182,7 +1188,7 @@ func (x *ExpireExecution) GetAttempt() uint32 {
 // StripSlot revokes the attempt with this token from its worker.
 type StripSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Reason        StripReason            `protobuf:"varint,2,opt,name=reason,proto3,enum=shardy.event.v1.StripReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields

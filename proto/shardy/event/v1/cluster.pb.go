@@ -82,7 +82,7 @@ type MemberJoined struct {
 	Addresses     []string               `protobuf:"bytes,3,rep,name=addresses,proto3" json:"addresses,omitempty"`         // Multiaddrs at which other members reach this one.
 	ApiUrl        string                 `protobuf:"bytes,4,opt,name=api_url,json=apiUrl,proto3" json:"api_url,omitempty"` // The URL for clients and workers.
 	Ledger        bool                   `protobuf:"varint,5,opt,name=ledger,proto3" json:"ledger,omitempty"`              // The member represents the operator on the ledger.
-	Lean          bool                   `protobuf:"varint,6,opt,name=lean,proto3" json:"lean,omitempty"`                  // The member keeps no lists, dashboard or proofs. Other members serve those requests.
+	Lean          bool                   `protobuf:"varint,6,opt,name=lean,proto3" json:"lean,omitempty"`                  // The member keeps no read model, dashboard or Merkle proofs. Other members serve those requests.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -232,8 +232,8 @@ func (x *MemberDoubted) GetWorks() bool {
 type MemberConfirmed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Who           *MemberId              `protobuf:"bytes,1,opt,name=who,proto3" json:"who,omitempty"`
-	Hears         []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`
-	Works         bool                   `protobuf:"varint,3,opt,name=works,proto3" json:"works,omitempty"`
+	Hears         []string               `protobuf:"bytes,2,rep,name=hears,proto3" json:"hears,omitempty"`  // See MemberDoubted.hears.
+	Works         bool                   `protobuf:"varint,3,opt,name=works,proto3" json:"works,omitempty"` // See MemberDoubted.works.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -390,7 +390,7 @@ func (x *MemberLeft) GetWho() *MemberId {
 // that process's monotonic clock, so the clocks of different machines are never compared.
 type WatchMembers struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Me            *MemberId              `protobuf:"bytes,1,opt,name=me,proto3" json:"me,omitempty"`
+	Me            *MemberId              `protobuf:"bytes,1,opt,name=me,proto3" json:"me,omitempty"`                                   // The observing process.
 	Seat          *MemberJoined          `protobuf:"bytes,2,opt,name=seat,proto3" json:"seat,omitempty"`                               // The details with which the process joins. Not needed once it is a member.
 	Members       []*SensedMember        `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`                         // Sorted by node. Members from which no heartbeat has ever arrived are omitted.
 	AwakeMs       uint64                 `protobuf:"varint,4,opt,name=awake_ms,json=awakeMs,proto3" json:"awake_ms,omitempty"`         // Time since the process last resumed from a pause and had read the log to its head.

@@ -21,6 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+// ModuleClass is the kind of arithmetic that a module uses.
 type ModuleClass int32
 
 const (
@@ -81,10 +82,10 @@ type ModuleAdmitted struct {
 	Name          []byte                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`          // SHA-256 of the rewritten module. Jobs refer to the module by this hash.
 	Rewriter      uint32                 `protobuf:"varint,3,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // Version of the rewriter.
 	Class         ModuleClass            `protobuf:"varint,4,opt,name=class,proto3,enum=shardy.event.v1.ModuleClass" json:"class,omitempty"`
-	MemoryBytes   uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
-	CanaryFuel    uint64                 `protobuf:"varint,6,opt,name=canary_fuel,json=canaryFuel,proto3" json:"canary_fuel,omitempty"`
-	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"` // Size of the rewritten module in bytes.
-	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"`
+	MemoryBytes   uint64                 `protobuf:"varint,5,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`    // Size of the module's linear memory.
+	CanaryFuel    uint64                 `protobuf:"varint,6,opt,name=canary_fuel,json=canaryFuel,proto3" json:"canary_fuel,omitempty"`       // Fuel that the trial run used.
+	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`                                     // Size of the rewritten module in bytes.
+	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"` // The rewritten module makes the bits of NaNs the same on every machine.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -177,8 +178,8 @@ func (x *ModuleAdmitted) GetCanonicalNan() bool {
 
 type ModuleRefused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"`
-	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"` // The machine-readable reason.
+	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"` // SHA-256 of the module as submitted.
+	Code          string                 `protobuf:"bytes,2,opt,name=code,proto3" json:"code,omitempty"`         // The machine-readable reason.
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	Rewriter      uint32                 `protobuf:"varint,4,opt,name=rewriter,proto3" json:"rewriter,omitempty"` // Version of the rewriter that refused the module.
 	unknownFields protoimpl.UnknownFields
@@ -243,6 +244,7 @@ func (x *ModuleRefused) GetRewriter() uint32 {
 	return 0
 }
 
+// AdmitModule records that a module passed validation. See ModuleAdmitted for the fields.
 type AdmitModule struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"`
@@ -415,16 +417,16 @@ func (x *RefuseModule) GetRewriter() uint32 {
 // defaults.
 type Policy struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
-	Standard              *JobPolicy             `protobuf:"bytes,1,opt,name=standard,proto3" json:"standard,omitempty"`
-	Stress                *JobPolicy             `protobuf:"bytes,2,opt,name=stress,proto3" json:"stress,omitempty"`
-	LiteTest              *JobPolicy             `protobuf:"bytes,3,opt,name=lite_test,json=liteTest,proto3" json:"lite_test,omitempty"`
+	Standard              *JobPolicy             `protobuf:"bytes,1,opt,name=standard,proto3" json:"standard,omitempty"`                 // The policy for standard jobs.
+	Stress                *JobPolicy             `protobuf:"bytes,2,opt,name=stress,proto3" json:"stress,omitempty"`                     // The policy for stress jobs.
+	LiteTest              *JobPolicy             `protobuf:"bytes,3,opt,name=lite_test,json=liteTest,proto3" json:"lite_test,omitempty"` // The policy for ringers, which are jobs with a known answer.
 	Admission             *AdmissionPolicy       `protobuf:"bytes,4,opt,name=admission,proto3" json:"admission,omitempty"`
-	ReconnectGraceMs      uint32                 `protobuf:"varint,5,opt,name=reconnect_grace_ms,json=reconnectGraceMs,proto3" json:"reconnect_grace_ms,omitempty"`
-	MaxFuel               uint64                 `protobuf:"varint,6,opt,name=max_fuel,json=maxFuel,proto3" json:"max_fuel,omitempty"`
+	ReconnectGraceMs      uint32                 `protobuf:"varint,5,opt,name=reconnect_grace_ms,json=reconnectGraceMs,proto3" json:"reconnect_grace_ms,omitempty"` // How long workers have to reconnect after the orchestrator restarts.
+	MaxFuel               uint64                 `protobuf:"varint,6,opt,name=max_fuel,json=maxFuel,proto3" json:"max_fuel,omitempty"`                              // The largest fuel limit that a job may have.
 	MaxInputBytes         uint64                 `protobuf:"varint,7,opt,name=max_input_bytes,json=maxInputBytes,proto3" json:"max_input_bytes,omitempty"`
 	MaxOutputBytes        uint64                 `protobuf:"varint,8,opt,name=max_output_bytes,json=maxOutputBytes,proto3" json:"max_output_bytes,omitempty"`
-	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"` // Number of ringers (lite_test jobs) per million standard jobs of a worker.
-	RefereeCpuMsPerMinute uint64                 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"`
+	RingerPerMillion      uint32                 `protobuf:"varint,9,opt,name=ringer_per_million,json=ringerPerMillion,proto3" json:"ringer_per_million,omitempty"`                     // Number of ringers (lite_test jobs) per million standard jobs of a worker.
+	RefereeCpuMsPerMinute uint64                 `protobuf:"varint,10,opt,name=referee_cpu_ms_per_minute,json=refereeCpuMsPerMinute,proto3" json:"referee_cpu_ms_per_minute,omitempty"` // CPU time that the referee may spend on recomputing jobs.
 	// This field has no effect. A job's min_tier determines whether tier 1 workers may run it.
 	Tier1Standard bool `protobuf:"varint,11,opt,name=tier1_standard,json=tier1Standard,proto3" json:"tier1_standard,omitempty"`
 	// How long a slot waits for an eligible worker once other slots have returned results. 0 selects
@@ -625,7 +627,7 @@ func (x *AllowancePolicy) GetLookBack() uint32 {
 type PolicyChanged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Policy        *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -685,7 +687,7 @@ func (x *PolicyChanged) GetReason() string {
 type ChangePolicy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Policy        *Policy                `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -796,10 +796,10 @@ type Envelope struct {
 	Count         uint32                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`            // Number of records in the decision.
 	Command       *Command               `protobuf:"bytes,3,opt,name=command,proto3" json:"command,omitempty"`         // Set only at index 0.
 	Correlation   string                 `protobuf:"bytes,4,opt,name=correlation,proto3" json:"correlation,omitempty"` // The pipeline or job to which the record belongs, if the stream's name does not identify it.
-	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
-	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`  // The shard's epoch.
-	Rules         uint32                 `protobuf:"varint,7,opt,name=rules,proto3" json:"rules,omitempty"`  // Version of the decision code.
-	Digest        []byte                 `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"` // The first 16 bytes of the SHA-256 of the record's data.
+	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`               // Name of the member that wrote the record.
+	Epoch         uint64                 `protobuf:"varint,6,opt,name=epoch,proto3" json:"epoch,omitempty"`            // The shard's epoch.
+	Rules         uint32                 `protobuf:"varint,7,opt,name=rules,proto3" json:"rules,omitempty"`            // Version of the decision code.
+	Digest        []byte                 `protobuf:"bytes,8,opt,name=digest,proto3" json:"digest,omitempty"`           // The first 16 bytes of the SHA-256 of the record's data.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

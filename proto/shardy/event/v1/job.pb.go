@@ -309,6 +309,7 @@ func (ProofSystem) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{4}
 }
 
+// RefereeMode determines whether the referee recomputes a job that the votes do not decide.
 type RefereeMode int32
 
 const (
@@ -465,8 +466,8 @@ const (
 	RefereeOutcome_REFEREE_OUTCOME_DECIDED     RefereeOutcome = 1
 	RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET   RefereeOutcome = 2
 	RefereeOutcome_REFEREE_OUTCOME_FAILED      RefereeOutcome = 3 // The sandbox timed out or crashed, so the referee has no result.
-	// The check was skipped. By the time it reached the head of the queue, the balance had grown so
-	// that the same draw no longer selected it.
+	// The check was skipped. While it waited in the referee's queue, the allowance's balance had
+	// grown so that the same Draw no longer selected it.
 	RefereeOutcome_REFEREE_OUTCOME_SPARED RefereeOutcome = 4
 	// The referee computed part of the chunk, and the results that differ in that part are wrong.
 	RefereeOutcome_REFEREE_OUTCOME_REFUTED    RefereeOutcome = 5
@@ -584,8 +585,8 @@ type DeadLetterReason int32
 
 const (
 	DeadLetterReason_DEAD_LETTER_REASON_UNSPECIFIED        DeadLetterReason = 0
-	DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED DeadLetterReason = 1
-	DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM          DeadLetterReason = 2
+	DeadLetterReason_DEAD_LETTER_REASON_DELIVERY_EXHAUSTED DeadLetterReason = 1 // All slots of a wave failed without a result.
+	DeadLetterReason_DEAD_LETTER_REASON_NO_QUORUM          DeadLetterReason = 2 // Neither the votes nor the referee decided the job.
 	// The replicas agree that the module fails, or agree on an output that the job does not allow.
 	DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED    DeadLetterReason = 3
 	DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED DeadLetterReason = 4 // A ringer got a wrong answer.
@@ -693,7 +694,7 @@ func (x *BlobRef) GetSize() uint64 {
 // compared with other results.
 type OutputSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Dtype          ElementType            `protobuf:"varint,1,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
+	Dtype          ElementType            `protobuf:"varint,1,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`          // The type of the output's elements.
 	Shape          []uint64               `protobuf:"varint,2,rep,packed,name=shape,proto3" json:"shape,omitempty"`                                    // At most 8 dimensions. If empty, any shape is allowed.
 	AllowNonFinite bool                   `protobuf:"varint,3,opt,name=allow_non_finite,json=allowNonFinite,proto3" json:"allow_non_finite,omitempty"` // Allows NaN and infinities in floating-point output. By default they are refused.
 	MaxBytes       uint64                 `protobuf:"varint,4,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`                     // 0 selects the deployment's limit.
@@ -922,16 +923,16 @@ type JobSpec struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Module         []byte                 `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the validated, rewritten module (ModuleAdmitted.name).
 	Input          *BlobRef               `protobuf:"bytes,2,opt,name=input,proto3" json:"input,omitempty"`
-	FuelLimit      uint64                 `protobuf:"varint,3,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	FuelLimit      uint64                 `protobuf:"varint,3,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"` // The most fuel (a count of executed instructions) that a run may use.
 	Kind           JobKind                `protobuf:"varint,4,opt,name=kind,proto3,enum=shardy.event.v1.JobKind" json:"kind,omitempty"`
 	Output         *OutputSpec            `protobuf:"bytes,5,opt,name=output,proto3" json:"output,omitempty"`
-	MinTier        uint32                 `protobuf:"varint,6,opt,name=min_tier,json=minTier,proto3" json:"min_tier,omitempty"` // The lowest worker tier that may run the job, from 1 to 3.
-	MinMemoryBytes uint64                 `protobuf:"varint,7,opt,name=min_memory_bytes,json=minMemoryBytes,proto3" json:"min_memory_bytes,omitempty"`
-	Priority       int32                  `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"` // Jobs with a higher priority are dispatched first.
+	MinTier        uint32                 `protobuf:"varint,6,opt,name=min_tier,json=minTier,proto3" json:"min_tier,omitempty"`                        // The lowest worker tier that may run the job, from 1 to 3.
+	MinMemoryBytes uint64                 `protobuf:"varint,7,opt,name=min_memory_bytes,json=minMemoryBytes,proto3" json:"min_memory_bytes,omitempty"` // The memory that the job requires of its workers.
+	Priority       int32                  `protobuf:"varint,8,opt,name=priority,proto3" json:"priority,omitempty"`                                     // Jobs with a higher priority are dispatched first.
 	Tenant         string                 `protobuf:"bytes,9,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Pipeline       string                 `protobuf:"bytes,10,opt,name=pipeline,proto3" json:"pipeline,omitempty"` // Empty if the job is not part of a pipeline.
-	Stage          uint32                 `protobuf:"varint,11,opt,name=stage,proto3" json:"stage,omitempty"`
-	Chunk          uint32                 `protobuf:"varint,12,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Stage          uint32                 `protobuf:"varint,11,opt,name=stage,proto3" json:"stage,omitempty"`      // Index of the job's stage in its pipeline.
+	Chunk          uint32                 `protobuf:"varint,12,opt,name=chunk,proto3" json:"chunk,omitempty"`      // Index of the job's chunk in its stage.
 	Labels         []*Label               `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty"`
 	Proof          *ProofSpec             `protobuf:"bytes,14,opt,name=proof,proto3" json:"proof,omitempty"`
 	KnownChecksum  []byte                 `protobuf:"bytes,15,opt,name=known_checksum,json=knownChecksum,proto3" json:"known_checksum,omitempty"` // For a ringer only, the checksum of the known answer.
@@ -943,8 +944,8 @@ type JobSpec struct {
 	// Data that many jobs have in common. The module receives these blobs concatenated in order,
 	// followed by the input.
 	Shared []*BlobRef `protobuf:"bytes,20,rep,name=shared,proto3" json:"shared,omitempty"`
-	// For check only, the key of the worker that must run the job. If empty, a worker that the
-	// operator named as referee runs it.
+	// For JOB_KIND_CHECK only, the key of the worker that must run the job. If empty, a worker that
+	// the operator named as referee runs it.
 	Only          []byte `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1131,15 +1132,15 @@ func (x *JobSpec) GetOnly() []byte {
 // policy change cannot alter a replay.
 type JobPolicy struct {
 	state                 protoimpl.MessageState `protogen:"open.v1"`
-	Redundancy            uint32                 `protobuf:"varint,1,opt,name=redundancy,proto3" json:"redundancy,omitempty"`                      // Number of replicas in the first wave.
-	Margin                uint32                 `protobuf:"varint,2,opt,name=margin,proto3" json:"margin,omitempty"`                              // Number of identity groups by which a result must lead every other result to win.
-	MaxReplicas           uint32                 `protobuf:"varint,3,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"` // Maximum number of results in a round before the referee is asked.
-	MaxAttempts           uint32                 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"` // Maximum number of attempts per slot.
-	AckTimeoutMs          uint32                 `protobuf:"varint,5,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`
+	Redundancy            uint32                 `protobuf:"varint,1,opt,name=redundancy,proto3" json:"redundancy,omitempty"`                           // Number of replicas in the first wave.
+	Margin                uint32                 `protobuf:"varint,2,opt,name=margin,proto3" json:"margin,omitempty"`                                   // Number of identity groups by which a result must lead every other result to win.
+	MaxReplicas           uint32                 `protobuf:"varint,3,opt,name=max_replicas,json=maxReplicas,proto3" json:"max_replicas,omitempty"`      // Maximum number of results in a round before the referee is asked.
+	MaxAttempts           uint32                 `protobuf:"varint,4,opt,name=max_attempts,json=maxAttempts,proto3" json:"max_attempts,omitempty"`      // Maximum number of attempts per slot.
+	AckTimeoutMs          uint32                 `protobuf:"varint,5,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"` // Time that a worker has to acknowledge a task.
 	MinExecutionTimeoutMs uint32                 `protobuf:"varint,6,opt,name=min_execution_timeout_ms,json=minExecutionTimeoutMs,proto3" json:"min_execution_timeout_ms,omitempty"`
 	MaxExecutionTimeoutMs uint32                 `protobuf:"varint,7,opt,name=max_execution_timeout_ms,json=maxExecutionTimeoutMs,proto3" json:"max_execution_timeout_ms,omitempty"`
-	ExecutionSlack        uint32                 `protobuf:"varint,8,opt,name=execution_slack,json=executionSlack,proto3" json:"execution_slack,omitempty"` // The execution timeout as a multiple of the predicted run time.
-	RequireAttestation    bool                   `protobuf:"varint,9,opt,name=require_attestation,json=requireAttestation,proto3" json:"require_attestation,omitempty"`
+	ExecutionSlack        uint32                 `protobuf:"varint,8,opt,name=execution_slack,json=executionSlack,proto3" json:"execution_slack,omitempty"`             // The execution timeout as a multiple of the predicted run time.
+	RequireAttestation    bool                   `protobuf:"varint,9,opt,name=require_attestation,json=requireAttestation,proto3" json:"require_attestation,omitempty"` // Workers must sign their results.
 	Referee               RefereeMode            `protobuf:"varint,10,opt,name=referee,proto3,enum=shardy.event.v1.RefereeMode" json:"referee,omitempty"`
 	Version               uint64                 `protobuf:"varint,11,opt,name=version,proto3" json:"version,omitempty"` // Revision of the policy stream plus one, or 0 for the built-in defaults.
 	// Maximum output size in bytes for a job that sets none. 0 selects the deployment's
@@ -1303,11 +1304,11 @@ func (x *JobPolicy) GetKnownAlone() bool {
 // effect. It is made after the results have arrived.
 type Draw struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`   // A random number that workers cannot predict.
-	Balance       int64                  `protobuf:"varint,2,opt,name=balance,proto3" json:"balance,omitempty"` // Balance of the account that covers the verdict, in billionths of a wrong result.
-	Caution       uint32                 `protobuf:"varint,3,opt,name=caution,proto3" json:"caution,omitempty"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`                                // A random number that workers cannot predict.
+	Balance       int64                  `protobuf:"varint,2,opt,name=balance,proto3" json:"balance,omitempty"`                              // Balance of the allowance account that covers the verdict, in billionths of a wrong result.
+	Caution       uint32                 `protobuf:"varint,3,opt,name=caution,proto3" json:"caution,omitempty"`                              // See AllowancePolicy.caution.
 	Opening       uint32                 `protobuf:"varint,4,opt,name=opening,proto3" json:"opening,omitempty"`                              // Number of the node's draw key (see DrawsOpened) that produced the random number, starting at 1.
-	Backing       Backing                `protobuf:"varint,5,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the account.
+	Backing       Backing                `protobuf:"varint,5,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the allowance account.
 	Alone         bool                   `protobuf:"varint,6,opt,name=alone,proto3" json:"alone,omitempty"`                                  // No second replica is required.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1470,8 +1471,8 @@ type ReplicaReturned struct {
 	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Output        *BlobRef               `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"` // Time from acknowledgement to result as measured by the orchestrator. 0 if not measured.
-	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`                        // Time from acknowledgement to result as measured by the orchestrator. 0 if not measured.
+	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1627,8 +1628,8 @@ type Vote struct {
 	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	Status        ResultStatus           `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Slots         []uint32               `protobuf:"varint,3,rep,packed,name=slots,proto3" json:"slots,omitempty"`
-	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"` // Number of distinct identity groups among the results. This is the vote's weight.
-	Misfit        OutputMisfit           `protobuf:"varint,5,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"`                                   // Number of distinct identity groups among the results. This is the vote's weight.
+	Misfit        OutputMisfit           `protobuf:"varint,5,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1698,6 +1699,7 @@ func (x *Vote) GetMisfit() OutputMisfit {
 	return OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 }
 
+// ConsensusMismatch records that the results of a job's replicas differ.
 type ConsensusMismatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wave          uint32                 `protobuf:"varint,1,opt,name=wave,proto3" json:"wave,omitempty"`
@@ -1750,11 +1752,12 @@ func (x *ConsensusMismatch) GetVotes() []*Vote {
 	return nil
 }
 
+// WaveOpened records that a job opened more slots, from first_slot to first_slot+slots-1.
 type WaveOpened struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wave          uint32                 `protobuf:"varint,1,opt,name=wave,proto3" json:"wave,omitempty"`
 	FirstSlot     uint32                 `protobuf:"varint,2,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
-	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"`
+	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"` // Number of slots.
 	Why           string                 `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1822,8 +1825,8 @@ type RefereeRequested struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Why     string                 `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
 	Drawn   bool                   `protobuf:"varint,2,opt,name=drawn,proto3" json:"drawn,omitempty"`                                  // The votes had already decided, and the job was selected for a check.
-	Price   int64                  `protobuf:"varint,3,opt,name=price,proto3" json:"price,omitempty"`                                  // The charge to the account if the votes were wrong, in billionths of a wrong result.
-	Backing Backing                `protobuf:"varint,4,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the account that is charged.
+	Price   int64                  `protobuf:"varint,3,opt,name=price,proto3" json:"price,omitempty"`                                  // The charge to the allowance account if the votes were wrong, in billionths of a wrong result.
+	Backing Backing                `protobuf:"varint,4,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"` // Selects the allowance account that is charged.
 	// An existing verdict is being rechecked, because an agreeing worker was caught returning a wrong
 	// result.
 	Again bool  `protobuf:"varint,5,opt,name=again,proto3" json:"again,omitempty"`
@@ -1929,10 +1932,10 @@ type RefereeDecided struct {
 	Output   *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel     uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	Detail   string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit   OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Confirms bool                   `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"` // The referee confirmed the votes that it checked.
-	Refutes  bool                   `protobuf:"varint,8,opt,name=refutes,proto3" json:"refutes,omitempty"`   // The referee refuted the votes that it checked: workers had agreed on a wrong result.
-	Again    bool                   `protobuf:"varint,9,opt,name=again,proto3" json:"again,omitempty"`       // See RefereeRequested.again.
+	Misfit   OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Confirms bool                   `protobuf:"varint,7,opt,name=confirms,proto3" json:"confirms,omitempty"`                               // The referee confirmed the votes that it checked.
+	Refutes  bool                   `protobuf:"varint,8,opt,name=refutes,proto3" json:"refutes,omitempty"`                                 // The referee refuted the votes that it checked: workers had agreed on a wrong result.
+	Again    bool                   `protobuf:"varint,9,opt,name=again,proto3" json:"again,omitempty"`                                     // See RefereeRequested.again.
 	// With the outcome REFUTED, the slots whose results are wrong, in ascending order.
 	RefutedSlots []uint32 `protobuf:"varint,10,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
 	// With the outcome REFUTED, the ids of the check jobs in which workers reported their
@@ -2049,18 +2052,20 @@ func (x *RefereeDecided) GetEvidence() []string {
 	return nil
 }
 
+// TaskVerified records the verdict that accepts a job's result.
 type TaskVerified struct {
-	state             protoimpl.MessageState `protogen:"open.v1"`
-	Checksum          []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result.
-	Output            *BlobRef               `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
-	Fuel              uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Agreeing          []uint32               `protobuf:"varint,4,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`         // Slots whose results match the verdict.
-	Contradicted      []uint32               `protobuf:"varint,5,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"` // Slots whose results differ from the verdict.
-	Basis             VerdictBasis           `protobuf:"varint,6,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
-	AtUs              int64                  `protobuf:"varint,7,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	CheckedPerMillion uint32                 `protobuf:"varint,8,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"` // The rate at which the referee checks verdicts with the same backing. 0 means never.
-	Backing           Backing                `protobuf:"varint,9,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"`
-	Corrects          bool                   `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"` // This verdict replaces an earlier, wrong verdict of the same round.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Checksum     []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result.
+	Output       *BlobRef               `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`
+	Fuel         uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	Agreeing     []uint32               `protobuf:"varint,4,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`         // Slots whose results match the verdict.
+	Contradicted []uint32               `protobuf:"varint,5,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"` // Slots whose results differ from the verdict.
+	Basis        VerdictBasis           `protobuf:"varint,6,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
+	AtUs         int64                  `protobuf:"varint,7,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
+	// How many of a million verdicts with the same backing the referee checks. 0 means none.
+	CheckedPerMillion uint32  `protobuf:"varint,8,opt,name=checked_per_million,json=checkedPerMillion,proto3" json:"checked_per_million,omitempty"`
+	Backing           Backing `protobuf:"varint,9,opt,name=backing,proto3,enum=shardy.event.v1.Backing" json:"backing,omitempty"`
+	Corrects          bool    `protobuf:"varint,10,opt,name=corrects,proto3" json:"corrects,omitempty"` // This verdict replaces an earlier, wrong verdict of the same round.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
 }
@@ -2165,12 +2170,13 @@ func (x *TaskVerified) GetCorrects() bool {
 	return false
 }
 
+// JobDeadLettered records that a round of a job ended without a verified result.
 type JobDeadLettered struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        DeadLetterReason       `protobuf:"varint,1,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"`
 	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
-	Agreeing      []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"` // For JOB_FAILED, the slots that agree on the failure.
-	Contradicted  []uint32               `protobuf:"varint,4,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`
+	Agreeing      []uint32               `protobuf:"varint,3,rep,packed,name=agreeing,proto3" json:"agreeing,omitempty"`                        // For JOB_FAILED, the slots that agree on the failure.
+	Contradicted  []uint32               `protobuf:"varint,4,rep,packed,name=contradicted,proto3" json:"contradicted,omitempty"`                // Slots whose results differ from the decided one.
 	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"` // For JOB_FAILED, the agreed status.
 	AtUs          int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	Misfit        OutputMisfit           `protobuf:"varint,7,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // For JOB_FAILED with status OK, the output violation of the agreed output.
@@ -2265,12 +2271,14 @@ func (x *JobDeadLettered) GetCorrects() bool {
 	return false
 }
 
+// JobRequeued starts a new round of a dead letter, with the slots from first_slot to
+// first_slot+slots-1.
 type JobRequeued struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Round         uint32                 `protobuf:"varint,1,opt,name=round,proto3" json:"round,omitempty"`
 	FirstSlot     uint32                 `protobuf:"varint,2,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`
-	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"`
-	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
+	Slots         uint32                 `protobuf:"varint,3,opt,name=slots,proto3" json:"slots,omitempty"` // Number of slots.
+	By            string                 `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`        // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,5,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,6,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2351,7 +2359,7 @@ func (x *JobRequeued) GetAtUs() int64 {
 
 type JobDiscarded struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	ReplacedBy    string                 `protobuf:"bytes,4,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"` // If the job was discarded by an edit, the id of its replacement.
@@ -2419,7 +2427,7 @@ func (x *JobDiscarded) GetReplacedBy() string {
 
 type JobCancelled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2541,14 +2549,14 @@ type RecordReplica struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
-	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
+	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
 	Status        ResultStatus           `protobuf:"varint,5,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Output        *BlobRef               `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
-	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"` // Set if the job has an allowance and this is the last result of its wave.
+	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"`                                       // Set if the job has an allowance and this is the last result of its wave.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2720,8 +2728,8 @@ type RecordReferee struct {
 	Output  *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`
 	Fuel    uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	Detail  string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
-	Misfit  OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
-	Balance int64                  `protobuf:"varint,7,opt,name=balance,proto3" json:"balance,omitempty"` // With the outcome SPARED, the account's balance.
+	Misfit  OutputMisfit           `protobuf:"varint,6,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Balance int64                  `protobuf:"varint,7,opt,name=balance,proto3" json:"balance,omitempty"`                                 // With the outcome SPARED, the balance of the allowance account, in billionths of a wrong result.
 	// With the outcome REFUTED, the wrong slots in ascending order. The remaining results, if any,
 	// all agree.
 	RefutedSlots  []uint32 `protobuf:"varint,8,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
@@ -2825,7 +2833,7 @@ func (x *RecordReferee) GetEvidence() []string {
 
 type CancelJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2877,7 +2885,7 @@ func (x *CancelJob) GetReason() string {
 
 type RequeueJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Round         uint32                 `protobuf:"varint,3,opt,name=round,proto3" json:"round,omitempty"` // The round in which the dead letter must have ended. 0 matches any round.
 	unknownFields protoimpl.UnknownFields
@@ -2937,7 +2945,7 @@ func (x *RequeueJob) GetRound() uint32 {
 
 type DiscardJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	ReplacedBy    string                 `protobuf:"bytes,3,opt,name=replaced_by,json=replacedBy,proto3" json:"replaced_by,omitempty"`
 	Round         uint32                 `protobuf:"varint,4,opt,name=round,proto3" json:"round,omitempty"` // The round in which the dead letter must have ended. 0 matches any round.

@@ -152,9 +152,9 @@ type PipelineSpec struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Stages        []*StageSpec           `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"` // Refers to a ChunkManifest with the inputs of the first stage.
-	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`
-	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
+	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`                           // Refers to a ChunkManifest with the inputs of the first stage.
+	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                              // Number of chunks in the manifest.
+	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`        // The client's idempotency key.
 	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"` // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -293,11 +293,11 @@ type SettledJob struct {
 	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // Set only for a dead letter.
 	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // This outcome replaces an earlier, wrong one.
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
-	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`           // The job's id. Empty means the job that the pipeline itself submitted for the chunk.
-	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`      // The job's round. 0 means 1.
-	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"` // For an edited job, the id of the job that it replaces.
-	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"`
-	Open          bool   `protobuf:"varint,9,opt,name=open,proto3" json:"open,omitempty"` // The job was requeued or is a replacement, so the pipeline must wait for it.
+	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`                                           // The job's id. Empty means the job that the pipeline itself submitted for the chunk.
+	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`                                      // The job's round. 0 means 1.
+	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the job that it replaces.
+	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which the replaced job ended.
+	Open          bool   `protobuf:"varint,9,opt,name=open,proto3" json:"open,omitempty"`                                        // The job was requeued or is a replacement, so the pipeline must wait for it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -518,8 +518,8 @@ func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
 type StageStarted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	Chunks        uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`
+	Manifest      *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"` // Refers to a ChunkManifest with the stage's inputs.
+	Chunks        uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`    // Number of chunks in the manifest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -575,6 +575,7 @@ func (x *StageStarted) GetChunks() uint32 {
 	return 0
 }
 
+// JobsSettled records the outcomes of some of a stage's jobs. It is unrelated to payment.
 type JobsSettled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
@@ -822,7 +823,7 @@ func (x *PipelineFailed) GetDetail() string {
 
 type PipelineCancelled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1074,7 +1075,7 @@ func (x *FailPipeline) GetDetail() string {
 
 type CancelPipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -74,6 +74,7 @@ func (ChallengeKind) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{0}
 }
 
+// RejectionReason is the reason why a worker was not admitted.
 type RejectionReason int32
 
 const (
@@ -85,7 +86,7 @@ const (
 	RejectionReason_REJECTION_REASON_CHALLENGE_TIMEOUT RejectionReason = 5
 	RejectionReason_REJECTION_REASON_BANNED            RejectionReason = 6
 	RejectionReason_REJECTION_REASON_NO_PROOF          RejectionReason = 7 // Benchmark results are missing or have expired.
-	RejectionReason_REJECTION_REASON_CAPACITY          RejectionReason = 8
+	RejectionReason_REJECTION_REASON_CAPACITY          RejectionReason = 8 // The orchestrator is too busy to benchmark the worker now.
 )
 
 // Enum value maps for RejectionReason.
@@ -325,8 +326,8 @@ type Proven struct {
 	Mflops        uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"` // In millions of floating-point operations per second, capped at the worker's claim.
 	MemoryBytes   uint64                 `protobuf:"varint,2,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	FuelPerMs     uint64                 `protobuf:"varint,3,opt,name=fuel_per_ms,json=fuelPerMs,proto3" json:"fuel_per_ms,omitempty"` // Fuel rate in the compute benchmark.
-	ExpiresUs     int64                  `protobuf:"varint,4,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`
-	GpuMops       uint64                 `protobuf:"varint,5,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"` // GPU speed in millions of int8 operations per second. 0 if no GPU has been benchmarked.
+	ExpiresUs     int64                  `protobuf:"varint,4,opt,name=expires_us,json=expiresUs,proto3" json:"expires_us,omitempty"`   // Time after which the worker must be benchmarked again.
+	GpuMops       uint64                 `protobuf:"varint,5,opt,name=gpu_mops,json=gpuMops,proto3" json:"gpu_mops,omitempty"`         // GPU speed in millions of int8 operations per second. 0 if no GPU has been benchmarked.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -492,6 +493,7 @@ func (x *ProfileReported) GetProfile() *Profile {
 	return nil
 }
 
+// ChallengePassed records that a worker passed one benchmark.
 type ChallengePassed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Kind          ChallengeKind          `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
@@ -639,7 +641,7 @@ func (x *ChallengeFailed) GetDetail() string {
 type WorkerAdmitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
-	Proven        *Proven                `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`
+	Proven        *Proven                `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`                            // The worker's capacity as measured by benchmarks.
 	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The chunk size that the orchestrator derived for the worker.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -811,8 +813,8 @@ func (x *TierChanged) GetWhy() string {
 type WorkerConnected struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       []byte                 `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"` // 16 bytes.
-	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
-	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
+	Group         string                 `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`     // The worker's identity group (its owner and address prefix).
+	Node          string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`       // Name of the member to which the worker connected.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -920,20 +922,20 @@ func (x *WorkerDisconnected) GetWhy() string {
 	return ""
 }
 
-// Tally counts the outcomes of a worker's tasks. In a fact, it covers the time since the previous
-// one.
+// Tally counts the outcomes of a worker's tasks. In a ReliabilityChanged fact, it covers the time
+// since the previous such fact.
 type Tally struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Agreed        uint64                 `protobuf:"varint,1,opt,name=agreed,proto3" json:"agreed,omitempty"`
-	Contradicted  uint64                 `protobuf:"varint,2,opt,name=contradicted,proto3" json:"contradicted,omitempty"`
-	Rejected      uint64                 `protobuf:"varint,3,opt,name=rejected,proto3" json:"rejected,omitempty"`
-	TimedOut      uint64                 `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`
-	Dropped       uint64                 `protobuf:"varint,5,opt,name=dropped,proto3" json:"dropped,omitempty"`
-	Failed        uint64                 `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"` // Total fuel of the agreed results.
-	RingersPassed uint64                 `protobuf:"varint,8,opt,name=ringers_passed,json=ringersPassed,proto3" json:"ringers_passed,omitempty"`
-	RingersFailed uint64                 `protobuf:"varint,9,opt,name=ringers_failed,json=ringersFailed,proto3" json:"ringers_failed,omitempty"`
-	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"` // Results that the referee confirmed.
+	Agreed        uint64                 `protobuf:"varint,1,opt,name=agreed,proto3" json:"agreed,omitempty"`                                    // Results that matched the verdict.
+	Contradicted  uint64                 `protobuf:"varint,2,opt,name=contradicted,proto3" json:"contradicted,omitempty"`                        // Results that differed from the verdict.
+	Rejected      uint64                 `protobuf:"varint,3,opt,name=rejected,proto3" json:"rejected,omitempty"`                                // Results that failed the gateway's checks.
+	TimedOut      uint64                 `protobuf:"varint,4,opt,name=timed_out,json=timedOut,proto3" json:"timed_out,omitempty"`                // Tasks that were not acknowledged or finished in time.
+	Dropped       uint64                 `protobuf:"varint,5,opt,name=dropped,proto3" json:"dropped,omitempty"`                                  // Tasks that were lost to a disconnection or a protocol violation.
+	Failed        uint64                 `protobuf:"varint,6,opt,name=failed,proto3" json:"failed,omitempty"`                                    // Tasks that the worker reported that it could not run.
+	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`                                        // Total fuel of the agreed results.
+	RingersPassed uint64                 `protobuf:"varint,8,opt,name=ringers_passed,json=ringersPassed,proto3" json:"ringers_passed,omitempty"` // Jobs with a known answer that the worker got right.
+	RingersFailed uint64                 `protobuf:"varint,9,opt,name=ringers_failed,json=ringersFailed,proto3" json:"ringers_failed,omitempty"` // Jobs with a known answer that the worker got wrong.
+	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"`   // Results that the referee confirmed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1092,7 +1094,7 @@ func (x *ReliabilityChanged) GetFastestFuelPerMs() uint64 {
 
 type WorkerDrained struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1144,7 +1146,7 @@ func (x *WorkerDrained) GetReason() string {
 
 type WorkerBanned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1196,7 +1198,7 @@ func (x *WorkerBanned) GetReason() string {
 
 type WorkerReinstated struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1251,8 +1253,8 @@ type ConnectWorker struct {
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Owner         []byte                 `protobuf:"bytes,2,opt,name=owner,proto3" json:"owner,omitempty"`
 	Session       []byte                 `protobuf:"bytes,3,opt,name=session,proto3" json:"session,omitempty"`
-	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"`
-	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`
+	Group         string                 `protobuf:"bytes,4,opt,name=group,proto3" json:"group,omitempty"` // The worker's identity group (its owner and address prefix).
+	Node          string                 `protobuf:"bytes,5,opt,name=node,proto3" json:"node,omitempty"`   // Name of the member to which the worker connected.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1367,15 +1369,17 @@ func (x *ReportProfile) GetProfile() *Profile {
 }
 
 type RecordChallenge struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          ChallengeKind          `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
-	Nonce         []byte                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
-	Work          uint64                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	ElapsedUs     uint64                 `protobuf:"varint,5,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"`
-	Failure       RejectionReason        `protobuf:"varint,6,opt,name=failure,proto3,enum=shardy.event.v1.RejectionReason" json:"failure,omitempty"` // Unspecified if the worker passed.
-	Detail        string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
-	ProofTtlS     uint64                 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"` // Validity, in seconds, of benchmark results that start with this one. 0 means one day.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Kind      ChallengeKind          `protobuf:"varint,1,opt,name=kind,proto3,enum=shardy.event.v1.ChallengeKind" json:"kind,omitempty"`
+	Nonce     []byte                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`
+	Work      uint64                 `protobuf:"varint,3,opt,name=work,proto3" json:"work,omitempty"` // See ChallengePassed.work.
+	Fuel      uint64                 `protobuf:"varint,4,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	ElapsedUs uint64                 `protobuf:"varint,5,opt,name=elapsed_us,json=elapsedUs,proto3" json:"elapsed_us,omitempty"`
+	Failure   RejectionReason        `protobuf:"varint,6,opt,name=failure,proto3,enum=shardy.event.v1.RejectionReason" json:"failure,omitempty"` // Unspecified if the worker passed.
+	Detail    string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
+	// How long the benchmark results stay valid, in seconds, if this challenge is the first of a new
+	// benchmark. 0 means one day.
+	ProofTtlS     uint64 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1514,8 +1518,8 @@ func (x *AdmitWorker) GetPolicy() *AdmissionPolicy {
 // AdmissionPolicy is the part of the deployment's policy that governs benchmarking and tiers.
 type AdmissionPolicy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Tiers         []*TierFloor           `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"` // The minimum requirements of each tier, in ascending order.
-	ProofTtlS     uint64                 `protobuf:"varint,2,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"`
+	Tiers         []*TierFloor           `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"`                             // The minimum requirements of each tier, in ascending order.
+	ProofTtlS     uint64                 `protobuf:"varint,2,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"` // How long benchmark results stay valid, in seconds.
 	MaxChunkBytes uint64                 `protobuf:"varint,3,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3" json:"max_chunk_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1576,7 +1580,7 @@ func (x *AdmissionPolicy) GetMaxChunkBytes() uint64 {
 type TierFloor struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Tier        uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
-	Mflops      uint64                 `protobuf:"varint,2,opt,name=mflops,proto3" json:"mflops,omitempty"`
+	Mflops      uint64                 `protobuf:"varint,2,opt,name=mflops,proto3" json:"mflops,omitempty"` // In millions of floating-point operations per second.
 	MemoryBytes uint64                 `protobuf:"varint,3,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`
 	// In millions of int8 operations per second. 0 means that no GPU is required, which is always so
 	// for the first tier.
@@ -1749,7 +1753,7 @@ func (x *RecordWork) GetFastestFuelPerMs() uint64 {
 
 type DrainWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1801,7 +1805,7 @@ func (x *DrainWorker) GetReason() string {
 
 type BanWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1853,7 +1857,7 @@ func (x *BanWorker) GetReason() string {
 
 type ReinstateWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
 	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

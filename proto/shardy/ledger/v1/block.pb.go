@@ -26,23 +26,23 @@ type ReceiptCode int32
 const (
 	ReceiptCode_RECEIPT_CODE_UNSPECIFIED          ReceiptCode = 0
 	ReceiptCode_RECEIPT_CODE_OK                   ReceiptCode = 1
-	ReceiptCode_RECEIPT_CODE_REPLAYED             ReceiptCode = 2
-	ReceiptCode_RECEIPT_CODE_EXPIRED              ReceiptCode = 3
+	ReceiptCode_RECEIPT_CODE_REPLAYED             ReceiptCode = 2 // The transaction has already been executed.
+	ReceiptCode_RECEIPT_CODE_EXPIRED              ReceiptCode = 3 // The block is above the transaction's valid_until.
 	ReceiptCode_RECEIPT_CODE_INSUFFICIENT_BALANCE ReceiptCode = 4
 	ReceiptCode_RECEIPT_CODE_INSUFFICIENT_STAKE   ReceiptCode = 5
-	ReceiptCode_RECEIPT_CODE_JAILED               ReceiptCode = 6
+	ReceiptCode_RECEIPT_CODE_JAILED               ReceiptCode = 6 // The sender is jailed for its low reputation.
 	ReceiptCode_RECEIPT_CODE_NO_ESCROW            ReceiptCode = 7
 	ReceiptCode_RECEIPT_CODE_ESCROW_EXISTS        ReceiptCode = 8
-	ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED      ReceiptCode = 9
+	ReceiptCode_RECEIPT_CODE_ALREADY_SETTLED      ReceiptCode = 9 // The job has already been paid.
 	ReceiptCode_RECEIPT_CODE_BAD_EVIDENCE         ReceiptCode = 10
-	ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE         ReceiptCode = 11
-	ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN        ReceiptCode = 12
-	ReceiptCode_RECEIPT_CODE_NOT_APPROVED         ReceiptCode = 13
-	ReceiptCode_RECEIPT_CODE_WRONG_VERSION        ReceiptCode = 14
+	ReceiptCode_RECEIPT_CODE_OLD_EVIDENCE         ReceiptCode = 11 // The evidence is older than Params.evidence_blocks.
+	ReceiptCode_RECEIPT_CODE_EVIDENCE_SEEN        ReceiptCode = 12 // The offence has already been penalised.
+	ReceiptCode_RECEIPT_CODE_NOT_APPROVED         ReceiptCode = 13 // Fewer than a quorum of the validators signed the action.
+	ReceiptCode_RECEIPT_CODE_WRONG_VERSION        ReceiptCode = 14 // The change does not follow the current version of the validator set.
 	ReceiptCode_RECEIPT_CODE_NOT_ALLOWED          ReceiptCode = 15 // The sender is not permitted to perform the action.
 	ReceiptCode_RECEIPT_CODE_OVERFLOW             ReceiptCode = 16
-	ReceiptCode_RECEIPT_CODE_CONTRADICTS          ReceiptCode = 17 // The checkpoint contradicts the one that is already anchored.
-	ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE         ReceiptCode = 18
+	ReceiptCode_RECEIPT_CODE_CONTRADICTS          ReceiptCode = 17 // The log checkpoint conflicts with the one that the ledger has already recorded.
+	ReceiptCode_RECEIPT_CODE_OUT_OF_RANGE         ReceiptCode = 18 // A value is out of range, such as a valid_until that is too far ahead.
 )
 
 // Enum value maps for ReceiptCode.
@@ -123,13 +123,13 @@ func (ReceiptCode) EnumDescriptor() ([]byte, []int) {
 type Header struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	ChainId           string                 `protobuf:"bytes,1,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
-	Height            uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`               // The genesis block has height 0.
-	Parent            []byte                 `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`                // Hash of the previous header.
-	Transactions      []byte                 `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`    // RFC 6962 Merkle root of the signed transactions.
-	Results           []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`              // RFC 6962 Merkle root of the receipts.
-	State             []byte                 `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                  // Root of the state trie after this block.
-	TimeUs            int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // Never earlier than the parent's time.
-	Proposer          []byte                 `protobuf:"bytes,8,opt,name=proposer,proto3" json:"proposer,omitempty"`
+	Height            uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`                                                // The genesis block has height 0.
+	Parent            []byte                 `protobuf:"bytes,3,opt,name=parent,proto3" json:"parent,omitempty"`                                                 // Hash of the previous header. In block 0, the SHA-256 of the encoded Genesis.
+	Transactions      []byte                 `protobuf:"bytes,4,opt,name=transactions,proto3" json:"transactions,omitempty"`                                     // RFC 6962 Merkle root of the signed transactions.
+	Results           []byte                 `protobuf:"bytes,5,opt,name=results,proto3" json:"results,omitempty"`                                               // RFC 6962 Merkle root of the receipts.
+	State             []byte                 `protobuf:"bytes,6,opt,name=state,proto3" json:"state,omitempty"`                                                   // Root of the state trie after this block.
+	TimeUs            int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`                                  // Never earlier than the parent's time.
+	Proposer          []byte                 `protobuf:"bytes,8,opt,name=proposer,proto3" json:"proposer,omitempty"`                                             // Public key of the validator that proposed the block.
 	ValidatorsVersion uint64                 `protobuf:"varint,9,opt,name=validators_version,json=validatorsVersion,proto3" json:"validators_version,omitempty"` // Version of the validator set that commits this block.
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -286,8 +286,8 @@ func (x *Block) GetTransactions() [][]byte {
 type Certificate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Height        uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
-	Block         []byte                 `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"` // The block's hash.
-	View          uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`
+	Block         []byte                 `protobuf:"bytes,2,opt,name=block,proto3" json:"block,omitempty"`           // The block's hash.
+	View          uint64                 `protobuf:"varint,3,opt,name=view,proto3" json:"view,omitempty"`            // The consensus view, which increases when the leader changes.
 	Metadata      []byte                 `protobuf:"bytes,4,opt,name=metadata,proto3" json:"metadata,omitempty"`     // Private data of the consensus engine, at most 1 KiB.
 	Signatures    []*ValidatorSignature  `protobuf:"bytes,5,rep,name=signatures,proto3" json:"signatures,omitempty"` // Signatures of the Vote that is formed from these fields.
 	unknownFields protoimpl.UnknownFields

@@ -93,10 +93,10 @@ type SettlerState struct {
 	Queue         []*Deed                `protobuf:"bytes,4,rep,name=queue,proto3" json:"queue,omitempty"`           // Operations that have not been sent yet, in order.
 	Sent          []*SentDeeds           `protobuf:"bytes,5,rep,name=sent,proto3" json:"sent,omitempty"`             // Transactions in flight, in order.
 	Doubts        []*Deed                `protobuf:"bytes,6,rep,name=doubts,proto3" json:"doubts,omitempty"`         // Slashes that wait for the referee's confirmation.
-	Checkpoint    []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed log checkpoint that is waiting to be anchored.
+	Checkpoint    []byte                 `protobuf:"bytes,7,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // A signed checkpoint of the event log that is waiting to be recorded on the ledger.
 	Paid          uint64                 `protobuf:"varint,8,opt,name=paid,proto3" json:"paid,omitempty"`            // Number of jobs paid.
 	Refused       uint64                 `protobuf:"varint,9,opt,name=refused,proto3" json:"refused,omitempty"`      // Number of operations that the ledger refused.
-	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // Number of verified jobs that had too few attestations to be paid.
+	Unpaid        uint64                 `protobuf:"varint,10,opt,name=unpaid,proto3" json:"unpaid,omitempty"`       // Number of verified jobs that could not be paid, for example for lack of attestations.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -208,8 +208,8 @@ type PendingJob struct {
 	Round         uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
 	Module        []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"`
 	Input         []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
-	Slots         []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"` // Ordered by slot number.
-	Escrowed      bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`
+	Slots         []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"`                           // Ordered by slot number.
+	Escrowed      bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`                    // An escrow for the job has been requested.
 	FirstSlot     uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // The first slot of the round.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -357,9 +357,9 @@ type Deed struct {
 	Escrow        uint64                 `protobuf:"varint,6,opt,name=escrow,proto3" json:"escrow,omitempty"`                                       // For ESCROW, the amount. For PAY, the amount to lock first, or 0 if it is already locked.
 	Reason        v1.DeadLetterReason    `protobuf:"varint,7,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // For REFUND.
 	Checkpoint    []byte                 `protobuf:"bytes,8,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"`                                // For ANCHOR.
-	Tries         uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`
-	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"` // A block height.
-	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                             // For PAY, a slash that the ledger accepts only after the payment.
+	Tries         uint32                 `protobuf:"varint,9,opt,name=tries,proto3" json:"tries,omitempty"`                                         // Number of earlier attempts to execute the operation.
+	NotBefore     uint64                 `protobuf:"varint,10,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`               // The earliest block height at which the operation is sent again.
+	Then          *Deed                  `protobuf:"bytes,11,opt,name=then,proto3" json:"then,omitempty"`                                           // For PAY, a slash that the ledger accepts only after the payment.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -474,8 +474,8 @@ func (x *Deed) GetThen() *Deed {
 // SentDeeds is a transaction in flight and the operations that it contains.
 type SentDeeds struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded Transaction.
-	ValidUntil    uint64                 `protobuf:"varint,2,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"`
+	Body          []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"`                                // An encoded Transaction.
+	ValidUntil    uint64                 `protobuf:"varint,2,opt,name=valid_until,json=validUntil,proto3" json:"valid_until,omitempty"` // Height of the last block that may include the transaction.
 	Deeds         []*Deed                `protobuf:"bytes,3,rep,name=deeds,proto3" json:"deeds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -99,6 +99,7 @@ func (x *Genesis) GetValidators() []*Validator {
 	return nil
 }
 
+// Endowment is the initial balance and stake of an account, in micro-units.
 type Endowment struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -163,20 +164,21 @@ func (x *Endowment) GetStake() uint64 {
 // fields that end in _blocks are durations in blocks.
 type Params struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
-	WindowBlocks         uint64                 `protobuf:"varint,1,opt,name=window_blocks,json=windowBlocks,proto3" json:"window_blocks,omitempty"`          // How long a transaction may wait for inclusion.
-	UnbondingBlocks      uint64                 `protobuf:"varint,2,opt,name=unbonding_blocks,json=unbondingBlocks,proto3" json:"unbonding_blocks,omitempty"` // Delay before unstaked funds are released. It is longer than evidence stays valid.
-	EvidenceBlocks       uint64                 `protobuf:"varint,3,opt,name=evidence_blocks,json=evidenceBlocks,proto3" json:"evidence_blocks,omitempty"`
-	ClaimBlocks          uint64                 `protobuf:"varint,4,opt,name=claim_blocks,json=claimBlocks,proto3" json:"claim_blocks,omitempty"`    // Delay before a refund takes effect.
-	AppealBlocks         uint64                 `protobuf:"varint,5,opt,name=appeal_blocks,json=appealBlocks,proto3" json:"appeal_blocks,omitempty"` // Delay before a slash takes effect.
-	JailBlocks           uint64                 `protobuf:"varint,6,opt,name=jail_blocks,json=jailBlocks,proto3" json:"jail_blocks,omitempty"`
-	SlashWrongPpm        uint64                 `protobuf:"varint,7,opt,name=slash_wrong_ppm,json=slashWrongPpm,proto3" json:"slash_wrong_ppm,omitempty"` // Fraction of the stake that is slashed for a wrong result.
-	SlashEquivocationPpm uint64                 `protobuf:"varint,8,opt,name=slash_equivocation_ppm,json=slashEquivocationPpm,proto3" json:"slash_equivocation_ppm,omitempty"`
-	// Multiplier for the fraction of all stake that was slashed in the last correlation_blocks.
+	WindowBlocks         uint64                 `protobuf:"varint,1,opt,name=window_blocks,json=windowBlocks,proto3" json:"window_blocks,omitempty"`                           // How long a transaction may wait for inclusion.
+	UnbondingBlocks      uint64                 `protobuf:"varint,2,opt,name=unbonding_blocks,json=unbondingBlocks,proto3" json:"unbonding_blocks,omitempty"`                  // Delay before unstaked funds are released. It is longer than evidence stays valid.
+	EvidenceBlocks       uint64                 `protobuf:"varint,3,opt,name=evidence_blocks,json=evidenceBlocks,proto3" json:"evidence_blocks,omitempty"`                     // How long evidence stays valid, and how long the ledger remembers that a job was paid.
+	ClaimBlocks          uint64                 `protobuf:"varint,4,opt,name=claim_blocks,json=claimBlocks,proto3" json:"claim_blocks,omitempty"`                              // Delay before a refund takes effect.
+	AppealBlocks         uint64                 `protobuf:"varint,5,opt,name=appeal_blocks,json=appealBlocks,proto3" json:"appeal_blocks,omitempty"`                           // Delay before a slash takes effect.
+	JailBlocks           uint64                 `protobuf:"varint,6,opt,name=jail_blocks,json=jailBlocks,proto3" json:"jail_blocks,omitempty"`                                 // How long a jailed account must wait before it can send Unjail.
+	SlashWrongPpm        uint64                 `protobuf:"varint,7,opt,name=slash_wrong_ppm,json=slashWrongPpm,proto3" json:"slash_wrong_ppm,omitempty"`                      // Fraction of the stake that is slashed for a wrong result.
+	SlashEquivocationPpm uint64                 `protobuf:"varint,8,opt,name=slash_equivocation_ppm,json=slashEquivocationPpm,proto3" json:"slash_equivocation_ppm,omitempty"` // Fraction of the stake that is slashed for signing conflicting statements.
+	// A slash grows with other recent slashes (the correlation penalty). This factor multiplies the
+	// fraction of all stake that was slashed in the last correlation_blocks.
 	CorrelationFactor uint64 `protobuf:"varint,9,opt,name=correlation_factor,json=correlationFactor,proto3" json:"correlation_factor,omitempty"`
-	CorrelationBlocks uint64 `protobuf:"varint,10,opt,name=correlation_blocks,json=correlationBlocks,proto3" json:"correlation_blocks,omitempty"`
-	StakeBonusPpm     uint64 `protobuf:"varint,11,opt,name=stake_bonus_ppm,json=stakeBonusPpm,proto3" json:"stake_bonus_ppm,omitempty"` // B, the maximum bonus that stake adds to the base price.
-	StakeHalf         uint64 `protobuf:"varint,12,opt,name=stake_half,json=stakeHalf,proto3" json:"stake_half,omitempty"`               // S0, the stake that earns half of the maximum bonus.
-	TreasuryPpm       uint64 `protobuf:"varint,13,opt,name=treasury_ppm,json=treasuryPpm,proto3" json:"treasury_ppm,omitempty"`         // The treasury's share of every payment.
+	CorrelationBlocks uint64 `protobuf:"varint,10,opt,name=correlation_blocks,json=correlationBlocks,proto3" json:"correlation_blocks,omitempty"` // How long a slash raises the penalty of later ones.
+	StakeBonusPpm     uint64 `protobuf:"varint,11,opt,name=stake_bonus_ppm,json=stakeBonusPpm,proto3" json:"stake_bonus_ppm,omitempty"`           // The maximum bonus that a worker's stake adds to the base price.
+	StakeHalf         uint64 `protobuf:"varint,12,opt,name=stake_half,json=stakeHalf,proto3" json:"stake_half,omitempty"`                         // The stake that earns half of the maximum bonus.
+	TreasuryPpm       uint64 `protobuf:"varint,13,opt,name=treasury_ppm,json=treasuryPpm,proto3" json:"treasury_ppm,omitempty"`                   // The treasury's share of every payment.
 	MinValidatorStake uint64 `protobuf:"varint,14,opt,name=min_validator_stake,json=minValidatorStake,proto3" json:"min_validator_stake,omitempty"`
 	// If set, a lead of two votes suffices for a slash. Otherwise the referee must have confirmed the
 	// verdict.
@@ -339,17 +341,17 @@ func (x *Params) GetReputationJailPpm() uint64 {
 // Account is the state of one key.
 type Account struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Balance       uint64                 `protobuf:"varint,1,opt,name=balance,proto3" json:"balance,omitempty"`
+	Balance       uint64                 `protobuf:"varint,1,opt,name=balance,proto3" json:"balance,omitempty"` // In micro-units, like all amounts.
 	Stake         uint64                 `protobuf:"varint,2,opt,name=stake,proto3" json:"stake,omitempty"`
 	Unbonding     []*Unbonding           `protobuf:"bytes,3,rep,name=unbonding,proto3" json:"unbonding,omitempty"`                               // Ordered by release height. At most 32 entries.
-	JailedUntil   uint64                 `protobuf:"varint,4,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`       // A block height.
+	JailedUntil   uint64                 `protobuf:"varint,4,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`       // The block height at which the account's jail term ends. 0 if it is not jailed.
 	Tombstoned    bool                   `protobuf:"varint,5,opt,name=tombstoned,proto3" json:"tombstoned,omitempty"`                            // The account is permanently barred because of equivocation.
 	ReputationPpm uint64                 `protobuf:"varint,6,opt,name=reputation_ppm,json=reputationPpm,proto3" json:"reputation_ppm,omitempty"` // Moving average over the account's judged results.
 	Settled       uint64                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"`                                  // Number of replicas paid.
 	Contradicted  uint64                 `protobuf:"varint,8,opt,name=contradicted,proto3" json:"contradicted,omitempty"`                        // Number of replicas slashed.
-	Earned        uint64                 `protobuf:"varint,9,opt,name=earned,proto3" json:"earned,omitempty"`
-	Slashed       uint64                 `protobuf:"varint,10,opt,name=slashed,proto3" json:"slashed,omitempty"`
-	Key           []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"` // The account's key. It is stored because the trie is indexed by hash.
+	Earned        uint64                 `protobuf:"varint,9,opt,name=earned,proto3" json:"earned,omitempty"`                                    // Total amount received as payments and as shares of penalties.
+	Slashed       uint64                 `protobuf:"varint,10,opt,name=slashed,proto3" json:"slashed,omitempty"`                                 // Total amount lost to slashes.
+	Key           []byte                 `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`                                          // The account's key. It is stored because the trie is indexed by hash.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -461,10 +463,11 @@ func (x *Account) GetKey() []byte {
 	return nil
 }
 
+// Unbonding is an amount that was withdrawn from a stake and can still be slashed.
 type Unbonding struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Release       uint64                 `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"` // A block height.
+	Release       uint64                 `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"` // The block height at which the amount returns to the balance.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -513,10 +516,11 @@ func (x *Unbonding) GetRelease() uint64 {
 	return 0
 }
 
+// Escrow is an amount that an orchestrator has locked to pay for one job.
 type Escrow struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Amount        uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Opened        uint64                 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`                     // A block height.
+	Opened        uint64                 `protobuf:"varint,2,opt,name=opened,proto3" json:"opened,omitempty"`                     // The block height at which the escrow was opened.
 	RefundAt      uint64                 `protobuf:"varint,3,opt,name=refund_at,json=refundAt,proto3" json:"refund_at,omitempty"` // The height at which the refund takes effect, or 0 if none was requested.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -577,7 +581,7 @@ func (x *Escrow) GetRefundAt() uint64 {
 type Penalty struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Amount         uint64                 `protobuf:"varint,1,opt,name=amount,proto3" json:"amount,omitempty"`
-	Due            uint64                 `protobuf:"varint,2,opt,name=due,proto3" json:"due,omitempty"`                                             // A block height.
+	Due            uint64                 `protobuf:"varint,2,opt,name=due,proto3" json:"due,omitempty"`                                             // The block height at which the appeal period ends and the amount is distributed.
 	Beneficiaries  [][]byte               `protobuf:"bytes,3,rep,name=beneficiaries,proto3" json:"beneficiaries,omitempty"`                          // The workers whose results were correct.
 	ReputationLost uint64                 `protobuf:"varint,4,opt,name=reputation_lost,json=reputationLost,proto3" json:"reputation_lost,omitempty"` // Restored if the slash is voided.
 	JailedUntil    uint64                 `protobuf:"varint,5,opt,name=jailed_until,json=jailedUntil,proto3" json:"jailed_until,omitempty"`          // A block height, or 0 if this slash did not jail the worker.
@@ -653,8 +657,8 @@ func (x *Penalty) GetJailedUntil() uint64 {
 // Settled records that a job was paid. It is kept as long as evidence about the job is accepted.
 type Settled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"`
-	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`
+	Checksum      []byte                 `protobuf:"bytes,1,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result.
+	Height        uint64                 `protobuf:"varint,2,opt,name=height,proto3" json:"height,omitempty"`    // Height of the block that paid the job.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -821,7 +825,7 @@ type Due_Penalty struct {
 }
 
 type Due_Unslash struct {
-	Unslash uint64 `protobuf:"varint,5,opt,name=unslash,proto3,oneof"` // A slashed amount that leaves the window of the correlation penalty.
+	Unslash uint64 `protobuf:"varint,5,opt,name=unslash,proto3,oneof"` // A slashed amount to subtract from Supply.slashed_in_window.
 }
 
 func (*Due_Forget) isDue_Kind() {}
@@ -888,8 +892,8 @@ func (x *DueRefund) GetJob() string {
 
 type DuePenalty struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
+	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
+	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`             // The worker's public key.
 	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1054,12 +1058,12 @@ func (x *DueCursor) GetPage() uint32 {
 	return 0
 }
 
-// Anchor is an orchestrator's latest anchored log checkpoint.
+// Anchor is the latest checkpoint of an orchestrator's event log that the ledger has recorded.
 type Anchor struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`
-	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	Root          []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`
+	Origin        string                 `protobuf:"bytes,1,opt,name=origin,proto3" json:"origin,omitempty"`         // The name of the log, from the checkpoint's first line.
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`            // Number of leaves in the log's Merkle tree.
+	Root          []byte                 `protobuf:"bytes,3,opt,name=root,proto3" json:"root,omitempty"`             // Root hash of the log's Merkle tree.
 	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`        // Height of the block that anchored it.
 	Checkpoint    []byte                 `protobuf:"bytes,5,opt,name=checkpoint,proto3" json:"checkpoint,omitempty"` // The signed note.
 	unknownFields protoimpl.UnknownFields
@@ -1133,7 +1137,7 @@ func (x *Anchor) GetCheckpoint() []byte {
 
 type ValidatorSet struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`      // 1 at genesis. It increases with every change.
 	Validators    []*Validator           `protobuf:"bytes,2,rep,name=validators,proto3" json:"validators,omitempty"` // Ordered by key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1185,15 +1189,16 @@ func (x *ValidatorSet) GetValidators() []*Validator {
 
 // Supply accounts for all funds. The total is constant, because it includes the burned funds.
 type Supply struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Total           uint64                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
-	Balances        uint64                 `protobuf:"varint,2,opt,name=balances,proto3" json:"balances,omitempty"`
-	Stakes          uint64                 `protobuf:"varint,3,opt,name=stakes,proto3" json:"stakes,omitempty"` // Includes unbonding funds.
-	Escrows         uint64                 `protobuf:"varint,4,opt,name=escrows,proto3" json:"escrows,omitempty"`
-	Penalties       uint64                 `protobuf:"varint,5,opt,name=penalties,proto3" json:"penalties,omitempty"` // Slashed funds that are still frozen.
-	Treasury        uint64                 `protobuf:"varint,6,opt,name=treasury,proto3" json:"treasury,omitempty"`
-	Burned          uint64                 `protobuf:"varint,7,opt,name=burned,proto3" json:"burned,omitempty"`
-	SlashedInWindow uint64                 `protobuf:"varint,8,opt,name=slashed_in_window,json=slashedInWindow,proto3" json:"slashed_in_window,omitempty"` // Used to compute the correlation penalty.
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Total     uint64                 `protobuf:"varint,1,opt,name=total,proto3" json:"total,omitempty"`
+	Balances  uint64                 `protobuf:"varint,2,opt,name=balances,proto3" json:"balances,omitempty"`
+	Stakes    uint64                 `protobuf:"varint,3,opt,name=stakes,proto3" json:"stakes,omitempty"` // Includes unbonding funds.
+	Escrows   uint64                 `protobuf:"varint,4,opt,name=escrows,proto3" json:"escrows,omitempty"`
+	Penalties uint64                 `protobuf:"varint,5,opt,name=penalties,proto3" json:"penalties,omitempty"` // Slashed funds that are held until their appeal period ends.
+	Treasury  uint64                 `protobuf:"varint,6,opt,name=treasury,proto3" json:"treasury,omitempty"`
+	Burned    uint64                 `protobuf:"varint,7,opt,name=burned,proto3" json:"burned,omitempty"`
+	// The amount slashed in the last correlation_blocks. It raises the penalty of further slashes.
+	SlashedInWindow uint64 `protobuf:"varint,8,opt,name=slashed_in_window,json=slashedInWindow,proto3" json:"slashed_in_window,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -1287,11 +1292,11 @@ func (x *Supply) GetSlashedInWindow() uint64 {
 // TrieProof proves the value of a key in the state trie, or the key's absence.
 type TrieProof struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Key            []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                           // The hashed key.
-	Value          []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                       // Empty if the key is absent.
-	Siblings       [][]byte               `protobuf:"bytes,3,rep,name=siblings,proto3" json:"siblings,omitempty"`                 // Sibling hashes from the root downwards. An empty entry is an empty subtree.
-	OtherKey       []byte                 `protobuf:"bytes,4,opt,name=other_key,json=otherKey,proto3" json:"other_key,omitempty"` // If the key is absent, the key of the leaf that occupies its path.
-	OtherValueHash []byte                 `protobuf:"bytes,5,opt,name=other_value_hash,json=otherValueHash,proto3" json:"other_value_hash,omitempty"`
+	Key            []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`                                               // The hashed key.
+	Value          []byte                 `protobuf:"bytes,2,opt,name=value,proto3" json:"value,omitempty"`                                           // Empty if the key is absent.
+	Siblings       [][]byte               `protobuf:"bytes,3,rep,name=siblings,proto3" json:"siblings,omitempty"`                                     // Sibling hashes from the root downwards. An empty entry is an empty subtree.
+	OtherKey       []byte                 `protobuf:"bytes,4,opt,name=other_key,json=otherKey,proto3" json:"other_key,omitempty"`                     // If the key is absent, the key of the leaf that occupies its path.
+	OtherValueHash []byte                 `protobuf:"bytes,5,opt,name=other_value_hash,json=otherValueHash,proto3" json:"other_value_hash,omitempty"` // Hash of the value of the leaf with other_key.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }

@@ -30,8 +30,8 @@ const (
 	SyncCode_SYNC_CODE_UNSPECIFIED SyncCode = 0
 	SyncCode_SYNC_CODE_OK          SyncCode = 1
 	SyncCode_SYNC_CODE_NOT_FOUND   SyncCode = 2
-	SyncCode_SYNC_CODE_PRUNED      SyncCode = 3
-	SyncCode_SYNC_CODE_BUSY        SyncCode = 4
+	SyncCode_SYNC_CODE_PRUNED      SyncCode = 3 // The server no longer stores the data.
+	SyncCode_SYNC_CODE_BUSY        SyncCode = 4 // The server is at a limit. The request may be retried.
 	SyncCode_SYNC_CODE_BAD_REQUEST SyncCode = 5
 )
 
@@ -183,15 +183,15 @@ func (x *BlockAnnounce) GetCertificate() []byte {
 // Presence announces a running orchestrator. It is published on the topic shardy.presence.v1.
 type Presence struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Node          string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`          // The orchestrator's name.
 	Sequence      uint64                 `protobuf:"varint,2,opt,name=sequence,proto3" json:"sequence,omitempty"` // Increases with each announcement.
 	AtUs          int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`
-	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`
-	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`           // The orchestrator's ed25519 public key.
-	Idle          []uint32               `protobuf:"varint,6,rep,packed,name=idle,proto3" json:"idle,omitempty"` // Number of idle workers in each of the tiers 1 to 3.
-	FreeCredits   uint64                 `protobuf:"varint,7,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"`
-	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`
-	Addresses     []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"` // Multiaddrs.
+	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"`                              // Height of the orchestrator's latest block.
+	Key           []byte                 `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`                                     // The orchestrator's ed25519 public key.
+	Idle          []uint32               `protobuf:"varint,6,rep,packed,name=idle,proto3" json:"idle,omitempty"`                           // Number of idle workers in each of the tiers 1 to 3.
+	FreeCredits   uint64                 `protobuf:"varint,7,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"` // Number of tasks that its workers could start immediately.
+	Version       string                 `protobuf:"bytes,8,opt,name=version,proto3" json:"version,omitempty"`                             // Version of the software.
+	Addresses     []string               `protobuf:"bytes,9,rep,name=addresses,proto3" json:"addresses,omitempty"`                         // Multiaddrs.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -649,7 +649,7 @@ func (*BlockResponse_Changes) isBlockResponse_Kind() {}
 type ValidatorChanges struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*ValidatorsProof     `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // At most 64.
-	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`      // Further changes follow the last one.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -701,10 +701,10 @@ func (x *ValidatorChanges) GetMore() bool {
 type ChainStatus struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
 	Height         uint64                 `protobuf:"varint,1,opt,name=height,proto3" json:"height,omitempty"`
-	Hash           []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	Hash           []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`                                            // Hash of the latest header.
 	LowHeight      uint64                 `protobuf:"varint,3,opt,name=low_height,json=lowHeight,proto3" json:"low_height,omitempty"`                // Height of the oldest block that is retained.
 	SnapshotHeight uint64                 `protobuf:"varint,4,opt,name=snapshot_height,json=snapshotHeight,proto3" json:"snapshot_height,omitempty"` // 0 if there is no snapshot.
-	Genesis        []byte                 `protobuf:"bytes,5,opt,name=genesis,proto3" json:"genesis,omitempty"`                                      // Hash of the genesis block.
+	Genesis        []byte                 `protobuf:"bytes,5,opt,name=genesis,proto3" json:"genesis,omitempty"`                                      // SHA-256 of the encoded Genesis.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -1048,8 +1048,8 @@ func (*SnapshotResponse_End) isSnapshotResponse_Kind() {}
 type SnapshotManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Block         *CertifiedBlock        `protobuf:"bytes,1,opt,name=block,proto3" json:"block,omitempty"`
-	Chunks        [][]byte               `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"` // SHA-256 of each chunk. At most 65,536.
-	Entries       uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"`
+	Chunks        [][]byte               `protobuf:"bytes,2,rep,name=chunks,proto3" json:"chunks,omitempty"`    // SHA-256 of each chunk. At most 65,536.
+	Entries       uint64                 `protobuf:"varint,3,opt,name=entries,proto3" json:"entries,omitempty"` // Total number of trie entries in the chunks.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1108,7 +1108,7 @@ func (x *SnapshotManifest) GetEntries() uint64 {
 // SnapshotChunk holds at most 1 MiB of trie entries, ordered by hashed key.
 type SnapshotChunk struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"` // Index of this chunk in the manifest.
 	Entries       []*SnapshotEntry       `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

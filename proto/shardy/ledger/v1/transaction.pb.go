@@ -352,7 +352,7 @@ type Action_JobEscrow struct {
 }
 
 type Action_TaskVerified struct {
-	TaskVerified *Settlement `protobuf:"bytes,6,opt,name=task_verified,json=taskVerified,proto3,oneof"`
+	TaskVerified *Settlement `protobuf:"bytes,6,opt,name=task_verified,json=taskVerified,proto3,oneof"` // Pays for a verified job.
 }
 
 type Action_Refund struct {
@@ -360,7 +360,7 @@ type Action_Refund struct {
 }
 
 type Action_ConsensusMismatch struct {
-	ConsensusMismatch *Slash `protobuf:"bytes,8,opt,name=consensus_mismatch,json=consensusMismatch,proto3,oneof"`
+	ConsensusMismatch *Slash `protobuf:"bytes,8,opt,name=consensus_mismatch,json=consensusMismatch,proto3,oneof"` // Penalises the workers that returned a wrong result.
 }
 
 type Action_Equivocation struct {
@@ -641,13 +641,13 @@ func (x *JobEscrow) GetAmount() uint64 {
 // actors/proof), without the fields that all replicas of the job share.
 type Result struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Status        v1.ResultStatus        `protobuf:"varint,4,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,5,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	Output        []byte                 `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"` // SHA-256 of the output.
-	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"`
+	Output        []byte                 `protobuf:"bytes,6,opt,name=output,proto3" json:"output,omitempty"`           // SHA-256 of the output.
+	Attestation   []byte                 `protobuf:"bytes,7,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's signature of the result.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -739,9 +739,9 @@ type Decision struct {
 	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3" json:"input,omitempty"`       // SHA-256 of the input.
 	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"` // Checksum of the accepted result (see Checksum in the Go package actors/proof).
 	Basis         v1.VerdictBasis        `protobuf:"varint,5,opt,name=basis,proto3,enum=shardy.event.v1.VerdictBasis" json:"basis,omitempty"`
-	Agreeing      []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`
-	Contradicted  []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"`
-	PolicyVersion uint64                 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"`
+	Agreeing      []*Result              `protobuf:"bytes,6,rep,name=agreeing,proto3" json:"agreeing,omitempty"`                                 // Results that match the verdict.
+	Contradicted  []*Result              `protobuf:"bytes,7,rep,name=contradicted,proto3" json:"contradicted,omitempty"`                         // Results that differ from the verdict.
+	PolicyVersion uint64                 `protobuf:"varint,8,opt,name=policy_version,json=policyVersion,proto3" json:"policy_version,omitempty"` // See shardy.event.v1.JobPolicy.version.
 	// Size of a checkpoint of the orchestrator's log that includes the verdict, or 0 if there is none
 	// yet.
 	LogSize uint64 `protobuf:"varint,9,opt,name=log_size,json=logSize,proto3" json:"log_size,omitempty"`
@@ -969,8 +969,8 @@ func (x *Refund) GetReason() v1.DeadLetterReason {
 	return v1.DeadLetterReason(0)
 }
 
-// Slash penalises the contradicted workers of a decision. The penalty stays frozen for
-// appeal_blocks.
+// Slash penalises the workers whose results differ from a decision. The penalty is held for
+// appeal_blocks before it is distributed, and the validators can void it until then.
 type Slash struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Decision      *Decision              `protobuf:"bytes,1,opt,name=decision,proto3" json:"decision,omitempty"`
@@ -1266,8 +1266,8 @@ func (x *Vote) GetSignature() []byte {
 // different roots.
 type CheckpointPair struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
-	First         []byte                 `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"` // A signed note of at most 1 KiB.
+	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
+	First         []byte                 `protobuf:"bytes,2,opt,name=first,proto3" json:"first,omitempty"`               // A signed note of at most 1 KiB.
 	Second        []byte                 `protobuf:"bytes,3,opt,name=second,proto3" json:"second,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1629,7 +1629,8 @@ func (x *ValidatorChangeBody) GetRemove() [][]byte {
 	return nil
 }
 
-// SlashVoid returns a frozen penalty to the worker. A quorum of the validators must sign it.
+// SlashVoid returns a penalty to the worker during its appeal period. A quorum of the validators
+// must sign it.
 type SlashVoid struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Body  []byte                 `protobuf:"bytes,1,opt,name=body,proto3" json:"body,omitempty"` // An encoded SlashVoidBody.
@@ -1687,7 +1688,7 @@ type SlashVoidBody struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator that submitted the slash.
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -217,7 +217,7 @@ type ClusterMember struct {
 	Shards   uint32  `protobuf:"varint,11,opt,name=shards,proto3" json:"shards,omitempty"`         // Number of shards that the member owns.
 	Ledger   bool    `protobuf:"varint,12,opt,name=ledger,proto3" json:"ledger,omitempty"`         // The member represents the cluster on the ledger.
 	Draining bool    `protobuf:"varint,13,opt,name=draining,proto3" json:"draining,omitempty"`     // The member is handing over its work in order to leave.
-	Lean     bool    `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`             // The member keeps no lists, dashboard or proofs. Other members serve those requests.
+	Lean     bool    `protobuf:"varint,14,opt,name=lean,proto3" json:"lean,omitempty"`             // The member keeps no read model, dashboard or Merkle proofs. Other members serve those requests.
 	// How long the member has been unable to reach the event log. 0 if it can reach the log.
 	LogUnavailableMs uint64 `protobuf:"varint,15,opt,name=log_unavailable_ms,json=logUnavailableMs,proto3" json:"log_unavailable_ms,omitempty"`
 	unknownFields    protoimpl.UnknownFields

@@ -71,7 +71,7 @@ type GetLedgerResponse struct {
 	Params         *v1.Params             `protobuf:"bytes,9,opt,name=params,proto3" json:"params,omitempty"`
 	Supply         *v1.Supply             `protobuf:"bytes,10,opt,name=supply,proto3" json:"supply,omitempty"`
 	Validators     *v1.ValidatorSet       `protobuf:"bytes,11,opt,name=validators,proto3" json:"validators,omitempty"`
-	Accounts       uint64                 `protobuf:"varint,12,opt,name=accounts,proto3" json:"accounts,omitempty"`
+	Accounts       uint64                 `protobuf:"varint,12,opt,name=accounts,proto3" json:"accounts,omitempty"` // Number of accounts.
 	Consensus      *ConsensusStatus       `protobuf:"bytes,13,opt,name=consensus,proto3" json:"consensus,omitempty"`
 	Settlement     *SettlementStatus      `protobuf:"bytes,14,opt,name=settlement,proto3" json:"settlement,omitempty"` // Unset if this orchestrator does not settle jobs.
 	unknownFields  protoimpl.UnknownFields
@@ -295,22 +295,24 @@ func (x *ConsensusStatus) GetKey() []byte {
 // transactions.
 type SettlementStatus struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
-	Position    uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // All events up to this log position have been processed.
-	LogHead     uint64                 `protobuf:"varint,2,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"`
-	Paid        uint64                 `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`       // Number of jobs paid.
-	Refused     uint64                 `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"` // Payments and slashes that the ledger refused permanently.
-	Unpaid      uint64                 `protobuf:"varint,5,opt,name=unpaid,proto3" json:"unpaid,omitempty"`   // Verified jobs that had too few attested results to be paid.
-	Open        uint64                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`       // Undecided jobs.
-	Waiting     uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"` // Payments and slashes that are not in a transaction yet.
-	Sent        uint64                 `protobuf:"varint,8,opt,name=sent,proto3" json:"sent,omitempty"`       // Transactions in flight.
-	Doubts      uint64                 `protobuf:"varint,9,opt,name=doubts,proto3" json:"doubts,omitempty"`   // Slashes that wait for the referee's confirmation.
-	LastRefusal string                 `protobuf:"bytes,10,opt,name=last_refusal,json=lastRefusal,proto3" json:"last_refusal,omitempty"`
-	Trouble     string                 `protobuf:"bytes,11,opt,name=trouble,proto3" json:"trouble,omitempty"` // The reason why payments are delayed or have stopped. Empty in normal operation.
+	Position    uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`                          // All events up to this log position have been processed.
+	LogHead     uint64                 `protobuf:"varint,2,opt,name=log_head,json=logHead,proto3" json:"log_head,omitempty"`             // Position of the event log's latest record.
+	Paid        uint64                 `protobuf:"varint,3,opt,name=paid,proto3" json:"paid,omitempty"`                                  // Number of jobs paid.
+	Refused     uint64                 `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`                            // Payments and slashes that the ledger refused permanently.
+	Unpaid      uint64                 `protobuf:"varint,5,opt,name=unpaid,proto3" json:"unpaid,omitempty"`                              // Verified jobs that could not be paid, for example for lack of attested results.
+	Open        uint64                 `protobuf:"varint,6,opt,name=open,proto3" json:"open,omitempty"`                                  // Undecided jobs.
+	Waiting     uint64                 `protobuf:"varint,7,opt,name=waiting,proto3" json:"waiting,omitempty"`                            // Payments and slashes that are not in a transaction yet.
+	Sent        uint64                 `protobuf:"varint,8,opt,name=sent,proto3" json:"sent,omitempty"`                                  // Transactions in flight.
+	Doubts      uint64                 `protobuf:"varint,9,opt,name=doubts,proto3" json:"doubts,omitempty"`                              // Slashes that wait for the referee's confirmation.
+	LastRefusal string                 `protobuf:"bytes,10,opt,name=last_refusal,json=lastRefusal,proto3" json:"last_refusal,omitempty"` // Describes the latest operation that the ledger refused permanently.
+	Trouble     string                 `protobuf:"bytes,11,opt,name=trouble,proto3" json:"trouble,omitempty"`                            // The reason why payments are delayed or have stopped. Empty in normal operation.
 	// Events that were skipped without payment, because they are older than the ledger's settlement
 	// records or than the configured start of settlement.
-	Passed        uint64 `protobuf:"varint,12,opt,name=passed,proto3" json:"passed,omitempty"`
-	Anchored      uint64 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"`    // Size of the log at the latest checkpoint that the ledger has anchored.
-	Unanchored    string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"` // The reason why the log is no longer being anchored. Empty in normal operation.
+	Passed   uint64 `protobuf:"varint,12,opt,name=passed,proto3" json:"passed,omitempty"`
+	Anchored uint64 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"` // Size of the event log at the latest checkpoint that is recorded on the ledger.
+	// The reason why checkpoints of the event log are no longer being recorded on the ledger. Empty
+	// in normal operation.
+	Unanchored    string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -704,7 +706,7 @@ func (*GetProofRequest_Penalty) isGetProofRequest_Place() {}
 // JobPlace identifies a job's settlement or escrow entry in the state.
 type JobPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
+	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
 	Job           string                 `protobuf:"bytes,2,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -757,8 +759,8 @@ func (x *JobPlace) GetJob() string {
 // PenaltyPlace identifies a penalty entry in the state.
 type PenaltyPlace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`
+	Orchestrator  []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
+	Worker        []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`             // The worker's public key.
 	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1338,7 +1340,7 @@ type BlockSummary struct {
 	Transactions  uint32                 `protobuf:"varint,3,opt,name=transactions,proto3" json:"transactions,omitempty"`
 	Failed        uint32                 `protobuf:"varint,4,opt,name=failed,proto3" json:"failed,omitempty"`         // Number of transactions that failed.
 	Signatures    uint32                 `protobuf:"varint,5,opt,name=signatures,proto3" json:"signatures,omitempty"` // Number of signatures in the certificate.
-	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Bytes         uint64                 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`           // Encoded size of the block with its certificate.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1510,7 +1512,7 @@ type TransactionView struct {
 	Encoded       []byte                 `protobuf:"bytes,2,opt,name=encoded,proto3" json:"encoded,omitempty"` // The encoded SignedTransaction.
 	Body          *v1.Transaction        `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
 	Height        uint64                 `protobuf:"varint,4,opt,name=height,proto3" json:"height,omitempty"` // Height of the block that contains the transaction.
-	Index         uint32                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
+	Index         uint32                 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`   // Position of the transaction in its block.
 	Receipt       *v1.Receipt            `protobuf:"bytes,6,opt,name=receipt,proto3" json:"receipt,omitempty"`
 	TimeUs        int64                  `protobuf:"varint,7,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"` // Time of that block.
 	unknownFields protoimpl.UnknownFields
@@ -1879,7 +1881,7 @@ func (x *ListValidatorChangesRequest) GetAfterVersion() uint64 {
 type ListValidatorChangesResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Changes       []*v1.ValidatorsProof  `protobuf:"bytes,1,rep,name=changes,proto3" json:"changes,omitempty"` // At most 64 changes, in order.
-	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
+	More          bool                   `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`      // Further changes follow the last one.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1933,7 +1935,7 @@ func (x *ListValidatorChangesResponse) GetMore() bool {
 type ProofFile struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Genesis []byte                 `protobuf:"bytes,1,opt,name=genesis,proto3" json:"genesis,omitempty"` // Hash of the header of block 0.
-	Place   *GetProofRequest       `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
+	Place   *GetProofRequest       `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`     // Identifies the state entry.
 	// The changes from the genesis validators to those that committed the block.
 	Changes       []*v1.ValidatorsProof `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	State         *GetProofResponse     `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`

@@ -63,7 +63,7 @@ type GetMeshResponse struct {
 	ChainId           string                 `protobuf:"bytes,2,opt,name=chain_id,json=chainId,proto3" json:"chain_id,omitempty"`
 	Node              string                 `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
 	Version           string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	SinceUs           int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	SinceUs           int64                  `protobuf:"varint,5,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"` // Time at which this orchestrator joined the mesh.
 	Validator         bool                   `protobuf:"varint,6,opt,name=validator,proto3" json:"validator,omitempty"`
 	Height            uint64                 `protobuf:"varint,7,opt,name=height,proto3" json:"height,omitempty"`
 	Listen            []string               `protobuf:"bytes,8,rep,name=listen,proto3" json:"listen,omitempty"` // Listen addresses, as multiaddrs with a /p2p component.
@@ -259,12 +259,12 @@ type MeshPeer struct {
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"` // The name that the peer reports.
 	Validator     bool                   `protobuf:"varint,3,opt,name=validator,proto3" json:"validator,omitempty"`
 	Addresses     []string               `protobuf:"bytes,4,rep,name=addresses,proto3" json:"addresses,omitempty"`
-	Direction     string                 `protobuf:"bytes,5,opt,name=direction,proto3" json:"direction,omitempty"` // Either inbound or outbound.
-	SinceUs       int64                  `protobuf:"varint,6,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`
+	Direction     string                 `protobuf:"bytes,5,opt,name=direction,proto3" json:"direction,omitempty"`                   // Either inbound or outbound.
+	SinceUs       int64                  `protobuf:"varint,6,opt,name=since_us,json=sinceUs,proto3" json:"since_us,omitempty"`       // Time at which the oldest connection to the peer was opened.
 	LatencyUs     int64                  `protobuf:"varint,7,opt,name=latency_us,json=latencyUs,proto3" json:"latency_us,omitempty"` // 0 if not measured yet.
 	Score         float64                `protobuf:"fixed64,8,opt,name=score,proto3" json:"score,omitempty"`                         // The peer's gossip score.
 	Height        uint64                 `protobuf:"varint,9,opt,name=height,proto3" json:"height,omitempty"`                        // The block height that the peer reports.
-	Agent         string                 `protobuf:"bytes,10,opt,name=agent,proto3" json:"agent,omitempty"`
+	Agent         string                 `protobuf:"bytes,10,opt,name=agent,proto3" json:"agent,omitempty"`                          // The name and version of the software that the peer reports.
 	Protocols     []string               `protobuf:"bytes,11,rep,name=protocols,proto3" json:"protocols,omitempty"`
 	BytesIn       uint64                 `protobuf:"varint,12,opt,name=bytes_in,json=bytesIn,proto3" json:"bytes_in,omitempty"`
 	BytesOut      uint64                 `protobuf:"varint,13,opt,name=bytes_out,json=bytesOut,proto3" json:"bytes_out,omitempty"`
@@ -396,14 +396,14 @@ func (x *MeshPeer) GetBytesOut() uint64 {
 type MeshTopic struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Peers         uint32                 `protobuf:"varint,2,opt,name=peers,proto3" json:"peers,omitempty"`
+	Peers         uint32                 `protobuf:"varint,2,opt,name=peers,proto3" json:"peers,omitempty"`       // Number of connected peers that subscribe to the topic.
 	Accepted      uint64                 `protobuf:"varint,3,opt,name=accepted,proto3" json:"accepted,omitempty"` // Messages accepted from other peers.
 	Published     uint64                 `protobuf:"varint,4,opt,name=published,proto3" json:"published,omitempty"`
 	Bytes         uint64                 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"` // Total size of the accepted messages.
 	Duplicates    uint64                 `protobuf:"varint,6,opt,name=duplicates,proto3" json:"duplicates,omitempty"`
-	Rejected      uint64                 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"` // Provably invalid messages. They lower the sender's score.
-	Ignored       uint64                 `protobuf:"varint,8,opt,name=ignored,proto3" json:"ignored,omitempty"`   // Messages that were outdated, already known or not needed.
-	Throttled     uint64                 `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`
+	Rejected      uint64                 `protobuf:"varint,7,opt,name=rejected,proto3" json:"rejected,omitempty"`               // Provably invalid messages. They lower the sender's score.
+	Ignored       uint64                 `protobuf:"varint,8,opt,name=ignored,proto3" json:"ignored,omitempty"`                 // Messages that were outdated, already known or not needed.
+	Throttled     uint64                 `protobuf:"varint,9,opt,name=throttled,proto3" json:"throttled,omitempty"`             // Messages that were dropped because validation was overloaded.
 	Overflowed    uint64                 `protobuf:"varint,10,opt,name=overflowed,proto3" json:"overflowed,omitempty"`          // Accepted messages that were dropped because the local subscriber was too slow.
 	NotSent       uint64                 `protobuf:"varint,11,opt,name=not_sent,json=notSent,proto3" json:"not_sent,omitempty"` // Messages that were not sent to a peer because its queue was full.
 	unknownFields protoimpl.UnknownFields
@@ -527,9 +527,9 @@ type MeshOrchestrator struct {
 	Node          string                 `protobuf:"bytes,4,opt,name=node,proto3" json:"node,omitempty"`
 	Version       string                 `protobuf:"bytes,5,opt,name=version,proto3" json:"version,omitempty"`
 	Height        uint64                 `protobuf:"varint,6,opt,name=height,proto3" json:"height,omitempty"`
-	Idle          []uint32               `protobuf:"varint,7,rep,packed,name=idle,proto3" json:"idle,omitempty"` // Number of idle workers in each of the tiers 1 to 3.
-	FreeCredits   uint64                 `protobuf:"varint,8,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"`
-	SeenUs        int64                  `protobuf:"varint,9,opt,name=seen_us,json=seenUs,proto3" json:"seen_us,omitempty"`
+	Idle          []uint32               `protobuf:"varint,7,rep,packed,name=idle,proto3" json:"idle,omitempty"`                           // Number of idle workers in each of the tiers 1 to 3.
+	FreeCredits   uint64                 `protobuf:"varint,8,opt,name=free_credits,json=freeCredits,proto3" json:"free_credits,omitempty"` // Number of tasks that its workers could start immediately.
+	SeenUs        int64                  `protobuf:"varint,9,opt,name=seen_us,json=seenUs,proto3" json:"seen_us,omitempty"`                // Time at which the announcement arrived.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

@@ -620,9 +620,9 @@ func (x *Job) GetEndedReason() string {
 type Slot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`
-	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,4,opt,name=worker,proto3" json:"worker,omitempty"`
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"`      // For example, waiting, dispatched, running or returned.
+	Attempt       uint32                 `protobuf:"varint,3,opt,name=attempt,proto3" json:"attempt,omitempty"` // Number of the latest attempt, starting at 1.
+	Worker        []byte                 `protobuf:"bytes,4,opt,name=worker,proto3" json:"worker,omitempty"`    // The worker's public key.
 	Detail        string                 `protobuf:"bytes,5,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1726,11 +1726,11 @@ type Pipeline struct {
 	State         PipelineState          `protobuf:"varint,2,opt,name=state,proto3,enum=shardy.operator.v1.PipelineState" json:"state,omitempty"`
 	Name          string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Tenant        string                 `protobuf:"bytes,4,opt,name=tenant,proto3" json:"tenant,omitempty"`
-	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`
-	Stages        uint32                 `protobuf:"varint,6,opt,name=stages,proto3" json:"stages,omitempty"`
+	Stage         uint32                 `protobuf:"varint,5,opt,name=stage,proto3" json:"stage,omitempty"`     // Index of the current stage.
+	Stages        uint32                 `protobuf:"varint,6,opt,name=stages,proto3" json:"stages,omitempty"`   // Number of stages.
 	Settled       uint32                 `protobuf:"varint,7,opt,name=settled,proto3" json:"settled,omitempty"` // Number of finished jobs in the current stage.
 	Chunks        uint32                 `protobuf:"varint,8,opt,name=chunks,proto3" json:"chunks,omitempty"`   // Number of chunks in the current stage.
-	Failed        uint32                 `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`
+	Failed        uint32                 `protobuf:"varint,9,opt,name=failed,proto3" json:"failed,omitempty"`   // Number of chunks that have no output because their job failed.
 	SubmittedUs   int64                  `protobuf:"varint,10,opt,name=submitted_us,json=submittedUs,proto3" json:"submitted_us,omitempty"`
 	EndedUs       int64                  `protobuf:"varint,11,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
 	Detail        string                 `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -2763,13 +2763,13 @@ type Worker struct {
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // One of connected, disconnected, rejected, draining and banned.
 	Tier          uint32                 `protobuf:"varint,3,opt,name=tier,proto3" json:"tier,omitempty"`
-	Claim         *v1.Profile            `protobuf:"bytes,4,opt,name=claim,proto3" json:"claim,omitempty"`
-	Proven        *v1.Proven             `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"`
-	Group         string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`
-	Record        *v1.Tally              `protobuf:"bytes,7,opt,name=record,proto3" json:"record,omitempty"`
+	Claim         *v1.Profile            `protobuf:"bytes,4,opt,name=claim,proto3" json:"claim,omitempty"`   // The worker's unverified description of itself.
+	Proven        *v1.Proven             `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"` // The worker's capacity as measured by benchmarks.
+	Group         string                 `protobuf:"bytes,6,opt,name=group,proto3" json:"group,omitempty"`   // The worker's identity group (its owner and address prefix).
+	Record        *v1.Tally              `protobuf:"bytes,7,opt,name=record,proto3" json:"record,omitempty"` // The outcomes of the worker's tasks.
 	LastSeenUs    int64                  `protobuf:"varint,8,opt,name=last_seen_us,json=lastSeenUs,proto3" json:"last_seen_us,omitempty"`
-	Credits       uint32                 `protobuf:"varint,9,opt,name=credits,proto3" json:"credits,omitempty"`
-	InFlight      uint32                 `protobuf:"varint,10,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	Credits       uint32                 `protobuf:"varint,9,opt,name=credits,proto3" json:"credits,omitempty"`                    // Number of tasks that the worker is willing to hold at once.
+	InFlight      uint32                 `protobuf:"varint,10,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"` // Number of tasks that the worker holds.
 	Detail        string                 `protobuf:"bytes,11,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4066,8 +4066,8 @@ type DeadLetterPayload struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Input         bool                   `protobuf:"varint,1,opt,name=input,proto3" json:"input,omitempty"` // True for the input, false for a slot's output.
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Ref           *v1.BlobRef            `protobuf:"bytes,3,opt,name=ref,proto3" json:"ref,omitempty"` // Set only if the caller may read the content.
-	Readable      bool                   `protobuf:"varint,4,opt,name=readable,proto3" json:"readable,omitempty"`
+	Ref           *v1.BlobRef            `protobuf:"bytes,3,opt,name=ref,proto3" json:"ref,omitempty"`            // Set only if the caller may read the content.
+	Readable      bool                   `protobuf:"varint,4,opt,name=readable,proto3" json:"readable,omitempty"` // The caller may download the content.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4390,7 +4390,7 @@ type RequeueDeadLettersResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// In the order of the ids or, with a filter, in the order of ListDeadLetters.
 	Outcomes      []*DeadLetterOutcome `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
-	Matched       uint32               `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`
+	Matched       uint32               `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`                                   // Number of entries in outcomes.
 	NextPageToken string               `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"` // Set if more dead letters remain.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4447,6 +4447,7 @@ func (x *RequeueDeadLettersResponse) GetNextPageToken() string {
 	return ""
 }
 
+// DiscardDeadLettersRequest has the same fields as RequeueDeadLettersRequest.
 type DiscardDeadLettersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to Which:
@@ -4564,7 +4565,7 @@ func (*DiscardDeadLettersRequest_Filter) isDiscardDeadLettersRequest_Which() {}
 type DiscardDeadLettersResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Outcomes      []*DeadLetterOutcome   `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
-	Matched       uint32                 `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"`
+	Matched       uint32                 `protobuf:"varint,2,opt,name=matched,proto3" json:"matched,omitempty"` // Number of entries in outcomes.
 	NextPageToken string                 `protobuf:"bytes,3,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5063,7 +5064,7 @@ type Attempt struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
 	Attempt       uint32                 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"`
+	Worker        []byte                 `protobuf:"bytes,3,opt,name=worker,proto3" json:"worker,omitempty"` // The worker's public key.
 	DispatchedUs  int64                  `protobuf:"varint,4,opt,name=dispatched_us,json=dispatchedUs,proto3" json:"dispatched_us,omitempty"`
 	EndedUs       int64                  `protobuf:"varint,5,opt,name=ended_us,json=endedUs,proto3" json:"ended_us,omitempty"`
 	Outcome       string                 `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
@@ -5237,16 +5238,16 @@ func (x *ReadEventsRequest) GetTypes() []string {
 
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"`
+	Position      uint64                 `protobuf:"varint,1,opt,name=position,proto3" json:"position,omitempty"` // Position of the event in the whole log.
 	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
-	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"` // Index of the event in its stream.
 	Id            []byte                 `protobuf:"bytes,4,opt,name=id,proto3" json:"id,omitempty"`
 	Type          string                 `protobuf:"bytes,5,opt,name=type,proto3" json:"type,omitempty"`
 	TimeUs        int64                  `protobuf:"varint,6,opt,name=time_us,json=timeUs,proto3" json:"time_us,omitempty"`
-	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`
-	Meta          []byte                 `protobuf:"bytes,8,opt,name=meta,proto3" json:"meta,omitempty"`
-	DataJson      string                 `protobuf:"bytes,9,opt,name=data_json,json=dataJson,proto3" json:"data_json,omitempty"`
-	MetaJson      string                 `protobuf:"bytes,10,opt,name=meta_json,json=metaJson,proto3" json:"meta_json,omitempty"`
+	Data          []byte                 `protobuf:"bytes,7,opt,name=data,proto3" json:"data,omitempty"`                          // The encoded fact.
+	Meta          []byte                 `protobuf:"bytes,8,opt,name=meta,proto3" json:"meta,omitempty"`                          // The encoded shardy.event.v1.Envelope.
+	DataJson      string                 `protobuf:"bytes,9,opt,name=data_json,json=dataJson,proto3" json:"data_json,omitempty"`  // The fact as JSON.
+	MetaJson      string                 `protobuf:"bytes,10,opt,name=meta_json,json=metaJson,proto3" json:"meta_json,omitempty"` // The envelope as JSON.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5354,7 +5355,7 @@ func (x *Event) GetMetaJson() string {
 type ReadEventsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Events        []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
-	Live          bool                   `protobuf:"varint,2,opt,name=live,proto3" json:"live,omitempty"`
+	Live          bool                   `protobuf:"varint,2,opt,name=live,proto3" json:"live,omitempty"` // The call has reached the end of the stream or log, and now follows it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5443,17 +5444,17 @@ type GetStatusResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
 	Node          string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	ServerKey     []byte                 `protobuf:"bytes,3,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"`
-	Head          uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"` // Position of the log's latest record.
-	Lag           uint64                 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`   // Number of log positions by which the projection of open work is behind.
+	ServerKey     []byte                 `protobuf:"bytes,3,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // The orchestrator's ed25519 public key.
+	Head          uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"`                           // Position of the log's latest record.
+	Lag           uint64                 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`                             // Number of log positions by which the projection that tracks open jobs is behind head.
 	OpenJobs      uint64                 `protobuf:"varint,6,opt,name=open_jobs,json=openJobs,proto3" json:"open_jobs,omitempty"`
-	WaitingSlots  uint64                 `protobuf:"varint,7,opt,name=waiting_slots,json=waitingSlots,proto3" json:"waiting_slots,omitempty"`
-	InFlight      uint64                 `protobuf:"varint,8,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`
+	WaitingSlots  uint64                 `protobuf:"varint,7,opt,name=waiting_slots,json=waitingSlots,proto3" json:"waiting_slots,omitempty"` // Number of slots that are waiting for a worker.
+	InFlight      uint64                 `protobuf:"varint,8,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`             // Number of tasks that workers hold.
 	DeadLetters   uint64                 `protobuf:"varint,9,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
 	Workers       []*TierCount           `protobuf:"bytes,10,rep,name=workers,proto3" json:"workers,omitempty"`
 	StartedUs     int64                  `protobuf:"varint,11,opt,name=started_us,json=startedUs,proto3" json:"started_us,omitempty"`
 	Draining      bool                   `protobuf:"varint,12,opt,name=draining,proto3" json:"draining,omitempty"`
-	Recovering    bool                   `protobuf:"varint,13,opt,name=recovering,proto3" json:"recovering,omitempty"`
+	Recovering    bool                   `protobuf:"varint,13,opt,name=recovering,proto3" json:"recovering,omitempty"` // The process is still reloading open jobs and pipelines.
 	Counters      []*Counter             `protobuf:"bytes,14,rep,name=counters,proto3" json:"counters,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -25,9 +25,9 @@ const (
 // message itself is never transmitted.
 type KeptReceipt struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
-	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"` // The orchestrator's public key.
-	Worker       []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`             // The worker's public key.
-	KeptUs       int64                  `protobuf:"varint,3,opt,name=kept_us,json=keptUs,proto3" json:"kept_us,omitempty"`
+	Orchestrator []byte                 `protobuf:"bytes,1,opt,name=orchestrator,proto3" json:"orchestrator,omitempty"`    // The orchestrator's public key.
+	Worker       []byte                 `protobuf:"bytes,2,opt,name=worker,proto3" json:"worker,omitempty"`                // The worker's public key.
+	KeptUs       int64                  `protobuf:"varint,3,opt,name=kept_us,json=keptUs,proto3" json:"kept_us,omitempty"` // Time at which the worker stored the receipt.
 	// Types that are valid to be assigned to Kind:
 	//
 	//	*KeptReceipt_Recorded

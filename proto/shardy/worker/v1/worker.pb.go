@@ -35,7 +35,7 @@ const (
 	TaskOutcome_TASK_OUTCOME_UNSPECIFIED TaskOutcome = 0
 	TaskOutcome_TASK_OUTCOME_RECORDED    TaskOutcome = 1 // The result is in the event log.
 	TaskOutcome_TASK_OUTCOME_STALE       TaskOutcome = 2 // The token is no longer valid, and nothing was written.
-	TaskOutcome_TASK_OUTCOME_DUPLICATE   TaskOutcome = 3
+	TaskOutcome_TASK_OUTCOME_DUPLICATE   TaskOutcome = 3 // The result is already recorded, or is being recorded.
 	TaskOutcome_TASK_OUTCOME_REJECTED    TaskOutcome = 4 // TaskSettled.reason gives the cause.
 )
 
@@ -89,15 +89,15 @@ type ErrorCode int32
 const (
 	ErrorCode_ERROR_CODE_UNSPECIFIED      ErrorCode = 0
 	ErrorCode_ERROR_CODE_MALFORMED        ErrorCode = 1 // The message is not valid in this protocol.
-	ErrorCode_ERROR_CODE_OUT_OF_ORDER     ErrorCode = 2
+	ErrorCode_ERROR_CODE_OUT_OF_ORDER     ErrorCode = 2 // The message is not allowed in this phase of the session.
 	ErrorCode_ERROR_CODE_VERSION          ErrorCode = 3
 	ErrorCode_ERROR_CODE_SIGNATURE        ErrorCode = 4
 	ErrorCode_ERROR_CODE_TOO_LARGE        ErrorCode = 5
 	ErrorCode_ERROR_CODE_PAYLOAD_MISSING  ErrorCode = 6
 	ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH ErrorCode = 7 // The payload's length or SHA-256 is wrong.
 	ErrorCode_ERROR_CODE_TIMEOUT          ErrorCode = 8
-	ErrorCode_ERROR_CODE_SLOW_READER      ErrorCode = 9
-	ErrorCode_ERROR_CODE_RATE             ErrorCode = 10
+	ErrorCode_ERROR_CODE_SLOW_READER      ErrorCode = 9  // Too much data is queued for the worker.
+	ErrorCode_ERROR_CODE_RATE             ErrorCode = 10 // Too many connections, handshakes or messages.
 	ErrorCode_ERROR_CODE_REPLACED         ErrorCode = 11 // Another session connected with the same key.
 	ErrorCode_ERROR_CODE_BANNED           ErrorCode = 12
 	ErrorCode_ERROR_CODE_UNAVAILABLE      ErrorCode = 13
@@ -784,9 +784,9 @@ func (x *Proof) GetHeld() []uint64 {
 
 type Limits struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	MaxFrameBytes    uint64                 `protobuf:"varint,1,opt,name=max_frame_bytes,json=maxFrameBytes,proto3" json:"max_frame_bytes,omitempty"`
-	MaxCredits       uint32                 `protobuf:"varint,2,opt,name=max_credits,json=maxCredits,proto3" json:"max_credits,omitempty"`
-	MaxBytesInFlight uint64                 `protobuf:"varint,3,opt,name=max_bytes_in_flight,json=maxBytesInFlight,proto3" json:"max_bytes_in_flight,omitempty"`
+	MaxFrameBytes    uint64                 `protobuf:"varint,1,opt,name=max_frame_bytes,json=maxFrameBytes,proto3" json:"max_frame_bytes,omitempty"`            // The largest payload for a worker below tier 3.
+	MaxCredits       uint32                 `protobuf:"varint,2,opt,name=max_credits,json=maxCredits,proto3" json:"max_credits,omitempty"`                       // A larger value in Credits is reduced to this one.
+	MaxBytesInFlight uint64                 `protobuf:"varint,3,opt,name=max_bytes_in_flight,json=maxBytesInFlight,proto3" json:"max_bytes_in_flight,omitempty"` // Total size of this session's results that the orchestrator processes at once.
 	// The orchestrator pings at this interval, and closes the connection after 2.5 intervals of
 	// silence.
 	PingIntervalMs uint32 `protobuf:"varint,4,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
@@ -1144,9 +1144,9 @@ func (x *BenchmarkAnswer) GetOutput() []byte {
 type Admitted struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Tier          uint32                 `protobuf:"varint,1,opt,name=tier,proto3" json:"tier,omitempty"`
-	Proven        *v1.Proven             `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`
-	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`
-	MaxCredits    uint32                 `protobuf:"varint,4,opt,name=max_credits,json=maxCredits,proto3" json:"max_credits,omitempty"`
+	Proven        *v1.Proven             `protobuf:"bytes,2,opt,name=proven,proto3" json:"proven,omitempty"`                            // The worker's capacity as measured by benchmarks.
+	ChunkBytes    uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"` // The largest input that the worker will receive.
+	MaxCredits    uint32                 `protobuf:"varint,4,opt,name=max_credits,json=maxCredits,proto3" json:"max_credits,omitempty"` // A larger value in Credits is reduced to this one.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1345,11 +1345,11 @@ type TaskAssign struct {
 	Module             []byte                 `protobuf:"bytes,5,opt,name=module,proto3" json:"module,omitempty"` // SHA-256 of the module, which is available at GET /blob/{sha256}.
 	InputSha256        []byte                 `protobuf:"bytes,6,opt,name=input_sha256,json=inputSha256,proto3" json:"input_sha256,omitempty"`
 	InputSize          uint64                 `protobuf:"varint,7,opt,name=input_size,json=inputSize,proto3" json:"input_size,omitempty"` // Size in bytes of the payload that follows.
-	FuelLimit          uint64                 `protobuf:"varint,8,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"`
+	FuelLimit          uint64                 `protobuf:"varint,8,opt,name=fuel_limit,json=fuelLimit,proto3" json:"fuel_limit,omitempty"` // The most fuel (a count of executed instructions) that the run may use.
 	Output             *v1.OutputSpec         `protobuf:"bytes,9,opt,name=output,proto3" json:"output,omitempty"`
 	MinMemoryBytes     uint64                 `protobuf:"varint,10,opt,name=min_memory_bytes,json=minMemoryBytes,proto3" json:"min_memory_bytes,omitempty"`
-	AckTimeoutMs       uint32                 `protobuf:"varint,11,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`
-	ExecutionTimeoutMs uint32                 `protobuf:"varint,12,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"`
+	AckTimeoutMs       uint32                 `protobuf:"varint,11,opt,name=ack_timeout_ms,json=ackTimeoutMs,proto3" json:"ack_timeout_ms,omitempty"`                   // Time allowed from sending the task to its TaskAck.
+	ExecutionTimeoutMs uint32                 `protobuf:"varint,12,opt,name=execution_timeout_ms,json=executionTimeoutMs,proto3" json:"execution_timeout_ms,omitempty"` // Time allowed from TaskAck to the end of the result's payload.
 	Proof              *v1.ProofSpec          `protobuf:"bytes,13,opt,name=proof,proto3" json:"proof,omitempty"`
 	// Precedes the payload in the module's input. Sent only to workers whose profile sets
 	// shared_data.
@@ -1593,8 +1593,8 @@ func (x *TaskAck) GetTokens() []uint64 {
 
 type TaskProgress struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	Permille      uint32                 `protobuf:"varint,2,opt,name=permille,proto3" json:"permille,omitempty"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
+	Permille      uint32                 `protobuf:"varint,2,opt,name=permille,proto3" json:"permille,omitempty"` // Progress in thousandths, from 0 to 1000. It is only displayed.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1645,7 +1645,7 @@ func (x *TaskProgress) GetPermille() uint32 {
 
 type TaskResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Status        v1.ResultStatus        `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
 	Fuel          uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	OutputSha256  []byte                 `protobuf:"bytes,4,opt,name=output_sha256,json=outputSha256,proto3" json:"output_sha256,omitempty"`
@@ -1755,7 +1755,7 @@ func (x *TaskResult) GetProof() []byte {
 // memory or time, or is draining. It implies nothing about the module.
 type TaskFailed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
 	Detail        string                 `protobuf:"bytes,2,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2064,7 +2064,7 @@ type RecordedResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Job           string                 `protobuf:"bytes,1,opt,name=job,proto3" json:"job,omitempty"`
 	Slot          uint32                 `protobuf:"varint,2,opt,name=slot,proto3" json:"slot,omitempty"`
-	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`
+	Token         uint64                 `protobuf:"varint,3,opt,name=token,proto3" json:"token,omitempty"`       // The attempt's fencing token.
 	Checksum      []byte                 `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`  // The checksum by which results are compared (see Checksum in the Go package actors/proof).
 	Attested      bool                   `protobuf:"varint,5,opt,name=attested,proto3" json:"attested,omitempty"` // The result had a valid attestation. The ledger pays only for attested results.
 	unknownFields protoimpl.UnknownFields
@@ -2136,6 +2136,7 @@ func (x *RecordedResult) GetAttested() bool {
 	return false
 }
 
+// Drain announces that the worker gets no new tasks in this session. Either side may send it.
 type Drain struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`

@@ -68,7 +68,8 @@ const (
 type LedgerServiceClient interface {
 	// GetLedger returns the current status of the ledger.
 	GetLedger(context.Context, *v1.GetLedgerRequest) (*v1.GetLedgerResponse, error)
-	// GetGenesis returns the chain's encoded genesis. Compare its hash with one that you trust.
+	// GetGenesis returns the chain's encoded genesis. Compare the hash of the block 0 that it defines
+	// with one that you trust.
 	GetGenesis(context.Context, *v1.GetGenesisRequest) (*v1.GetGenesisResponse, error)
 	// GetProof proves the value of an entry in the state after the latest block, or the entry's
 	// absence.
@@ -306,7 +307,8 @@ func (c *ledgerServiceClient) ListValidatorChanges(ctx context.Context, req *v1.
 type LedgerServiceHandler interface {
 	// GetLedger returns the current status of the ledger.
 	GetLedger(context.Context, *v1.GetLedgerRequest) (*v1.GetLedgerResponse, error)
-	// GetGenesis returns the chain's encoded genesis. Compare its hash with one that you trust.
+	// GetGenesis returns the chain's encoded genesis. Compare the hash of the block 0 that it defines
+	// with one that you trust.
 	GetGenesis(context.Context, *v1.GetGenesisRequest) (*v1.GetGenesisResponse, error)
 	// GetProof proves the value of an entry in the state after the latest block, or the entry's
 	// absence.
