@@ -43,8 +43,8 @@ type Seek struct {
 	Spec     *eventv1.JobSpec
 	Policy   *eventv1.JobPolicy
 	Slots    []uint32
-	Excluded [][]byte // workers that held one of the slots before
-	Used     []Holder // holders of the replicas that were already returned
+	Excluded [][]byte // workers that lost one of the slots; they are avoided while another worker is eligible
+	Used     []Holder // workers that have already returned a result; they must not get another slot
 	Barred   []Holder // workers that must not get a slot; for a ringer, those of the original job
 	SinceUs  int64    // submission time of the job; older jobs are served first
 }
@@ -127,8 +127,9 @@ type Candidate struct {
 	Output  *eventv1.BlobRef
 }
 
-// A Check is a randomly drawn verification, by the referee, of the result that won the vote. Its
-// price is reserved in the allowance until the referee has answered.
+// A Check is a verification, by the referee, of a result that won the vote and was then selected at
+// random. Its price is the amount that the job's budget of wrong results (see package allowance)
+// loses if the result is wrong. The price is reserved until the referee has answered.
 type Check struct {
 	Policy  *eventv1.JobPolicy
 	Price   int64           // in billionths of a wrong result

@@ -51,7 +51,7 @@ const (
 type Account struct {
 	Balance int64 // negative if several wrong results were detected at once
 	Cap     int64
-	Rate    int64 // amount earned by a verdict of value 1
+	Rate    int64 // amount added to Balance for each verdict of a job with value 1
 }
 
 // Earn adds amount to the balance, up to the cap. It is used to credit a verdict, and to refund the
@@ -62,9 +62,10 @@ func (a *Account) Earn(amount int64) { a.Balance = min(a.Cap, a.Balance+amount) 
 // cannot spend the same budget.
 func (a *Account) Pay(price int64) { a.Balance -= price }
 
-// Accounts holds the three accounts of one budget, indexed by [eventv1.Backing]: for verdicts of
-// unknown workers who agree, for verdicts that a known worker supports, and for disputed verdicts.
-// An attack that drains one account does not affect the others.
+// Accounts holds the three accounts into which one budget of wrong results is divided. They are
+// indexed by [eventv1.Backing], which classifies a verdict by its support: only unknown workers
+// agree on it, a known worker (see [KnownAt]) supports it, or the results differed. An attack that
+// drains one account does not affect the others.
 type Accounts [3]Account
 
 // Of returns the account for verdicts with the given backing.
@@ -75,17 +76,18 @@ func (a *Accounts) Of(b eventv1.Backing) *Account {
 	return &a[b]
 }
 
-// Promise returns full accounts that enforce this bound: in any run of at least the policy's span
-// of jobs, the expected share of wrong results is at most maxWrong per million. Two fifths of that
-// budget are available at once, and the rest is earned verdict by verdict. This process's share of
-// the capacity is part/whole.
+// Promise returns full accounts that enforce this bound: among any p.Span or more consecutive jobs,
+// the expected share of wrong results is at most maxWrong per million. Two fifths of that budget
+// are available at once, and the rest is earned verdict by verdict. The caps are scaled by
+// part/whole, which is the calling process's share of the deployment.
 func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accounts {
 	span := p.GetSpan()
 	if span == 0 {
 		span = DefaultSpan
 	}
-	// These are the two shares in thousandths. Multiplying by them also converts millionths of a
-	// wrong result to account units, which are billionths.
+	// upfront and earned are the shares of the budget that are available at once and that verdicts
+	// earn, in thousandths. Multiplying by them also converts millionths of a wrong result to
+	// account units, which are billionths.
 	const upfront, earned = 400, 600
 	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * upfront)
 	// The accounts for unknown workers and for disputes are small, because disputes are rare and
@@ -109,7 +111,8 @@ func LookBack(p *eventv1.AllowancePolicy) int {
 	return DefaultLookBack
 }
 
-// Caution returns the policy's caution factor or the default.
+// Caution returns the policy's caution factor, at most MaxCaution, or the default. A higher factor
+// makes checks more likely and each detected wrong result cheaper; see the package comment.
 func Caution(p *eventv1.AllowancePolicy) uint32 {
 	if c := p.GetCaution(); c != 0 {
 		return min(c, MaxCaution)
@@ -120,9 +123,10 @@ func Caution(p *eventv1.AllowancePolicy) uint32 {
 // Value returns the weight of a wrong result of the job in the budget, from 1 to [MaxValue].
 func Value(p *eventv1.JobPolicy) int64 { return int64(min(max(p.GetValue(), 1), MaxValue)) }
 
-// Check reports whether the referee must run the job before its verdict takes effect. It also
-// returns the price that the account pays if the verdict is wrong, and the probability of a check
-// for such a verdict, per million. If d is nil, every verdict is checked.
+// Check reports whether the random draw d selects a job with the given value (see [Value]) for a
+// run by the referee before its verdict takes effect. If so, price is the amount that the account
+// loses if the verdict proves wrong. checkedPerMillion is the probability with which such a verdict
+// is selected. If d is nil or its balance is not positive, every verdict is checked.
 func Check(d *eventv1.Draw, value int64) (check bool, price int64, checkedPerMillion uint32) {
 	balance := uint64(max(d.GetBalance(), 0))
 	if d == nil || balance == 0 {

@@ -23,9 +23,9 @@ func nameOfRecord(x *eventv1.Allowance) Name {
 	return Name{x.GetTenant(), x.GetMaxWrongPerMillion()}
 }
 
-// A Book is the in-memory table of one process's accounts, together with the prices reserved for
-// pending checks. It is not safe for concurrent use. It uses neither a clock nor the log:
-// [Book.Changed] returns the balances that the caller should persist.
+// A Book is the in-memory table of one process's accounts, together with the amounts (prices) that
+// are reserved for the referee's pending checks. It is not safe for concurrent use. It uses neither
+// a clock nor the log; [Book.Changed] returns the balances that the caller should persist.
 type Book struct {
 	newAccounts func(Name) Accounts    // returns the initial, full accounts for a name
 	entries     map[Name]*bookEntry    // accounts without an entry are full
@@ -69,7 +69,8 @@ func (b *Book) entry(name Name) *bookEntry {
 	return p
 }
 
-// dropFull deletes the entries that are equivalent to new ones, and reports whether there were any.
+// dropFull deletes the entries whose accounts are full, are already persisted and have no pending
+// check, because entry can recreate those. It reports whether it deleted any.
 func (b *Book) dropFull() (found bool) {
 	for name, p := range b.entries {
 		if p.held == (balances{}) && p.isFull() && p.recorded == p.settledBalances() {
@@ -129,15 +130,17 @@ func (b *Book) Hold(job string, name Name, price int64, backing eventv1.Backing)
 }
 
 // Turn re-evaluates a check that has reached the head of the referee's queue. It returns the
-// account's current balance, and reports whether the draw still selects the check at that balance.
-// If so, it reserves the price again.
+// account's current balance, and reports whether the job's random draw d still selects the check at
+// that balance. If so, it reserves the check's price again. For a job without a reservation it
+// returns 0 and true.
 //
 // Queued checks reserve their prices, which lowers the balance and causes more checks to be drawn.
 // Turn cancels most of those, so that one long run of the referee does not cause every later
 // verdict to be checked.
 //
-// The bound holds as if the votes had only just arrived: at any balance, the price of a detected
-// wrong result pays for the probability that one is accepted.
+// The bound on wrong results still holds, because the check is decided as if the votes had only
+// just arrived. At any balance, the expected cost of a wrong result to the account equals the
+// attacker's expected gain.
 func (b *Book) Turn(job string, d *eventv1.Draw, value int64) (balance int64, wanted bool) {
 	h, held := b.held[job]
 	if !held {

@@ -25,8 +25,9 @@ const MaxAccounts = 4096
 
 const maxTenant = 64
 
-// State holds a node's draw key commitment and its account balances, as last recorded. Openings is
-// the number of keys that the node has committed to.
+// State is the state of the allowance entity of one node (an orchestrator process). It holds the
+// hash of the secret [Key] from which the node makes its random draws, and the account balances as
+// last recorded. Openings is the number of keys that the node has used, including the current one.
 type State struct {
 	Openings   uint32
 	Commitment []byte // SHA-256 of the key in use
@@ -41,9 +42,10 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide handles a command under rules version 1. OpenDraws with the commitment that is already in
-// use writes nothing. If the previous key was lost, OpenDraws may omit it; the draws made with that
-// key then cannot be audited.
+// Decide handles a command under rules version 1. OpenDraws switches to a new secret key by
+// recording its hash, and reveals the previous key. It writes nothing if that hash is already in
+// use. If the previous key was lost, the command may omit it; the draws made with that key then
+// cannot be audited. NoteAllowance records account balances.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_OpenDraws:

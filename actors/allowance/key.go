@@ -6,13 +6,13 @@ import (
 	"encoding/binary"
 )
 
-// A Key generates the random draws of one opening, which is the period during which a node uses
-// that key. The key's hash is recorded before the first draw and the key itself after the last, so
-// that an auditor can reproduce every draw.
+// A Key is the secret from which a node derives its random draws for a period. A node numbers its
+// keys from 1, and the number is called the opening. The key's hash is recorded before the first
+// draw and the key itself after the last, so that an auditor can reproduce every draw.
 type Key [sha256.Size]byte
 
-// KeyOf derives the key of a node's opening, numbered from 1, from a secret. The secret is thus the
-// only value that must be stored.
+// KeyOf derives a node's key with the serial number opening, which starts at 1, from a secret. The
+// secret is thus the only value that must be stored.
 func KeyOf(secret []byte, node string, opening uint32) Key {
 	mac := hmac.New(sha256.New, secret)
 	mac.Write([]byte("draws\x00"))
@@ -24,9 +24,10 @@ func KeyOf(secret []byte, node string, opening uint32) Key {
 // Commitment returns the hash of the key, which is recorded before the key is used.
 func (k Key) Commitment() [sha256.Size]byte { return sha256.Sum256(k[:]) }
 
-// Number returns the random numbers for a round of a job. They come from HMAC-SHA256 over the round
-// (four bytes) and the job's ID, with all integers big-endian. The first eight bytes decide whether
-// the referee checks the verdict, and the next eight whether a second opinion is requested.
+// Number returns the two random numbers for a round of a job. They come from HMAC-SHA256 over the
+// round (four bytes) and the job's ID, with all integers big-endian. The first eight bytes, check,
+// decide whether the referee checks the verdict. The next eight, opinion, decide whether a known
+// worker's result, which could be accepted alone, is compared with a second replica anyway.
 func (k Key) Number(job string, round uint32) (check, opinion uint64) {
 	mac := hmac.New(sha256.New, k[:])
 	var buf [64]byte

@@ -81,8 +81,8 @@ type State struct {
 	MaxAttempts uint32 // attempt limit given in the last dispatch
 	Counted     uint32 // lost attempts that count towards MaxAttempts
 	Free        uint32 // lost attempts that do not count
-	// Excluded lists the workers whose lost attempts counted, oldest first. The dispatcher prefers
-	// other workers.
+	// Excluded lists the workers that lost an attempt which counted towards MaxAttempts, oldest
+	// first. The dispatcher prefers other workers.
 	Excluded [][]byte
 	Failure  eventv1.SlotFailure // the reason, if dead-lettered
 	Recalled bool                // whether a worker held the slot when it was cancelled

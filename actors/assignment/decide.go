@@ -149,7 +149,8 @@ func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decisio
 }
 
 // runMs returns the time from the attempt's acknowledgement to its result, excluding the transfer
-// of the result. It returns 0 if the attempt was never acknowledged.
+// of the result. If the log has no acknowledgement for the attempt, it uses the gateway's
+// measurement, c.SinceAckMs.
 func (s *State) runMs(c *eventv1.ReturnResult, atUs int64) uint32 {
 	if s.Phase != Running {
 		return c.SinceAckMs - min(c.TransferMs, c.SinceAckMs)
@@ -199,8 +200,9 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	return s.loseAttempt(nil, c.Reason, c.Detail), nil
 }
 
-// loseAttempt ends the current attempt without a result. The facts are the cause, if there is one,
-// then AssignmentStripped, and then the dead letter if this was the last permitted attempt.
+// loseAttempt ends the current attempt without a result. It returns these facts in order: cause,
+// unless it is nil; AssignmentStripped, which takes the slot from its worker; and
+// AssignmentDeadLettered if this was the last permitted attempt.
 func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detail string) actors.Decision {
 	facts := make([]events.Fact, 0, 3)
 	if cause != nil {

@@ -43,8 +43,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// excludeLastWorker adds the last holder to Excluded. It copies the slice, because an older State
-// may still be in use.
+// excludeLastWorker adds the worker of the last attempt to Excluded. It copies the slice, because
+// an older State may still be in use.
 func (s *State) excludeLastWorker() {
 	if slices.ContainsFunc(s.Excluded, func(k []byte) bool { return bytes.Equal(k, s.Worker) }) {
 		return
@@ -58,7 +58,7 @@ func (s *State) excludeLastWorker() {
 }
 
 // countsAsAttempt reports whether an attempt that was lost for this reason counts towards the
-// attempt limit (MAX_DELIVERY_ATTEMPTS). Losses that the orchestrator caused do not count.
+// policy's max_attempts. Losses that the orchestrator caused do not count.
 func countsAsAttempt(r eventv1.StripReason) bool {
 	switch r {
 	case eventv1.StripReason_STRIP_REASON_NOT_RESUMED, eventv1.StripReason_STRIP_REASON_UNDELIVERED,

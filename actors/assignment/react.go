@@ -33,8 +33,9 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		if !s.Recalled {
 			return nil
 		}
-		// If the slot was loaded for this command, it has repeated its Hold after the job sent
-		// Forget. It therefore repeats Forget too.
+		// The job has already sent Forget to the dispatcher. If the slot was loaded for this
+		// command, it has since sent Hold, which made the dispatcher track the job again. The slot
+		// therefore sends Forget too.
 		return []actors.Effect{
 			actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: f.Reason}, actors.Forget{Job: s.Job},
 		}
@@ -52,8 +53,8 @@ func stripReason(facts []events.Fact) eventv1.StripReason {
 	return eventv1.StripReason_STRIP_REASON_UNSPECIFIED
 }
 
-// lostAttemptEffects returns the effects of a lost attempt. They refer to the last holder, which is
-// still in the state.
+// lostAttemptEffects returns the effects of a lost attempt. They concern that attempt's worker,
+// which is still in s.Worker.
 func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 	effects := append(make([]actors.Effect, 0, 5), actors.Disarm{}, s.release())
 	if needsRecall(reason) {
@@ -66,8 +67,8 @@ func (s *State) lostAttemptEffects(reason eventv1.StripReason) []actors.Effect {
 }
 
 // needsRecall reports whether the worker may still be computing an attempt that was lost for this
-// reason. It is not if its result was rejected, if it reported a failure itself, or if the task was
-// never delivered.
+// reason, and must therefore be asked to stop. That is unnecessary if its result was rejected, if
+// it reported a failure itself, or if the task was never delivered.
 func needsRecall(reason eventv1.StripReason) bool {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_RESULT_REJECTED, eventv1.StripReason_STRIP_REASON_WORKER_FAILED,
@@ -89,8 +90,8 @@ var recallTexts = map[eventv1.StripReason]string{
 
 func recallText(r eventv1.StripReason) string { return recallTexts[r] }
 
-// tallyFor returns the amount that a lost attempt adds to its worker's record, or nil if the worker
-// did not cause the loss.
+// tallyFor returns the counts that a lost attempt adds to its worker's reliability record, or nil
+// if the reason is not one for which the worker is blamed.
 func tallyFor(reason eventv1.StripReason) *eventv1.Tally {
 	switch reason {
 	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT:

@@ -42,8 +42,8 @@ type Run struct {
 type Member struct {
 	Run
 	Seat    *eventv1.MemberJoined // its join fact, with its addresses; must not be modified
-	Doubted bool                  // whether it has an unanswered doubt
-	Doubter Run                   // the process that doubted it last
+	Doubted bool                  // whether it is suspected to be dead (MemberDoubted) and has not answered yet
+	Doubter Run                   // the process that last appended a MemberDoubted about it
 	Hears   []string              // the nodes that it can reach, as it last reported
 	Works   bool                  // whether it can reach workers, as it last reported
 }
@@ -78,8 +78,9 @@ func (s State) ByNode(node string) (Member, bool) {
 	return Member{}, false
 }
 
-// NameTaken reports whether another run with the same node name has answered a doubt raised by me.
-// If so, the process me MUST exit.
+// NameTaken reports whether another live process has the same node name as me. That is known when
+// me has suspected that process in the log (MemberDoubted) and it has answered. If so, the process
+// me MUST exit.
 func (s State) NameTaken(me Run) bool {
 	m, ok := s.ByNode(me.Node)
 	return ok && m.Run != me && !m.Doubted && m.Doubter == me

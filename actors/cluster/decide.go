@@ -22,14 +22,20 @@ var (
 // process that sends WatchMembers, not by Decide. Beat is the interval between heartbeats.
 const (
 	Beat    = 500 * time.Millisecond
-	Silence = 2 * time.Second  // time without a heartbeat after which a member is doubted
-	Answer  = time.Second      // time for a doubted member to answer, from when the doubt was read back
-	Cut     = 5 * time.Second  // time without two-way heartbeats after which one of two live members leaves
-	Settled = 3 * time.Second  // time into a partition after which reachability reports count as current
-	Return  = 5 * time.Second  // delay before a process rejoins; doubled each time
-	MaxWait = 5 * time.Minute  // upper limit of the rejoin delay
-	MaxAsk  = 30 * time.Second // upper limit of the interval between a non-member's doubts
-	Calm    = 10 * time.Minute // time as a member after which the rejoin delay is reset
+	Silence = 2 * time.Second // time without a heartbeat after which a member is suspected in the log (MemberDoubted)
+	// Answer is the time that a suspected member has to respond, counted from when MemberDoubted
+	// was read from the log.
+	Answer = time.Second
+	Cut    = 5 * time.Second // time without two-way heartbeats after which one of two live members leaves
+	// Settled is the time after the start of a partition from which a member's report of the nodes
+	// that it can reach counts as current.
+	Settled = 3 * time.Second
+	Return  = 5 * time.Second // delay before a removed process rejoins; doubled after each further removal
+	MaxWait = 5 * time.Minute // upper limit of the rejoin delay
+	// MaxAsk is the longest interval at which a process that reaches no member tests, through the
+	// log, whether the oldest member is alive.
+	MaxAsk = 30 * time.Second
+	Calm   = 10 * time.Minute // time as a member after which the rejoin delay is reset
 )
 
 // MaxMembers is the maximum size of a cluster. It is small because every member sends heartbeats to
@@ -59,8 +65,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	return actors.Decision{}, fmt.Errorf("cluster: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 }
 
-// A view holds a process's observations, with the durations reduced so that they exclude its own
-// pauses and log outages.
+// A view holds one process's observations of the other members, from a WatchMembers command. The
+// durations are reduced so that they exclude that process's own pauses and outages of the log.
 type view struct {
 	me            Run
 	join          *eventv1.MemberJoined
@@ -70,6 +76,10 @@ type view struct {
 	works         bool
 }
 
+// A peer holds the observations of one other member. silent is the time since its last heartbeat,
+// and cut the time since heartbeats last passed in both directions. sinceFact and sinceReport are
+// the times since the last fact about it, and its last report of reachable nodes, were read. broken
+// means that the connection to it has broken.
 type peer struct {
 	silent, cut, logUnavailable, sinceFact, sinceReport time.Duration
 	broken                                              bool
@@ -85,7 +95,9 @@ func (s State) viewOf(w *eventv1.WatchMembers) (view, error) {
 	}
 	awake, logAvailable := fromMillis(w.AwakeMs), fromMillis(w.LogBackMs)
 	listening := awake
-	if !s.Has(me) { // A joining process must actually have received heartbeats.
+	// For a non-member, pauses are not deducted from the time without heartbeats, because it may
+	// join only if it has really received the members' heartbeats.
+	if !s.Has(me) {
 		listening = forever
 	}
 	v := view{
@@ -135,8 +147,9 @@ func (s State) watch(v view) events.Fact {
 			continue
 		}
 		if p.cut >= Cut {
-			// The reachability reports of both sides decide which one leaves, so they must be newer
-			// than the partition.
+			// The two members' reports of the nodes that they can reach decide which one leaves, so
+			// both reports must be newer than the partition. MemberDoubted carries this member's
+			// report, and the answer carries the other's.
 			if max(p.sinceReport, v.sinceReport)+Settled > p.cut {
 				return s.doubt(m, v)
 			}
@@ -154,7 +167,8 @@ func (s State) watch(v view) events.Fact {
 
 // watchAsNonMember returns the fact that a process outside the cluster should append now, if any.
 func (s State) watchAsNonMember(v view) events.Fact {
-	if before, ok := s.ByNode(v.me.Node); ok { // This is an earlier run or another process with the same name.
+	// A member with this node name is an earlier incarnation of this process, or another process.
+	if before, ok := s.ByNode(v.me.Node); ok {
 		return s.probe(before, v, 0)
 	}
 	reachable := len(s.reachableNodes(v))
@@ -172,8 +186,9 @@ func (s State) watchAsNonMember(v view) events.Fact {
 	return s.probe(s.Members[0], v, min(v.outside/2, MaxAsk))
 }
 
-// probe uses only the log to find out whether a member is alive. It does not doubt the member again
-// until pause has elapsed.
+// probe uses only the log to find out whether m is alive. It returns MemberLost if m has left a
+// MemberDoubted unanswered for too long. If m is not suspected, it returns MemberDoubted, but only
+// when the last fact about m is at least as old as pause. Otherwise it returns nil.
 func (s State) probe(m Member, v view, pause time.Duration) events.Fact {
 	read := v.peer(m.Node).sinceFact
 	switch {

@@ -37,8 +37,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// setReachable stores a member's reachability report. It modifies s.Members in place, so the caller
-// must own that slice.
+// setReachable stores a member's report of the nodes that it can reach, and of whether it can reach
+// workers. It modifies s.Members in place, so the caller must own that slice.
 func (s State) setReachable(by Run, reachable []string, works bool) {
 	if i := s.index(by); i >= 0 {
 		s.Members[i].Hears, s.Members[i].Works = reachable, works
@@ -51,5 +51,5 @@ func (s *State) remove(run Run) {
 
 func runOf(id *eventv1.MemberId) Run { return Run{id.GetNode(), id.GetRun()} }
 
-// Wire returns the run in the form that facts use.
+// Wire returns r as the protobuf message that identifies a process in facts and heartbeats.
 func (r Run) Wire() *eventv1.MemberId { return &eventv1.MemberId{Node: r.Node, Run: r.Number} }

@@ -1,6 +1,7 @@
 package crew
 
-// maxKept is the largest capacity that an empty Line keeps.
+// maxKept is the largest capacity, in values, that a Line keeps when it becomes empty. A larger
+// buffer is freed.
 const maxKept = 4096
 
 // A Line is a first-in, first-out queue that reuses its memory, and does not allocate while it

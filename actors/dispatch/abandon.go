@@ -80,8 +80,8 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 	return due
 }
 
-// hasEligibleWorker reports whether any connected worker, even a busy or paused one, could
-// eventually take a slot from the queue under the given exclusions.
+// hasEligibleWorker reports whether any connected worker, even one that is busy or has zero credits
+// (paused), could eventually take a slot from the queue under the given exclusions.
 func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) bool {
 	return hasUnbarredWorker(q.pools, b, false) || slices.ContainsFunc(paused, func(w *worker) bool {
 		return w.cap.meets(q.need) && !b.excludes(w, false)
@@ -133,8 +133,8 @@ func (m *Matcher) Anyone(spec *eventv1.JobSpec, barred []actors.Holder) bool {
 	return false
 }
 
-// explainAbandonment describes when a job's waiting slots will be abandoned. It returns "" if the
-// job is not stranded.
+// explainAbandonment describes when a job's waiting slots will be abandoned. It returns "" unless
+// the last call of Abandoned found no eligible worker for the job.
 func (m *Matcher) explainAbandonment(j *job) string {
 	p := j.history()
 	if p.strandedSweep == 0 || p.strandedSweep != m.sweep {

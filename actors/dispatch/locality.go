@@ -29,7 +29,7 @@ func datasetOf(shared []*eventv1.BlobRef) (name dataset, size uint64) {
 // a worker that returned one must have had the data. Workers are never asked, and a worker that
 // only pretended to have the data gets a shorter timeout for its next task.
 type dataCache struct {
-	workers *simplelru.LRU[string, []cachedDataset] // by worker key; only add changes the eviction order
+	workers *simplelru.LRU[string, []cachedDataset] // by worker key; only dataCache.add changes the eviction order
 }
 
 func newDataCache() dataCache {
@@ -41,7 +41,7 @@ func newDataCache() dataCache {
 type cachedDataset struct {
 	data      dataset
 	size      uint64
-	confirmed bool // used since the worker connected, with no slot lost since
+	confirmed bool // whether the worker has used it since it last disconnected or lost a slot
 }
 
 const (
@@ -105,8 +105,9 @@ const (
 	localityMembers = 4  // idle members examined in each group
 )
 
-// shortlistWithData returns candidates that have the job's shared data and use less than half of
-// their credits. It searches only the idle workers near the front of the round-robin order.
+// shortlistWithData returns candidate workers that have the job's shared data cached and use less
+// than half of their credits. It searches only the idle workers near the front of the round-robin
+// order.
 //
 // Only a job's first slot is placed in this way; otherwise the workers that obtained the data early
 // could get both slots of every job that uses it. The other slots are drawn as for any job, so the

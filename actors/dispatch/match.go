@@ -14,9 +14,9 @@ type Placement struct {
 	Dispatch *eventv1.DispatchSlot
 }
 
-// Match places at most limit waiting slots. The argument head is a log position that no participant
-// could choose; it goes into the seeds. The argument nowUs is the time of a monotonic clock, in
-// microseconds, and does not affect the placements.
+// Match places at most limit waiting slots. The argument head is a recent log position. It goes
+// into the random seed of each placement, because no worker or client can choose it. The argument
+// nowUs is the time of a monotonic clock, in microseconds, and does not affect the placements.
 func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	m.nowUs = max(m.nowUs, nowUs)
 	var placed []Placement
@@ -30,7 +30,8 @@ func (m *Matcher) Match(head uint64, nowUs int64, limit int) []Placement {
 	return placed
 }
 
-// next returns the flow to serve next, or nil if no waiting slot can be placed.
+// next returns the flow (one tenant's waiting jobs with the same requirements and exclusions) to
+// serve next, or nil if no waiting slot can be placed.
 func (m *Matcher) next() *flow {
 	for _, l := range m.levels {
 		if l.waiting == 0 {
@@ -49,8 +50,8 @@ func (m *Matcher) next() *flow {
 	return nil
 }
 
-// placeJob places as many waiting slots of the flow's first job as there are workers for. If it can
-// place none, it parks the flow.
+// placeJob places as many waiting slots of f's oldest job as there are workers for. If it can place
+// none, it sets f aside until an eligible worker becomes idle.
 func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) []Placement {
 	j, q, t := f.jobs[0], f.queue, f.tenant
 	b := &f.excluded
@@ -71,7 +72,9 @@ func (m *Matcher) placeJob(placed []Placement, f *flow, head uint64, limit int) 
 			break
 		}
 		q.level.charge(t)
-		if j.flow != nil { // The placement changes the job's exclusions, and thus its flow.
+		// The placement changes the workers that the job excludes, so the job must move to another
+		// flow.
+		if j.flow != nil {
 			m.dequeue(j)
 		}
 		placed = append(placed, m.place(j, sl, q, list[:n], head))
@@ -151,9 +154,10 @@ func (r *groupIterator) next() *workerGroup {
 	return r.pools[r.at].idle[r.i-1]
 }
 
-// collectCandidates takes one eligible worker from each idle group of the queue's pools, continuing
-// from where the last call stopped, until the shortlist is full. It skips a group only if all of
-// its idle members are excluded.
+// collectCandidates takes one eligible worker from each of the queue's worker groups that has an
+// idle member, continuing from where the last call stopped, until it has Config.Candidates workers.
+// It skips a group only if all of its idle members are excluded. If soft is true, workers that lost
+// a slot of the job count as excluded.
 func (m *Matcher) collectCandidates(q *queue, b *exclusions, soft bool) (list [maxCandidates]*worker, n int) {
 	if q.idle == 0 {
 		return list, 0

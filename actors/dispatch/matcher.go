@@ -80,21 +80,25 @@ func (c Config) resolved() Config {
 
 // A Matcher assigns slots to workers. It is not safe for concurrent use.
 type Matcher struct {
-	cfg            Config
-	jobs           map[string]*job
-	workers        map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
-	pools          map[capacity]*pool
-	queues         map[requirement]*queue
-	terms          map[termsKey]*terms // interned terms of recent jobs
-	levels         []*level            // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
-	arrived        uint64              // number of jobs so far; the final tie-breaker in their order
-	nowUs          int64               // latest time seen
-	sweep          uint64              // number of calls to Abandoned so far
-	abandonAfterUs int64               // timeout passed to the last call of Abandoned
+	cfg     Config
+	jobs    map[string]*job
+	workers map[string]*worker // by key; includes disconnected workers that hold a slot from before a restart
+	pools   map[capacity]*pool
+	queues  map[requirement]*queue
+	terms   map[termsKey]*terms // the terms of recent jobs, so that equal ones share one value
+	levels  []*level            // by priority, highest first; never removed (at most MaxPriority-MinPriority+1)
+	// arrived holds the number of jobs added so far; the source of job.seq, which orders jobs of
+	// equal age.
+	arrived        uint64
+	nowUs          int64  // latest time seen
+	sweep          uint64 // number of calls to Abandoned so far
+	abandonAfterUs int64  // timeout passed to the last call of Abandoned
 	dataCache      dataCache
 	counts         counts
 
-	key     allowance.Key // generates the seeds if opening is not 0
+	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
+	// number, is 0.
+	key     allowance.Key
 	opening uint32
 }
 
@@ -125,7 +129,7 @@ type job struct {
 	hist     *jobHistory // nil if empty, as it is for most waiting jobs
 	since    int64
 	seq      uint64
-	flow     *flow // the flow that it is queued in; nil when waiting is 0
+	flow     *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting
 	at       int32 // index in flow.jobs
 	waiting  int32 // number of waiting slots
 	held     int32 // number of slots that workers hold
@@ -137,10 +141,14 @@ type job struct {
 // jobHistory records the workers that a job excludes, and how long it has been stranded without an
 // eligible worker.
 type jobHistory struct {
-	used            []identity // workers that returned a slot or must not get one
-	excluded        []string   // keys of workers that lost a slot, most recent last
-	strandedSinceUs int64      // valid if strandedSweep is the latest sweep
-	strandedSweep   uint64     // the last sweep that found no eligible worker; 0 if none
+	used     []identity // workers that returned a slot or must not get one
+	excluded []string   // keys of workers that lost a slot, most recent last
+	// strandedSinceUs is when the job was first found to have no eligible worker; valid if
+	// strandedSweep equals Matcher.sweep.
+	strandedSinceUs int64
+	// strandedSweep is the value of Matcher.sweep when Abandoned last found no eligible worker; 0
+	// if it has not.
+	strandedSweep uint64
 }
 
 // history returns a copy of the job's history, for reading.
@@ -163,7 +171,7 @@ type slotState uint8
 
 const (
 	slotIdle     slotState = iota // not requested
-	slotWaiting                   // requested, and queued in a flow
+	slotWaiting                   // requested, and waiting for a worker
 	slotHeld                      // held by a worker
 	slotReleased                  // returned, or lost and not yet requested again
 )
@@ -230,7 +238,7 @@ func (m *Matcher) Seek(s actors.Seek) {
 	j.slots = slices.Grow(j.slots, len(s.Slots))
 	for _, number := range s.Slots {
 		sl := j.slot(number)
-		if sl.state == slotWaiting || sl.state == slotHeld || sl.done { // The request may be stale.
+		if sl.state == slotWaiting || sl.state == slotHeld || sl.done { // The request may be a late duplicate.
 			continue
 		}
 		// A released slot that is requested again was lost, not returned. Its last holder is no

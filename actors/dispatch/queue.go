@@ -46,9 +46,11 @@ type level struct {
 	priority int8
 	queues   []*queue // in order of creation
 	tenants  map[string]*tenant
-	retired  []*tenant // tenants without waiting jobs whose turn is still ahead of clock
-	clock    uint64    // virtual time: the turn of the tenant that was served last
-	waiting  int       // number of waiting jobs
+	// retired holds the tenants without waiting jobs, kept while their turn is later than clock so
+	// that they cannot regain it early.
+	retired []*tenant
+	clock   uint64 // virtual time of fair queueing, which is the turn of the tenant that was served last
+	waiting int    // number of waiting jobs
 }
 
 // tenant is the fair queueing state of a tenant within one level.
@@ -59,25 +61,27 @@ type tenant struct {
 	retired bool
 }
 
-// A queue holds the flows of one requirement.
+// A queue holds the waiting jobs that have the same requirement, grouped into flows.
 type queue struct {
 	need   requirement
 	level  *level
-	pools  []*pool // pools that meet the requirement
-	idle   int     // number of idle groups in these pools
-	cursor uint64  // position at which the next shortlist starts
+	pools  []*pool // the worker pools that meet the requirement
+	idle   int     // number of worker groups in these pools that have an idle member
+	cursor uint64  // round-robin position among those groups, at which the next search for candidates starts
 	flows  map[flowKey]*flow
 	ready  heap[*flow]
-	parked []*flow // flows with no eligible idle worker; woken when one becomes idle
+	parked []*flow // flows that no idle worker may serve; they move to ready when that may have changed
 	jobs   int
 }
 
-// A flow holds the jobs of one tenant that exclude the same workers.
+// A flow holds the waiting jobs of one queue that belong to the same tenant and exclude the same
+// workers. If no worker can take its oldest job, none can take the others, so they are all skipped
+// together.
 type flow struct {
 	key      flowKey
 	queue    *queue
 	tenant   *tenant
-	turn     uint64 // the tenant's turn when the flow was last ordered; may lag behind it
+	turn     uint64 // copy of tenant.turn, by which queue.ready is ordered; queue.next updates it lazily
 	jobs     heap[*job]
 	excluded exclusions
 	parked   bool
@@ -158,7 +162,7 @@ func (b exclusions) key() string {
 	return text.String()
 }
 
-// level returns the level of a priority, creating it if necessary.
+// level returns the set of waiting jobs that have the given priority, creating it if necessary.
 func (m *Matcher) level(priority int8) *level {
 	i, ok := slices.BinarySearchFunc(m.levels, priority, func(l *level, p int8) int { return int(p) - int(l.priority) })
 	if !ok {
@@ -167,8 +171,8 @@ func (m *Matcher) level(priority int8) *level {
 	return m.levels[i]
 }
 
-// maxIdleQueues is the number of queues at which the empty ones are removed. They are kept until
-// then because creating a queue visits every pool.
+// maxIdleQueues is the total number of queues at which the empty ones are removed. They are kept
+// until then because creating a queue visits every worker pool.
 const maxIdleQueues = 256
 
 func (m *Matcher) queue(n requirement) *queue {
@@ -200,7 +204,8 @@ func (m *Matcher) sweepQueues() {
 	}
 }
 
-// enqueue adds a job to its flow if it has a waiting slot.
+// enqueue queues a job, if it has a waiting slot, with the other jobs that have the same
+// requirement, tenant and exclusions.
 func (m *Matcher) enqueue(j *job) {
 	if j.waiting == 0 {
 		return
@@ -227,7 +232,7 @@ func (m *Matcher) enqueue(j *job) {
 	q.ready.push(f)
 }
 
-// dequeue removes a job from its flow, if it is in one.
+// dequeue removes a job from the waiting jobs, if it is queued. It does not change the job's slots.
 func (m *Matcher) dequeue(j *job) {
 	f := j.flow
 	if f == nil {
@@ -290,8 +295,8 @@ func (l *level) reset() {
 	l.retired, l.clock = nil, 0
 }
 
-// charge advances a tenant's turn by one slot, and removes up to two retired tenants whose turn has
-// passed.
+// charge advances a tenant's virtual time because one of its slots was placed. It also removes up
+// to two entries from l.retired that no longer need to be remembered.
 func (l *level) charge(t *tenant) {
 	l.clock = max(l.clock, t.turn)
 	t.turn = l.clock + 1
@@ -312,7 +317,8 @@ func (l *level) charge(t *tenant) {
 	}
 }
 
-// park sets a flow aside until an eligible worker becomes idle.
+// park takes f out of the ready heap, so that its jobs are skipped until an eligible worker becomes
+// idle.
 func (q *queue) park(f *flow) {
 	q.ready.remove(f.at)
 	f.parked, f.at = true, len(q.parked)
@@ -343,7 +349,8 @@ func (q *queue) wake(test func(*flow) bool) {
 	}
 }
 
-// next returns the flow whose turn it is, or nil if no flow is ready or no suitable worker is idle.
+// next returns the ready flow whose tenant is to be served next, or nil if no flow is ready or no
+// worker that meets the queue's requirement is idle.
 func (q *queue) next() *flow {
 	if q.idle == 0 || len(q.ready) == 0 {
 		return nil

@@ -8,11 +8,11 @@ import (
 )
 
 // UseKey makes the matcher derive all further seeds from a secret key, so that placements cannot be
-// predicted.
+// predicted. opening is the key's serial number, from 1, which is recorded with each placement.
 func (m *Matcher) UseKey(key allowance.Key, opening uint32) { m.key, m.opening = key, opening }
 
-// MaxPlaced is the modulus of the placement count that goes into a seed. An auditor tries every
-// count below it.
+// MaxPlaced is the modulus applied to the number of a slot's earlier placements before that number
+// goes into a seed. The number is not recorded, so an auditor tries every value below MaxPlaced.
 const MaxPlaced = 1000
 
 func (m *Matcher) seed(head uint64, job string, slot, placed uint32) [16]byte {

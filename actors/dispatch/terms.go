@@ -9,7 +9,7 @@ import (
 // would otherwise use most of the memory.
 type terms struct {
 	termsKey
-	shared []*eventv1.BlobRef // the blobs that data identifies
+	shared []*eventv1.BlobRef // the blobs of the job's shared data, whose hash is termsKey.data
 }
 
 // termsKey is the comparable part of terms.

@@ -39,9 +39,9 @@ func (m *Matcher) sharedMs(j *job, w *worker) uint64 {
 	return min(j.terms.bytes/m.cfg.TransferBytesPerMs, math.MaxUint32)
 }
 
-// timeoutFactor returns the multiplier for the timeouts of the slot's next attempt. If all machines
-// are slow, or several workers share one slow machine, a job then takes longer instead of running
-// out of attempts.
+// timeoutFactor returns the multiplier for the timeouts of the slot's next attempt: 1, then 2, and
+// then 4. If all machines are slow, or several workers share one slow machine, a job thus takes
+// longer instead of running out of attempts.
 func (sl *slot) timeoutFactor() uint64 { return 1 << min(sl.placed, maxDoublings) }
 
 const maxDoublings = 2

@@ -16,13 +16,13 @@ type Want struct {
 	SinceUs int64
 }
 
-// Wanting returns at most limit slots that no idle worker can take. Higher priorities come first,
-// and the longest-waiting jobs of each flow are preferred. Call it after Match, which places all
-// other slots.
+// Wanting returns at most limit slots that no idle worker can take. Higher priorities come first.
+// Within a priority, it alternates between tenants and requirements, and prefers the jobs that have
+// waited longest. Call it after Match, which places all other slots.
 func (m *Matcher) Wanting(limit int) []Want {
 	var wants []Want
 	for _, l := range m.levels {
-		for depth := 0; len(wants) < limit; depth++ { // Take one job from each flow in turn.
+		for depth := 0; len(wants) < limit; depth++ { // Take one job from each flow (set of similar jobs) in turn.
 			more := false
 			for _, q := range l.queues {
 				for _, flows := range [...][]*flow{q.ready, q.parked} {

@@ -33,15 +33,15 @@ type worker struct {
 	queuedMs  uint64 // predicted total run time of the slots that it holds
 	connected bool
 	draining  bool
-	gone      bool // its session has ended; a later session gets a new worker value
+	gone      bool // its session has ended; a later session of the same worker gets a new worker struct
 
-	peers    *workerGroup // nil if the worker is not in a pool
+	peers    *workerGroup // its group within its pool; nil if the worker is not in a pool
 	memberAt int          // index in peers.members
 	idleAt   int          // index in peers.idle, or -1 if busy
 }
 
-// A capacity is a class of workers. A size is encoded as 0 for zero, and otherwise as 1 plus its
-// binary logarithm, rounded down.
+// A capacity is a class of workers that can take the same jobs. The fields memory and chunk encode
+// a size in bytes as 0 for zero, and otherwise as 1 plus its binary logarithm, rounded down.
 type capacity struct {
 	tier, memory, chunk uint8
 	shared, referee     bool
@@ -80,7 +80,9 @@ type pool struct {
 // group provides one candidate per draw, so using more owner keys in one network does not raise its
 // chance of being drawn.
 type workerGroup struct {
-	group   string // primary part of the members' identity groups; empty for a worker on its own
+	// group is the network or owner that the members share (see quorum.PrimaryPart); empty for a
+	// worker with neither.
+	group   string
 	id      identity
 	pool    *pool
 	members []*worker
@@ -228,7 +230,9 @@ func (m *Matcher) removeFromPool(w *worker) {
 	c.members = c.members[:last]
 	w.peers = nil
 	p := c.pool
-	for _, q := range p.queues { // This may have been the last alternative to a worker that lost a slot.
+	// A worker that lost a slot of a job becomes eligible for it again if no other worker is, so
+	// the flows with such exclusions must be examined again.
+	for _, q := range p.queues {
 		q.wake(func(f *flow) bool { return len(f.excluded.soft) > 0 })
 	}
 	if len(c.members) > 0 {

@@ -18,10 +18,10 @@ const (
 	abandonChecksPerTimeout = 6
 	minAbandonInterval      = 50 * time.Millisecond
 	maxAbandonInterval      = 5 * time.Second
-	// abandonBatch bounds the slots that are abandoned per check. So does the free capacity of the
-	// referee's queue, because each slot may lead to a dispute, and a dispute that finds the queue
-	// full becomes a dead letter. The slots that have waited longest go first; the others wait for
-	// the next check.
+	// abandonBatch is the most slots that are abandoned per check. The free capacity of the
+	// referee's queue is a second limit, because each abandoned slot may send its job to the
+	// referee, and a job that finds that queue full becomes a dead letter. The slots that have
+	// waited longest go first; the others wait for the next check.
 	abandonBatch = 128
 )
 
@@ -50,7 +50,8 @@ func abandonInterval(timeout time.Duration) time.Duration {
 }
 
 // abandon gives up on the slots that have had no eligible worker for timeout. It does nothing
-// during an outage, a recovery or a grace period, when workers may still be reconnecting.
+// during an outage of the log, while open jobs are being reopened, or during the grace period after
+// a start, outage or pause, because workers may still be reconnecting.
 func (d *dispatcher) abandon(timeout time.Duration) {
 	h := d.host
 	if now := time.Now(); now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0 {

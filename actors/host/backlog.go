@@ -17,7 +17,8 @@ const (
 	maxResidentWaiting = 8192                   // the most waiting jobs in memory; beyond it, the newest are evicted
 )
 
-// Messages to the dispatcher about waiting jobs without actors.
+// These are the messages to the dispatcher about waiting jobs without actors. A recoveredJob queues
+// a job that was read from the log, and an evictionQuery asks which jobs to remove from memory.
 type (
 	recoveredJob struct {
 		seek actors.Seek
@@ -26,8 +27,8 @@ type (
 	evictionQuery struct{ jobs chan<- []string }
 )
 
-// loadJobAndDispatch gets the spec and policy from a job that was evicted or never loaded, adds
-// them to the request for its slot, and routes that request.
+// loadJobAndDispatch loads a job that is not in memory to get its spec and policy. It adds them to
+// slot, which is a dispatch request for one of the job's slots, and then routes that request.
 func (h *Host) loadJobAndDispatch(id string, slot *request) {
 	h.route(&request{
 		to: actors.JobAddress(id), id: randomCommandID(), kind: kindJobContext,
@@ -53,7 +54,7 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 	}
 	s, ok := e.entity.Look().(*job.State)
 	if !ok || s.Phase != job.Open {
-		e.repeatEffects() // This removes the job from the matcher.
+		e.repeatEffects() // The effects of a decided job remove it from the dispatcher's matcher.
 		req.reply(nil, job.ErrDecided)
 		return nil
 	}
@@ -61,9 +62,12 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 	return nil
 }
 
-// enqueueRecovered gives the matcher the slots of a job that the recovery scan has found.
+// enqueueRecovered queues the slots of a job that a recoveryScan has read from the log after a
+// start or a takeover.
 func (d *dispatcher) enqueueRecovered(m *recoveredJob) {
-	if d.loading[m.seek.Job] != nil { // The job has been loaded meanwhile, and its slots are reporting their state.
+	// If the job's actor has been loaded meanwhile, the request must wait until the job's slots
+	// have reported their state.
+	if d.loading[m.seek.Job] != nil {
 		d.seek(m.seek)
 	} else {
 		d.matcher.Seek(m.seek)

@@ -10,13 +10,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// settleBatch is the number of finished jobs at which a batch is sent without waiting for the
-// timer.
+// settleBatch is the number of job outcomes of one pipeline stage at which they are sent to the
+// pipeline without waiting for the timer.
 const settleBatch = 128
 
-// A settlementBatcher combines the outcomes of jobs into one command per pipeline stage. Pending
-// outcomes are lost in a crash. That is safe because a reopened pipeline submits its unsettled
-// chunks again, and their jobs report their verdicts again.
+// A settlementBatcher combines the outcomes of jobs into one SettleJobs command per pipeline stage.
+// It is unrelated to payments on the ledger. Pending outcomes are lost in a crash. That is safe
+// because a reloaded pipeline submits the chunks without an outcome again, and their jobs then
+// report their verdicts again.
 type settlementBatcher struct {
 	host     *Host
 	interval time.Duration

@@ -11,8 +11,11 @@ import (
 
 // Referee runs chunks in the orchestrator's own sandbox. It may also implement [Refuter] and [Spotter].
 type Referee interface {
-	// Run computes a chunk. It returns early when ctx is done. check is true if the votes have decided the job already.
-	// Such a run does not wait for CPU time, and leaves some for disputes; if there is none, the job asks again later.
+	// Run computes a chunk. It returns early when ctx is done.
+	//
+	// check is true if the run only verifies a result that the votes have already decided. Such a
+	// run does not wait for the referee's CPU budget, and leaves a part of the budget for disputes.
+	// If too little is left, the outcome is NO_BUDGET and the job asks again later.
 	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
 }
 
@@ -28,8 +31,10 @@ type Refuter interface {
 type Spotter interface {
 	// HasSpots reports whether the job's module has parts that can be computed separately.
 	HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool
-	// Spot returns the outcome PART_RIGHT, REFUTED with the candidate's slots, or the reason why it did not run the
-	// check. It never waits for CPU time.
+	// Spot recomputes the parts of the chunk that seed selects. The outcome is PART_RIGHT if they
+	// match the accepted result, and REFUTED, with that result's slots, if they do not. Any other
+	// outcome gives the reason why the check did not run. Spot never waits for the referee's CPU
+	// budget.
 	Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee
 }
 

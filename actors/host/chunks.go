@@ -148,8 +148,9 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 	return first
 }
 
-// cancel cancels a range of jobs, which is at most as long as the pipeline's window. A job that is decided, or was never
-// submitted, refuses the command.
+// cancel cancels the jobs for a range of a pipeline's chunks. The range is bounded by the number of
+// jobs that a pipeline may have open. A job that is decided, or was never submitted, refuses the
+// command.
 func (c *chunkRunner) cancel(x actors.CancelChunks) {
 	for i := x.From; i < x.To; i++ {
 		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}

@@ -20,6 +20,7 @@ type Cluster struct {
 	System *actor.ActorSystem
 	// Open returns the unfinished work as of the given log position or a later one.
 	Open func(ctx context.Context, at events.Position) (Open, error)
+	// Door is this process's worker gateway.
 	Door Gateway
 	// Heard is called with each heartbeat of another process, Broke when the link to a member
 	// breaks, and Retire when an operator asks this process to leave the cluster. None of them may
@@ -27,8 +28,9 @@ type Cluster struct {
 	Heard  func(from string, b *clusterv1.Beat)
 	Broke  func(address string)
 	Retire func()
-	// Held, if set, returns how many tasks a worker that is connected to this process holds. It must not block. Without it,
-	// the tasks of a shard that has moved stop counting against their workers' credits at once.
+	// Held, if set, returns how many tasks a worker that is connected to this process holds. It
+	// must not block. If it is nil, a task stops using its worker's credit as soon as its job's
+	// shard moves to another member, although the worker may still be running it.
 	Held func(worker []byte) uint32
 	// From is the log position after which observers are notified of the facts that other members
 	// write.
@@ -38,12 +40,14 @@ type Cluster struct {
 // Gateway holds the methods of the worker gateway that a cluster member needs in addition to
 // [Courier]. They MUST NOT wait for other processes.
 type Gateway interface {
-	// Restore offers the gateway an attempt whose worker is being searched for, typically after the
-	// attempt's previous owner has died. It reports whether the worker is connected here, or is
-	// expected to reconnect here with this attempt.
+	// Restore asks the gateway to take over an attempt for which it is unknown which member the
+	// worker is connected to, typically after the previous owner of the job's shard has died. It
+	// reports whether the worker is connected here, or is expected to reconnect here with this
+	// attempt.
 	Restore(t actors.Task) (here bool)
-	// Yield ends a worker's session because the worker has opened a new one at another member. It
-	// returns the attempts that the other member must take over.
+	// Yield ends a worker's session because the worker has opened a new one, session, at another
+	// member. held lists the fencing tokens of the attempts that the worker reports. Yield returns
+	// the attempts that the other member must take over.
 	Yield(worker, session []byte, held []uint64) []actors.Task
 }
 
@@ -96,9 +100,10 @@ func (h *Host) Place(v View) {
 // Near reports whether this process owns the shard of the given address. The entity need not exist.
 func (h *Host) Near(to actors.Address) bool { return h.shardOf(to).isOwned() }
 
-// Elsewhere must be called on a cluster member when a worker connects to it. It ends the worker's sessions at other
-// members, and returns the attempts that the worker still has or should have. held lists the tokens that the worker
-// reports. Elsewhere waits for the replies of the other members until ctx is done.
+// Elsewhere must be called on a cluster member when a worker connects to it. It ends the worker's
+// sessions at other members, and returns the attempts that the worker still has or should have.
+// held lists the fencing tokens of the attempts that the worker reports. Elsewhere waits for the
+// replies of the other members until ctx is done.
 func (h *Host) Elsewhere(ctx context.Context, worker, session []byte, held []uint64) []actors.Task {
 	return h.member.tasks.Resume(ctx, worker, session, held)
 }

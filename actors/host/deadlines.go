@@ -9,9 +9,9 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// deadlines holds the timers of a parent's entities, at most one for each. They are kept outside
-// the entities so that an entity with a deadline can be evicted. An expired deadline becomes an
-// ordinary request to its entity.
+// deadlines holds the timers of the entities that one parent supervises, at most one for each. They
+// are kept outside the entities so that an entity with a deadline can be evicted. An expired
+// deadline becomes an ordinary request to its entity.
 //
 // Entities state deadlines in wall-clock time, as the log does. The remaining time is computed
 // once, when the deadline is armed, and is then measured with the monotonic clock.
@@ -19,7 +19,8 @@ type deadlines struct {
 	host *Host
 
 	mu sync.Mutex
-	// the deadlines in queue whose entities are not in memory; a loaded entity points to its own
+	// parked indexes the queued deadlines of entities that are not in memory. A loaded entity keeps
+	// its own in entityActor.deadline.
 	parked  map[actors.Address]*deadline
 	queue   deadlineQueue
 	timer   *time.Timer // fires at the earliest deadline
@@ -60,7 +61,8 @@ func (d *deadlines) arm(e *entityActor, a actors.Arm, earliest time.Time) {
 	d.add(e, &deadline{addr: e.addr, atUs: a.AtUs, due: due, cmd: a.Command, job: e.job})
 }
 
-// postpone arms the deadline of a timer request again, because it expired during an outage.
+// postpone sets a deadline that expired during an outage of the log again, to until. req is the
+// request that its expiry produced.
 func (d *deadlines) postpone(e *entityActor, req *request, until time.Time) {
 	d.mu.Lock()
 	defer d.mu.Unlock()

@@ -14,18 +14,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// The dispatcher is the actor around the pure matcher, which assigns slots to workers. Each process
-// has one. It has no stream: after a restart it is rebuilt from the effects that jobs and slots
-// repeat, and from the recovery scan.
+// The dispatcher is the actor around the pure dispatch.Matcher, which assigns slots to workers.
+// Each process has one. It has no stream. After a restart it is rebuilt from the effects that jobs
+// and slots repeat, and from the waiting jobs that a recoveryScan reads from the log.
 type dispatcher struct {
-	host     *Host
-	matcher  *dispatch.Matcher
-	jobs     map[string]*openJob    // by ID: the jobs that are new or have been dispatched
+	host    *Host
+	matcher *dispatch.Matcher
+	// jobs is keyed by job ID. It omits the waiting jobs that are not in memory, which only the
+	// matcher knows.
+	jobs     map[string]*openJob
 	loading  map[string]*loadingJob // by job ID
 	loans    *lending.Loans         // set if the mode is clustered
-	placeDue bool                   // the matcher has changed, and a placeNow message is on its way
+	placeDue bool                   // the matcher has changed, and a placeNow message is in the mailbox
 	key      keyState
-	keyTimer *time.Timer // ends the wait while key is keyAwaited
+	keyTimer *time.Timer // limits the time for which placements wait for the secret key; see keyState
 }
 
 // An openJob holds the data that the dispatcher sends to the slots of a job.
@@ -78,8 +80,8 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		return
 	}
 	switch ctx.Message().(type) {
-	// Place first, so that these handlers see no slot that could be placed, except while the draw key
-	// is awaited.
+	// Place slots first, so that the handlers of these messages see no waiting slot that has an
+	// idle worker. The exception is while placements wait for their secret key; see keyState.
 	case placeNow, *evictionQuery, *abandonCheck, *dispatchQuery:
 		if d.placeDue {
 			d.placeDue = false

@@ -63,7 +63,8 @@ func (d *dispatcher) receiveInCluster(ctx actor.Context) bool {
 	return true
 }
 
-// updateLoans passes a change of a local worker to the loans, before the matcher gets it.
+// updateLoans passes a message about a local worker to d.loans, which tracks the credits lent
+// between members. It must run before the matcher gets the message.
 func (d *dispatcher) updateLoans(message any) {
 	switch m := message.(type) {
 	case *workerReady:

@@ -7,16 +7,20 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// maxKeyWait bounds the time for which the dispatcher waits for the first draw key. It matters only if the log, or the
-// member that owns the allowance entity, is unavailable.
+// maxKeyWait bounds the time for which the dispatcher waits for the secret key that seeds its
+// placements (see keyState). It matters only if the log, or the member that owns the allowance
+// entity, is unavailable.
 const maxKeyWait = time.Second
 
-// A keyState says whether the dispatcher is waiting for the first draw key of this process.
+// A keyState says whether the dispatcher is waiting for this process's first draw key. That is the
+// secret (an allowance.Key) that seeds placements and selects the verdicts which the referee
+// checks.
 //
-// The key is committed to the log only when a job with an allowance needs it. Until then placements are not seeded with
-// a secret, and every verdict goes to the referee. The dispatcher therefore places nothing between the first such job
-// and the arrival of the key. Otherwise the number of affected jobs would depend on how soon the goroutine that commits
-// the key is scheduled.
+// The key's hash is written to the log only when an allowance needs it. Until then placements are
+// not seeded with a secret, and every verdict of a job with an allowance goes to the referee. The
+// dispatcher therefore places nothing between the first such job and the arrival of the key.
+// Otherwise the number of affected jobs would depend on how soon the goroutine that writes the hash
+// is scheduled.
 type keyState uint8
 
 const (
@@ -25,7 +29,8 @@ const (
 	keySettled                   // the key has arrived, the wait has timed out, or Config.RingerKey is empty
 )
 
-// Messages to the dispatcher about the draw key.
+// These are the messages to the dispatcher about the secret key that seeds its placements; see
+// keyState.
 type (
 	newDrawKey struct {
 		key     allowance.Key
@@ -34,7 +39,8 @@ type (
 	keyWaitExpired struct{}
 )
 
-// requireKey requests the draw key and suspends placements, if this is the first job that needs the key.
+// requireKey requests the secret key for random draws, and suspends placements until it arrives, if
+// p is the policy of the first job with an allowance.
 func (d *dispatcher) requireKey(p *eventv1.JobPolicy) {
 	if d.key != keyNotNeeded || p.GetMaxWrongPerMillion() == 0 {
 		return

@@ -84,8 +84,8 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 	}
 }
 
-// contextFor returns the spec and policy of this job for a request to one of its slots, and
-// otherwise nil.
+// contextFor returns the spec and policy of the actor's entity if that is a job and to is the
+// address of a slot. Otherwise it returns nil.
 func (e *entityActor) contextFor(to actors.Address) *jobContext {
 	if to.Room != actors.AssignmentType || !e.loaded {
 		return nil

@@ -18,8 +18,8 @@ import (
 // errFailed is the reply to a request whose handling panicked.
 var errFailed = errors.New("entity panicked")
 
-// restarted makes an actor load its entity after a panic, so that any effects that were lost are
-// repeated.
+// restarted is the message that makes an actor load its entity after a panic, so that any effects
+// that were lost are repeated.
 type restarted struct{ addr actors.Address }
 
 // maxConflicts is how many times a command is decided before revision conflicts make it fail.
@@ -30,18 +30,20 @@ const maxConflicts = 5
 // while it loads or appends, and further requests wait in its mailbox.
 type entityActor struct {
 	parent *parent
-	entry  *entry // taken from the current request, which may be redirected before its handling ends
+	// entry is the parent's record of this actor. It is copied from the current request, because
+	// the request may be routed elsewhere before its handling ends.
+	entry  *entry
 	addr   actors.Address
 	kind   actors.Kind
 	stream string
 
-	// The actor's goroutine owns the fields below. Invariant: if loaded is set, entity is the fold
-	// of the stream up to expect.
+	// The actor's goroutine owns the fields below. If loaded is set, entity is the result of
+	// applying the stream's facts up to the revision in expect.
 	entity   actors.Entity
 	expect   events.Expect
 	loaded   bool
 	job      *jobContext
-	deadline *deadline // the deadline that it armed last; nil if there is none or it is parked
+	deadline *deadline // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {
@@ -50,8 +52,8 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	case *request:
 		e.process(m)
 	case *actor.Stopped, *actor.Restarting:
-		// This parks the deadline, and frees the state: protoactor-go's list of children retains
-		// some stopped actors.
+		// reset hands the entity's deadline to the parent and frees its state, which would
+		// otherwise leak because protoactor-go's list of children retains some stopped actors.
 		e.reset()
 	case restarted:
 		e.bind(m.addr)
@@ -91,15 +93,17 @@ func (e *entityActor) waitForLog(err error, try int) bool {
 	return h.health.awaitLog(try)
 }
 
-// process handles a request, and releases the entity if it is finished and has no further requests.
-// An entity without facts is released too, because it has no state to keep; after a restart, each
-// waiting job has two such slots.
+// process handles a request, and removes the entity from memory if it is finished and has no
+// further requests. An entity without facts is removed too, because it has no state to keep; after
+// a restart, every slot that was never dispatched is such an entity.
 func (e *entityActor) process(req *request) {
 	e.bind(req.to)
 	e.entry = req.entry
 	e.handle(req)
 	done := e.loaded && (e.entity.Done() || e.expect == events.Absent)
-	if done { // Park first: as soon as this actor is free, another one may load the entity.
+	// Hand the deadline to the parent first, because another actor may load the entity as soon as
+	// this one is free.
+	if done {
 		e.parkDeadline()
 	}
 	if e.parent.handled(e.entry, done) {
@@ -177,8 +181,8 @@ func (e *entityActor) awaitDurable() error {
 	return h.log.StreamSynced(h.ctx, e.stream)
 }
 
-// repeatEffects runs the open effects of an entity that was just loaded, because a crash may have
-// lost them.
+// repeatEffects runs the pending effects of an entity that was just loaded, because a crash may
+// have lost them.
 func (e *entityActor) repeatEffects() {
 	e.repeatEffectsExcept(func(actors.Effect) bool { return false })
 }
@@ -206,9 +210,10 @@ func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {
 	e.repeatAll(id, slices.DeleteFunc(e.entity.React(nil), skip))
 }
 
-// handle completes a request, retrying it across outages of the log. A request that fails fast gets
-// its error at once. Even then, an append with an unknown outcome is looked up after the outage, so
-// that its effects are not lost.
+// handle completes a request, retrying it across outages of the log. A request whose caller can
+// retry (see requestKind.failsFast) gets its error at once. Even then, if the outcome of its append
+// is unknown, handle searches the stream for the facts after the outage, so that their effects are
+// not lost.
 func (e *entityActor) handle(req *request) {
 	if req.job != nil {
 		e.job = req.job
@@ -219,7 +224,8 @@ func (e *entityActor) handle(req *request) {
 		if unconfirmed, err = e.attempt(req, unconfirmed); err == nil {
 			return
 		}
-		// Nothing was written, and the request belongs to the new owner.
+		// Another member has taken the shard. Nothing was written, so the request is passed to the
+		// new owner.
 		if e.parent.host.mode.clustered() && errors.Is(err, ErrFenced) {
 			e.loaded = false
 			if req.kind != kindTimer {
@@ -230,7 +236,8 @@ func (e *entityActor) handle(req *request) {
 		if req.kind.failsFast() && unavailable(err) || !unavailable(err) && e.parent.host.ctx.Err() == nil {
 			req.reply(nil, err)
 		}
-		// Nothing was appended, so there is nothing to look up.
+		// The caller has its error and no append was attempted, so there is no outcome to find out
+		// after the outage.
 		if req.kind.failsFast() && unconfirmed == nil && unavailable(err) {
 			e.loaded = false
 			e.parent.host.health.beginOutage(err)
@@ -244,7 +251,9 @@ func (e *entityActor) handle(req *request) {
 			e.postponeTimer(req)
 			return
 		}
-		if !req.kind.failsFast() { // Otherwise the caller has its reply, and owns the command again.
+		// Leave the command of a fail-fast request alone. That request has been answered already,
+		// so the command belongs to the caller again.
+		if !req.kind.failsFast() {
 			req.cmd.AtUs = e.parent.host.wallUs() // The duration of the outage must not count against any deadline.
 		}
 	}
@@ -288,7 +297,8 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		return nil, err
 	}
 	e.repeatEffectsFor(req)
-	if reopens(req.cmd) && e.expect != events.Absent { // Loading has done all that the command asks for.
+	// If the command only asks for the effects to be repeated, that has just been done.
+	if reopens(req.cmd) && e.expect != events.Absent {
 		req.reply(nil, nil)
 		return nil, nil
 	}
@@ -306,14 +316,17 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 		e.completeWritten(req, d)
 		return true, nil
 	}
-	if req.load == assumeEmpty { // The stream may have had facts after all, whose effects were not repeated.
+	// A stream that was assumed to be empty may have had earlier facts, whose effects were never
+	// repeated.
+	if req.load == assumeEmpty {
 		e.repeatEffects()
 	}
 	if req.kind == kindTimer {
 		e.postponeTimer(req)
 		return true, nil
 	}
-	return req.kind.failsFast(), nil // Such a caller has been given the error already.
+	// A fail-fast caller has been given the error already, so its command is not decided again.
+	return req.kind.failsFast(), nil
 }
 
 // decide decides a request on the loaded state and appends its facts. guessed says that the stream
@@ -494,7 +507,8 @@ func (e *entityActor) completeWritten(req *request, d actors.Decision) {
 	e.react(req, d, commit)
 }
 
-// react starts the internal effects of a decision, and leaves the external ones to the post-commit action.
+// react starts the internal effects of a decision. It stores the external ones in commit, which
+// runs them when the facts are durable.
 func (e *entityActor) react(req *request, d actors.Decision, commit *postCommit) {
 	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))

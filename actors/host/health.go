@@ -16,8 +16,8 @@ import (
 // health tracks outages of the log and pauses of this process.
 //
 // An outage begins when a call finds the log unavailable, and ends when a probe of the log's head
-// succeeds. During an outage, requests that fail fast are refused. All others wait where they are
-// and continue afterwards, so no sender has to remember them.
+// succeeds. During an outage, requests from external callers are refused. All others wait where
+// they are and continue afterwards, so no sender has to remember them.
 //
 // A pause is treated like an outage when deadlines expire, because the messages that workers sent
 // during the pause have not been read yet.
@@ -41,7 +41,8 @@ type health struct {
 	timingsUnreliableUntil time.Time     // run times that are measured before this may include a pause
 }
 
-// The backoff between probes and retries, and related durations.
+// These are the bounds of the backoff between probes of the log and between retries, the timeout of
+// one probe, and the minimum grace period.
 const (
 	minProbe     = 20 * time.Millisecond
 	maxProbe     = time.Second
@@ -190,8 +191,9 @@ func (hl *health) awaitLog(try int) bool {
 	}
 }
 
-// postponed reports whether an expired deadline must wait, and until when. During an outage that is
-// the time to ask again. After an outage or pause it is the end of the grace period.
+// postponed reports whether a deadline that expired at due must not fire yet, and returns its new
+// time. During an outage of the log, that is a short time from now, when postponed is called again.
+// After an outage or pause it is the end of the grace period.
 func (hl *health) postponed(due time.Time) (time.Time, bool) {
 	now := hl.checkForPause()
 	if hl.inOutage() {

@@ -71,19 +71,21 @@ type Config struct {
 
 	// Policy returns the deployment's current policy. If it is nil, the built-in policy applies.
 	Policy func() *eventv1.Policy
-	// RingerKey is the secret that selects the jobs which are issued again to test workers. It must
-	// be kept across restarts, and kept secret: it reveals every ringer, and every verdict that
-	// will be checked. If it is empty, there are no ringers, and every verdict of a job with an
-	// allowance is checked.
+	// RingerKey is the secret that selects the jobs which are issued again to test workers
+	// (ringers). The keys that select the verdicts which the referee checks are derived from it
+	// too. It must be kept across restarts, and kept secret, because it predicts both selections.
+	// If it is empty, there are no ringers, and every verdict of a job with an allowance is
+	// checked.
 	RingerKey []byte
 
-	// Agreed returns the latest jobs, up to most, whose verdict a worker agreed to. They are
-	// reviewed when the referee finds a wrong result of that worker. If Agreed is nil, there are no
-	// such reviews.
+	// Agreed returns the IDs of the latest jobs in which the worker's result agreed with the
+	// verdict. most limits their number. The referee checks those verdicts again when it has found
+	// a wrong result of that worker. If Agreed is nil, there are no such reviews.
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
 
-	// Written, if set, is called in append-ahead mode with each fact and its position, possibly
-	// before the fact is durable. The facts of pipelines are left out. It MUST NOT block.
+	// Written, if set, is called with each appended fact and its position, possibly before the fact
+	// is durable. It is used only in append-ahead mode (see the package comment). The facts of
+	// pipelines are left out. It MUST NOT block.
 	Written func(events.Position, events.Fact)
 
 	// Paid says that verdicts are paid on a ledger. The ledger requires two signatures or the
@@ -110,7 +112,8 @@ type Config struct {
 	// ReconnectGrace is how long workers have to reconnect after a start with open jobs, before the
 	// restored deadlines expire. The default is 15 s.
 	ReconnectGrace time.Duration
-	// RefereeQueue is how many disputes may wait for the referee. The default is 256.
+	// RefereeQueue is how many jobs whose votes did not decide may wait for the referee. The
+	// default is 256.
 	RefereeQueue int
 	// RefereeRuns is how many chunks the referee runs concurrently. The default is 1.
 	RefereeRuns int
@@ -171,7 +174,7 @@ type Host struct {
 	scans       recoveryScans
 
 	mode        mode
-	log         events.Ahead // cfg.Log, adapted unless the mode is modeAppendAhead
+	log         events.Ahead // cfg.Log; wrapped in a synchronousLog unless the mode is modeAppendAhead
 	postCommits postCommitQueue
 
 	member *member // set if the mode is clustered
@@ -260,10 +263,10 @@ type Open struct {
 	Since     events.Position // the position at which the oldest of the jobs began; 0 if unknown
 }
 
-// Start begins the background work and reopens the unfinished work, oldest first. It returns at
-// once. Reopening continues until it is complete or ctx is done, and new commands are accepted
-// meanwhile. A cluster member ignores open, and reopens the work of each shard when it takes the
-// shard.
+// Start begins the background work and resumes the unfinished jobs and pipelines that open lists,
+// oldest first. It returns at once. Resuming continues until it is complete or ctx is done, and new
+// commands are accepted meanwhile. A cluster member does not resume the work in open; it resumes
+// the work of each shard when it takes the shard.
 func (h *Host) Start(ctx context.Context, open Open) {
 	if len(open.Jobs) > 0 {
 		h.beginReconnectGrace()
@@ -274,7 +277,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.runBacklogEviction)
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
-	if h.mode.clustered() { // The views passed to Place determine which work is this process's.
+	if h.mode.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.
 		h.member.start()
 		return
 	}
@@ -350,9 +353,9 @@ func (h *Host) await(ctx context.Context, req *request) (any, error) {
 // Tell sends a command without waiting. If done is not nil, it is called once with the reply. It
 // runs on a goroutine that other work depends on, and must not block.
 //
-// A submission with a callback is subject to backpressure: like Do, it fails with ErrBusy or
-// ErrUnavailable. Any other command is accepted by a full mailbox and waits for the end of an
-// outage, so the caller MUST bound how many it has outstanding.
+// A SubmitJob or SubmitPipeline command with a callback is subject to backpressure: like Do, it
+// fails with ErrBusy or ErrUnavailable. Any other command is accepted by a full mailbox and waits
+// for the end of an outage, so the caller MUST bound how many it has outstanding.
 func (h *Host) Tell(to actors.Address, cmd *eventv1.Command, done func(reply any, err error)) {
 	kind := kindInternal
 	if done != nil && creates(cmd) {
@@ -440,7 +443,8 @@ func (h *Host) editObservers(edit func([]*observer) []*observer) {
 	h.observers.Store(&next)
 }
 
-// notify passes durable facts that this process has written to the ringers and the observers.
+// notify passes durable facts that this process has written to the observers, and to
+// checks.Ringers, which selects verified jobs to be issued again.
 func (h *Host) notify(to actors.Address, facts []events.Fact) {
 	h.checks.Ringers.Committed(to, facts)
 	h.notifyObservers(to, facts)

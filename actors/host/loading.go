@@ -9,9 +9,9 @@ import (
 )
 
 // A loadingJob is a job that was loaded and has asked its open slots to report their state. Until
-// all have done so, the dispatcher does not know which workers have or had a slot of the job. It
-// holds back the job's requests for workers, because it might otherwise give a second slot to the
-// same worker.
+// all have done so, the dispatcher does not know which workers have or had a slot of the job. The
+// dispatcher therefore holds back the job's requests for workers, because it might otherwise give a
+// second slot to the same worker.
 type loadingJob struct {
 	job string
 
@@ -25,8 +25,8 @@ type loadingJob struct {
 // precede it.
 type slotReported struct{ job *loadingJob }
 
-// announceLoading sends a loadingJob to the dispatcher and returns it, if the entity is a job whose
-// effects open slots.
+// announceLoading sends a loadingJob to the dispatcher and returns it, if the entity is a job and
+// effects contains OpenSlot commands. Otherwise it returns nil.
 func (e *entityActor) announceLoading(effects []actors.Effect) *loadingJob {
 	if e.addr.Room != actors.JobType {
 		return nil
@@ -89,8 +89,8 @@ func (d *dispatcher) noteReturned(r actors.Release) {
 	}
 }
 
-// seek passes a request for workers to the matcher, or holds it back until the excluded workers are
-// known.
+// seek passes a job's request for workers to the matcher. While the job's slots are still reporting
+// their state (see loadingJob), it holds the request back.
 func (d *dispatcher) seek(s actors.Seek) {
 	if o := d.loading[s.Job]; o != nil {
 		if o.pending > 0 {

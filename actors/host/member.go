@@ -28,13 +28,15 @@ const (
 const (
 	// rewatchDelay is the wait before a member whose link broke is watched again.
 	rewatchDelay = 500 * time.Millisecond
-	// retakeDelay is how long this process waits before it takes back a shard from which it was fenced. Usually the other
-	// process has the newer view, and that view arrives here in the meantime.
+	// retakeDelay is how long this process waits before it takes back a shard that another process
+	// has taken from it. Usually the other process has a newer assignment of shards, and that
+	// assignment arrives here in the meantime.
 	retakeDelay = time.Second
 )
 
-// A member holds the parts of a host that exist only in a cluster, and connects them to the host and to the actor
-// system. It implements forward.Host, tracking.Host and placement.Host. The dispatcher's share is in dispatchloans.go.
+// A member holds the parts of a host that exist only in a cluster, and connects them to the host
+// and to the actor system. It implements forward.Host, tracking.Host and placement.Host. The
+// cluster's parts of the dispatcher are in dispatchloans.go.
 type member struct {
 	host          *Host
 	orders, clerk *actor.PID
@@ -46,7 +48,8 @@ type member struct {
 	tasks     *tracking.Tracker
 }
 
-// watchPeer asks the orders actor to watch the link to a member.
+// watchPeer asks the actor that runs member.receiveOrders to watch the connection to another
+// member.
 type watchPeer struct{ address string }
 
 func newMember(h *Host) *member {
@@ -111,7 +114,9 @@ func senderAddress(ctx actor.Context) string {
 	return ""
 }
 
-// receiveOrders is the orders actor. It handles replies, and detects broken links by watching its peers.
+// receiveOrders is the receive function of the actor named ordersActor. It handles the replies to
+// requests that were forwarded to other members, and detects broken connections by watching the
+// same actor at those members.
 func (m *member) receiveOrders(ctx actor.Context) {
 	h := m.host
 	switch msg := ctx.Message().(type) {
@@ -131,7 +136,9 @@ func (m *member) receiveOrders(ctx actor.Context) {
 	}
 }
 
-// receiveClerk is the clerk actor. Handlers that may wait for the gateway or the dispatcher run on the pool.
+// receiveClerk is the receive function of the actor named clerkActor. It handles other members'
+// heartbeats and their messages about tasks and shards. Handlers that may wait for the gateway or
+// the dispatcher run on the goroutine pool.
 func (m *member) receiveClerk(ctx actor.Context) {
 	h, from := m.host, senderAddress(ctx)
 	switch msg := ctx.Message().(type) {
@@ -202,9 +209,10 @@ func (m *member) explain(ctx context.Context, job string) ([]string, error) {
 	return m.questions.Explain(ctx, job, func(q *clusterv1.Explain) { m.Send(owner, q) })
 }
 
-// reloadAfterLateWrite reloads a job or pipeline to which a previous owner has written after this process took the
-// shard. That happens when the previous owner was paused during an append. A log without a fence cannot refuse the
-// write, and this process would otherwise never learn of a job that was submitted by it.
+// reloadAfterLateWrite reloads a job or pipeline to which a previous owner has written after this
+// process took the shard. That happens when the previous owner was paused during an append. A log
+// without a fence cannot refuse the write. If the write submitted a job, this process would
+// otherwise never learn of that job.
 func (m *member) reloadAfterLateWrite(entity actors.Address, pos events.Position) {
 	if entity.Room != actors.JobType && entity.Room != actors.PipelineType {
 		return
@@ -214,8 +222,9 @@ func (m *member) reloadAfterLateWrite(entity actors.Address, pos events.Position
 	}
 }
 
-// fenced releases a shard because the log has refused an append to it. If the view still assigns the shard to this
-// process after retakeDelay, it is taken back.
+// fenced releases a shard because the log has refused an append, which means that another process
+// has taken the shard. If the latest View still assigns the shard to this process after
+// retakeDelay, it is taken back.
 func (m *member) fenced(s *shard) {
 	m.host.counters.fenced.Add(1)
 	if !s.isOwned() {

@@ -13,10 +13,11 @@ import (
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
-// A parent routes requests to the entities of its shards, supervises their actors and keeps their
-// deadlines. Senders need not know whether an entity is in memory. The parent's own actor only
-// spawns and stops actors. Routing runs on the sender's goroutine under mu, which saves one mailbox
-// per request.
+// A parent routes requests to the entities of one or more shards, supervises their actors and keeps
+// their deadlines. Senders need not know whether an entity is in memory. The parent's own actor
+// spawns the entities' actors, takes shards and receives the requests that other members forward.
+// Local requests are routed on the sender's goroutine under mu, which saves a pass through the
+// parent's mailbox.
 type parent struct {
 	host       *Host
 	pid        *actor.PID
@@ -44,7 +45,7 @@ type entry struct {
 	pending   int            // the requests in the mailbox or being handled
 	stopping  bool           // the actor has been sent a poison pill; requests wait in buf until it has stopped
 	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
-	idleSince time.Time      // the time of the first evictIdle after its latest request; zero if there was none
+	idleSince time.Time      // when evictIdle first saw the entity after its latest request; zero if it has not yet
 	mailbox   mailbox
 }
 
@@ -124,7 +125,8 @@ func (s *shard) route(req *request) {
 // addEntry creates the entry for an entity that is not in memory. It reuses a free actor, or has a
 // new one spawned. The caller holds mu.
 func (p *parent) addEntry(s *shard, addr actors.Address) *entry {
-	// A shard that has not been taken needs a spawn, which takes it.
+	// A free actor may be reused only if this process has recorded its ownership of the shard.
+	// Otherwise parent.spawn must run, which records it.
 	if last := len(p.free) - 1; last >= 0 && s.takenAt.Load() > 0 {
 		e := p.free[last]
 		p.free = p.free[:last]
@@ -183,8 +185,8 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 // temporary outage of the log.
 const retryTake = 250 * time.Millisecond
 
-// retrySpawn schedules another spawn for an entity whose shard could not be taken. Requests that
-// fail fast get the error; the others keep waiting.
+// retrySpawn schedules another spawn for an entity whose shard could not be taken. Requests from
+// external callers get the error; the others keep waiting.
 func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
 	if !unavailable(cause) { // Outages are logged once, by the probe.
 		p.host.cfg.Logger.Error("cannot take shard", "shard", s.index, "error", cause)
@@ -219,9 +221,9 @@ func (p *parent) retrySpawn(s *shard, addr actors.Address, cause error) {
 }
 
 // handled is called after each request that an actor has handled. If done is set and no request is
-// pending, the entity leaves memory and its actor is freed for reuse, which pays because most
-// entities live for a few milliseconds. A freed actor MUST discard its entity before it handles
-// another message, because that state will become stale.
+// pending, the entity leaves memory and its actor is freed for reuse. Reuse is worthwhile because
+// most entities live for only a few milliseconds. A freed actor MUST discard its entity before it
+// handles another message, because that state will become stale.
 func (p *parent) handled(e *entry, done bool) (freed bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -317,7 +319,9 @@ func (p *parent) close() {
 	}
 	p.closed = true
 	p.deadlines.stop()
-	for _, e := range p.free { // Register the free actors as children, so that drained waits for them too.
+	// Register the free actors as children, so that the drained channel is closed only after they
+	// have stopped too.
+	for _, e := range p.free {
 		p.register(e, actors.Address{ID: e.pid.Id})
 	}
 	p.free = nil

@@ -24,7 +24,8 @@ type postCommit struct {
 	arrivals atomic.Uint32 // counts to 2: once when the entity has finished, and once when the log has synced
 }
 
-// adopt takes over the reply to a request whose facts have been appended.
+// adopt stores a decision whose facts have been appended, and moves the request's reply callback to
+// c.
 func (c *postCommit) adopt(req *request, d actors.Decision, job *jobContext) {
 	c.facts, c.result, c.job = d.Facts, d.Reply, job
 	c.onReply, req.onReply = req.onReply, nil
@@ -36,7 +37,8 @@ func (c *postCommit) synced(err error) {
 	c.arrive()
 }
 
-// arrive is called once by the entity and once by the log. The second call releases the action.
+// arrive is called once by the entity's actor, and once by the log after the sync. The second call
+// runs or queues c.
 func (c *postCommit) arrive() {
 	if c.arrivals.Add(1) == 2 {
 		c.host.postCommits.add(c)
@@ -60,8 +62,9 @@ func (c *postCommit) run() {
 	c.contain(func() { c.host.runExternalEffects(c.effects, c.job) })
 }
 
-// contain runs one step and logs a panic in it. Observers and reply callbacks are foreign code, and
-// their panics must not cost the entity its external effects, which only a reload would repeat.
+// contain runs one step and logs a panic in it. Observers and reply callbacks come from other
+// packages. Their panics must not prevent the entity's external effects, which would be repeated
+// only when the entity is next loaded.
 func (c *postCommit) contain(step func()) {
 	defer func() {
 		if r := recover(); r != nil {
@@ -83,7 +86,7 @@ type postCommitQueue struct {
 	full atomic.Bool // the queue has reached maxPostCommits; written under mu
 
 	mu      sync.Mutex // guards the fields below
-	changed sync.Cond  // signalled when the worker takes a batch or stops
+	changed sync.Cond  // signalled when the goroutine in work takes a batch or stops
 	actions []*postCommit
 	busy    bool
 	closed  bool
@@ -105,9 +108,9 @@ func (q *postCommitQueue) awaitCapacity() {
 	}
 }
 
-// add runs or queues an action that is ready. In append-ahead mode it may be called on the log's
-// committer, and so MUST NOT block. In the other modes it is called on the entity's goroutine, and
-// runs the action there.
+// add runs or queues an action whose facts are durable. In append-ahead mode it may be called on
+// the goroutine that syncs the log, and so MUST NOT block. In the other modes it is called on the
+// entity's goroutine, and runs the action there.
 func (q *postCommitQueue) add(c *postCommit) {
 	if q.host.mode.waitsForSync() {
 		c.run()

@@ -14,20 +14,23 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A recoveryScan resumes the open jobs after a start or a takeover. Jobs that were never dispatched
-// are given to the dispatcher without loading their actors; the others are loaded. If there are few
-// other events between the submissions, the scan reads the log sequentially, and otherwise job by
-// job.
+// A recoveryScan resumes the open jobs after a start or a takeover of shards. Jobs that were never
+// dispatched are given to the dispatcher without loading their actors; the others are loaded. If
+// the log has few events since the oldest open job was submitted, the scan reads it sequentially.
+// Otherwise it reads each job's stream separately.
 type recoveryScan struct {
 	host *Host
-	// waits until another job may be loaded; ok is false if the scan is cancelled
+	// acquire waits until another job may be loaded, and returns the function to call when that job
+	// is loaded. ok is false if the scan is cancelled.
 	acquire func() (done func(), ok bool)
-	// a semaphore for the jobs that the dispatcher has been sent but has not queued yet
+	// inFlight is a semaphore for the jobs that have been sent to the dispatcher and that it has
+	// not queued yet.
 	inFlight chan struct{}
 
 	mu sync.Mutex
-	// the jobs that are not resumed yet; true if the job or one of its slots is known to have
-	// changed; guarded by mu
+	// jobs holds the IDs of the jobs that are not resumed yet. The value is true if the job or one
+	// of its slots is known to have a further fact, so that the job's actor must be loaded. It is
+	// guarded by mu.
 	jobs map[string]bool
 }
 
@@ -41,7 +44,7 @@ func newRecoveryScan(h *Host, jobs []string, acquire func() (func(), bool)) *rec
 
 // recoveryScans is the set of scans in progress. A cluster member may have several.
 type recoveryScans struct {
-	active atomic.Bool // list is not empty; saves noteAppend the mutex
+	active atomic.Bool // whether list has an element; lets noteAppend skip the mutex
 	mu     sync.Mutex
 	list   []*recoveryScan // guarded by mu
 }
@@ -60,7 +63,8 @@ func (x *recoveryScans) remove(s *recoveryScan) {
 	x.active.Store(len(x.list) > 0)
 }
 
-// noteAppend must be called after every append, before any effect of it starts.
+// noteAppend informs the running scans that an entity has new facts. It must be called after every
+// append, before any effect of it starts.
 func (x *recoveryScans) noteAppend(to actors.Address) {
 	if !x.active.Load() {
 		return
@@ -79,7 +83,7 @@ const typeJobSubmitted = "JobSubmitted"
 // Each takes about 1 KB.
 const maxRecoveredInFlight = 4096
 
-// run resumes all the jobs.
+// run resumes the jobs in open.
 func (s *recoveryScan) run(ctx context.Context, open Open) {
 	h := s.host
 	h.scans.add(s)
@@ -235,8 +239,8 @@ func (s *recoveryScan) enqueued() {
 	<-s.inFlight
 }
 
-// seekIfUnstarted returns a job's request for workers, if the job has no other open effect and none
-// of its open slots has facts.
+// seekIfUnstarted returns a job's request for workers if the job was never dispatched: its only
+// pending effects are to open slots, and begun reports that none of those slots has facts.
 func seekIfUnstarted(entity actors.Entity, begun func(actors.Address) (bool, error)) (seek actors.Seek, ok bool) {
 	for _, effect := range entity.React(nil) {
 		if !opensSlot(effect) {

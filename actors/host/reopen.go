@@ -7,7 +7,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// startReopening runs reopen in the background. The work counts as recovering from now on.
+// startReopening runs reopen in the background. The jobs and pipelines are counted in
+// Stats.Recovering before it returns.
 func (h *Host) startReopening(ctx context.Context, open Open, kind requestKind) {
 	h.counters.recovering.Add(int64(len(open.Jobs) + len(open.Pipelines)))
 	h.wg.Go(func() { h.reopen(ctx, open, kind) })
@@ -75,7 +76,7 @@ func (h *Host) claimShardsOf(jobs []string) {
 	}
 }
 
-// reopenOne loads a job or pipeline, which then repeats its open effects. done is called once.
+// reopenOne loads a job or pipeline, which then repeats its pending effects. done is called once.
 func (h *Host) reopenOne(to actors.Address, kind requestKind, done func()) {
 	cmd := &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
 	if to.Room == actors.PipelineType {

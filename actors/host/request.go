@@ -31,7 +31,8 @@ const (
 	// kindExternal is a command whose caller waits for the reply and can retry. It fails at once with ErrBusy or
 	// events.ErrUnavailable, and is forwarded to the shard's owner.
 	kindExternal
-	// kindReload is like kindInternal, but the entity is first loaded again, so that it repeats its open effects.
+	// kindReload is like kindInternal, but the entity is first loaded again, so that it repeats its
+	// pending effects.
 	kindReload
 	// kindTimer is an expired deadline. It is postponed by an outage. It is dropped if the shard has moved, because the
 	// new owner arms its own deadlines.
@@ -73,7 +74,8 @@ func hintFor(cmd *eventv1.Command) loadHint {
 	return loadIfNeeded
 }
 
-// A jobContext accompanies requests to slots, which do not record it in their own facts.
+// A jobContext holds a job's spec and policy. It accompanies requests to the job's slots, which
+// need both to deliver a task but do not record them in their own facts.
 type jobContext struct {
 	spec   *eventv1.JobSpec
 	policy *eventv1.JobPolicy

@@ -18,8 +18,8 @@ type shard struct {
 	*parent
 	index int
 	log   events.Ahead // the log that the shard's entities append to
-	// the revision of this process's latest ShardTaken, plus one; set before any entity of the
-	// shard gets a request
+	// epoch is the revision of this process's latest ShardTaken plus one, or 0 if it has written
+	// none. It is set before any entity of the shard gets a request.
 	epoch   uint64
 	takenAt atomic.Uint64 // the log position of that ShardTaken; 0 if the shard has not been taken
 }

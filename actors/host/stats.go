@@ -27,11 +27,11 @@ type Stats struct {
 	Events         int64 // events appended since the start
 	Conflicts      int64 // appends that the log refused because the stream was not at the expected revision
 	Panics         int64 // panics of entities, which were restarted, and of post-commit actions
-	DispatchFailed int64
+	DispatchFailed int64 // assignments of a slot to a worker that were refused or failed
 	Abandoned      int64 // slots that were abandoned because no connected worker was eligible
 	Ringers        int64 // jobs that were issued again to test workers
-	// selected jobs that got no ringer, because no worker was eligible or too many ringers were
-	// open or queued
+	// RingersSkipped counts the jobs that were selected to be issued again to test a worker but
+	// were not, because no worker was eligible or too many such jobs were open or queued.
 	RingersSkipped int64
 	Recovering     int64 // jobs and pipelines that have not been reopened yet
 	Fenced         int64 // appends that the log refused because another process had taken the shard
@@ -72,10 +72,10 @@ func (h *Host) Stats(ctx context.Context) (Stats, error) {
 type ShardStats struct {
 	Shard     int
 	Entities  int
-	Waiting   int // requests in all mailboxes
-	Longest   int // requests in the fullest mailbox
-	Deadlines int // armed deadlines
-	Mine      bool
+	Waiting   int    // requests in all mailboxes
+	Longest   int    // requests in the fullest mailbox
+	Deadlines int    // armed deadlines
+	Mine      bool   // this process owns the shard
 	Epoch     uint64 // the revision of this process's latest ShardTaken; 0 unless it owns the shard and has written one
 }
 

@@ -9,8 +9,8 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// secondOpinionThreshold selects the 8 % of a known worker's results that are compared with a
-// second result anyway. It is a fraction of 2^64.
+// secondOpinionThreshold is 8 % of 2^64. If a job's random number is below it, a known worker's
+// result that could be accepted alone is compared with a second result anyway.
 const secondOpinionThreshold = 1 << 63 / 25 * 4
 
 // Closing describes a wave that is about to close. It is the input to [State.Draw].
@@ -20,7 +20,8 @@ type Closing struct {
 }
 
 // Closes reports whether cmd closes the last open slot of a wave in a job that has an allowance.
-// Such a command needs a draw.
+// Such a command needs a random draw (see [State.Draw]), which decides whether the referee checks
+// the verdict.
 func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 	if s.Policy.GetMaxWrongPerMillion() == 0 || s.Phase != Open || s.Pending != 1 {
 		return c, false
@@ -45,8 +46,8 @@ func (s *State) Closes(cmd *eventv1.Command) (c Closing, closes bool) {
 	return c, true
 }
 
-// SetDraw attaches a draw to a command and reports whether the command is of a kind that can carry
-// one.
+// SetDraw attaches a random draw to a command, or removes it if d is nil. It reports whether the
+// command is of a kind that can carry one.
 func SetDraw(cmd *eventv1.Command, d *eventv1.Draw) bool {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_RecordReplica:
@@ -63,13 +64,15 @@ func SetDraw(cmd *eventv1.Command, d *eventv1.Draw) bool {
 type Sampler struct {
 	Book    *allowance.Book
 	Key     allowance.Key
-	Opening uint32
-	Caution uint32
+	Opening uint32                   // the serial number of Key
+	Caution uint32                   // see allowance.Caution
 	Known   func(worker []byte) bool // reports whether a worker has passed enough checks
-	Pairs   bool                     // never accept a single result
+	Pairs   bool                     // if set, a known worker's result is never accepted without a second one
 }
 
-// Draw returns the draw to attach to a command that closes a wave.
+// Draw returns the random draw to attach to a command that closes a wave. It holds the inputs that
+// Decide needs to determine whether the referee checks the verdict: a random number, the account
+// that pays for the check, and that account's balance.
 func (s *State) Draw(c Closing, by *Sampler) *eventv1.Draw {
 	check, opinion := by.Key.Number(s.ID, s.Round)
 	of := allowance.NameOf(s.Spec, s.Policy)

@@ -205,8 +205,8 @@ func (s *State) checkDeadLetter(round uint32) error {
 }
 
 // reopenDecision handles ReopenJob. Loading the job has already repeated its effects, so only two
-// cases remain. A check that the referee had no budget for is requested again. Otherwise a decided
-// job reports its outcome to its pipeline again, because the sender of the command has missed it.
+// cases remain. A check that the referee had no CPU budget for is requested again. Otherwise a
+// decided job reports its outcome to its pipeline again, because the pipeline may have missed it.
 func (s *State) reopenDecision() actors.Decision {
 	switch {
 	case s.Refereeing && (s.Drawn || s.Phase > Open):

@@ -13,10 +13,12 @@ import (
 )
 
 const (
-	// maxChecks is the maximum number of times that a check is started if the referee's runs fail.
+	// maxChecks is how many times in total the referee is asked to check a verdict if its runs
+	// fail.
 	maxChecks = 3
-	// refereeRetryUs is how long a job that was selected for a check waits when the referee has no
-	// budget, in microseconds. Such a job is never accepted unchecked.
+	// refereeRetryUs is how long a job that was selected for a check waits before it asks again, if
+	// the referee has no CPU budget left. It is in microseconds. Such a job is never accepted
+	// unchecked.
 	refereeRetryUs = 30_000_000
 )
 
@@ -50,9 +52,10 @@ func (s *State) drawCheck(v *quorum.Verdict, draw *eventv1.Draw) (request events
 	}, often
 }
 
-// recordSpared handles a check that the referee skipped because the account's balance has grown. It
-// concludes the wave again with the same draw and the new balance. Without this, checks that wait
-// for the referee would keep the balance low and so cause ever more checks.
+// recordSpared handles a check that the referee skipped because the balance of the job's allowance
+// account grew while the check was queued. It concludes the wave again with the same random draw
+// and the new balance. Without this, checks that wait for the referee would keep the balance low
+// and so cause ever more checks.
 func (s *State) recordSpared(c *eventv1.RecordReferee, atUs int64) (actors.Decision, error) {
 	if !s.Drawn || s.DrawnBy == nil || s.Phase != Open {
 		return actors.Decision{}, malformed("referee outcome: only a check that was selected by a draw can be spared")
@@ -92,8 +95,8 @@ func retryRefereeLater(atUs int64) actors.Decision {
 	}}}
 }
 
-// checkOutcome reports whether the referee's result confirms or refutes the leading vote. Both are
-// false unless the run was a drawn check that produced a result.
+// checkOutcome reports whether the referee's result confirms or refutes the result that leads the
+// vote. Both are false unless the run was a randomly selected check that produced a result.
 func (s *State) checkOutcome(c *eventv1.RecordReferee) (confirms, refutes bool) {
 	if !s.Drawn || c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 		return false, false

@@ -97,14 +97,16 @@ type State struct {
 
 	Refereeing bool            // a request to the referee is outstanding
 	Drawn      bool            // the request is a randomly drawn check of a result that the votes had decided
-	Price      int64           // price of the check, from RefereeRequested
+	Price      int64           // the amount that the allowance account loses if the check finds a wrong result
 	Backing    eventv1.Backing // the account that pays for the check
 	DrawnBy    *eventv1.Draw   // the draw that selected the check, or nil if there was none
 	Asked      uint32          // number of requests to the referee in this round, or in the review if Again is set
 	Again      bool            // the referee is reviewing the round's verdict, or has reviewed it
-	// seed that selects the parts of the chunk for a spot check; nil if there is no spot check
+	// Spots is the seed that selects the parts of the chunk for a spot check, or nil if there is no
+	// spot check.
 	Spots []byte
-	// slots of the round whose results differ from a part of the chunk that the referee computed
+	// Refuted lists the round's slots whose results differ from a part of the chunk that the
+	// referee computed.
 	Refuted []uint32
 	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
 

@@ -13,8 +13,8 @@ import (
 // network and queueing delays outweigh the computation.
 const minMeasuredMs = 100
 
-// minFuelPerByte is the least fuel per byte of input and output for which a fuel rate is derived.
-// It corresponds to ten times the CPU time for copying and hashing a byte.
+// minFuelPerByte is the least fuel per byte of input and output that a run must use for a fuel rate
+// to be derived from it. That much fuel takes ten times as long as copying and hashing a byte.
 const minFuelPerByte = 64
 
 // React returns the effects of facts. Called without facts, after the job was loaded, it returns
@@ -138,8 +138,8 @@ func (s *State) hasSeveralResults() bool {
 	return n > 1
 }
 
-// deadLetterBasis returns the basis on which a dead letter's slots count as agreeing or
-// contradicted.
+// deadLetterBasis returns the basis on which a dead letter's results count as agreeing or
+// contradicted in their workers' records. compared says whether the round had more than one result.
 func deadLetterBasis(f *eventv1.JobDeadLettered, compared bool) eventv1.VerdictBasis {
 	switch {
 	case f.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_RINGER_FAILED:
@@ -203,7 +203,7 @@ func fuelRate(r *quorum.Result, input uint64) uint64 {
 }
 
 // settleChunk appends the effect that reports the job's outcome to its pipeline, if it has one. A
-// cancelled job is reported without a reason.
+// cancelled job is reported as unverified, with no dead-letter reason.
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" {
 		return effects
@@ -218,8 +218,9 @@ func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: end})
 }
 
-// reopenChunk appends the effect that makes the pipeline wait for a replacement job, which the
-// pipeline did not submit, or for a requeued job, which it has seen dead-lettered.
+// reopenChunk appends the effect that makes the job's pipeline wait for this job, if the pipeline
+// would not expect it. That is so for a job that replaces a dead letter, and for a dead letter that
+// was requeued.
 func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	if s.Spec.Pipeline == "" || s.Round == 1 && s.Spec.Replaces == "" {
 		return effects
@@ -229,8 +230,8 @@ func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
 }
 
-// settledJob identifies the job's chunk to its pipeline. For a requeued or replacement job, it
-// includes the round or the replaced job.
+// settledJob returns the part of a report to the pipeline that identifies the job's chunk. For a
+// requeued or replacement job, it includes the round or the replaced job.
 func (s *State) settledJob() *eventv1.SettledJob {
 	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
 	if s.Round > 1 {

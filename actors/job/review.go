@@ -31,8 +31,10 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 	return workers
 }
 
-// review asks the referee to check a verdict that was decided by votes. A verdict is reviewed at
-// most once.
+// review asks the referee to recompute a verdict that was decided by votes, because a worker that
+// agreed to it returned a wrong result in the job c.Lie. It applies only to jobs with an allowance,
+// and a verdict is reviewed at most once. A command with a seed in c.Spots requests a spot check
+// instead.
 func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if len(c.Spots) > 0 {
 		return s.spotCheck(c)

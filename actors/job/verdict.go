@@ -22,8 +22,8 @@ func (s *State) results(buf []quorum.Result) (results []quorum.Result, failed in
 	return buf, failed
 }
 
-// Tally counts the round's current results. When a wave has closed, the verdict is derived from
-// this count.
+// Tally counts the votes of the round's current results. When a wave has closed, the verdict is
+// derived from this count.
 func (s State) Tally() quorum.Verdict {
 	var buf [8]quorum.Result
 	results, failed := s.results(buf[:0])

@@ -58,9 +58,10 @@ func (s State) submit(c *eventv1.SubmitPipeline) (actors.Decision, error) {
 	}, nil
 }
 
-// settle records the outcomes of jobs, and the jobs that were reopened. A report is stale if it
-// concerns another stage, a pipeline that has ended or a chunk that is already settled, or if it
-// comes from a job that does not hold the claim to its chunk.
+// settle records the outcomes of jobs, and the jobs that were requeued or replaced. It ignores a
+// report that concerns another stage, a pipeline that has ended or a chunk that already has its
+// outcome, or that comes from a job which is not responsible for its chunk (see Claim). Corrections
+// are an exception; see newOutcomes and applyLateCorrection.
 func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	for _, j := range c.Jobs {
 		if err := checkSettled(j); err != nil {
@@ -159,8 +160,8 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude()...)}, true, nil
 }
 
-// conclude returns the facts that end the stage or the pipeline, if the jobs settled so far call
-// for any.
+// conclude returns the facts that end the stage or the pipeline, if the job outcomes recorded so
+// far call for any.
 func (s *State) conclude() []events.Fact {
 	if s.Failures > s.Spec.GetMaxFailures() {
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf(

@@ -37,8 +37,9 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// applySettled records a batch of outcomes. It advances the window only when half of it is free, so
-// that chunks are submitted in a few large batches instead of many small ones.
+// applySettled records a batch of job outcomes. It submits further chunks only when at most half of
+// the Window jobs are still open, so that chunks are submitted in a few large batches instead of
+// many small ones.
 func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	for _, j := range f.Jobs {
 		if j.GetChunk() >= MaxChunks {
@@ -63,7 +64,8 @@ func (s *State) setResults(r Results) {
 	s.Failures = s.Failures - before + failures
 }
 
-// applyReopened marks chunks as unsettled again and records their new claims.
+// applyReopened removes the recorded outcomes of chunks whose jobs were requeued or replaced, and
+// records the job that is now responsible for each.
 func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 	if len(f.Chunks) == 0 {
 		return s, nil

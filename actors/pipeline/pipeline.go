@@ -77,8 +77,8 @@ type State struct {
 	Manifest  *eventv1.BlobRef
 	Chunks    uint32
 	Submitted uint32 // jobs were submitted for the chunks [0, Submitted)
-	Settled   uint32 // number of submitted chunks that are settled
-	Latest    Range  // the chunks that the last fact added to the window
+	Settled   uint32 // number of submitted chunks whose job's outcome is recorded
+	Latest    Range  // the chunks that the latest StageStarted or JobsSettled added to the submitted ones
 	Results   Results
 	Reopened  Reopened
 
@@ -112,5 +112,6 @@ func Done(s State) bool { return s.Phase == Absent || s.Phase >= Completed }
 // pipeline they are its result.
 func (s *State) Outputs() []*eventv1.BlobRef { return s.Results.outputs(s.Chunks) }
 
-// Open returns the ranges of the current stage's chunks that are submitted but not settled.
+// Open returns the ranges of the current stage's chunks that are submitted but have no recorded
+// outcome.
 func (s *State) Open() []Range { return s.Results.open(s.Submitted) }

@@ -7,9 +7,9 @@ import (
 )
 
 // React returns the effects of the facts. Without facts, it returns the pending effects of a
-// pipeline that was just loaded. Depending on the phase, these submit the unsettled chunks again
-// (jobs that are already decided respond with their verdicts), gather the stage again, or cancel
-// the open jobs again.
+// pipeline that was just loaded. Depending on the phase, these submit the chunks without an outcome
+// again (jobs that are already decided respond with their verdicts), prepare the next stage's input
+// again, or cancel the open jobs again.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
 		return s.pendingEffects()
@@ -80,7 +80,7 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	return effects
 }
 
-// maxMergeGap is the largest number of settled chunks that are submitted again in order to merge
+// maxMergeGap is the largest number of finished chunks that are submitted again in order to merge
 // two ranges. Merging saves work because each SubmitChunks effect reads the manifest.
 const maxMergeGap = 8
 

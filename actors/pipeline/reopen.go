@@ -18,15 +18,16 @@ func JobID(pipeline string, stage, chunk uint32) string {
 	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), b[:4], b[4:])
 }
 
-// A Claim identifies the job, and the round of that job, that is responsible for a chunk. Only its
-// outcome can settle the chunk.
+// A Claim identifies the job, and the round of that job, that is responsible for a chunk. Only that
+// job's outcome is recorded for the chunk.
 type Claim struct {
-	Job   string // ID of an edited job; empty for the job that the pipeline submitted
+	Job   string // ID of a job that replaces a dead letter; empty for the job that the pipeline submitted
 	Round uint32
 }
 
-// Reopened maps each reopened chunk of a stage to its claim. Every other chunk is claimed by round
-// 1 of the job that the pipeline submitted. The map is copied on write.
+// Reopened maps each chunk of a stage whose job was requeued or replaced to the job and round that
+// are now responsible for it. For every other chunk, that is round 1 of the job that the pipeline
+// submitted. The map is copied on write.
 type Reopened map[uint32]Claim
 
 // withClaims returns a copy of s.Reopened with the given claims added.
@@ -43,7 +44,7 @@ func (s *State) withClaims(chunks []*eventv1.ReopenedChunk) Reopened {
 	return next
 }
 
-// claim returns the current claim to a chunk of the stage.
+// claim returns the job and round that are currently responsible for a chunk of the stage.
 func (s *State) claim(chunk uint32) Claim {
 	if c, ok := s.Reopened[chunk]; ok {
 		return c
@@ -51,7 +52,7 @@ func (s *State) claim(chunk uint32) Claim {
 	return Claim{Round: 1}
 }
 
-// claimOf returns the claim that a job's report makes.
+// claimOf returns the job and round that a report comes from.
 func claimOf(j *eventv1.SettledJob) Claim { return Claim{j.Job, max(j.Round, 1)} }
 
 // jobOf returns the ID of a claim's job.
@@ -73,8 +74,9 @@ func (s *State) isSuccessor(claim Claim, j *eventv1.SettledJob) bool {
 	return j.ReplacedRound >= claim.Round && j.Replaces == s.jobOf(claim, s.Stage, j.Chunk)
 }
 
-// transferClaims returns a fact that lists the claims that pass to a successor. It also lists the
-// open jobs that are not needed, because their chunk has an output or is claimed by another job.
+// transferClaims returns a fact that lists the chunks for which a later round or a replacement job
+// becomes responsible. It also lists the open jobs that are not needed, because their chunk has an
+// output or another job is responsible for it.
 func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopened {
 	next := Reopened{}
 	fact := &eventv1.ChunksReopened{Stage: s.Stage}
@@ -130,8 +132,8 @@ func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 	return effects
 }
 
-// editedJobs returns the edited jobs that claim unsettled chunks. The pipeline did not submit these
-// jobs itself.
+// editedJobs returns the IDs of the jobs that replace dead letters and are responsible for a chunk
+// without an outcome. The pipeline did not submit these jobs itself.
 func (s *State) editedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(s.Reopened)) {
@@ -142,8 +144,9 @@ func (s *State) editedJobs() []string {
 	return jobs
 }
 
-// reopenEditedJobs returns the effects that make edited jobs report their outcome again. They need
-// this because SubmitChunks does not reach them.
+// reopenEditedJobs returns the effects that make the jobs which replace dead letters report their
+// outcome again. SubmitChunks cannot do that, because it addresses only the jobs that the pipeline
+// submitted.
 func (s *State) reopenEditedJobs() []actors.Effect {
 	var effects []actors.Effect
 	for _, job := range s.editedJobs() {

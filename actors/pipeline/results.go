@@ -9,7 +9,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// pageSize is the number of chunks per page.
+// pageSize is the number of chunks in one page of Results.
 const pageSize = 256
 
 // Results holds the outcome of each chunk of a stage. It is immutable. Pages are copied on write,

@@ -41,8 +41,8 @@ var EntityType = actors.EntityType[State]{
 	Evolve:   Evolve,
 }
 
-// Decide handles a command under rules version 1. It writes the new version number into each job
-// policy. A change to the policy that is already in effect writes nothing.
+// Decide handles a command under rules version 1. It writes the policy's new version number into
+// the policy for each kind of job. A command whose policy equals the one in effect writes nothing.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	k, ok := cmd.Kind.(*eventv1.Command_ChangePolicy)
 	if !ok {

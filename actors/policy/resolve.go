@@ -29,7 +29,8 @@ func ForKind(p *eventv1.Policy, kind eventv1.JobKind) (*eventv1.JobPolicy, error
 //
 // A job may request more certainty than the deployment's policy but never less, and never more work
 // than the deployment allows. Redundancy and margin must lie between the deployment's values and
-// its max_replicas. The job's value can only be raised, and all other settings can only be lowered.
+// its max_replicas. The setting value (the weight of a wrong result) can only be raised, in_turn
+// can only be switched on, and all other settings can only be lowered.
 //
 // The caller must not modify the result, which may be the deployment's own policy.
 func Resolve(p *eventv1.Policy, kind eventv1.JobKind, o *operatorv1.PolicyOverrides) (*eventv1.JobPolicy, error) {

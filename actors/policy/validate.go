@@ -7,13 +7,14 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// These are the limits of the worker benchmark settings and of the budgets.
+// These are the upper limits of the worker benchmark settings, of the referee's CPU time per
+// minute, and of rates per million.
 const (
 	MaxProofTTLS    = 365 * 24 * 3600
 	MaxChunkBytes   = uint64(1) << 30
 	MaxMflops       = uint64(1) << 50
 	MaxMemoryBytes  = uint64(1) << 50
-	MaxRefereeCPUMs = 60 * 1000 * 1024 // a thousand cores
+	MaxRefereeCPUMs = 60 * 1000 * 1024 // 1,024 cores
 	PerMillion      = 1_000_000
 )
 

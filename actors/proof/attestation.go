@@ -28,7 +28,7 @@ type Statement struct {
 	Slot   uint32
 	Token  uint64 // fencing token, which prevents replay of the signature for another attempt
 	Module [32]byte
-	Input  [32]byte // see InputOf
+	Input  [32]byte // hash of the input and any shared data; see InputOf
 	Status eventv1.ResultStatus
 	Fuel   uint64
 	Output [32]byte // SHA-256

@@ -21,7 +21,9 @@ import (
 type FreivaldsI8 struct{}
 
 const (
-	maxSide  = 1 << 16 // keeps every sum within the range of int32
+	// limit on each matrix dimension, which keeps every element of the product within the range of
+	// int32
+	maxSide  = 1 << 16
 	seedSize = 32
 )
 

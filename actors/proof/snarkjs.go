@@ -15,7 +15,7 @@ const (
 	maxKeyBytes   = 512 << 10
 	maxProofBytes = 64 << 10
 	maxSignals    = 512
-	maxDigits     = 77 // decimal digits of a number below the modulus
+	maxDigits     = 77 // the most decimal digits that an element of a BN254 field can have
 )
 
 type (

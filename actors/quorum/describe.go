@@ -36,7 +36,7 @@ func (v *Verdict) Describe() string {
 	return b.String()
 }
 
-// width returns the column width that fits the longest bar and the leader's mark.
+// width returns the column width that fits the longest bar and the | that marks the leader's goal.
 func (v *Verdict) width() int {
 	w := int(v.goal()) + 1
 	for i := range v.Votes {
@@ -53,7 +53,8 @@ func (v *Verdict) goal() uint32 {
 	return v.Rule.Margin
 }
 
-// bar renders the bar of a vote. The leader's bar includes the mark for the goal.
+// bar renders the i-th vote as one x per identity group, padded to width. The leader's bar includes
+// a | at the count that it needs to win.
 func (v *Verdict) bar(i, width int) string {
 	bar := strings.Repeat("x", int(v.Votes[i].Groups))
 	if i == 0 {

@@ -111,7 +111,8 @@ func (o Outcome) String() string {
 type Vote struct {
 	Checksum [32]byte
 	Status   eventv1.ResultStatus
-	// output violation, if any; the same for all, as it depends only on the output and the job
+	// Misfit says how the output violates the job's output spec, if it does. It is the same for all
+	// of the vote's results, because it depends only on the output and the job.
 	Misfit eventv1.OutputMisfit
 	Fuel   uint64
 	Output *eventv1.BlobRef

@@ -34,7 +34,8 @@ import (
 // ringer.
 type Key struct {
 	secret []byte
-	// derived from secret once, because Chooses runs for every verified job and must be cheap
+	// choiceKey is the key that Chooses uses. It is derived from secret once, because Chooses runs
+	// for every verified job and must be cheap.
 	choiceKey [sha256.Size]byte
 }
 

@@ -63,8 +63,8 @@ func commandHasSecret(c *eventv1.Command) bool {
 	return false
 }
 
-// Cut redacts results and ringer answers from a fact and its command in place. Both MUST have been
-// decoded for this reader alone.
+// Cut redacts results and ringer answers from a fact and its command in place. Both MUST be private
+// copies that were decoded for a single client.
 func Cut(f events.Fact, c *eventv1.Command) {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:

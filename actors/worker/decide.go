@@ -91,8 +91,9 @@ func (s State) reportProfile(c *eventv1.ReportProfile) (actors.Decision, error) 
 	return decideFact(&eventv1.ProfileReported{Profile: c.Profile}), nil
 }
 
-// recordChallenge records the outcome of a benchmark challenge. A passed challenge extends the
-// current proof or starts a new one. All measurements in a proof expire together.
+// recordChallenge records the outcome of a benchmark challenge. A passed challenge adds its
+// measurement to the worker's benchmark results (its proof), or starts a new set if they have
+// expired. All measurements in a set expire together.
 func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.Decision, error) {
 	if err := checkChallenge(c); err != nil {
 		return actors.Decision{}, err
@@ -111,9 +112,9 @@ func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.D
 	}), nil
 }
 
-// updatedProof returns the worker's proof with a passed challenge added. For CPU speed and memory
-// the best measurement counts, because noise can only make a machine look slower. For the GPU the
-// latest one counts.
+// updatedProof returns the worker's benchmark results with a passed challenge added. For CPU speed
+// and memory the best measurement counts, because noise can only make a machine look slower. For
+// the GPU the latest one counts.
 func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Proven {
 	p := &eventv1.Proven{}
 	if s.Proven != nil && atUs < s.Proven.ExpiresUs {
@@ -133,7 +134,7 @@ func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Pr
 		p.GpuMops = max(c.Work/c.ElapsedUs, 1) // At least 1, because 0 would mean that there is no GPU.
 		return p
 	}
-	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // FLOP per microsecond equal MFLOPS.
+	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // Operations per microsecond equal MFLOPS.
 	p.FuelPerMs = max(p.FuelPerMs, perMs(c.Fuel, c.ElapsedUs))
 	return p
 }
@@ -168,8 +169,8 @@ func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error
 	return d, nil
 }
 
-// rejectionCause returns the failed challenge as the rejection if err reports a missing proof.
-// Otherwise it returns err.
+// rejectionCause returns a more specific rejection if err reports missing benchmark results and a
+// challenge has failed: the reason for that failure. Otherwise it returns err.
 func (s *State) rejectionCause(err error) error {
 	var r *admission.Rejection
 	if s.Failure == nil || !errors.As(err, &r) || r.Reason != eventv1.RejectionReason_REJECTION_REASON_NO_PROOF {
@@ -192,8 +193,8 @@ func (s State) reject(err error) (actors.Decision, error) {
 	return d, nil
 }
 
-// recordWork adds to the worker's record. It invalidates the proof if the worker has become much
-// slower than the proof states.
+// recordWork adds to the worker's reliability record. If the worker has become much slower than its
+// benchmark, it also removes the worker's tier and benchmark results.
 func (s State) recordWork(c *eventv1.RecordWork) (actors.Decision, error) {
 	if proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
 		return actors.Decision{}, nil

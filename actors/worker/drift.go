@@ -15,11 +15,12 @@ type Speed struct {
 
 const driftWindow = 32
 
-// driftRules define when a proof is invalidated: when the fastest of the last n samples, multiplied
-// by Allowance, is slower than the proven speed by a factor of more than halfThetas/2. The values
-// were found by simulation. A speed that is overstated a hundredfold is detected after one sample,
-// and one overstated twofold after 32. An honest worker with light noise is not demoted in a
-// thousand samples.
+// driftRules define when a worker's benchmark results are discarded because its real work is too
+// slow. A rule applies if the benchmarked speed exceeds the fastest of the last n samples,
+// multiplied by Allowance, by a factor of more than halfThetas/2. The values were found by
+// simulation. A speed that is overstated a hundredfold beyond Allowance is detected after one
+// sample, and one overstated twofold after 32. An honest worker with light noise is not demoted in
+// a thousand samples.
 var driftRules = [...]struct {
 	n          uint32
 	halfThetas uint64
@@ -43,8 +44,8 @@ func (w *Speed) last(i uint32) uint64 {
 	return w.Rates[(w.Next+2*driftWindow-1-i)%driftWindow]
 }
 
-// driftReason describes how the samples contradict the proven speed, or returns "" if they do not.
-// The text is recorded in a fact and must not change.
+// driftReason describes how the samples contradict the benchmarked speed proven, in fuel per
+// millisecond, or returns "" if they do not. The text is recorded in a fact and must not change.
 func (w *Speed) driftReason(proven uint64) string {
 	var fastest uint64
 	i := uint32(0)
@@ -55,7 +56,7 @@ func (w *Speed) driftReason(proven uint64) string {
 		for ; i < rule.n; i++ {
 			fastest = max(fastest, w.last(i))
 		}
-		// Test whether fastest * Allowance * theta < proven.
+		// Test whether fastest * Allowance * halfThetas/2 < proven, without overflow.
 		hi, lo := bits.Mul64(fastest, Allowance*rule.halfThetas)
 		if hi == 0 && lo/2 < proven {
 			return fmt.Sprintf("the fastest of the last %d ran at %d fuel/ms, %d are proven", rule.n, fastest, proven)

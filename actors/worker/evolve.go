@@ -25,14 +25,15 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.ChallengePassed:
 		s.Proven, s.Nonce, s.Failure, s.Rejected = f.Proven, f.Nonce, nil, nil
 	case *eventv1.ChallengeFailed:
-		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU { // A GPU failure does not affect the rest of the proof.
+		// A GPU failure does not affect the other benchmark results.
+		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 			s.Nonce, s.Proven = f.Nonce, withoutGPU(s.Proven)
 			break
 		}
 		s.Nonce, s.Failure, s.Rejected = f.Nonce, f, nil
 		if f.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE && f.Reason == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
-			// A wrong compute answer invalidates the whole proof. In contrast, memory remains
-			// proven up to the first size that fails.
+			// A wrong answer to the compute challenge invalidates all benchmark results. A failed
+			// memory challenge does not, because the smaller sizes that passed remain valid.
 			s.Proven = nil
 		}
 	case *eventv1.WorkerAdmitted:
@@ -61,7 +62,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// withoutGPU returns the proof without its GPU measurement.
+// withoutGPU returns the benchmark results without the GPU measurement.
 func withoutGPU(p *eventv1.Proven) *eventv1.Proven {
 	if p.GetGpuMops() == 0 {
 		return p

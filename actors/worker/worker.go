@@ -35,8 +35,8 @@ const (
 	MaxNonce    = 64
 )
 
-// DefaultProofTTL is the lifetime of a proof, in seconds, if the challenge does not specify one.
-// MaxProofTTL is the upper limit.
+// DefaultProofTTL is how long a worker's benchmark results stay valid, in seconds, if the challenge
+// does not specify a time. MaxProofTTL is the upper limit.
 const (
 	DefaultProofTTL = 24 * 3600
 	MaxProofTTL     = 90 * 24 * 3600
@@ -55,13 +55,15 @@ type State struct {
 	Group     string // identity group
 	Node      string
 
-	Profile    *eventv1.Profile // the hardware that the worker claims
-	Proven     *eventv1.Proven  // the latest proof, possibly expired; nil if there is none or it was invalidated
-	Nonce      []byte           // nonce of the last challenge
-	Failure    *eventv1.ChallengeFailed
-	Tier       uint32 // 0 if not admitted
-	Sure       *eventv1.Proven
-	ChunkBytes uint64
+	Profile *eventv1.Profile // the hardware that the worker claims
+	// Proven holds the latest benchmark results, possibly expired; nil if there are none or they were
+	// invalidated.
+	Proven     *eventv1.Proven
+	Nonce      []byte                     // nonce of the last challenge
+	Failure    *eventv1.ChallengeFailed   // the last failed CPU or memory challenge; nil once one passes
+	Tier       uint32                     // 0 if not admitted
+	Sure       *eventv1.Proven            // the capabilities with which it was admitted; see admission.Sure
+	ChunkBytes uint64                     // largest input to offer; 0 if not admitted
 	Rejected   *eventv1.AdmissionRejected // the current rejection, if any
 
 	Drained bool
@@ -85,7 +87,7 @@ type ConnectReply struct {
 	Tier       uint32
 	Profile    *eventv1.Profile
 	Proven     *eventv1.Proven
-	ProofValid bool // at the time of the command
+	ProofValid bool // whether Proven was complete and unexpired at the time of the command
 	Drained    bool
 }
 
@@ -117,7 +119,8 @@ func React(State, []events.Fact) []actors.Effect { return nil }
 // Registered reports whether the worker ever connected.
 func (s *State) Registered() bool { return s.Key != nil }
 
-// ProofValid reports whether the worker has a complete proof that has not expired at that time.
+// ProofValid reports whether the worker has benchmark results for both speed and memory that have
+// not expired at atUs.
 func (s *State) ProofValid(atUs int64) bool {
 	return s.Proven.GetMflops() > 0 && s.Proven.GetMemoryBytes() > 0 && atUs < s.Proven.ExpiresUs
 }

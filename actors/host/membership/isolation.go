@@ -30,8 +30,9 @@ func (m *Membership) LogUnavailable() time.Duration {
 	return max(time.Since(m.outageStart), time.Millisecond)
 }
 
-// Isolation returns why this process cannot work while other members may be able to, or nil. An outage of the log that
-// affects all members isolates none of them.
+// Isolation returns an error that says why this process cannot work while other members may be able
+// to, or nil if it is not isolated. An outage of the log that affects all members isolates none of
+// them.
 func (m *Membership) Isolation() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,8 +53,9 @@ func (m *Membership) Isolation() error {
 			continue
 		}
 		reachable++
-		// A probe that began before the peer recovered may have failed in their common outage, so it is no evidence.
-		// The peer must also have had time to notice an outage of its own.
+		// The peer can reach the log, but that proves isolation only under two conditions. This
+		// process's failed probe must have begun after the peer's own outage ended, or both may
+		// have seen the same outage. The peer must also have had time to notice a new outage.
 		if p.outage == 0 && m.failedProbeAt.After(p.outageEnd) && p.heartbeatAt.Sub(later(m.outageStart, p.outageEnd)) >= outageDetectionTime {
 			return errNoLog
 		}

@@ -40,17 +40,17 @@ var (
 	// ErrClock means that this machine's clock differs too much from the log's. The process's facts
 	// would carry wrong times.
 	ErrClock = errors.New("this machine's clock is wrong")
-	// ErrLost means that a process without a cluster did not confirm a doubt in time, and has been
-	// replaced.
+	// ErrLost means that a process without a cluster was suspected to be dead, did not answer
+	// through the log in time, and has been replaced.
 	ErrLost = errors.New("another orchestrator declared this one dead and took over its work")
 )
 
 const (
 	pollInterval = 250 * time.Millisecond // between reads of the membership stream
-	// a poll that is later than this indicates a pause of this process; also the shortest outage
-	// that counts
+	// minPause is how late a poll must be to indicate a pause of this process. It is also the
+	// shortest outage of the log that restarts the timeouts for other members.
 	minPause   = time.Second
-	logTimeout = time.Second     // for the calls to the log of one poll
+	logTimeout = time.Second     // the timeout for all calls to the log in one poll
 	maxSkew    = 2 * time.Second // the largest allowed difference between the local clock and the log's
 )
 
@@ -93,7 +93,7 @@ type Membership struct {
 	state         cluster.State
 	nextRev       uint64 // the revision of the next fact to read
 	peers         map[string]*peer
-	reportedAt    time.Time // when this process's latest doubt or confirmation was read
+	reportedAt    time.Time // when this process's latest MemberDoubted or MemberConfirmed was read back from the log
 	outsideSince  time.Time // when this process started or last ceased to be a member
 	rejoinDelay   time.Duration
 	joinedAt      time.Time     // when it last became a member
@@ -117,10 +117,10 @@ func New(cfg Config) *Membership {
 	}
 }
 
-// Join waits until the process is a member, and starts background work that runs until Close.
-// Members that do not confirm a doubt within a second are declared dead. Without a cluster, Join
-// returns ErrOccupied if a member confirms. In a cluster, it returns ErrName if a member with the
-// same name confirms.
+// Join waits until the process is a member, and starts background work that runs until Close. It
+// tests existing members by appending MemberDoubted, and declares them dead unless they answer
+// through the log within a second. Without a cluster, Join returns ErrOccupied if a member answers.
+// In a cluster, it returns ErrName if a member with the same name answers.
 func (m *Membership) Join(ctx context.Context) error {
 	work, stop := context.WithCancel(context.WithoutCancel(ctx))
 	m.stop = stop
@@ -161,8 +161,8 @@ func (m *Membership) Join(ctx context.Context) error {
 
 func newRun(node string) cluster.Run { return cluster.Run{Node: node, Number: max(rand.Uint64(), 1)} }
 
-// awaitNextPoll sleeps for pollInterval. It returns earlier when a member's heartbeat or
-// confirmation becomes overdue, or when a connection breaks.
+// awaitNextPoll sleeps for pollInterval. It returns earlier when a member's heartbeat, or its
+// answer to MemberDoubted, becomes overdue, or when a connection breaks.
 func (m *Membership) awaitNextPoll(ctx context.Context) error {
 	wait := pollInterval
 	m.mu.Lock()
@@ -254,7 +254,8 @@ func (m *Membership) Leave() {
 			_, me := m.List()
 			err = m.decide(ctx, &eventv1.Command{Kind: &eventv1.Command_LeaveCluster{LeaveCluster: &eventv1.LeaveCluster{Me: me.Wire()}}})
 		}
-		// Read the new fact: either the departure, or a concurrent write such as a doubt.
+		// The next iteration reads the new fact, which is either this process's MemberLeft or
+		// another process's concurrent write.
 		if err == nil || errors.Is(err, events.ErrConflict) {
 			continue
 		}
@@ -263,8 +264,8 @@ func (m *Membership) Leave() {
 	}
 }
 
-// Close leaves the member list, so that the next process can join without waiting for a doubt to
-// time out. The log must still be open.
+// Close leaves the member list, so that the next process can join without first having to establish
+// that this one is dead. The log must still be open.
 func (m *Membership) Close() error {
 	m.Leave()
 	m.stop()
@@ -314,7 +315,9 @@ func (m *Membership) poll(ctx context.Context) error {
 			err = m.decide(call, cmd)
 		}
 		if err == nil {
-			err = m.catchUp(call) // The time to confirm a doubt starts when the doubt is read back.
+			// A suspected member's time to answer starts when MemberDoubted is read back, so read
+			// it at once.
+			err = m.catchUp(call)
 		}
 	}
 	// After a conflict, the next poll reads the other process's fact.
@@ -334,7 +337,8 @@ func (m *Membership) poll(ctx context.Context) error {
 }
 
 // joinError returns the reason why this process must not be a member, or nil. The reasons are a
-// wrong clock, and a conflicting member that has confirmed this process's doubt.
+// wrong clock, and a member that has proved to be alive and either has the same name or cannot
+// share the log with this process.
 func (m *Membership) joinError() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()

@@ -11,24 +11,25 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// A peer holds this process's observations of another one. A zero time means that the event has not
-// happened.
+// A peer holds this process's observations of another process. A zero time means that the event has
+// not happened.
 type peer struct {
 	address    string // the sender's address of its latest heartbeat
 	multiaddrs []string
-	// the arrival of its latest heartbeat, and of the latest one that confirms receipt of this
-	// process's heartbeats
+	// heartbeatAt is the arrival time of the peer's latest heartbeat. mutualAt is that of the
+	// latest one which confirmed that the peer receives this process's heartbeats.
 	heartbeatAt, mutualAt time.Time
 	broken                bool // the connection broke, and no heartbeat has arrived since
-	// how long it had been unable to reach the log, according to its latest heartbeat
+	// outage is how long the peer had been unable to reach the log, according to its latest
+	// heartbeat.
 	outage     time.Duration
 	outageEnd  time.Time // the arrival of the first heartbeat after such an outage
 	workers    uint32    // its connected workers, according to its latest heartbeat
 	joinReadAt time.Time // when its MemberJoined was read
 	joinedAt   time.Time // when it joined, by the log's clock
 	factReadAt time.Time // when the latest fact about it was read
-	// when its latest doubt or confirmation was read, which lists the members whose heartbeats it
-	// receives
+	// reportReadAt is when the latest MemberDoubted or MemberConfirmed that the peer wrote was
+	// read. Those facts list the members that it can reach.
 	reportReadAt time.Time
 }
 
@@ -130,7 +131,8 @@ func (m *Membership) Hear(from string, b *clusterv1.Beat) {
 	if node == "" || node == m.me.Node {
 		return
 	}
-	// The sender is an earlier run of the member, or another process with the same name.
+	// Ignore a sender that has a member's name but is an earlier incarnation of it, or another
+	// process.
 	if x, member := m.state.ByNode(node); member && x.Number != b.Who.Run {
 		return
 	}
@@ -266,7 +268,9 @@ func (m *Membership) watchCommand() *eventv1.Command {
 		}
 		p := m.peer(x.Node)
 		since := time.Time{}
-		if member { // Silence is counted from the later of the two joins, so that a new member gets the full timeout.
+		// The time without heartbeats is counted from when the later of the two processes joined,
+		// so that a new member gets the full timeout.
+		if member {
 			since = later(p.joinReadAt, m.joinedAt)
 		}
 		w.Works = w.Works || p.workers > 0 && now.Sub(p.mutualAt) < cluster.Silence

@@ -13,12 +13,12 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Allowances keeps this process's accounts of the wrong results that may still be accepted, and
-// makes the draws that select verdicts for checking.
+// Allowances keeps this process's accounts of the wrong results that may still be accepted (see
+// package allowance), and makes the random draws that select verdicts for checking.
 //
 // The accounts are saved in an entity of their own whenever a wrong result is found or an account
-// has grown considerably, so that a crash and restart do not refill them. Until that entity has been
-// read, every verdict is checked.
+// has grown considerably, so that a crash and restart do not refill them. Until that entity has
+// been read, every verdict of a job with an allowance is checked.
 type Allowances struct {
 	cfg  *Config
 	host Host
@@ -30,15 +30,15 @@ type Allowances struct {
 
 	mu      sync.Mutex
 	book    *allowance.Book // guarded by mu, as are the fields below
-	key     allowance.Key   // the current draw key
+	key     allowance.Key   // the secret from which the random draws are currently derived
 	opening uint32          // the serial number of key; 0 until the entity has been read
 	opened  time.Time
-	wanted  bool // a job has needed a draw key
+	wanted  bool // a job or the policy has an allowance, so a key is needed
 }
 
 const (
 	saveInterval = time.Minute
-	keyLifetime  = 24 * time.Hour // Then the key is published, so that an auditor can verify its draws.
+	keyLifetime  = 24 * time.Hour // When a key expires, it is published so that an auditor can verify its draws.
 )
 
 func newAllowances(cfg *Config, host Host, l *lookBack) *Allowances {
@@ -68,8 +68,9 @@ func (a *Allowances) accountSizes() func(allowance.Name) allowance.Accounts {
 	}
 }
 
-// Draw adds a draw to a command that completes a wave of a job with an allowance, and removes any
-// draw that the command had before. The entity calls it just before Decide.
+// Draw attaches a random draw, which decides whether the referee checks the verdict, to a command
+// that completes a wave of a job with an allowance. It removes any draw that the command had
+// before. The entity's actor calls it just before Decide.
 func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 	if !job.SetDraw(cmd, nil) {
 		return
@@ -95,7 +96,8 @@ func (a *Allowances) Draw(entity actors.Entity, cmd *eventv1.Command) {
 	}))
 }
 
-// reserve deducts the price of a check that is about to be queued.
+// reserve deducts the price of a randomly drawn check from its account before the check is queued.
+// It does nothing for other requests.
 func (a *Allowances) reserve(x actors.Referee) {
 	if x.Check == nil {
 		return
@@ -116,8 +118,9 @@ func (a *Allowances) stillWanted(x *actors.Referee) (balance int64, wanted bool)
 	return a.book.Turn(x.Job, x.Check.Draw, allowance.Value(x.Check.Policy))
 }
 
-// Appended updates the accounts and the workers' standings after a decision. The entity calls it
-// with its new state, possibly before the facts are durable.
+// Appended updates the accounts and the cache of known workers after a job's decision, and requests
+// reviews for workers that the referee found wrong. The entity's actor calls it with the new state,
+// possibly before the facts are durable.
 func (a *Allowances) Appended(entity actors.Entity, facts []events.Fact) {
 	s, ok := entity.Look().(*job.State)
 	if !ok || s.Policy.GetMaxWrongPerMillion() == 0 {
@@ -150,7 +153,8 @@ func (a *Allowances) ReleaseJobs(moved func(job string) bool) {
 	a.Refresh()
 }
 
-// RequestKey asks for the first draw key to be committed. It does not block.
+// RequestKey asks the background goroutine to start using the first secret key for random draws,
+// which requires recording its hash in the log. It does not block.
 func (a *Allowances) RequestKey() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -215,7 +219,8 @@ func (a *Allowances) update(ctx context.Context) error {
 	return a.save(ctx, false)
 }
 
-// openDraws reads the entity, records the hash of a new draw key and starts to use that key.
+// openDraws switches to the next secret key for random draws, after recording its hash in the
+// allowance entity. The first call also restores the account balances from that entity.
 func (a *Allowances) openDraws(ctx context.Context) error {
 	state, _, err := a.host.Inspect(ctx, a.Address())
 	if err != nil && !errors.Is(err, events.ErrNotFound) {

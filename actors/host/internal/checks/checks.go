@@ -37,7 +37,8 @@ type Host interface {
 	Inspect(ctx context.Context, to actors.Address) (state any, rev uint64, err error)
 	// OwnedShards returns how many shards this process owns, and how many there are.
 	OwnedShards() (owned, total int)
-	// UseKey makes the dispatcher seed its placements with a new draw key. It does not block.
+	// UseKey makes the dispatcher seed its placements with a new secret key, whose serial number is
+	// opening. It does not block.
 	UseKey(key allowance.Key, opening uint32)
 	// HasEligibleWorker reports whether a connected worker that is not barred could run the job.
 	HasEligibleWorker(ctx context.Context, spec *eventv1.JobSpec, barred []actors.Holder) (bool, error)

@@ -26,8 +26,8 @@ func newLookBack(cfg *Config, host Host) *lookBack {
 	return &lookBack{cfg: cfg, host: host, queue: make(chan caughtWorker, 1024)}
 }
 
-// add queues a worker without blocking. If the queue is full, the worker is not reviewed until it
-// is caught again.
+// add queues a worker whose earlier verdicts are to be reviewed. It does not block. If the queue is
+// full, those verdicts are not reviewed until the worker is caught again.
 func (l *lookBack) add(c caughtWorker) {
 	if l.cfg.Agreed == nil {
 		return

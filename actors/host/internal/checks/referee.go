@@ -29,17 +29,17 @@ const (
 	maxConcurrentRefutes = 8
 )
 
-// Referee is host.Referee, which documents it.
+// Referee mirrors host.Referee, which documents its method.
 type Referee interface {
 	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
 }
 
-// Refuter is host.Refuter, an optional interface of a Referee.
+// Refuter mirrors host.Refuter, an optional interface of a Referee.
 type Refuter interface {
 	Refute(ctx context.Context, spec *eventv1.JobSpec, candidates []actors.Candidate) *eventv1.RecordReferee
 }
 
-// Spotter is host.Spotter, an optional interface of a Referee.
+// Spotter mirrors host.Spotter, an optional interface of a Referee.
 type Spotter interface {
 	HasSpots(ctx context.Context, spec *eventv1.JobSpec) bool
 	Spot(ctx context.Context, spec *eventv1.JobSpec, accepted actors.Candidate, seed []byte) *eventv1.RecordReferee
@@ -105,10 +105,10 @@ func (r *Referees) work(ctx context.Context) {
 	}
 }
 
-// refute starts to compute a part of a disputed chunk. That happens on a separate goroutine,
-// because it may wait for workers. If the part decides nothing, the request is queued again for a
-// run of the whole chunk. refute returns false if the request or the referee does not allow a
-// refutation, or if too many are in progress.
+// refute tries to decide a dispute by computing only a part of the chunk. It does so on a separate
+// goroutine, because Refute may wait for workers. If the part decides nothing, the request is
+// queued again for a run of the whole chunk. refute returns false if the request or the referee
+// does not allow a partial run, or if too many are in progress.
 func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
 	refuter, ok := r.cfg.Referee.(Refuter)
 	if !ok || len(x.Candidates) < 2 {

@@ -116,15 +116,17 @@ func (r *Ringers) Issue(ctx context.Context, original string) error {
 		return err
 	}
 	if was, ok := reply.(job.SubmitReply); ok && was.Existing {
-		r.markClosed(chosen.ID) // The ringer may have been decided long ago.
+		// The ringer was submitted before and may have been decided long ago, so it must not stay
+		// in the list of open ringers.
+		r.markClosed(chosen.ID)
 		return nil
 	}
 	r.issued.Add(1)
 	return nil
 }
 
-// Admit adds a ringer to the open ones, and reports whether there was capacity. It may cancel the
-// oldest ringer to make space.
+// Admit adds a ringer to the list of undecided ringers, and reports whether the list had capacity.
+// It may cancel the oldest ringer to make space.
 func (r *Ringers) Admit(id string) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -52,15 +52,17 @@ func (s *standings) isKnown(worker []byte) bool {
 	return x.known
 }
 
-// markContradicted makes a worker unknown because a verdict has contradicted its result.
+// markContradicted makes a worker lose its status as a known worker, because a verdict has
+// contradicted its result.
 func (s *standings) markContradicted(worker []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.known[string(worker)] = standing{expires: time.Now().Add(standingTTL)}
 }
 
-// observe invalidates the entry of an unknown worker that has passed new checks. Enough of them
-// make the worker known, which spares most checks of its later results.
+// observe drops the cached status of a worker that is not known yet and has just passed further
+// checks, so that its stream is read again. Enough passed checks make the worker known, which
+// spares most checks of its later results.
 func (s *standings) observe(to actors.Address, facts []events.Fact) {
 	if to.Room != actors.WorkerType || !slices.ContainsFunc(facts, func(f events.Fact) bool {
 		r, ok := f.(*eventv1.ReliabilityChanged)

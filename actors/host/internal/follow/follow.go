@@ -20,7 +20,8 @@ var observedTypes = []string{
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 }
 
-// typeJobSubmitted is the first event of a job. Only the observers of the job's owner are notified of it.
+// typeJobSubmitted is the type of a job's first event. Observers are notified of it only in the
+// member that wrote it.
 const typeJobSubmitted = "JobSubmitted"
 
 // retryDelay is the wait before the log is tailed again after an error.
@@ -64,7 +65,7 @@ func (f *Follower) handle(r events.Record) {
 		return
 	}
 	e, err := events.DecodeEnvelope(r)
-	if err != nil || e.Node == f.Node { // The entity has notified the observers of its own facts.
+	if err != nil || e.Node == f.Node { // The observers have already been notified of the facts that this member wrote.
 		return
 	}
 	entity := actors.Address{Room: entityType, ID: id}

@@ -22,7 +22,8 @@ import (
 )
 
 // namedErrors holds the errors that callers test for with errors.Is. The keys identify them between
-// members and must not change. TestErrorsRoundTrip checks that none is missing.
+// members and must not change. TestErrorsRoundTrip checks, for the packages that appear here, that
+// none is missing.
 var namedErrors = map[string]error{
 	"job.ErrNotFound": job.ErrNotFound, "job.ErrInvalid": job.ErrInvalid, "job.ErrRequestConflict": job.ErrRequestConflict,
 	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,

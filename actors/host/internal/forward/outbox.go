@@ -33,7 +33,8 @@ type Request interface {
 	ID() events.CommandID
 	// FailsFast reports whether the request is refused, rather than queued, when its shard's queue is full.
 	FailsFast() bool
-	// Encode returns the message for one transmission. From then on the request counts as possibly applied.
+	// Encode returns the message for one transmission. The messages from later calls are marked as
+	// repeated, because the command may have been applied by then.
 	Encode() *clusterv1.Order
 	// Reply completes the request.
 	Reply(result any, err error)
@@ -58,8 +59,8 @@ type Outbox struct {
 	queues []shardQueue // by shard
 }
 
-// NewOutbox returns an outbox for the given number of shards. Requests that fail fast get ErrBusy when limit requests
-// are waiting for their shard.
+// NewOutbox returns an outbox for the given number of shards. A request whose FailsFast method
+// returns true gets ErrBusy if limit requests are already waiting for its shard.
 func NewOutbox(ctx context.Context, host Host, shards, limit int) *Outbox {
 	return &Outbox{ctx: ctx, host: host, limit: limit, queues: make([]shardQueue, shards)}
 }
@@ -68,7 +69,7 @@ func NewOutbox(ctx context.Context, host Host, shards, limit int) *Outbox {
 func (o *Outbox) Send(shard int, req Request) {
 	q := &o.queues[shard]
 	q.mu.Lock()
-	if o.host.OwnsShard(shard) { // since a moment ago
+	if o.host.OwnsShard(shard) { // This process has taken the shard since the caller checked.
 		q.mu.Unlock()
 		req.RouteLocally()
 		return
@@ -88,8 +89,8 @@ func (o *Outbox) Send(shard int, req Request) {
 	q.mu.Unlock()
 }
 
-// flush sends the requests that the owner has not been sent yet. The caller holds the queue's mu,
-// which keeps the requests in order.
+// flush sends a shard's requests that have not been sent to its current owner yet. The caller holds
+// the queue's mu, which keeps the requests in order.
 func (o *Outbox) flush(shard int) {
 	q := &o.queues[shard]
 	if q.owner == "" {

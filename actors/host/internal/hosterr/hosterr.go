@@ -11,5 +11,6 @@ var (
 	ErrFenced            = errors.New("another process has taken over this work")
 )
 
-// ErrMoved fails a request that cannot follow its shard to another member. It never reaches the host's callers.
+// ErrMoved is the error for a request whose shard has moved to another member, if the request
+// cannot be forwarded there. It never reaches the host's callers.
 var ErrMoved = errors.New("the shard has moved to another process")

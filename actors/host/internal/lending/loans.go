@@ -39,15 +39,18 @@ type Loans struct {
 	owned   []bool                     // by shard; updated in the order of the dispatcher's mailbox
 	orphans orphans
 
-	// The borrower's state.
-	peers       []string
-	borrowed    map[string]*borrowedWorker  // by worker
-	wanted      map[dispatch.Slot]time.Time // the announced slots, with the time of their first announcement
-	announcedAt time.Time                   // the time of the latest announcement
-	// by job: when another member last reported that one of its workers is eligible
+	// These fields hold this member's state as a borrower.
+	peers    []string
+	borrowed map[string]*borrowedWorker // by worker
+	// wanted holds the waiting slots that were announced to the other members, with the time of their
+	// first announcement.
+	wanted      map[dispatch.Slot]time.Time
+	announcedAt time.Time // the time of the latest announcement
+	// eligibleAt holds, by job ID, the time at which another member last reported that one of its
+	// workers is eligible for the job.
 	eligibleAt map[string]time.Time
 
-	// The lender's state.
+	// These fields hold this member's state as a lender.
 	lastLoanID uint64
 	lent       map[uint64]*loan
 	announced  map[string]*announcement // by member
@@ -66,12 +69,12 @@ type borrowedWorker struct {
 type loan struct {
 	borrower string
 	worker   []byte
-	job      string // the name under which the matcher counts the credit as taken
+	job      string // the ID of a placeholder job in the matcher, which occupies the lent credit
 	expires  time.Time
 }
 
-// An announcement holds the slots that another member last announced, by their names in the
-// matcher.
+// An announcement holds the waiting slots for which another member last requested workers. Each
+// slot is a placeholder job in the local matcher, and names holds the IDs of those jobs.
 type announcement struct {
 	names   map[string]bool
 	expires time.Time
@@ -81,10 +84,12 @@ type announcement struct {
 const (
 	TickInterval     = 50 * time.Millisecond
 	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
-	// how long a loan, an announcement or the reply to it stays valid without renewal
+	// leaseTime is how long a loan, an announcement of waiting slots, or a report of an eligible
+	// worker stays valid without renewal.
 	leaseTime   = 3 * time.Second
 	maxLoanIdle = 2 * time.Second // an unused loan is returned after this time
-	// after this time a loan is returned as soon as it is idle, because the lender has work too
+	// maxLoanAge is the age after which a loan is returned as soon as it is idle, so that the
+	// lender can use the worker for its own jobs.
 	maxLoanAge   = 10 * time.Second
 	maxAnnounced = 64
 )
@@ -98,8 +103,8 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 	}
 }
 
-// Tick returns unused loans, expires leases, frees the credits of finished orphans and announces
-// the waiting slots.
+// Tick returns unused loans, ends those that were not renewed, frees the credits of orphaned tasks
+// that have finished, and announces the waiting slots to the other members.
 func (l *Loans) Tick(now time.Time) {
 	l.returnUnused(now)
 	l.expire(now)
@@ -167,7 +172,8 @@ func (l *Loans) returnUnused(now time.Time) {
 	}
 }
 
-// reduceLoans reduces the loans of a borrowed worker to the given ones.
+// reduceLoans keeps only the given loans of a borrowed worker, and lowers the worker's credits in
+// the matcher to match.
 func (l *Loans) reduceLoans(key string, loans []uint64) {
 	if len(loans) == 0 {
 		l.removeBorrowed(key)
@@ -249,8 +255,8 @@ func (l *Loans) dropEnded(lender string, ids []uint64) {
 	}
 }
 
-// foreignPrefix begins the names under which the matcher knows other members' slots, loans and
-// orphans. No job ID begins with it.
+// foreignPrefix begins the IDs of the placeholder jobs that represent other members' slots, lent
+// credits and orphaned tasks in the matcher. No real job ID begins with it.
 const foreignPrefix = "~"
 
 // IsForeign reports whether a job name in the matcher stands for a slot of another member.
@@ -259,8 +265,8 @@ func IsForeign(job string) bool { return strings.HasPrefix(job, foreignPrefix) }
 // ShardTaken records that this process owns a shard.
 func (l *Loans) ShardTaken(shard int) { l.owned[shard] = true }
 
-// HandleBorrow processes an announcement. It renews the sender's loans, and queues the sender's
-// slots in place of those that it announced before.
+// HandleBorrow processes another member's list of its waiting slots and of the loans that it holds.
+// It renews those loans, and queues the slots in place of those that the member announced before.
 func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 	expires := time.Now().Add(leaseTime)
 	answer := new(clusterv1.Lend)
@@ -319,7 +325,8 @@ func (l *Loans) Lend(p dispatch.Placement) {
 		return
 	}
 	l.lastLoanID++
-	// The slot's own name must be free, because it may be announced again.
+	// The lent credit gets a placeholder job of its own, because the slot may be announced again
+	// under the ID p.Job.
 	name := fmt.Sprint(foreignPrefix, "lent", foreignPrefix, l.lastLoanID)
 	l.matcher.Drop(p.Job)
 	l.matcher.Hold(actors.Hold{Job: name, Holder: actors.Holder{Worker: w.Key, Group: w.Group}})
@@ -344,17 +351,18 @@ func (l *Loans) end(id uint64) {
 	delete(l.lent, id)
 }
 
-// withdraw ends a loan that was not returned. The worker may still be computing the borrower's
-// task.
+// withdraw ends a loan that the borrower has not returned. The worker may still be computing the
+// borrower's task, so that task keeps using a credit as an orphan.
 func (l *Loans) withdraw(id uint64) {
 	worker := l.lent[id].worker
 	l.end(id)
 	l.orphans.add(worker)
 }
 
-// returnAll returns every loan of a worker that the local gateway has reported on. The report
-// changes the worker's entry in the matcher, which then no longer matches the loans. If the worker
-// is still at the lender, it is lent again.
+// returnAll returns every loan of a borrowed worker to its lender. It is called when the local
+// gateway reports a change of the same worker, because that report overwrites the worker's entry in
+// the matcher, which then no longer reflects the loans. If the worker is still connected to the
+// lender, it can be lent again.
 func (l *Loans) returnAll(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
 		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans})
@@ -362,8 +370,9 @@ func (l *Loans) returnAll(worker []byte) {
 	}
 }
 
-// ReturnOne returns one loan of a worker whose attempt has ended without a result. The worker may
-// have left its lender, and the slot would otherwise use up its attempts on it within milliseconds.
+// ReturnOne returns one loan of a borrowed worker whose attempt has ended without a result. The
+// worker may have disconnected from its lender. If the loan were kept, the slot could be dispatched
+// to that worker again and again, and use up its attempts within milliseconds.
 func (l *Loans) ReturnOne(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
 		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
@@ -425,7 +434,8 @@ func (l *Loans) Owns(job string) bool {
 }
 
 // ShardsLost removes the jobs of lost shards from the matcher. Their attempts end at the new owner,
-// so no Release will arrive for them, and their tasks become orphans.
+// so no Release will arrive for them. The tasks that local workers still run keep using their
+// credits; see the type orphans.
 func (l *Loans) ShardsLost(shards []int) {
 	for _, i := range shards {
 		l.owned[i] = false

@@ -16,14 +16,15 @@ type orphans struct {
 	matcher *dispatch.Matcher
 	held    func(worker []byte) uint32 // nil if the gateway does not report it
 	next    uint64
-	names   map[string][]string // by worker: the names under which the matcher counts its orphans
+	names   map[string][]string // by worker, the IDs of the placeholder jobs that occupy its credits in the matcher
 }
 
 func newOrphans(m *dispatch.Matcher, held func([]byte) uint32) orphans {
 	return orphans{matcher: m, held: held, names: map[string][]string{}}
 }
 
-// add counts an orphan against a worker's credits, unless the worker holds no task here.
+// add occupies one of a worker's credits for an orphaned task, unless the local gateway reports
+// that the worker holds no task.
 func (o *orphans) add(worker []byte) {
 	if o.held == nil || o.held(worker) == 0 {
 		return
@@ -44,7 +45,7 @@ func (o *orphans) adopt(worker []byte) {
 	}
 }
 
-// release frees the credits of the orphans that have ended.
+// release frees the credits of the orphaned tasks that have ended.
 func (o *orphans) release() {
 	for key, names := range o.names {
 		held := o.held([]byte(key))

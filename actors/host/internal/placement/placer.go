@@ -50,25 +50,26 @@ type Host interface {
 	Forward(shard int, owner string)
 	// ShardsLost discards the state that is kept about released shards.
 	ShardsLost(shards []int)
-	// Activate opens shards that were taken, starts to reopen their unfinished work, and returns the amount of that work.
-	// After an error the shards are still closed.
+	// Activate makes shards that were taken accept requests, and starts to resume their unfinished
+	// work. It returns the numbers of those jobs and pipelines. After an error the shards still
+	// refuse requests.
 	Activate(shards []int) (jobs, pipelines int, err error)
 	// MemberLeft is called after a view with fewer members has been applied.
 	MemberLeft()
 }
 
-// View is host.View, which documents it.
+// View mirrors host.View, which documents its fields.
 type View struct{ Owners, Before, Members []string }
 
-// Move is host.Move, which documents it.
+// Move mirrors host.Move, which documents its fields.
 type Move struct {
 	Shard int
 	From  string
 	At    time.Time
 }
 
-// A Placer takes the shards that the latest view assigns to this process, and hands over those that it assigns to others.
-// Its methods are safe for concurrent use.
+// A Placer takes the shards that the latest View assigns to this process, and hands over those that
+// it assigns to others. Its methods are safe for concurrent use.
 type Placer struct {
 	host   Host
 	self   string // this member's address
@@ -159,7 +160,9 @@ func (p *Placer) handOver(ctx context.Context, v View) {
 			if to := v.Owners[i]; to != "" {
 				drained[to] = append(drained[to], uint32(i))
 			}
-		case <-ctx.Done(): // The new owner's epoch supersedes any work that is still in progress.
+		// Stop waiting. The new owner takes the shard after its own timeout, even if work is still
+		// in progress here.
+		case <-ctx.Done():
 		}
 	}
 	p.host.ShardsLost(leaving)

@@ -25,13 +25,13 @@ type Host interface {
 	OwnsJob(job string) bool
 }
 
-// Courier is host.Courier, which reaches the workers that are connected to this process.
+// Courier mirrors host.Courier, which reaches the workers that are connected to this process.
 type Courier interface {
 	Deliver(t actors.Task, restored bool)
 	Recall(worker []byte, token uint64, reason string)
 }
 
-// Gateway is host.Gateway, the worker gateway of this process.
+// Gateway mirrors host.Gateway, the worker gateway of this process.
 type Gateway interface {
 	Restore(t actors.Task) (here bool)
 	Yield(worker, session []byte, held []uint64) []actors.Task
@@ -44,11 +44,13 @@ type Tracker struct {
 	courier Courier
 	gateway Gateway
 
-	mu          sync.Mutex             // guards the fields below
-	others      []string               // the addresses of the other members; replaced, never modified
-	lenders     map[string]string      // by worker: the member that has lent it
-	tasks       taskTable              // the open attempts of this process's shards
-	searchQueue []actors.Task          // the attempts for the next Restore message
+	mu      sync.Mutex        // guards the fields below
+	others  []string          // the addresses of the other members; replaced, never modified
+	lenders map[string]string // by worker: the member that has lent it
+	tasks   taskTable         // the open attempts of this process's shards
+	// searchQueue holds the attempts whose workers the next Restore message asks the other members
+	// about.
+	searchQueue []actors.Task
 	searches    map[uint64]*search     // by token: the attempts whose worker no member has reported yet
 	resumptions map[string]*resumption // by session
 }
@@ -93,7 +95,8 @@ func (f taskTable) drop(worker string, selected func(trackedTask) bool) {
 	}
 }
 
-// A search is an attempt whose worker the other members have been asked about.
+// A search is a pending question to the other members: which of them is the worker of this attempt
+// connected to?
 type search struct {
 	task    actors.Task
 	waiting int // the number of members that have not replied
@@ -106,8 +109,8 @@ type resumption struct {
 	done    chan struct{} // closed when waiting becomes empty
 }
 
-// Searches are collected for searchBatchDelay and sent together. The other members have
-// searchTimeout to reply.
+// Attempts whose worker must be located are collected for searchBatchDelay, and then sent to the
+// other members together. Those have searchTimeout to reply.
 const (
 	searchBatchDelay = 20 * time.Millisecond
 	searchTimeout    = time.Second
@@ -137,8 +140,8 @@ func (tr *Tracker) SetLender(worker []byte, member string) {
 	tr.lenders[string(worker)] = member
 }
 
-// Deliver sends an attempt to the member that has its worker. The location of a restored attempt is
-// unknown, so its worker is searched for.
+// Deliver sends an attempt to the member that its worker is connected to. For an attempt that was
+// restored from the log, that member is unknown, so Deliver first asks all members.
 func (tr *Tracker) Deliver(t actors.Task, restored bool) {
 	tr.mu.Lock()
 	member := ""
@@ -187,7 +190,8 @@ func (tr *Tracker) DropJobs(lost func(job string) bool) {
 	}
 }
 
-// Len returns the number of tracked attempts plus the number of searches.
+// Len returns the number of tracked attempts, plus the number of those whose worker is still being
+// located.
 func (tr *Tracker) Len() (n int) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
@@ -250,7 +254,8 @@ func (tr *Tracker) startSearch(t actors.Task) {
 	}
 }
 
-// flushSearches starts the queued searches for attempts that are still open and have no location.
+// flushSearches asks the gateways of all members for the workers of the attempts in searchQueue. It
+// skips the attempts that have ended or were located meanwhile.
 func (tr *Tracker) flushSearches() {
 	tr.mu.Lock()
 	tasks := slices.DeleteFunc(tr.searchQueue, func(t actors.Task) bool { return !tr.tasks.unlocated(t) })
@@ -306,8 +311,9 @@ func (tr *Tracker) awaitLocally(token uint64) {
 	}
 }
 
-// HandleRestore serves another member's search: it offers the attempts to the local gateway, and
-// replies with the tokens of those whose workers are here.
+// HandleRestore answers another member that is trying to locate the workers of some attempts. It
+// offers the attempts to the local gateway, and replies with the tokens of those whose workers are
+// here.
 func (tr *Tracker) HandleRestore(from string, m *clusterv1.Restore) {
 	here := new(clusterv1.Restored)
 	for _, t := range m.Tasks {
@@ -319,7 +325,7 @@ func (tr *Tracker) HandleRestore(from string, m *clusterv1.Restore) {
 	tr.host.Send(from, here)
 }
 
-// HandleRestored records a member's reply to a search.
+// HandleRestored records another member's reply to the question which workers are connected to it.
 func (tr *Tracker) HandleRestored(from string, m *clusterv1.Restored) {
 	var nowhere []uint64
 	tr.mu.Lock()
@@ -389,7 +395,8 @@ func (tr *Tracker) HandleResume(from string, m *clusterv1.Resume) {
 		tr.tasks.locate(t, from)
 	}
 	for token, t := range tr.tasks[string(m.Worker)] {
-		// The gateway that had this attempt has stopped, or is about to.
+		// The worker still holds this attempt, but the gateway that delivered it has stopped or is
+		// about to, and may not hand it over.
 		if t.member != from && slices.Contains(m.Held, token) {
 			tasks = append(tasks, t.Task)
 			tr.tasks.locate(t.Task, from)
@@ -402,6 +409,8 @@ func (tr *Tracker) HandleResume(from string, m *clusterv1.Resume) {
 	tr.host.Send(from, answer)
 }
 
+// HandleResumed passes the attempts in another member's reply to the call of Resume that waits for
+// it, if there still is one.
 func (tr *Tracker) HandleResumed(from string, m *clusterv1.Resumed) {
 	tr.mu.Lock()
 	defer tr.mu.Unlock()
