@@ -9,3 +9,6 @@ import "os"
 func Lock(name string) (*os.File, error) {
 	return os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 }
+
+// Unlock closes a file that Lock returned.
+func Unlock(f *os.File) error { return f.Close() }

@@ -9,8 +9,8 @@ import (
 	"syscall"
 )
 
-// Lock takes an exclusive lock on the named file, or returns ErrLocked. The lock is released when
-// the returned file is closed or the process exits.
+// Lock takes an exclusive lock on the named file, or returns ErrLocked. The lock is released by
+// Unlock, or when the process exits.
 func Lock(name string) (*os.File, error) {
 	f, err := os.OpenFile(name, os.O_CREATE|os.O_RDWR, 0o600)
 	if err != nil {
@@ -20,4 +20,11 @@ func Lock(name string) (*os.File, error) {
 		return nil, errors.Join(fmt.Errorf("%w: %s", ErrLocked, name), f.Close())
 	}
 	return f, nil
+}
+
+// Unlock releases the lock of a file that Lock returned, and closes the file. Closing alone is not
+// enough: a child process that is being started holds a copy of the descriptor, and thus the lock,
+// until it calls exec.
+func Unlock(f *os.File) error {
+	return errors.Join(syscall.Flock(int(f.Fd()), syscall.LOCK_UN), f.Close())
 }

@@ -151,7 +151,7 @@ func Open(cfg Config) (_ *Chain, err error) {
 		return nil, fmt.Errorf("open chain: %w", err)
 	}
 	if err := durable.Sweep(cfg.Dir); err != nil {
-		return nil, errors.Join(fmt.Errorf("open chain: %w", err), lock.Close())
+		return nil, errors.Join(fmt.Errorf("open chain: %w", err), durable.Unlock(lock))
 	}
 	c := &Chain{
 		cfg: cfg, lock: lock, workers: runtime.GOMAXPROCS(0), verified: newVerified(cfg.CacheBytes, cfg.Attested), recent: newRecent(),
@@ -164,7 +164,7 @@ func Open(cfg Config) (_ *Chain, err error) {
 		if c.changes != nil {
 			err = errors.Join(err, c.changes.file.Close())
 		}
-		return nil, errors.Join(fmt.Errorf("open chain: %w", err), lock.Close())
+		return nil, errors.Join(fmt.Errorf("open chain: %w", err), durable.Unlock(lock))
 	}
 	c.writer.Add(1)
 	go c.writeSnapshots()
@@ -203,7 +203,7 @@ func (c *Chain) Close() error {
 		c.commit.Lock()
 		defer c.commit.Unlock()
 		c.failed = ErrClosed
-		err = errors.Join(c.segments.close(), c.changes.file.Close(), c.lock.Close())
+		err = errors.Join(c.segments.close(), c.changes.file.Close(), durable.Unlock(c.lock))
 	})
 	return err
 }

@@ -161,7 +161,7 @@ func (d *diskStorage) close() error {
 	if d.lock == nil {
 		return nil
 	}
-	return d.lock.Close()
+	return durable.Unlock(d.lock)
 }
 
 // writeFile writes data at an offset. The file ends after the data.

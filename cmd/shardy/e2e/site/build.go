@@ -32,7 +32,7 @@ func Build(dir string, flags ...string) (string, error) {
 	if err != nil {
 		return "", err
 	}
-	defer lock.Close()
+	defer durable.Unlock(lock)
 	cached := filepath.Join(cache, "shardy")
 	if err := goBuild(cached, flags); err != nil {
 		return "", err
