@@ -19,10 +19,10 @@ import (
 )
 
 // ErrNoBrowser means that no Chromium executable was found.
-var ErrNoBrowser = errors.New("Chromium is not installed: PATH contains none of " + strings.Join(executableNames, ", "))
+var ErrNoBrowser = errors.New("cannot find Chromium: PATH contains none of " + strings.Join(executableNames, ", "))
 
 // ErrRoot means that the process runs as root, for which Chromium has no sandbox.
-var ErrRoot = errors.New("Chromium has no sandbox when run as root: run this command as another user")
+var ErrRoot = errors.New("cannot run Chromium as root, because it then has no sandbox: run this command as another user")
 
 // Sandboxed returns ErrRoot if the process runs as root, and nil otherwise.
 func Sandboxed() error {

@@ -244,11 +244,14 @@ func showExample(ctx context.Context, a *core.App, e runResult, p examples.Progr
 }
 
 func reportCorrectness(a *core.App, name string, right bool, err error) error {
-	if err == nil && !right {
+	if err != nil {
+		return err
+	}
+	if !right {
 		return core.Exitf(core.ExitFailed, "the output of %s differs from the expected output", name)
 	}
 	a.Logf("correct: the output matches the expected output")
-	return err
+	return nil
 }
 
 // assemble splits a pipeline's concatenated output into the outputs of its chunks, and has p
