@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/allowance"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/job"
@@ -41,6 +42,8 @@ var namedErrors = map[string]error{
 	"pipeline.ErrNotFound": pipeline.ErrNotFound, "pipeline.ErrInvalid": pipeline.ErrInvalid,
 	"pipeline.ErrRequestConflict": pipeline.ErrRequestConflict, "pipeline.ErrEnded": pipeline.ErrEnded,
 	"pipeline.ErrNotGathering": pipeline.ErrNotGathering,
+
+	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
 
 	"module.ErrInvalid": module.ErrInvalid, "policy.ErrInvalid": policy.ErrInvalid, "shard.ErrInvalid": shardroom.ErrInvalid,
 
