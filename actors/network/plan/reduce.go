@@ -88,6 +88,9 @@ func reduceConstant(op string, x *value, axes []int) *value {
 	if x.ints == nil || len(axes) != x.rank() || size(x.dims) == 0 {
 		return nil
 	}
+	if !slices.Contains([]string{"ReduceSum", "ReduceProd", "ReduceMax", "ReduceMin"}, op) {
+		return nil
+	}
 	all := x.allInts()
 	n := all[0]
 	for _, v := range all[1:] {
@@ -100,8 +103,6 @@ func reduceConstant(op string, x *value, axes []int) *value {
 			n = max(n, v)
 		case "ReduceMin":
 			n = min(n, v)
-		default:
-			return nil
 		}
 	}
 	return intConstant([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
