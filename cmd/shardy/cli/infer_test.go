@@ -82,9 +82,11 @@ func TestInferNumbers(t *testing.T) {
 
 	s.write("long.csv", []byte("1,2\n1,2,3\n"))
 	s.write("words.csv", []byte("1,2\n1,two\n"))
+	s.write("gap.csv", []byte("1,2\n,2\n"))
 	s.write("half.npy", []byte(s.read("out.npy"))[:130])
 	for input, want := range map[string]string{
 		"long.csv": "line 2 has 3 values, but the network expects 2", "words.csv": `line 2: "two" is not a number`,
+		"gap.csv":  "line 2: value 1 is empty",
 		"half.npy": "the file is truncated", "line.onnx": "is not a CSV table, an image (PNG, JPEG) or a NumPy array", "none.csv": "no such file",
 	} {
 		code := 2

@@ -75,6 +75,9 @@ func readTable(ports []plan.Port, in *inputFile, head []byte) (*Samples, error) 
 		if bad != "" {
 			return nil, inputErrorf("%s: line %d: %q is not a number", in.name, line, bad)
 		}
+		if i := slices.Index(fields, ""); i >= 0 {
+			return nil, inputErrorf("%s: line %d: value %d is empty; fill it in or remove the row", in.name, line, i+1)
+		}
 		if len(t.index) == 0 || at-t.index[len(t.index)-1].offset >= indexIntervalBytes {
 			t.index = append(t.index, rowOffset{count, at})
 		}
