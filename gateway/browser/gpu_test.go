@@ -193,7 +193,7 @@ func TestRandomKernelsOnGPU(t *testing.T) {
 // the nesting and memory limits, and on inputs of the wrong size. The page also copes with rejected
 // shaders and a lost device.
 func TestExampleKernelsOnGPU(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	tab := openWithGPU(t)
 	var parts [][]byte

@@ -495,6 +495,7 @@ func TestThemeInABrowser(t *testing.T) {
 }
 
 func TestEmptyPagesAndLoginInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	fresh, guarded := newFixture(t, nil), newAuthFixture(t)

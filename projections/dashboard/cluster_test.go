@@ -12,6 +12,8 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // fakeCluster is a Cluster that returns a fixed response.
@@ -122,6 +124,7 @@ func TestJoinLinkAppearsOnlyWhenConfigured(t *testing.T) {
 }
 
 func TestClusterInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, func(d *Deps) { d.Cluster = fakeCluster{testCluster()} })

@@ -140,6 +140,7 @@ func checkTag(t *testing.T, path string, tag html.Token) {
 }
 
 func TestHostileTextInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	s := newHostileFixture(t)

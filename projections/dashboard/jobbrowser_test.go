@@ -18,6 +18,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -188,6 +189,7 @@ func pixels(img image.Image, at image.Rectangle) []byte {
 
 // Every job, pipeline, dead-letter and event page fits each viewport and reports no problems.
 func TestWorkInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	s, all := newWorkFixture(t)
@@ -341,6 +343,7 @@ func typesOf(all []decodedRecord) []string {
 
 // New events appear at the top of the list, except while the page is paused.
 func TestEventsTailInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	s := newFixture(t, nil)

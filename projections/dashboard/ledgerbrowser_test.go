@@ -8,10 +8,12 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // Every ledger and mesh page fits each viewport and reports no problems.
 func TestLedgerInABrowser(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	b := startBrowser(t)
 	s, m, all := newLedgerFixture(t, nil)

@@ -295,7 +295,7 @@ func TestRewrittenTree(t *testing.T) {
 
 // Verify distinguishes a damaged tree file from a changed log, and detects both when they coincide.
 func TestDamagedTiles(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	const n = 256*256 + 900
 	s := newSliceLog(n)

@@ -16,7 +16,7 @@ import (
 // a job, and that V8 produces the same output with the same fuel. Outside CI, it skips programs
 // whose compiler is missing.
 func TestSourcesProduceExpectedOutput(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	box := newSandbox(t)
 	for _, s := range Sources() {

@@ -20,7 +20,7 @@ import (
 // Deferring the canonicalisation of NaNs gives the same results and fuel as canonicalising them
 // immediately, in every engine.
 func TestDeferredNaNCanonicalisationChangesNothing(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	s := open(t, Config{MaxModules: 2})
 	dir := t.TempDir()

@@ -305,7 +305,7 @@ func TestLinkedLargeFile(t *testing.T) {
 // The compiler and the interpreter agree on a program's output and fuel, and the program stops when
 // its fuel runs out.
 func TestLinkedFuel(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	form, err := link.Prepare(goProgram(t, "deep"), false)
 	if err != nil {

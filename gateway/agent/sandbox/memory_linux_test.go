@@ -14,7 +14,7 @@ import (
 
 // A compiler that runs out of memory ends only the child process.
 func TestCompilerOutOfMemoryEndsOnlyTheChild(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	body := []byte(strings.Repeat("\x03\x40\x20\x00\x0d\x00\x0b", 8_000))
 	bomb := assembler{run: append(body, output(0, 0)...)}.build()

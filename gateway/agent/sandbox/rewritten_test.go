@@ -14,7 +14,7 @@ import (
 // A module that passes the lint and compiles also compiles after rewriting. The test uses the
 // example modules and random mutations of them, most of which the lint or the compiler rejects.
 func TestRewrittenModulesCompile(t *testing.T) {
-	soaktest.SkipShort(t)
+	soaktest.Only(t)
 	t.Parallel()
 	files, err := filepath.Glob("../../../cmd/shardy/examples/wasm/*.wasm")
 	if err != nil || len(files) == 0 {

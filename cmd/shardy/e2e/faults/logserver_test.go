@@ -133,6 +133,7 @@ func TestLogServerKilledRepeatedly(t *testing.T) {
 // TestOrchestratorAndLogServerKilled kills the orchestrator alone, and then together with its log
 // server. Each time, the restarted orchestrator must recover its open work from the remote log.
 func TestOrchestratorAndLogServerKilled(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	s, l := openWithLogServer(t)
 	rng := site.Rand(t)

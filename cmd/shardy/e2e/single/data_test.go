@@ -10,12 +10,14 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/e2e/site"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
 // TestProgramWithLargeData gives a program a file that is sent as shared data. With only one honest
 // and one dishonest worker, no worker is left for a second wave. The referee therefore needs the
 // file too, as does the check of the verdict's bundle.
 func TestProgramWithLargeData(t *testing.T) {
+	soaktest.Only(t)
 	t.Parallel()
 	p := site.QuickPolicy()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
