@@ -25,7 +25,6 @@ type parent struct {
 	maxFree    int          // the limit on len(free)
 	entities   *actor.Props // shared by all entity actors
 	spawned    int          // the number of actors spawned; owned by the parent's actor
-	spawning   *entry       // the entry whose actor is being spawned; owned by the parent's actor
 
 	mu        sync.Mutex
 	children  map[actors.Address]*entry
@@ -38,7 +37,7 @@ type parent struct {
 }
 
 // An entry is the parent's record of an actor and its current entity. The parent's mu guards all
-// fields except mailbox.
+// fields.
 type entry struct {
 	addr      actors.Address // zero if the actor is free
 	pid       *actor.PID     // nil until the parent's actor has spawned it
@@ -46,7 +45,6 @@ type entry struct {
 	stopping  bool           // the actor has been sent a poison pill; requests wait in buf until it has stopped
 	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
 	idleSince time.Time      // when evictIdle first saw the entity after its latest request; zero if it has not yet
-	mailbox   mailbox
 }
 
 type spawn struct{ addr actors.Address }
@@ -60,8 +58,7 @@ func newParent(h *Host, first, shards int) *parent {
 		owned: !h.mode.clustered(), children: map[actors.Address]*entry{}, byPID: map[string]*entry{},
 	}
 	p.deadlines.init(h)
-	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} },
-		actor.WithMailbox(func() actor.Mailbox { return &p.spawning.mailbox }))
+	p.entities = actor.PropsFromProducer(func() actor.Actor { return &entityActor{parent: p} }, withMailbox(h.runMailbox))
 	props := actor.PropsFromProducer(
 		func() actor.Actor { return (*parentActor)(p) },
 		withMailbox(h.runOnOwnGoroutine),
@@ -146,7 +143,7 @@ func (p *parent) register(e *entry, addr actors.Address) *entry {
 func (p *parent) send(e *entry, req *request) {
 	e.pending++
 	e.idleSince, req.entry = time.Time{}, e
-	e.mailbox.PostUserMessage(req)
+	p.host.system.Root.Send(e.pid, req)
 }
 
 // spawn takes the entity's shard if necessary, starts an actor for the entity and sends it the
@@ -163,7 +160,6 @@ func (p *parent) spawn(ctx actor.Context, addr actors.Address) {
 	p.mu.Lock()
 	e := p.children[addr]
 	p.mu.Unlock()
-	p.spawning, e.mailbox.start = e, p.host.runMailbox
 	p.spawned++
 	pid, err := ctx.SpawnNamed(p.entities, strconv.Itoa(p.spawned))
 	if err != nil {
@@ -271,7 +267,7 @@ func (p *parent) childStopped(ctx actor.Context, pid *actor.PID) {
 	left := e.buf
 	e.buf = nil
 	again := len(left) > 0 && !p.closed
-	if again { // Use a new entry, because the old mailbox may still be running.
+	if again {
 		p.register(&entry{buf: left}, e.addr)
 	}
 	p.checkDrained()
