@@ -30,11 +30,11 @@ func workerReceipts(a *core.App) *cobra.Command {
 		Long: "List the receipts that a worker on this machine has stored, newest first. Orchestrators sign a receipt when they\n" +
 			"record a result, refuse a result, or refuse to admit the worker.\n\n" +
 			"With --check, each recorded result is looked up in the ledger. The main outcomes are:\n" +
-			"  paid          the worker was paid for the result\n" +
-			"  cheated       the job was settled with this result, but without this worker\n" +
-			"  contradicted  the job was settled with a different result\n" +
-			"  slashed       contradicted, and the worker was penalised\n" +
-			"  open          the job is not settled yet\n\n" +
+			"    paid          the worker was paid for the result\n" +
+			"    cheated       the job was settled with this result, but without this worker\n" +
+			"    contradicted  the job was settled with a different result\n" +
+			"    slashed       contradicted, and the worker was penalised\n" +
+			"    open          the job is not settled yet\n\n" +
 			"--export writes a proof that the worker was cheated. Anyone who has the genesis can check it offline with --verify.",
 		Example: "  shardy worker receipts\n  shardy worker receipts --check --genesis lab.genesis\n" +
 			"  shardy worker receipts --export cheated.claim --job 01jd2h7k3m5n7p9r1t3v5x7z9b\n" +
