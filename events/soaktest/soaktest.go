@@ -2,7 +2,7 @@
 //
 //   - go test -short runs the quick tests with few iterations.
 //   - go test runs every kind of test at a moderate size.
-//   - SHARDY_SOAK=1 go test adds the long runs and uses the full sizes. CI sets this variable.
+//   - SOAK_TESTS=1 go test adds the long runs and uses the full sizes. CI sets this variable.
 package soaktest
 
 import (
@@ -11,13 +11,13 @@ import (
 )
 
 // Enabled reports whether the long runs are requested. The -short flag takes precedence.
-func Enabled() bool { return os.Getenv("SHARDY_SOAK") != "" && !testing.Short() }
+func Enabled() bool { return os.Getenv("SOAK_TESTS") != "" && !testing.Short() }
 
 // Only skips the test unless the long runs are requested.
 func Only(t testing.TB) {
 	t.Helper()
 	if !Enabled() {
-		t.Skip("this is a long run; set SHARDY_SOAK=1 to include it")
+		t.Skip("this is a long run; set SOAK_TESTS=1 to include it")
 	}
 }
 

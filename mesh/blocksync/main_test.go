@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) {
 	// Some parallel tests wait for timeouts, so run more of them than there are CPUs. Soak runs
 	// keep the default, because their larger workloads need the CPUs.
-	if os.Getenv("SHARDY_SOAK") == "" {
+	if os.Getenv("SOAK_TESTS") == "" {
 		if err := flag.Set("test.parallel", "4"); err != nil {
 			panic(err)
 		}

@@ -13,6 +13,6 @@
 //   - site: the support code that the other packages share.
 //
 // The -short flag skips all of these tests and builds no binary. A normal run includes the quick
-// tests and representative fault tests with few rounds. SHARDY_SOAK=1 runs every test at full size.
+// tests and representative fault tests with few rounds. SOAK_TESTS=1 runs every test at full size.
 // A randomised test logs its seed, and the -seed flag repeats its random choices.
 package e2e

@@ -25,7 +25,7 @@ import (
 )
 
 var (
-	seeds     = flag.Uint64("seeds", 0, "run this many seeds; 0 means 20, or 40 with SHARDY_SOAK=1 and 2 with -short")
+	seeds     = flag.Uint64("seeds", 0, "run this many seeds; 0 means 20, or 40 with SOAK_TESTS=1 and 2 with -short")
 	firstSeed = flag.Uint64("first-seed", 1, "begin with this seed")
 	onlySeed  = flag.Uint64("seed", 0, "run only this seed, and print the logs of all processes and the event log")
 )
