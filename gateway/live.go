@@ -12,5 +12,5 @@ func (g *Gateway) Live(key []byte) (credits, held uint32, connected bool) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.status.ready.Credits, uint32(len(s.tasks.inFlight)), true
+	return s.status.credits, uint32(len(s.tasks.inFlight)), true
 }

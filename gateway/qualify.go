@@ -109,27 +109,23 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 // credits.
 func (s *session) startWork(v worker.AdmitReply) {
 	s.setFrameLimit(v.Tier)
-	s.mu.Lock()
-	ready := s.status.admit(dispatch.Worker{
+	d := dispatch.Worker{
 		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
 		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
 		SharedData: s.profile.GetSharedData(),
 		Referee:    slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
-	})
-	ended := s.ended
-	s.mu.Unlock()
-	if ended {
-		return
 	}
 	s.phase.Store(uint32(wire.PhaseWork))
+	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Admitted{Admitted: &workerv1.Admitted{
-		Tier: v.Tier, Proven: v.Proven, ChunkBytes: ready.ChunkBytes, MaxCredits: s.gw.cfg.MaxCredits,
+		Tier: v.Tier, Proven: v.Proven, ChunkBytes: d.ChunkBytes, MaxCredits: s.gw.cfg.MaxCredits,
 	}}})
-	s.sendUnsentTasks()
-	if ready.Credits > 0 {
-		s.announce(ready)
+	var draining bool
+	if !s.updateStatus(func(w *workStatus) { w.admit(d); draining = w.draining }) {
+		return
 	}
-	if ready.Draining {
+	s.sendUnsentTasks()
+	if draining {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: "drained by an operator"}}})
 	}
 }
@@ -142,15 +138,6 @@ func (s *session) setFrameLimit(tier uint32) {
 		limit = s.gw.cfg.MaxFrameTier3
 	}
 	s.in.maxFrame.Store(limit)
-}
-
-// announce registers the worker with the dispatcher, and undoes that if the session has ended in
-// the meantime.
-func (s *session) announce(w dispatch.Worker) {
-	s.gw.deps.Orchestrator.WorkerReady(w)
-	if s.hasEnded() && s.gw.sessions.get(s.key[:]) == nil {
-		s.gw.deps.Orchestrator.WorkerGone(s.key[:])
-	}
 }
 
 // waitUntilIdle waits until the worker has finished its tasks, because they would slow down the
@@ -236,34 +223,29 @@ func (s *session) recheck() {
 
 // pauseForBenchmark stops dispatching to an idle worker so that it can be benchmarked. It reports
 // false if the worker has tasks, is not admitted, or is already being benchmarked.
-func (s *session) pauseForBenchmark() bool {
-	s.mu.Lock()
-	idle := !s.ended && s.status.working() && s.tasks.len()+s.orphans.len() == 0
-	if idle {
-		s.status.benchmarking = true
-		s.rechecks.count++
-	}
-	s.mu.Unlock()
-	if idle {
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
-	}
-	return idle
+func (s *session) pauseForBenchmark() (paused bool) {
+	s.updateStatus(func(w *workStatus) {
+		if paused = w.working() && s.tasks.len()+s.orphans.len() == 0; paused {
+			w.benchmarking = true
+			s.rechecks.count++
+		}
+	})
+	return paused
 }
 
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
 // and benchmarks it again.
 func (s *session) requalify() {
-	s.mu.Lock()
-	busy := s.ended || !s.status.working()
-	if !busy {
-		s.status.revokeAdmission()
-	}
-	s.mu.Unlock()
-	if busy {
+	var revoked bool
+	s.updateStatus(func(w *workStatus) {
+		if revoked = w.working(); revoked {
+			w.revokeAdmission()
+		}
+	})
+	if !revoked {
 		return
 	}
 	s.phase.Store(uint32(wire.PhaseTest))
-	s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 	s.gw.spawn(func() {
 		if s.waitUntilIdle() {
 			s.bench.progress = benchmarkProgress{}

@@ -75,7 +75,7 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	case *workerv1.FromWorker_TaskFailed:
 		s.handleTaskFailed(m.TaskFailed)
 	case *workerv1.FromWorker_Credits:
-		s.setCredits(m.Credits.GetCredits())
+		s.updateStatus(func(w *workStatus) { w.credits = min(m.Credits.GetCredits(), s.gw.cfg.MaxCredits) })
 	case *workerv1.FromWorker_Drain:
 		s.handleDrain()
 	case *workerv1.FromWorker_BenchmarkAnswer:

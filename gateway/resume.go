@@ -14,10 +14,11 @@ func (s *session) register(held []uint64) {
 	s.tasks.beginHandshake(held)
 	s.mu.Unlock()
 	if old := s.gw.sessions.swap(s); old != nil {
-		// Stop new tasks until this session is admitted. WorkerGone would be wrong here, because
-		// the tasks that the worker holds must keep counting against its credits.
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 		old.handOverTo(s)
+		// Stop new tasks until this session is admitted. The old session has ended, so it cannot undo
+		// this. WorkerGone would be wrong here, because the tasks that the worker holds must keep
+		// counting against its credits.
+		s.updateStatus(func(*workStatus) { s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0) })
 	}
 	s.inheritReceipts(s.gw.offlineReceipts.remove(s.key))
 	if waiting := s.gw.disconnected.remove(s.key); waiting != nil {

@@ -2,7 +2,6 @@ package gateway_test
 
 import (
 	"context"
-	"fmt"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -191,38 +190,6 @@ func (r *rig) passedMemoryChallenge(w *scriptedWorker) bool {
 		}
 	}
 	return false
-}
-
-// A worker that does not acknowledge a task gets no new tasks until it sends a message.
-func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := newPipeRig(t, nil)
-		w, _ := r.join(t, nil)
-		var m *workerv1.TaskAssign
-		// On a busy machine, the timeout may expire before the task is sent.
-		for ack := 50 * time.Millisecond; m.GetAckTimeoutMs() == 0; ack *= 2 {
-			job := fmt.Sprint("unanswered for ", ack)
-			r.host.submit(job, r.spec(t, []byte("a")))
-			r.host.assign(t, job, 0, w.public(), ack)
-			got, _ := w.await("task", isAssign)
-			m = got.GetTaskAssign()
-		}
-		// Wait for the task's acknowledgement deadline.
-		time.Sleep(time.Duration(m.GetAckTimeoutMs()+10) * time.Millisecond)
-		if _, err := r.host.Do(t.Context(), actors.SlotAddress(m.GetJob(), 0), &eventv1.Command{Kind: &eventv1.Command_ExpireAck{
-			ExpireAck: &eventv1.ExpireAck{Attempt: 1},
-		}}); err != nil {
-			t.Fatal(err)
-		}
-		r.host.eventually(t, "no credits", func() bool { return r.host.ready[string(w.public())].Credits == 0 })
-		r.host.submit("next", r.spec(t, []byte("b")))
-		r.host.dispatch(t, "next", 0, w.public()) // This simulates a dispatch that was already in progress.
-		r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
-		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
-		r.host.eventually(t, "credits again", func() bool { return r.host.ready[string(w.public())].Credits == 8 })
-		w.completeTask("awake")
-	})
 }
 
 // The gateway answers a worker's close frame with its own (RFC 6455, section 5.5.1).

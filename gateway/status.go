@@ -13,48 +13,69 @@ import (
 // workStatus holds the state that determines whether a worker may receive new tasks. The session's mu guards all fields
 // except the atomic ones.
 type workStatus struct {
-	// ready is the description of the worker that the dispatcher has received or will receive. Its Tier is 0 while the
-	// worker is not admitted.
-	ready        dispatch.Worker
+	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
+	// while the worker is not admitted.
+	worker       dispatch.Worker
 	credits      uint32 // the number of tasks that the worker last offered to hold
 	draining     bool   // the worker receives no new tasks
 	leaving      bool   // the worker itself has asked to drain
 	unresponsive bool   // the worker missed ackDeadline, and receives no new tasks until it sends a message
 	benchmarking bool   // a benchmark goroutine is running
+	published    publishedStatus
 
 	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
-	// last message. It is 0 if there is no such task.
+	// last message. It is 0 if there is no such task. It is cleared only under mu, and is never 0 while unresponsive
+	// is set.
 	ackDeadline atomic.Int64
 	redirected  atomic.Bool // the worker was asked to move to another member
 }
 
-func (w *workStatus) admitted() bool { return w.ready.Tier > 0 }
+// publishedStatus is the part of a workStatus that the dispatcher has received from this session.
+type publishedStatus struct {
+	worker   bool // the dispatcher has the current workStatus.worker
+	credits  uint32
+	draining bool
+}
+
+func (w *workStatus) admitted() bool { return w.worker.Tier > 0 }
 
 // working reports whether the worker is admitted and is not being benchmarked.
 func (w *workStatus) working() bool { return w.admitted() && !w.benchmarking }
 
-// admit ends the benchmark. It adds the current credits and drain state to d, and stores and returns the result.
-func (w *workStatus) admit(d dispatch.Worker) dispatch.Worker {
-	d.Credits, d.Draining = w.credits, w.draining
-	w.ready, w.benchmarking = d, false
-	return d
+// usableCredits returns the number of tasks that the dispatcher may assign to the worker at once.
+func (w *workStatus) usableCredits() uint32 {
+	if !w.working() || w.unresponsive {
+		return 0
+	}
+	return w.credits
+}
+
+// admit ends the benchmark and stores the worker's new description.
+func (w *workStatus) admit(d dispatch.Worker) {
+	w.worker, w.benchmarking, w.published.worker = d, false, false
 }
 
 // revokeAdmission marks the worker as not admitted and as being benchmarked.
-func (w *workStatus) revokeAdmission() { w.ready.Tier, w.benchmarking = 0, true }
+func (w *workStatus) revokeAdmission() { w.worker.Tier, w.benchmarking = 0, true }
 
-// setCredits stores the worker's credits and returns the previous number.
-func (w *workStatus) setCredits(n uint32) (previous uint32) {
-	previous = w.ready.Credits
-	w.credits, w.ready.Credits = n, n
-	return previous
-}
-
-// startDraining marks the worker as draining and reports whether that is a change.
-func (w *workStatus) startDraining() bool {
-	changed := !w.draining
-	w.draining, w.ready.Draining = true, true
-	return changed
+// publish sends the dispatcher the changes since the last call. The dispatcher learns of a worker
+// when the worker first has usable credits.
+func (w *workStatus) publish(o Orchestrator, key []byte) {
+	credits := w.usableCredits()
+	if credits > 0 && !w.published.worker {
+		d := w.worker
+		d.Credits, d.Draining = credits, w.draining
+		o.WorkerReady(d)
+		w.published = publishedStatus{worker: true, credits: credits, draining: w.draining}
+		return
+	}
+	if w.draining != w.published.draining {
+		o.WorkerDrain(key, w.draining)
+	}
+	if credits != w.published.credits {
+		o.WorkerCredits(key, credits)
+	}
+	w.published.credits, w.published.draining = credits, w.draining
 }
 
 // expectAck sets ackDeadline, unless it is already set. The caller need not hold mu.
@@ -68,51 +89,49 @@ func (w *workStatus) ackOverdue() bool {
 	return due != 0 && socket.Clock() >= due
 }
 
-// markUnresponsive stops dispatching to a worker that did not acknowledge a task in time, for
-// example because its laptop was closed or its page is frozen. Pongs do not undo this, because a
-// browser also answers pings for frozen pages.
-func (s *session) markUnresponsive() {
+// updateStatus calls change with mu held and then notifies the dispatcher. If the session has ended,
+// it does neither and reports false.
+//
+// The dispatcher is notified before mu is released, so it receives concurrent changes in the order
+// in which they were made, and none after the session has ended. Nothing would correct a stale
+// notification, because an idle worker sends no messages.
+func (s *session) updateStatus(change func(*workStatus)) bool {
 	s.mu.Lock()
-	first := !s.status.unresponsive && !s.ended
-	s.status.unresponsive = true
-	s.mu.Unlock()
+	defer s.mu.Unlock()
+	if s.ended {
+		return false
+	}
+	change(&s.status)
+	s.status.publish(s.gw.deps.Orchestrator, s.key[:])
+	return true
+}
+
+// checkUnresponsive reports whether the worker has failed to acknowledge a task in time, for example
+// because its laptop was closed or its page is frozen. If so, it stops dispatching to the worker.
+// Pongs do not undo this, because a browser also answers pings for frozen pages.
+func (s *session) checkUnresponsive() (overdue bool) {
+	if !s.status.ackOverdue() {
+		return false
+	}
+	var first bool
+	s.updateStatus(func(w *workStatus) {
+		overdue = w.ackOverdue() // A message may have arrived since the check above.
+		first = overdue && !w.unresponsive
+		w.unresponsive = overdue
+	})
 	if first {
 		s.gw.log.Debug("worker is unresponsive", "worker", s.shortKey())
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0)
 	}
+	return overdue
 }
 
 // markResponsive is called when the worker sends a message. It resumes dispatching if the worker
 // was unresponsive.
 func (s *session) markResponsive() {
-	s.status.ackDeadline.Store(0)
-	s.mu.Lock()
-	wasUnresponsive := s.status.unresponsive
-	s.status.unresponsive = false
-	working := wasUnresponsive && !s.ended && s.status.working()
-	credits := s.status.ready.Credits
-	s.mu.Unlock()
-	if working {
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], credits)
-	}
-}
-
-// setCredits stores the number of tasks that the worker is willing to hold and notifies the
-// dispatcher.
-func (s *session) setCredits(n uint32) {
-	n = min(n, s.gw.cfg.MaxCredits)
-	s.mu.Lock()
-	working := !s.ended && s.status.working() && !s.status.unresponsive
-	previous := s.status.setCredits(n)
-	first := working && previous == 0 && n > 0
-	ready := s.status.ready
-	s.mu.Unlock()
-	switch {
-	case first:
-		s.announce(ready)
-	case working:
-		s.gw.deps.Orchestrator.WorkerCredits(s.key[:], n)
-	}
+	s.updateStatus(func(w *workStatus) {
+		w.ackDeadline.Store(0)
+		w.unresponsive = false
+	})
 }
 
 // handleDrain handles the worker's announcement that it is leaving. It may finish its tasks but
@@ -141,14 +160,9 @@ func (s *session) requestDrain(reason string, addresses []string) {
 
 // startDraining stops dispatching to the worker. It reports false if the worker was already draining
 // or the session has ended.
-func (s *session) startDraining() bool {
-	s.mu.Lock()
-	again := !s.status.startDraining() || s.ended
-	s.mu.Unlock()
-	if !again {
-		s.gw.deps.Orchestrator.WorkerDrain(s.key[:], true)
-	}
-	return !again
+func (s *session) startDraining() (changed bool) {
+	s.updateStatus(func(w *workStatus) { changed, w.draining = !w.draining, true })
+	return changed
 }
 
 // reinstate lets a drained worker work again. The protocol cannot revoke a Drain message, so the

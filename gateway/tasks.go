@@ -16,8 +16,7 @@ func (s *session) deliver(t actors.Task) {
 	if s.matchKnownTask(t) {
 		return
 	}
-	if !t.Acked && s.status.ackOverdue() {
-		s.markUnresponsive()
+	if !t.Acked && s.checkUnresponsive() {
 		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has not acknowledged its previous task")
 		return
 	}
@@ -162,9 +161,7 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 		// already taken away.
 		return true
 	}
-	if s.status.ackOverdue() {
-		s.markUnresponsive()
-	}
+	s.checkUnresponsive()
 	s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskCancel{
 		TaskCancel: &workerv1.TaskCancel{Tokens: []uint64{token}, Reason: clip(reason)},
 	}})
