@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
-	"flag"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -12,16 +11,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 func TestMain(m *testing.M) {
-	// The tests mostly wait for timers, so run more of them at once than there are CPUs. The
-	// command line can still override this.
-	if err := flag.Set("test.parallel", "8"); err != nil {
-		panic(err)
-	}
+	// The tests mostly wait for timers, so run more of them at once than there are CPUs.
+	soaktest.SetParallel(8)
 	leaktest.Main(m)
 }
 

@@ -1,7 +1,6 @@
 package kurrent_test
 
 import (
-	"flag"
 	"testing"
 	"time"
 
@@ -18,9 +17,7 @@ import (
 func TestMain(m *testing.M) {
 	// The parallel tests mostly wait for timeouts, so by default run more of them than there are CPUs.
 	// Tests that start many servers stay sequential: they could take the port of a stopped server.
-	if err := flag.Set("test.parallel", "16"); err != nil {
-		panic(err)
-	}
+	soaktest.SetParallel(16)
 	leaktest.Main(m)
 }
 

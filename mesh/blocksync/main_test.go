@@ -2,7 +2,6 @@ package blocksync
 
 import (
 	"flag"
-	"os"
 	"testing"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/multiformats/go-multiaddr"
 
 	"github.com/shardy-network/orchestrator/events/leaktest"
+	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/mesh/chain"
 	"github.com/shardy-network/orchestrator/mesh/chain/chaintest"
 	"github.com/shardy-network/orchestrator/mesh/endpoint"
@@ -21,10 +21,9 @@ import (
 func TestMain(m *testing.M) {
 	// Some parallel tests wait for timeouts, so run more of them than there are CPUs. Soak runs
 	// keep the default, because their larger workloads need the CPUs.
-	if os.Getenv("SOAK_TESTS") == "" {
-		if err := flag.Set("test.parallel", "4"); err != nil {
-			panic(err)
-		}
+	flag.Parse()
+	if !soaktest.Enabled() {
+		soaktest.SetParallel(4)
 	}
 	leaktest.Main(m)
 }

@@ -4,7 +4,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"os"
 	"testing"
 	"time"
 
@@ -15,10 +14,9 @@ import (
 func TestMain(m *testing.M) {
 	// The parallel tests mostly wait for timeouts, so run more of them than there are CPUs. Soak runs
 	// keep the default, because their larger workloads need the CPUs.
-	if os.Getenv("SOAK_TESTS") == "" {
-		if err := flag.Set("test.parallel", "32"); err != nil {
-			panic(err)
-		}
+	flag.Parse()
+	if !soaktest.Enabled() {
+		soaktest.SetParallel(32)
 	}
 	leaktest.Main(m)
 }
