@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -262,7 +263,7 @@ func TestContradictionAppearsLiveInABrowser(t *testing.T) {
 	w.runNextTask()
 	tab.await(`document.querySelector(".verdict").innerText.includes("The results differ")`)
 	w.runAllTasks()
-	dishonest := shortHex(w.key(1))
+	dishonest := narrate.ShortHex(w.key(1))
 	tab.await(`document.querySelector(".verdict").innerText.includes("Contradicted: ` + dishonest + `")`)
 	tab.await(`document.querySelector(".vote.dead").innerText.includes("contradicted") && document.querySelectorAll(".vote.verified tbody tr").length === 3`)
 	if name := evaluate[string](tab, `document.querySelector(".vote.dead tbody a").title`); name != hexOf(w.key(1)) {

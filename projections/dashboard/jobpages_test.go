@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -108,7 +109,7 @@ func TestJobPageNamesContradictedWorker(t *testing.T) {
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 1 }
 	id := w.submit(nil)
 	w.runAllTasks()
-	dishonest := shortHex(w.key(1))
+	dishonest := narrate.ShortHex(w.key(1))
 	page := s.expectText(linkJob(id), "Verified by quorum: 3 of 4 results agree, with a lead of 2 groups (2 needed). Contradicted: "+dishonest,
 		"agrees", "contradicted", "3 identity groups", "1 identity group", "wave 2", "out of "+id)
 	if got := strings.Count(page, `<tr id="voice-`); got != 4 {

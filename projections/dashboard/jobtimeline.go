@@ -192,7 +192,7 @@ func (t *timeline) placeMarks(marks []momentMark, x axis) (rows int) {
 func newLane(a slotAttempt, x axis, top int, now time.Time) lane {
 	l := lane{
 		Y: top + 14, Key: fmt.Sprintf("%d-%d", a.Slot, a.Attempt.Attempt), Name: fmt.Sprintf("slot %d · attempt %d", a.Slot, a.Attempt.Attempt),
-		Worker: shortHex(a.Worker), Href: linkWorker(a.Worker), Outcome: outcomeBadge(&a.Attempt),
+		Worker: narrate.ShortHex(a.Worker), Href: linkWorker(a.Worker), Outcome: outcomeBadge(&a.Attempt),
 	}
 	end := attemptEnd(a, now)
 	ran := a.Acked

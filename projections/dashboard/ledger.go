@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -196,7 +197,7 @@ func accountSpan(key []byte, n validatorNames) textSpan {
 	if name := n[string(key)]; name != "" {
 		return textSpan{name, linkAccount(key)}
 	}
-	return textSpan{shortHex(key), linkAccount(key)}
+	return textSpan{narrate.ShortHex(key), linkAccount(key)}
 }
 
 // validatorTable lists the validators, and marks the leader and the signers of the latest block.

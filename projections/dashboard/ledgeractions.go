@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/checkpoint"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -127,7 +128,7 @@ func (t actionDescriber) describeValidatorChange(c *ledgerv1.ValidatorChange) ri
 		if i == 0 {
 			s = append(s, textf(": adds "))
 		}
-		s = append(s, listSeparator(i, len(b.GetAdd())), textSpan{phrase.Clip(sanitize(or(v.GetName(), shortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
+		s = append(s, listSeparator(i, len(b.GetAdd())), textSpan{phrase.Clip(sanitize(or(v.GetName(), narrate.ShortHex(v.GetKey()))), 40), linkAccount(v.GetKey())})
 	}
 	for i, key := range b.GetRemove() {
 		if i == 0 {

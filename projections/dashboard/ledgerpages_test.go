@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/ledger/seal"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/projections/internal/narrate"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -179,7 +180,7 @@ func TestAccountAndItsProof(t *testing.T) {
 		"Verified", "3 of 4, 3 needed", "the key is present", "shardy ledger proof "+hexOf(public(all.slashedWorker)), "the worker with this key")
 	// The stake is released unbonding_blocks after block 7, in which it was withdrawn.
 	s.expectSafeText(linkAccount(public(s.sim.workers[5])), "Unbonding", "400", "12\u202f007")
-	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+shortHex(public(m.keys[4])))
+	s.expectSafeText(linkAccount(public(m.keys[4])), "Tombstoned", "Proves that validator "+narrate.ShortHex(public(m.keys[4])))
 	s.expectSafeText(linkAccount(public(m.keys[0])), "Account north", "It is a validator. It is this orchestrator's account.")
 	s.expectSafeText(linkAccount(public(seedKey(999))), "No account", "the key is absent", "Verified", "No recent transactions")
 	for _, path := range []string{"/ledger/accounts/xyz", "/ledger/accounts/00", "/ledger/accounts/" + strings.Repeat("00", 33)} {
@@ -286,7 +287,7 @@ func TestTransactionDescriptions(t *testing.T) {
 	s.expectSafeText(at(all.checkpoints), "signed two different logs of the same size", "First checkpoint", "Second checkpoint", "shardy/")
 	s.expectSafeText(at(all.results), "signed two different results for one task", "First result", "Second result")
 	s.expectSafeText(at(all.anchor), "Anchors its log at a size of 8\u202f120")
-	s.expectSafeText(at(all.void), "Voids the penalty of "+shortHex(public(w.workers[2]))+" for job", "Approved by", "north", "east")
+	s.expectSafeText(at(all.void), "Voids the penalty of "+narrate.ShortHex(public(w.workers[2]))+" for job", "Approved by", "north", "east")
 	s.expectSafeText(at(all.validators), "Creates version 3 of the validator set: adds west.", "Approved by", "south signed")
 	s.expectSafeText(at(all.refused), "Insufficient balance", "Rejected in block 9 at action 2 of 2", "It changed nothing but the fee", "1. Transfer ○ Rolled back", "2. Transfer ✕ Insufficient balance")
 	s.expectSafeText(at(all.many)+"?block=14", "transaction 129 of the block")

@@ -36,7 +36,7 @@ func workerSpan(key []byte) textSpan {
 	if len(key) == 0 {
 		return textSpan{Text: "(none)"}
 	}
-	return textSpan{shortHex(key), linkWorker(key)}
+	return textSpan{narrate.ShortHex(key), linkWorker(key)}
 }
 
 func jobSpan(id string) textSpan {
@@ -52,9 +52,6 @@ func pipelineSpan(id string) textSpan {
 	}
 	return textSpan{id, linkPipeline(id)}
 }
-
-// shortHex abbreviates a key or hash enough to distinguish it from the others on a page.
-func shortHex(b []byte) string { return narrate.ShortHex(b) }
 
 // factTone returns the colour in which f is displayed.
 func factTone(f events.Fact) tone {
