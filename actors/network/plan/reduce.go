@@ -88,22 +88,23 @@ func reduceConstant(op string, x *value, axes []int) *value {
 	if x.ints == nil || len(axes) != x.rank() || size(x.dims) == 0 {
 		return nil
 	}
-	if !slices.Contains([]string{"ReduceSum", "ReduceProd", "ReduceMax", "ReduceMin"}, op) {
+	var combine func(a, b int64) int64
+	switch op {
+	case "ReduceSum":
+		combine = func(a, b int64) int64 { return a + b }
+	case "ReduceProd":
+		combine = func(a, b int64) int64 { return a * b }
+	case "ReduceMax":
+		combine = func(a, b int64) int64 { return max(a, b) }
+	case "ReduceMin":
+		combine = func(a, b int64) int64 { return min(a, b) }
+	default:
 		return nil
 	}
 	all := x.allInts()
 	n := all[0]
 	for _, v := range all[1:] {
-		switch op {
-		case "ReduceSum":
-			n += v
-		case "ReduceProd":
-			n *= v
-		case "ReduceMax":
-			n = max(n, v)
-		case "ReduceMin":
-			n = min(n, v)
-		}
+		n = combine(n, v)
 	}
 	return intConstant([]int64{n}, slices.Repeat([]int{1}, x.rank())...)
 }
