@@ -11,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -159,7 +160,7 @@ func (d *deployment) awaitWorkers(ctx context.Context, n int) error {
 		if connected >= n {
 			return nil
 		}
-		if err := sleep(ctx, 20*time.Millisecond); err != nil {
+		if err := ctxtime.Sleep(ctx, 20*time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -176,16 +177,4 @@ func (d *deployment) close() error {
 		return nil
 	}
 	return os.RemoveAll(d.dir)
-}
-
-// sleep waits for d. If ctx is done first, it returns the context's cause.
-func sleep(ctx context.Context, d time.Duration) error {
-	t := time.NewTimer(d)
-	defer t.Stop()
-	select {
-	case <-t.C:
-		return nil
-	case <-ctx.Done():
-		return context.Cause(ctx)
-	}
 }

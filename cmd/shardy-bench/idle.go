@@ -14,6 +14,7 @@ import (
 
 	"golang.org/x/sync/errgroup"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -67,11 +68,11 @@ func measureIdle(ctx context.Context, cfg config) (f metrics, err error) {
 	}
 	connecting := time.Since(begun).Seconds()
 	spent := d.meter.usage()[serverGroup].cpu - cpu
-	if err := sleep(ctx, cfg.warm); err != nil {
+	if err := ctxtime.Sleep(ctx, cfg.warm); err != nil {
 		return nil, err
 	}
 	cpu, begun = d.meter.usage()[serverGroup].cpu, time.Now()
-	if err := sleep(ctx, cfg.dur); err != nil {
+	if err := ctxtime.Sleep(ctx, cfg.dur); err != nil {
 		return nil, err
 	}
 	idle := (d.meter.usage()[serverGroup].cpu - cpu) / time.Since(begun).Seconds()

@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/esdbserver"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
@@ -92,7 +93,7 @@ func (d *deployment) awaitBalanced(ctx context.Context) error {
 			if len(c.GetMembers()) == len(d.nodes) && !shardsMoving(c) {
 				break
 			}
-			if err := sleep(ctx, 20*time.Millisecond); err != nil {
+			if err := ctxtime.Sleep(ctx, 20*time.Millisecond); err != nil {
 				return err
 			}
 		}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -69,7 +70,7 @@ func measureReassign(ctx context.Context, cfg config) (f metrics, err error) {
 
 // cutAll cuts n connections, one after another.
 func cutAll(ctx context.Context, net *relay.Relay, m *reassignments, n int) error {
-	if err := sleep(ctx, minConnectionAge+taskTime); err != nil {
+	if err := ctxtime.Sleep(ctx, minConnectionAge+taskTime); err != nil {
 		return err
 	}
 	idle := time.Now()
@@ -79,7 +80,7 @@ func cutAll(ctx context.Context, net *relay.Relay, m *reassignments, n int) erro
 			if time.Since(idle) > readyTimeout {
 				return errors.New("timed out waiting for disconnected workers to reconnect")
 			}
-			if err := sleep(ctx, minConnectionAge/50); err != nil {
+			if err := ctxtime.Sleep(ctx, minConnectionAge/50); err != nil {
 				return err
 			}
 			continue
@@ -88,11 +89,11 @@ func cutAll(ctx context.Context, net *relay.Relay, m *reassignments, n int) erro
 		m.cut(link.Cut())
 		done++
 		idle = time.Now()
-		if err := sleep(ctx, reconnectDelay); err != nil {
+		if err := ctxtime.Sleep(ctx, reconnectDelay); err != nil {
 			return err
 		}
 	}
-	return sleep(ctx, minConnectionAge)
+	return ctxtime.Sleep(ctx, minConnectionAge)
 }
 
 // reassignments matches connection cuts with the log's events for the affected slots.

@@ -6,6 +6,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -75,13 +76,13 @@ func (d *deployment) measureRecovery(ctx context.Context, f metrics, killed time
 	}
 	from := l.done.Load()
 	begun := time.Now()
-	if err := sleep(ctx, d.cfg.dur); err != nil {
+	if err := ctxtime.Sleep(ctx, d.cfg.dur); err != nil {
 		return err
 	}
 	// No job can be verified until the second worker process is admitted, which may take much
 	// longer.
 	for l.done.Load() == from && time.Since(begun) < readyTimeout {
-		if err := sleep(ctx, 10*time.Millisecond); err != nil {
+		if err := ctxtime.Sleep(ctx, 10*time.Millisecond); err != nil {
 			return err
 		}
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/kurrent"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -106,7 +107,7 @@ func (d *deployment) feed(ctx context.Context) (stop func()) {
 			for id := uint64(time.Now().UnixNano()) + uint64(i); ctx.Err() == nil; id += uint64(len(d.nodes)) {
 				fillPayload(id, payload)
 				_, _ = jobs.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{{Spec: d.client.spec, Payload: payload}}})
-				_ = sleep(ctx, time.Second/20)
+				_ = ctxtime.Sleep(ctx, time.Second/20)
 			}
 		})
 	}
@@ -178,7 +179,7 @@ func (b *takeoverTracker) loseNode(ctx context.Context, n *node, freeze bool) er
 	ctx, cancel := context.WithTimeoutCause(ctx, readyTimeout, errNoTakeover)
 	defer cancel()
 	for b.openJobs(n.name) < 4 {
-		if err := sleep(ctx, time.Millisecond); err != nil {
+		if err := ctxtime.Sleep(ctx, time.Millisecond); err != nil {
 			return err
 		}
 	}
@@ -205,7 +206,7 @@ func (b *takeoverTracker) loseNode(ctx context.Context, n *node, freeze bool) er
 	} else {
 		b.killed = append(b.killed, took)
 	}
-	if err := sleep(ctx, time.Second); err != nil { // Allow time for the takeover of the remaining jobs.
+	if err := ctxtime.Sleep(ctx, time.Second); err != nil { // Allow time for the takeover of the remaining jobs.
 		return err
 	}
 	b.mu.Lock()

@@ -8,6 +8,8 @@ import (
 	"path/filepath"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
 // settleTime is the delay between the last verdict and measuring the log's size, during which the
@@ -55,7 +57,7 @@ func (d *deployment) underLoad(ctx context.Context) (metrics, error) {
 		return nil, err
 	}
 	running.Wait()
-	if err := sleep(ctx, settleTime); err != nil {
+	if err := ctxtime.Sleep(ctx, settleTime); err != nil {
 		return nil, err
 	}
 	if err := d.catchUp(ctx, f); err != nil {
@@ -91,7 +93,7 @@ func (d *deployment) newLoad(ctx context.Context) (*load, error) {
 // measureWindow waits through the warm-up and the measurement, and returns the throughput and
 // resource use during the measurement.
 func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error) {
-	if err := sleep(ctx, d.cfg.warm); err != nil {
+	if err := ctxtime.Sleep(ctx, d.cfg.warm); err != nil {
 		return nil, err
 	}
 	if err := d.startProfile(ctx); err != nil {
@@ -102,7 +104,7 @@ func (d *deployment) measureWindow(ctx context.Context, l *load) (metrics, error
 		return nil, err
 	}
 	before, m0, from := d.meter.usage(), readMachine(), time.Now().UnixNano()
-	if err := sleep(ctx, d.cfg.dur); err != nil {
+	if err := ctxtime.Sleep(ctx, d.cfg.dur); err != nil {
 		return nil, err
 	}
 	to, m1, after := time.Now().UnixNano(), readMachine(), d.meter.usage()

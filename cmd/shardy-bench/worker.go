@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -29,7 +30,7 @@ func (r native) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
 		return agent.Result{}, errChallenge
 	}
 	if r.hold > 0 {
-		if err := sleep(ctx, r.hold); err != nil {
+		if err := ctxtime.Sleep(ctx, r.hold); err != nil {
 			return agent.Result{}, err
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// Sleep waits for d and returns nil, or returns the context's error as soon as ctx is done.
+// Sleep waits for d and returns nil, or returns the context's cause as soon as ctx is done.
 func Sleep(ctx context.Context, d time.Duration) error {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -15,6 +15,6 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	case <-t.C:
 		return nil
 	case <-ctx.Done():
-		return ctx.Err()
+		return context.Cause(ctx)
 	}
 }
