@@ -15,10 +15,6 @@ func (s *session) register(held []uint64) {
 	s.mu.Unlock()
 	if old := s.gw.sessions.swap(s); old != nil {
 		old.handOverTo(s)
-		// Stop new tasks until this session is admitted. The old session has ended, so it cannot undo
-		// this. WorkerGone would be wrong here, because the tasks that the worker holds must keep
-		// counting against its credits.
-		s.updateStatus(func(*workStatus) { s.gw.deps.Orchestrator.WorkerCredits(s.key[:], 0) })
 	}
 	s.inheritReceipts(s.gw.offlineReceipts.remove(s.key))
 	if waiting := s.gw.disconnected.remove(s.key); waiting != nil {
@@ -78,6 +74,7 @@ func (s *session) sendUnsentTasks() {
 // the worker still holds.
 func (s *session) handOverTo(next *session) {
 	tasks, _, ok := s.markEnded(0)
+	next.revokeEarlierCredits()
 	if !ok {
 		return
 	}
@@ -91,6 +88,16 @@ func (s *session) handOverTo(next *session) {
 	s.mu.Unlock()
 	next.inheritReceipts(s.takeUnsignedReceipts())
 	s.closeAsReplaced()
+}
+
+// revokeEarlierCredits stops new tasks until s is admitted. The session that s replaces must have
+// ended, so that it cannot restore its credits. WorkerGone would be wrong while s is open, because
+// the tasks that the worker holds must keep counting against its credits.
+func (s *session) revokeEarlierCredits() {
+	o := s.gw.deps.Orchestrator
+	if !s.updateStatus(func(*workStatus) { o.WorkerCredits(s.key[:], 0) }) {
+		s.gw.sessions.ifAbsent(s.key, func() { o.WorkerGone(s.key[:]) })
+	}
 }
 
 // closeAsReplaced sends the given messages and then closes the connection with REPLACED.
