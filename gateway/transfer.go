@@ -93,10 +93,12 @@ func (g *Gateway) Yield(worker, session []byte, held []uint64) []actors.Task {
 
 func (s *session) yield(has map[uint64]bool) (transferred []actors.Task) {
 	tasks, _, ok := s.markEnded(0)
+	// Remove s even if its reader has just ended it. The reader leaves WorkerGone to the end of the
+	// grace period, which Yield cancels.
+	s.gw.sessions.remove(s, func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) })
 	if !ok {
 		return nil
 	}
-	s.gw.sessions.remove(s, func() { s.gw.deps.Orchestrator.WorkerGone(s.key[:]) })
 	s.mu.Lock()
 	// These results are not acknowledged yet. The worker sends them again to the other member,
 	// which replies with the outcome.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -371,4 +372,31 @@ func TestRandomMovesBetweenGateways(t *testing.T) {
 			expectDelivered(t, uint64(jobs), a, b)
 		})
 	}
+}
+
+// A worker that moves closes its old connection while the other member asks for its tasks. The old
+// member's dispatcher must forget the worker in either order, or that member could never borrow it.
+func TestYieldRacesWithABrokenConnection(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, longDropGrace)
+		for i := range soaktest.Size(20, 200, 2000) {
+			w, _ := r.join(t, nil)
+			m, _ := w.assign(fmt.Sprint("job ", i), r.spec(t, []byte("a")))
+			synctest.Wait()
+			_ = w.conn.Close()
+			for range i % 200 { // Vary the moment at which the two meet.
+				r.gw.Live(w.public())
+			}
+			r.gw.Yield(w.public(), []byte("another session"), []uint64{m.GetToken()})
+			time.Sleep(time.Second) // This also keeps the handshakes below the gateway's rate limit.
+			synctest.Wait()
+			r.host.mu.Lock()
+			_, known := r.host.ready[string(w.public())]
+			r.host.mu.Unlock()
+			if known {
+				t.Fatalf("round %d: the dispatcher still knows the worker", i)
+			}
+		}
+	})
 }
