@@ -302,7 +302,10 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 				s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_BANNED, "%s", clip(f.GetReason())))
 			})
 		case *eventv1.WorkerDrained:
-			g.withSession(to, func(s *session) { s.requestDrain(clip(f.GetReason()), nil) })
+			// This does not get its own goroutine, so that a later WorkerReinstated cannot overtake it.
+			if s := g.sessionOf(to); s != nil {
+				s.requestDrain(clip(f.GetReason()), nil)
+			}
 		case *eventv1.WorkerReinstated:
 			g.withSession(to, func(s *session) { s.reinstate() })
 		case *eventv1.TierChanged:
@@ -315,13 +318,18 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 	}
 }
 
-// withSession runs f in a new goroutine if the worker has a session.
-func (g *Gateway) withSession(to actors.Address, f func(*session)) {
+// sessionOf returns the session of the worker at the given address, or nil.
+func (g *Gateway) sessionOf(to actors.Address) *session {
 	key, ok := parseKey(to.ID)
 	if !ok {
-		return
+		return nil
 	}
-	if s := g.sessions.get(key); s != nil {
+	return g.sessions.get(key)
+}
+
+// withSession runs f in a new goroutine if the worker has a session.
+func (g *Gateway) withSession(to actors.Address, f func(*session)) {
+	if s := g.sessionOf(to); s != nil {
 		g.trySpawn(func() { f(s) })
 	}
 }

@@ -126,3 +126,18 @@ func TestLateAckRacesWithRecall(t *testing.T) {
 		}
 	})
 }
+
+// A drain and a reinstatement take effect in the order in which they were recorded. The worker is
+// told to reconnect, which is the only way to end a drain.
+func TestDrainThatIsRevokedAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		for range 20 {
+			w, _ := r.join(t, nil)
+			r.host.announce(actors.WorkerAddress(w.public()), &eventv1.WorkerDrained{By: "operator", Reason: "maintenance"})
+			r.host.announce(actors.WorkerAddress(w.public()), &eventv1.WorkerReinstated{By: "operator", Reason: "a mistake"})
+			w.expectClose(workerv1.ErrorCode_ERROR_CODE_DRAINING)
+		}
+	})
+}
