@@ -1,16 +1,17 @@
 // Package allowance bounds the number of wrong results that are accepted, regardless of which
 // workers are dishonest and how many they are.
 //
-// An account holds a budget: the number of wrong results that may still be accepted. Every verdict
-// adds a small amount to it. When the votes have decided a job, an unpredictable random draw sends
-// the job to the referee with probability
+// An account's balance is its budget: the number of wrong results that may still be accepted. Every
+// verdict adds a small amount (the rate) to the balance, up to a maximum (the cap). When the votes
+// have decided a job, an unpredictable random draw sends the job to the referee with probability
 //
 //	caution * value / (caution * value + balance)
 //
-// and a wrong result that the referee detects costs the account balance / caution. The expected
-// cost of a wrong result to the account therefore equals its expected gain for the attacker, under
-// every strategy. Among any n consecutive jobs, the expected number of accepted wrong results is at
-// most cap + rate*n.
+// where caution is a factor that the policy sets, and value is the job's weight in the budget. If
+// the referee detects a wrong result, the account loses balance/caution. The expected cost of a
+// wrong result to the account therefore equals its expected gain for the attacker, under every
+// strategy. Among any n consecutive jobs, the expected number of accepted wrong results is at most
+// cap + rate*n.
 //
 // The bound assumes that the draw is secret, that the referee is correct, and that every drawn
 // check is run. It limits the mean, not the maximum. Each tenant has its own accounts, so an
@@ -85,9 +86,9 @@ func Promise(maxWrong uint32, p *eventv1.AllowancePolicy, part, whole int) Accou
 	if span == 0 {
 		span = DefaultSpan
 	}
-	// upfront and earned are the shares of the budget that are available at once and that verdicts
-	// earn, in thousandths. Multiplying by them also converts millionths of a wrong result to
-	// account units, which are billionths.
+	// upfront is the share of the budget that is available at once, and earned is the share that
+	// verdicts add over time. Both are in thousandths, so multiplying by them also converts
+	// millionths of a wrong result to account units, which are billionths.
 	const upfront, earned = 400, 600
 	total := int64(min(uint64(maxWrong), perMillion) * min(span, MaxSpan) * upfront)
 	// The accounts for unknown workers and for disputes are small, because disputes are rare and

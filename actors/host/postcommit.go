@@ -80,7 +80,8 @@ func (c *postCommit) contain(step func()) {
 const maxPostCommits = 1 << 16
 
 // A postCommitQueue runs post-commit actions one at a time, in the order in which they become
-// ready. It is used only in append-ahead mode.
+// ready. It is used only in append-ahead mode, in which entities continue without waiting for the
+// log to sync (see the package comment).
 type postCommitQueue struct {
 	host *Host
 	full atomic.Bool // the queue has reached maxPostCommits; written under mu

@@ -203,8 +203,9 @@ const (
 // trustedMargin is the smallest policy margin at which a verdict is assumed to be correct.
 const trustedMargin = 2
 
-// truth derives the correct result from the referee's run, a ringer's known answer, or a verdict
-// with a trusted margin, in that order.
+// truth returns the job's correct result from the first of these sources that is available: the
+// referee's run, the known answer if the job is a ringer, or a verdict by votes if the policy
+// requires a margin of at least trustedMargin.
 func (h *jobHistory) truth() truth {
 	for _, a := range slices.Backward(h.answers) {
 		if a.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {

@@ -53,7 +53,8 @@ func (m *module) body(c *code, own int, scratch bool) []byte {
 	return sized(slices.Concat(locals, c.bytes, []byte{opEnd}))
 }
 
-// encode returns the twin as a WebAssembly binary. If counted is set, it includes the fuel global.
+// encode returns the twin (the module that runs the kernel on a CPU) as a WebAssembly binary. If
+// counted is set, the binary includes the global variable for fuel.
 func (t *twin) encode(exports []export, counted bool) []byte {
 	size := binary.AppendUvarint(nil, (uint64(t.top)+0xffff)>>16)
 	out := []byte("\x00asm\x01\x00\x00\x00")

@@ -82,9 +82,10 @@ func (k *Kernel) Part(groups [][3]uint32) (module []byte, cost uint64) {
 	return k.metered(run, cost), cost
 }
 
-// Fits reports whether a full result is consistent with the output of a [Kernel.Part] module. They
-// must agree in the given words, which the part's workgroups write, and wherever the part is not
-// zero. Any other zero word of the part may belong to another workgroup.
+// Fits reports whether result, the output of the whole kernel, is consistent with part, the output
+// of a [Kernel.Part] module. words lists the indices of the 32-bit words that the module's
+// workgroups write. The outputs must be equal at those indices, and at every non-zero word of part.
+// The other words are not compared, because a workgroup that the module did not run may write them.
 func Fits(part, result []byte, words []int) bool {
 	if len(part) != len(result) {
 		return false

@@ -39,8 +39,8 @@ type form struct {
 	low   int
 }
 
-// storage describes where a value is kept in GPU memory, if it is stored there. Its samples follow
-// each other.
+// storage describes where a value is kept in GPU memory, if it is stored there. The samples of a
+// batch are contiguous: sample n starts at word at + n*words of the binding.
 type storage struct {
 	stored      bool
 	inner       int // elements per row, if each row is padded as pitch describes; otherwise 0

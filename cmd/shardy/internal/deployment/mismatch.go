@@ -24,8 +24,8 @@ type observation struct {
 	selfContained bool
 	claimed       bool // the bucket has a claim file for the log's identity; see the package comment
 
-	// lostByDir and lostByBucket hold that store's bookmark if the log lacks its event, and are
-	// otherwise zero.
+	// lostByDir and lostByBucket are the bookmarks (references to a recent event) in the data
+	// directory and in the bucket. Each is zero unless the log lacks the event that it refers to.
 	lostByDir, lostByBucket events.Bookmark
 	// otherCheckpoint is set if the directory has no identity and its OpenWorkFile refers to an event
 	// that the log lacks.

@@ -197,9 +197,9 @@ func petitionApprove(a *core.App, noun string, isKind func(*operatorv1.Petition)
 			if err := core.CheckOutput(to); err != nil {
 				return err
 			}
-			// Forget the declared files, so that the output may overwrite the petition that it
-			// extends. RunE has already checked the output against the other files that the flags
-			// name.
+			// Reset the guard against overwriting input files, so that the signed petition may
+			// replace the file from which it was read. RunE has already checked the output against
+			// the other files that the flags name.
 			a.Files = core.FileGuard{}
 			p, err := readPetition(a, args[0], isKind)
 			if err != nil {

@@ -36,7 +36,7 @@ func applyKernelDefaults(a *core.App, file string, text []byte, f *RunFlags) (ch
 	if !f.Changed("fuel") {
 		f.Fuel = k.Cost()
 	}
-	// Every worker has 64 MiB, so less need not be requested.
+	// Every worker has at least 64 MiB, so request a minimum only if the kernel needs more.
 	if memory := k.Memory(); memory > 64<<20 && !f.Changed("min-memory") {
 		f.WorkFlags.Memory = memory
 	}
