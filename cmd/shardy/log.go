@@ -54,7 +54,7 @@ func hashPasswordCommand() *cobra.Command {
 }
 
 func archiveFlag(f *pflag.FlagSet, to *time.Duration) {
-	f.DurationVar(to, "archive-after", 0, "archive events older than this (for example 2160h), in batches of at least 20 million; 0 disables archiving")
+	f.DurationVar(to, "archive-after", 0, "archive events older than this (for example 2160h), in batches of at least 20 million events; 0 disables archiving")
 }
 
 func logServeCommand() *cobra.Command {

@@ -47,7 +47,7 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.BoolVar(&f.mdns, "mesh-mdns", false, "discover orchestrators on the local network with mDNS, for development")
 	flags.BoolVar(&f.private, "mesh-private", false, "reject peers that are not validators")
 	flags.StringVar(&f.trust, "mesh-trust", "", "HEIGHT:HASH of a block from a source you trust; allows starting from a snapshot at or after that block")
-	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "vote at once although mesh/votes, the record of this validator's votes, is missing, instead of waiting for the other validators to commit a block; safe only if this key has never voted")
+	flags.BoolVar(&f.freshLog, "mesh-fresh-log", false, "if the record of this validator's votes (mesh/votes) is missing, vote at once instead of waiting for the other validators to commit a block; safe only if this key has never voted")
 	flags.DurationVar(&f.heartbeat, "mesh-heartbeat", 3*time.Second, "timeout for an unresponsive leader; use 2s for dedicated hosts in one location, 5s or more for distant hosts")
 	flags.Uint64Var(&f.snapshotBlocks, "mesh-snapshot-blocks", 1000, "take a snapshot of the ledger every this many blocks")
 	flags.Uint64Var(&f.keepBlocks, "mesh-keep-blocks", 0, "number of blocks to keep, rounded to whole segments; 0 keeps all")
@@ -56,7 +56,7 @@ func (f *meshFlags) register(flags *pflag.FlagSet) {
 	flags.Uint64Var(&f.perMegafuel, "price-per-megafuel", 10, "price paid per replica for one million units of fuel, in micro-units (the total is rounded up)")
 	flags.Uint64Var(&f.minPrice, "price-least", 1000, "minimum price paid per replica, in micro-units")
 	flags.Uint64Var(&f.maxPrice, "price-most", 0, "maximum price paid per replica, in micro-units; 0 means no limit")
-	flags.BoolVar(&f.escrowAhead, "escrow-ahead", false, "put the payment in escrow when a job is submitted, so that workers can see it; by default it is locked and paid in one step")
+	flags.BoolVar(&f.escrowAhead, "escrow-ahead", false, "put the payment in escrow when a job is submitted, so that workers can see it; by default, the escrow is created and paid out in one step after the verdict")
 	flags.DurationVar(&f.anchorEvery, "anchor-every", 30*time.Second, "interval at which the event log's latest signed checkpoint is anchored on the ledger")
 	flags.Float64Var(&f.settleShare, "settle-share", 0.03, "fraction of total CPU time that settlement may use while catching up, 0.01 to 1")
 }

@@ -52,7 +52,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringSliceVar(&f.servers, "server", []string{"http://127.0.0.1:7420"},
 		"URL of the orchestrator; further URLs of the same operator (comma-separated or repeated) are used for failover")
 	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "file with the worker's private key; created if it does not exist")
-	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of an owner who runs several workers")
+	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of this worker's owner; workers with the same owner never check each other's results")
 	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
 	flags.IntVar(&f.prefetch, "prefetch", 2, "number of tasks to hold per sandbox, including the running one")
 	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
@@ -60,7 +60,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
 	cli.EngineFlag(cmd, &f.engine)
 	flags.StringVar(&f.gpu, "gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
-	flags.StringVar(&f.cacheDir, "cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; none disables it (default: the user's cache directory)")
+	flags.StringVar(&f.cacheDir, "cache-dir", "", "directory for cached modules, shared data and compiled code, up to 1 GiB or twice --memory, whichever is larger; the value none disables the cache (default: the user's cache directory)")
 	flags.StringVar(&f.receiptsDir, "receipts-dir", "", "directory for the receipts that orchestrators sign for this worker (default: next to the key file)")
 	flags.Int64Var(&f.receiptsMiB, "receipts", 64, "disk space for receipts per orchestrator, in MiB; the oldest are deleted first; 0 keeps none")
 	flags.DurationVar(&f.drain, "drain-timeout", 8*time.Second, "time allowed for finishing tasks after SIGTERM; unfinished tasks are returned to the orchestrator")

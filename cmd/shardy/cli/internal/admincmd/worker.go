@@ -66,7 +66,7 @@ func workerList(a *core.App) *cobra.Command {
 	}
 	p.AddFlags(c)
 	c.Flags().StringVar(&state, "state", "", "filter by state: connected, disconnected, rejected, draining or banned")
-	c.Flags().Uint32Var(&tier, "tier", 0, "filter by tier, 1 to 3")
+	c.Flags().Uint32Var(&tier, "tier", 0, "filter by tier of measured speed and memory: 1 (lowest) to 3")
 	return c
 }
 

@@ -23,7 +23,7 @@ func auditCheck(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "check BUNDLE", Short: "Verify a bundle offline", Args: cobra.ExactArgs(1),
 		Long: "Verify a bundle offline. This checks that the bundle is intact, that its records are in a log signed by the key, that\n" +
-			"every event follows from its command, and that all signatures, placements, checksums and content are valid.\n\n" +
+			"every event follows from its command, and that all signatures, choices of workers, checksums and content are valid.\n\n" +
 			"With --rerun, also run the module on the input in a sandbox and compare the result. This is the strongest check.",
 		Example: "  shardy audit check verdict.bundle --key server.pub --rerun",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {

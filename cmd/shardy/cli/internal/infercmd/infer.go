@@ -79,7 +79,7 @@ func Command(a *core.App) *cobra.Command {
 	f.WorkFlags.AddFlags(c)
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.
-	fuel.Usage, fuel.DefValue = "maximum fuel per chunk (default: calculated from the network)", "0"
+	fuel.Usage, fuel.DefValue = "maximum fuel per chunk; one unit is about one instruction (default: calculated from the network)", "0"
 	f.Changed = fl.Changed
 	return c
 }

@@ -42,7 +42,7 @@ func ledgerAccuse(a *core.App) *cobra.Command {
 	}
 	s.addFlags(c)
 	c.Flags().StringArrayVar(&files, "checkpoint", nil, "file with a signed checkpoint (give it twice)")
-	c.Flags().StringVar(&accused, "accused", "", "public key of the accused orchestrator (default: the account whose key begins with the digits in the checkpoints' first line)")
+	c.Flags().StringVar(&accused, "accused", "", "public key of the accused orchestrator (default: looked up from the key prefix in the checkpoints' first line)")
 	c.Flags().StringVar(&fork, "fork", "", "file with the output of ledger verify --at --json")
 	return c
 }

@@ -81,7 +81,8 @@ func listValidators(ctx context.Context, a *core.App, genesis string) error {
 func ledgerVoid(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "void", Short: "Refund a frozen penalty with the approval of a quorum of validators",
-		Long: "To void a penalty, write a proposal file with propose, have a quorum of the current validators sign it with approve,\n" +
+		Long: "A penalty is frozen (held by the ledger) during the appeal period, which is 86,400 blocks (a day or more) by default.\n" +
+			"To void a penalty, write a proposal file with propose, have a quorum of the current validators sign it with approve,\n" +
 			"and send it to the ledger with submit while the penalty is still frozen. Any account can submit it.",
 	}
 	c.AddCommand(voidPropose(a), petitionApprove(a, "void", isVoid), petitionSubmit(a, "void", isVoid))

@@ -73,7 +73,7 @@ func ledgerProof(a *core.App) *cobra.Command {
 	fl.StringVar(&f.anchor, "anchor", "", "prove the latest anchored log checkpoint of the orchestrator with this key")
 	fl.StringVar(&f.settled, "settled", "", "prove the settlement of a job, given as ORCHESTRATOR/JOB")
 	fl.StringVar(&f.escrow, "escrow", "", "prove the escrow of a job, given as ORCHESTRATOR/JOB")
-	fl.StringVar(&f.penalty, "penalty", "", "prove a frozen penalty, given as ORCHESTRATOR/WORKER/JOB")
+	fl.StringVar(&f.penalty, "penalty", "", "prove a penalty that is frozen (held until its appeal period ends), given as ORCHESTRATOR/WORKER/JOB")
 	core.OutputFlag(c, &f.to, "output", "o", "-", "output file, or - for stdout")
 	fl.StringVar(&f.check, "check", "", "verify this proof file offline; requires --genesis FILE")
 	genesisFlag(c, &f.genesis)

@@ -31,7 +31,7 @@ func workerReceipts(a *core.App) *cobra.Command {
 			"record a result, refuse a result, or refuse to admit the worker.\n\n" +
 			"With --check, each recorded result is looked up in the ledger. The main outcomes are:\n" +
 			"    paid          the worker was paid for the result\n" +
-			"    cheated       the job was settled with this result, but without this worker\n" +
+			"    cheated       this result was accepted, but the payment omitted this worker\n" +
 			"    contradicted  the job was settled with a different result\n" +
 			"    slashed       contradicted, and the worker was penalised\n" +
 			"    open          the job is not settled yet\n\n" +

@@ -245,8 +245,8 @@ func ledgerUnjail(a *core.App) *cobra.Command {
 	c := &cobra.Command{
 		Use: "unjail", Short: "Release your account from the jail that repeated wrong results lead to", Args: cobra.NoArgs, Example: "  shardy ledger unjail --key worker.key",
 		Long: "Release your account from jail. By default, an account is jailed when a penalty for a wrong result leaves its\n" +
-			"reputation below 25%. A jailed account earns no bonus for its stake and cannot penalise workers. It can be released\n" +
-			"after the jail period, which is 86,400 blocks (a day or more) by default.",
+			"reputation below 25%. A jailed account earns no bonus for its stake and, if it is an orchestrator, cannot impose\n" +
+			"penalties. It can be released after the jail period, which is 86,400 blocks (a day or more) by default.",
 		RunE: runAction(a, &s, func(context.Context, []string) (*ledgerv1.Action, error) {
 			return &ledgerv1.Action{Kind: &ledgerv1.Action_Unjail{Unjail: &ledgerv1.Unjail{}}}, nil
 		}),

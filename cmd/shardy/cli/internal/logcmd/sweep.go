@@ -36,8 +36,8 @@ func logSweep(a *core.App) *cobra.Command {
 		Long: "Scan the whole log for references to content, and remove unreferenced content that is old enough, such as unused\n" +
 			"uploads and late results.\n\n" +
 			"With --data-dir alone, the process that uses the directory must be stopped. With --log, orchestrators may keep\n" +
-			"running, and only the blob store is swept. To sweep the small content on a Shardy log server, run the command on that\n" +
-			"server's data directory.\n\n" +
+			"running, and only the blob store is swept. A Shardy log server keeps content of up to 64 KiB in the log itself. To\n" +
+			"sweep that, run the command on that server's data directory.\n\n" +
 			"Nothing is removed if the log is not the current log of this blob store, has records from a newer version, or refers\n" +
 			"to a missing manifest (the blob that lists a pipeline's chunks).",
 		Example: "  shardy log sweep --data-dir /var/lib/shardy --older-than 24h --dry-run\n" +

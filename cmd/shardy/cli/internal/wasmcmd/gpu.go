@@ -34,7 +34,7 @@ type kernelLintResult struct {
 func gpuLint(a *core.App) *cobra.Command {
 	var shader bool
 	c := &cobra.Command{
-		Use: "lint FILE", Short: "Validate a kernel and show its cost", Args: cobra.ExactArgs(1),
+		Use: "lint FILE", Short: "Validate a kernel and show its cost in fuel (instructions)", Args: cobra.ExactArgs(1),
 		Example: "  shardy gpu lint primes.wgsl",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
 			text, err := a.ReadInput(args[0], kernel.MaxBytes+1)

@@ -101,7 +101,7 @@ func EngineFlag(c *cobra.Command, engine *string) {
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.ProgramFlags.AddFlags(c)
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
-	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "fuel limit")
+	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
 	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
 	EngineFlag(c, &r.engine)
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")

@@ -17,7 +17,11 @@ import (
 
 // DLQCommand returns "shardy dlq", which manages the dead-letter queue.
 func DLQCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "dlq", Short: "Inspect, requeue, edit and discard dead letters"}
+	c := &cobra.Command{
+		Use: "dlq", Short: "Inspect, requeue, edit and discard dead letters",
+		Long: "A dead letter is a job that ended without a verified result and was not cancelled. A round is one complete try of a\n" +
+			"job; requeueing a dead letter starts a new round.",
+	}
 	c.AddCommand(dlqList(a), dlqDescribe(a), dlqPayload(a), dlqWatch(a), dlqRequeue(a), dlqDiscard(a), dlqEdit(a))
 	return c
 }
@@ -33,10 +37,10 @@ var deadLetterFlagNames = []string{"reason-code", "tenant", "pipeline", "kind", 
 
 func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringSliceVar(&l.reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed")
+	f.StringSliceVar(&l.reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed (wrong result for a test job with a known answer)")
 	f.StringVar(&l.tenant, "tenant", "", "filter by tenant")
 	f.StringVar(&l.pipeline, "pipeline", "", "filter by pipeline")
-	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (requested by the referee)")
+	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (a recomputation that the orchestrator requested)")
 	f.StringVar(&l.module, "module", "", "filter by module")
 	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
@@ -229,6 +233,6 @@ func dlqWatch(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringSliceVar(&reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed")
+	c.Flags().StringSliceVar(&reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed (wrong result for a test job with a known answer)")
 	return c
 }

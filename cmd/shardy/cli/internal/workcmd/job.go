@@ -44,15 +44,15 @@ type WorkFlags struct {
 // AddFlags adds the flags to c.
 func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk")
-	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, 1 to 3 (default: any tier)")
+	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk; one unit is about one instruction")
+	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
 	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&w.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
 	f.StringVar(&w.tenant, "tenant", "", "tenant that owns the work (default: the token's tenant, if it has only one)")
 	f.StringVar(&w.kind, "kind", "", "job kind: standard, or stress for one unverified, unpaid replica (requires the operator or admin role)")
-	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas in the first wave; cannot be lower than the deployment's")
+	f.Uint32Var(&w.redundancy, "redundancy", 0, "number of replicas that each job starts with; cannot be lower than in the deployment's policy")
 	f.Uint32Var(&w.maxWrong, "max-wrong-per-million", 0, "stricter allowance for this work: the average number of wrong results per million that may be accepted; the deployment's policy must have an allowance, which this cannot exceed")
-	f.Uint32Var(&w.value, "value", 0, "number of jobs that each job counts as in the allowance for wrong results, 1 to 1000; a higher value causes more checks")
+	f.Uint32Var(&w.value, "value", 0, "weight of each job in the allowance for wrong results, 1 to 1000: one wrong result counts as this many; a higher value causes more checks")
 	f.BoolVar(&w.inTurn, "in-turn", false, "assign each replica only after the previous result has arrived; slower, but makes collusion harder")
 	f.Uint64Var(&w.maxOutput, "max-output", 0, "maximum size of each output, in bytes (0 for the deployment's limit)")
 	f.StringArrayVar(&w.labels, "label", nil, "attach a label, as KEY=VALUE (repeatable)")
@@ -204,7 +204,7 @@ func jobList(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&state, "state", "", "filter by state: open, verified, dead_lettered, cancelled or discarded")
 	c.Flags().StringVar(&tenant, "tenant", "", "filter by tenant")
 	c.Flags().StringVar(&pipeline, "pipeline", "", "filter by pipeline")
-	c.Flags().StringVar(&kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (requested by the referee)")
+	c.Flags().StringVar(&kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (a recomputation that the orchestrator requested)")
 	return c
 }
 

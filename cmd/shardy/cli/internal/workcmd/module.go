@@ -30,6 +30,8 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	program := ProgramFlags{embedAll: true}
 	c := &cobra.Command{
 		Use: "admit FILE", Short: "Validate, rewrite and test-run a module, and print its name (a hash)", Args: cobra.ExactArgs(1),
+		Long: "The orchestrator validates the module, rewrites a copy to be deterministic and to count instructions (fuel), test-runs\n" +
+			"it and stores it. The command prints the module's name, which is the hash of the rewritten module.",
 		Example: "  shardy module admit primes.wasm --canary one-chunk.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
 			req := &operatorv1.AdmitModuleRequest{Reviewed: reviewed}
@@ -62,7 +64,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
-	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, or honest workers may disagree (requires the admin role)")
+	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
 	program.AddFlags(c)
 	return c
 }

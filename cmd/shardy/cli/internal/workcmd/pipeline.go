@@ -16,7 +16,11 @@ import (
 
 // PipelineCommand returns "shardy pipeline".
 func PipelineCommand(a *core.App) *cobra.Command {
-	c := &cobra.Command{Use: "pipeline", Short: "Submit and manage pipelines"}
+	c := &cobra.Command{
+		Use: "pipeline", Short: "Submit and manage pipelines",
+		Long: "A pipeline processes many chunks in one or more stages. Each stage runs a module, with one job per chunk, and later\n" +
+			"stages read the outputs of the previous one. The commands run and infer also submit pipelines.",
+	}
 	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a))
 	return c
 }

@@ -85,12 +85,12 @@ func RunCommand(a *core.App) *cobra.Command {
 	f.csv.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "number of failed chunks to omit from the output; one more fails the pipeline, which cannot be resumed")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails and cannot be resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's ID and exit without waiting")
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
-	fuel.Usage = fmt.Sprintf("maximum fuel per chunk (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
