@@ -64,7 +64,7 @@ func TestAnOrphanedTaskIsAdopted(t *testing.T) {
 	t.Parallel()
 	t.Run("running", func(t *testing.T) {
 		r, w, m, task := joinWithOrphan(t, nil)
-		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+		w.sendAck(m.GetToken())
 		w.barrier()
 		if !r.gw.Restore(task) {
 			t.Fatal("Restore = false, want true")

@@ -46,7 +46,7 @@ func TestIdleSessionHasNoGoroutine(t *testing.T) {
 	w := workers[2]
 	for i, job := range []string{"00000000000000000000000001", "00000000000000000000000002"} {
 		m, input := w.assign(job, r.spec(t, []byte{byte(i), 2, 3}))
-		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+		w.sendAck(m.GetToken())
 		become("the session with a task has a reader", 1)
 		output := reversed(input)
 		result := w.result(m, output)

@@ -190,10 +190,15 @@ func (w *scriptedWorker) assign(job string, spec *eventv1.JobSpec) (*workerv1.Ta
 	return m.GetTaskAssign(), payload
 }
 
+func (w *scriptedWorker) sendAck(tokens ...uint64) {
+	w.t.Helper()
+	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
+}
+
 // ack acknowledges a task and waits until the acknowledgement is recorded.
 func (w *scriptedWorker) ack(m *workerv1.TaskAssign) {
 	w.t.Helper()
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}})
+	w.sendAck(m.GetToken())
 	factOf(w.t, w.rig.host, actors.SlotAddress(m.GetJob(), m.GetSlot()), func(f *eventv1.TaskAcked) bool { return f.GetAttempt() == m.GetAttempt() })
 }
 

@@ -25,7 +25,7 @@ func TestTaskAckIsRecorded(t *testing.T) {
 	w, _ := r.join(t, nil)
 	a, _ := w.assign("a", r.spec(t, []byte("a")))
 	b, _ := w.assign("b", r.spec(t, []byte("b")))
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{a.GetToken(), b.GetToken()}}}})
+	w.sendAck(a.GetToken(), b.GetToken())
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("a", 0), nil)
 	factOf[*eventv1.TaskAcked](t, r.host, actors.SlotAddress("b", 0), nil)
 }

@@ -235,7 +235,7 @@ func TestUploadTimeIsNotCountedAsRunTime(t *testing.T) {
 		first, _ := w.assign("first", r.spec(t, []byte("a")))
 		second, _ := w.assign("second", r.spec(t, []byte("b")))
 		begin := time.Now()
-		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{first.GetToken(), second.GetToken()}}}})
+		w.sendAck(first.GetToken(), second.GetToken())
 		const upload = 900 * time.Millisecond
 		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: w.result(first, out)}})
 		time.Sleep(upload)

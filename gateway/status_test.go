@@ -35,10 +35,6 @@ func (r *rig) expireAck(t *testing.T, m *workerv1.TaskAssign) error {
 	return err
 }
 
-func ackMessage(m *workerv1.TaskAssign) *workerv1.FromWorker {
-	return &workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken()}}}}
-}
-
 // expectCredits waits until all goroutines of the synctest bubble are idle, and then checks the
 // credits that the dispatcher has for the worker.
 func (w *scriptedWorker) expectCredits(want uint32) {
@@ -67,7 +63,7 @@ func TestUnresponsiveWorkerGetsNoNewTasks(t *testing.T) {
 		r.host.submit("next", r.spec(t, []byte("b")))
 		r.host.dispatch(t, "next", 0, w.public()) // This simulates a dispatch that was already in progress.
 		r.expectStripped(t, "next", eventv1.StripReason_STRIP_REASON_UNDELIVERED)
-		w.sendMessage(ackMessage(m))
+		w.sendAck(m.GetToken())
 		w.expectCredits(8)
 		w.completeTask("awake")
 	})
@@ -101,7 +97,7 @@ func TestWorkerRespondsWhileItIsReportedAsUnresponsive(t *testing.T) {
 		w, _ := r.join(t, nil)
 		m := w.missAckDeadline("late")
 		whileLogging = func() {
-			w.sendMessage(ackMessage(m))
+			w.sendAck(m.GetToken())
 			synctest.Wait()
 		}
 		if err := r.expireAck(t, m); err != nil {
@@ -120,7 +116,7 @@ func TestLateAckRacesWithRecall(t *testing.T) {
 		w, _ := r.join(t, nil)
 		for i := range soaktest.Size(100, 1000, 5000) {
 			m := w.missAckDeadline(fmt.Sprint("job ", i))
-			w.sendMessage(ackMessage(m))
+			w.sendAck(m.GetToken())
 			r.gw.Recall(w.public(), m.GetToken(), "late")
 			w.expectCredits(8)
 		}

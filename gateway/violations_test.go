@@ -250,7 +250,7 @@ func TestStaleAndDuplicateTokens(t *testing.T) {
 	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_STALE && o != workerv1.TaskOutcome_TASK_OUTCOME_DUPLICATE {
 		t.Fatalf("twice: %s", o)
 	}
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: []uint64{m.GetToken(), 42}}}})
+	w.sendAck(m.GetToken(), 42)
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: 42}}})
 	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskProgress{TaskProgress: &workerv1.TaskProgress{Token: 42}}})
 	next, _ := w.assign("next", r.spec(t, []byte("more")))
