@@ -231,23 +231,25 @@ func TestBannedWorkerIsClosed(t *testing.T) {
 
 func TestDemotedWorkerIsTestedAgain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
-	w, _ := r.join(t, nil)
-	before := r.challenges.n.Load()
-	address := actors.WorkerAddress(w.public())
-	r.host.announce(address, &eventv1.TierChanged{From: 2, To: 0, Why: "drift"})
-	if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetTier() != 2 {
-		t.Fatalf("got %v", m)
-	}
-	if r.challenges.n.Load() == before {
-		t.Fatal("the worker was admitted again without a benchmark")
-	}
-	r.host.waitReady(t, w.public())
-	m, _ := w.assign("job", r.spec(t, []byte("a")))
-	w.sendResult(w.result(m, []byte("x")), []byte("x"))
-	if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
-		t.Fatalf("outcome %s", o)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w, _ := r.join(t, nil)
+		before := r.challenges.n.Load()
+		address := actors.WorkerAddress(w.public())
+		r.host.announce(address, &eventv1.TierChanged{From: 2, To: 0, Why: "drift"})
+		if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetTier() != 2 {
+			t.Fatalf("got %v", m)
+		}
+		if r.challenges.n.Load() == before {
+			t.Fatal("the worker was admitted again without a benchmark")
+		}
+		r.host.waitReady(t, w.public())
+		m, _ := w.assign("job", r.spec(t, []byte("a")))
+		w.sendResult(w.result(m, []byte("x")), []byte("x"))
+		if o := w.outcome(m.GetToken()).GetOutcome(); o != workerv1.TaskOutcome_TASK_OUTCOME_RECORDED {
+			t.Fatalf("outcome %s", o)
+		}
+	})
 }
 
 func TestDrainWaitsForTasksAndRefusesNewWorkers(t *testing.T) {

@@ -33,32 +33,34 @@ func (w *scriptedWorker) completeTask(job string) {
 // Late, repeated and unsolicited answers are ignored and do not end the session.
 func TestLateAnswersAreSkipped(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, nil)
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: []byte("of the previous session")}))
-	w.profile(honestProfile())
-	var last *workerv1.BenchmarkAnswer
-	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-		if last != nil {
-			w.sendMessage(answerMessage(last)) // Repeat the previous answer while the next challenge is open.
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, nil)
+		w := r.dial(t, nil)
+		w.hello()
+		w.prove()
+		w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: []byte("of the previous session")}))
+		w.profile(honestProfile())
+		var last *workerv1.BenchmarkAnswer
+		m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			if last != nil {
+				w.sendMessage(answerMessage(last)) // Repeat the previous answer while the next challenge is open.
+			}
+			last = rightAnswer(c)
+			w.sendMessage(answerMessage(last))
+			return last
+		})
+		if m.GetAdmitted().GetTier() != 2 {
+			t.Fatalf("got %v", m)
 		}
-		last = rightAnswer(c)
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
+		r.host.waitReady(t, w.public())
 		w.sendMessage(answerMessage(last))
-		return last
+		w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{}))
+		w.completeTask("job")
+		if n := countFacts[*eventv1.ChallengeFailed](r.host); n != 0 {
+			t.Fatalf("%d answers were matched with the wrong challenge", n)
+		}
 	})
-	if m.GetAdmitted().GetTier() != 2 {
-		t.Fatalf("got %v", m)
-	}
-	w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: 8}}})
-	r.host.waitReady(t, w.public())
-	w.sendMessage(answerMessage(last))
-	w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{}))
-	w.completeTask("job")
-	if n := countFacts[*eventv1.ChallengeFailed](r.host); n != 0 {
-		t.Fatalf("%d answers were matched with the wrong challenge", n)
-	}
 }
 
 // A worker may return the result of a resumed task before it sends its profile.
@@ -107,33 +109,35 @@ func fastRetries(c *gateway.Config, _ *gateway.Deps) {
 // benchmarked again.
 func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, fastRetries)
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
-	runs, reason := 0, ""
-	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-		a := rightAnswer(c)
-		if c.GetAgain() != "" {
-			reason = c.GetAgain()
-		}
-		if !c.GetPrepare() {
-			if runs++; runs <= 3 {
-				return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "time limit exceeded"}
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, fastRetries)
+		w := r.dial(t, nil)
+		w.hello()
+		w.prove()
+		w.profile(honestProfile())
+		runs, reason := 0, ""
+		m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			a := rightAnswer(c)
+			if c.GetAgain() != "" {
+				reason = c.GetAgain()
 			}
+			if !c.GetPrepare() {
+				if runs++; runs <= 3 {
+					return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "time limit exceeded"}
+				}
+			}
+			return a
+		})
+		if m.GetAdmitted().GetTier() != 2 {
+			t.Fatalf("got %v", m)
 		}
-		return a
+		if !strings.Contains(reason, "time limit exceeded") || !strings.Contains(reason, "next benchmark") {
+			t.Fatalf("the reason for the retry is %q", reason)
+		}
+		if connected, rejected := countFacts[*eventv1.WorkerConnected](r.host), countFacts[*eventv1.AdmissionRejected](r.host); connected != 1 || rejected != 0 {
+			t.Fatalf("got %d sessions and %d rejections, want 1 and 0", connected, rejected)
+		}
 	})
-	if m.GetAdmitted().GetTier() != 2 {
-		t.Fatalf("got %v", m)
-	}
-	if !strings.Contains(reason, "time limit exceeded") || !strings.Contains(reason, "next benchmark") {
-		t.Fatalf("the reason for the retry is %q", reason)
-	}
-	if connected, rejected := countFacts[*eventv1.WorkerConnected](r.host), countFacts[*eventv1.AdmissionRejected](r.host); connected != 1 || rejected != 0 {
-		t.Fatalf("got %d sessions and %d rejections, want 1 and 0", connected, rejected)
-	}
 }
 
 // The number of benchmarks is limited. After the last one, the worker is told when to reconnect.
@@ -159,25 +163,27 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 // again when it is idle.
 func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, fastRetries)
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
-	fail := true
-	answer := func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-		if fail && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && r.passedMemoryChallenge(w) {
-			fail = false
-			return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "busy"}
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, fastRetries)
+		w := r.dial(t, nil)
+		w.hello()
+		w.prove()
+		w.profile(honestProfile())
+		fail := true
+		answer := func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			if fail && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && r.passedMemoryChallenge(w) {
+				fail = false
+				return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "busy"}
+			}
+			return rightAnswer(c)
 		}
-		return rightAnswer(c)
-	}
-	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 1 {
-		t.Fatalf("first admission: got %v", m)
-	}
-	if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 2 {
-		t.Fatalf("second admission: got %v", m)
-	}
+		if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 1 {
+			t.Fatalf("first admission: got %v", m)
+		}
+		if m := w.answerChallenges(answer); m.GetAdmitted().GetTier() != 2 {
+			t.Fatalf("second admission: got %v", m)
+		}
+	})
 }
 
 // passedMemoryChallenge reports whether the worker has passed a memory challenge.
