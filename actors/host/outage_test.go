@@ -13,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -52,12 +53,12 @@ func (l *remoteLog) call(ctx context.Context) (reachedServer bool, err error) {
 	if down == nil {
 		return true, nil
 	}
-	select {
-	case <-time.After(l.hang):
-		return reachedServer, fmt.Errorf("%w: no connection", events.ErrUnavailable)
-	case <-ctx.Done():
-		return false, ctx.Err()
+	if l.hang > 0 { // A timer of zero duration can crash the race detector; see docs/development.md.
+		if ctxtime.Sleep(ctx, l.hang) != nil {
+			return false, ctx.Err()
+		}
 	}
+	return reachedServer, fmt.Errorf("%w: no connection", events.ErrUnavailable)
 }
 
 func (l *remoteLog) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {

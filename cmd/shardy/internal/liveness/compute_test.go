@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -39,10 +40,10 @@ func compute(ctx context.Context, in []byte) (agent.Result, error) {
 	var runs time.Duration
 	var traps bool
 	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // The input of a benchmark challenge has neither value.
-	select {
-	case <-time.After(runs):
-	case <-ctx.Done():
-		return agent.Result{}, context.Cause(ctx)
+	if runs > 0 {                                         // A timer of zero duration can crash the race detector; see docs/development.md.
+		if err := ctxtime.Sleep(ctx, runs); err != nil {
+			return agent.Result{}, err
+		}
 	}
 	if traps {
 		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Fuel: fuel}, nil
