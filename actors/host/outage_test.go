@@ -53,10 +53,8 @@ func (l *remoteLog) call(ctx context.Context) (reachedServer bool, err error) {
 	if down == nil {
 		return true, nil
 	}
-	if l.hang > 0 { // A timer of zero duration can crash the race detector; see docs/development.md.
-		if ctxtime.Sleep(ctx, l.hang) != nil {
-			return false, ctx.Err()
-		}
+	if ctxtime.Sleep(ctx, l.hang) != nil {
+		return false, ctx.Err()
 	}
 	return reachedServer, fmt.Errorf("%w: no connection", events.ErrUnavailable)
 }

@@ -40,10 +40,8 @@ func compute(ctx context.Context, in []byte) (agent.Result, error) {
 	var runs time.Duration
 	var traps bool
 	_, _ = fmt.Sscanf(string(in), "%d %t", &runs, &traps) // The input of a benchmark challenge has neither value.
-	if runs > 0 {                                         // A timer of zero duration can crash the race detector; see docs/development.md.
-		if err := ctxtime.Sleep(ctx, runs); err != nil {
-			return agent.Result{}, err
-		}
+	if err := ctxtime.Sleep(ctx, runs); err != nil {
+		return agent.Result{}, err
 	}
 	if traps {
 		return agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Fuel: fuel}, nil
