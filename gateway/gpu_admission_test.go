@@ -50,10 +50,7 @@ func TestGPUFailureDoesNotPreventAdmission(t *testing.T) {
 						c.Benchmark.PrepareTimeout = 2 * time.Second
 					}
 				})
-				w := r.dial(t, nil)
-				w.hello()
-				w.prove()
-				w.profile(gpuProfile())
+				w := r.introduce(t, gpuProfile())
 				asked := 0
 				m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 					a := withOutput(c)

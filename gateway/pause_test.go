@@ -53,10 +53,7 @@ func TestChallengeIsRepeatedAfterProcessPause(t *testing.T) {
 	r := newRig(t, func(_ *gateway.Config, d *gateway.Deps) {
 		d.Paused = func() (time.Time, time.Time) { return *woke.Load(), time.Time{} }
 	})
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
+	w := r.introduce(t, honestProfile())
 	asked := 0
 	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		if !c.GetPrepare() {

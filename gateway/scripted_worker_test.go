@@ -165,6 +165,16 @@ func rightAnswer(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	return a
 }
 
+// introduce connects a new scripted worker and sends its profile, which starts its benchmark.
+func (r *rig) introduce(t *testing.T, p *eventv1.Profile) *scriptedWorker {
+	t.Helper()
+	w := r.dial(t, nil)
+	w.hello()
+	w.prove()
+	w.profile(p)
+	return w
+}
+
 // join connects a scripted worker and gets it admitted. It also returns the resumed tokens.
 func (r *rig) join(t *testing.T, key ed25519.PrivateKey, held ...uint64) (*scriptedWorker, []uint64) {
 	t.Helper()

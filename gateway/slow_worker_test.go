@@ -111,10 +111,7 @@ func TestBusyWorkerIsTestedAgain(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
-		w := r.dial(t, nil)
-		w.hello()
-		w.prove()
-		w.profile(honestProfile())
+		w := r.introduce(t, honestProfile())
 		runs, reason := 0, ""
 		m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 			a := rightAnswer(c)
@@ -147,10 +144,7 @@ func TestRejectionAfterLastBenchmarkHasRetryDelay(t *testing.T) {
 		fastRetries(c, d)
 		c.Benchmark.Tests, c.Benchmark.MaxPause = 3, 7*time.Second
 	})
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
+	w := r.introduce(t, honestProfile())
 	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		return &workerv1.BenchmarkAnswer{Nonce: c.GetNonce(), Failure: "no memory"}
 	})
@@ -165,10 +159,7 @@ func TestUnprovenClaimIsRecheckedLater(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, fastRetries)
-		w := r.dial(t, nil)
-		w.hello()
-		w.prove()
-		w.profile(honestProfile())
+		w := r.introduce(t, honestProfile())
 		fail := true
 		answer := func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 			if fail && !c.GetPrepare() && c.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && r.passedMemoryChallenge(w) {
@@ -281,10 +272,7 @@ func TestBenchmarkIsRetriedWhenNoChallengeIsReady(t *testing.T) {
 			c.Benchmark.Wait = 50 * time.Millisecond
 			pool.Challenges, d.Challenges = d.Challenges, pool
 		})
-		w := r.dial(t, nil)
-		w.hello()
-		w.prove()
-		w.profile(honestProfile())
+		w := r.introduce(t, honestProfile())
 		if m := w.answerChallenges(rightAnswer); m.GetAdmitted() == nil {
 			t.Fatalf("got %v", m)
 		}

@@ -368,10 +368,7 @@ func TestAbsurdProfilesAreRejectedWithAReceipt(t *testing.T) {
 func TestWrongAnswersAreNotAdmitted(t *testing.T) {
 	t.Parallel()
 	r := newRig(t, nil)
-	w := r.dial(t, nil)
-	w.hello()
-	w.prove()
-	w.profile(honestProfile())
+	w := r.introduce(t, honestProfile())
 	m := w.answerChallenges(func(c *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 		a := rightAnswer(c)
 		if !c.GetPrepare() {
