@@ -15,6 +15,12 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
+// Help texts of filters that several commands share.
+const (
+	kindFilterHelp   = "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (a recomputation that the orchestrator requested)"
+	reasonFilterHelp = "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed (wrong result for a test job with a known answer)"
+)
+
 // DLQCommand returns "shardy dlq", which manages the dead-letter queue.
 func DLQCommand(a *core.App) *cobra.Command {
 	c := &cobra.Command{
@@ -37,10 +43,10 @@ var deadLetterFlagNames = []string{"reason-code", "tenant", "pipeline", "kind", 
 
 func (l *deadLetterFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.StringSliceVar(&l.reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed (wrong result for a test job with a known answer)")
+	f.StringSliceVar(&l.reasons, "reason-code", nil, reasonFilterHelp)
 	f.StringVar(&l.tenant, "tenant", "", "filter by tenant")
 	f.StringVar(&l.pipeline, "pipeline", "", "filter by pipeline")
-	f.StringVar(&l.kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (a recomputation that the orchestrator requested)")
+	f.StringVar(&l.kind, "kind", "", kindFilterHelp)
 	f.StringVar(&l.module, "module", "", "filter by module")
 	f.StringVar(&l.since, "since", "", "only jobs dead-lettered at or after this time: a duration before now (90m, 7d) or a time such as 2026-01-31T18:00:00Z")
 	f.StringVar(&l.until, "until", "", "only jobs dead-lettered before this time, in the format of --since")
@@ -233,6 +239,6 @@ func dlqWatch(a *core.App) *cobra.Command {
 			})
 		}),
 	}
-	c.Flags().StringSliceVar(&reasons, "reason-code", nil, "filter by reason, comma-separated: delivery_exhausted, no_quorum, job_failed, ringer_failed (wrong result for a test job with a known answer)")
+	c.Flags().StringSliceVar(&reasons, "reason-code", nil, reasonFilterHelp)
 	return c
 }

@@ -204,7 +204,7 @@ func jobList(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&state, "state", "", "filter by state: open, verified, dead_lettered, cancelled or discarded")
 	c.Flags().StringVar(&tenant, "tenant", "", "filter by tenant")
 	c.Flags().StringVar(&pipeline, "pipeline", "", "filter by pipeline")
-	c.Flags().StringVar(&kind, "kind", "", "filter by job kind: standard, stress (unverified), lite_test (known answer) or check (a recomputation that the orchestrator requested)")
+	c.Flags().StringVar(&kind, "kind", "", kindFilterHelp)
 	return c
 }
 
