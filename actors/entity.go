@@ -19,7 +19,10 @@ import (
 // Version 3 adds allowances: if a job's policy sets a budget of wrong results, a random draw after
 // the vote may select the job for a check by the referee. Jobs of older versions have no such
 // budget.
-const Rules = 3
+//
+// Version 4 adds pipelines that accept chunks while they run, spare replicas and the quarantine of
+// workers. Each needs a command or a policy field that older versions lack.
+const Rules = 4
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one
 // in a stream written by newer code.
