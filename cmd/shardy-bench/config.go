@@ -42,6 +42,8 @@ type config struct {
 	past       int
 	procs      int
 	nodes      int
+	ringers    bool
+	fleet      fleetConfig
 
 	// The remaining fields are set only in child processes.
 	role   string
@@ -56,7 +58,7 @@ type config struct {
 	shared string
 }
 
-var modes = []string{"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "table"}
+var modes = []string{"sat", "open", "idle", "restart", "reassign", "replay", "takeover", "growth", "fleet", "table"}
 
 var errFlag = errors.New("invalid flag")
 
@@ -67,7 +69,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.window, "window", 512, "number of jobs in flight (modes sat and replay)")
 	f.Float64Var(&c.rate, "rate", 200, "mean jobs per second, with Poisson arrivals (modes open and reassign)")
 	f.DurationVar(&c.warm, "warm", 2*time.Second, "warm-up time before the measurement")
-	f.DurationVar(&c.dur, "dur", 8*time.Second, "duration of the measurement")
+	f.DurationVar(&c.dur, "dur", 8*time.Second, "duration of the measurement; in mode fleet, the time for which the pipeline has work for all workers")
 	f.DurationVar(&c.drain, "drain", 10*time.Second, "how long to wait for the last verdicts")
 	f.BoolVar(&c.uniform, "uniform", false, "submit jobs at fixed intervals instead of with Poisson arrivals (mode open)")
 	f.StringVar(&c.variant, "variant", "", "label for the result (default: derived from the flags)")
@@ -83,7 +85,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.Float64Var(&c.share, "share", 0, "fraction of the CPUs that settlement may use with -mesh 1; 0 selects the server's default")
 	f.IntVar(&c.agents, "agents", 4, "number of connections per worker process")
 	f.StringVar(&c.profile, "profile", "", "directory for server profiles: CPU and allocations during the measurement, or the heap in mode idle")
-	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\" or \"allowance\" to alternate runs without and with that feature")
+	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\" or \"allowance\" to alternate runs without and with that feature, or \"stalled\" to alternate runs of mode fleet without and with its stalled workers")
 	f.IntVar(&c.pairs, "pairs", 2, "number of pairs of runs for -compare")
 	f.IntVar(&c.n, "n", 15_000, "number of connections (mode idle), dropped connections (mode reassign) or rounds (mode takeover)")
 	f.IntVar(&c.open, "open", 100_000, "number of open jobs (mode restart)")
@@ -91,7 +93,9 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.procs, "procs", 4, "number of processes that hold the connections (mode idle)")
 
 	f.IntVar(&c.nodes, "nodes", 1, "number of orchestrator processes; several processes share a separate log server")
+	c.fleet.flags(f)
 
+	f.BoolVar(&c.ringers, "ringers", false, "internal; set for child processes")
 	f.StringVar(&c.role, "role", "", "internal; set for child processes")
 	f.IntVar(&c.id, "id", 0, "internal; set for child processes")
 	f.StringVar(&c.addr, "addr", "", "internal; set for child processes")
@@ -136,16 +140,17 @@ func (c *config) validate() error {
 		"agents": c.agents < 1 || c.agents > 1000,
 		"pairs":  c.pairs < 1,
 		"folder": c.serverDir != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
-		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover"}, c.mode)),
+		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover", "fleet"}, c.mode)),
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
-		"compare": c.compare != "" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
+		"compare": c.compare != "" && c.compare != "stalled" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
+			c.compare == "stalled" && (c.mode != "fleet" || c.fleet.stalled == 0) ||
 			c.mode == "table" && (c.compare == "" || features[c.compare] != nil),
 	} {
 		if bad {
 			return fmt.Errorf("%w: -%s", errFlag, name)
 		}
 	}
-	return nil
+	return c.fleet.validate()
 }
 
 // label returns the value of the result's "variant" field: the -variant flag if it is set, and

@@ -43,6 +43,7 @@ type deployment struct {
 type roster struct {
 	processes, each int
 	owned           bool
+	fuelPerMs       []uint64 // the benchmarked speed of each worker; nil if speeds do not matter
 }
 
 // deploy records the run's workers in the log as already benchmarked, starts the server, connects a
@@ -57,7 +58,11 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	}
 	d := &deployment{cfg: cfg, run: rand.Text(), dir: dir, addr: "127.0.0.1:0", meter: &meter{groups: map[string][]int{}}}
 	d.meter.dirs = []string{d.data()}
-	err = enrol(ctx, d.data(), enrolledWorkers(d.run, r.processes, r.each, r.owned))
+	workers := enrolledWorkers(d.run, r.processes, r.each, r.owned)
+	for i, speed := range r.fuelPerMs {
+		workers[i].fuelPerMs = speed
+	}
+	err = enrol(ctx, d.data(), workers)
 	if err == nil {
 		err = d.startServer(ctx)
 	}
@@ -88,7 +93,7 @@ func (d *deployment) startServer(ctx context.Context) error {
 	var err error
 	d.server, err = spawn(roleServer, filepath.Join(d.dir, "server.log"), "-role", roleServer,
 		"-addr", d.addr, "-dir", d.data(), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance),
-		"-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64))
+		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-mesh", strconv.Itoa(d.cfg.mesh), "-share", strconv.FormatFloat(d.cfg.share, 'f', -1, 64))
 	if err != nil {
 		return err
 	}

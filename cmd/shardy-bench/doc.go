@@ -11,6 +11,10 @@
 // the orchestrator rather than WebAssembly. Client and server share the machine's CPUs. Resource
 // use is read from /proc, so the command runs only on Linux.
 //
+// Mode fleet instead feeds thousands of simulated workers from one pipeline, under the default
+// policy. They run in the client's process, sleep instead of computing, and differ in speed,
+// round-trip time and bandwidth. Some may leave, lie or stall. See docs/figures.md.
+//
 // The -compare flag compares a run with the "ceiling", an external baseline benchmark that accepts
 // the same load flags and prints the same JSON fields.
 package main

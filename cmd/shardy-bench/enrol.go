@@ -43,6 +43,8 @@ func claim() *eventv1.Profile {
 type enrolledWorker struct {
 	key   ed25519.PublicKey
 	owner ed25519.PublicKey // nil if the worker has no owner
+	// fuelPerMs is 0 if the worker has no meaningful speed, because it answers at once.
+	fuelPerMs uint64
 }
 
 // enrolledWorkers returns the workers of the given number of processes.
@@ -54,7 +56,7 @@ func enrolledWorkers(run string, processes, each int, owned bool) []enrolledWork
 			owner = public(keyOf(run, p, ownerIndex))
 		}
 		for i := range each {
-			all = append(all, enrolledWorker{public(keyOf(run, p, i)), owner})
+			all = append(all, enrolledWorker{key: public(keyOf(run, p, i)), owner: owner})
 		}
 	}
 	return all
@@ -92,9 +94,7 @@ func firstSession(m enrolledWorker, at int64) ([]events.Draft, error) {
 		&eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: m.key, Owner: m.owner, Session: session}}},
 		&eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{Profile: claim()}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
-			// Report one unit of fuel. These workers run no WebAssembly, so they have no meaningful
-			// fuel rate.
-			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: []byte("compute"), Work: 4_000_000_000, Fuel: 1, ElapsedUs: 1_000_000,
+			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_COMPUTE, Nonce: []byte("compute"), Work: 4_000_000_000, Fuel: max(1000*m.fuelPerMs, 1), ElapsedUs: 1_000_000,
 		}}},
 		&eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Nonce: []byte("memory"), Work: 512 << 20, ElapsedUs: 1_000_000,

@@ -25,7 +25,7 @@ const readsPerPage = 50
 // queries, dashboard pages, the load of -mode sat, a replay and a rebuild of the read model.
 func measureGrowth(ctx context.Context, cfg config) (f metrics, err error) {
 	begun := time.Now()
-	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: workerProcesses, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

@@ -49,7 +49,7 @@ func collect() string {
 // are spread over several processes because of the per-process limit on file descriptors.
 func measureIdle(ctx context.Context, cfg config) (f metrics, err error) {
 	cfg.n -= cfg.n % cfg.procs
-	d, err := deploy(ctx, cfg, roster{cfg.procs, cfg.n / cfg.procs, false})
+	d, err := deploy(ctx, cfg, roster{processes: cfg.procs, each: cfg.n / cfg.procs})
 	if err != nil {
 		return nil, err
 	}

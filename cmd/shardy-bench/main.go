@@ -64,6 +64,9 @@ func run(ctx context.Context, cfg config, out, errs io.Writer) error {
 	if cfg.mode == "table" {
 		return table(ctx, cfg, out, errs)
 	}
+	if cfg.compare == "stalled" {
+		return compareStalled(ctx, cfg, out)
+	}
 	if with := features[cfg.compare]; with != nil {
 		return compareWith(ctx, cfg, with, out)
 	}
@@ -89,6 +92,8 @@ func measure(ctx context.Context, cfg config) (metrics, error) {
 		return measureGrowth(ctx, cfg)
 	case "takeover":
 		return measureTakeover(ctx, cfg)
+	case "fleet":
+		return measureFleet(ctx, cfg)
 	case "replay":
 		return measureReplay(ctx, cfg)
 	default:

@@ -64,7 +64,7 @@ func (d *deployment) startNode(ctx context.Context, n *node) error {
 	var err error
 	n.process, err = spawn(n.name, filepath.Join(d.dir, n.name+".log"), "-role", roleServer, "-addr", n.addr,
 		"-dir", filepath.Join(d.dir, n.name), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance), "-node", n.name,
-		"-log", d.logURL, "-shared", d.dir)
+		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-log", d.logURL, "-shared", d.dir)
 	if err != nil {
 		return err
 	}

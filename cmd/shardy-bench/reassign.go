@@ -29,7 +29,7 @@ const (
 // reconnecting. It measures the time until the log has the next attempt of each affected slot,
 // which includes the orchestrator's grace period.
 func measureReassign(ctx context.Context, cfg config) (f metrics, err error) {
-	d, err := deploy(ctx, cfg, roster{3, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: 3, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

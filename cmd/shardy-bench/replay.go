@@ -11,7 +11,7 @@ import (
 // measureReplay fills a log with the closed loop, stops all processes, and times an audit of the
 // log.
 func measureReplay(ctx context.Context, cfg config) (f metrics, err error) {
-	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: workerProcesses, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

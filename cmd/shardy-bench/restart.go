@@ -13,7 +13,7 @@ import (
 // measureRestart submits jobs while no worker is connected, kills the server, and restarts it with
 // two worker processes. It measures the time until jobs are dispatched again.
 func measureRestart(ctx context.Context, cfg config) (f metrics, err error) {
-	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: workerProcesses, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

@@ -21,11 +21,13 @@ func openLog(dir string) (*pebblelog.Log, error) {
 	return pebblelog.Open(orchestrator.LogDir(dir), pebblelog.Options{})
 }
 
-// benchPolicy returns the policy of a run: the default policy without ringers, with result
-// signatures and an allowance for wrong results as -attest and -allowance select.
+// benchPolicy returns the policy of a run: the default policy, with ringers, result signatures
+// and an allowance for wrong results as -ringers, -attest and -allowance select.
 func benchPolicy(cfg config) *eventv1.Policy {
 	p := policy.Default()
-	p.RingerPerMillion = 0
+	if !cfg.ringers {
+		p.RingerPerMillion = 0
+	}
 	p.Standard.RequireAttestation = cfg.attest
 	if cfg.allowance {
 		p.Standard.MaxWrongPerMillion = 1000

@@ -19,7 +19,7 @@ import (
 // another node writes to the failed node's jobs. It also measures how long requests wait when
 // shards are rebalanced.
 func measureTakeover(ctx context.Context, cfg config) (f metrics, err error) {
-	d, err := deploy(ctx, cfg, roster{cfg.nodes, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: cfg.nodes, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

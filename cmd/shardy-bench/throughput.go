@@ -22,7 +22,7 @@ const workerProcesses = 2
 // measureLoad measures throughput and latency with a closed loop (mode sat) or an open loop (mode
 // open).
 func measureLoad(ctx context.Context, cfg config) (f metrics, err error) {
-	d, err := deploy(ctx, cfg, roster{workerProcesses, cfg.agents, true})
+	d, err := deploy(ctx, cfg, roster{processes: workerProcesses, each: cfg.agents, owned: true})
 	if err != nil {
 		return nil, err
 	}

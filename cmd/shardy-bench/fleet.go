@@ -1,0 +1,269 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"flag"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"time"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// fleetConfig holds the flags of mode fleet.
+type fleetConfig struct {
+	workers int
+	task    time.Duration
+	chunk   int
+	rtt     time.Duration
+	mbits   float64
+	spread  float64
+	churn   float64
+	liars   float64
+	stalled float64
+	seed    uint64
+	limit   time.Duration
+
+	omitStalled bool // the stalled workers do not connect; set for the baseline of -compare stalled
+}
+
+func (c *fleetConfig) flags(f *flag.FlagSet) {
+	f.IntVar(&c.workers, "workers", 10_000, "number of simulated workers (mode fleet)")
+	f.DurationVar(&c.task, "task", 10*time.Second, "duration of a task on the median worker (mode fleet)")
+	f.IntVar(&c.chunk, "chunk", payloadSize, "size of a chunk in bytes (mode fleet)")
+	f.DurationVar(&c.rtt, "rtt", 100*time.Millisecond, "median round-trip time of the workers (mode fleet)")
+	f.Float64Var(&c.mbits, "mbits", 20, "median bandwidth of the workers in Mbit/s (mode fleet)")
+	f.Float64Var(&c.spread, "spread", 2, "factor by which a worker's speed, round trip and bandwidth may be above or below the median (mode fleet)")
+	f.Float64Var(&c.churn, "churn", 0.01, "fraction of the workers that leave per minute, without notice and for 10 s (mode fleet)")
+	f.Float64Var(&c.liars, "liars", 0, "fraction of the workers that return wrong results and agree with each other (mode fleet)")
+	f.Float64Var(&c.stalled, "stalled", 0, "fraction of the workers that accept tasks and never finish one (mode fleet)")
+	f.Uint64Var(&c.seed, "seed", 1, "seed for the workers' properties and departures (mode fleet)")
+	f.DurationVar(&c.limit, "limit", 10*time.Minute, "time after which an unfinished pipeline is reported as such (mode fleet)")
+}
+
+func (c *fleetConfig) validate() error {
+	for name, ok := range map[string]bool{
+		"workers": c.workers >= 2 && c.workers <= 1_000_000,
+		"task":    c.task >= time.Millisecond && c.task <= time.Hour,
+		"chunk":   c.chunk >= headSize && c.chunk <= maxChunkSize,
+		"rtt":     c.rtt >= 0 && c.rtt <= time.Minute,
+		"mbits":   c.mbits >= 0.01,
+		"spread":  c.spread >= 1 && c.spread <= 100,
+		"churn":   c.churn >= 0 && c.churn <= 60,
+		"liars":   c.liars >= 0 && c.liars <= 0.5,
+		"stalled": c.stalled >= 0 && c.stalled <= 0.5,
+		"limit":   c.limit > 0,
+	} {
+		if !ok {
+			return fmt.Errorf("%w: -%s", errFlag, name)
+		}
+	}
+	return nil
+}
+
+// replicas is the number of results that a job needs under the default policy.
+const replicas = 2
+
+// workload returns a pipeline that occupies the workers that are not stalled for the given time, if
+// none of them is ever idle.
+func (c fleetConfig) workload(all []traits, d time.Duration) workload {
+	var speed float64 // in median workers
+	for _, t := range all {
+		if t.behaviour != stalled {
+			speed += float64(t.fuelPerMs) / medianFuelPerMs
+		}
+	}
+	return workload{chunks: max(int(speed*d.Seconds()/c.task.Seconds()/replicas), 1), size: c.chunk, task: c.task}
+}
+
+// measureFleet feeds a fleet of simulated workers from one pipeline.
+func measureFleet(ctx context.Context, cfg config) (f metrics, err error) {
+	all := cfg.fleet.population()
+	r := roster{processes: 1, each: len(all)}
+	for _, t := range all {
+		r.fuelPerMs = append(r.fuelPerMs, t.fuelPerMs)
+	}
+	if cfg.fleet.omitStalled {
+		all = slices.DeleteFunc(all, func(t traits) bool { return t.behaviour == stalled })
+	}
+	cfg.ringers = true
+	d, err := deploy(ctx, cfg, r)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, d.close()) }()
+	ctx, cancel := context.WithCancel(ctx)
+	begun, cpu := time.Now(), d.meter.usage()[serverGroup].cpu
+	workers, err := startFleet(ctx, cfg.fleet, d.run, all, d.addrs())
+	defer workers.running.Wait()
+	defer cancel()
+	if err != nil {
+		return nil, err
+	}
+	f = metrics{
+		"peer": "shardy", "variant": cfg.label(), "mode": cfg.mode, "workers": len(all), "task_s": cfg.fleet.task.Seconds(),
+		"connect_s":                 round(time.Since(begun).Seconds(), 1),
+		"server_cpu_us_per_connect": round((d.meter.usage()[serverGroup].cpu-cpu)*1e6/float64(len(all)), 0),
+	}
+	return f, d.feedFleet(ctx, workers, cfg.fleet.workload(all, cfg.dur), f)
+}
+
+// addrs returns the address of every orchestrator.
+func (d *deployment) addrs() []string {
+	addrs := []string{d.addr}
+	for _, n := range d.nodes[min(1, len(d.nodes)):] {
+		addrs = append(addrs, n.addr)
+	}
+	return addrs
+}
+
+// feedFleet uploads and runs the pipeline, and adds the measurements to f. Times count from the
+// submission. Costs also include the upload.
+func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, f metrics) error {
+	if err := d.startProfile(ctx); err != nil {
+		return err
+	}
+	before, err := d.sampleFleet(ctx, workers)
+	if err != nil {
+		return err
+	}
+	req, err := w.upload(ctx, d.client)
+	if err != nil {
+		return err
+	}
+	close(workers.churning)
+	running, stop := context.WithTimeout(ctx, d.cfg.fleet.limit)
+	defer stop()
+	shares := make(chan metrics, 1)
+	go func() { shares <- workers.watchBusy(running, replicas*w.chunks, d.cfg.dur/10) }()
+	api, submitted := d.client.pipelines(d.addr), time.Now()
+	p, err := runPipeline(running, api, req)
+	seconds, finished := time.Since(submitted).Seconds(), err == nil
+	if !finished && time.Since(submitted) < d.cfg.fleet.limit {
+		return err
+	}
+	stop()
+	maps.Copy(f, <-shares)
+	after, err := d.sampleFleet(ctx, workers)
+	if err == nil {
+		err = errors.Join(d.stopProfile(ctx), d.profile(ctx, "inventory"))
+	}
+	if err != nil {
+		return err
+	}
+	jobs := int(p.GetSettled())
+	f["chunks"], f["verified"], f["finished"] = w.chunks, jobs, finished
+	f["upload_s"], f["run_s"] = round(submitted.Sub(before.at).Seconds(), 1), round(seconds, 1)
+	f["chunks_per_s"] = round(float64(jobs)/seconds, 1)
+	f["extra_replicas"] = max(workers.finished.Load()-int64(replicas*jobs), 0)
+	f["departures"], f["benchmark_requests"] = workers.left.Load(), workers.benchmarks.Load()
+	f.fleetCosts(before, after, jobs)
+	f["peak_rss_mib"] = d.meter.memory("status", "VmHWM:")
+	if finished {
+		f["wrong_accepted"], err = w.countWrong(ctx, api, p.GetId())
+	}
+	return err
+}
+
+// watchBusy returns the shares of their time that the workers spend on tasks until ctx ends: in
+// total, in consecutive intervals, and until they have received the given number of tasks. After
+// that, workers run out of work whatever the server does.
+func (f *fleet) watchBusy(ctx context.Context, tasks int, interval time.Duration) metrics {
+	poll := time.NewTicker(100 * time.Millisecond)
+	defer poll.Stop()
+	m, timeline := metrics{}, []float64{}
+	begun, start := time.Now(), f.workerTime()
+	last, supplied := start, true
+	for ctx.Err() == nil {
+		select {
+		case <-poll.C:
+		case <-ctx.Done():
+		}
+		now, elapsed := f.workerTime(), time.Since(begun)
+		m["busy_share_whole_run"] = now.busySince(start)
+		if supplied {
+			m["busy_share"], m["supplied_s"] = now.busySince(start), round(elapsed.Seconds(), 1)
+			supplied = f.received() < tasks
+		}
+		if elapsed >= time.Duration(len(timeline)+1)*interval {
+			timeline, last = append(timeline, now.busySince(last)), now
+		}
+	}
+	m["busy_timeline"] = timeline
+	return m
+}
+
+// fleetSample holds the cumulative counters from which a fleet's costs are derived.
+type fleetSample struct {
+	at       time.Time
+	usage    map[string]usage
+	machine  machine
+	logCPU   float64 // of the log server, in seconds; it is also part of usage
+	disk     int64
+	down, up int64
+	counters map[string]uint64 // of the servers' status, summed over the nodes
+}
+
+func (d *deployment) sampleFleet(ctx context.Context, workers *fleet) (fleetSample, error) {
+	s := fleetSample{
+		at: time.Now(), usage: d.meter.usage(), machine: readMachine(), disk: d.meter.disk(),
+		down: workers.traffic.down.Load(), up: workers.traffic.up.Load(), counters: map[string]uint64{},
+	}
+	if d.log != nil {
+		s.logCPU = readForest().procs[d.log.pid()].cpu
+	}
+	for _, addr := range d.addrs() {
+		c := newClient(addr)
+		st, err := c.system.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+		c.web.CloseIdleConnections()
+		if err != nil {
+			return s, fmt.Errorf("get status: %w", err)
+		}
+		for _, counter := range st.GetCounters() {
+			s.counters[counter.GetName()] += counter.GetValue()
+		}
+	}
+	return s, nil
+}
+
+// fleetCosts adds the resources used between two samples.
+func (f metrics) fleetCosts(before, after fleetSample, jobs int) {
+	perJob := func(n float64, digits int) float64 { return round(ratio(n, float64(jobs)), digits) }
+	counted := func(name string) float64 { return float64(after.counters[name] - before.counters[name]) }
+	f.costs(before.usage, after.usage, before.machine, after.machine, jobs, after.at.Sub(before.at).Seconds())
+	delete(f, "cpu_worker_s_per_1k") // The workers run in the client's process.
+	f["cpu_log_server_s_per_1k"] = perJob(1000*(after.logCPU-before.logCPU), 4)
+	f["disk_bytes_per_job"] = perJob(float64(after.disk-before.disk), 0)
+	f["events_per_job"] = perJob(counted("events_appended"), 1)
+	f["net_to_workers_bytes_per_job"] = perJob(float64(after.down-before.down), 0)
+	f["net_from_workers_bytes_per_job"] = perJob(float64(after.up-before.up), 0)
+	f["ringers"], f["tasks_delivered"] = counted("ringers_issued"), counted("tasks_delivered")
+}
+
+// compareStalled alternates runs without and with the fleet's stalled workers. It prints every
+// result and the median ratio of the run times.
+func compareStalled(ctx context.Context, cfg config, out io.Writer) error {
+	var slowdowns []float64
+	for range cfg.pairs {
+		var seconds [2]float64
+		for i := range seconds {
+			cfg.fleet.omitStalled = i == 0
+			f, err := measureFleet(ctx, cfg)
+			if err == nil {
+				err = f.print(out)
+			}
+			if err != nil {
+				return err
+			}
+			if f["finished"] != true {
+				return fmt.Errorf("the pipeline did not finish within -limit %s", cfg.fleet.limit)
+			}
+			seconds[i] = f.number("run_s")
+		}
+		slowdowns = append(slowdowns, ratio(seconds[1], seconds[0]))
+	}
+	return metrics{"pairs": cfg.pairs, "mode": cfg.mode, "variant": cfg.label(), "stalled_to_none_run_s": round(median(slowdowns), 3)}.print(out)
+}

@@ -1,0 +1,152 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/shardy-network/orchestrator/gateway/agent"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+)
+
+// countdown is the WebAssembly module of mode fleet. It counts down from the number in the first
+// four bytes of its input, and then returns the first headSize bytes. Its fuel is thus proportional
+// to a task's duration, as the server expects when it sets deadlines and judges a worker's speed.
+const countdown = "\x00asm\x01\x00\x00\x00" +
+	"\x01\x0c\x02\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e" + // types: (i32) i32, (i32, i32) i64
+	"\x03\x03\x02\x00\x01" + // functions: one of each type
+	"\x05\x04\x01\x01\x41\x41" + // memory of 65 pages
+	"\x07\x26\x03\x06memory\x02\x00\x0cshardy_alloc\x00\x00\x0ashardy_run\x00\x01" +
+	"\x0a\x29\x02\x05\x00\x41\x80\x08\x0b" + // shardy_alloc returns 1024
+	"\x21\x00\x20\x00\x28\x02\x00\x21\x01" + // shardy_run: n = load(ptr)
+	"\x03\x40\x20\x01\x41\x01\x6b\x22\x01\x41\x00\x4a\x0d\x00\x0b" + // do n-- while n > 0
+	"\x20\x00\xad\x42\x20\x86\x42\x20\x84\x0b" // return ptr<<32 | 32
+
+const (
+	countdownFuel = 15 // fuel of a run, apart from its iterations
+	iterationFuel = 9
+	maxChunkSize  = 4 << 20 // the largest input that fits into the module's memory
+
+	// medianFuelPerMs is the speed of the median worker. It is about a thousandth of a real
+	// machine's, so that the referee can recompute a task without taking a core from the server.
+	medianFuelPerMs = 1000
+	// fuelHeadroom is the ratio of a job's fuel limit to the fuel that it uses. Users do not know
+	// the exact amount, and deadlines follow from the limit.
+	fuelHeadroom = 10
+)
+
+// countdownResult returns the result of the module countdown for an input.
+func countdownResult(input []byte) agent.Result {
+	iterations := uint64(max(int32(binary.LittleEndian.Uint32(input)), 1))
+	return agent.Result{
+		Status: eventv1.ResultStatus_RESULT_STATUS_OK, Fuel: countdownFuel + iterations*iterationFuel, Output: bytes.Clone(input[:headSize]),
+	}
+}
+
+// workload describes the pipeline of mode fleet.
+type workload struct {
+	chunks int
+	size   int           // of each chunk, in bytes
+	task   time.Duration // the time that the median worker needs for a chunk
+}
+
+// fill writes the first len(p) bytes of a chunk, at least headSize, to p.
+func (w workload) fill(chunk int, p []byte) {
+	binary.LittleEndian.PutUint64(p, uint64(w.task.Milliseconds())*medianFuelPerMs/iterationFuel)
+	fillPayload(uint64(chunk), p[8:])
+}
+
+func (c *client) pipelines(addr string) operatorv1connect.PipelineServiceClient {
+	return operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression)
+}
+
+// parallelUploads is the number of chunks that are uploaded at once.
+const parallelUploads = 64
+
+// upload stores the module and the chunks, and returns the request that submits the pipeline.
+func (w workload) upload(ctx context.Context, c *client) (*operatorv1.SubmitPipelineRequest, error) {
+	admitted, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: []byte(countdown), Canary: make([]byte, headSize)})
+	if err != nil {
+		return nil, fmt.Errorf("validate module: %w", err)
+	}
+	refs := make([]*eventv1.BlobRef, w.chunks)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(parallelUploads)
+	for i := range refs {
+		group.Go(func() error {
+			data := make([]byte, w.size)
+			w.fill(i, data)
+			res, err := c.modules.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
+			refs[i] = res.GetRef()
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, fmt.Errorf("upload a chunk: %w", err)
+	}
+	first := make([]byte, headSize)
+	w.fill(0, first)
+	return &operatorv1.SubmitPipelineRequest{Chunks: refs, Spec: &eventv1.PipelineSpec{
+		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: &eventv1.JobSpec{
+			Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * countdownResult(first).Fuel,
+		}}},
+	}}, nil
+}
+
+// runPipeline submits a pipeline and waits until it has ended. It returns the pipeline's latest
+// state, also with an error.
+func runPipeline(ctx context.Context, api operatorv1connect.PipelineServiceClient, req *operatorv1.SubmitPipelineRequest) (*operatorv1.Pipeline, error) {
+	submitted, err := api.SubmitPipeline(ctx, req)
+	if err != nil {
+		return nil, fmt.Errorf("submit the pipeline: %w", err)
+	}
+	stream, err := api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: submitted.GetId()})
+	if err != nil {
+		return nil, fmt.Errorf("watch the pipeline: %w", err)
+	}
+	var last *operatorv1.Pipeline
+	for stream.Receive() {
+		last = stream.Msg().GetPipeline()
+	}
+	if err := errors.Join(stream.Err(), stream.Close()); err != nil {
+		return last, fmt.Errorf("watch the pipeline: %w", err)
+	}
+	if last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		return last, fmt.Errorf("the pipeline ended as %s: %s", last.GetState(), last.GetDetail())
+	}
+	return last, nil
+}
+
+// countWrong downloads the output of a completed pipeline, and returns the number of chunks whose
+// output is not the module's.
+func (w workload) countWrong(ctx context.Context, api operatorv1connect.PipelineServiceClient, id string) (wrong int, err error) {
+	stream, err := api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id})
+	if err != nil {
+		return 0, fmt.Errorf("download the output: %w", err)
+	}
+	var output []byte
+	for stream.Receive() {
+		output = append(output, stream.Msg().GetData()...)
+	}
+	if err := errors.Join(stream.Err(), stream.Close()); err != nil {
+		return 0, fmt.Errorf("download the output: %w", err)
+	}
+	if len(output) != w.chunks*headSize {
+		return 0, fmt.Errorf("the output has %d bytes, want %d", len(output), w.chunks*headSize)
+	}
+	want := make([]byte, headSize)
+	for i := range w.chunks {
+		w.fill(i, want)
+		if !bytes.Equal(output[i*headSize:][:headSize], want) {
+			wrong++
+		}
+	}
+	return wrong, nil
+}

@@ -1,0 +1,244 @@
+package main
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"math"
+	"math/rand/v2"
+	"net"
+	"net/http"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/gateway/agent"
+)
+
+type behaviour int
+
+const (
+	honest  behaviour = iota
+	lying             // returns wrong results, which agree with those of other liars
+	stalled           // stays connected and acknowledges tasks, but never finishes one
+)
+
+// traits are the properties of a simulated worker.
+type traits struct {
+	index     int // determines the worker's key and the times at which it leaves
+	behaviour behaviour
+	fuelPerMs uint64
+	link      link
+}
+
+// population returns the workers that the flags describe. The same flags give the same workers.
+func (c fleetConfig) population() []traits {
+	r := rand.New(rand.NewPCG(c.seed, math.MaxUint64))
+	vary := func(median float64) float64 { return median * math.Pow(c.spread, 2*r.Float64()-1) }
+	all := make([]traits, c.workers)
+	for i := range all {
+		all[i] = traits{index: i, fuelPerMs: uint64(vary(medianFuelPerMs)), link: link{
+			rtt: time.Duration(vary(float64(c.rtt))), bytesPerS: vary(c.mbits * 1e6 / 8),
+		}}
+	}
+	stalls, liars := int(c.stalled*float64(c.workers)), int(c.liars*float64(c.workers))
+	for rank, i := range r.Perm(c.workers)[:stalls+liars] {
+		all[i].behaviour = lying
+		if rank < stalls {
+			all[i].behaviour = stalled
+		}
+	}
+	return all
+}
+
+// awayTime is how long a worker that has left stays away.
+const awayTime = 10 * time.Second
+
+// fleet runs simulated workers in this process. Each is a real agent with its own key and
+// connection, which runs one task at a time and sleeps instead of computing.
+type fleet struct {
+	cfg     fleetConfig
+	run     string
+	web     *http.Client // downloads the module for all workers
+	workers []*simWorker
+	running sync.WaitGroup
+
+	admitted chan struct{} // receives one value for each worker's first admission
+	churning chan struct{} // closed when workers may start to leave
+
+	traffic       traffic
+	present, busy gauge // the workers that are not stalled, and those among them that run a task
+	finished      atomic.Int64
+	left          atomic.Int64
+	benchmarks    atomic.Int64 // challenges that workers received and could not answer
+}
+
+// startFleet starts the workers, which are spread over the given servers, and waits until all are
+// admitted. They stop when ctx ends; the caller must wait for fleet.running, also after an error.
+func startFleet(ctx context.Context, cfg fleetConfig, run string, all []traits, servers []string) (*fleet, error) {
+	f := &fleet{
+		cfg: cfg, run: run, admitted: make(chan struct{}, len(all)), churning: make(chan struct{}),
+		web: &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
+	}
+	failed := make(chan error, len(all))
+	for i, t := range all {
+		w := &simWorker{traits: t, fleet: f, server: servers[i%len(servers)]}
+		f.workers = append(f.workers, w)
+		f.running.Go(func() { failed <- w.live(ctx) })
+	}
+	stuck := time.NewTimer(readyTimeout)
+	defer stuck.Stop()
+	for n := range all {
+		select {
+		case <-f.admitted:
+			stuck.Reset(readyTimeout)
+		case err := <-failed:
+			return f, fmt.Errorf("a worker stopped: %w", err)
+		case <-stuck.C:
+			return f, fmt.Errorf("timed out with %d of %d workers admitted; each needs one open file here and one in the server (ulimit -n)", n, len(all))
+		}
+	}
+	return f, nil
+}
+
+// received returns the number of tasks that have reached a worker.
+func (f *fleet) received() (n int) {
+	for _, w := range f.workers {
+		w.mu.Lock()
+		n += int(w.takenBefore + w.agent.Stats().Taken)
+		w.mu.Unlock()
+	}
+	return n
+}
+
+// simWorker is one simulated worker. It is also the runner of its agent.
+type simWorker struct {
+	traits
+	fleet  *fleet
+	server string
+	first  sync.Once // reports the first admission
+
+	mu          sync.Mutex
+	agent       *agent.Agent // the latest one; guarded by mu
+	takenBefore uint64       // tasks that earlier agents received; guarded by mu
+}
+
+// live runs the worker until ctx ends or its agent fails. While the fleet is churning, the worker
+// leaves at random times, and returns after awayTime without its tasks.
+func (w *simWorker) live(ctx context.Context) error {
+	f := w.fleet
+	r := rand.New(rand.NewPCG(f.cfg.seed, uint64(w.index)))
+	for {
+		// The cap keeps the duration from overflowing if the churn is zero.
+		minutes := min(r.ExpFloat64()/f.cfg.churn, 1e6)
+		if err := w.stay(ctx, time.Duration(minutes*float64(time.Minute))); err != nil {
+			return err
+		}
+		f.left.Add(1)
+		if err := ctxtime.Sleep(ctx, awayTime); err != nil {
+			return err
+		}
+	}
+}
+
+// stay runs an agent until the fleet has been churning for the given time. It then closes the
+// agent's connection without notice, as a killed process would.
+func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
+	f := w.fleet
+	connected, disconnect := context.WithCancel(ctx)
+	defer disconnect()
+	a, err := agent.New(agent.Config{
+		Server: "http://" + w.server, Key: keyOf(f.run, 0, w.index), Profile: claim(), Runner: w, Runners: 1,
+		OnSession: func(uint32) { w.first.Do(func() { f.admitted <- struct{}{} }) },
+		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+			conn, err := new(net.Dialer).DialContext(ctx, network, address)
+			if err != nil {
+				return nil, err
+			}
+			context.AfterFunc(connected, func() { _ = conn.Close() })
+			return &linkConn{Conn: conn, link: w.link, count: &f.traffic}, nil
+		},
+		HTTP: f.web, Log: slog.New(slog.DiscardHandler),
+	})
+	if err != nil {
+		return err
+	}
+	w.mu.Lock()
+	if w.agent != nil {
+		w.takenBefore += w.agent.Stats().Taken
+	}
+	w.agent = a
+	w.mu.Unlock()
+	if w.behaviour != stalled {
+		f.present.add(1)
+		defer f.present.add(-1)
+	}
+	f.running.Go(func() {
+		select {
+		case <-f.churning:
+			_ = ctxtime.Sleep(connected, d)
+			disconnect()
+		case <-connected.Done():
+		}
+	})
+	if err := a.Run(connected); err != nil {
+		return err
+	}
+	return context.Cause(ctx)
+}
+
+// Load accepts any module.
+func (w *simWorker) Load(context.Context, [32]byte, []byte) error { return nil }
+
+// Run sleeps for as long as the task's fuel takes at the worker's speed.
+func (w *simWorker) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+	f := w.fleet
+	if t.Job == "" {
+		f.benchmarks.Add(1)
+		return agent.Result{}, errChallenge
+	}
+	if w.behaviour == stalled {
+		<-ctx.Done()
+		return agent.Result{}, context.Cause(ctx)
+	}
+	f.busy.add(1)
+	defer f.busy.add(-1)
+	r := countdownResult(t.Input)
+	if err := ctxtime.Sleep(ctx, time.Duration(r.Fuel)*time.Millisecond/time.Duration(w.fuelPerMs)); err != nil {
+		return agent.Result{}, err
+	}
+	if w.behaviour == lying {
+		r.Output[0]++
+	}
+	f.finished.Add(1)
+	return r, nil
+}
+
+// gauge integrates a count over time. It is safe for concurrent use.
+type gauge struct {
+	mu      sync.Mutex // guards the fields below
+	count   int
+	since   time.Time // the last call of add
+	seconds float64   // the integral up to since
+}
+
+// add changes the count, and returns its integral up to now.
+func (g *gauge) add(n int) (seconds float64) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := time.Now()
+	g.seconds += float64(g.count) * now.Sub(g.since).Seconds()
+	g.count, g.since = g.count+n, now
+	return g.seconds
+}
+
+// workerTime is the total time, in seconds, for which workers have been present and busy.
+type workerTime struct{ present, busy float64 }
+
+func (f *fleet) workerTime() workerTime { return workerTime{f.present.add(0), f.busy.add(0)} }
+
+// busySince returns the share of the workers' time since an earlier sample that they spent on tasks.
+func (t workerTime) busySince(earlier workerTime) float64 {
+	return round(ratio(t.busy-earlier.busy, t.present-earlier.present), 3)
+}
