@@ -76,10 +76,10 @@ type Config struct {
 	// SessionBytesInFlight is like MaxBytesInFlight, but for one session. Default 64 MiB.
 	SessionBytesInFlight uint64
 	// MaxCredits limits a worker's credits, the number of tasks that it may hold at once. Default
-	// 256.
+	// 2,048.
 	MaxCredits uint32
 	// MessagesPerSecond limits the messages, including payloads, that one worker may send in each
-	// second. They may all arrive in one burst. Default 20,000.
+	// second. They may all arrive in one burst. Results of the worker's tasks do not count. Default 20,000.
 	MessagesPerSecond int
 	// MaxOutput is the output limit in bytes for jobs that specify none. Default MaxFrame.
 	MaxOutput uint64
@@ -169,7 +169,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.MaxQueue, 32*mebibyte)
 	setDefault(&c.MaxBytesInFlight, 512*mebibyte)
 	setDefault(&c.SessionBytesInFlight, 64*mebibyte)
-	setDefault(&c.MaxCredits, 256)
+	setDefault(&c.MaxCredits, 2048)
 	setDefault(&c.MessagesPerSecond, 20_000)
 	setDefault(&c.MaxOutput, c.MaxFrame)
 	setDefault(&c.ReconnectGrace, 15*time.Second)

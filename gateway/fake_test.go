@@ -410,7 +410,7 @@ func newRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 }
 
 // newPipeRig is like newRig, but uses in-memory connections, so that it works with synctest's fake clock.
-// Only scripted workers can connect to it.
+// Agents connect to it through a link.
 func newPipeRig(t *testing.T, edit func(*gateway.Config, *gateway.Deps)) *rig {
 	t.Helper()
 	return startRig(t, &pipeListener{conns: make(chan net.Conn), done: make(chan struct{})}, edit)

@@ -155,7 +155,7 @@ func (s *session) sendWelcome(held []uint64) {
 		Session: s.id,
 		Limits: &workerv1.Limits{
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
-			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()),
+			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
 		},
 		Doors: s.gw.peerAddresses(),
 	}

@@ -19,6 +19,7 @@ type messageReader struct {
 	maxPerSecond int
 	window       messageWindow
 	totalUpload  time.Duration // the sum of the upload times of all payloads so far
+	lastResult   time.Time     // when the last expected result arrived
 
 	// maxFrame is the payload limit of the worker's tier, in bytes.
 	maxFrame atomic.Uint64
@@ -127,3 +128,6 @@ func (w *messageWindow) allow(now time.Time, limit int) bool {
 	w.count++
 	return w.count <= limit
 }
+
+// refund stops n messages of the current second from counting.
+func (w *messageWindow) refund(n int) { w.count -= n }

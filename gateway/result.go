@@ -35,6 +35,7 @@ type pendingResult struct {
 	// upload is the time that the worker spent uploading between acknowledging the task and
 	// delivering this result. It includes the results of other tasks that were sent in between.
 	upload time.Duration
+	queued time.Duration // see queueTime
 	// time from the task's acknowledgement to the result, if the acknowledgement was not recorded
 	// as an event (see ackDelay); otherwise 0
 	sinceAck time.Duration
@@ -55,9 +56,12 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		s.replyNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
 		return nil
 	}
+	s.in.window.refund(2) // The orchestrator sets the rate of expected results, so the worker is not to blame for it.
 	a := &pendingResult{
 		session: s, task: t, meta: m, output: in.Payload, sum: in.Sum, buf: buf, receivedAt: time.Now(), upload: s.in.totalUpload - t.uploadAtAck,
 	}
+	a.queued = queueTime(m, t.ackedAt, s.in.lastResult)
+	s.in.lastResult = a.receivedAt
 	if at := s.gw.taskAcks.cancel(m.GetToken()); !at.IsZero() {
 		a.sinceAck = max(a.receivedAt.Sub(at), time.Millisecond)
 	}
@@ -70,6 +74,15 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		s.gw.runBlobJob(a.reserved, a)
 	}
 	return nil
+}
+
+// queueTime returns how long a task waited at its worker for earlier tasks. The worker's claim is
+// accepted only up to its previous result, so it cannot disguise a slow run as a wait for nothing.
+func queueTime(m *workerv1.TaskResult, ackedAt, previousResult time.Time) time.Duration {
+	if ackedAt.IsZero() || previousResult.Before(ackedAt) {
+		return 0
+	}
+	return min(time.Duration(m.GetQueuedMs())*time.Millisecond, previousResult.Sub(ackedAt))
 }
 
 func (p *pendingResult) check() {
@@ -163,7 +176,7 @@ func (p *pendingResult) Run() {
 		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()}
 		g.count.rejected.Add(1)
 	}
-	r.TransferMs = uint32(min((p.upload + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
+	r.TransferMs = uint32(min((p.upload + p.queued + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	if p.sinceAck > 0 {
 		r.SinceAckMs = uint32(min((p.sinceAck + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	}

@@ -171,12 +171,13 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 // handleAck forwards the worker's task acknowledgements. An unknown token is counted as stale and
 // otherwise ignored.
 func (s *session) handleAck(tokens []uint64) {
+	now := time.Now()
 	for _, token := range tokens {
 		s.mu.Lock()
 		t := s.tasks.get(token)
 		fresh := t != nil && !t.acked
 		if fresh {
-			t.acked, t.uploadAtAck = true, s.in.totalUpload
+			t.acked, t.ackedAt, t.uploadAtAck = true, now, s.in.totalUpload
 		}
 		x := s.orphans.get(token)
 		if x != nil {

@@ -13,6 +13,7 @@ import (
 type task struct {
 	actors.Task
 	acked       bool          // the worker has acknowledged the task
+	ackedAt     time.Time     // when the acknowledgement arrived at this gateway; zero if it has not
 	unsent      bool          // the task was lost when a connection broke, and has to be sent again
 	uploadAtAck time.Duration // the session's total upload time when the task was acknowledged
 }
@@ -23,7 +24,9 @@ func (t *task) updated(latest actors.Task) *task {
 	if t == nil {
 		return &task{Task: latest, acked: latest.Acked}
 	}
-	return &task{Task: latest, acked: t.acked || latest.Acked, unsent: t.unsent, uploadAtAck: t.uploadAtAck}
+	next := *t
+	next.Task, next.acked = latest, t.acked || latest.Acked
+	return &next
 }
 
 // forTransfer returns the attempt with its current acknowledgement state, for another gateway.

@@ -53,13 +53,13 @@ const (
 
 // Config holds the matcher's limits. Zero fields use the defaults.
 type Config struct {
-	MaxCredits         uint32 // upper limit on a worker's credits; default 256
+	MaxCredits         uint32 // upper limit on a worker's credits; default 2,048
 	Candidates         int    // length of the shortlist from which a worker is drawn, 1 to 4; default 4
 	TransferBytesPerMs uint64 // speed of the slowest link that timeouts allow for; default 250 (2 Mbit/s)
 }
 
 const (
-	defaultMaxCredits = 256
+	defaultMaxCredits = 2048
 	maxCandidates     = 4
 	defaultTransfer   = 250
 	maxExcluded       = 64 // per job, the number of most recent workers remembered as having lost a slot

@@ -54,7 +54,7 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.StringVar(&f.keyFile, "key-file", cli.WorkerKeyFile(), "file with the worker's private key; created if it does not exist")
 	flags.StringVar(&f.ownerKeyFile, "owner-key-file", "", "file with the private key of this worker's owner; workers with the same owner never check each other's results")
 	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
-	flags.IntVar(&f.prefetch, "prefetch", 2, "number of tasks to hold per sandbox, including the running one")
+	flags.IntVar(&f.prefetch, "prefetch", 0, "number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
 	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
 	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in MFLOPS; 0 measures it at startup")
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")

@@ -289,7 +289,7 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	defer cancel()
 	s := &session{agent: a, addr: addr, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.flushAcks, Go: a.writers.Go, Dial: a.cfg.Dial})
+		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: a.cfg.Dial})
 	if err != nil {
 		return nil, err
 	}

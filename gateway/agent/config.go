@@ -49,7 +49,8 @@ type Config struct {
 	Card GPU
 	// Runners is the number of tasks that run concurrently. Default: GOMAXPROCS.
 	Runners int
-	// Prefetch is the number of tasks to request per runner, including the running one. Default 2.
+	// Prefetch is the number of tasks to request per runner, including the running one. By default
+	// the number follows the measured run times, round trip and bandwidth.
 	Prefetch int
 	// Profile is the capacity that the worker declares. A missing Mflops is filled in by Measure,
 	// and other missing values from this machine's properties. Its Gpu field describes Card, and is
@@ -143,7 +144,6 @@ func (c Config) withDefaults() (Config, error) {
 		c.Servers[i] = strings.TrimSuffix(c.Servers[i], "/")
 	}
 	setDefault(&c.Runners, runtime.GOMAXPROCS(0))
-	setDefault(&c.Prefetch, 2)
 	setDefault(&c.MaxAllocation, 512*mebibyte)
 	setDefault(&c.Version, "shardy")
 	setDefault(&c.MaxPayload, 64*mebibyte)
@@ -172,9 +172,6 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	return c, nil
 }
-
-// credits returns the number of tasks that the agent is willing to hold at once.
-func (c Config) credits() uint32 { return uint32(c.Runners * c.Prefetch) }
 
 func setDefault[T comparable](field *T, value T) {
 	var zero T

@@ -197,7 +197,7 @@ func TestReceiptsOfRefusals(t *testing.T) {
 		d.settle(m, w.serverKey)
 	}
 	for token := range uint64(3) {
-		d.add(&workerv1.TaskAssign{Token: token, Job: fmt.Sprint("job-", token), Slot: 4}, nil)
+		d.byToken[token] = &heldTask{assign: &workerv1.TaskAssign{Token: token, Job: fmt.Sprint("job-", token), Slot: 4}}
 	}
 	refuse(0, server)
 	refuse(1, stranger)

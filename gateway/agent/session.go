@@ -36,8 +36,11 @@ type session struct {
 	moving         bool                    // a move has started; owned by the reading goroutine
 	moved          atomic.Pointer[session] // the next session after a move; connected, but not yet served
 
-	mu   sync.Mutex
-	acks map[uint64]struct{} // tokens to acknowledge; guarded by mu
+	download time.Duration // the time that the last payload took to arrive; owned by the reading goroutine
+
+	offer   creditOffer         // guarded by taskTable.mu
+	acks    map[uint64]struct{} // tokens to acknowledge; guarded by taskTable.mu
+	results []*heldTask         // tasks whose results wait for the connection, oldest first; guarded by taskTable.mu
 }
 
 // serve runs the session and returns the error that ended it. When ctx ends, it drains the agent's
@@ -116,6 +119,7 @@ func (s *session) handshake() error {
 	if owner != nil {
 		p.OwnerSignature = ed25519.Sign(a.cfg.OwnerKey, wire.OwnerText(challenge.GetNonce(), s.serverKey, a.public))
 	}
+	asked := time.Now()
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: p}})
 	in, err := s.readMessage()
 	if err != nil {
@@ -125,7 +129,7 @@ func (s *session) handshake() error {
 	if welcome == nil {
 		return s.errorFor(in.Message)
 	}
-	s.limits = welcome.GetLimits()
+	s.limits, s.offer.turnaround = welcome.GetLimits(), time.Since(asked)
 	a.tasks.resume(p.Held, welcome.GetResume())
 	a.gateways.learn(welcome.GetDoors(), s.serverKey)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
@@ -190,13 +194,7 @@ func (s *session) handleAdmitted(m *workerv1.Admitted) {
 	if s.gpuBenchmarked.Swap(false) {
 		s.agent.gpuRunner.setBenchmarkResult(m.GetProven().GetGpuMops() > 0)
 	}
-	n := s.agent.cfg.credits()
-	if m.GetMaxCredits() > 0 {
-		n = min(n, m.GetMaxCredits())
-	}
-	if !s.agent.tasks.isDraining() {
-		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: n}}})
-	}
+	n := s.agent.tasks.admit(s, m.GetMaxCredits())
 	s.agent.cfg.Log.Info("admitted", "tier", m.GetTier(), "mflops", m.GetProven().GetMflops(), "credits", n)
 	if s.agent.cfg.OnSession != nil {
 		s.agent.cfg.OnSession(m.GetTier())
@@ -204,14 +202,9 @@ func (s *session) handleAdmitted(m *workerv1.Admitted) {
 }
 
 func (s *session) handleAssign(m *workerv1.TaskAssign, input []byte) {
-	if s.agent.tasks.add(m, input) {
-		s.mu.Lock()
-		s.acks[m.GetToken()] = struct{}{}
-		s.mu.Unlock()
-		s.conn.Kick()
-		return
+	if !s.agent.tasks.add(m, input, s.download) {
+		s.returnTasks("the worker is stopping", m.GetToken())
 	}
-	s.returnTasks("the worker is stopping", m.GetToken())
 }
 
 // returnTasks reports tasks as failed, so that the orchestrator reassigns them.
@@ -219,38 +212,6 @@ func (s *session) returnTasks(why string, tokens ...uint64) {
 	for _, token := range tokens {
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{Token: token, Detail: why}}})
 	}
-}
-
-// flushAcks acknowledges, in one message, the tasks received since the last write. A task whose
-// result has been sent in the meantime needs no acknowledgement.
-func (s *session) flushAcks() {
-	s.mu.Lock()
-	if len(s.acks) == 0 {
-		s.mu.Unlock()
-		return
-	}
-	tokens := make([]uint64, 0, min(len(s.acks), wire.MaxTokens))
-	for t := range s.acks {
-		if len(tokens) == wire.MaxTokens {
-			break
-		}
-		tokens = append(tokens, t)
-		delete(s.acks, t)
-	}
-	more := len(s.acks) > 0
-	s.mu.Unlock()
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
-	if more {
-		s.conn.Kick()
-	}
-}
-
-// sendResult queues a result for sending, and reports whether that succeeded.
-func (s *session) sendResult(meta []byte, output []byte, token uint64) bool {
-	s.mu.Lock()
-	delete(s.acks, token)
-	s.mu.Unlock()
-	return s.conn.Send(meta, output) == nil
 }
 
 // runBenchmark runs a benchmark challenge and sends the answer.
@@ -286,6 +247,7 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 
 // readMessage reads one message, together with its payload if it has one.
 func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], error) {
+	var announced time.Time
 	for {
 		binary, body, err := s.conn.Next()
 		if err != nil {
@@ -296,7 +258,7 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 		if payload {
 			data = make([]byte, size) // Feed has checked that size is at most MaxPayload
 			n, _, rerr := s.conn.Read(body, data)
-			data, err = data[:n], rerr
+			data, err, s.download = data[:n], rerr, time.Since(announced)
 		} else {
 			s.meta.Reset()
 			_, err = s.meta.ReadFrom(io.LimitReader(body, wire.MaxMeta+1))
@@ -312,6 +274,7 @@ func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], erro
 		if err != nil || done {
 			return in, err
 		}
+		announced = time.Now()
 	}
 }
 

@@ -30,6 +30,9 @@ type taskTable struct {
 	idle     chan struct{}        // created by whenEmpty, closed when byToken is empty; guarded by mu
 	stats    Stats                // guarded by mu
 	outbox   outbox               // guarded by mu
+
+	meter     workloadMeter // guarded by mu
+	lastStart time.Time     // when a runner last took a task; guarded by mu
 }
 
 // Stats counts an agent's tasks by outcome.
@@ -44,11 +47,16 @@ type Stats struct {
 type heldTask struct {
 	assign *workerv1.TaskAssign
 	input  []byte
+	// arrived and started are the times at which the task joined and left the queue.
+	arrived, started time.Time
 
 	cancelled bool               // removed from the table; guarded by taskTable.mu
 	stop      context.CancelFunc // cancels the run; nil unless running; guarded by taskTable.mu
 	meta      []byte             // the encoded TaskResult, nil until there is one; guarded by taskTable.mu
 	output    []byte             // guarded by taskTable.mu
+	sentAt    time.Time          // when the result was last passed to a connection; guarded by taskTable.mu
+	queued    bool               // the task is in the session's results; guarded by taskTable.mu
+	failure   error              // a failure that waits for a session to report it; guarded by taskTable.mu
 }
 
 func newTaskTable(a *Agent) *taskTable {
@@ -57,26 +65,28 @@ func newTaskTable(a *Agent) *taskTable {
 	return d
 }
 
-// add queues a task, and reports whether it should be acknowledged. It refuses new tasks while the
-// agent drains.
-func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte) bool {
+// add queues and acknowledges a task of the current session. It reports false for a new task while
+// the agent drains. download is the time that the input took to arrive.
+func (tt *taskTable) add(m *workerv1.TaskAssign, input []byte, download time.Duration) bool {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	// A task may be delivered again, because the orchestrator that received its result exited or
 	// had no memory for it. Send the result again if there is one.
 	if it := tt.byToken[m.GetToken()]; it != nil {
-		if s := tt.session; s != nil && it.meta != nil {
-			s.sendResult(it.meta, it.output, m.GetToken())
-		}
+		tt.session.queueAck(m.GetToken())
+		tt.report(tt.session, it)
 		return true
 	}
 	if tt.closed || tt.draining {
 		return false
 	}
-	it := &heldTask{assign: m, input: input}
+	it := &heldTask{assign: m, input: input, arrived: time.Now()}
 	tt.byToken[m.GetToken()] = it
+	tt.meter.received(len(input), download)
+	tt.adjustCredits()
 	tt.queue = append(tt.queue, it)
 	tt.stats.Taken++
+	tt.session.queueAck(m.GetToken())
 	tt.wake.Signal()
 	return true
 }
@@ -88,8 +98,8 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 		if it == nil {
 			return
 		}
-		r, err := tt.run(run, it)
-		tt.finish(it, r, err)
+		r, began, err := tt.run(run, it)
+		tt.finish(it, r, began, err)
 	}
 }
 
@@ -112,12 +122,14 @@ func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 			continue
 		}
 		run, stop := context.WithCancel(ctx)
-		it.stop = stop
+		it.stop, it.started = stop, time.Now()
+		tt.lastStart = it.started
 		return it, run
 	}
 }
 
-func (tt *taskTable) run(ctx context.Context, it *heldTask) (Result, error) {
+// run runs a task. began is the time at which its module was ready.
+func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began time.Time, _ error) {
 	m := it.assign
 	t := Task{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()), Input: it.input,
@@ -128,8 +140,9 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (Result, error) {
 	t.Shared = blobs.shared(m.GetShared())
 	for retried := false; ; retried = true {
 		if err := blobs.load(ctx, t.Module); err != nil {
-			return Result{}, err
+			return Result{}, began, err
 		}
+		began = time.Now()
 		r, err := tt.agent.cfg.Runner.Run(ctx, t)
 		if errors.Is(err, sandbox.ErrNotLoaded) && !retried {
 			blobs.forget(t.Module) // the runner has evicted the module
@@ -138,47 +151,51 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (Result, error) {
 		if err == nil && tt.agent.cfg.Dishonesty != nil {
 			tt.agent.cfg.Dishonesty(t, &r)
 		}
-		return r, err
+		return r, began, err
 	}
 }
 
 // finish sends a task's result to the orchestrator, or reports that the task failed.
-func (tt *taskTable) finish(it *heldTask, r Result, err error) {
+func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) {
 	var meta []byte
 	var out sentResult
 	if err == nil {
 		meta, out, err = tt.encodeResult(it, r)
 	}
 	tt.mu.Lock()
+	defer tt.mu.Unlock()
 	it.stop()
 	it.stop = nil
 	it.input = nil
-	if it.cancelled {
-		tt.mu.Unlock()
+	switch {
+	case it.cancelled:
 		return
-	}
-	s := tt.session
-	if err == nil {
+	case err != nil:
+		tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", err)
+		tt.stats.Failed++
+		it.failure = err
+	default:
 		it.meta, it.output = meta, r.Output
 		tt.outbox.put(it.assign.GetToken(), out)
-	} else {
-		tt.stats.Failed++
-		tt.remove(it.assign.GetToken())
+		tt.meter.ran(len(r.Output), time.Since(began))
+		tt.adjustCredits()
 	}
-	tt.mu.Unlock()
-	if s == nil {
-		// The next session sends the result. After a failure it omits the token from its handshake,
-		// so the task is reassigned.
-		return
+	if tt.session != nil { // Otherwise attach reports the task.
+		tt.report(tt.session, it)
 	}
-	if err == nil {
-		s.sendResult(meta, r.Output, it.assign.GetToken())
-		return
+}
+
+// report sends a task's result or failure, or else acknowledges the task. The caller holds mu.
+func (tt *taskTable) report(s *session, it *heldTask) {
+	switch token := it.assign.GetToken(); {
+	case it.failure != nil:
+		s.returnTasks(failureText(it.failure), token)
+		tt.remove(token)
+	case it.meta != nil:
+		s.queueResult(it)
+	default:
+		s.queueAck(token)
 	}
-	tt.agent.cfg.Log.Warn("task failed", "job", it.assign.GetJob(), "error", err)
-	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskFailed{TaskFailed: &workerv1.TaskFailed{
-		Token: it.assign.GetToken(), Detail: failureText(err),
-	}}})
 }
 
 // encodeResult signs a result and encodes its message.
@@ -190,7 +207,7 @@ func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, e
 	}
 	result := &workerv1.TaskResult{
 		Token: m.GetToken(), Status: r.Status, Fuel: r.Fuel, OutputSha256: statement.Output[:],
-		OutputSize: uint64(len(r.Output)), Proof: r.Proof,
+		OutputSize: uint64(len(r.Output)), Proof: r.Proof, QueuedMs: uint32(it.started.Sub(it.arrived).Milliseconds()),
 	}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OK {
 		result.Dtype, result.Shape = m.GetOutput().GetDtype(), m.GetOutput().GetShape()
@@ -206,7 +223,7 @@ func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, e
 // settle removes the tasks whose results a TaskSettled message acknowledges. Those results are
 // either in the orchestrator's log or will never be.
 func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
-	n := uint64(len(m.GetTokens()))
+	n, now := uint64(len(m.GetTokens())), time.Now()
 	tt.mu.Lock()
 	refused := tt.rejectionReceipt(m, serverKey)
 	switch m.GetOutcome() {
@@ -221,17 +238,27 @@ func (tt *taskTable) settle(m *workerv1.TaskSettled, serverKey []byte) {
 		switch m.GetOutcome() {
 		case workerv1.TaskOutcome_TASK_OUTCOME_RECORDED:
 			tt.outbox.markRecorded(token)
+			tt.measureTurnaround(token, now)
 		case workerv1.TaskOutcome_TASK_OUTCOME_REJECTED:
 			tt.outbox.remove(token)
 		}
 		tt.remove(token)
 	}
+	tt.adjustCredits()
 	tt.mu.Unlock()
 	if refused != nil {
 		tt.agent.deliverReceipt(*refused)
 	}
 	if m.GetOutcome() == workerv1.TaskOutcome_TASK_OUTCOME_REJECTED {
 		tt.agent.cfg.Log.Warn("result rejected", "reason", eventv1.RejectReason(m.GetReason()).String(), "detail", m.GetDetail())
+	}
+}
+
+// measureTurnaround measures the time from a result to its acknowledgement. The caller holds mu.
+func (tt *taskTable) measureTurnaround(token uint64, now time.Time) {
+	if it, s := tt.byToken[token], tt.session; it != nil && s != nil && !it.sentAt.IsZero() {
+		tt.meter.settled(len(it.output), it.sentAt, now)
+		s.offer.turnaround = min(s.offer.turnaround, now.Sub(it.sentAt))
 	}
 }
 
@@ -258,6 +285,9 @@ func (tt *taskTable) remove(token uint64) {
 	it.output = nil
 	if it.stop != nil {
 		it.stop()
+	}
+	if tt.session != nil {
+		tt.scheduleReview(tt.session)
 	}
 	tt.checkIdle()
 }
@@ -292,30 +322,14 @@ func (tt *taskTable) resume(held, resumed []uint64) {
 	}
 }
 
-// attach makes s the current session. It resends the results that have not been acknowledged, and
-// acknowledges the other tasks again.
+// attach makes s the current session, and reports all tasks to it again.
 func (tt *taskTable) attach(s *session) {
 	tt.mu.Lock()
+	defer tt.mu.Unlock()
 	tt.session = s
-	var open []*heldTask
 	for _, it := range tt.byToken {
-		open = append(open, it)
-	}
-	tt.mu.Unlock()
-	for _, it := range open {
-		tt.mu.Lock()
-		meta, output, gone := it.meta, it.output, it.cancelled
-		tt.mu.Unlock()
-		switch token := it.assign.GetToken(); {
-		case gone:
-		case meta != nil:
-			s.sendResult(meta, output, token)
-		default:
-			s.mu.Lock()
-			s.acks[token] = struct{}{}
-			s.mu.Unlock()
-			s.conn.Kick()
-		}
+		it.queued, it.sentAt = false, time.Time{}
+		tt.report(s, it)
 	}
 }
 
@@ -324,6 +338,9 @@ func (tt *taskTable) detach(s *session) {
 	defer tt.mu.Unlock()
 	if tt.session == s {
 		tt.session = nil
+	}
+	if s.offer.review != nil {
+		s.offer.review.Stop()
 	}
 }
 
@@ -345,12 +362,6 @@ func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
 		}
 	}
 	return tokens, len(tt.byToken)
-}
-
-func (tt *taskTable) isDraining() bool {
-	tt.mu.Lock()
-	defer tt.mu.Unlock()
-	return tt.draining
 }
 
 // whenEmpty returns a channel that is closed when no tasks remain. It is used while draining.

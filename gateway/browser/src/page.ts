@@ -40,7 +40,7 @@ class Page {
     this.gpu.enabled = this.settings.card;
     this.taskTable = new TaskTable(identity, this.blobs, this.pool, this.gpu, onChange);
     this.worker = new WorkerConnection({
-      identity, onChange, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, credits: () => 2 * this.settings.threads,
+      identity, onChange, taskTable: this.taskTable, blobs: this.blobs, pool: this.pool, gpu: this.gpu, threads: () => this.settings.threads,
       claim: { mflops: 4000, memory: maxModuleMemory(), cores: this.settings.threads, os: "", engine: engine() },
     });
     this.bindControls();

@@ -5,6 +5,7 @@ import type { ThreadPool } from "./threadpool";
 import type { TaskTable, Sender } from "./tasktable";
 import { type Identity, verify } from "./identity";
 import type { BlobCache } from "./blobcache";
+import { credits, initialPrefetch } from "./credits";
 import { type Admitted, type Assign, Code, type FromOrchestrator, BenchmarkKind, type Benchmark, decode, Refusal, type Rejected, outgoing, type Settled, subprotocol } from "./protocol";
 import { storeReceipt, type Receipt } from "./receipts";
 import { helloText, recordedText, refusedText, rejectedText, bytesEqual, sha256 } from "./signed";
@@ -24,7 +25,7 @@ export interface WorkerContext {
   readonly pool: ThreadPool;
   readonly gpu: GPUBackend;
   readonly claim: Claim;
-  credits(): number;
+  threads(): number;
   /** onChange is called when the displayed state may have changed. */
   onChange(): void;
 }
@@ -39,6 +40,7 @@ export interface SessionEnd {
 }
 
 const handshakeTimeout = 15_000;
+const reviewInterval = 250; // ms between two reviews of the credits
 
 export class Session implements Sender {
   readonly ended: Promise<SessionEnd>;
@@ -53,6 +55,11 @@ export class Session implements Sender {
   private readonly socket: WebSocket;
   private serverKey: Bytes = new Uint8Array();
   private pendingAssign?: Assign;
+  private announcedAt = 0; // when pendingAssign arrived
+  private proofSentAt = 0;
+  private longQueues = false; // the orchestrator supports credits that follow the workload
+  private sentCredits = 0;
+  private review?: ReturnType<typeof setTimeout>;
   private gpuBenchmarked = false; // a GPU benchmark ran since the last Admitted message
   private handlerChain: Promise<void> = Promise.resolve();
   private readonly end: Pick<SessionEnd, "reason" | "final" | "minDelay"> = { reason: "", final: false, minDelay: 0 };
@@ -71,7 +78,8 @@ export class Session implements Sender {
     };
     this.socket.onmessage = (e: MessageEvent<ArrayBuffer>) => {
       this.lastMessageAt = Date.now();
-      this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data))).catch((failure) => {
+      const at = performance.now();
+      this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data), at)).catch((failure) => {
         console.warn("shardy:", failure);
         this.end.reason ||= failure instanceof Malformed ? `the orchestrator sent a malformed message: ${failure.message}` : String(failure);
         this.socket.close(1000);
@@ -83,6 +91,7 @@ export class Session implements Sender {
   private markEnded(stable: boolean): void {
     this.closed = true;
     clearTimeout(this.handshakeTimer);
+    clearTimeout(this.review);
     this.context.taskTable.detach(this);
     this.resolveEnded({ ...this.end, reason: this.end.reason || (stable ? "the connection was lost" : "the orchestrator is not responding"), stable, admitted: !!this.admitted });
   }
@@ -115,19 +124,22 @@ export class Session implements Sender {
     this.markEnded(this.admitted !== undefined);
   }
 
-  private async handleMessage(data: Bytes): Promise<void> {
+  private async handleMessage(data: Bytes, at: number): Promise<void> {
     const { taskTable } = this.context, assign = this.pendingAssign;
     if (assign) {
       this.pendingAssign = undefined;
       if (data.length !== assign.inputSize || !bytesEqual(await sha256(data), assign.inputSum)) throw new Malformed("the input does not match the size or hash in its task");
       if (this.leaving) this.send(outgoing.failed(assign.token, "the worker is stopping"));
-      else taskTable.add(assign, data);
+      else taskTable.add(assign, data, at - this.announcedAt);
       return;
     }
     const m = decode(data);
     switch (m.kind) {
       case "challenge": return this.sendProof(m);
-      case "welcome": return this.handleWelcome(m.resume);
+      case "welcome":
+        this.longQueues = m.longQueues;
+        taskTable.meter.turnaround = at - this.proofSentAt;
+        return this.handleWelcome(m.resume);
       case "benchmark": return void this.runBenchmark(m);
       case "admitted":
         this.admitted = m;
@@ -135,8 +147,12 @@ export class Session implements Sender {
         if (this.gpuBenchmarked) this.context.gpu.benchmarkPassed = m.gpuMops > 0;
         this.gpuBenchmarked = false;
         this.sendCredits();
+        this.adjustCredits();
         break;
-      case "assign": this.pendingAssign = m; return;
+      case "assign":
+        this.pendingAssign = m;
+        this.announcedAt = at;
+        return;
       case "cancel": taskTable.drop(m.tokens); return;
       case "settled": return this.handleSettled(m);
       case "receipts": return this.handleReceipts(m);
@@ -152,13 +168,38 @@ export class Session implements Sender {
 
   /** sendCredits sends the number of tasks that this worker is willing to hold. */
   sendCredits(): void {
-    if (this.admitted && !this.leaving) this.send(outgoing.credits(Math.min(this.context.credits(), this.admitted.credits || Infinity)));
+    if (!this.admitted || this.leaving) return;
+    this.sentCredits = this.wantedCredits();
+    this.send(outgoing.credits(this.sentCredits));
+  }
+
+  private wantedCredits(): number {
+    const threads = this.context.threads();
+    const wanted = this.longQueues ? credits(this.context.taskTable.workload(threads)) : threads * initialPrefetch;
+    return Math.min(wanted, this.admitted?.credits || Infinity);
+  }
+
+  /**
+   * adjustCredits sends new credits after a measurement, unless the change is so small that it can
+   * wait for the next review. Reviews go on while there are measurements, which age without events.
+   */
+  adjustCredits(): void {
+    if (!this.admitted || this.closed) return;
+    const n = this.wantedCredits(), sent = this.sentCredits, { taskTable } = this.context;
+    if (n !== sent && (this.review === undefined || n > sent * 1.5 || n < sent / 4)) this.sendCredits();
+    if (this.review !== undefined || !taskTable.meter.measured) return;
+    this.review = setTimeout(() => {
+      this.review = undefined;
+      if (taskTable.tasks.size === 0) taskTable.meter.forgetIfIdle(performance.now());
+      this.adjustCredits();
+    }, reviewInterval);
   }
 
   private async sendProof(m: FromOrchestrator & { kind: "challenge" }): Promise<void> {
     const { identity, taskTable } = this.context;
     this.serverKey = m.server;
     this.send(outgoing.proof(await identity.sign(helloText(m.nonce, m.server, identity.publicKey)), taskTable.held));
+    this.proofSentAt = performance.now();
   }
 
   private async handleWelcome(resume: bigint[]): Promise<void> {

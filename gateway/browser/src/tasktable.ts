@@ -4,13 +4,17 @@ import type { GPUBackend } from "./gpubackend";
 import { type ThreadPool, Stopped } from "./threadpool";
 import type { Identity } from "./identity";
 import type { BlobCache } from "./blobcache";
+import { type Workload, WorkloadMeter } from "./credits";
 import type { Run } from "./module";
 import { type Assign, Outcome, type Result, outgoing, type Settled } from "./protocol";
 import { checksum, hex, resultText, sha256 } from "./signed";
 import { type Bytes, Message } from "./wire";
 
 /** Sender is a connection on which task messages can be sent. */
-export interface Sender { send(...messages: Bytes[]): void }
+export interface Sender {
+  send(...messages: Bytes[]): void;
+  adjustCredits(): void;
+}
 
 export interface Task {
   readonly assign: Assign;
@@ -18,6 +22,8 @@ export interface Task {
   state: "waiting" | "running" | "returned";
   gpu?: boolean; // whether the task runs on the GPU
   messages?: Bytes[]; // the encoded result and its payload
+  sentAt?: number; // when the result was last sent
+  failure?: string; // a failure that waits for a connection to report it
   stop?: () => void;
 }
 
@@ -30,6 +36,8 @@ export class TaskTable {
   readonly tasks = new Map<bigint, Task>();
   readonly counts = { returned: 0, recorded: 0, refused: 0, late: 0, failed: 0, fuel: 0n };
   private readonly sent = new Map<bigint, SentResult>();
+  readonly meter = new WorkloadMeter();
+  private lastStart = 0; // when a run last started
   private sender?: Sender;
 
   constructor(
@@ -44,25 +52,37 @@ export class TaskTable {
     return [...this.tasks.keys()].slice(0, 4096);
   }
 
+  /** workload returns the measurements from which the credits follow. */
+  workload(runners: number): Workload {
+    const w = this.meter.workload(runners);
+    // Long tasks that follow short ones must lower the credits before the first of them finishes.
+    if (w.run > 0 && this.pool.hasWaiting) w.run = Math.max(w.run, performance.now() - this.lastStart);
+    return w;
+  }
+
   /**
    * add acknowledges a task and starts it. A redelivered task is acknowledged again, and its
-   * result, if any, is resent.
+   * result, if any, is resent. download is the time that the input took to arrive.
    */
-  add(assign: Assign, input: Bytes): void {
+  add(assign: Assign, input: Bytes, download: number): void {
     this.sender?.send(outgoing.ack([assign.token]));
     const old = this.tasks.get(assign.token);
     if (old) {
-      if (old.messages) this.sender?.send(...old.messages);
+      this.report(old);
       return;
     }
     const task: Task = { assign, since: Date.now(), state: "waiting" };
     this.tasks.set(assign.token, task);
+    this.meter.received(input.length, download);
+    this.sender?.adjustCredits();
     this.onChange();
     void this.execute(task, input);
   }
 
   private async execute(task: Task, input: Bytes): Promise<void> {
     const a = task.assign, isCurrent = () => this.tasks.get(a.token) === task;
+    const arrived = performance.now();
+    let started = arrived;
     try {
       const [module, shared] = await Promise.all([this.blobs.module(a.module), this.blobs.shared(a.shared)]);
       if (!isCurrent()) return;
@@ -70,6 +90,7 @@ export class TaskTable {
       const runOn = async <T>(backend: { run(r: Run, timeout: number, onStart: () => void): { result: Promise<T>; stop: () => void } }) => {
         const run = backend.run(request, a.timeout, () => {
           task.state = "running";
+          started = this.lastStart = performance.now();
           this.onChange();
         });
         task.stop = run.stop;
@@ -84,29 +105,43 @@ export class TaskTable {
         task.gpu = false;
         result = await runOn(this.pool);
       }
-      const messages = await this.encodeResult(a, result);
+      const took = performance.now() - started;
+      const messages = await this.encodeResult(a, result, Math.floor(started - arrived));
       if (!isCurrent()) return;
       task.messages = messages;
       task.state = "returned";
       this.counts.returned++;
       this.counts.fuel += result.fuel;
-      this.sender?.send(...messages);
+      this.meter.ran(result.output.length, took);
+      this.sender?.adjustCredits();
     } catch (e) {
       if (e instanceof Stopped || !isCurrent()) return;
-      this.tasks.delete(a.token);
+      task.failure = String(e);
       this.counts.failed++;
-      this.sender?.send(outgoing.failed(a.token, String(e)));
     }
+    this.report(task);
     this.onChange();
   }
 
+  /** report sends a task's result or failure, if it has one. Without a connection, attach does so later. */
+  private report(task: Task): void {
+    if (!this.sender) return;
+    if (task.failure !== undefined) {
+      this.tasks.delete(task.assign.token);
+      this.sender.send(outgoing.failed(task.assign.token, task.failure));
+    } else if (task.messages) {
+      task.sentAt = performance.now();
+      this.sender.send(...task.messages);
+    }
+  }
+
   /** encodeResult signs a result and returns the message and its payload. */
-  private async encodeResult(a: Assign, r: Result): Promise<Bytes[]> {
+  private async encodeResult(a: Assign, r: Result, queued: number): Promise<Bytes[]> {
     const sum = await sha256(r.output);
     const signature = await this.identity.sign(await resultText(a, r, sum));
     this.sent.set(a.token, { job: a.job, slot: a.slot, checksum: hex(await checksum(r, sum)), recorded: false });
     if (this.sent.size > maxUnreceipted) this.sent.delete(this.sent.keys().next().value!);
-    return [outgoing.result(a, r, sum, signature), r.output];
+    return [outgoing.result(a, r, sum, signature, queued), r.output];
   }
 
   /**
@@ -120,8 +155,11 @@ export class TaskTable {
     for (const token of m.tokens) {
       const sent = this.sent.get(token);
       if (sent) sent.recorded = m.outcome === Outcome.Recorded;
+      const { messages, sentAt } = this.tasks.get(token) ?? {};
+      if (sent?.recorded && messages && sentAt) this.meter.settled(messages[1]!.length, sentAt, performance.now());
     }
     this.drop(m.tokens);
+    this.sender?.adjustCredits();
     return task;
   }
 
@@ -156,7 +194,7 @@ export class TaskTable {
 
   /**
    * attach switches to a new connection. It drops the tasks that were not resumed, and resends the
-   * others' acks and results.
+   * others' acks, results and failures.
    */
   attach(sender: Sender, resumed: bigint[]): void {
     const keep = new Set(resumed);
@@ -165,7 +203,7 @@ export class TaskTable {
     const open = [...this.tasks.values()];
     const acks = open.filter((t) => !t.messages).map((t) => t.assign.token);
     if (acks.length) sender.send(outgoing.ack(acks));
-    for (const t of open) if (t.messages) sender.send(...t.messages);
+    for (const t of open) this.report(t);
   }
 
   detach(sender: Sender): void {

@@ -28,7 +28,7 @@ type worker struct {
 
 func (w *worker) public() []byte { return w.key.Public().(ed25519.PublicKey) }
 
-// credits is how many tasks the agent asks for, with its default prefetch.
+// credits is how many tasks an idle agent asks for.
 func (w *worker) credits() int { return 2 * w.runners }
 
 type workerRun struct {

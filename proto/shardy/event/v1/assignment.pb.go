@@ -970,8 +970,8 @@ type ReturnResult struct {
 	ProofSeed   []byte                 `protobuf:"bytes,7,opt,name=proof_seed,json=proofSeed,proto3" json:"proof_seed,omitempty"`
 	Reject      RejectReason           `protobuf:"varint,8,opt,name=reject,proto3,enum=shardy.event.v1.RejectReason" json:"reject,omitempty"`
 	Detail      string                 `protobuf:"bytes,9,opt,name=detail,proto3" json:"detail,omitempty"`
-	// The part of the time since the acknowledgement that was spent on uploading and checking rather
-	// than computing.
+	// The part of the time since the acknowledgement that was spent on waiting in the worker's queue,
+	// uploading and checking rather than computing.
 	TransferMs uint32       `protobuf:"varint,10,opt,name=transfer_ms,json=transferMs,proto3" json:"transfer_ms,omitempty"`
 	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	// Time since the worker acknowledged the task, if the acknowledgement was not recorded

@@ -790,8 +790,11 @@ type Limits struct {
 	// The orchestrator pings at this interval, and closes the connection after 2.5 intervals of
 	// silence.
 	PingIntervalMs uint32 `protobuf:"varint,4,opt,name=ping_interval_ms,json=pingIntervalMs,proto3" json:"ping_interval_ms,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The worker may queue many tasks, because the orchestrator sends inputs no faster than the worker
+	// reads them, and honours TaskResult.queued_ms.
+	LongQueues    bool `protobuf:"varint,5,opt,name=long_queues,json=longQueues,proto3" json:"long_queues,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -850,6 +853,13 @@ func (x *Limits) GetPingIntervalMs() uint32 {
 		return x.PingIntervalMs
 	}
 	return 0
+}
+
+func (x *Limits) GetLongQueues() bool {
+	if x != nil {
+		return x.LongQueues
+	}
+	return false
 }
 
 type Welcome struct {
@@ -1652,8 +1662,9 @@ type TaskResult struct {
 	OutputSize    uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // Size in bytes of the payload that follows.
 	Dtype         v1.ElementType         `protobuf:"varint,6,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
 	Shape         []uint64               `protobuf:"varint,7,rep,packed,name=shape,proto3" json:"shape,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"` // The worker's signature of the result. See docs/verdicts.md#attestation.
-	Proof         []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`             // The proof that TaskAssign.proof requires, at most 64 KiB.
+	Attestation   []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"`             // The worker's signature of the result. See docs/verdicts.md#attestation.
+	Proof         []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`                         // The proof that TaskAssign.proof requires, at most 64 KiB.
+	QueuedMs      uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1749,6 +1760,13 @@ func (x *TaskResult) GetProof() []byte {
 		return x.Proof
 	}
 	return nil
+}
+
+func (x *TaskResult) GetQueuedMs() uint32 {
+	if x != nil {
+		return x.QueuedMs
+	}
+	return 0
 }
 
 // TaskFailed reports that this worker could not run the task, for example because it ran out of
@@ -2292,13 +2310,15 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05Proof\x12\x1c\n" +
 	"\tsignature\x18\x01 \x01(\fR\tsignature\x12'\n" +
 	"\x0fowner_signature\x18\x02 \x01(\fR\x0eownerSignature\x12\x12\n" +
-	"\x04held\x18\x03 \x03(\x04R\x04held\"\xaa\x01\n" +
+	"\x04held\x18\x03 \x03(\x04R\x04held\"\xcb\x01\n" +
 	"\x06Limits\x12&\n" +
 	"\x0fmax_frame_bytes\x18\x01 \x01(\x04R\rmaxFrameBytes\x12\x1f\n" +
 	"\vmax_credits\x18\x02 \x01(\rR\n" +
 	"maxCredits\x12-\n" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
-	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\"\x83\x01\n" +
+	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
+	"\vlong_queues\x18\x05 \x01(\bR\n" +
+	"longQueues\"\x83\x01\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
@@ -2364,7 +2384,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"@\n" +
 	"\fTaskProgress\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xb5\x02\n" +
+	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xd2\x02\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
@@ -2376,7 +2396,9 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05dtype\x18\x06 \x01(\x0e2\x1c.shardy.event.v1.ElementTypeR\x05dtype\x12\x14\n" +
 	"\x05shape\x18\a \x03(\x04R\x05shape\x12 \n" +
 	"\vattestation\x18\b \x01(\fR\vattestation\x12\x14\n" +
-	"\x05proof\x18\t \x01(\fR\x05proof\":\n" +
+	"\x05proof\x18\t \x01(\fR\x05proof\x12\x1b\n" +
+	"\tqueued_ms\x18\n" +
+	" \x01(\rR\bqueuedMs\":\n" +
 	"\n" +
 	"TaskFailed\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x16\n" +
