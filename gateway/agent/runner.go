@@ -111,8 +111,10 @@ func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
 	if !ok {
 		return Result{}, fmt.Errorf("%w: %x", sandbox.ErrNotLoaded, t.Module)
 	}
-	if err := s.Load(ctx, t.Module, module); err != nil {
-		return Result{}, err
+	if !s.Loaded(t.Module) { // Load hashes the module, which takes longer than a small task
+		if err := s.Load(ctx, t.Module, module); err != nil {
+			return Result{}, err
+		}
 	}
 	r, err := s.Run(ctx, sandbox.Task{
 		Module: t.Module, Shared: t.Shared, Input: t.Input, FuelLimit: t.FuelLimit, MaxOutput: t.MaxOutput, Timeout: t.Timeout,
