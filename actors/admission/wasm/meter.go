@@ -189,7 +189,7 @@ func endsBlock(op byte) bool {
 
 func (m *module) isExported(f int) bool {
 	for _, e := range m.exports {
-		if e.kind == 0 && int64(e.index) == int64(f) {
+		if e.kind == exportFunction && int64(e.index) == int64(f) {
 			return true
 		}
 	}

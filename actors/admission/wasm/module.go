@@ -59,6 +59,7 @@ type body struct {
 // module holds the parsed sections of a module, without custom sections. Function bodies are not
 // decoded.
 type module struct {
+	metered      bool // the module may export FuelGlobal
 	sections     []section
 	types        []signature
 	functions    []uint32 // type index of each function
@@ -67,13 +68,27 @@ type module struct {
 	pages        uint32
 	memory       bool
 	globals      int
+	variables    []variable // the mutable globals
 	exports      map[string]export
 	addressTaken []bool // for each function, whether a table, a global or a ref.func refers to it
 	bodies       []body
-	elements     int // number of element segments
-	data         int // number of data segments
-	dataCount    int // value of the data count section, or -1 if there is none
+	elements     int     // number of element segments
+	data         int     // number of data segments
+	dataCount    int     // value of the data count section, or -1 if there is none
+	initialised  []Range // the addresses of each active data segment
 }
+
+// variable is a mutable global.
+type variable struct {
+	index   uint32
+	initial []byte // the instruction that yields its initial value
+}
+
+// Kinds of exports.
+const (
+	exportFunction = 0
+	exportGlobal   = 3
+)
 
 type export struct {
 	kind  byte
@@ -81,11 +96,14 @@ type export struct {
 }
 
 // parse reads all sections of a module but does not decode instructions.
-func parse(b []byte, limits Limits) (*module, error) {
+func parse(b []byte, limits Limits) (*module, error) { return parseAs(b, limits, false) }
+
+// parseAs is like parse, but also accepts the output of Rewrite if metered is set.
+func parseAs(b []byte, limits Limits, metered bool) (*module, error) {
 	if len(b) > limits.ModuleBytes {
 		return nil, refuse(ErrTooLarge, -1, "module size of %d bytes exceeds the limit of %d", len(b), limits.ModuleBytes)
 	}
-	m := &module{exports: map[string]export{}, dataCount: -1, fixedTables: true}
+	m := &module{metered: metered, exports: map[string]export{}, dataCount: -1, fixedTables: true}
 	if err := m.split(b); err != nil {
 		return nil, err
 	}
@@ -259,16 +277,21 @@ func (m *module) readMemory(c *cursor, limits Limits) {
 
 func (m *module) readGlobals(c *cursor, limits Limits) {
 	m.globals = c.count(limits.Globals, ErrComplex, "globals")
-	for range m.globals {
+	for i := range m.globals {
 		if t := c.byte(); c.ok() && !isValueType(t) {
 			c.fail(ErrUnsupported, "global has unknown type %#x", t)
 		}
-		if mutable := c.byte(); c.ok() && mutable > 1 {
+		mutable := c.byte()
+		if c.ok() && mutable > 1 {
 			c.fail(ErrMalformed, "global has invalid mutability %#x", mutable)
 		}
+		begin := c.at
 		m.constant(c)
 		if !c.ok() {
 			return
+		}
+		if mutable == 1 {
+			m.variables = append(m.variables, variable{uint32(i), c.b[begin : c.at-1]})
 		}
 	}
 }
@@ -288,7 +311,7 @@ func (m *module) readExports(c *cursor, limits Limits) {
 			c.fail(ErrMalformed, "export name is not valid UTF-8 or is longer than 256 bytes")
 		case duplicate:
 			c.fail(ErrMalformed, "duplicate export %q", name)
-		case name == FuelGlobal:
+		case name == FuelGlobal && !m.metered:
 			c.fail(ErrReserved, "%s", name)
 		case int(e.kind) >= len(counts):
 			c.fail(ErrUnsupported, "unknown export kind %d", e.kind)

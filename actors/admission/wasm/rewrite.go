@@ -47,7 +47,7 @@ func Rewrite(b []byte, options Options) ([]byte, error) {
 			data = appendCounter(incrementLength(data))
 			counted = true
 		case sectionExport:
-			data = appendExport(incrementLength(data), uint32(m.globals))
+			data = appendExport(incrementLength(data), FuelGlobal, exportGlobal, uint32(m.globals))
 		case sectionCode:
 			if data, err = m.rewriteCode(options, limits); err != nil {
 				return nil, err
@@ -76,9 +76,9 @@ func incrementLength(data []byte) []byte {
 // zero.
 func appendCounter(b []byte) []byte { return append(b, typeI64, 1, opI64Const, 0, opEnd) }
 
-func appendExport(b []byte, global uint32) []byte {
-	b = append(appendU32(b, uint32(len(FuelGlobal))), FuelGlobal...)
-	return appendU32(append(b, 3), global)
+func appendExport(b []byte, name string, kind byte, index uint32) []byte {
+	b = append(appendU32(b, uint32(len(name))), name...)
+	return appendU32(append(b, kind), index)
 }
 
 func (m *module) rewriteCode(options Options, limits Limits) ([]byte, error) {

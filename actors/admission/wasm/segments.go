@@ -122,9 +122,14 @@ func (m *module) readData(c *cursor, limits Limits) {
 		if !c.ok() {
 			return
 		}
-		if end := uint64(offset) + uint64(len(bytes)); flags != 1 && end > uint64(m.pages)<<16 {
+		if flags == 1 { // passive
+			continue
+		}
+		end := uint64(offset) + uint64(len(bytes))
+		if end > uint64(m.pages)<<16 {
 			c.fail(ErrSegment, "data segment covers addresses %d to %d", offset, end)
 		}
+		m.initialised = append(m.initialised, Range{uint64(offset), end})
 	}
 }
 

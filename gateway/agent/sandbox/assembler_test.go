@@ -17,6 +17,8 @@ type assembler struct {
 	run    []byte   // must leave an i64 on the stack
 	locals []byte   // declaration of shardy_run's locals
 	bodies [][]byte // additional functions of type () -> (), starting at index 2
+
+	tables, globals, data []byte // the payloads of optional sections
 }
 
 const (
@@ -57,14 +59,20 @@ func (a assembler) build() []byte {
 		a.locals = []byte{0}
 	}
 	out := []byte("\x00asm\x01\x00\x00\x00")
-	section := func(id byte, data []byte) { out = append(append(out, id), sized(data)...) }
+	section := func(id byte, data []byte) {
+		if data != nil {
+			out = append(append(out, id), sized(data)...)
+		}
+	}
 	section(1, []byte("\x03\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e\x60\x00\x00"))
 	functions := append(number(nil, 2+len(a.bodies)), 0, 1)
 	for range a.bodies {
 		functions = append(functions, 2)
 	}
 	section(3, functions)
+	section(4, a.tables)
 	section(5, number(number([]byte{1, 1}, int(a.pages)), int(a.pages)))
+	section(6, a.globals)
 	exports := []byte{3}
 	for _, e := range []struct {
 		name        string
@@ -73,6 +81,9 @@ func (a assembler) build() []byte {
 		exports = append(append(exports, sized([]byte(e.name))...), e.kind, e.index)
 	}
 	section(7, exports)
+	if a.data != nil {
+		section(12, a.data[:1])
+	}
 	code := number(nil, 2+len(a.bodies))
 	code = append(code, sized(append(append([]byte{0}, a.alloc...), 0x0b))...)
 	code = append(code, sized(append(append(append([]byte(nil), a.locals...), a.run...), 0x0b))...)
@@ -80,6 +91,7 @@ func (a assembler) build() []byte {
 		code = append(code, sized(append(append([]byte{0}, b...), 0x0b))...)
 	}
 	section(10, code)
+	section(11, a.data)
 	return out
 }
 

@@ -56,3 +56,23 @@ func BenchmarkMatrixProduct(b *testing.B) {
 	}
 	b.ReportMetric(float64(q.Work())*float64(b.N)/b.Elapsed().Seconds()/1e9, "GFLOPS")
 }
+
+// BenchmarkSmallTask measures the fixed cost of a task, for a module that does nothing and for the
+// start of a Go program.
+func BenchmarkSmallTask(b *testing.B) {
+	form, err := link.Prepare(goProgram(b, "deep"), false)
+	if err != nil {
+		b.Fatal(err)
+	}
+	empty := echo
+	empty.pages = 1024 // as for a program
+	for name, code := range map[string][]byte{"empty": metered(b, empty), "go": form.Metered} {
+		b.Run(name, func(b *testing.B) {
+			s := open(b, Config{Nice: -1})
+			task := Task{Module: load(b, s, code), Input: []byte("10 0"), FuelLimit: 1e9}
+			for b.Loop() {
+				run(b, s, task)
+			}
+		})
+	}
+}

@@ -10,7 +10,9 @@ import (
 	"runtime"
 	"runtime/debug"
 	"runtime/metrics"
+	"sync"
 	"sync/atomic"
+	"time"
 )
 
 const (
@@ -19,6 +21,8 @@ const (
 	// collectAfter is the size of Go heap above which a child runs the garbage collector between
 	// two requests.
 	collectAfter = 32 * mebibyte
+	// watchInterval is how often a busy child checks that its input is still open.
+	watchInterval = time.Second
 )
 
 // Argument is the command-line argument that starts a program as a sandbox's child process. Its
@@ -64,19 +68,14 @@ func ignoreEOF(err error) error {
 
 // childServer serves requests inside the child process.
 type childServer struct {
-	in      *bufio.Reader // readHeaders reads headers from it, and serve reads payloads; they alternate
+	reading sync.Mutex
+	in      *bufio.Reader // guarded by reading
 	out     *bufio.Writer
 	buf     []byte // reused for each request's payload
 	shared  []byte // placed before the input of tasks that have flagShared
 	cfg     childConfig
 	engine  *engine
 	running atomic.Bool // set while a request is being handled
-}
-
-type header struct {
-	kind byte
-	size uint32
-	err  error
 }
 
 // configure reads the first frame, applies the resource limits and starts the engine.
@@ -107,53 +106,52 @@ func (s *childServer) configure() error {
 }
 
 func (s *childServer) serve() error {
-	headers := make(chan header)
-	next := make(chan struct{})
 	done := make(chan struct{})
 	defer close(done)
-	go s.readHeaders(headers, next, done)
-	limit := max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32)
-	for h := range headers {
-		if h.err != nil {
-			return h.err
-		}
-		payload, err := readPayload(s.in, s.buf, h.size, limit)
+	go s.watchInput(done)
+	for {
+		kind, payload, err := s.receive()
 		if err != nil {
 			return err
 		}
-		s.buf = payload[:0]
 		s.running.Store(true)
-		next <- struct{}{}
-		if err := s.handle(h.kind, payload); err != nil {
+		err = s.handle(kind, payload)
+		s.running.Store(false)
+		if err != nil {
 			return err
 		}
-		s.running.Store(false)
 		collectIfNeeded(cap(s.shared))
 	}
-	return nil
 }
 
-// readHeaders waits for the next frame header, even while a module runs. If the input ends during a
-// request, the parent is gone, and readHeaders exits the process.
-func (s *childServer) readHeaders(headers chan<- header, next, done <-chan struct{}) {
+// receive waits for the next request. The payload is valid until the next call.
+func (s *childServer) receive() (kind byte, payload []byte, err error) {
+	s.reading.Lock()
+	defer s.reading.Unlock()
+	kind, size, err := readHeader(s.in)
+	if err != nil {
+		return 0, nil, err
+	}
+	payload, err = readPayload(s.in, s.buf, size, max(s.cfg.maxPayload+runHeaderSize, uint64(s.cfg.maxModuleBytes)+32))
+	s.buf = payload[:0]
+	return kind, payload, err
+}
+
+// watchInput exits the process if the input ends during a request, which means that the parent is
+// gone. It looks only now and then, because handing every request from one goroutine to another
+// costs more than a small task.
+func (s *childServer) watchInput(done <-chan struct{}) {
 	for {
-		var h header
-		h.kind, h.size, h.err = readHeader(s.in)
-		if h.err != nil && s.running.Load() {
+		select {
+		case <-time.After(watchInterval):
+		case <-done:
+			return
+		}
+		s.reading.Lock()
+		_, err := s.in.Peek(1)
+		s.reading.Unlock()
+		if err != nil && s.running.Load() {
 			os.Exit(0)
-		}
-		select {
-		case headers <- h:
-		case <-done:
-			return
-		}
-		if h.err != nil {
-			return
-		}
-		select {
-		case <-next:
-		case <-done:
-			return
 		}
 	}
 }

@@ -3,10 +3,10 @@ package sandbox
 import (
 	"errors"
 	"fmt"
-	"math"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
 // Wazero is the name of the engine that every build includes.
@@ -30,7 +30,7 @@ func Engines() []string {
 // used by one goroutine.
 type compiler interface {
 	// compile returns ErrCompile for an invalid module.
-	compile(name [32]byte, module []byte) (code, error)
+	compile(module []byte) (code, error)
 	close()
 }
 
@@ -40,21 +40,29 @@ type code interface {
 	close()
 }
 
-// instance is an instantiated module. Its lookup methods return nil if there is no matching export.
+// instance is an instantiated module. Its lookup methods return nil or false if there is no
+// matching export.
 type instance interface {
 	// function looks up an exported function by name and signature. A failed call MUST return a
 	// trap for a deterministic failure, and otherwise an error that counts as a worker failure,
 	// such as ErrStackOverflow.
 	function(name, params, results string) func(args ...uint64) (uint64, error)
-	memory() memory
+	// memory returns the exported memory itself, which is valid until the instance is closed or a
+	// call grows the memory.
+	memory() (memory, bool)
 	global(name string) global
 	close()
 }
 
-type memory interface {
-	// Read returns a slice of the memory, not a copy. It is valid until the instance is closed.
-	Read(at, size uint32) ([]byte, bool)
-	Write(at uint32, data []byte) bool
+// memory is an instance's linear memory.
+type memory []byte
+
+// slice returns a part of the memory, or false if that part does not lie inside it.
+func (m memory) slice(at, size uint64) ([]byte, bool) {
+	if at+size > uint64(len(m)) {
+		return nil, false
+	}
+	return m[at : at+size], true
 }
 
 // global is an exported global variable. A mutable one also implements counter.
@@ -93,12 +101,19 @@ type engine struct {
 	compiler    compiler
 	interpreter compiler // nil until a task needs it
 	modules     map[[32]byte]*module
+
+	last code // the code of the previous task
+	kept *job // a reset instance of last, or nil; see reuse.go
 }
 
 type module struct {
 	bytes       []byte
 	compiled    code
 	interpreted code // nil until a task needs it
+
+	reusable bool         // compiled was built from the output of wasm.Reusable
+	data     []wasm.Range // the parts of the memory that data segments initialise
+	image    []segment    // their contents; nil until an instance is to be reused
 }
 
 func newEngine(cfg childConfig) (*engine, error) {
@@ -128,11 +143,16 @@ func (e *engine) load(name [32]byte, bytes []byte) error {
 	if _, ok := e.modules[name]; ok {
 		return nil
 	}
-	compiled, err := e.compiler.compile(name, bytes)
+	e.closeKept() // the compiler may need its memory
+	source, data, reusable := wasm.Reusable(bytes, link.Metering.Limits)
+	if !reusable {
+		source = bytes
+	}
+	compiled, err := e.compiler.compile(source)
 	if err != nil {
 		return err
 	}
-	e.modules[name] = &module{bytes: bytes, compiled: compiled}
+	e.modules[name] = &module{bytes: source, compiled: compiled, reusable: reusable, data: data}
 	return nil
 }
 
@@ -141,6 +161,8 @@ func (e *engine) drop(name [32]byte) {
 	if !ok {
 		return
 	}
+	e.closeKept()
+	e.last = nil
 	delete(e.modules, name)
 	m.compiled.close()
 	if m.interpreted != nil {
@@ -149,11 +171,7 @@ func (e *engine) drop(name [32]byte) {
 }
 
 // codeFor returns the compiled or the interpreted form of a module, as the request specifies.
-func (e *engine) codeFor(r runRequest) (code, error) {
-	m, ok := e.modules[r.module]
-	if !ok {
-		return nil, fmt.Errorf("%w: %x", ErrNotLoaded, r.module)
-	}
+func (e *engine) codeFor(m *module, r runRequest) (code, error) {
 	if !r.interpreter {
 		return m.compiled, nil
 	}
@@ -161,7 +179,7 @@ func (e *engine) codeFor(r runRequest) (code, error) {
 		e.interpreter = newInterpreter(e.config)
 	}
 	if m.interpreted == nil {
-		interpreted, err := e.interpreter.compile(r.module, m.bytes)
+		interpreted, err := e.interpreter.compile(m.bytes)
 		if err != nil {
 			return nil, err
 		}
@@ -170,90 +188,140 @@ func (e *engine) codeFor(r runRequest) (code, error) {
 	return m.interpreted, nil
 }
 
-// run executes a task in a new instance and passes the result to report. The output points into the
-// instance's memory, and is valid only during that call.
+// run executes a task in a new or reset instance and passes the result to report. The output points
+// into the instance's memory, and is valid only during that call.
 func (e *engine) run(r runRequest, report func(Result) error) error {
-	code, err := e.codeFor(r)
+	j, err := e.jobFor(r)
 	if err != nil {
 		return err
 	}
-	instance, err := code.instantiate()
-	if err != nil {
-		return err
+	result, err := j.execute(r)
+	if err == nil {
+		err = report(result)
 	}
-	defer instance.close()
-	job, err := bind(instance, r)
-	if err != nil {
-		return err
+	if err == nil && result.Status == OK && j.reset() {
+		e.kept = j
+	} else {
+		j.instance.close()
 	}
-	result, err := job.execute(r)
-	if err != nil {
-		return err
-	}
-	return report(result)
+	return err
 }
 
-// job holds the exports through which one instance is run.
-type job struct {
-	alloc, start func(args ...uint64) (uint64, error)
-	memory       memory
-	fuel         counter // nil when the task is unmetered
-	state        global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
-}
-
-func bind(instance instance, r runRequest) (job, error) {
-	const i32, i64 = "\x7f", "\x7e"
-	j := job{
-		alloc:  instance.function("shardy_alloc", i32, i32),
-		start:  instance.function("shardy_run", i32+i32, i64),
-		memory: instance.memory(),
-		state:  instance.global(link.StateGlobal),
+// jobFor returns an instance in its initial state. The caller must close or keep it.
+func (e *engine) jobFor(r runRequest) (*job, error) {
+	m, ok := e.modules[r.module]
+	if !ok {
+		return nil, fmt.Errorf("%w: %x", ErrNotLoaded, r.module)
 	}
-	switch {
-	case j.memory == nil:
-		return j, fmt.Errorf("%w: no exported memory", ErrABI)
-	case j.alloc == nil:
-		return j, fmt.Errorf("%w: no shardy_alloc(i32) -> i32", ErrABI)
-	case j.start == nil:
-		return j, fmt.Errorf("%w: no shardy_run(i32, i32) -> i64", ErrABI)
+	code, err := e.codeFor(m, r)
+	if err != nil {
+		return nil, err
 	}
-	found := instance.global(fuelGlobal)
-	if r.unmetered {
-		if found != nil {
-			return j, fmt.Errorf("%w: metered module in an unmetered task", ErrUnmetered)
-		}
+	repeated := code == e.last
+	e.last = code
+	if j := e.kept; j != nil && repeated {
+		e.kept = nil
 		return j, nil
 	}
-	fuel, ok := found.(counter)
-	if !ok || fuel.Type() != i64[0] {
-		return j, fmt.Errorf("%w: no %s", ErrUnmetered, fuelGlobal)
+	e.closeKept() // the memory limit allows for only one instance
+	instance, err := code.instantiate()
+	if err != nil {
+		return nil, err
 	}
-	fuel.Set(r.fuel)
-	j.fuel = fuel
+	j, err := bind(instance)
+	if err != nil {
+		instance.close()
+		return nil, err
+	}
+	if repeated && m.reusable { // a reset would be wasted on a module that runs only once
+		j.prepareReset(m)
+	}
 	return j, nil
+}
+
+func (e *engine) closeKept() {
+	if e.kept != nil {
+		e.kept.instance.close()
+		e.kept = nil
+	}
+}
+
+// job holds an instance and the exports through which it is run.
+type job struct {
+	instance     instance
+	alloc, start func(args ...uint64) (uint64, error)
+	metered      bool    // the module exports fuelGlobal
+	fuel         counter // nil unless that export is a mutable i64
+	state        global  // for a module built from a WASI program, the address of its WASI state; otherwise nil
+
+	// These fields are set by prepareReset.
+	resetGlobals func(args ...uint64) (uint64, error)
+	image        []segment
+	cleaner      cleaner
+}
+
+// The binary encodings of value types, from which signatures are built.
+const i32, i64 = "\x7f", "\x7e"
+
+func bind(instance instance) (*job, error) {
+	j := &job{
+		instance: instance,
+		alloc:    instance.function("shardy_alloc", i32, i32),
+		start:    instance.function("shardy_run", i32+i32, i64),
+		state:    instance.global(link.StateGlobal),
+	}
+	switch _, ok := instance.memory(); {
+	case !ok:
+		return nil, fmt.Errorf("%w: no exported memory", ErrABI)
+	case j.alloc == nil:
+		return nil, fmt.Errorf("%w: no shardy_alloc(i32) -> i32", ErrABI)
+	case j.start == nil:
+		return nil, fmt.Errorf("%w: no shardy_run(i32, i32) -> i64", ErrABI)
+	}
+	found := instance.global(fuelGlobal)
+	j.metered = found != nil
+	if fuel, ok := found.(counter); ok && fuel.Type() == i64[0] {
+		j.fuel = fuel
+	}
+	return j, nil
+}
+
+func (j *job) memory() memory {
+	m, _ := j.instance.memory() // bind has checked that there is one
+	return m
 }
 
 // execute calls shardy_alloc and shardy_run. An error is a failure of this worker, not a result of
 // the module.
-func (j job) execute(r runRequest) (Result, error) {
+func (j *job) execute(r runRequest) (Result, error) {
+	switch {
+	case r.unmetered && j.metered:
+		return Result{}, fmt.Errorf("%w: metered module in an unmetered task", ErrUnmetered)
+	case !r.unmetered && j.fuel == nil:
+		return Result{}, fmt.Errorf("%w: no %s", ErrUnmetered, fuelGlobal)
+	case !r.unmetered:
+		j.fuel.Set(r.fuel)
+	}
 	size := uint64(len(r.shared) + len(r.input))
 	at, err := j.alloc(size)
 	if err != nil {
 		return j.trapped(err, r)
 	}
-	begin := uint64(uint32(at))
-	if !j.write(begin, r.shared) || !j.write(begin+uint64(len(r.shared)), r.input) {
-		return j.result(BadOutput, r, fmt.Sprintf("shardy_alloc(%d) returned %d, outside the memory", size, uint32(at))), nil
+	at = uint64(uint32(at))
+	input, ok := j.memory().slice(at, size)
+	if !ok {
+		return j.result(BadOutput, r, fmt.Sprintf("shardy_alloc(%d) returned %d, outside the memory", size, at)), nil
 	}
-	ret, err := j.start(uint64(uint32(at)), size)
+	copy(input[copy(input, r.shared):], r.input)
+	ret, err := j.start(at, size)
 	if err != nil {
 		return j.trapped(err, r)
 	}
-	start, length := uint32(ret>>32), uint32(ret)
-	if uint64(length) > r.maxOutput {
+	start, length := ret>>32, uint64(uint32(ret))
+	if length > r.maxOutput {
 		return j.result(BadOutput, r, fmt.Sprintf("output of %d bytes, limit %d", length, r.maxOutput)), nil
 	}
-	output, ok := j.memory.Read(start, length)
+	output, ok := j.memory().slice(start, length)
 	if !ok {
 		return j.result(BadOutput, r, fmt.Sprintf("output [%d, +%d) lies outside the memory", start, length)), nil
 	}
@@ -262,17 +330,9 @@ func (j job) execute(r runRequest) (Result, error) {
 	return result, nil
 }
 
-// write copies data into the memory. It returns false if the data does not fit at that address.
-func (j job) write(at uint64, data []byte) bool {
-	if at > math.MaxUint32 {
-		return len(data) == 0
-	}
-	return j.memory.Write(uint32(at), data)
-}
-
 // result returns a Result with the fuel used. The counter is negative only if the fuel ran out, in
 // which case the limit is reported.
-func (j job) result(status Status, r runRequest, detail string) Result {
+func (j *job) result(status Status, r runRequest, detail string) Result {
 	v := Result{Status: status, Detail: detail}
 	if j.fuel != nil {
 		v.FuelUsed = r.fuel - j.fuel.Get()
@@ -285,11 +345,11 @@ func (j job) result(status Status, r runRequest, detail string) Result {
 
 // withProgramErrors adds the failure reason and the standard error output to the result of a module
 // that was built from a WASI program. It leaves other results unchanged.
-func (j job) withProgramErrors(v Result) Result {
+func (j *job) withProgramErrors(v Result) Result {
 	if j.state == nil {
 		return v
 	}
-	state, ok := j.memory.Read(uint32(j.state.Get()), link.StateBytes)
+	state, ok := j.memory().slice(uint64(uint32(j.state.Get())), link.StateBytes)
 	if !ok {
 		return v
 	}
@@ -301,7 +361,7 @@ func (j job) withProgramErrors(v Result) Result {
 	return v
 }
 
-func (j job) trapped(err error, r runRequest) (Result, error) {
+func (j *job) trapped(err error, r runRequest) (Result, error) {
 	t, ok := errors.AsType[trap](err)
 	switch {
 	case !ok:

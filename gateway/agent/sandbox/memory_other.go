@@ -8,3 +8,8 @@ import "github.com/tetratelabs/wazero/experimental"
 func newAllocator() experimental.MemoryAllocator { return nil }
 
 func adviseHugePages([]byte) {}
+
+// cleaner cannot tell here which pages a task has used, so every task gets a new instance.
+type cleaner struct{}
+
+func (cleaner) clear([]byte) bool { return false }

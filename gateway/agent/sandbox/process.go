@@ -19,6 +19,7 @@ type child struct {
 	cmd    *exec.Cmd
 	in     *os.File
 	out    *os.File
+	writer *bufio.Writer // joins the parts of a small request, so that the child wakes only once
 	reader *bufio.Reader
 	stderr *prefixBuffer
 	limit  uint64 // largest response, in bytes
@@ -44,6 +45,7 @@ func startChild(cfg Config) (*child, error) {
 		cmd:    exec.Command(cfg.Command[0], cfg.Command[1:]...),
 		in:     inWrite,
 		out:    outRead,
+		writer: bufio.NewWriter(requestWriter(inWrite)),
 		reader: bufio.NewReaderSize(outRead, 64<<10),
 		stderr: &prefixBuffer{},
 		limit:  cfg.MaxPayload + verdictHeaderSize + maxDetail + maxErrorText,
@@ -109,7 +111,10 @@ func (c *child) roundTrip(ctx context.Context, kind byte, parts ...[]byte) ([]by
 }
 
 func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
-	if err := writeFrame(c.in, kind, parts...); err != nil {
+	if err := writeFrame(c.writer, kind, parts...); err != nil {
+		return nil, c.exitError(err)
+	}
+	if err := c.writer.Flush(); err != nil {
 		return nil, c.exitError(err)
 	}
 	answer, size, err := readHeader(c.reader)

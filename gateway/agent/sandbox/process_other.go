@@ -2,7 +2,11 @@
 
 package sandbox
 
-import "os/exec"
+import (
+	"io"
+	"os"
+	"os/exec"
+)
 
 // Other systems have no parent-death signal and no portable resource limits. There the parent's
 // timeouts are the only protection, and the child exits when its input is closed.
@@ -10,6 +14,8 @@ import "os/exec"
 func tieToParent(*exec.Cmd) {}
 
 func confine(childConfig) error { return nil }
+
+func requestWriter(pipe *os.File) io.Writer { return pipe }
 
 func watchCPU() {}
 

@@ -49,7 +49,8 @@ func (s Status) String() string {
 	return fmt.Sprintf("status_%d", uint8(s))
 }
 
-// Task is a request to run a loaded module on one chunk, in a new instance.
+// Task is a request to run a loaded module on one chunk. Every task starts from the state of a new
+// instance.
 type Task struct {
 	Module [32]byte // SHA-256 of the bytes given to Load
 	Input  []byte   // at most Config.MaxPayload bytes

@@ -3,6 +3,7 @@
 package sandbox
 
 import (
+	"crypto/sha256"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -49,8 +50,8 @@ func newWasmtime(cfg childConfig) (compiler, error) {
 
 func (c *wasmtimeCompiler) close() { c.engine.Close() }
 
-func (c *wasmtimeCompiler) compile(name [32]byte, module []byte) (code, error) {
-	file := filepath.Join(c.cache, fmt.Sprintf("%x", name))
+func (c *wasmtimeCompiler) compile(module []byte) (code, error) {
+	file := filepath.Join(c.cache, fmt.Sprintf("%x", sha256.Sum256(module)))
 	if m := c.loadCached(file); m != nil {
 		return &wasmtimeCode{c.engine, m}, nil
 	}
@@ -141,41 +142,27 @@ func (c *wasmtimeCode) instantiate() (instance, error) {
 		store.Close()
 		return nil, panicError(err, ErrABI)
 	}
-	return &wasmtimeInstance{store, i}, nil
+	return &wasmtimeInstance{store: store, instance: i}, nil
 }
 
 type wasmtimeInstance struct {
 	store    *wasmtime.Store
 	instance *wasmtime.Instance
+	region   memory // nil until it is looked up
 }
 
 func (i *wasmtimeInstance) close() { i.store.Close() }
 
-func (i *wasmtimeInstance) memory() memory {
-	e := i.instance.GetExport(i.store, "memory")
-	if e == nil || e.Memory() == nil {
-		return nil
+func (i *wasmtimeInstance) memory() (memory, bool) {
+	if i.region == nil {
+		e := i.instance.GetExport(i.store, "memory")
+		if e == nil || e.Memory() == nil {
+			return nil, false
+		}
+		i.region = e.Memory().UnsafeData(i.store) // The slice stays valid, because a validated module's memory never grows.
+		adviseHugePages(i.region)
 	}
-	region := e.Memory().UnsafeData(i.store) // The slice stays valid, because a validated module's memory never grows.
-	adviseHugePages(region)
-	return wasmtimeMemory(region)
-}
-
-type wasmtimeMemory []byte
-
-func (m wasmtimeMemory) Read(at, size uint32) ([]byte, bool) {
-	if uint64(at)+uint64(size) > uint64(len(m)) {
-		return nil, false
-	}
-	return m[at : uint64(at)+uint64(size)], true
-}
-
-func (m wasmtimeMemory) Write(at uint32, data []byte) bool {
-	if uint64(at)+uint64(len(data)) > uint64(len(m)) {
-		return false
-	}
-	copy(m[at:], data)
-	return true
+	return i.region, true
 }
 
 func (i *wasmtimeInstance) global(name string) global {

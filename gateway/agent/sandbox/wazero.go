@@ -5,6 +5,7 @@ import (
 	"fmt"
 	goruntime "runtime"
 	"strings"
+	"unsafe"
 
 	"github.com/tetratelabs/wazero"
 	"github.com/tetratelabs/wazero/api"
@@ -55,7 +56,7 @@ func (c *wazeroCompiler) close() {
 	}
 }
 
-func (c *wazeroCompiler) compile(_ [32]byte, module []byte) (code, error) {
+func (c *wazeroCompiler) compile(module []byte) (code, error) {
 	compiled, err := c.compileWith(c.runtime, module)
 	if err != nil && c.cache != nil { // a full disk or a corrupt cache file must not fail the module
 		if c.uncached == nil {
@@ -111,11 +112,16 @@ type wazeroInstance struct{ api.Module }
 
 func (i wazeroInstance) close() { _ = i.Close(context.Background()) }
 
-func (i wazeroInstance) memory() memory {
-	if m := i.ExportedMemory("memory"); m != nil {
-		return m
+func (i wazeroInstance) memory() (memory, bool) {
+	m := i.ExportedMemory("memory")
+	if m == nil {
+		return nil, false
 	}
-	return nil
+	// Size overflows for a memory of 4 GiB, and Read cannot return that much. The slice that it
+	// returns has no spare capacity, so it is extended by hand.
+	pages, _ := m.Grow(0)
+	first, _ := m.Read(0, min(pages, 1))
+	return unsafe.Slice(unsafe.SliceData(first), uint64(pages)<<16), true
 }
 
 func (i wazeroInstance) global(name string) global {

@@ -1,0 +1,81 @@
+package sandbox
+
+import (
+	"bytes"
+	"os"
+	"unsafe"
+
+	"golang.org/x/sys/unix"
+)
+
+const (
+	// maxResident is the most memory, in bytes, that a cleaner keeps for the next task. A task that
+	// uses more runs long enough for its page faults not to matter.
+	maxResident = 16 * mebibyte
+	// trimInterval is the number of tasks after which a cleaner again releases the pages that the
+	// last task left blank, so that one large task does not slow down all the small ones after it.
+	trimInterval = 128
+)
+
+var (
+	pageSize  = os.Getpagesize()
+	blankPage = make([]byte, pageSize)
+)
+
+// cleaner clears one linear memory between tasks. It overwrites the pages that are in use, which is
+// much faster than faulting them in again, and returns all others to the kernel.
+//
+// Every page is treated in one of these two ways, so the choice affects only speed. In particular,
+// a page that was swapped out is not resident, but still holds data.
+type cleaner struct {
+	keep  []byte // for each page, 1 to overwrite it and 0 to release it
+	tasks int
+}
+
+// clear removes everything that was written to a memory, which must be a private mapping. Each page
+// then holds zeros or, if the engine mapped it from a file, its initial contents. If clear reports
+// false, the memory may still hold data.
+func (c *cleaner) clear(memory []byte) bool {
+	if len(memory) == 0 || len(memory)%pageSize != 0 || !c.choosePages(memory) {
+		return false
+	}
+	for keep := c.keep; len(keep) > 0; {
+		n := bytes.IndexByte(keep, keep[0]^1)
+		if n < 0 {
+			n = len(keep)
+		}
+		if run := memory[:n*pageSize]; keep[0] == 1 {
+			clear(run)
+		} else if unix.Madvise(run, unix.MADV_DONTNEED) != nil {
+			return false
+		}
+		keep, memory = keep[n:], memory[n*pageSize:]
+	}
+	return true
+}
+
+// choosePages sets c.keep.
+func (c *cleaner) choosePages(memory []byte) bool {
+	if c.keep == nil {
+		c.keep = make([]byte, len(memory)/pageSize)
+	}
+	_, _, errno := unix.Syscall(unix.SYS_MINCORE, uintptr(unsafe.Pointer(&memory[0])), uintptr(len(memory)), uintptr(unsafe.Pointer(&c.keep[0])))
+	if errno != 0 {
+		return false
+	}
+	if bytes.Count(c.keep, []byte{1})*pageSize > maxResident {
+		clear(c.keep)
+		c.tasks = 0
+		return true
+	}
+	// The first task is trimmed too, because it faults in huge pages, of which it may use little.
+	if c.tasks%trimInterval == 0 {
+		for i, keep := range c.keep {
+			if keep == 1 && bytes.Equal(memory[i*pageSize:][:pageSize], blankPage) {
+				c.keep[i] = 0
+			}
+		}
+	}
+	c.tasks++
+	return true
+}

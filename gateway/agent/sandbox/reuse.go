@@ -1,0 +1,45 @@
+package sandbox
+
+import (
+	"bytes"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
+
+// Creating an instance takes far longer than a small task does. While consecutive tasks use the
+// same module, the engine therefore keeps the instance and resets it after each task.
+//
+// A reset instance MUST be indistinguishable from a new one. Only modules that wasm.Reusable
+// accepts are kept, and their state consists of the globals, which wasm.ResetFunction restores, and
+// the memory, which is cleared and then filled from the module's image.
+
+// segment is a part of a new instance's memory.
+type segment struct {
+	at   uint64
+	data []byte
+}
+
+// prepareReset enables reset. The instance must be a new one of m, which must be reusable.
+func (j *job) prepareReset(m *module) {
+	if m.image == nil {
+		memory := j.memory()
+		for _, r := range m.data {
+			m.image = append(m.image, segment{r.Start, bytes.Clone(memory[r.Start:r.End])})
+		}
+	}
+	j.image = m.image
+	j.resetGlobals = j.instance.function(wasm.ResetFunction, "", i32)
+}
+
+// reset restores the state of a new instance. If it reports false, the instance must be closed.
+func (j *job) reset() bool {
+	memory := j.memory()
+	if j.resetGlobals == nil || !j.cleaner.clear(memory) {
+		return false
+	}
+	for _, s := range j.image {
+		copy(memory[s.at:], s.data)
+	}
+	_, err := j.resetGlobals()
+	return err == nil
+}
