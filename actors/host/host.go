@@ -104,8 +104,11 @@ type Config struct {
 	// default is 1,024.
 	EntityMailbox int
 	// IdleAfter is how long an entity stays in memory without commands. The default is 1 min. A
-	// worker entity stays for at most three times CountEvery.
+	// worker entity that is not returning results stays for at most three times CountEvery.
 	IdleAfter time.Duration
+	// WorkingIdleAfter is how long the entity of a connected worker stays in memory after a result.
+	// The default is 1 h, the longest that the default policy lets a task run.
+	WorkingIdleAfter time.Duration
 	// AppendTimeout is the time after which the outcome of an append counts as unknown. Zero means no
 	// limit, which suits embedded logs.
 	AppendTimeout time.Duration
@@ -150,7 +153,9 @@ func (c Config) withDefaults() (Config, error) {
 	for _, d := range []struct {
 		v *time.Duration
 		n time.Duration
-	}{{&c.IdleAfter, time.Minute}, {&c.ReconnectGrace, 15 * time.Second}, {&c.FlushEvery, 20 * time.Millisecond}, {&c.CountEvery, 2 * time.Second}} {
+	}{
+		{&c.IdleAfter, time.Minute}, {&c.WorkingIdleAfter, time.Hour}, {&c.ReconnectGrace, 15 * time.Second}, {&c.FlushEvery, 20 * time.Millisecond}, {&c.CountEvery, 2 * time.Second},
+	} {
 		if *d.v == 0 {
 			*d.v = d.n
 		}

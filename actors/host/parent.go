@@ -45,6 +45,7 @@ type entry struct {
 	stopping  bool           // the actor has been sent a poison pill; requests wait in buf until it has stopped
 	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
 	idleSince time.Time      // when evictIdle first saw the entity after its latest request; zero if it has not yet
+	working   bool           // the entity is a worker whose latest request counted its results
 }
 
 type spawn struct{ addr actors.Address }
@@ -142,7 +143,7 @@ func (p *parent) register(e *entry, addr actors.Address) *entry {
 // queued behind a poison pill, or after the actor was freed.
 func (p *parent) send(e *entry, req *request) {
 	e.pending++
-	e.idleSince, req.entry = time.Time{}, e
+	e.idleSince, e.working, req.entry = time.Time{}, req.cmd.GetRecordWork() != nil, e
 	p.host.system.Root.Send(e.pid, req)
 }
 
@@ -281,17 +282,34 @@ func (p *parent) childStopped(ctx actor.Context, pid *actor.PID) {
 	}
 }
 
-// evictIdle stops the entities that have had no request for Config.IdleAfter, and the worker
-// entities that have had none for workerIdleAfter.
-func (p *parent) evictIdle(now time.Time, workerIdleAfter time.Duration) {
+// idleLimit returns how long an entity stays in memory without requests.
+//
+// A worker's stream grows with its results, so loading it for each result would take time that is
+// quadratic in their number. A worker that returns results therefore stays for longer than a task
+// takes. Other workers, of which there may be thousands, are evicted early. A worker that
+// disconnects leaves memory at once, like any finished entity.
+func (c *Config) idleLimit(e *entry) time.Duration {
+	switch {
+	case e.working:
+		return c.WorkingIdleAfter
+	case e.addr.Room == actors.WorkerType:
+		return c.workerIdleAfter()
+	}
+	return c.IdleAfter
+}
+
+func (c *Config) workerIdleAfter() time.Duration { return min(3*c.CountEvery, c.IdleAfter) }
+
+// evictIdle stops the entities that have had no request for their idle limit.
+func (p *parent) evictIdle(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for _, e := range p.children {
-		switch idle := now.Sub(e.idleSince); {
+		switch {
 		case e.pid == nil || e.stopping:
 		case e.idleSince.IsZero():
 			e.idleSince = now
-		case idle >= p.host.cfg.IdleAfter, idle >= workerIdleAfter && e.addr.Room == actors.WorkerType:
+		case now.Sub(e.idleSince) >= p.host.cfg.idleLimit(e):
 			p.stopChild(e)
 		}
 	}
@@ -365,16 +383,13 @@ func (p *parent) size() (entities, armed int) {
 
 // runIdleEviction periodically evicts the idle entities of all parents, until the host is closed.
 func (h *Host) runIdleEviction() {
-	// The record of a busy worker is updated every CountEvery, so its entity stays in memory. The
-	// entities of idle workers, of which there may be thousands, are evicted early.
-	workerIdleAfter := min(3*h.cfg.CountEvery, h.cfg.IdleAfter)
-	t := time.NewTicker(max(workerIdleAfter/4, time.Millisecond))
+	t := time.NewTicker(max(h.cfg.workerIdleAfter()/4, time.Millisecond))
 	defer t.Stop()
 	for {
 		select {
 		case now := <-t.C:
 			for _, p := range h.parents {
-				p.evictIdle(now, workerIdleAfter)
+				p.evictIdle(now)
 			}
 		case <-h.ctx.Done():
 			return

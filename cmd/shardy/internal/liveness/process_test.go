@@ -175,6 +175,7 @@ func (p *process) build(head events.Position) (err error) {
 	cfg := host.Config{
 		Log: p.log, Rooms: rooms.Of, Courier: p, Blobs: blobs, Referee: referee{&s.blobs}, Node: p.node.name, Logger: p.logger,
 		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
+		WorkingIdleAfter: time.Minute,
 	}
 	if s.topology == remote || s.topology == fencedCluster {
 		cfg.Fence = p.client
