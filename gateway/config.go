@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"net/netip"
-	"runtime"
 	"time"
 )
 
@@ -116,8 +115,8 @@ type BenchmarkConfig struct {
 	// limited to a quarter of the measurement, because a worker could delay its pongs on purpose.
 	// Default 250 ms.
 	MaxRTT time.Duration
-	// Parallel is the number of worker machines that are benchmarked at once. The default is half
-	// of GOMAXPROCS, and at least 1.
+	// Parallel is the number of worker machines that are benchmarked at once. Most of that time is
+	// spent waiting for the worker, so the number does not depend on this machine. Default 16.
 	Parallel int
 	// Wait limits how long a worker waits for a benchmark slot and for challenges to be generated.
 	// Default 2 min.
@@ -218,7 +217,7 @@ func (c Config) check() error {
 func (b BenchmarkConfig) withDefaults() (BenchmarkConfig, error) {
 	setDefault(&b.PrepareTimeout, 30*time.Second)
 	setDefault(&b.MaxRTT, 250*time.Millisecond)
-	setDefault(&b.Parallel, max(1, runtime.GOMAXPROCS(0)/2))
+	setDefault(&b.Parallel, 16)
 	setDefault(&b.Wait, 2*time.Minute)
 	setDefault(&b.Tests, 8)
 	setDefault(&b.Pause, 2*time.Second)

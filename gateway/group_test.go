@@ -165,6 +165,22 @@ func TestConnLimiterCountsByHost(t *testing.T) {
 }
 
 // At most one worker per host is benchmarked at a time, and never more hosts than there are slots.
+// TestSilentWorkersDoNotHoldUpBenchmarks checks that, by default, a few machines that never answer
+// their challenges leave slots for others, however few cores the orchestrator has.
+func TestSilentWorkersDoNotHoldUpBenchmarks(t *testing.T) {
+	t.Parallel()
+	cfg, err := BenchmarkConfig{}.withDefaults()
+	if err != nil {
+		t.Fatal(err)
+	}
+	slots := newBenchmarkSlots(cfg.Parallel)
+	for i := range byte(10) {
+		if _, ok := slots.tryAcquire(hostPrefix(netip.AddrFrom4([4]byte{192, 0, 2, i}))); !ok {
+			t.Fatalf("%d machines occupy all slots", i)
+		}
+	}
+}
+
 func TestBenchmarkSlots(t *testing.T) {
 	t.Parallel()
 	slots := newBenchmarkSlots(2)

@@ -3,12 +3,47 @@ package orchestrator
 import (
 	"crypto/sha256"
 	"errors"
+	"os"
 	"testing"
 
+	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/admission/challenge"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events/blobs"
 	"github.com/shardy-network/orchestrator/gateway"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
+
+// TestMain lets the test binary act as the sandbox's child process.
+func TestMain(m *testing.M) {
+	sandbox.ServeChild()
+	os.Exit(m.Run())
+}
+
+// BenchmarkChallengesOfOneWorker measures the time to prepare the challenges for an ordinary worker.
+// One sandbox prepares them all, so this limits the rate at which new workers are admitted.
+func BenchmarkChallengesOfOneWorker(b *testing.B) {
+	bucket, err := blobs.Open(b.Context(), memoryBlobs, blobs.Options{})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer bucket.Close()
+	box, err := sandbox.New(sandbox.Config{MaxModuleMemory: challenge.MaxMemory})
+	if err != nil {
+		b.Fatal(err)
+	}
+	defer box.Close()
+	c := newChallenges(box, blobStore{bucket}, 0, nil)
+	plan := admission.Plan(&eventv1.Profile{Mflops: 4000, MaxAllocationBytes: 512 << 20}, policy.Default().Admission)
+	for b.Loop() {
+		for _, step := range plan {
+			if _, err := c.prepare(b.Context(), challengeKey{step.Kind, step.Size}); err != nil {
+				b.Fatal(err)
+			}
+		}
+	}
+}
 
 // TestChallengeIsHandedOutOnce checks that no challenge is returned twice while new ones are
 // concurrently appended to the same slice.
