@@ -60,6 +60,8 @@ type Holder struct {
 type Hold struct {
 	Job    string
 	Holder Holder
+	Spec   *eventv1.JobSpec   // filled in by the host, if it has the job's spec
+	Policy *eventv1.JobPolicy // filled in with Spec
 }
 
 // Release informs the dispatcher that a worker no longer holds a slot. Returned is true if the
@@ -68,6 +70,13 @@ type Release struct {
 	Job      string
 	Holder   Holder
 	Returned bool
+}
+
+// Withdraw informs the dispatcher that an open job no longer needs one of its slots. The slot stops
+// waiting, and its last worker may take another slot of the job.
+type Withdraw struct {
+	Job  string
+	Slot uint32
 }
 
 // Forget informs the dispatcher that a job is decided, so that it removes the job's waiting slots
@@ -187,6 +196,7 @@ func (Seek) effect()         {}
 func (Hold) effect()         {}
 func (Release) effect()      {}
 func (Forget) effect()       {}
+func (Withdraw) effect()     {}
 func (Deliver) effect()      {}
 func (Recall) effect()       {}
 func (Referee) effect()      {}

@@ -112,8 +112,8 @@ func (s *session) startWork(v worker.AdmitReply) {
 	d := dispatch.Worker{
 		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
 		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
-		SharedData: s.profile.GetSharedData(),
-		Referee:    slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
+		SharedData: s.profile.GetSharedData(), Cores: s.profile.GetCores(),
+		Referee: slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
 	s.phase.Store(uint32(wire.PhaseWork))
 	// Admitted is sent before the dispatcher is notified, so that it precedes the first task.

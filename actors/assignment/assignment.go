@@ -22,6 +22,7 @@ var (
 	ErrStaleTimer = errors.New("deadline belongs to an attempt that has ended")
 	ErrDuplicate  = errors.New("result was already returned")
 	ErrClosed     = errors.New("slot is closed")
+	ErrTakenBack  = errors.New("slot has been taken back too often")
 	ErrInFlight   = errors.New("slot is held by a worker")
 )
 
@@ -37,6 +38,8 @@ const (
 	// MaxFreeAttempts is the number of lost attempts that may be exempt from the attempt limit.
 	// Later ones count whatever their reason.
 	MaxFreeAttempts = 64
+	// MaxTakeBacks is how often a slot may be taken back from a slow worker.
+	MaxTakeBacks = 3
 )
 
 // A Phase is a stage in the life cycle of a slot.
@@ -81,11 +84,13 @@ type State struct {
 	MaxAttempts uint32 // attempt limit given in the last dispatch
 	Counted     uint32 // lost attempts that count towards MaxAttempts
 	Free        uint32 // lost attempts that do not count
+	TakenBack   uint32 // those of the free attempts that were taken back from a slow worker
 	// Excluded lists the workers that lost an attempt which counted towards MaxAttempts, oldest
 	// first. The dispatcher prefers other workers.
-	Excluded [][]byte
-	Failure  eventv1.SlotFailure // the reason, if dead-lettered
-	Recalled bool                // whether a worker held the slot when it was cancelled
+	Excluded   [][]byte
+	Failure    eventv1.SlotFailure // the reason, if dead-lettered
+	Recalled   bool                // whether a worker held the slot when it was cancelled
+	Superseded bool                // whether it was cancelled while its job stayed open
 
 	Result *eventv1.ResultReturned // set in phase Returned
 }

@@ -1,6 +1,7 @@
 package assignment
 
 import (
+	"bytes"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"encoding/binary"
@@ -35,6 +36,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.expireExecution(k.ExpireExecution, cmd.AtUs)
 	case *eventv1.Command_StripSlot:
 		return s.strip(k.StripSlot)
+	case *eventv1.Command_TakeBackSlot:
+		return s.takeBack(k.TakeBackSlot.GetLateness())
 	case *eventv1.Command_CancelSlot:
 		return s.cancel(k.CancelSlot)
 	case *eventv1.Command_AbandonSlot:
@@ -188,7 +191,8 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	}
 	switch c.Reason {
 	case eventv1.StripReason_STRIP_REASON_UNSPECIFIED, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT,
-		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
+		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED,
+		eventv1.StripReason_STRIP_REASON_TAKEN_BACK:
 		return actors.Decision{}, malformed("strip reason %v can only be set by the slot itself", c.Reason)
 	}
 	if eventv1.StripReason_name[int32(c.Reason)] == "" {
@@ -198,6 +202,24 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 		return actors.Decision{}, malformed("detail: want at most %d bytes of UTF-8", MaxDetail)
 	}
 	return s.loseAttempt(nil, c.Reason, c.Detail), nil
+}
+
+// takeBack revokes an attempt that its worker has not started. It is refused if the attempt would
+// count towards the slot's limit.
+func (s State) takeBack(late *eventv1.Lateness) (actors.Decision, error) {
+	if err := policy.CheckLateness(late); err != nil {
+		return actors.Decision{}, fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
+	switch {
+	case Done(s):
+		return actors.Decision{}, ErrClosed
+	case !s.InFlight() || !bytes.Equal(late.Worker, s.Worker):
+		return actors.Decision{}, ErrStaleToken
+	case s.TakenBack >= MaxTakeBacks || s.Free >= MaxFreeAttempts:
+		return actors.Decision{}, ErrTakenBack
+	}
+	detail := fmt.Sprintf("queued for %d ms; similar tasks take %d ms", late.ElapsedMs, late.UsualMs)
+	return s.loseAttempt(nil, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, detail), nil
 }
 
 // loseAttempt ends the current attempt without a result. It returns these facts in order: cause,
@@ -221,6 +243,9 @@ func (s *State) loseAttempt(cause events.Fact, reason eventv1.StripReason, detai
 }
 
 func (s State) cancel(c *eventv1.CancelSlot) (actors.Decision, error) {
+	if c.Superseded && Done(s) { // The job may have set this slot's earlier report aside.
+		return actors.Decision{Effects: s.pendingEffects()}, nil
+	}
 	if s.Phase == Cancelled {
 		return actors.Decision{}, nil
 	}
@@ -230,7 +255,7 @@ func (s State) cancel(c *eventv1.CancelSlot) (actors.Decision, error) {
 	if len(c.Reason) > MaxDetail || !utf8.ValidString(c.Reason) {
 		return actors.Decision{}, malformed("reason: want at most %d bytes of UTF-8", MaxDetail)
 	}
-	return decideFact(&eventv1.AssignmentCancelled{Reason: c.Reason}), nil
+	return decideFact(&eventv1.AssignmentCancelled{Reason: c.Reason, Superseded: c.Superseded}), nil
 }
 
 // abandon dead-letters a waiting slot. The sender of the command must have checked that the job can

@@ -30,12 +30,15 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		} else {
 			s.Free++
 		}
+		if f.Reason == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
+			s.TakenBack++
+		}
 	case *eventv1.ResultReturned:
 		s.Phase, s.Result = Returned, f
 	case *eventv1.AssignmentDeadLettered:
 		s.Phase, s.Failure = DeadLettered, f.Reason
 	case *eventv1.AssignmentCancelled:
-		s.Recalled = s.InFlight()
+		s.Recalled, s.Superseded = s.InFlight(), f.Superseded
 		s.Phase = Cancelled
 	default:
 		return s, fmt.Errorf("slot %s-%d: %w: %s", s.Job, s.Slot, actors.ErrUnknownFact, events.TypeOf(fact))
@@ -62,7 +65,7 @@ func (s *State) excludeLastWorker() {
 func countsAsAttempt(r eventv1.StripReason) bool {
 	switch r {
 	case eventv1.StripReason_STRIP_REASON_NOT_RESUMED, eventv1.StripReason_STRIP_REASON_UNDELIVERED,
-		eventv1.StripReason_STRIP_REASON_DRAINED:
+		eventv1.StripReason_STRIP_REASON_DRAINED, eventv1.StripReason_STRIP_REASON_TAKEN_BACK:
 		return false
 	}
 	return true

@@ -30,15 +30,24 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		}
 		return s.lostAttemptEffects(stripReason(facts))
 	case *eventv1.AssignmentCancelled:
-		if !s.Recalled {
-			return nil
-		}
+		return s.cancelEffects(f.Reason)
+	}
+	return nil
+}
+
+func (s *State) cancelEffects(reason string) []actors.Effect {
+	var effects []actors.Effect
+	if s.Recalled {
+		effects = append(effects, actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: reason})
+	}
+	switch {
+	case s.Superseded:
+		return append(effects, s.notifyJob())
+	case s.Recalled:
 		// The job has already sent Forget to the dispatcher. If the slot was loaded for this
 		// command, it has since sent Hold, which made the dispatcher track the job again. The slot
 		// therefore sends Forget too.
-		return []actors.Effect{
-			actors.Disarm{}, s.release(), actors.Recall{Worker: s.Worker, Token: s.Token, Reason: f.Reason}, actors.Forget{Job: s.Job},
-		}
+		return append(effects, actors.Forget{Job: s.Job})
 	}
 	return nil
 }
@@ -86,6 +95,7 @@ var recallTexts = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_BANNED:            "the worker was banned",
 	eventv1.StripReason_STRIP_REASON_DRAINED:           "the worker is being drained",
 	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "not resumed in time",
+	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "taken back for a worker that can start it sooner",
 }
 
 func recallText(r eventv1.StripReason) string { return recallTexts[r] }
@@ -115,9 +125,9 @@ func (s *State) pendingEffects() []actors.Effect {
 		return []actors.Effect{
 			actors.Hold{Job: s.Job, Holder: s.holder()}, actors.Deliver{Task: s.task(), Restored: true}, s.armDeadline(),
 		}
-	case s.Phase == Cancelled && s.Recalled:
+	case s.Phase == Cancelled && !s.Superseded && s.Recalled:
 		return []actors.Effect{s.release()}
-	case s.Phase == Cancelled:
+	case s.Phase == Cancelled && !s.Superseded:
 		return nil
 	case s.Attempt == 0:
 		return []actors.Effect{s.notifyJob()}
@@ -150,7 +160,7 @@ func (s *State) task() actors.Task {
 }
 
 // notifyJob returns the command that reports the slot's state to the job: it has a result, it was
-// dead-lettered, or it needs another worker.
+// dead-lettered or superseded, or it needs another worker.
 func (s *State) notifyJob() actors.Effect {
 	cmd := new(eventv1.Command)
 	switch s.Phase {
@@ -163,6 +173,10 @@ func (s *State) notifyJob() actors.Effect {
 	case DeadLettered:
 		cmd.Kind = &eventv1.Command_RecordFailure{RecordFailure: &eventv1.RecordFailure{
 			Slot: s.Slot, Reason: s.Failure,
+		}}
+	case Cancelled:
+		cmd.Kind = &eventv1.Command_RecordFailure{RecordFailure: &eventv1.RecordFailure{
+			Slot: s.Slot, Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED,
 		}}
 	default:
 		cmd.Kind = &eventv1.Command_ReseekSlot{ReseekSlot: &eventv1.ReseekSlot{Slot: s.Slot, Excluded: s.Excluded}}

@@ -280,6 +280,39 @@ func TestCancel(t *testing.T) {
 		IsDone(true).Reloaded(actors.Release{Job: job, Holder: holder(1)})
 }
 
+func TestSupersededSlotReportsToItsJob(t *testing.T) {
+	report := tell(&eventv1.RecordFailure{Slot: 3, Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED})
+	cancel, release := &eventv1.CancelSlot{Reason: "late", Superseded: true}, actors.Release{Job: job, Holder: holder(1)}
+	story.Of(t, &assignment.EntityType, slot).When(cancel).Effects(report).Reloaded(report)
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
+		When(cancel).Then(&eventv1.AssignmentCancelled{Reason: "late", Superseded: true}).
+		Effects(actors.Disarm{}, release, actors.Recall{Worker: key(1), Token: token(1), Reason: "late"}, report).
+		When(result(1)).Refuses(assignment.ErrClosed).
+		Reloaded(release, report)
+}
+
+func TestTakeBackIsFreeAndBounded(t *testing.T) {
+	takeBack := func(worker byte, elapsedMs uint32) *eventv1.TakeBackSlot {
+		return &eventv1.TakeBackSlot{Lateness: &eventv1.Lateness{Worker: key(worker), ElapsedMs: elapsedMs, UsualMs: 5, Groups: 2}}
+	}
+	s := story.Of(t, &assignment.EntityType, slot).When(takeBack(1, 2000)).Refuses(assignment.ErrStaleToken)
+	for attempt := uint32(1); attempt <= assignment.MaxTakeBacks; attempt++ {
+		fact := stripped(attempt, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, false)
+		fact.Detail = "queued for 2000 ms; similar tasks take 5 ms"
+		s.When(dispatch(1)).Then(dispatched(attempt, 1)).
+			When(takeBack(1, 1999)).Refuses(assignment.ErrInvalid).
+			When(takeBack(2, 2000)).Refuses(assignment.ErrStaleToken).
+			When(&eventv1.StripSlot{Token: token(attempt), Reason: fact.Reason}).Refuses(assignment.ErrInvalid).
+			When(takeBack(1, 2000)).Then(fact).
+			Effects(
+				actors.Disarm{}, actors.Release{Job: job, Holder: holder(1)},
+				actors.Recall{Worker: key(1), Token: token(attempt), Reason: "taken back for a worker that can start it sooner"},
+				tell(&eventv1.ReseekSlot{Slot: 3}),
+			)
+	}
+	s.When(dispatch(1)).When(takeBack(1, 2000)).Refuses(assignment.ErrTakenBack)
+}
+
 func TestAbandonWaitingSlot(t *testing.T) {
 	gone := tell(&eventv1.RecordFailure{Slot: 3, Reason: noEligibleWorker})
 	story.Of(t, &assignment.EntityType, slot).

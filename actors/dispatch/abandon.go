@@ -88,12 +88,12 @@ func (m *Matcher) hasEligibleWorker(q *queue, b *exclusions, paused []*worker) b
 	})
 }
 
-// pausedWorkers returns the connected, non-draining workers that have no credits. They are not in
-// any pool.
+// pausedWorkers returns the connected, non-draining workers that have no credits or are held back
+// as stragglers. They are not in any pool.
 func (m *Matcher) pausedWorkers() []*worker {
 	var paused []*worker
 	for _, w := range m.workers {
-		if w.connected && !w.draining && w.credits == 0 {
+		if w.connected && !w.draining && (w.credits == 0 || w.progress.heldBack()) {
 			paused = append(paused, w)
 		}
 	}

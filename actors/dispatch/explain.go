@@ -128,7 +128,7 @@ func (m *Matcher) heldFor(sl *slot) string {
 
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
-type obstacles struct{ tier, referee, other, memory, chunk, shared, draining, paused, barred, lost, busy, idle int }
+type obstacles struct{ tier, referee, other, memory, chunk, shared, draining, paused, late, barred, lost, busy, idle int }
 
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
@@ -166,6 +166,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{t.shared, "without support for shared data"},
 		{t.draining, "draining"},
 		{t.paused, "paused (0 credits)"},
+		{t.late, "held back after a task was late"},
 		{t.barred, "excluded (same worker, owner or network as another replica)"},
 		{t.lost, "excluded after losing a slot of this job"},
 		{t.busy, "busy (0 credits free)"},
@@ -204,6 +205,8 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 		t.barred++
 	case applySoft && b.excludes(w, true):
 		t.lost++
+	case w.progress.heldBack() || w.progress.onTrial() && w.inflight > 0:
+		t.late++
 	case w.freeCredits() == 0:
 		t.busy++
 	default:

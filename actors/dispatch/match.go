@@ -114,6 +114,7 @@ func (m *Matcher) place(j *job, sl *slot, q *queue, list []*worker, head uint64)
 	m.counts.waiting--
 	m.counts.placed++
 	m.assign(j, sl, w, w.group, m.nowUs)
+	m.track(j, sl, w, false)
 	return Placement{Job: j.id, Slot: sl.number, Dispatch: d}
 }
 

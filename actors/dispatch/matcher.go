@@ -35,6 +35,12 @@
 //
 // For the first slot of a job with shared data, the matcher prefers a worker that has the data
 // cached, if one is lightly loaded and near the front of the round-robin order.
+//
+// # Stragglers
+//
+// The matcher measures how long tasks take, and [Matcher.Stragglers] reports those that are late. A
+// worker with a late task is not eligible until it has caught up, and one that lost such a task
+// rests for a while, unless a slot has no other eligible worker.
 package dispatch
 
 import (
@@ -95,6 +101,7 @@ type Matcher struct {
 	abandonAfterUs int64  // timeout passed to the last call of Abandoned
 	dataCache      dataCache
 	counts         counts
+	watch          watch
 
 	// key is the secret from which the placements' seeds are derived; unused if opening, its serial
 	// number, is 0.
@@ -117,25 +124,29 @@ func New(cfg Config) *Matcher {
 		queues:    make(map[requirement]*queue),
 		terms:     make(map[termsKey]*terms),
 		dataCache: newDataCache(),
+		watch:     watch{workers: make(map[string]*progress), cohorts: make(map[cohortKey]*cohort)},
 	}
 }
 
 // job is the matcher's state for a job, kept from its first Seek or Hold until Forget.
 type job struct {
-	id       string
-	terms    *terms
-	input    uint64      // size in bytes
-	slots    []slot      // sorted by number
-	hist     *jobHistory // nil if empty, as it is for most waiting jobs
-	since    int64
-	seq      uint64
-	flow     *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting
-	at       int32 // index in flow.jobs
-	waiting  int32 // number of waiting slots
-	held     int32 // number of slots that workers hold
-	hasSpec  bool  // whether a Seek has supplied the spec
-	decided  bool  // Forget was called while slots were held; the last Release deletes the job
-	returned bool  // at least one replica was returned in this round
+	id      string
+	terms   *terms
+	input   uint64      // size in bytes
+	slots   []slot      // sorted by number
+	hist    *jobHistory // nil if empty, as it is for most waiting jobs
+	since   int64
+	seq     uint64
+	flow    *flow // the set of similar waiting jobs that it is queued in; nil if no slot is waiting
+	at      int32 // index in flow.jobs
+	waiting int32 // number of waiting slots
+	held    int32 // number of slots that workers hold
+	// longestMs is the longest run time of its results. It shows whether the chunk is heavier than
+	// similar ones.
+	longestMs uint32
+	hasSpec   bool // whether a Seek has supplied the spec
+	decided   bool // Forget was called while slots were held; the last Release deletes the job
+	returned  bool // at least one replica was returned in this round
 }
 
 // jobHistory records the workers that a job excludes, and how long it has been stranded without an
@@ -191,6 +202,7 @@ type lease struct {
 	worker *worker // nil once the slot is released
 	runMs  uint64  // predicted run time
 	fromUs int64   // time of the placement; 0 if it was before a restart
+	task   task
 }
 
 // An identity is a worker's key together with its identity group.
@@ -265,32 +277,39 @@ func (j *job) exclude(key string) {
 func (m *Matcher) Hold(h actors.Hold) {
 	j := m.job(h.Job)
 	m.dequeue(j)
+	if j.terms == unknownTerms && h.Spec != nil {
+		j.terms, j.input = m.termsOf(h.Spec, h.Policy), h.Spec.GetInput().GetSize()
+	}
 	sl := j.slot(h.Holder.Slot)
 	key := string(h.Holder.Worker)
 	switch sl.state {
 	case slotHeld:
 		if sl.holder.key == key {
+			if sl.task.progress == nil { // The earlier Hold may have lacked the spec.
+				m.track(j, sl, sl.worker, true)
+			}
 			m.enqueue(j)
 			return
 		}
-		m.unassign(j, sl)
+		m.unassign(j, sl, false)
 	case slotWaiting:
 		j.waiting--
 		m.counts.waiting--
 	}
 	w := m.workers[key]
 	if w == nil {
-		w = &worker{key: key}
+		w = &worker{key: key, progress: m.watch.workers[key]}
 		m.workers[key] = w
 	}
 	m.assign(j, sl, w, h.Holder.Group, 0)
+	m.track(j, sl, w, true)
 	m.enqueue(j)
 }
 
 // assign records that w holds the slot.
 func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) {
 	sl.state, sl.done = slotHeld, false
-	sl.lease = &lease{identity{w.key, group}, w, queuedMs(j.terms.fuel, w.fuelPerMs), atUs}
+	sl.lease = &lease{holder: identity{w.key, group}, worker: w, runMs: queuedMs(j.terms.fuel, w.fuelPerMs), fromUs: atUs}
 	j.held++
 	m.counts.inflight++
 	w.inflight++
@@ -299,7 +318,8 @@ func (m *Matcher) assign(j *job, sl *slot, w *worker, group string, atUs int64) 
 }
 
 // unassign marks a held slot as released and frees its worker's credit.
-func (m *Matcher) unassign(j *job, sl *slot) {
+func (m *Matcher) unassign(j *job, sl *slot, returned bool) {
+	m.untrack(&sl.task, returned)
 	w := sl.worker
 	sl.state, sl.worker = slotReleased, nil
 	j.held--
@@ -336,7 +356,7 @@ func (m *Matcher) Release(r actors.Release) {
 	default:
 		m.dataCache.invalidate(j.slots[i].holder.key)
 	}
-	m.unassign(j, &j.slots[i]) // The job's exclusions do not change, because they cover released slots too.
+	m.unassign(j, &j.slots[i], r.Returned) // The job's exclusions do not change, because they cover released slots too.
 	if j.decided && j.held == 0 {
 		delete(m.jobs, j.id)
 	}

@@ -1,6 +1,7 @@
 package dispatch
 
 import (
+	"github.com/shardy-network/orchestrator/actors/policy"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -10,6 +11,7 @@ import (
 type terms struct {
 	termsKey
 	shared []*eventv1.BlobRef // the blobs of the job's shared data, whose hash is termsKey.data
+	cohort *cohort            // caches watch.cohortOf
 }
 
 // termsKey is the comparable part of terms.
@@ -24,6 +26,10 @@ type termsKey struct {
 	data     dataset // the job's shared data
 	bytes    uint64  // size of the shared data
 
+	module, pipeline string
+	stage            uint32
+	bypass           bool // see policy.BypassesStragglers
+
 	maxAttempts, ackTimeoutMs, minExecutionMs, maxExecutionMs, slack uint32
 	knownAlone, neverRefereed                                        bool
 }
@@ -34,14 +40,15 @@ var unknownTerms = new(terms)
 // maxTerms limits the number of interned terms. Clearing the table does not affect existing jobs.
 const maxTerms = 1024
 
-func (m *Matcher) termsOf(spec *eventv1.JobSpec, policy *eventv1.JobPolicy) *terms {
+func (m *Matcher) termsOf(spec *eventv1.JobSpec, p *eventv1.JobPolicy) *terms {
 	c := termsKey{
 		priority: spec.GetPriority(), tier: spec.GetMinTier(), tenant: spec.GetTenant(), kind: spec.GetKind(),
 		only:   string(spec.GetOnly()),
+		module: string(spec.GetModule()), pipeline: spec.GetPipeline(), stage: spec.GetStage(), bypass: policy.BypassesStragglers(spec.GetKind(), p),
 		memory: spec.GetMinMemoryBytes(), fuel: spec.GetFuelLimit(),
-		maxAttempts: policy.GetMaxAttempts(), ackTimeoutMs: policy.GetAckTimeoutMs(), minExecutionMs: policy.GetMinExecutionTimeoutMs(),
-		maxExecutionMs: policy.GetMaxExecutionTimeoutMs(), slack: policy.GetExecutionSlack(), knownAlone: policy.GetKnownAlone(),
-		neverRefereed: policy.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER,
+		maxAttempts: p.GetMaxAttempts(), ackTimeoutMs: p.GetAckTimeoutMs(), minExecutionMs: p.GetMinExecutionTimeoutMs(),
+		maxExecutionMs: p.GetMaxExecutionTimeoutMs(), slack: p.GetExecutionSlack(), knownAlone: p.GetKnownAlone(),
+		neverRefereed: p.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER,
 	}
 	c.data, c.bytes = datasetOf(spec.GetShared())
 	t := m.terms[c]
@@ -49,7 +56,7 @@ func (m *Matcher) termsOf(spec *eventv1.JobSpec, policy *eventv1.JobPolicy) *ter
 		if len(m.terms) >= maxTerms {
 			clear(m.terms)
 		}
-		t = &terms{c, spec.GetShared()}
+		t = &terms{termsKey: c, shared: spec.GetShared()}
 		m.terms[c] = t
 	}
 	return t

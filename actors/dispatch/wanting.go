@@ -90,7 +90,7 @@ func (m *Matcher) Drop(id string) {
 	}
 	for i := range slices.Clone(j.slots) {
 		if j.slots[i].state == slotHeld {
-			m.unassign(j, &j.slots[i])
+			m.unassign(j, &j.slots[i], false)
 		}
 	}
 	delete(m.jobs, id)

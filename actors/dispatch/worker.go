@@ -17,6 +17,7 @@ type Worker struct {
 	MFlops      uint64 // measured speed in MFLOPS; used only for statistics
 	FuelPerMs   uint64 // measured; 0 is treated as 1
 	Credits     uint32 // slots that it accepts at once, capped by Config.MaxCredits
+	Cores       uint32 // tasks that it runs at once, as it claims; 0 if unknown
 	Draining    bool
 	SharedData  bool // supports jobs with shared data
 	Referee     bool // takes only the referee's checks
@@ -31,6 +32,8 @@ type worker struct {
 	credits   uint32
 	inflight  uint32
 	queuedMs  uint64 // predicted total run time of the slots that it holds
+	cores     int
+	progress  *progress // nil until a worker with this key has received a task
 	connected bool
 	draining  bool
 	gone      bool // its session has ended; a later session of the same worker gets a new worker struct
@@ -66,8 +69,8 @@ func compareBool(a, b bool) int {
 	return 1
 }
 
-// A pool holds the available workers of one capacity: those that are connected, are not draining
-// and have credits.
+// A pool holds the available workers of one capacity: those that are connected, are not draining,
+// have credits and are not held back as stragglers.
 type pool struct {
 	cap    capacity
 	groups map[identity]*workerGroup
@@ -96,7 +99,7 @@ type workerGroup struct {
 func (m *Matcher) Ready(r Worker) {
 	w := m.workers[string(r.Key)]
 	if w == nil {
-		w = &worker{key: string(r.Key)}
+		w = &worker{key: string(r.Key), progress: m.watch.workers[string(r.Key)]}
 		m.workers[w.key] = w
 	}
 	if w.connected {
@@ -109,6 +112,11 @@ func (m *Matcher) Ready(r Worker) {
 	w.connected, w.group, w.draining = true, r.Group, r.Draining
 	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee}
 	w.fuelPerMs, w.mflops, w.credits = r.FuelPerMs, r.MFlops, min(r.Credits, m.cfg.MaxCredits)
+	w.cores = int(min(r.Cores, m.cfg.MaxCredits))
+	if p := w.progress; p != nil {
+		p.cores, p.fuelPerMs = w.cores, w.fuelPerMs
+		m.startQueued(p)
+	}
 	m.counts.connected++
 	if w.draining {
 		m.counts.draining++
@@ -170,14 +178,14 @@ func (w *worker) freeCredits() uint32 {
 // updateAvailability moves a worker into or out of its pool and its group's idle list, according to
 // its state.
 func (m *Matcher) updateAvailability(w *worker) {
-	if !w.connected || w.draining || w.credits == 0 {
+	if !w.connected || w.draining || w.credits == 0 || w.progress.heldBack() {
 		m.removeFromPool(w)
 		return
 	}
 	if w.peers == nil {
 		m.addToPool(w)
 	}
-	idle := w.freeCredits() > 0
+	idle := w.freeCredits() > 0 && (w.inflight == 0 || !w.progress.onTrial())
 	if idle == (w.idleAt >= 0) {
 		return
 	}

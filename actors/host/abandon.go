@@ -49,12 +49,18 @@ func abandonInterval(timeout time.Duration) time.Duration {
 	return min(max(timeout/abandonChecksPerTimeout, minAbandonInterval), maxAbandonInterval)
 }
 
-// abandon gives up on the slots that have had no eligible worker for timeout. It does nothing
-// during an outage of the log, while open jobs are being reopened, or during the grace period after
-// a start, outage or pause, because workers may still be reconnecting.
+// workersExcused reports whether workers may be absent or late through no fault of their own: during
+// an outage of the log, while open jobs are being reopened, and during the grace period after a
+// start, outage or pause.
+func (h *Host) workersExcused() bool {
+	now := time.Now()
+	return now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0
+}
+
+// abandon gives up on the slots that have had no eligible worker for timeout.
 func (d *dispatcher) abandon(timeout time.Duration) {
 	h := d.host
-	if now := time.Now(); now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0 {
+	if h.workersExcused() {
 		return
 	}
 	slots := d.matcher.Abandoned(h.monotonicUs(), timeout)

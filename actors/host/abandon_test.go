@@ -69,9 +69,9 @@ func TestRefereeDecidesBetweenTwoWorkers(t *testing.T) {
 		f.addWorkers(2)
 		begin := time.Now()
 		id := f.submitRefereed(1)
-		time.Sleep(22 * time.Second)
+		time.Sleep(22*time.Second + time.Millisecond)
 		lines, err := f.host.Explain(t.Context(), id)
-		if err != nil || !strings.Contains(strings.Join(lines, "\n"), "the referee will take over in 15 s") {
+		if err != nil || !strings.Contains(strings.Join(lines, "\n"), "the referee will take over in 13 s") {
 			t.Errorf("explained after 22 s: %q, %v", lines, err)
 		}
 		<-f.decided

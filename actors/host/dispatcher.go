@@ -107,7 +107,10 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case *slotReported:
 		d.slotReported(m)
 	case actors.Hold:
+		d.matcher.Advance(d.host.monotonicUs())
 		d.matcher.Hold(m)
+	case actors.Withdraw:
+		d.matcher.Withdraw(m)
 	case actors.Release:
 		d.release(m)
 	case actors.Forget:
@@ -115,6 +118,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		delete(d.loading, m.Job)
 		d.matcher.Forget(m.Job)
 	case *workerReady:
+		d.matcher.Pardon(m.worker.Key)
 		d.matcher.Ready(m.worker)
 	case *workerCredits:
 		d.matcher.Credits(m.key, m.n)
@@ -139,6 +143,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 // release frees the credit of an attempt that has ended. A slot may repeat its Release, which then frees nothing.
 func (d *dispatcher) release(r actors.Release) {
 	d.noteReturned(r)
+	d.matcher.Advance(d.host.monotonicUs())
 	if !d.host.mode.clustered() || r.Returned {
 		d.matcher.Release(r)
 		return

@@ -37,7 +37,12 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			e.parent.deadlines.arm(e, x, earliest)
 		case actors.Disarm:
 			e.parent.deadlines.disarm(e)
-		case actors.Seek, actors.Hold, actors.Forget:
+		case actors.Seek, actors.Withdraw, actors.Forget:
+			h.toDispatcher(x)
+		case actors.Hold:
+			if e.job != nil {
+				x.Spec, x.Policy = e.job.spec, e.job.policy
+			}
 			h.toDispatcher(x)
 		case actors.Release:
 			h.toDispatcher(effect)

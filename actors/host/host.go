@@ -279,6 +279,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.health.watchForPauses)
 	h.wg.Go(h.runIdleEviction)
 	h.wg.Go(h.runAbandonTimer)
+	h.wg.Go(h.runStragglerTimer)
 	h.wg.Go(h.runBacklogEviction)
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })

@@ -34,6 +34,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.discard(k.DiscardJob, cmd.AtUs)
 	case *eventv1.Command_ReseekSlot:
 		return s.reseek(k.ReseekSlot)
+	case *eventv1.Command_OpenSpare:
+		return s.openSpare(k.OpenSpare)
 	case *eventv1.Command_ReopenJob:
 		return s.reopenDecision(), nil
 	case *eventv1.Command_ReviewJob:
@@ -93,6 +95,12 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 	}
 	if err := checkReplica(c); err != nil {
 		return actors.Decision{}, err
+	}
+	if s.outranked(c.Slot) {
+		return s.closeSlot(&eventv1.ReplicaFailed{Slot: c.Slot, Reason: eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED}, c.Draw, atUs)
+	}
+	if effects := s.supersedeEarlier(c.Slot); len(effects) > 0 {
+		return actors.Decision{Effects: effects}, nil
 	}
 	fact := &eventv1.ReplicaReturned{
 		Slot: c.Slot, Attempt: c.Attempt, Worker: c.Worker, Group: c.Group, Status: c.Status, Output: c.Output,

@@ -13,7 +13,7 @@ import (
 
 // maxRoundSlots is an upper bound on the slots of one round, which Decide never reaches: every wave
 // but the last yields a result, there are at most [policy.MaxReplicas] results, and a wave opens at
-// most that many slots.
+// most as many slots as results are missing. Spares add fewer than maxSlotsForSpare.
 const maxRoundSlots = policy.MaxReplicas * (policy.MaxReplicas + 1)
 
 // Evolve applies a fact to the state. The log may be untrusted, so Evolve rejects facts of other
@@ -40,6 +40,8 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		// This fact only summarises results that are already in the state.
 	case *eventv1.WaveOpened:
 		return s.openWave(f)
+	case *eventv1.SpareOpened:
+		return s.withSpare(f)
 	case *eventv1.RefereeRequested:
 		if f.Again && !s.Again {
 			s.Again, s.Asked = true, 0
@@ -75,7 +77,7 @@ func isJobFact(fact events.Fact) bool {
 	switch fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
-		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled:
+		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened:
 		return true
 	}
 	return false
@@ -94,7 +96,7 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 		return s, fmt.Errorf("job %s: round of %d slots from %d: %w", s.ID, slots, first, ErrInvalid)
 	}
 	s.Round, s.Wave, s.First, s.WaveFirst, s.Pending = round, 1, first, first, slots
-	s.Slots = make([]Slot, slots)
+	s.Slots, s.Spares = make([]Slot, slots), nil
 	s.Asked, s.Again, s.Refuted, s.Whole, s.Spots = 0, false, nil, false, nil
 	return s, nil
 }

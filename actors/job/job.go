@@ -1,6 +1,8 @@
 // Package job implements the job entity, which verifies the computation of one chunk. A job opens
 // waves of replicas, collects their results, and decides the verdict when a wave has closed.
 //
+// A slot that is late may get a spare. Of a slot and its spares only one votes; see spare.go.
+//
 // A dead letter can be requeued, which opens a new round, or discarded. Editing a dead letter
 // discards it in favour of a new job, whose spec names the job that it replaces. A requeued or
 // replacement job notifies its pipeline, so that the pipeline waits for it.
@@ -32,6 +34,7 @@ var (
 	ErrNoSlot          = errors.New("job has no such slot in this round")
 	ErrSlotClosed      = errors.New("slot is closed")
 	ErrNotRefereed     = errors.New("the referee was not asked about this job")
+	ErrNoSpare         = errors.New("the slot cannot have another spare")
 	ErrTooManyRounds   = errors.New("job was requeued too often")
 	ErrAnotherRound    = errors.New("the dead letter is from an earlier round: the job has been requeued since")
 )
@@ -90,10 +93,11 @@ type State struct {
 	Round  uint32 // starts at 1 and increases with every requeue
 	Wave   uint32 // starts at 1 in each round
 
-	First     uint32 // number of the round's first slot; slot numbers are never reused
-	WaveFirst uint32 // number of the wave's first slot
-	Slots     []Slot // the round's slots, starting with number First
-	Pending   uint32 // number of open slots in the wave
+	First     uint32  // number of the round's first slot; slot numbers are never reused
+	WaveFirst uint32  // number of the wave's first slot
+	Slots     []Slot  // the round's slots, starting with number First
+	Pending   uint32  // number of open slots in the wave
+	Spares    []Spare // the spares among Slots, in ascending order
 
 	Refereeing bool            // a request to the referee is outstanding
 	Drawn      bool            // the request is a randomly drawn check of a result that the votes had decided

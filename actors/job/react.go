@@ -30,6 +30,15 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.WaveOpened:
 			effects = append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil))
+		case *eventv1.SpareOpened:
+			effects = append(effects, s.seek([]uint32{f.Slot}, nil))
+		case *eventv1.ReplicaReturned:
+			effects = s.supersedeLater(effects, f.Slot)
+		case *eventv1.ReplicaFailed:
+			if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {
+				effects = append(effects, actors.Withdraw{Job: s.ID, Slot: f.Slot})
+			}
+			effects = s.askLater(effects, f.Slot)
 		case *eventv1.JobRequeued:
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
@@ -73,17 +82,25 @@ func (s *State) reopen() []actors.Effect {
 	}
 	var effects []actors.Effect
 	for i := range s.Slots {
-		if s.Slots[i].Phase == SlotOpen {
-			effects = append(effects, actors.Tell{
-				To:      actors.SlotAddress(s.ID, s.First+uint32(i)),
-				Command: &eventv1.Command{Kind: &eventv1.Command_OpenSlot{OpenSlot: &eventv1.OpenSlot{}}},
-			})
+		switch n := s.First + uint32(i); s.Slots[i].Phase {
+		case SlotOpen:
+			effects = append(effects, s.askSlot(n))
+		case SlotReturned:
+			effects = s.supersedeLater(effects, n)
 		}
 	}
 	if s.Refereeing {
 		effects = append(effects, s.askReferee())
 	}
 	return s.reopenChunk(effects)
+}
+
+// askSlot returns the effect that makes a slot report its state again.
+func (s *State) askSlot(n uint32) actors.Effect {
+	return actors.Tell{
+		To:      actors.SlotAddress(s.ID, n),
+		Command: &eventv1.Command{Kind: &eventv1.Command_OpenSlot{OpenSlot: &eventv1.OpenSlot{}}},
+	}
 }
 
 func (s *State) seek(slots []uint32, excluded [][]byte) actors.Seek {

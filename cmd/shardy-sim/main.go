@@ -2,8 +2,9 @@
 // for jobs, votes, placement, ringers and allowances, with simulated workers, a simulated referee
 // and virtual time. The same seed gives the same table.
 //
-// It does not model the network, the event log or timeouts. Keys and addresses are free for an
-// attacker. With -ledger, each key has the same stake as a worker in the demo.
+// It does not model the network or the event log. Keys and addresses are free for an attacker. With
+// -ledger, each key has the same stake as a worker in the demo. With -stragglers, it also runs the
+// slots and their timeouts, and the attackers choose when they answer.
 package main
 
 import (
@@ -30,6 +31,7 @@ type config struct {
 	rules, attacks       []string
 	json, ledger         bool
 	svg                  string
+	stragglers           bool
 	parallel             int
 }
 
@@ -65,6 +67,7 @@ func parse(args []string, errs io.Writer) (config, error) {
 	f.StringVar(&chosenRules, "rules", "", "comma-separated rules to compare (default all): "+names(rules))
 	f.StringVar(&chosenAttacks, "attacks", "", "comma-separated attacks to simulate (default all): "+names(attacks))
 	f.BoolVar(&c.ledger, "ledger", false, "settle payments and slashes on a ledger with the demo's prices and stakes (ten times slower)")
+	f.BoolVar(&c.stragglers, "stragglers", false, "compare runs with and without the rule for stragglers, on 100 workers; uses -jobs, -share and -seed")
 	f.BoolVar(&c.json, "json", false, "print the rows as JSON")
 	f.StringVar(&c.svg, "svg", "", "write a chart of accepted wrong results by share of attackers to this SVG file")
 	f.IntVar(&c.parallel, "parallel", runtime.GOMAXPROCS(0), "number of concurrent runs")
@@ -91,6 +94,8 @@ func parse(args []string, errs io.Writer) (config, error) {
 		return c, fmt.Errorf("%w: -workers: want 3 to a million", errFlag)
 	case c.seeds < 1 || c.seeds > 1000 || len(c.shares) > 20:
 		return c, fmt.Errorf("%w: -seeds and -share: want at most 1,000 and 20", errFlag)
+	case c.stragglers && (c.ledger || c.svg != ""):
+		return c, fmt.Errorf("%w: -stragglers cannot be combined with -ledger or -svg", errFlag)
 	case c.parallel < 1 || c.parallel > 1024:
 		return c, fmt.Errorf("%w: -parallel: want 1 to 1,024", errFlag)
 	case c.maxWrong < 1 || c.maxWrong > 1_000_000:
@@ -131,6 +136,9 @@ func choose[T named](all []T, text string) ([]string, error) {
 }
 
 func run(c config, out io.Writer) error {
+	if c.stragglers {
+		return runStragglers(c, out)
+	}
 	if c.svg != "" {
 		if err := checkWritable(c.svg); err != nil {
 			return err

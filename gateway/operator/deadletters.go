@@ -27,6 +27,8 @@ func applyToRounds(rounds []*operatorv1.DeadLetterRound, f events.Fact, atUs int
 	case *eventv1.WaveOpened:
 		last.Slots += f.Slots
 		last.Waves = f.Wave
+	case *eventv1.SpareOpened:
+		last.Slots++
 	case *eventv1.JobDeadLettered:
 		last.End = f
 	case *eventv1.JobRequeued:

@@ -23,6 +23,10 @@ func (v *jobView) explain(slots []*slotView) []string {
 	for _, s := range slots {
 		lines = append(lines, s.explain())
 	}
+	for _, f := range v.spares {
+		lines = append(lines, fmt.Sprintf("slot %d is a spare for slot %d, which had run for %d ms; similar tasks take %d ms",
+			f.Slot, f.LateSlot, f.Lateness.GetElapsedMs(), f.Lateness.GetUsualMs()))
+	}
 	switch j.State {
 	case operatorv1.JobState_JOB_STATE_VERIFIED:
 		line := fmt.Sprintf("verified %s by %s: %d agree, %d contradicted", formatTime(j.DecidedUs),

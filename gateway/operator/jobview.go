@@ -21,6 +21,7 @@ type jobView struct {
 	endSlot         uint32 // one past the highest slot number ever opened
 	deadAtUs        int64
 	awaitingReferee bool // the referee was asked to decide the job and has not answered
+	spares          []*eventv1.SpareOpened
 	rounds          []*operatorv1.DeadLetterRound
 }
 
@@ -40,6 +41,9 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 	case *eventv1.WaveOpened:
 		j.Wave = f.Wave
 		v.endSlot = max(v.endSlot, f.FirstSlot+f.Slots)
+	case *eventv1.SpareOpened:
+		v.endSlot = max(v.endSlot, f.Slot+1)
+		v.spares = append(v.spares, f)
 	case *eventv1.RefereeRequested:
 		v.awaitingReferee = !f.Again
 	case *eventv1.RefereeDecided:

@@ -109,6 +109,8 @@ func openedSlots(f events.Fact) slotRun {
 		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
 	case *eventv1.WaveOpened:
 		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
+	case *eventv1.SpareOpened:
+		return slotRun{f.Slot, 1}
 	case *eventv1.JobRequeued:
 		return slotRun{f.FirstSlot, min(f.Slots, MaxCaseSlots+1)}
 	}

@@ -154,9 +154,17 @@ func (b *storyBuilder) addJobFact(r *events.Record, fact events.Fact, atUs int64
 // addRoundFact applies a fact that belongs to the current round.
 func (b *storyBuilder) addRoundFact(r *events.Record, fact events.Fact, atUs int64) {
 	switch f := fact.(type) {
-	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed:
-		if !b.stateUnknown && b.state.Pending == 0 {
-			b.wave.Tally = tally(b.state.Tally())
+	case *eventv1.ReplicaReturned:
+		b.tallyIfClosed()
+	case *eventv1.ReplicaFailed:
+		if s := b.slots[f.Slot]; s != nil {
+			s.slot.Superseded = f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED
+		}
+		b.tallyIfClosed()
+	case *eventv1.SpareOpened:
+		b.openSlots(f.Slot, 1)
+		if s := b.slots[f.Slot]; s != nil {
+			s.slot.Spare = f
 		}
 	case *eventv1.WaveOpened:
 		b.openWave(f.Wave, f.FirstSlot, f.Slots, f.Why, atUs)
@@ -176,6 +184,12 @@ func (b *storyBuilder) addRoundFact(r *events.Record, fact events.Fact, atUs int
 		})
 	case *eventv1.JobDeadLettered:
 		b.setVerdict(auditv1.JobPhase_JOB_PHASE_DEAD_LETTERED, atUs, b.deadLetterVerdict(r, f))
+	}
+}
+
+func (b *storyBuilder) tallyIfClosed() {
+	if !b.stateUnknown && b.state.Pending == 0 {
+		b.wave.Tally = tally(b.state.Tally())
 	}
 }
 
@@ -242,6 +256,11 @@ func (b *storyBuilder) openRound(round uint32, atUs int64) {
 func (b *storyBuilder) openWave(wave, first, slots uint32, why string, atUs int64) {
 	b.wave = &auditv1.Wave{Wave: wave, AtUs: atUs, Why: why}
 	b.round.Waves = append(b.round.Waves, b.wave)
+	b.openSlots(first, slots)
+}
+
+// openSlots adds slots to the current wave.
+func (b *storyBuilder) openSlots(first, slots uint32) {
 	for n := first; n-first < slots && b.opened < MaxCaseSlots; n++ {
 		b.opened++
 		s := &auditv1.Slot{Slot: n, Phase: auditv1.SlotPhase_SLOT_PHASE_WAITING}

@@ -114,9 +114,11 @@ func (t *storyWriter) writeRound(r *auditv1.Round) {
 
 func (t *storyWriter) writeWave(w *auditv1.Wave) {
 	t.blankLine()
-	slots := make([]uint32, len(w.Slots))
-	for i, s := range w.Slots {
-		slots[i] = s.Slot
+	var slots []uint32
+	for _, s := range w.Slots {
+		if s.Spare == nil {
+			slots = append(slots, s.Slot)
+		}
 	}
 	t.line("%s.", capitalise(narrate.WaveOpened(w.Wave, narrate.Slots(slots), w.Why)))
 	for _, s := range w.Slots {
@@ -128,6 +130,9 @@ func (t *storyWriter) writeWave(w *auditv1.Wave) {
 }
 
 func (t *storyWriter) writeSlot(s *auditv1.Slot) {
+	if s.Spare != nil {
+		t.line("  %s.", capitalise(narrate.SpareOpened(s.Spare)))
+	}
 	if len(s.Attempts) == 0 {
 		t.line("  Slot %d was never assigned. It %s.", s.Slot, slotEnd(s))
 		return
@@ -137,6 +142,9 @@ func (t *storyWriter) writeSlot(s *auditv1.Slot) {
 	}
 	if s.Phase == auditv1.SlotPhase_SLOT_PHASE_DEAD_LETTERED {
 		t.line("  Slot %d %s.", s.Slot, slotEnd(s))
+	}
+	if s.Superseded && s.Phase == auditv1.SlotPhase_SLOT_PHASE_RETURNED {
+		t.line("  Slot %d was %s.", s.Slot, narrate.Abandoned(eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED))
 	}
 }
 

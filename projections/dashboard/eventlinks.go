@@ -175,6 +175,8 @@ func openedSlots(f events.Fact) (first, n uint32) {
 		return f.FirstSlot, f.Slots
 	case *eventv1.WaveOpened:
 		return f.FirstSlot, f.Slots
+	case *eventv1.SpareOpened:
+		return f.Slot, 1
 	case *eventv1.JobRequeued:
 		return f.FirstSlot, f.Slots
 	}
@@ -340,6 +342,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return "a deadline passed"
 	case *eventv1.Command_StripSlot:
 		return "the worker gateway revoked the task"
+	case *eventv1.Command_OpenSpare, *eventv1.Command_TakeBackSlot:
+		return "the dispatcher found a task to be late"
 	case *eventv1.Command_CancelSlot:
 		return "the job no longer needs the slot"
 	case *eventv1.Command_AbandonSlot:

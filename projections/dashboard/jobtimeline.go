@@ -62,13 +62,14 @@ const (
 type slotAttempt struct {
 	readmodel.Attempt
 	Round, Wave uint32
+	Spare       *eventv1.SpareOpened // set if the slot is a spare
 }
 
 func slotAttempts(j *readmodel.Job) []slotAttempt {
 	var all []slotAttempt
 	for _, s := range j.Assignments {
 		for _, a := range s.Attempts {
-			all = append(all, slotAttempt{a, s.Round, s.Wave})
+			all = append(all, slotAttempt{a, s.Round, s.Wave, s.Spare})
 		}
 	}
 	slices.SortStableFunc(all, func(a, b slotAttempt) int { return a.Dispatched.Compare(b.Dispatched) })
@@ -251,7 +252,11 @@ func attemptsTable(j *readmodel.Job, staff bool) table {
 			name.Href = ""
 		}
 		b := outcomeBadge(&a.Attempt)
-		slot := textCell(fmt.Sprintf("%d · attempt %d", a.Slot, a.Attempt.Attempt)).withDetail(fmt.Sprintf("round %d, wave %d", a.Round, a.Wave))
+		detail := fmt.Sprintf("round %d, wave %d", a.Round, a.Wave)
+		if a.Spare != nil {
+			detail += fmt.Sprintf(", spare for slot %d", a.Spare.LateSlot)
+		}
+		slot := textCell(fmt.Sprintf("%d · attempt %d", a.Slot, a.Attempt.Attempt)).withDetail(detail)
 		if staff {
 			slot.Href = linkStream(actors.SlotAddress(j.ID, a.Slot).Stream())
 		}

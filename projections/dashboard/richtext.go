@@ -58,10 +58,15 @@ func factTone(f events.Fact) tone {
 	switch f := f.(type) {
 	case *eventv1.TaskVerified, *eventv1.PipelineCompleted, *eventv1.WorkerAdmitted, *eventv1.ChallengePassed, *eventv1.ModuleAdmitted:
 		return toneVerified
-	case *eventv1.JobDeadLettered, *eventv1.ResultRejected, *eventv1.AssignmentDeadLettered, *eventv1.ReplicaFailed,
+	case *eventv1.JobDeadLettered, *eventv1.ResultRejected, *eventv1.AssignmentDeadLettered,
 		*eventv1.ChallengeFailed, *eventv1.AdmissionRejected, *eventv1.WorkerBanned, *eventv1.PipelineFailed, *eventv1.ModuleRefused:
 		return toneDead
-	case *eventv1.ConsensusMismatch, *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.AssignmentStripped,
+	case *eventv1.ReplicaFailed:
+		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {
+			return toneMismatch
+		}
+		return toneDead
+	case *eventv1.SpareOpened, *eventv1.ConsensusMismatch, *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.AssignmentStripped,
 		*eventv1.RefereeRequested, *eventv1.JobRequeued, *eventv1.WorkerDrained, *eventv1.JobCancelled, *eventv1.PipelineCancelled:
 		return toneMismatch
 	case *eventv1.ReliabilityChanged:

@@ -74,6 +74,8 @@ func (m *Metrics) countType(r *events.Record) {
 		s.mismatches.Inc()
 	case "WaveOpened":
 		s.waves.Inc()
+	case "SpareOpened":
+		s.spares.Inc()
 	case "AssignmentDispatched":
 		s.attempts.Inc()
 	case "JobRequeued":

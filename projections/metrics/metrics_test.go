@@ -65,6 +65,7 @@ func TestFactsBecomeSeries(t *testing.T) {
 		{"assignment-a-0", &eventv1.ResultReturned{Attempt: 2, Status: eventv1.ResultStatus_RESULT_STATUS_OK, RunMs: 400}},
 		{"job-a", &eventv1.ConsensusMismatch{Wave: 1}},
 		{"job-a", &eventv1.WaveOpened{Wave: 2}},
+		{"job-a", &eventv1.SpareOpened{Slot: 4}},
 		{"job-a", &eventv1.TaskVerified{
 			Basis: eventv1.VerdictBasis_VERDICT_BASIS_QUORUM, Agreeing: []uint32{0, 2}, Contradicted: []uint32{1}, Fuel: 700, AtUs: 3_000_000,
 		}},
@@ -91,6 +92,7 @@ func TestFactsBecomeSeries(t *testing.T) {
 		`shardy_jobs_decided_total{basis="",outcome="discarded"}`:      "1",
 		`shardy_dead_letters_total{reason="no_quorum"}`:                "1",
 		`shardy_consensus_mismatches_total`:                            "1",
+		`shardy_spares_opened_total`:                                   "1",
 		`shardy_waves_opened_total`:                                    "1",
 		`shardy_attempts_total`:                                        "2",
 		`shardy_assignments_stripped_total{reason="socket_dropped"}`:   "1",

@@ -20,6 +20,7 @@ type series struct {
 	refuted     prometheus.Counter
 	corrected   prometheus.Counter
 	waves       prometheus.Counter
+	spares      prometheus.Counter
 	referees    *prometheus.CounterVec // by outcome
 	replicas    *prometheus.CounterVec // by the "standing" label: agreeing or contradicted
 	fuel        prometheus.Counter
@@ -82,6 +83,7 @@ func newSeries() *series {
 		refuted:     counter("votes_refuted_total", "Jobs in which a check by the referee found that the workers had agreed on a wrong result."),
 		corrected:   counter("verdicts_corrected_total", "Verdicts that were found to be wrong after they had taken effect."),
 		waves:       counter("waves_opened_total", "Waves opened after the first wave of a round."),
+		spares:      counter("spares_opened_total", "Spare replicas opened for tasks that ran far longer than similar ones."),
 		referees:    vector("referee_runs_total", "Referee runs by outcome. The referee recomputes jobs that are disputed or randomly selected for a check.", "outcome"),
 		replicas:    vector("replicas_judged_total", "Results of verified jobs, by whether they agree with the verdict.", "standing"),
 		fuel:        counter("fuel_verified_total", "Fuel consumed by verified jobs, counting one replica per job."),
@@ -101,7 +103,7 @@ func newSeries() *series {
 
 func (s *series) all() []prometheus.Collector {
 	return []prometheus.Collector{
-		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.waves, s.referees, s.replicas, s.fuel,
+		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.waves, s.spares, s.referees, s.replicas, s.fuel,
 		s.attempts, s.returned, s.rejected, s.stripped, s.admitted, s.refused, s.challenges, s.banned, s.pipelines,
 		s.latency, s.run,
 	}

@@ -132,6 +132,9 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		j.wave = f.GetWave()
 		j.slots += f.GetSlots()
 		b.keepFact(j)
+	case *eventv1.SpareOpened:
+		j.slots++
+		b.keepFact(j)
 	case *eventv1.RefereeRequested:
 		j.refereeing = !f.GetAgain()
 		b.keepFact(j)

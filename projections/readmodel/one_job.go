@@ -67,6 +67,7 @@ type jobView struct {
 	attempts []shownAttempt
 	waves    []Wave
 	failed   map[uint32]eventv1.SlotFailure
+	spares   map[uint32]*eventv1.SpareOpened // by slot
 
 	decided events.Position // log position of the verdict
 }
@@ -120,7 +121,7 @@ func (v *jobView) loadRow(r row) {
 	if proto.Unmarshal(r.blob(12), &submitted) == nil {
 		v.job.Spec, v.job.Policy = submitted.GetSpec(), submitted.GetPolicy()
 	}
-	v.failed = map[uint32]eventv1.SlotFailure{}
+	v.failed, v.spares = map[uint32]eventv1.SlotFailure{}, map[uint32]*eventv1.SpareOpened{}
 	v.waves = []Wave{{Round: 1, Wave: 1, FirstSlot: submitted.GetFirstSlot(), Slots: submitted.GetSlots(), Opened: v.job.Submitted}}
 }
 
@@ -143,6 +144,9 @@ func (v *jobView) applyFact(fact events.Fact, at int64) {
 		v.waves = append(v.waves, Wave{
 			Round: last.Round, Wave: f.GetWave(), FirstSlot: f.GetFirstSlot(), Slots: f.GetSlots(), Opened: timeOf(at), Why: f.GetWhy(),
 		})
+	case *eventv1.SpareOpened:
+		last.Slots++
+		v.spares[f.GetSlot()] = f
 	case *eventv1.RefereeDecided:
 		v.job.Referee = f
 	case *eventv1.JobDeadLettered:
@@ -168,7 +172,7 @@ func (v *jobView) finish() *Job {
 		for n := range min(w.Slots, maxShownAttempts) {
 			slot := w.FirstSlot + n
 			index[slot] = len(j.Assignments)
-			j.Assignments = append(j.Assignments, Assignment{Slot: slot, Round: w.Round, Wave: w.Wave, State: SlotWaiting})
+			j.Assignments = append(j.Assignments, Assignment{Slot: slot, Round: w.Round, Wave: w.Wave, State: SlotWaiting, Spare: v.spares[slot]})
 		}
 	}
 	votes := map[string]*Vote{}
@@ -219,6 +223,8 @@ func (v *jobView) setSlotState(a *Assignment) {
 		last = a.Attempts[n-1].Outcome
 	}
 	switch {
+	case reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED:
+		a.State = SlotCancelled
 	case failed:
 		a.State, a.Failure = SlotDeadLettered, reason
 	case last == OutcomeReturned:

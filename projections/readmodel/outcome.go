@@ -79,6 +79,8 @@ func outcomeOf(r eventv1.StripReason) Outcome {
 		return OutcomeNotResumed
 	case eventv1.StripReason_STRIP_REASON_UNDELIVERED:
 		return OutcomeUndelivered
+	case eventv1.StripReason_STRIP_REASON_TAKEN_BACK:
+		return OutcomeCancelled // The worker did not fail.
 	}
 	return OutcomeStripped
 }

@@ -96,8 +96,9 @@ type Assignment struct {
 	Slot        uint32
 	Round, Wave uint32
 	State       SlotState
-	Failure     eventv1.SlotFailure // set only if dead-lettered
-	Attempts    []Attempt           // oldest first
+	Failure     eventv1.SlotFailure  // set only if dead-lettered
+	Spare       *eventv1.SpareOpened // set if the slot was opened as a spare
+	Attempts    []Attempt            // oldest first
 }
 
 // Attempt is one dispatch of a slot to a worker. The times of events that have not happened are

@@ -136,6 +136,19 @@ var Scenes = []struct {
 		w.Work()
 		return id
 	}},
+	{"spare", func(w *World) string {
+		id := w.Submit(true)
+		late := func(t actors.Task) *eventv1.Lateness {
+			w.Ack(t)
+			return &eventv1.Lateness{Worker: t.Worker, ElapsedMs: 2500, UsualMs: 40, Groups: 8}
+		}
+		t := w.Take(1)
+		w.Do(actors.SlotAddress(id, t.Slot), &eventv1.Command{Kind: &eventv1.Command_TakeBackSlot{TakeBackSlot: &eventv1.TakeBackSlot{Lateness: late(t)}}})
+		t = w.Take(0)
+		w.Do(actors.JobAddress(id), &eventv1.Command{Kind: &eventv1.Command_OpenSpare{OpenSpare: &eventv1.OpenSpare{LateSlot: t.Slot, Lateness: late(t)}}})
+		w.Work()
+		return id
+	}},
 	{"open", func(w *World) string {
 		id := w.Submit(true)
 		t := w.Take(0)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -23,6 +24,13 @@ func WaveOpened(wave uint32, slots, reason string) string {
 	return fmt.Sprintf("wave %d opened %s%s", wave, slots, parenthesis(reason))
 }
 
+// SpareOpened describes a spare and the measurement that led to it.
+func SpareOpened(f *eventv1.SpareOpened) string {
+	late := f.GetLateness()
+	return fmt.Sprintf("slot %d was opened as a spare for slot %d, which had run for %s; similar tasks take %s", f.Slot, f.LateSlot,
+		Duration(time.Duration(late.GetElapsedMs())*time.Millisecond), Duration(time.Duration(late.GetUsualMs())*time.Millisecond))
+}
+
 var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT:       "the worker did not acknowledge the task in time",
 	eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT: "the worker did not return a result in time",
@@ -34,6 +42,7 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_DRAINED:           "the worker was drained",
 	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "the worker did not resume the task after the orchestrator restarted",
 	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the worker disconnected before delivery began",
+	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "the worker was slow and had not started the task",
 }
 
 // Revoked describes an attempt that was taken from its worker. If counts is false, the text adds
@@ -62,6 +71,8 @@ func Abandoned(reason eventv1.SlotFailure) string {
 		return "abandoned: it reached the attempt limit"
 	case eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER:
 		return "abandoned: no connected worker was eligible"
+	case eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED:
+		return "superseded: of a slot and its spares only one votes"
 	}
 	return "abandoned: " + phrase.Of(reason)
 }

@@ -36,6 +36,8 @@ func jobFact(f events.Fact) Sentence {
 		return sentence("wave %d does not agree: %s", f.Wave, votes(f.Votes))
 	case *eventv1.WaveOpened:
 		return sentence("%s", WaveOpened(f.Wave, slotRange(f.FirstSlot, f.Slots), f.Why))
+	case *eventv1.SpareOpened:
+		return sentence("%s", SpareOpened(f))
 	case *eventv1.RefereeRequested:
 		return sentence("%s", RefereeRequested(f.Why))
 	case *eventv1.RefereeDecided:

@@ -29,12 +29,12 @@ var namedErrors = map[string]error{
 	"job.ErrNotFound": job.ErrNotFound, "job.ErrInvalid": job.ErrInvalid, "job.ErrRequestConflict": job.ErrRequestConflict,
 	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,
 	"job.ErrNoSlot": job.ErrNoSlot, "job.ErrSlotClosed": job.ErrSlotClosed, "job.ErrNotRefereed": job.ErrNotRefereed,
-	"job.ErrTooManyRounds": job.ErrTooManyRounds, "job.ErrAnotherRound": job.ErrAnotherRound,
+	"job.ErrTooManyRounds": job.ErrTooManyRounds, "job.ErrAnotherRound": job.ErrAnotherRound, "job.ErrNoSpare": job.ErrNoSpare,
 
 	"assignment.ErrInvalid": assignment.ErrInvalid, "assignment.ErrNotWaiting": assignment.ErrNotWaiting,
 	"assignment.ErrStaleToken": assignment.ErrStaleToken, "assignment.ErrStaleTimer": assignment.ErrStaleTimer,
 	"assignment.ErrDuplicate": assignment.ErrDuplicate, "assignment.ErrClosed": assignment.ErrClosed,
-	"assignment.ErrInFlight": assignment.ErrInFlight,
+	"assignment.ErrInFlight": assignment.ErrInFlight, "assignment.ErrTakenBack": assignment.ErrTakenBack,
 
 	"worker.ErrInvalid": worker.ErrInvalid, "worker.ErrNotRegistered": worker.ErrNotRegistered, "worker.ErrBanned": worker.ErrBanned,
 	"worker.ErrNoProfile": worker.ErrNoProfile,

@@ -593,6 +593,8 @@ type Slot struct {
 	Phase         SlotPhase              `protobuf:"varint,2,opt,name=phase,proto3,enum=shardy.audit.v1.SlotPhase" json:"phase,omitempty"`
 	Failure       v1.SlotFailure         `protobuf:"varint,3,opt,name=failure,proto3,enum=shardy.event.v1.SlotFailure" json:"failure,omitempty"` // The reason, if the slot was dead-lettered.
 	Attempts      []*Attempt             `protobuf:"bytes,4,rep,name=attempts,proto3" json:"attempts,omitempty"`
+	Spare         *v1.SpareOpened        `protobuf:"bytes,5,opt,name=spare,proto3" json:"spare,omitempty"`            // Set if the slot was opened as a spare.
+	Superseded    bool                   `protobuf:"varint,6,opt,name=superseded,proto3" json:"superseded,omitempty"` // The slot does not vote, because its spare, or the slot whose spare it is, does.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -653,6 +655,20 @@ func (x *Slot) GetAttempts() []*Attempt {
 		return x.Attempts
 	}
 	return nil
+}
+
+func (x *Slot) GetSpare() *v1.SpareOpened {
+	if x != nil {
+		return x.Spare
+	}
+	return nil
+}
+
+func (x *Slot) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
 }
 
 // Attempt is one assignment of a slot to a worker.
@@ -1544,12 +1560,16 @@ const file_shardy_audit_v1_story_proto_rawDesc = "" +
 	"\x05at_us\x18\x02 \x01(\x03R\x04atUs\x12\x10\n" +
 	"\x03why\x18\x03 \x01(\tR\x03why\x12+\n" +
 	"\x05slots\x18\x04 \x03(\v2\x15.shardy.audit.v1.SlotR\x05slots\x12,\n" +
-	"\x05tally\x18\x05 \x01(\v2\x16.shardy.audit.v1.TallyR\x05tally\"\xba\x01\n" +
+	"\x05tally\x18\x05 \x01(\v2\x16.shardy.audit.v1.TallyR\x05tally\"\x8e\x02\n" +
 	"\x04Slot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x120\n" +
 	"\x05phase\x18\x02 \x01(\x0e2\x1a.shardy.audit.v1.SlotPhaseR\x05phase\x126\n" +
 	"\afailure\x18\x03 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\afailure\x124\n" +
-	"\battempts\x18\x04 \x03(\v2\x18.shardy.audit.v1.AttemptR\battempts\"\xe1\x03\n" +
+	"\battempts\x18\x04 \x03(\v2\x18.shardy.audit.v1.AttemptR\battempts\x122\n" +
+	"\x05spare\x18\x05 \x01(\v2\x1c.shardy.event.v1.SpareOpenedR\x05spare\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x06 \x01(\bR\n" +
+	"superseded\"\xe1\x03\n" +
 	"\aAttempt\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x16\n" +
 	"\x06worker\x18\x02 \x01(\fR\x06worker\x12\x14\n" +
@@ -1701,15 +1721,16 @@ var file_shardy_audit_v1_story_proto_goTypes = []any{
 	(*v1.JobSpec)(nil),       // 16: shardy.event.v1.JobSpec
 	(*v1.JobPolicy)(nil),     // 17: shardy.event.v1.JobPolicy
 	(v1.SlotFailure)(0),      // 18: shardy.event.v1.SlotFailure
-	(v1.StripReason)(0),      // 19: shardy.event.v1.StripReason
-	(v1.RejectReason)(0),     // 20: shardy.event.v1.RejectReason
-	(v1.ResultStatus)(0),     // 21: shardy.event.v1.ResultStatus
-	(*v1.BlobRef)(nil),       // 22: shardy.event.v1.BlobRef
-	(v1.OutputMisfit)(0),     // 23: shardy.event.v1.OutputMisfit
-	(*v1.Vote)(nil),          // 24: shardy.event.v1.Vote
-	(v1.RefereeOutcome)(0),   // 25: shardy.event.v1.RefereeOutcome
-	(v1.VerdictBasis)(0),     // 26: shardy.event.v1.VerdictBasis
-	(v1.DeadLetterReason)(0), // 27: shardy.event.v1.DeadLetterReason
+	(*v1.SpareOpened)(nil),   // 19: shardy.event.v1.SpareOpened
+	(v1.StripReason)(0),      // 20: shardy.event.v1.StripReason
+	(v1.RejectReason)(0),     // 21: shardy.event.v1.RejectReason
+	(v1.ResultStatus)(0),     // 22: shardy.event.v1.ResultStatus
+	(*v1.BlobRef)(nil),       // 23: shardy.event.v1.BlobRef
+	(v1.OutputMisfit)(0),     // 24: shardy.event.v1.OutputMisfit
+	(*v1.Vote)(nil),          // 25: shardy.event.v1.Vote
+	(v1.RefereeOutcome)(0),   // 26: shardy.event.v1.RefereeOutcome
+	(v1.VerdictBasis)(0),     // 27: shardy.event.v1.VerdictBasis
+	(v1.DeadLetterReason)(0), // 28: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_audit_v1_story_proto_depIdxs = []int32{
 	0,  // 0: shardy.audit.v1.Story.phase:type_name -> shardy.audit.v1.JobPhase
@@ -1725,32 +1746,33 @@ var file_shardy_audit_v1_story_proto_depIdxs = []int32{
 	1,  // 10: shardy.audit.v1.Slot.phase:type_name -> shardy.audit.v1.SlotPhase
 	18, // 11: shardy.audit.v1.Slot.failure:type_name -> shardy.event.v1.SlotFailure
 	8,  // 12: shardy.audit.v1.Slot.attempts:type_name -> shardy.audit.v1.Attempt
-	2,  // 13: shardy.audit.v1.Attempt.end:type_name -> shardy.audit.v1.AttemptEnd
-	19, // 14: shardy.audit.v1.Attempt.strip:type_name -> shardy.event.v1.StripReason
-	20, // 15: shardy.audit.v1.Attempt.reject:type_name -> shardy.event.v1.RejectReason
-	9,  // 16: shardy.audit.v1.Attempt.result:type_name -> shardy.audit.v1.Result
-	10, // 17: shardy.audit.v1.Attempt.placement:type_name -> shardy.audit.v1.Placement
-	21, // 18: shardy.audit.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 19: shardy.audit.v1.Result.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 20: shardy.audit.v1.Result.signature:type_name -> shardy.audit.v1.SignatureState
-	23, // 21: shardy.audit.v1.Result.misfit:type_name -> shardy.event.v1.OutputMisfit
-	24, // 22: shardy.audit.v1.Tally.votes:type_name -> shardy.event.v1.Vote
-	25, // 23: shardy.audit.v1.Referee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	21, // 24: shardy.audit.v1.Referee.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 25: shardy.audit.v1.Referee.output:type_name -> shardy.event.v1.BlobRef
-	23, // 26: shardy.audit.v1.Referee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	26, // 27: shardy.audit.v1.Verdict.basis:type_name -> shardy.event.v1.VerdictBasis
-	27, // 28: shardy.audit.v1.Verdict.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	21, // 29: shardy.audit.v1.Verdict.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 30: shardy.audit.v1.Verdict.output:type_name -> shardy.event.v1.BlobRef
-	23, // 31: shardy.audit.v1.Verdict.misfit:type_name -> shardy.event.v1.OutputMisfit
-	13, // 32: shardy.audit.v1.Verdict.corrects:type_name -> shardy.audit.v1.Verdict
-	15, // 33: shardy.audit.v1.Evidence.faults:type_name -> shardy.audit.v1.Fault
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	19, // 13: shardy.audit.v1.Slot.spare:type_name -> shardy.event.v1.SpareOpened
+	2,  // 14: shardy.audit.v1.Attempt.end:type_name -> shardy.audit.v1.AttemptEnd
+	20, // 15: shardy.audit.v1.Attempt.strip:type_name -> shardy.event.v1.StripReason
+	21, // 16: shardy.audit.v1.Attempt.reject:type_name -> shardy.event.v1.RejectReason
+	9,  // 17: shardy.audit.v1.Attempt.result:type_name -> shardy.audit.v1.Result
+	10, // 18: shardy.audit.v1.Attempt.placement:type_name -> shardy.audit.v1.Placement
+	22, // 19: shardy.audit.v1.Result.status:type_name -> shardy.event.v1.ResultStatus
+	23, // 20: shardy.audit.v1.Result.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 21: shardy.audit.v1.Result.signature:type_name -> shardy.audit.v1.SignatureState
+	24, // 22: shardy.audit.v1.Result.misfit:type_name -> shardy.event.v1.OutputMisfit
+	25, // 23: shardy.audit.v1.Tally.votes:type_name -> shardy.event.v1.Vote
+	26, // 24: shardy.audit.v1.Referee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	22, // 25: shardy.audit.v1.Referee.status:type_name -> shardy.event.v1.ResultStatus
+	23, // 26: shardy.audit.v1.Referee.output:type_name -> shardy.event.v1.BlobRef
+	24, // 27: shardy.audit.v1.Referee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	27, // 28: shardy.audit.v1.Verdict.basis:type_name -> shardy.event.v1.VerdictBasis
+	28, // 29: shardy.audit.v1.Verdict.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	22, // 30: shardy.audit.v1.Verdict.status:type_name -> shardy.event.v1.ResultStatus
+	23, // 31: shardy.audit.v1.Verdict.output:type_name -> shardy.event.v1.BlobRef
+	24, // 32: shardy.audit.v1.Verdict.misfit:type_name -> shardy.event.v1.OutputMisfit
+	13, // 33: shardy.audit.v1.Verdict.corrects:type_name -> shardy.audit.v1.Verdict
+	15, // 34: shardy.audit.v1.Evidence.faults:type_name -> shardy.audit.v1.Fault
+	35, // [35:35] is the sub-list for method output_type
+	35, // [35:35] is the sub-list for method input_type
+	35, // [35:35] is the sub-list for extension type_name
+	35, // [35:35] is the sub-list for extension extendee
+	0,  // [0:35] is the sub-list for field type_name
 }
 
 func init() { file_shardy_audit_v1_story_proto_init() }

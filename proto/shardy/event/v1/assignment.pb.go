@@ -37,6 +37,7 @@ const (
 	// The worker no longer had the task after the orchestrator restarted. The attempt does not count.
 	StripReason_STRIP_REASON_NOT_RESUMED StripReason = 9
 	StripReason_STRIP_REASON_UNDELIVERED StripReason = 10 // The session ended before delivery began. The attempt does not count.
+	StripReason_STRIP_REASON_TAKEN_BACK  StripReason = 11 // The task was queued at a slow worker and had not started. The attempt does not count.
 )
 
 // Enum value maps for StripReason.
@@ -53,6 +54,7 @@ var (
 		8:  "STRIP_REASON_DRAINED",
 		9:  "STRIP_REASON_NOT_RESUMED",
 		10: "STRIP_REASON_UNDELIVERED",
+		11: "STRIP_REASON_TAKEN_BACK",
 	}
 	StripReason_value = map[string]int32{
 		"STRIP_REASON_UNSPECIFIED":       0,
@@ -66,6 +68,7 @@ var (
 		"STRIP_REASON_DRAINED":           8,
 		"STRIP_REASON_NOT_RESUMED":       9,
 		"STRIP_REASON_UNDELIVERED":       10,
+		"STRIP_REASON_TAKEN_BACK":        11,
 	}
 )
 
@@ -763,6 +766,7 @@ func (x *AssignmentDeadLettered) GetAttempts() uint32 {
 type AssignmentCancelled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Superseded    bool                   `protobuf:"varint,2,opt,name=superseded,proto3" json:"superseded,omitempty"` // See CancelSlot.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -802,6 +806,13 @@ func (x *AssignmentCancelled) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *AssignmentCancelled) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
 }
 
 // DispatchSlot assigns a slot to a worker. See AssignmentDispatched for the meaning of the fields.
@@ -1246,16 +1257,64 @@ func (x *StripSlot) GetDetail() string {
 	return ""
 }
 
-type CancelSlot struct {
+// TakeBackSlot revokes the current attempt from a slow worker that has not started it.
+type TakeBackSlot struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Reason        string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	Lateness      *Lateness              `protobuf:"bytes,1,opt,name=lateness,proto3" json:"lateness,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeBackSlot) Reset() {
+	*x = TakeBackSlot{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeBackSlot) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeBackSlot) ProtoMessage() {}
+
+func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeBackSlot.ProtoReflect.Descriptor instead.
+func (*TakeBackSlot) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *TakeBackSlot) GetLateness() *Lateness {
+	if x != nil {
+		return x.Lateness
+	}
+	return nil
+}
+
+type CancelSlot struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Reason string                 `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
+	// The job stays open, because only this slot is no longer needed: its spare, or the slot whose
+	// spare it is, has a result. The slot reports its end to the job.
+	Superseded    bool `protobuf:"varint,2,opt,name=superseded,proto3" json:"superseded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *CancelSlot) Reset() {
 	*x = CancelSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1267,7 +1326,7 @@ func (x *CancelSlot) String() string {
 func (*CancelSlot) ProtoMessage() {}
 
 func (x *CancelSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1280,7 +1339,7 @@ func (x *CancelSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSlot.ProtoReflect.Descriptor instead.
 func (*CancelSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *CancelSlot) GetReason() string {
@@ -1288,6 +1347,13 @@ func (x *CancelSlot) GetReason() string {
 		return x.Reason
 	}
 	return ""
+}
+
+func (x *CancelSlot) GetSuperseded() bool {
+	if x != nil {
+		return x.Superseded
+	}
+	return false
 }
 
 // AbandonSlot fails a slot that is waiting for a worker.
@@ -1300,7 +1366,7 @@ type AbandonSlot struct {
 
 func (x *AbandonSlot) Reset() {
 	*x = AbandonSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1312,7 +1378,7 @@ func (x *AbandonSlot) String() string {
 func (*AbandonSlot) ProtoMessage() {}
 
 func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1325,7 +1391,7 @@ func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonSlot.ProtoReflect.Descriptor instead.
 func (*AbandonSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *AbandonSlot) GetReason() SlotFailure {
@@ -1345,7 +1411,7 @@ type OpenSlot struct {
 
 func (x *OpenSlot) Reset() {
 	*x = OpenSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1357,7 +1423,7 @@ func (x *OpenSlot) String() string {
 func (*OpenSlot) ProtoMessage() {}
 
 func (x *OpenSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1370,7 +1436,7 @@ func (x *OpenSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSlot.ProtoReflect.Descriptor instead.
 func (*OpenSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
 }
 
 var File_shardy_event_v1_assignment_proto protoreflect.FileDescriptor
@@ -1426,9 +1492,12 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\vattestation\x18\a \x01(\fR\vattestation\"j\n" +
 	"\x16AssignmentDeadLettered\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\x12\x1a\n" +
-	"\battempts\x18\x02 \x01(\rR\battempts\"-\n" +
+	"\battempts\x18\x02 \x01(\rR\battempts\"M\n" +
 	"\x13AssignmentCancelled\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"\x99\x02\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x02 \x01(\bR\n" +
+	"superseded\"\x99\x02\n" +
 	"\fDispatchSlot\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12$\n" +
@@ -1467,14 +1536,19 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\tStripSlot\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.StripReasonR\x06reason\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"$\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\"E\n" +
+	"\fTakeBackSlot\x125\n" +
+	"\blateness\x18\x01 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"D\n" +
 	"\n" +
 	"CancelSlot\x12\x16\n" +
-	"\x06reason\x18\x01 \x01(\tR\x06reason\"C\n" +
+	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x1e\n" +
+	"\n" +
+	"superseded\x18\x02 \x01(\bR\n" +
+	"superseded\"C\n" +
 	"\vAbandonSlot\x124\n" +
 	"\x06reason\x18\x01 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\"\n" +
 	"\n" +
-	"\bOpenSlot*\xda\x02\n" +
+	"\bOpenSlot*\xf7\x02\n" +
 	"\vStripReason\x12\x1c\n" +
 	"\x18STRIP_REASON_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18STRIP_REASON_ACK_TIMEOUT\x10\x01\x12\"\n" +
@@ -1487,7 +1561,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x14STRIP_REASON_DRAINED\x10\b\x12\x1c\n" +
 	"\x18STRIP_REASON_NOT_RESUMED\x10\t\x12\x1c\n" +
 	"\x18STRIP_REASON_UNDELIVERED\x10\n" +
-	"*\x9f\x02\n" +
+	"\x12\x1b\n" +
+	"\x17STRIP_REASON_TAKEN_BACK\x10\v*\x9f\x02\n" +
 	"\fRejectReason\x12\x1d\n" +
 	"\x19REJECT_REASON_UNSPECIFIED\x10\x00\x12\x18\n" +
 	"\x14REJECT_REASON_LENGTH\x10\x01\x12\x17\n" +
@@ -1513,7 +1588,7 @@ func file_shardy_event_v1_assignment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_assignment_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 18)
+var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
 var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(StripReason)(0),               // 0: shardy.event.v1.StripReason
 	(RejectReason)(0),              // 1: shardy.event.v1.RejectReason
@@ -1532,34 +1607,37 @@ var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(*ExpireAck)(nil),              // 14: shardy.event.v1.ExpireAck
 	(*ExpireExecution)(nil),        // 15: shardy.event.v1.ExpireExecution
 	(*StripSlot)(nil),              // 16: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),             // 17: shardy.event.v1.CancelSlot
-	(*AbandonSlot)(nil),            // 18: shardy.event.v1.AbandonSlot
-	(*OpenSlot)(nil),               // 19: shardy.event.v1.OpenSlot
-	(ResultStatus)(0),              // 20: shardy.event.v1.ResultStatus
-	(*BlobRef)(nil),                // 21: shardy.event.v1.BlobRef
-	(OutputMisfit)(0),              // 22: shardy.event.v1.OutputMisfit
-	(SlotFailure)(0),               // 23: shardy.event.v1.SlotFailure
+	(*TakeBackSlot)(nil),           // 17: shardy.event.v1.TakeBackSlot
+	(*CancelSlot)(nil),             // 18: shardy.event.v1.CancelSlot
+	(*AbandonSlot)(nil),            // 19: shardy.event.v1.AbandonSlot
+	(*OpenSlot)(nil),               // 20: shardy.event.v1.OpenSlot
+	(ResultStatus)(0),              // 21: shardy.event.v1.ResultStatus
+	(*BlobRef)(nil),                // 22: shardy.event.v1.BlobRef
+	(OutputMisfit)(0),              // 23: shardy.event.v1.OutputMisfit
+	(SlotFailure)(0),               // 24: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 25: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
-	20, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
-	21, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
-	22, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	21, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
+	22, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
+	23, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
 	1,  // 4: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	20, // 5: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	21, // 6: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	23, // 7: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	20, // 8: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	21, // 9: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	21, // 5: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	22, // 6: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	24, // 7: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	21, // 8: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	22, // 9: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
 	1,  // 10: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	22, // 11: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	23, // 11: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
 	0,  // 12: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	23, // 13: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
-	14, // [14:14] is the sub-list for method output_type
-	14, // [14:14] is the sub-list for method input_type
-	14, // [14:14] is the sub-list for extension type_name
-	14, // [14:14] is the sub-list for extension extendee
-	0,  // [0:14] is the sub-list for field type_name
+	25, // 13: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	24, // 14: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	15, // [15:15] is the sub-list for method output_type
+	15, // [15:15] is the sub-list for method input_type
+	15, // [15:15] is the sub-list for extension type_name
+	15, // [15:15] is the sub-list for extension extendee
+	0,  // [0:15] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_assignment_proto_init() }
@@ -1574,7 +1652,7 @@ func file_shardy_event_v1_assignment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_assignment_proto_rawDesc), len(file_shardy_event_v1_assignment_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   18,
+			NumMessages:   19,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -38,6 +38,7 @@ type Command struct {
 	//	*Command_ReseekSlot
 	//	*Command_ReopenJob
 	//	*Command_ReviewJob
+	//	*Command_OpenSpare
 	//	*Command_DispatchSlot
 	//	*Command_AckTask
 	//	*Command_ReturnResult
@@ -47,6 +48,7 @@ type Command struct {
 	//	*Command_CancelSlot
 	//	*Command_OpenSlot
 	//	*Command_AbandonSlot
+	//	*Command_TakeBackSlot
 	//	*Command_ConnectWorker
 	//	*Command_ReportProfile
 	//	*Command_RecordChallenge
@@ -211,6 +213,15 @@ func (x *Command) GetReviewJob() *ReviewJob {
 	return nil
 }
 
+func (x *Command) GetOpenSpare() *OpenSpare {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_OpenSpare); ok {
+			return x.OpenSpare
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetDispatchSlot() *DispatchSlot {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_DispatchSlot); ok {
@@ -287,6 +298,15 @@ func (x *Command) GetAbandonSlot() *AbandonSlot {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AbandonSlot); ok {
 			return x.AbandonSlot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetTakeBackSlot() *TakeBackSlot {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_TakeBackSlot); ok {
+			return x.TakeBackSlot
 		}
 	}
 	return nil
@@ -561,6 +581,10 @@ type Command_ReviewJob struct {
 	ReviewJob *ReviewJob `protobuf:"bytes,19,opt,name=review_job,json=reviewJob,proto3,oneof"`
 }
 
+type Command_OpenSpare struct {
+	OpenSpare *OpenSpare `protobuf:"bytes,20,opt,name=open_spare,json=openSpare,proto3,oneof"`
+}
+
 type Command_DispatchSlot struct {
 	DispatchSlot *DispatchSlot `protobuf:"bytes,30,opt,name=dispatch_slot,json=dispatchSlot,proto3,oneof"`
 }
@@ -595,6 +619,10 @@ type Command_OpenSlot struct {
 
 type Command_AbandonSlot struct {
 	AbandonSlot *AbandonSlot `protobuf:"bytes,38,opt,name=abandon_slot,json=abandonSlot,proto3,oneof"`
+}
+
+type Command_TakeBackSlot struct {
+	TakeBackSlot *TakeBackSlot `protobuf:"bytes,39,opt,name=take_back_slot,json=takeBackSlot,proto3,oneof"`
 }
 
 type Command_ConnectWorker struct {
@@ -717,6 +745,8 @@ func (*Command_ReopenJob) isCommand_Kind() {}
 
 func (*Command_ReviewJob) isCommand_Kind() {}
 
+func (*Command_OpenSpare) isCommand_Kind() {}
+
 func (*Command_DispatchSlot) isCommand_Kind() {}
 
 func (*Command_AckTask) isCommand_Kind() {}
@@ -734,6 +764,8 @@ func (*Command_CancelSlot) isCommand_Kind() {}
 func (*Command_OpenSlot) isCommand_Kind() {}
 
 func (*Command_AbandonSlot) isCommand_Kind() {}
+
+func (*Command_TakeBackSlot) isCommand_Kind() {}
 
 func (*Command_ConnectWorker) isCommand_Kind() {}
 
@@ -894,7 +926,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xe9\x17\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xed\x18\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -914,7 +946,9 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
 	"reopen_job\x18\x12 \x01(\v2\x1a.shardy.event.v1.ReopenJobH\x00R\treopenJob\x12;\n" +
 	"\n" +
-	"review_job\x18\x13 \x01(\v2\x1a.shardy.event.v1.ReviewJobH\x00R\treviewJob\x12D\n" +
+	"review_job\x18\x13 \x01(\v2\x1a.shardy.event.v1.ReviewJobH\x00R\treviewJob\x12;\n" +
+	"\n" +
+	"open_spare\x18\x14 \x01(\v2\x1a.shardy.event.v1.OpenSpareH\x00R\topenSpare\x12D\n" +
 	"\rdispatch_slot\x18\x1e \x01(\v2\x1d.shardy.event.v1.DispatchSlotH\x00R\fdispatchSlot\x125\n" +
 	"\back_task\x18\x1f \x01(\v2\x18.shardy.event.v1.AckTaskH\x00R\aackTask\x12D\n" +
 	"\rreturn_result\x18  \x01(\v2\x1d.shardy.event.v1.ReturnResultH\x00R\freturnResult\x12;\n" +
@@ -926,7 +960,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\vcancel_slot\x18$ \x01(\v2\x1b.shardy.event.v1.CancelSlotH\x00R\n" +
 	"cancelSlot\x128\n" +
 	"\topen_slot\x18% \x01(\v2\x19.shardy.event.v1.OpenSlotH\x00R\bopenSlot\x12A\n" +
-	"\fabandon_slot\x18& \x01(\v2\x1c.shardy.event.v1.AbandonSlotH\x00R\vabandonSlot\x12G\n" +
+	"\fabandon_slot\x18& \x01(\v2\x1c.shardy.event.v1.AbandonSlotH\x00R\vabandonSlot\x12E\n" +
+	"\x0etake_back_slot\x18' \x01(\v2\x1d.shardy.event.v1.TakeBackSlotH\x00R\ftakeBackSlot\x12G\n" +
 	"\x0econnect_worker\x182 \x01(\v2\x1e.shardy.event.v1.ConnectWorkerH\x00R\rconnectWorker\x12G\n" +
 	"\x0ereport_profile\x183 \x01(\v2\x1e.shardy.event.v1.ReportProfileH\x00R\rreportProfile\x12M\n" +
 	"\x10record_challenge\x184 \x01(\v2 .shardy.event.v1.RecordChallengeH\x00R\x0frecordChallenge\x12A\n" +
@@ -995,40 +1030,42 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*ReseekSlot)(nil),         // 9: shardy.event.v1.ReseekSlot
 	(*ReopenJob)(nil),          // 10: shardy.event.v1.ReopenJob
 	(*ReviewJob)(nil),          // 11: shardy.event.v1.ReviewJob
-	(*DispatchSlot)(nil),       // 12: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),            // 13: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),       // 14: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),          // 15: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),    // 16: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),          // 17: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),         // 18: shardy.event.v1.CancelSlot
-	(*OpenSlot)(nil),           // 19: shardy.event.v1.OpenSlot
-	(*AbandonSlot)(nil),        // 20: shardy.event.v1.AbandonSlot
-	(*ConnectWorker)(nil),      // 21: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 22: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 23: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 24: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 25: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 26: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 27: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 28: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 29: shardy.event.v1.ReinstateWorker
-	(*SubmitPipeline)(nil),     // 30: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 31: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 32: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 33: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 34: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 35: shardy.event.v1.ReopenPipeline
-	(*AdmitModule)(nil),        // 36: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 37: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 38: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 39: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 40: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 41: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 42: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 43: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 44: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 45: shardy.event.v1.ClaimContent
+	(*OpenSpare)(nil),          // 12: shardy.event.v1.OpenSpare
+	(*DispatchSlot)(nil),       // 13: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),            // 14: shardy.event.v1.AckTask
+	(*ReturnResult)(nil),       // 15: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),          // 16: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),    // 17: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),          // 18: shardy.event.v1.StripSlot
+	(*CancelSlot)(nil),         // 19: shardy.event.v1.CancelSlot
+	(*OpenSlot)(nil),           // 20: shardy.event.v1.OpenSlot
+	(*AbandonSlot)(nil),        // 21: shardy.event.v1.AbandonSlot
+	(*TakeBackSlot)(nil),       // 22: shardy.event.v1.TakeBackSlot
+	(*ConnectWorker)(nil),      // 23: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 24: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 25: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 26: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 27: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 28: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 29: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 30: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 31: shardy.event.v1.ReinstateWorker
+	(*SubmitPipeline)(nil),     // 32: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 33: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 34: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 35: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 36: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 37: shardy.event.v1.ReopenPipeline
+	(*AdmitModule)(nil),        // 38: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 39: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 40: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 41: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 42: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 43: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 44: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 45: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 46: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 47: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1041,46 +1078,48 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	9,  // 7: shardy.event.v1.Command.reseek_slot:type_name -> shardy.event.v1.ReseekSlot
 	10, // 8: shardy.event.v1.Command.reopen_job:type_name -> shardy.event.v1.ReopenJob
 	11, // 9: shardy.event.v1.Command.review_job:type_name -> shardy.event.v1.ReviewJob
-	12, // 10: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
-	13, // 11: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
-	14, // 12: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
-	15, // 13: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
-	16, // 14: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
-	17, // 15: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
-	18, // 16: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
-	19, // 17: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
-	20, // 18: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
-	21, // 19: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	22, // 20: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	23, // 21: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	24, // 22: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	25, // 23: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	26, // 24: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	27, // 25: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	28, // 26: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	29, // 27: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	30, // 28: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	31, // 29: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	32, // 30: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	33, // 31: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	34, // 32: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	35, // 33: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	36, // 34: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	37, // 35: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	38, // 36: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	39, // 37: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	40, // 38: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	41, // 39: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	42, // 40: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	43, // 41: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	44, // 42: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	45, // 43: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 44: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	12, // 10: shardy.event.v1.Command.open_spare:type_name -> shardy.event.v1.OpenSpare
+	13, // 11: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
+	14, // 12: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
+	15, // 13: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
+	16, // 14: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
+	17, // 15: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
+	18, // 16: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
+	19, // 17: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
+	20, // 18: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
+	21, // 19: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
+	22, // 20: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
+	23, // 21: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	24, // 22: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	25, // 23: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	26, // 24: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	27, // 25: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	28, // 26: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	29, // 27: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	30, // 28: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	31, // 29: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	32, // 30: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	33, // 31: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	34, // 32: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	35, // 33: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	36, // 34: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	37, // 35: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	38, // 36: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	39, // 37: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	40, // 38: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	41, // 39: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	42, // 40: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	43, // 41: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	44, // 42: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	45, // 43: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	46, // 44: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	47, // 45: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 46: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1107,6 +1146,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_ReseekSlot)(nil),
 		(*Command_ReopenJob)(nil),
 		(*Command_ReviewJob)(nil),
+		(*Command_OpenSpare)(nil),
 		(*Command_DispatchSlot)(nil),
 		(*Command_AckTask)(nil),
 		(*Command_ReturnResult)(nil),
@@ -1116,6 +1156,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_CancelSlot)(nil),
 		(*Command_OpenSlot)(nil),
 		(*Command_AbandonSlot)(nil),
+		(*Command_TakeBackSlot)(nil),
 		(*Command_ConnectWorker)(nil),
 		(*Command_ReportProfile)(nil),
 		(*Command_RecordChallenge)(nil),

@@ -416,6 +416,7 @@ const (
 	SlotFailure_SLOT_FAILURE_UNSPECIFIED        SlotFailure = 0
 	SlotFailure_SLOT_FAILURE_ATTEMPTS_EXHAUSTED SlotFailure = 1
 	SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER SlotFailure = 2 // The slot timed out waiting, because no connected worker is eligible for it.
+	SlotFailure_SLOT_FAILURE_SUPERSEDED         SlotFailure = 3 // Of a slot and its spares only one votes, and it is another one.
 )
 
 // Enum value maps for SlotFailure.
@@ -424,11 +425,13 @@ var (
 		0: "SLOT_FAILURE_UNSPECIFIED",
 		1: "SLOT_FAILURE_ATTEMPTS_EXHAUSTED",
 		2: "SLOT_FAILURE_NO_ELIGIBLE_WORKER",
+		3: "SLOT_FAILURE_SUPERSEDED",
 	}
 	SlotFailure_value = map[string]int32{
 		"SLOT_FAILURE_UNSPECIFIED":        0,
 		"SLOT_FAILURE_ATTEMPTS_EXHAUSTED": 1,
 		"SLOT_FAILURE_NO_ELIGIBLE_WORKER": 2,
+		"SLOT_FAILURE_SUPERSEDED":         3,
 	}
 )
 
@@ -1153,9 +1156,12 @@ type JobPolicy struct {
 	InTurn             bool   `protobuf:"varint,15,opt,name=in_turn,json=inTurn,proto3" json:"in_turn,omitempty"` // Assigns each replica only after the previous result has arrived, regardless of redundancy.
 	// Allows a single result to decide if its worker has passed ten checks in a row. Requires
 	// max_wrong_per_million and in_turn.
-	KnownAlone    bool `protobuf:"varint,16,opt,name=known_alone,json=knownAlone,proto3" json:"known_alone,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	KnownAlone bool `protobuf:"varint,16,opt,name=known_alone,json=knownAlone,proto3" json:"known_alone,omitempty"`
+	// Leaves a slow worker its tasks until they time out. By default, its queued tasks are taken back
+	// and its running tasks get spare replicas.
+	WaitForStragglers bool `protobuf:"varint,17,opt,name=wait_for_stragglers,json=waitForStragglers,proto3" json:"wait_for_stragglers,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *JobPolicy) Reset() {
@@ -1296,6 +1302,13 @@ func (x *JobPolicy) GetInTurn() bool {
 func (x *JobPolicy) GetKnownAlone() bool {
 	if x != nil {
 		return x.KnownAlone
+	}
+	return false
+}
+
+func (x *JobPolicy) GetWaitForStragglers() bool {
+	if x != nil {
+		return x.WaitForStragglers
 	}
 	return false
 }
@@ -1821,6 +1834,136 @@ func (x *WaveOpened) GetWhy() string {
 	return ""
 }
 
+// SpareOpened records that a job added a slot to its wave, as a spare for one that is late.
+type SpareOpened struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"` // The new slot.
+	LateSlot      uint32                 `protobuf:"varint,2,opt,name=late_slot,json=lateSlot,proto3" json:"late_slot,omitempty"`
+	Lateness      *Lateness              `protobuf:"bytes,3,opt,name=lateness,proto3" json:"lateness,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SpareOpened) Reset() {
+	*x = SpareOpened{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SpareOpened) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SpareOpened) ProtoMessage() {}
+
+func (x *SpareOpened) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SpareOpened.ProtoReflect.Descriptor instead.
+func (*SpareOpened) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *SpareOpened) GetSlot() uint32 {
+	if x != nil {
+		return x.Slot
+	}
+	return 0
+}
+
+func (x *SpareOpened) GetLateSlot() uint32 {
+	if x != nil {
+		return x.LateSlot
+	}
+	return 0
+}
+
+func (x *SpareOpened) GetLateness() *Lateness {
+	if x != nil {
+		return x.Lateness
+	}
+	return nil
+}
+
+// Lateness is the dispatcher's measurement of a task that is late.
+type Lateness struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Worker        []byte                 `protobuf:"bytes,1,opt,name=worker,proto3" json:"worker,omitempty"`                         // The public key of the worker that holds the task.
+	ElapsedMs     uint32                 `protobuf:"varint,2,opt,name=elapsed_ms,json=elapsedMs,proto3" json:"elapsed_ms,omitempty"` // How long the task has been running or, if it has not started, queued.
+	UsualMs       uint32                 `protobuf:"varint,3,opt,name=usual_ms,json=usualMs,proto3" json:"usual_ms,omitempty"`       // The time within which two thirds of the identity groups finish similar tasks.
+	Groups        uint32                 `protobuf:"varint,4,opt,name=groups,proto3" json:"groups,omitempty"`                        // Number of identity groups that have finished a similar task.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Lateness) Reset() {
+	*x = Lateness{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Lateness) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Lateness) ProtoMessage() {}
+
+func (x *Lateness) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Lateness.ProtoReflect.Descriptor instead.
+func (*Lateness) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *Lateness) GetWorker() []byte {
+	if x != nil {
+		return x.Worker
+	}
+	return nil
+}
+
+func (x *Lateness) GetElapsedMs() uint32 {
+	if x != nil {
+		return x.ElapsedMs
+	}
+	return 0
+}
+
+func (x *Lateness) GetUsualMs() uint32 {
+	if x != nil {
+		return x.UsualMs
+	}
+	return 0
+}
+
+func (x *Lateness) GetGroups() uint32 {
+	if x != nil {
+		return x.Groups
+	}
+	return 0
+}
+
 type RefereeRequested struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Why     string                 `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
@@ -1841,7 +1984,7 @@ type RefereeRequested struct {
 
 func (x *RefereeRequested) Reset() {
 	*x = RefereeRequested{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +1996,7 @@ func (x *RefereeRequested) String() string {
 func (*RefereeRequested) ProtoMessage() {}
 
 func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +2009,7 @@ func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeRequested.ProtoReflect.Descriptor instead.
 func (*RefereeRequested) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *RefereeRequested) GetWhy() string {
@@ -1947,7 +2090,7 @@ type RefereeDecided struct {
 
 func (x *RefereeDecided) Reset() {
 	*x = RefereeDecided{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1959,7 +2102,7 @@ func (x *RefereeDecided) String() string {
 func (*RefereeDecided) ProtoMessage() {}
 
 func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1972,7 +2115,7 @@ func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeDecided.ProtoReflect.Descriptor instead.
 func (*RefereeDecided) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RefereeDecided) GetOutcome() RefereeOutcome {
@@ -2072,7 +2215,7 @@ type TaskVerified struct {
 
 func (x *TaskVerified) Reset() {
 	*x = TaskVerified{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2084,7 +2227,7 @@ func (x *TaskVerified) String() string {
 func (*TaskVerified) ProtoMessage() {}
 
 func (x *TaskVerified) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2097,7 +2240,7 @@ func (x *TaskVerified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskVerified.ProtoReflect.Descriptor instead.
 func (*TaskVerified) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskVerified) GetChecksum() []byte {
@@ -2187,7 +2330,7 @@ type JobDeadLettered struct {
 
 func (x *JobDeadLettered) Reset() {
 	*x = JobDeadLettered{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2342,7 @@ func (x *JobDeadLettered) String() string {
 func (*JobDeadLettered) ProtoMessage() {}
 
 func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2355,7 @@ func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDeadLettered.ProtoReflect.Descriptor instead.
 func (*JobDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *JobDeadLettered) GetReason() DeadLetterReason {
@@ -2287,7 +2430,7 @@ type JobRequeued struct {
 
 func (x *JobRequeued) Reset() {
 	*x = JobRequeued{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2299,7 +2442,7 @@ func (x *JobRequeued) String() string {
 func (*JobRequeued) ProtoMessage() {}
 
 func (x *JobRequeued) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2312,7 +2455,7 @@ func (x *JobRequeued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequeued.ProtoReflect.Descriptor instead.
 func (*JobRequeued) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JobRequeued) GetRound() uint32 {
@@ -2369,7 +2512,7 @@ type JobDiscarded struct {
 
 func (x *JobDiscarded) Reset() {
 	*x = JobDiscarded{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2381,7 +2524,7 @@ func (x *JobDiscarded) String() string {
 func (*JobDiscarded) ProtoMessage() {}
 
 func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2394,7 +2537,7 @@ func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDiscarded.ProtoReflect.Descriptor instead.
 func (*JobDiscarded) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobDiscarded) GetBy() string {
@@ -2436,7 +2579,7 @@ type JobCancelled struct {
 
 func (x *JobCancelled) Reset() {
 	*x = JobCancelled{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2448,7 +2591,7 @@ func (x *JobCancelled) String() string {
 func (*JobCancelled) ProtoMessage() {}
 
 func (x *JobCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2461,7 +2604,7 @@ func (x *JobCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCancelled.ProtoReflect.Descriptor instead.
 func (*JobCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobCancelled) GetBy() string {
@@ -2496,7 +2639,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2651,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2664,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *SubmitJob) GetSpec() *JobSpec {
@@ -2563,7 +2706,7 @@ type RecordReplica struct {
 
 func (x *RecordReplica) Reset() {
 	*x = RecordReplica{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2575,7 +2718,7 @@ func (x *RecordReplica) String() string {
 func (*RecordReplica) ProtoMessage() {}
 
 func (x *RecordReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2588,7 +2731,7 @@ func (x *RecordReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReplica.ProtoReflect.Descriptor instead.
 func (*RecordReplica) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordReplica) GetSlot() uint32 {
@@ -2672,7 +2815,7 @@ type RecordFailure struct {
 
 func (x *RecordFailure) Reset() {
 	*x = RecordFailure{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2684,7 +2827,7 @@ func (x *RecordFailure) String() string {
 func (*RecordFailure) ProtoMessage() {}
 
 func (x *RecordFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2697,7 +2840,7 @@ func (x *RecordFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordFailure.ProtoReflect.Descriptor instead.
 func (*RecordFailure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordFailure) GetSlot() uint32 {
@@ -2740,7 +2883,7 @@ type RecordReferee struct {
 
 func (x *RecordReferee) Reset() {
 	*x = RecordReferee{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2752,7 +2895,7 @@ func (x *RecordReferee) String() string {
 func (*RecordReferee) ProtoMessage() {}
 
 func (x *RecordReferee) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2765,7 +2908,7 @@ func (x *RecordReferee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReferee.ProtoReflect.Descriptor instead.
 func (*RecordReferee) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordReferee) GetOutcome() RefereeOutcome {
@@ -2841,7 +2984,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2853,7 +2996,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2866,7 +3009,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CancelJob) GetBy() string {
@@ -2894,7 +3037,7 @@ type RequeueJob struct {
 
 func (x *RequeueJob) Reset() {
 	*x = RequeueJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2906,7 +3049,7 @@ func (x *RequeueJob) String() string {
 func (*RequeueJob) ProtoMessage() {}
 
 func (x *RequeueJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2919,7 +3062,7 @@ func (x *RequeueJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueJob.ProtoReflect.Descriptor instead.
 func (*RequeueJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RequeueJob) GetBy() string {
@@ -2955,7 +3098,7 @@ type DiscardJob struct {
 
 func (x *DiscardJob) Reset() {
 	*x = DiscardJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2967,7 +3110,7 @@ func (x *DiscardJob) String() string {
 func (*DiscardJob) ProtoMessage() {}
 
 func (x *DiscardJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2980,7 +3123,7 @@ func (x *DiscardJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardJob.ProtoReflect.Descriptor instead.
 func (*DiscardJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *DiscardJob) GetBy() string {
@@ -3022,7 +3165,7 @@ type ReseekSlot struct {
 
 func (x *ReseekSlot) Reset() {
 	*x = ReseekSlot{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3034,7 +3177,7 @@ func (x *ReseekSlot) String() string {
 func (*ReseekSlot) ProtoMessage() {}
 
 func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3047,7 +3190,7 @@ func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReseekSlot.ProtoReflect.Descriptor instead.
 func (*ReseekSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *ReseekSlot) GetSlot() uint32 {
@@ -3064,6 +3207,59 @@ func (x *ReseekSlot) GetExcluded() [][]byte {
 	return nil
 }
 
+// OpenSpare asks the job to open a spare for a slot that is late.
+type OpenSpare struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	LateSlot      uint32                 `protobuf:"varint,1,opt,name=late_slot,json=lateSlot,proto3" json:"late_slot,omitempty"`
+	Lateness      *Lateness              `protobuf:"bytes,2,opt,name=lateness,proto3" json:"lateness,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *OpenSpare) Reset() {
+	*x = OpenSpare{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *OpenSpare) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*OpenSpare) ProtoMessage() {}
+
+func (x *OpenSpare) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use OpenSpare.ProtoReflect.Descriptor instead.
+func (*OpenSpare) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *OpenSpare) GetLateSlot() uint32 {
+	if x != nil {
+		return x.LateSlot
+	}
+	return 0
+}
+
+func (x *OpenSpare) GetLateness() *Lateness {
+	if x != nil {
+		return x.Lateness
+	}
+	return nil
+}
+
 // ReopenJob makes a job repeat its pending effects after its process has restarted. It writes no
 // fact.
 type ReopenJob struct {
@@ -3074,7 +3270,7 @@ type ReopenJob struct {
 
 func (x *ReopenJob) Reset() {
 	*x = ReopenJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3086,7 +3282,7 @@ func (x *ReopenJob) String() string {
 func (*ReopenJob) ProtoMessage() {}
 
 func (x *ReopenJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3099,7 +3295,7 @@ func (x *ReopenJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenJob.ProtoReflect.Descriptor instead.
 func (*ReopenJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 // ReviewJob asks the referee to recheck a verdict, either because an agreeing worker was caught
@@ -3117,7 +3313,7 @@ type ReviewJob struct {
 
 func (x *ReviewJob) Reset() {
 	*x = ReviewJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3129,7 +3325,7 @@ func (x *ReviewJob) String() string {
 func (*ReviewJob) ProtoMessage() {}
 
 func (x *ReviewJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3142,7 +3338,7 @@ func (x *ReviewJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewJob.ProtoReflect.Descriptor instead.
 func (*ReviewJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReviewJob) GetLie() string {
@@ -3206,7 +3402,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\breplaces\x18\x12 \x01(\tR\breplaces\x12%\n" +
 	"\x0ereplaced_round\x18\x13 \x01(\rR\rreplacedRound\x120\n" +
 	"\x06shared\x18\x14 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\x12\x12\n" +
-	"\x04only\x18\x15 \x01(\fR\x04only\"\xf3\x04\n" +
+	"\x04only\x18\x15 \x01(\fR\x04only\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -3227,7 +3423,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x05value\x18\x0e \x01(\rR\x05value\x12\x17\n" +
 	"\ain_turn\x18\x0f \x01(\bR\x06inTurn\x12\x1f\n" +
 	"\vknown_alone\x18\x10 \x01(\bR\n" +
-	"knownAlone\"\xb6\x01\n" +
+	"knownAlone\x12.\n" +
+	"\x13wait_for_stragglers\x18\x11 \x01(\bR\x11waitForStragglers\"\xb6\x01\n" +
 	"\x04Draw\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
 	"\abalance\x18\x02 \x01(\x03R\abalance\x12\x18\n" +
@@ -3270,7 +3467,17 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"first_slot\x18\x02 \x01(\rR\tfirstSlot\x12\x14\n" +
 	"\x05slots\x18\x03 \x01(\rR\x05slots\x12\x10\n" +
-	"\x03why\x18\x04 \x01(\tR\x03why\"\xf1\x01\n" +
+	"\x03why\x18\x04 \x01(\tR\x03why\"u\n" +
+	"\vSpareOpened\x12\x12\n" +
+	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x1b\n" +
+	"\tlate_slot\x18\x02 \x01(\rR\blateSlot\x125\n" +
+	"\blateness\x18\x03 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"t\n" +
+	"\bLateness\x12\x16\n" +
+	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x1d\n" +
+	"\n" +
+	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12\x19\n" +
+	"\busual_ms\x18\x03 \x01(\rR\ausualMs\x12\x16\n" +
+	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xf1\x01\n" +
 	"\x10RefereeRequested\x12\x10\n" +
 	"\x03why\x18\x01 \x01(\tR\x03why\x12\x14\n" +
 	"\x05drawn\x18\x02 \x01(\bR\x05drawn\x12\x14\n" +
@@ -3381,7 +3588,10 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"ReseekSlot\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x1a\n" +
-	"\bexcluded\x18\x02 \x03(\fR\bexcluded\"\v\n" +
+	"\bexcluded\x18\x02 \x03(\fR\bexcluded\"_\n" +
+	"\tOpenSpare\x12\x1b\n" +
+	"\tlate_slot\x18\x01 \x01(\rR\blateSlot\x125\n" +
+	"\blateness\x18\x02 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"\v\n" +
 	"\tReopenJob\"3\n" +
 	"\tReviewJob\x12\x10\n" +
 	"\x03lie\x18\x01 \x01(\tR\x03lie\x12\x14\n" +
@@ -3426,11 +3636,12 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\aBacking\x12\x17\n" +
 	"\x13BACKING_UNSPECIFIED\x10\x00\x12\x11\n" +
 	"\rBACKING_KNOWN\x10\x01\x12\x14\n" +
-	"\x10BACKING_DISPUTED\x10\x02*u\n" +
+	"\x10BACKING_DISPUTED\x10\x02*\x92\x01\n" +
 	"\vSlotFailure\x12\x1c\n" +
 	"\x18SLOT_FAILURE_UNSPECIFIED\x10\x00\x12#\n" +
 	"\x1fSLOT_FAILURE_ATTEMPTS_EXHAUSTED\x10\x01\x12#\n" +
-	"\x1fSLOT_FAILURE_NO_ELIGIBLE_WORKER\x10\x02*\xe2\x01\n" +
+	"\x1fSLOT_FAILURE_NO_ELIGIBLE_WORKER\x10\x02\x12\x1b\n" +
+	"\x17SLOT_FAILURE_SUPERSEDED\x10\x03*\xe2\x01\n" +
 	"\x0eRefereeOutcome\x12\x1f\n" +
 	"\x1bREFEREE_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
 	"\x17REFEREE_OUTCOME_DECIDED\x10\x01\x12\x1d\n" +
@@ -3466,7 +3677,7 @@ func file_shardy_event_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 31)
+var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_shardy_event_v1_job_proto_goTypes = []any{
 	(JobKind)(0),              // 0: shardy.event.v1.JobKind
 	(ResultStatus)(0),         // 1: shardy.event.v1.ResultStatus
@@ -3493,23 +3704,26 @@ var file_shardy_event_v1_job_proto_goTypes = []any{
 	(*Vote)(nil),              // 22: shardy.event.v1.Vote
 	(*ConsensusMismatch)(nil), // 23: shardy.event.v1.ConsensusMismatch
 	(*WaveOpened)(nil),        // 24: shardy.event.v1.WaveOpened
-	(*RefereeRequested)(nil),  // 25: shardy.event.v1.RefereeRequested
-	(*RefereeDecided)(nil),    // 26: shardy.event.v1.RefereeDecided
-	(*TaskVerified)(nil),      // 27: shardy.event.v1.TaskVerified
-	(*JobDeadLettered)(nil),   // 28: shardy.event.v1.JobDeadLettered
-	(*JobRequeued)(nil),       // 29: shardy.event.v1.JobRequeued
-	(*JobDiscarded)(nil),      // 30: shardy.event.v1.JobDiscarded
-	(*JobCancelled)(nil),      // 31: shardy.event.v1.JobCancelled
-	(*SubmitJob)(nil),         // 32: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),     // 33: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),     // 34: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),     // 35: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),         // 36: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),        // 37: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),        // 38: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),        // 39: shardy.event.v1.ReseekSlot
-	(*ReopenJob)(nil),         // 40: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),         // 41: shardy.event.v1.ReviewJob
+	(*SpareOpened)(nil),       // 25: shardy.event.v1.SpareOpened
+	(*Lateness)(nil),          // 26: shardy.event.v1.Lateness
+	(*RefereeRequested)(nil),  // 27: shardy.event.v1.RefereeRequested
+	(*RefereeDecided)(nil),    // 28: shardy.event.v1.RefereeDecided
+	(*TaskVerified)(nil),      // 29: shardy.event.v1.TaskVerified
+	(*JobDeadLettered)(nil),   // 30: shardy.event.v1.JobDeadLettered
+	(*JobRequeued)(nil),       // 31: shardy.event.v1.JobRequeued
+	(*JobDiscarded)(nil),      // 32: shardy.event.v1.JobDiscarded
+	(*JobCancelled)(nil),      // 33: shardy.event.v1.JobCancelled
+	(*SubmitJob)(nil),         // 34: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),     // 35: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),     // 36: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),     // 37: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),         // 38: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),        // 39: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),        // 40: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),        // 41: shardy.event.v1.ReseekSlot
+	(*OpenSpare)(nil),         // 42: shardy.event.v1.OpenSpare
+	(*ReopenJob)(nil),         // 43: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),         // 44: shardy.event.v1.ReviewJob
 }
 var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.OutputSpec.dtype:type_name -> shardy.event.v1.ElementType
@@ -3533,35 +3747,37 @@ var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	1,  // 18: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
 	3,  // 19: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
 	22, // 20: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
-	6,  // 21: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
-	18, // 22: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
-	8,  // 23: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 24: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 25: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 26: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
-	11, // 27: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
-	9,  // 28: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
-	6,  // 29: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
-	10, // 30: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
-	1,  // 31: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 32: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
-	16, // 33: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
-	17, // 34: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 35: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 36: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 37: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
-	18, // 38: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
-	7,  // 39: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
-	18, // 40: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
-	8,  // 41: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 42: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 43: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 44: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	45, // [45:45] is the sub-list for method output_type
-	45, // [45:45] is the sub-list for method input_type
-	45, // [45:45] is the sub-list for extension type_name
-	45, // [45:45] is the sub-list for extension extendee
-	0,  // [0:45] is the sub-list for field type_name
+	26, // 21: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
+	6,  // 22: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
+	18, // 23: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
+	8,  // 24: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 25: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 26: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 27: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
+	11, // 28: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
+	9,  // 29: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
+	6,  // 30: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
+	10, // 31: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
+	1,  // 32: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 33: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
+	16, // 34: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
+	17, // 35: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 36: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 37: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 38: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
+	18, // 39: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
+	7,  // 40: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
+	18, // 41: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
+	8,  // 42: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 43: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 44: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 45: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	26, // 46: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
+	47, // [47:47] is the sub-list for method output_type
+	47, // [47:47] is the sub-list for method input_type
+	47, // [47:47] is the sub-list for extension type_name
+	47, // [47:47] is the sub-list for extension extendee
+	0,  // [0:47] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_job_proto_init() }
@@ -3575,7 +3791,7 @@ func file_shardy_event_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_job_proto_rawDesc), len(file_shardy_event_v1_job_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   31,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

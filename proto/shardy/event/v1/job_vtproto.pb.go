@@ -506,6 +506,18 @@ func (m *JobPolicy) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.WaitForStragglers {
+		i--
+		if m.WaitForStragglers {
+			dAtA[i] = 1
+		} else {
+			dAtA[i] = 0
+		}
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0x88
+	}
 	if m.KnownAlone {
 		i--
 		if m.KnownAlone {
@@ -1349,6 +1361,9 @@ func (m *JobPolicy) SizeVT() (n int) {
 		n += 2
 	}
 	if m.KnownAlone {
+		n += 3
+	}
+	if m.WaitForStragglers {
 		n += 3
 	}
 	n += len(m.unknownFields)

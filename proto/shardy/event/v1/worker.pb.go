@@ -148,8 +148,8 @@ type Profile struct {
 	Mflops             uint64                 `protobuf:"varint,1,opt,name=mflops,proto3" json:"mflops,omitempty"`                                                     // In millions of floating-point operations per second.
 	MaxAllocationBytes uint64                 `protobuf:"varint,2,opt,name=max_allocation_bytes,json=maxAllocationBytes,proto3" json:"max_allocation_bytes,omitempty"` // The largest allocation that the worker can sustain.
 	ChunkBytes         uint64                 `protobuf:"varint,3,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`                           // Preferred chunk size, used as a hint.
-	Cores              uint32                 `protobuf:"varint,4,opt,name=cores,proto3" json:"cores,omitempty"`
-	Arch               string                 `protobuf:"bytes,5,opt,name=arch,proto3" json:"arch,omitempty"` // For example, amd64.
+	Cores              uint32                 `protobuf:"varint,4,opt,name=cores,proto3" json:"cores,omitempty"`                                                       // Number of tasks that the worker runs at once.
+	Arch               string                 `protobuf:"bytes,5,opt,name=arch,proto3" json:"arch,omitempty"`                                                          // For example, amd64.
 	Os                 string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
 	Engine             string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`                            // For example, wazero/1.12.0.
 	Agent              string                 `protobuf:"bytes,8,opt,name=agent,proto3" json:"agent,omitempty"`                              // Name and version of the worker software.

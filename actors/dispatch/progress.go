@@ -1,0 +1,189 @@
+package dispatch
+
+import (
+	"math"
+
+	"github.com/shardy-network/orchestrator/actors/policy"
+)
+
+// progress tracks the tasks of one worker. Workers do not report when a task starts, but they start
+// their tasks in order, each as soon as a core is free. The oldest tasks, one per core, thus count
+// as running, and the others as queued.
+//
+// It is kept by key and outlives a session, because a worker that reconnects keeps its tasks, and
+// because a cluster member sees a borrowed worker only for the duration of a loan.
+type progress struct {
+	key             string
+	cores           int // 0 if unknown, in which case every task counts as running
+	fuelPerMs       uint64
+	running, queued taskList
+	resultUs        int64 // when it last returned a result
+
+	// behind is set while the worker is not expected to start another task soon. The next result
+	// clears it, as does the end of the last task.
+	behind bool
+	// stalls is the number of times since its last result that the worker lost a late task. While it
+	// is not 0, the worker gets one task at a time.
+	stalls uint8
+	// restUntilUs is the end of the pause that follows a stall; 0 if there is none.
+	restUntilUs int64
+}
+
+// A task is the part of a lease that measures its progress.
+type task struct {
+	job        *job
+	slot       uint32
+	progress   *progress // nil if the task is not tracked
+	cohort     *cohort   // nil if the task is not compared with others
+	times      *groupTimes
+	prev, next *task
+	sinceUs    int64 // when it started or, while it is queued, when it was placed
+	started    bool
+	restored   bool   // it was placed before a restart, so its run time is unknown
+	asked      bool   // Stragglers has reported it in its current state
+	lateMs     uint64 // the limit that its run time has exceeded; 0 if it has not
+}
+
+// A taskList holds tasks, oldest first.
+type taskList struct {
+	first, last *task
+	len         int
+}
+
+func (l *taskList) push(t *task) {
+	t.prev, t.next = l.last, nil
+	if l.last == nil {
+		l.first = t
+	} else {
+		l.last.next = t
+	}
+	l.last = t
+	l.len++
+}
+
+func (l *taskList) remove(t *task) {
+	if t.prev == nil {
+		l.first = t.next
+	} else {
+		t.prev.next = t.next
+	}
+	if t.next == nil {
+		l.last = t.prev
+	} else {
+		t.next.prev = t.prev
+	}
+	t.prev, t.next = nil, nil
+	l.len--
+}
+
+const (
+	// restFactor is the length of the pause after a first stall, as a multiple of the time that it
+	// took to detect the stall. It bounds the share of a run for which a stalled worker holds a task.
+	restFactor = 10
+	// maxRestDoublings and maxRestUs limit the growth of the pause with further stalls.
+	maxRestDoublings = 5
+	maxRestUs        = 3600 * 1_000_000
+)
+
+// heldBack reports whether the worker must not get a task now. p may be nil.
+func (p *progress) heldBack() bool { return p != nil && (p.behind || p.restUntilUs != 0) }
+
+// onTrial reports whether the worker may hold only one task. p may be nil.
+func (p *progress) onTrial() bool { return p != nil && p.stalls > 0 }
+
+// hasFreeCore reports whether the worker would start another task at once. p may be nil.
+func (p *progress) hasFreeCore() bool { return p == nil || p.running.len < max(p.cores, 1) }
+
+// track starts to measure a slot that w has received. It ignores the jobs that have no spec, such
+// as the placeholders for the credits that a cluster member has lent.
+func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
+	if j.terms.module == "" || w.gone {
+		return
+	}
+	if w.progress == nil {
+		w.progress = &progress{key: w.key, cores: w.cores, fuelPerMs: w.fuelPerMs}
+		m.watch.workers[w.key] = w.progress
+	}
+	p, t := w.progress, &sl.task
+	*t = task{job: j, slot: sl.number, progress: p, sinceUs: m.nowUs, restored: restored}
+	if j.terms.bypass {
+		t.cohort = m.watch.cohortOf(j.terms)
+		t.times = t.cohort.add(sl.holder, j.input)
+	}
+	// The order of restored tasks is unknown, so any of them may be running.
+	if t.started = restored || p.cores == 0 || p.running.len < p.cores; t.started {
+		p.running.push(t)
+	} else {
+		p.queued.push(t)
+	}
+}
+
+// untrack ends the measurement of a task, and starts that of the worker's next one.
+func (m *Matcher) untrack(t *task, returned bool) {
+	p := t.progress
+	if p == nil {
+		return
+	}
+	if t.started {
+		p.running.remove(t)
+	} else {
+		p.queued.remove(t)
+	}
+	m.startQueued(p)
+	elapsedMs := t.elapsedMs(m.nowUs)
+	if g := t.times; g != nil {
+		g.tasks--
+		g.usedUs = m.nowUs
+		if returned && !t.restored {
+			g.record(elapsedMs, p.fuelPerMs)
+			t.job.longestMs = max(t.job.longestMs, uint32(min(elapsedMs, math.MaxUint32)))
+		}
+	}
+	changed := p.heldBack() || p.onTrial() || t.lateMs > 0
+	switch {
+	case returned:
+		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.nowUs, false, 0, 0
+	case t.stalled() && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
+		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
+		p.restUntilUs, p.stalls = m.nowUs+min(rest, maxRestUs), min(p.stalls+1, maxRestDoublings)
+	}
+	p.behind = p.behind && p.running.len > 0
+	*t = task{}
+	if changed {
+		m.progressChanged(p)
+	}
+}
+
+// startQueued counts queued tasks as running while the worker has cores for them.
+func (m *Matcher) startQueued(p *progress) {
+	for t := p.queued.first; t != nil && (p.cores == 0 || p.running.len < p.cores); t = p.queued.first {
+		p.queued.remove(t)
+		t.started, t.sinceUs, t.asked = true, m.nowUs, false
+		p.running.push(t)
+	}
+}
+
+func (t *task) elapsedMs(nowUs int64) uint64 { return uint64(nowUs-t.sinceUs) / 1000 }
+
+// stalled reports whether the task is late and its worker has returned nothing since it started.
+func (t *task) stalled() bool { return t.lateMs > 0 && t.progress.resultUs <= t.sinceUs }
+
+// progressChanged updates the availability of p's worker, if it is connected.
+func (m *Matcher) progressChanged(p *progress) {
+	if w := m.workers[p.key]; w != nil {
+		m.updateAvailability(w)
+	}
+}
+
+// Pardon ends the pause and the trial of a worker that has stalled. Call it when the worker has been
+// admitted again, because its owner may have repaired it.
+func (m *Matcher) Pardon(key []byte) {
+	if p := m.watch.workers[string(key)]; p != nil {
+		p.stalls, p.restUntilUs = 0, 0
+		m.progressChanged(p)
+	}
+}
+
+// Advance sets the matcher's time, by which it measures run times. Call it before Hold and Release.
+// As for Match, nowUs must come from a monotonic clock.
+func (m *Matcher) Advance(nowUs int64) { m.nowUs = max(m.nowUs, nowUs) }

@@ -1,0 +1,366 @@
+package dispatch
+
+import (
+	"cmp"
+	"math"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/actors/quorum"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// StragglerInterval is the interval at which [Matcher.Stragglers] should be called.
+const StragglerInterval = 500 * time.Millisecond
+
+const (
+	// maxStragglers is the most commands that one check returns. The oldest jobs go first.
+	maxStragglers = 4096
+	// maxLateDoublings is how often the time limit of a worker doubles when it stalls again, so that
+	// one that is slower than its benchmark can finish a task and show its real speed.
+	maxLateDoublings = 2
+	// maxUnmeasured is the most jobs that one call of Unmeasured returns.
+	maxUnmeasured = 4
+	// forgetEvery is the number of checks between removals of old run times.
+	forgetEvery = 64
+)
+
+// watch is the state with which a matcher finds stragglers.
+type watch struct {
+	workers    map[string]*progress // by key
+	cohorts    map[cohortKey]*cohort
+	unmeasured []string // see Matcher.Unmeasured
+	check      uint64   // number of calls to Stragglers so far
+}
+
+// A lateTask is a task that has run or waited for much longer than similar tasks take.
+type lateTask struct {
+	*task
+	usualMs uint64
+	groups  int
+	stalled bool // a running task of its worker is stalled
+}
+
+// A stragglerCheck is the state of one call to Stragglers.
+type stragglerCheck struct {
+	*Matcher
+	elsewhere func(Slot) bool
+	loads     map[*queue]*load
+}
+
+// load counts the workers that can serve a queue.
+type load struct {
+	workers      int
+	withCredit   int
+	withFreeCore int
+	credits      int // free credits that the check has not used yet
+}
+
+// Stragglers returns the commands that deal with late tasks: TakeBackSlot for a slot whose task has
+// not started, and OpenSpare for the job of one that has. It reports each task once. Call it after
+// Match, so that the workers that are idle have no first replica to take.
+//
+// The function elsewhere reports whether a worker that this matcher does not know may be able to
+// take a slot. It is nil if there are no such workers.
+//
+// Stragglers takes time in proportion to the number of running tasks. See "Stragglers" in
+// docs/verdicts.md for the rule and the reasons for it.
+func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Tell {
+	m.Advance(nowUs)
+	m.watch.check++
+	if m.watch.check%forgetEvery == 0 {
+		m.watch.forgetOldTimes(m.nowUs)
+	}
+	if elsewhere == nil {
+		elsewhere = func(Slot) bool { return false }
+	}
+	c := stragglerCheck{Matcher: m, elsewhere: elsewhere, loads: make(map[*queue]*load)}
+	suspects, resting := c.survey()
+	c.endRests(resting)
+	var late []lateTask
+	for _, p := range suspects {
+		late = c.appendLate(late, p)
+	}
+	slices.SortFunc(late, func(a, b lateTask) int {
+		return cmp.Or(cmp.Compare(a.job.since, b.job.since), cmp.Compare(a.job.seq, b.job.seq), cmp.Compare(a.slot, b.slot))
+	})
+	for _, t := range late {
+		if p := t.progress; t.stalled && !p.hasFreeCore() {
+			c.holdBack(p)
+		}
+	}
+	var commands []actors.Tell
+	for _, t := range late {
+		if len(commands) == maxStragglers {
+			break
+		}
+		if tell, ok := c.remedy(t); ok {
+			t.asked = true
+			commands = append(commands, tell)
+		}
+	}
+	return commands
+}
+
+// survey notes the age of every running task in its cohort. It returns the workers that may have a
+// late task and those that are resting, sorted by key, and forgets the workers that have left.
+func (c *stragglerCheck) survey() (suspects, resting []*progress) {
+	for key, p := range c.watch.workers {
+		for t := p.running.first; t != nil; t = t.next {
+			if g := t.times; g != nil {
+				if g.runningCheck != c.watch.check {
+					g.runningCheck, g.runningMs = c.watch.check, 0
+				}
+				g.runningMs = max(g.runningMs, t.elapsedMs(c.nowUs))
+			}
+		}
+		if c.mayBeLate(p.running.first) || c.mayBeLate(p.queued.first) {
+			suspects = append(suspects, p)
+		}
+		switch {
+		case p.restUntilUs != 0:
+			resting = append(resting, p)
+		case p.running.len == 0 && c.watch.check%forgetEvery == 0 && c.workers[key] == nil:
+			delete(c.watch.workers, key)
+		}
+	}
+	slices.SortFunc(resting, func(a, b *progress) int { return cmp.Compare(a.key, b.key) })
+	return suspects, resting
+}
+
+func (c *stragglerCheck) mayBeLate(t *task) bool {
+	return t != nil && t.elapsedMs(c.nowUs) >= policy.MinLateMs
+}
+
+// endRests ends the pauses that are over, and those of workers without which a waiting slot has no
+// eligible worker.
+func (c *stragglerCheck) endRests(resting []*progress) {
+	if len(resting) == 0 {
+		return
+	}
+	var stranded []*flow
+	for _, q := range c.queues {
+		for _, f := range q.flows {
+			if !hasUnbarredWorker(q.pools, &f.excluded, false) && !c.elsewhere(f.jobs[0].waitingSlot()) {
+				stranded = append(stranded, f)
+			}
+		}
+	}
+	for _, p := range resting {
+		w := c.workers[p.key]
+		needed := w != nil && slices.ContainsFunc(stranded, func(f *flow) bool {
+			return w.cap.meets(f.queue.need) && !f.excluded.excludes(w, false)
+		})
+		if needed || c.nowUs >= p.restUntilUs {
+			p.restUntilUs = 0
+			c.progressChanged(p)
+		}
+	}
+}
+
+// waitingSlot returns the first waiting slot of a job that has one.
+func (j *job) waitingSlot() Slot {
+	return Slot{j.id, j.slots[slices.IndexFunc(j.slots, func(s slot) bool { return s.state == slotWaiting })].number}
+}
+
+// appendLate appends the late tasks of a worker.
+func (c *stragglerCheck) appendLate(late []lateTask, p *progress) []lateTask {
+	stalled := false
+	for _, first := range [...]*task{p.running.first, p.queued.first} {
+		for t := first; c.mayBeLate(t); t = t.next {
+			if x, ok := c.judge(t); ok {
+				stalled = stalled || t.stalled()
+				x.stalled = stalled
+				late = append(late, x)
+			}
+		}
+	}
+	return late
+}
+
+// judge reports whether a task is late. A running task is compared with the time expected of its
+// worker. A queued one is compared with the usual time, because any worker could take it instead.
+func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
+	if t.cohort == nil || t.job.decided {
+		return late, false
+	}
+	u, p := c.usualTime(t), t.progress
+	if u.groups == 0 {
+		if t.restored && !t.cohort.recalled && len(c.watch.unmeasured) < maxUnmeasured {
+			t.cohort.recalled = true
+			c.watch.unmeasured = append(c.watch.unmeasured, t.job.id)
+		}
+		return late, false
+	}
+	usualMs, elapsedMs := u.ms, t.elapsedMs(c.nowUs)
+	if t.started {
+		usualMs = max(t.cohort.expectedMs(u, t.times, p.fuelPerMs, t.job.input), uint64(t.job.longestMs))
+	}
+	limit := policy.LateAfterMs(usualMs)
+	if elapsedMs < limit {
+		return late, false
+	}
+	if t.started {
+		if elapsedMs < limit<<min(p.stalls, maxLateDoublings)+c.downloadMs(t) {
+			return late, false
+		}
+		t.lateMs = limit
+	}
+	return lateTask{task: t, usualMs: usualMs, groups: u.groups}, true
+}
+
+func (c *stragglerCheck) usualTime(t *task) usualTime {
+	if t.cohort.usualCheck == c.watch.check {
+		return t.cohort.usual
+	}
+	// The cohort's jobs may differ in size, so the fleet is counted for the smallest input. The
+	// result then does not depend on which of them is judged first.
+	fleet, need := 0, requirementOf(t.job)
+	need.chunk = 0
+	for _, p := range c.pools {
+		if p.cap.meets(need) {
+			fleet += len(p.all)
+		}
+	}
+	return t.cohort.usualTime(c.watch.check, fleet)
+}
+
+// downloadMs returns the time that the slowest supported link needs for a task's input, and for its
+// shared data unless the worker is known to have it.
+func (c *stragglerCheck) downloadMs(t *task) uint64 {
+	bytes := t.job.input
+	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
+		bytes += t.job.terms.bytes
+	}
+	return bytes / c.cfg.TransferBytesPerMs
+}
+
+func (c *stragglerCheck) holdBack(p *progress) {
+	if !p.behind {
+		p.behind = true
+		c.progressChanged(p)
+	}
+}
+
+// remedy returns the command for a late task, unless there is no better worker for it now.
+//
+// The next worker is drawn from those with a free credit. Colluders who answer instantly always
+// have one, so a task that could still finish is moved only while most workers have one too.
+func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
+	j := t.job
+	if t.asked || j.waiting > 0 && t.started {
+		return tell, false
+	}
+	q := c.queue(requirementOf(j))
+	l := c.loadOf(q)
+	switch {
+	case t.started:
+		ok = 2*l.withCredit >= l.workers && c.reserve(t, q, l)
+	case t.stalled:
+		b := j.exclusions()
+		ok = hasUnbarredWorker(q.pools, &b, false) || c.elsewhere(Slot{j.id, t.slot})
+	default:
+		ok = l.withFreeCore >= twoThirds(l.workers) && c.reserve(t, q, l)
+	}
+	if !ok {
+		return tell, false
+	}
+	lateness := &eventv1.Lateness{
+		Worker: []byte(t.progress.key), ElapsedMs: uint32(min(t.elapsedMs(c.nowUs), math.MaxUint32)),
+		UsualMs: uint32(t.usualMs), Groups: uint32(t.groups),
+	}
+	if t.started {
+		return actors.Tell{To: actors.JobAddress(j.id), Command: &eventv1.Command{
+			Kind: &eventv1.Command_OpenSpare{OpenSpare: &eventv1.OpenSpare{LateSlot: t.slot, Lateness: lateness}},
+		}}, true
+	}
+	c.holdBack(t.progress)
+	return actors.Tell{To: actors.SlotAddress(j.id, t.slot), Command: &eventv1.Command{
+		Kind: &eventv1.Command_TakeBackSlot{TakeBackSlot: &eventv1.TakeBackSlot{Lateness: lateness}},
+	}}, true
+}
+
+// reserve reports whether an eligible worker has a credit that no waiting slot wants, and counts
+// that credit as used.
+func (c *stragglerCheck) reserve(t lateTask, q *queue, l *load) bool {
+	if b := t.job.exclusions(); l.credits > 0 && hasIdleWorker(q.pools, &b) {
+		l.credits--
+		return true
+	}
+	return c.counts.waiting == 0 && c.elsewhere(Slot{t.job.id, t.slot})
+}
+
+func (c *stragglerCheck) loadOf(q *queue) *load {
+	if l := c.loads[q]; l != nil {
+		return l
+	}
+	l := new(load)
+	for _, p := range q.pools {
+		for _, g := range p.all {
+			l.workers += len(g.members)
+			l.withCredit += len(g.idle)
+			for _, w := range g.idle {
+				l.credits += int(w.freeCredits())
+				if w.progress.hasFreeCore() {
+					l.withFreeCore++
+				}
+			}
+		}
+	}
+	c.loads[q] = l
+	return l
+}
+
+// hasIdleWorker reports whether any idle worker in the pools is not excluded.
+func hasIdleWorker(pools []*pool, b *exclusions) bool {
+	for _, p := range pools {
+		for _, g := range p.idle {
+			if !b.excludesGroup(g.group) && slices.ContainsFunc(g.idle, func(w *worker) bool { return !b.excludes(w, true) }) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// Unmeasured returns jobs that have a task from before a restart, which Stragglers could not judge
+// because too few similar tasks have finished since. The caller should pass the recorded results of
+// similar jobs to [Matcher.Measured]. Of the jobs that are similar, only one is ever returned.
+func (m *Matcher) Unmeasured() []string {
+	jobs := m.watch.unmeasured
+	m.watch.unmeasured = nil
+	return jobs
+}
+
+// Measured adds the run times of results that were recorded for jobs that are similar to the given
+// one.
+func (m *Matcher) Measured(job string, results []quorum.Result) {
+	j := m.jobs[job]
+	if j == nil || !j.terms.bypass {
+		return
+	}
+	c := m.watch.cohortOf(j.terms)
+	for _, r := range results {
+		g := c.group(identity{string(r.Worker), r.Group})
+		g.usedUs = m.nowUs
+		g.record(uint64(r.RunMs), g.fuelPerMs)
+	}
+}
+
+// Withdraw removes a slot that its job no longer needs. Its last worker is no longer excluded from
+// the job; otherwise a worker could stall in order to keep the workers of its spares out of later
+// waves.
+func (m *Matcher) Withdraw(w actors.Withdraw) {
+	m.Abandon(Slot{w.Job, w.Slot})
+	j := m.jobs[w.Job]
+	if j == nil {
+		return
+	}
+	if sl := j.slot(w.Slot); sl.state == slotReleased {
+		m.dequeue(j)
+		sl.state, sl.lease = slotIdle, nil
+		m.enqueue(j)
+	}
+}

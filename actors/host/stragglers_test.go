@@ -1,0 +1,126 @@
+package host
+
+import (
+	"bytes"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/memlog"
+)
+
+// submitChunks submits n similar jobs, as a pipeline does for its chunks.
+func (f *fixture) submitChunks(n int) (ids []string) {
+	f.t.Helper()
+	for i := range uint32(n) {
+		_, cmd := submission(0)
+		spec := cmd.GetSubmitJob().Spec
+		spec.Pipeline, spec.Chunk = events.DeriveEntityID([]byte("stragglers")), i
+		ids = append(ids, pipeline.JobID(spec.Pipeline, 0, i))
+		if _, err := f.host.Do(f.t.Context(), actors.JobAddress(ids[i]), cmd); err != nil {
+			f.t.Fatal(err)
+		}
+	}
+	return ids
+}
+
+// stallWorker makes worker 0 only acknowledge its tasks. The others finish theirs in 10 ms.
+func (f *fixture) stallWorker() {
+	f.onDeliver = func(task actors.Task) {
+		f.ack(task)
+		if !bytes.Equal(task.Worker, key(0)) {
+			time.AfterFunc(10*time.Millisecond, func() { f.finish(task, "right") })
+		}
+	}
+}
+
+func (f *fixture) addSmallWorkers(n int) {
+	for i := range n {
+		w := anyWorker(i)
+		w.Cores, w.Credits = 1, 4
+		f.host.WorkerReady(w)
+	}
+}
+
+// expectDecided waits for the end of n jobs, and checks that nothing is left of them.
+func (f *fixture) expectDecided(n int, within time.Duration) {
+	f.t.Helper()
+	limit := time.After(within)
+	for i := range n {
+		select {
+		case <-f.decided:
+		case <-limit:
+			f.t.Fatalf("%d of %d jobs are decided after %v", i, n, within)
+		}
+	}
+	synctest.Wait()
+	if s, err := f.host.Stats(f.t.Context()); err != nil || s.Dispatch.Jobs+s.Dispatch.InFlight+s.Tracked+s.Deadlines != 0 {
+		f.t.Errorf("state is left: %+v, %v", s, err)
+	}
+}
+
+func countEvents(t *testing.T, log events.Log, typ string) int {
+	return len(eventTypes(t, log, events.Filter{Types: []string{typ}}))
+}
+
+func TestStalledWorkerIsBypassed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), nil)
+		f.stallWorker()
+		f.host.Start(t.Context(), Open{})
+		f.addSmallWorkers(3)
+		f.expectDecided(len(f.submitChunks(30)), 3*time.Second)
+		got := [...]int{countEvents(t, f.log, "TaskVerified"), countEvents(t, f.log, "SpareOpened"), countEvents(t, f.log, "AssignmentStripped"), len(f.recalled)}
+		if want := [...]int{30, 1, 3, 4}; got != want {
+			t.Errorf("verdicts, spares, take-backs and recalls: %v, want %v", got, want)
+		}
+		f.closeInBubble()
+	})
+}
+
+// Only the stalled worker's tasks are left at the restart, so the usual time must come from the log.
+func TestStalledWorkerIsBypassedAfterRestart(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), nil)
+		f.stallWorker()
+		f.host.Start(t.Context(), Open{})
+		f.addSmallWorkers(3)
+		ids := f.submitChunks(30)
+		time.Sleep(time.Second)
+		left := len(ids) - len(f.decided)
+		f.close()
+		if left != 4 {
+			t.Fatalf("%d jobs are open at the restart, want 4", left)
+		}
+
+		g := newFixture(t, f.log, func(c *Config) { c.ReconnectGrace = 5 * time.Second })
+		g.stallWorker()
+		g.host.Start(t.Context(), Open{Jobs: ids})
+		g.addSmallWorkers(3)
+		g.expectDecided(left, 7*time.Second)
+		g.closeInBubble()
+	})
+}
+
+// Each member has one worker, so late tasks and their spares run on borrowed workers.
+func TestStalledWorkerIsBypassedInCluster(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newTestCluster(t, 3)
+		for i, p := range u.members {
+			p.stallWorker()
+			p.worker(i, 4)
+		}
+		begin := time.Now()
+		u.waitVerified(u.members[1].submitChunks(60))
+		if d, spares := time.Since(begin), countEvents(t, u.log, "SpareOpened"); d > 30*time.Second || spares == 0 {
+			t.Errorf("verified after %v with %d spares", d, spares)
+		}
+		u.close()
+	})
+}
