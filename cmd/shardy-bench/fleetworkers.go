@@ -148,8 +148,10 @@ func (w *simWorker) stay(ctx context.Context, d time.Duration) error {
 	f := w.fleet
 	connected, disconnect := context.WithCancel(ctx)
 	defer disconnect()
+	profile := claim()
+	profile.Cores = 1 // The server infers from this which of the worker's tasks are running.
 	a, err := agent.New(agent.Config{
-		Server: "http://" + w.server, Key: keyOf(f.run, 0, w.index), Profile: claim(), Runner: w, Runners: 1,
+		Server: "http://" + w.server, Key: keyOf(f.run, 0, w.index), Profile: profile, Runner: w, Runners: 1,
 		OnSession: func(uint32) { w.first.Do(func() { f.admitted <- struct{}{} }) },
 		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
 			conn, err := new(net.Dialer).DialContext(ctx, network, address)
