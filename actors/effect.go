@@ -146,12 +146,13 @@ type Check struct {
 	Draw    *eventv1.Draw   // the draw that selected the check, or nil if there was none
 }
 
-// SubmitChunks submits the jobs [From, To) of a pipeline's stage.
+// SubmitChunks submits the jobs [From, To) of a pipeline's stage. Manifest lists their inputs.
 type SubmitChunks struct {
 	Pipeline string
 	Spec     *eventv1.PipelineSpec
 	Stage    uint32
 	Manifest *eventv1.BlobRef
+	First    uint32 // the number of the manifest's first chunk
 	From, To uint32
 }
 
@@ -161,6 +162,7 @@ type CancelChunks struct {
 	Stage    uint32
 	From, To uint32
 	Reason   string
+	Prefixed bool // the pipeline's spec has prefixed_jobs
 }
 
 // GatherStage collects the outputs of a stage as the input of the next one, splitting them into new

@@ -33,6 +33,14 @@ func DeriveEntityID(parts ...[]byte) string {
 	return crockford.EncodeToString(id[:])
 }
 
+// sharedPrefixLen is the number of characters that related IDs share. It divides the IDs into a
+// million ranges, and leaves abbreviated IDs distinct.
+const sharedPrefixLen = 4
+
+// WithPrefixOf returns id with its first characters replaced by those of another ID, so that the two
+// sort close to each other. Both must be valid IDs.
+func WithPrefixOf(other, id string) string { return other[:sharedPrefixLen] + id[sharedPrefixLen:] }
+
 // SortsByTime reports whether id was created by [NewEntityID].
 func SortsByTime(id string) bool {
 	b, err := crockford.DecodeString(id)

@@ -1,9 +1,11 @@
 package host
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"sync"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -33,6 +35,13 @@ const (
 	maxGatherBytes = 256 << 20 // the total size of the joined outputs
 	maxGatherCuts  = 100_000
 )
+
+// gatheredPartChunks is the number of chunks in each manifest that the host writes.
+const gatheredPartChunks = 4096
+
+// maxSubmitting is the number of jobs of one pipeline that may be in submission at a time. It keeps
+// a large window from flooding the log's queue, which other work shares.
+const maxSubmitting = 1024
 
 func newChunkRunner(h *Host) *chunkRunner {
 	return &chunkRunner{host: h, waiting: map[string][]actors.Effect{}}
@@ -107,18 +116,12 @@ func (c *chunkRunner) runEffect(x actors.Effect) (err error) {
 	}
 }
 
-// ChunkJobID returns the ID of the job for one chunk of a pipeline. The ID is the same each time
-// the chunk is submitted.
-func ChunkJobID(pipeline string, stage, chunk uint32) string {
-	return pipelines.JobID(pipeline, stage, chunk)
-}
-
 func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 	manifest, err := c.manifest(x.Manifest)
 	if err != nil {
 		return err
 	}
-	chunks, err := chunksOf(manifest, x.From, x.To)
+	chunks, err := chunksOf(manifest, x.From-x.First, x.To-x.First)
 	if err != nil {
 		return fmt.Errorf("stage %d: %w", x.Stage, err)
 	}
@@ -126,26 +129,40 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 		return fmt.Errorf("the pipeline has no stage %d", x.Stage)
 	}
 	stage := x.Spec.Stages[x.Stage]
-	var group sync.WaitGroup
-	var first error
-	var mu sync.Mutex
-	for i := x.From; i < x.To; i++ {
-		spec := proto.Clone(stage.Template).(*eventv1.JobSpec)
-		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = chunks[i-x.From], x.Pipeline, x.Stage, i, x.Spec.Tenant
-		cmd := &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}}
-		to := actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i))
-		group.Go(func() {
-			if _, err := c.host.perform(c.host.ctx, to, cmd); err != nil {
-				mu.Lock()
-				defer mu.Unlock()
-				if first == nil {
-					first = fmt.Errorf("chunk %d: %w", spec.Chunk, err)
-				}
+	replies := make(chan error, min(len(chunks), maxSubmitting))
+	await := func() error {
+		select {
+		case err := <-replies:
+			return err
+		case <-c.host.ctx.Done():
+			return ErrStopped
+		}
+	}
+	for i, input := range chunks {
+		if i >= cap(replies) {
+			if err = cmp.Or(err, await()); errors.Is(err, ErrStopped) {
+				return err
 			}
+		}
+		spec := proto.CloneOf(stage.Template)
+		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, x.From+uint32(i), x.Spec.Tenant
+		c.host.route(&request{
+			to: actors.JobAddress(pipelines.ChunkJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Stage, spec.Chunk)), id: randomCommandID(),
+			cmd:  &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}},
+			kind: kindInternal, load: assumeEmpty,
+			onReply: func(_ any, err error) {
+				if err != nil {
+					err = fmt.Errorf("chunk %d: %w", spec.Chunk, err)
+				}
+				replies <- err
+			},
 		})
 	}
-	group.Wait()
-	return first
+	// Wait even after an error, so that the cancellation which follows cannot overtake a submission.
+	for range cap(replies) {
+		err = cmp.Or(err, await())
+	}
+	return err
 }
 
 // cancel cancels the jobs for a range of a pipeline's chunks. The range is bounded by the number of
@@ -154,7 +171,7 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 func (c *chunkRunner) cancel(x actors.CancelChunks) {
 	for i := x.From; i < x.To; i++ {
 		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
-		c.host.Tell(actors.JobAddress(ChunkJobID(x.Pipeline, x.Stage, i)), cmd, nil)
+		c.host.Tell(actors.JobAddress(pipelines.ChunkJobID(x.Pipeline, x.Prefixed, x.Stage, i)), cmd, nil)
 	}
 }
 
@@ -166,18 +183,31 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 			return fmt.Errorf("gather for stage %d: %w", x.Stage, err)
 		}
 	}
+	start := &eventv1.StartStage{Stage: x.Stage}
+	// The first manifest is written even if it is empty, so that the pipeline records why it fails.
+	first := chunks[:min(len(chunks), gatheredPartChunks)]
+	part, err := c.putManifest(first)
+	if err != nil {
+		return err
+	}
+	start.Manifest, start.Chunks = part.Manifest, part.Chunks
+	for further := range slices.Chunk(chunks[len(first):], gatheredPartChunks) {
+		if part, err = c.putManifest(further); err != nil {
+			return err
+		}
+		start.Further = append(start.Further, part)
+	}
+	c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: start}})
+	return nil
+}
+
+func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {
 	data, err := proto.Marshal(&eventv1.ChunkManifest{Chunks: chunks})
 	if err != nil {
-		return err
+		return nil, err
 	}
 	ref, err := c.put(data)
-	if err != nil {
-		return err
-	}
-	c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: &eventv1.StartStage{
-		Stage: x.Stage, Manifest: ref, Chunks: uint32(len(chunks)),
-	}}})
-	return nil
+	return &eventv1.ChunkPart{Manifest: ref, Chunks: uint32(len(chunks))}, err
 }
 
 // recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, the

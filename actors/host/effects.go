@@ -5,6 +5,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 )
 
@@ -19,6 +20,9 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 	var job *loadingJob
 	if repeated {
 		job = e.announceLoading(effects)
+	}
+	if s, ok := e.entity.Look().(*pipeline.State); ok {
+		h.windows.observe(s)
 	}
 	external = effects[:0]
 	for i, effect := range effects {

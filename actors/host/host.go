@@ -176,6 +176,7 @@ type Host struct {
 	workCounts  *workCountBatcher
 	checks      *checks.Checks
 	chunks      *chunkRunner
+	windows     *windowSizer
 	scans       recoveryScans
 
 	mode        mode
@@ -230,6 +231,7 @@ func New(cfg Config) (*Host, error) {
 	h.workCounts = newWorkCountBatcher(h, cfg.CountEvery)
 	h.checks = newChecks(h)
 	h.chunks = newChunkRunner(h)
+	h.windows = newWindowSizer(h)
 	h.pool = crew.New(idleGoroutines)
 	h.runMailbox = h.runOnOwnGoroutine
 	if !h.mode.waitsForSync() {
@@ -281,6 +283,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 	h.wg.Go(h.runAbandonTimer)
 	h.wg.Go(h.runStragglerTimer)
 	h.wg.Go(h.runBacklogEviction)
+	h.wg.Go(h.windows.run)
 	h.Observe(h.checks.Allowances.Observe)
 	h.wg.Go(func() { h.checks.Run(h.ctx) })
 	if h.mode.clustered() { // A member resumes the work of a shard only when Place assigns the shard to it.

@@ -73,14 +73,17 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 	return nil
 }
 
-// sameRequest reports whether two specs are the same client request. It ignores the policies,
-// because they are resolved from the deployment's policy, which may have changed in between.
+// sameRequest reports whether two specs are the same client request. It ignores the fields
+// that the orchestrator sets, because its policy or its release may have changed in between.
 func sameRequest(a, b *eventv1.PipelineSpec) bool {
-	return proto.Equal(withoutPolicies(a), withoutPolicies(b))
+	return proto.Equal(asRequested(a), asRequested(b))
 }
 
-func withoutPolicies(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {
+func asRequested(p *eventv1.PipelineSpec) *eventv1.PipelineSpec {
 	c := proto.Clone(p).(*eventv1.PipelineSpec)
+	if c != nil {
+		c.PrefixedJobs = false
+	}
 	for _, s := range c.GetStages() {
 		if s != nil {
 			s.Policy = nil

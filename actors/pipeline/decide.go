@@ -11,11 +11,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide handles a command under rules version 1. The Detail texts of PipelineFailed are recorded
+// Decide handles a command under any version of the rules. The Detail texts of PipelineFailed are recorded
 // in the log and compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if k, ok := cmd.Kind.(*eventv1.Command_SubmitPipeline); ok {
-		return s.submit(k.SubmitPipeline)
+		return s.submit(k.SubmitPipeline, cmd.AtUs)
 	}
 	if s.Phase == Absent {
 		return actors.Decision{}, ErrNotFound
@@ -23,6 +23,12 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	switch k := cmd.Kind.(type) {
 	case *eventv1.Command_SettleJobs:
 		return s.settle(k.SettleJobs)
+	case *eventv1.Command_AddChunks:
+		return s.addChunks(k.AddChunks, cmd.AtUs)
+	case *eventv1.Command_ExpireInput:
+		return s.expireInput(cmd.AtUs), nil
+	case *eventv1.Command_ChangeWindow:
+		return s.changeWindow(k.ChangeWindow)
 	case *eventv1.Command_StartStage:
 		return s.start(k.StartStage)
 	case *eventv1.Command_FailPipeline:
@@ -36,7 +42,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	}
 }
 
-func (s State) submit(c *eventv1.SubmitPipeline) (actors.Decision, error) {
+func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, error) {
 	if s.Phase != Absent {
 		if !sameRequest(c.Spec, s.Spec) {
 			return actors.Decision{}, ErrRequestConflict
@@ -52,7 +58,7 @@ func (s State) submit(c *eventv1.SubmitPipeline) (actors.Decision, error) {
 	return actors.Decision{
 		Facts: []events.Fact{
 			&eventv1.PipelineSubmitted{Spec: c.Spec},
-			&eventv1.StageStarted{Manifest: c.Spec.Manifest, Chunks: c.Spec.Chunks},
+			&eventv1.StageStarted{Manifest: c.Spec.Manifest, Chunks: c.Spec.Chunks, InputDeadlineUs: inputDeadline(c.Spec.MoreChunks, atUs)},
 		},
 		Reply: SubmitReply{ID: s.ID},
 	}, nil
@@ -168,20 +174,15 @@ func (s *State) conclude() []events.Fact {
 			"%d jobs dead-lettered, %d tolerated: the last in stage %d", s.Failures, s.Spec.GetMaxFailures(), s.Stage,
 		)}}
 	}
-	if s.Settled < s.Chunks {
+	if s.Settled < s.Chunks || s.InputDeadlineUs != 0 {
 		return nil
 	}
-	var verified, size uint64
-	for _, ref := range s.Outputs() {
-		verified++
-		size += ref.Size
-	}
-	if verified == 0 {
+	if s.Results.verified() == 0 {
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf("no chunk of stage %d was verified", s.Stage)}}
 	}
 	facts := []events.Fact{&eventv1.StageCompleted{Stage: s.Stage}}
 	if int(s.Stage)+1 == len(s.Spec.GetStages()) {
-		facts = append(facts, &eventv1.PipelineCompleted{OutputBytes: size})
+		facts = append(facts, &eventv1.PipelineCompleted{OutputBytes: s.Results.bytes})
 	}
 	return facts
 }
@@ -197,18 +198,28 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase != Gathering || c.Stage != s.Stage+1 || int(c.Stage) >= len(s.Spec.GetStages()) {
 		return actors.Decision{}, ErrNotGathering
 	}
+	facts := []events.Fact{&eventv1.StageStarted{Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks}}
+	total := uint64(c.Chunks)
+	for _, part := range c.Further {
+		if err := checkPart(part); err != nil {
+			return actors.Decision{}, err
+		}
+		facts, total = append(facts, &eventv1.ChunksAdded{Stage: c.Stage, Part: part}), total+uint64(part.Chunks)
+	}
 	each := s.Spec.Stages[c.Stage].Feed != eventv1.StageFeed_STAGE_FEED_GATHER
 	switch {
 	case !isBlob(c.Manifest):
 		return actors.Decision{}, malformed("stage %d: the manifest is missing or has no valid SHA-256", c.Stage)
-	case each && int(c.Chunks) != len(s.Outputs()):
-		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, c.Chunks, len(s.Outputs()))
+	case each && total != uint64(s.Results.verified()):
+		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, total, s.Results.verified())
+	case len(c.Further) > 0 && (total > MaxStageChunks || len(c.Further) >= MaxParts):
+		return actors.Decision{}, malformed("stage %d: %d chunks in %d parts is too many", c.Stage, total, len(facts))
 	case c.Chunks == 0 || c.Chunks > MaxChunks:
 		return decideFact(&eventv1.PipelineFailed{
 			Detail: fmt.Sprintf("stage %d would have %d chunks: want 1 to %d", c.Stage, c.Chunks, MaxChunks),
 		}), nil
 	}
-	return decideFact(&eventv1.StageStarted{Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks}), nil
+	return actors.Decision{Facts: facts}, nil
 }
 
 func (s State) fail(c *eventv1.FailPipeline) (actors.Decision, error) {

@@ -13,12 +13,18 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
-		s.Spec = f.Spec
+		s.Spec, s.Window = f.Spec, Window
 	case *eventv1.StageStarted:
-		s.Phase, s.Stage, s.Manifest, s.Chunks = Running, f.Stage, f.Manifest, f.Chunks
+		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs
 		s.Results, s.Reopened, s.Settled = Results{}, nil, 0
-		s.Submitted = min(f.Chunks, Window)
-		s.Latest = Range{0, s.Submitted}
+		s.Parts, s.Chunks, s.Submitted = nil, 0, 0
+		s.addPart(f.Manifest, f.Chunks)
+		s.fillWindow()
+	case *eventv1.ChunksAdded:
+		return s.applyAdded(f)
+	case *eventv1.WindowChanged:
+		s.Window = min(f.Window, MaxWindow)
+		s.fillWindow()
 	case *eventv1.JobsSettled:
 		return s.applySettled(f)
 	case *eventv1.ChunksReopened:
@@ -37,31 +43,22 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	return s, nil
 }
 
-// applySettled records a batch of job outcomes. It submits further chunks only when at most half of
-// the Window jobs are still open, so that chunks are submitted in a few large batches instead of
-// many small ones.
+// applySettled records a batch of job outcomes.
 func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 	for _, j := range f.Jobs {
-		if j.GetChunk() >= MaxChunks {
+		if j.GetChunk() >= MaxStageChunks || j.GetVerified() && !isBlob(j.Output) {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
 	s.setResults(s.Results.with(f.Jobs))
-	from := s.Submitted
-	if s.Submitted-min(s.Settled, s.Submitted) <= Window/2 {
-		s.Submitted = max(s.Submitted, min(s.Chunks, s.Settled+Window))
-	}
-	s.Latest = Range{from, s.Submitted}
+	s.fillWindow()
 	return s, nil
 }
 
 // setResults replaces the stage's results and updates the counters.
 func (s *State) setResults(r Results) {
-	_, before := s.Results.count()
-	s.Results = r
-	settled, failures := r.count()
-	s.Settled = settled
-	s.Failures = s.Failures - before + failures
+	s.Failures = s.Failures - s.Results.failures + r.failures
+	s.Results, s.Settled = r, r.settled
 }
 
 // applyReopened removes the recorded outcomes of chunks whose jobs were requeued or replaced, and
@@ -72,7 +69,7 @@ func (s State) applyReopened(f *eventv1.ChunksReopened) (State, error) {
 	}
 	chunks := make([]uint32, 0, len(f.Chunks))
 	for _, c := range f.Chunks {
-		if c.GetChunk() >= MaxChunks || c.GetRound() == 0 || events.CheckEntityID(c.GetJob()) != nil {
+		if c.GetChunk() >= MaxStageChunks || c.GetRound() == 0 || events.CheckEntityID(c.GetJob()) != nil {
 			return s, fmt.Errorf("pipeline %s: %w: reopened chunk %d", s.ID, events.ErrMalformed, c.GetChunk())
 		}
 		chunks = append(chunks, c.Chunk)

@@ -2,9 +2,12 @@
 // submits. A pipeline is a sequence of stages. Each stage applies a module to a list of chunks, and
 // its outputs are the input of the next stage.
 //
-// Every chunk of every stage is settled once, meaning that the outcome of its job is recorded, and
-// at most [Window] jobs of a pipeline are open at a time. The package neither reads nor splits
-// data; the host does that.
+// Every chunk of every stage is settled once, meaning that the outcome of its job is recorded. The
+// window limits how many jobs are open at a time. It begins at [Window], and the host adjusts it to
+// the fleet's capacity. The package neither reads nor splits data; the host does that.
+//
+// A stage's input consists of parts, each of which is listed in a manifest. A client can add parts
+// to the first stage while it runs, and that stage ends only after the client has ended the input.
 //
 // A chunk whose job was dead-lettered leaves a hole in the stage's output. A pipeline tolerates up
 // to max_failures holes over all of its stages. The next stage receives only the verified outputs,
@@ -31,15 +34,19 @@ var (
 	ErrRequestConflict = errors.New("a different pipeline was already submitted with this request id")
 	ErrEnded           = errors.New("pipeline has ended")
 	ErrNotGathering    = errors.New("pipeline is not waiting to start this stage")
+	ErrInputConflict   = errors.New("the chunks do not continue the pipeline's input")
 )
 
 // These are the limits of a pipeline. Lengths are in bytes.
 const (
-	Window    = 256 // open jobs per pipeline
-	MaxStages = 16
-	MaxChunks = 100_000 // per stage
-	MaxName   = 128
-	MaxText   = 1024 // for the by, reason and detail fields
+	Window         = 256 // the initial and smallest limit on open jobs
+	MaxWindow      = 1 << 18
+	MaxStages      = 16
+	MaxChunks      = 100_000 // per manifest
+	MaxStageChunks = 1_000_000
+	MaxParts       = 1 << 16 // per stage
+	MaxName        = 128
+	MaxText        = 1024 // for the by, reason and detail fields
 )
 
 // A Phase is a step in the life cycle of a pipeline.
@@ -72,13 +79,21 @@ type State struct {
 	Phase Phase
 	Spec  *eventv1.PipelineSpec
 
+	Window uint32 // the limit on open jobs
+	// Input lists the parts of the first stage. It is kept after that stage, to recognise a repeated
+	// AddChunks.
+	Input []Part
+	// InputDeadlineUs is the time by which the client must add chunks. It is 0 if the input is complete.
+	InputDeadlineUs int64
+
 	// These fields describe the current stage, or the last one that ran.
 	Stage     uint32
-	Manifest  *eventv1.BlobRef
+	Manifest  *eventv1.BlobRef // of the first part
+	Parts     []Part
 	Chunks    uint32
 	Submitted uint32 // jobs were submitted for the chunks [0, Submitted)
 	Settled   uint32 // number of submitted chunks whose job's outcome is recorded
-	Latest    Range  // the chunks that the latest StageStarted or JobsSettled added to the submitted ones
+	Latest    Range  // the chunks that the latest fact added to the submitted ones
 	Results   Results
 	Reopened  Reopened
 
@@ -111,6 +126,9 @@ func Done(s State) bool { return s.Phase == Absent || s.Phase >= Completed }
 // Outputs returns the verified outputs of the current stage in chunk order. For a completed
 // pipeline they are its result.
 func (s *State) Outputs() []*eventv1.BlobRef { return s.Results.outputs(s.Chunks) }
+
+// Unsubmitted reports whether the running stage has chunks that wait for space in the window.
+func (s *State) Unsubmitted() bool { return s.Phase == Running && s.Submitted < s.Chunks }
 
 // Open returns the ranges of the current stage's chunks that are submitted but have no recorded
 // outcome.

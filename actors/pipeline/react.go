@@ -15,14 +15,19 @@ func React(s State, facts []events.Fact) []actors.Effect {
 		return s.pendingEffects()
 	}
 	var effects []actors.Effect
-	if f, ok := facts[0].(*eventv1.ChunksReopened); ok {
+	latest := s.Latest
+	switch f := facts[0].(type) {
+	case *eventv1.ChunksReopened:
 		effects = cancelSuperseded(f.Unneeded)
+	case *eventv1.StageStarted: // Each of the stage's parts may have added to the submitted chunks.
+		latest.From = 0
+	}
+	if _, added := facts[0].(*eventv1.ChunksAdded); added || s.InputDeadlineUs != 0 {
+		effects = append(effects, s.inputTimer())
 	}
 	switch facts[len(facts)-1].(type) {
-	case *eventv1.StageStarted, *eventv1.JobsSettled:
-		if s.Latest.From < s.Latest.To {
-			effects = append(effects, s.submitChunks(s.Latest))
-		}
+	case *eventv1.StageStarted, *eventv1.JobsSettled, *eventv1.ChunksAdded, *eventv1.WindowChanged:
+		effects = s.submitChunks(effects, latest)
 	case *eventv1.StageCompleted:
 		effects = append(effects, s.gather())
 	case *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
@@ -36,7 +41,10 @@ func (s *State) pendingEffects() []actors.Effect {
 	case Running:
 		var effects []actors.Effect
 		for _, r := range mergeRanges(s.Open()) {
-			effects = append(effects, s.submitChunks(r))
+			effects = s.submitChunks(effects, r)
+		}
+		if s.InputDeadlineUs != 0 {
+			effects = append(effects, s.inputTimer())
 		}
 		return append(effects, s.reopenEditedJobs()...)
 	case Gathering:
@@ -47,10 +55,18 @@ func (s *State) pendingEffects() []actors.Effect {
 	return nil
 }
 
-func (s *State) submitChunks(r Range) actors.Effect {
-	return actors.SubmitChunks{
-		Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Manifest: s.Manifest, From: r.From, To: r.To,
+// submitChunks appends the effects that submit a range of chunks: one for each part that it overlaps.
+func (s *State) submitChunks(effects []actors.Effect, r Range) []actors.Effect {
+	for _, part := range s.Parts[findPart(s.Parts, r.From):] {
+		from, to := max(r.From, part.From), min(r.To, part.To)
+		if from >= to {
+			break
+		}
+		effects = append(effects, actors.SubmitChunks{
+			Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Manifest: part.Manifest, First: part.From, From: from, To: to,
+		})
 	}
+	return effects
 }
 
 func (s *State) gather() actors.Effect {
@@ -71,7 +87,7 @@ func (s *State) cancelOpenJobs() []actors.Effect {
 	var effects []actors.Effect
 	for _, r := range s.Open() {
 		effects = append(effects, actors.CancelChunks{
-			Pipeline: s.ID, Stage: s.Stage, From: r.From, To: r.To, Reason: reason,
+			Pipeline: s.ID, Stage: s.Stage, From: r.From, To: r.To, Reason: reason, Prefixed: s.Spec.GetPrefixedJobs(),
 		})
 	}
 	for _, job := range s.editedJobs() {

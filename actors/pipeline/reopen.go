@@ -1,22 +1,12 @@
 package pipeline
 
 import (
-	"encoding/binary"
 	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
-
-// JobID returns the ID of the job that a pipeline submits for a chunk. It is deterministic.
-func JobID(pipeline string, stage, chunk uint32) string {
-	var b [8]byte
-	binary.BigEndian.PutUint32(b[:], stage)
-	binary.BigEndian.PutUint32(b[4:], chunk)
-	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), b[:4], b[4:])
-}
 
 // A Claim identifies the job, and the round of that job, that is responsible for a chunk. Only that
 // job's outcome is recorded for the chunk.
@@ -36,7 +26,7 @@ func (s *State) withClaims(chunks []*eventv1.ReopenedChunk) Reopened {
 	maps.Copy(next, s.Reopened)
 	for _, c := range chunks {
 		claim := Claim{c.GetJob(), c.GetRound()}
-		if claim.Job == JobID(s.ID, s.Stage, c.GetChunk()) {
+		if claim.Job == s.ownJob(s.Stage, c.GetChunk()) {
 			claim.Job = ""
 		}
 		next[c.GetChunk()] = claim
@@ -58,7 +48,7 @@ func claimOf(j *eventv1.SettledJob) Claim { return Claim{j.Job, max(j.Round, 1)}
 // jobOf returns the ID of a claim's job.
 func (s *State) jobOf(c Claim, stage, chunk uint32) string {
 	if c.Job == "" {
-		return JobID(s.ID, stage, chunk)
+		return s.ownJob(stage, chunk)
 	}
 	return c.Job
 }

@@ -1,143 +1,135 @@
 package pipeline
 
 import (
-	"math/bits"
+	"crypto/sha256"
 	"slices"
-
-	"google.golang.org/protobuf/proto"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // pageSize is the number of chunks in one page of Results.
-const pageSize = 256
+const pageSize = 128
 
-// Results holds the outcome of each chunk of a stage. It is immutable. Pages are copied on write,
-// so an older Results remains valid and settling a batch copies only the pages that it touches.
-type Results struct{ pages []*page }
+// Results holds the outcome of each chunk of a stage, in about 40 bytes per chunk. It is immutable.
+// Pages are copied on write, so an older Results remains valid and settling a batch copies only the
+// pages that it touches.
+type Results struct {
+	pages    []*page
+	settled  uint32 // chunks with an outcome
+	failures uint32 // settled chunks without an output
+	bytes    uint64 // total size of the outputs
+}
 
 type page struct {
-	verified [pageSize]*eventv1.BlobRef
-	settled  [pageSize / 64]uint64 // one bit per chunk
-	failures uint16                // number of chunks settled without an output
+	states [pageSize]chunkState
+	sums   [pageSize][sha256.Size]byte
+	sizes  [pageSize]uint64
 }
+
+type chunkState uint8
+
+const (
+	chunkUnsettled chunkState = iota
+	chunkFailed
+	chunkVerified
+)
 
 // A Range is the half-open range of chunks [From, To).
 type Range struct{ From, To uint32 }
 
-func (r Results) page(chunk uint32) *page {
-	i := chunk / pageSize
-	if int(i) >= len(r.pages) {
-		return nil
+func (r Results) state(chunk uint32) chunkState {
+	if n := chunk / pageSize; int(n) < len(r.pages) && r.pages[n] != nil {
+		return r.pages[n].states[chunk%pageSize]
 	}
-	return r.pages[i]
+	return chunkUnsettled
 }
 
 // Output returns the output of a chunk, or nil if the chunk is not verified.
 func (r Results) Output(chunk uint32) *eventv1.BlobRef {
-	if p := r.page(chunk); p != nil {
-		return p.verified[chunk%pageSize]
+	if r.state(chunk) != chunkVerified {
+		return nil
 	}
-	return nil
+	p, i := r.pages[chunk/pageSize], chunk%pageSize
+	return &eventv1.BlobRef{Sha256: slices.Clone(p.sums[i][:]), Size: p.sizes[i]}
 }
 
 // Settled reports whether the chunk's job has ended.
-func (r Results) Settled(chunk uint32) bool {
-	p := r.page(chunk)
-	return p != nil && p.settled[chunk%pageSize/64]>>(chunk%64)&1 == 1
-}
+func (r Results) Settled(chunk uint32) bool { return r.state(chunk) != chunkUnsettled }
 
 // Failed reports whether the chunk's job ended without a verified output.
-func (r Results) Failed(chunk uint32) bool { return r.Settled(chunk) && r.Output(chunk) == nil }
+func (r Results) Failed(chunk uint32) bool { return r.state(chunk) == chunkFailed }
+
+// verified returns the number of chunks that have an output.
+func (r Results) verified() uint32 { return r.settled - r.failures }
 
 // with returns a copy of r with the outcomes of the jobs added. Chunk numbers must be below
-// MaxChunks.
+// MaxStageChunks, and verified jobs must have a valid output.
 func (r Results) with(jobs []*eventv1.SettledJob) Results {
-	pages := slices.Clone(r.pages)
-	fresh := make(map[uint32]bool)
+	next := r
+	next.pages = slices.Clone(r.pages)
 	for _, j := range jobs {
-		n := j.GetChunk() / pageSize
-		for int(n) >= len(pages) {
-			pages = append(pages, nil)
+		p, i := next.unsettle(r, j.GetChunk())
+		next.settled++
+		if !j.GetVerified() {
+			p.states[i] = chunkFailed
+			next.failures++
+			continue
 		}
-		if !fresh[n] {
-			p := new(page)
-			if pages[n] != nil {
-				*p = *pages[n]
-			}
-			pages[n], fresh[n] = p, true
-		}
-		pages[n].settle(j)
+		p.states[i], p.sums[i], p.sizes[i] = chunkVerified, [sha256.Size]byte(j.Output.Sha256), j.Output.Size
+		next.bytes += j.Output.Size
 	}
-	return Results{pages}
-}
-
-func (p *page) settle(j *eventv1.SettledJob) {
-	i := j.GetChunk() % pageSize
-	failed := p.settled[i/64]>>(i%64)&1 == 1 && p.verified[i] == nil
-	p.settled[i/64] |= 1 << (i % 64)
-	p.verified[i] = nil
-	if j.GetVerified() {
-		p.verified[i] = j.Output
-	}
-	switch {
-	case failed && p.verified[i] != nil:
-		p.failures--
-	case !failed && p.verified[i] == nil:
-		p.failures++
-	}
+	return next
 }
 
 // without returns a copy of r in which the chunks are unsettled. Chunk numbers must be below
-// MaxChunks.
+// MaxStageChunks.
 func (r Results) without(chunks []uint32) Results {
-	pages := slices.Clone(r.pages)
-	fresh := make(map[uint32]bool)
+	next := r
+	next.pages = slices.Clone(r.pages)
 	for _, c := range chunks {
-		n := c / pageSize
-		if int(n) >= len(pages) || pages[n] == nil {
-			continue
-		}
-		if !fresh[n] {
-			p := *pages[n]
-			pages[n], fresh[n] = &p, true
-		}
-		pages[n].reopen(c % pageSize)
+		next.unsettle(r, c)
 	}
-	return Results{pages}
+	return next
 }
 
-func (p *page) reopen(i uint32) {
-	bit := uint64(1) << (i % 64)
-	if p.settled[i/64]&bit != 0 && p.verified[i] == nil {
-		p.failures--
+// unsettle removes a chunk's outcome and returns its page and its index there. It first copies the
+// page if r still shares it with original.
+func (r *Results) unsettle(original Results, chunk uint32) (*page, uint32) {
+	n, i := int(chunk/pageSize), chunk%pageSize
+	for n >= len(r.pages) {
+		r.pages = append(r.pages, nil)
 	}
-	p.settled[i/64] &^= bit
-	p.verified[i] = nil
+	if r.pages[n] == nil {
+		r.pages[n] = new(page)
+	} else if n < len(original.pages) && r.pages[n] == original.pages[n] {
+		r.pages[n] = new(*original.pages[n])
+	}
+	p := r.pages[n]
+	if p.states[i] != chunkUnsettled {
+		r.settled--
+	}
+	if p.states[i] == chunkFailed {
+		r.failures--
+	}
+	r.bytes -= p.sizes[i]
+	p.states[i], p.sums[i], p.sizes[i] = chunkUnsettled, [sha256.Size]byte{}, 0
+	return p, i
 }
 
 // Equal reports whether r and o hold the same outcomes.
 func (r Results) Equal(o Results) bool {
-	for i := range uint32(max(len(r.pages), len(o.pages)) * pageSize) {
-		if r.Settled(i) != o.Settled(i) || !proto.Equal(r.Output(i), o.Output(i)) {
+	at := func(r Results, n int) page {
+		if n >= len(r.pages) || r.pages[n] == nil {
+			return page{}
+		}
+		return *r.pages[n]
+	}
+	for n := range max(len(r.pages), len(o.pages)) {
+		if at(r, n) != at(o, n) {
 			return false
 		}
 	}
 	return true
-}
-
-// count returns the number of settled chunks, and the number of those without an output.
-func (r Results) count() (settled, failures uint32) {
-	for _, p := range r.pages {
-		if p == nil {
-			continue
-		}
-		for _, word := range p.settled {
-			settled += uint32(bits.OnesCount64(word))
-		}
-		failures += uint32(p.failures)
-	}
-	return settled, failures
 }
 
 func (r Results) outputs(chunks uint32) []*eventv1.BlobRef {

@@ -130,11 +130,11 @@ func (k *Key) slot(s *job.State) uint32 {
 }
 
 // id returns the ringer's ID. It is deterministic and has the same form as the original's, either
-// time-ordered or derived.
+// time-ordered or derived. A derived ID keeps the prefix that the jobs of a pipeline share.
 func (k *Key) id(s *job.State) string {
 	drawn := k.hash("id", s.ID)
 	if events.SortsByTime(s.ID) {
 		return events.NewEntityID(time.UnixMicro(s.DecidedUs), [10]byte(drawn))
 	}
-	return events.DeriveEntityID([]byte("ringer"), drawn)
+	return events.WithPrefixOf(s.ID, events.DeriveEntityID([]byte("ringer"), drawn))
 }

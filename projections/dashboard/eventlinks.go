@@ -2,11 +2,11 @@ package dashboard
 
 import (
 	"cmp"
-	"encoding/binary"
 	"fmt"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -209,8 +209,9 @@ func settlesChunk(cause, effect decodedRecord) bool {
 	if !ok {
 		return false
 	}
+	job, _ := idOfStream(cause.Stream, actors.JobType)
 	for _, j := range settled.Jobs {
-		if cause.Stream == actors.JobAddress(chunkJob(pipeline, settled.Stage, j.GetChunk())).Stream() {
+		if slices.Contains(chunkJobs(pipeline, settled.Stage, j.GetChunk()), job) {
 			return true
 		}
 	}
@@ -225,11 +226,10 @@ func endsJob(f events.Fact) bool {
 	return false
 }
 
-// chunkJob returns the ID of the job for a pipeline's chunk. It must match the ID that the
-// orchestrator derives when it submits that job.
-func chunkJob(pipeline string, stage, chunk uint32) string {
-	s, c := binary.BigEndian.AppendUint32(nil, stage), binary.BigEndian.AppendUint32(nil, chunk)
-	return events.DeriveEntityID([]byte("chunk"), []byte(pipeline), s, c)
+// chunkJobs returns the IDs that the job for a pipeline's chunk may have. The pipeline's spec says
+// which one it has, but is not part of the facts that name the chunk.
+func chunkJobs(id string, stage, chunk uint32) []string {
+	return []string{pipelines.ChunkJobID(id, true, stage, chunk), pipelines.ChunkJobID(id, false, stage, chunk)}
 }
 
 func idOfStream(stream, entityType string) (string, bool) {
@@ -295,7 +295,7 @@ func slotsOf(f events.Fact) []uint32 {
 // jobsOf returns up to maxRelatedJobs of the jobs that a pipeline's fact refers to.
 func jobsOf(pipeline string, f events.Fact) []string {
 	var jobs []string
-	add := func(stage, chunk uint32) { jobs = append(jobs, chunkJob(pipeline, stage, chunk)) }
+	add := func(stage, chunk uint32) { jobs = append(jobs, chunkJobs(pipeline, stage, chunk)...) }
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
 		for i := range min(f.GetSpec().GetChunks(), maxRelatedJobs) {

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
@@ -56,6 +57,9 @@ type queuedEffect struct {
 	effect actors.Effect
 	id     events.CommandID
 }
+
+// chunkJob returns the ID of a chunk's job in a simulated pipeline.
+func chunkJob(id string, stage, chunk uint32) string { return pipeline.JobID(id, stage, chunk) }
 
 func newSimulator(t testing.TB) *simulator {
 	w := &simulator{

@@ -194,7 +194,7 @@ func (m *Model) Chunks(ctx context.Context, pipeline string, stage, from uint32,
 	end := min(uint64(from)+uint64(min(max(limit, 0), MaxPage)), uint64(p.Progress[stage].Chunks))
 	err = m.read(ctx, func(c *conn) error {
 		for n := uint64(from); n < end; n++ {
-			chunk := Chunk{Chunk: uint32(n), Job: pipelineactor.JobID(pipeline, stage, uint32(n))}
+			chunk := Chunk{Chunk: uint32(n), Job: pipelineactor.ChunkJobID(pipeline, p.Spec.PrefixedJobs, stage, uint32(n))}
 			if err := chunk.read(ctx, c); err != nil {
 				return err
 			}

@@ -86,6 +86,10 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 				manifest: f.GetManifest().GetSha256(), size: f.GetManifest().GetSize(),
 			}
 		}
+	case *eventv1.ChunksAdded:
+		if s := p.at(f.GetStage()); s != nil {
+			s.chunks, s.touched = s.chunks+f.GetPart().GetChunks(), true
+		}
 	case *eventv1.JobsSettled:
 		b.settled(p, f)
 	case *eventv1.ChunksReopened:

@@ -51,6 +51,13 @@ func pipelineFact(f events.Fact) Sentence {
 		return sentence("submitted: %q, %s, %s", f.GetSpec().GetName(), phrase.Count(len(f.GetSpec().GetStages()), "stage"), phrase.Count(int(f.GetSpec().GetChunks()), "chunk"))
 	case *eventv1.StageStarted:
 		return sentence("stage %d started: %s", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+	case *eventv1.ChunksAdded:
+		if f.Part == nil {
+			return sentence("the input is complete")
+		}
+		return sentence("stage %d: %s added", f.Stage, phrase.Count(int(f.Part.Chunks), "chunk"))
+	case *eventv1.WindowChanged:
+		return sentence("up to %s may be open", phrase.Count(int(f.Window), "job"))
 	case *eventv1.JobsSettled:
 		verified := 0
 		for _, j := range f.Jobs {

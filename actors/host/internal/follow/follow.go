@@ -16,7 +16,7 @@ import (
 // observedTypes are the event types, or prefixes of them, that observers need no matter which member wrote them.
 var observedTypes = []string{
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
-	"Pipeline", "Stage", "JobsSettled", "ChunksReopened", "PolicyChanged", "Module",
+	"Pipeline", "Stage", "JobsSettled", "Chunks", "PolicyChanged", "Module",
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
 }
 

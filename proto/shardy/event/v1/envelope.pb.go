@@ -64,6 +64,9 @@ type Command struct {
 	//	*Command_FailPipeline
 	//	*Command_CancelPipeline
 	//	*Command_ReopenPipeline
+	//	*Command_AddChunks
+	//	*Command_ExpireInput
+	//	*Command_ChangeWindow
 	//	*Command_AdmitModule
 	//	*Command_RefuseModule
 	//	*Command_ChangePolicy
@@ -447,6 +450,33 @@ func (x *Command) GetReopenPipeline() *ReopenPipeline {
 	return nil
 }
 
+func (x *Command) GetAddChunks() *AddChunks {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_AddChunks); ok {
+			return x.AddChunks
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExpireInput() *ExpireInput {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ExpireInput); ok {
+			return x.ExpireInput
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetChangeWindow() *ChangeWindow {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ChangeWindow); ok {
+			return x.ChangeWindow
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAdmitModule() *AdmitModule {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AdmitModule); ok {
@@ -685,6 +715,18 @@ type Command_ReopenPipeline struct {
 	ReopenPipeline *ReopenPipeline `protobuf:"bytes,75,opt,name=reopen_pipeline,json=reopenPipeline,proto3,oneof"`
 }
 
+type Command_AddChunks struct {
+	AddChunks *AddChunks `protobuf:"bytes,76,opt,name=add_chunks,json=addChunks,proto3,oneof"`
+}
+
+type Command_ExpireInput struct {
+	ExpireInput *ExpireInput `protobuf:"bytes,77,opt,name=expire_input,json=expireInput,proto3,oneof"`
+}
+
+type Command_ChangeWindow struct {
+	ChangeWindow *ChangeWindow `protobuf:"bytes,78,opt,name=change_window,json=changeWindow,proto3,oneof"`
+}
+
 type Command_AdmitModule struct {
 	AdmitModule *AdmitModule `protobuf:"bytes,90,opt,name=admit_module,json=admitModule,proto3,oneof"`
 }
@@ -796,6 +838,12 @@ func (*Command_FailPipeline) isCommand_Kind() {}
 func (*Command_CancelPipeline) isCommand_Kind() {}
 
 func (*Command_ReopenPipeline) isCommand_Kind() {}
+
+func (*Command_AddChunks) isCommand_Kind() {}
+
+func (*Command_ExpireInput) isCommand_Kind() {}
+
+func (*Command_ChangeWindow) isCommand_Kind() {}
 
 func (*Command_AdmitModule) isCommand_Kind() {}
 
@@ -926,7 +974,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xed\x18\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xb3\x1a\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -980,7 +1028,11 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"startStage\x12D\n" +
 	"\rfail_pipeline\x18I \x01(\v2\x1d.shardy.event.v1.FailPipelineH\x00R\ffailPipeline\x12J\n" +
 	"\x0fcancel_pipeline\x18J \x01(\v2\x1f.shardy.event.v1.CancelPipelineH\x00R\x0ecancelPipeline\x12J\n" +
-	"\x0freopen_pipeline\x18K \x01(\v2\x1f.shardy.event.v1.ReopenPipelineH\x00R\x0ereopenPipeline\x12A\n" +
+	"\x0freopen_pipeline\x18K \x01(\v2\x1f.shardy.event.v1.ReopenPipelineH\x00R\x0ereopenPipeline\x12;\n" +
+	"\n" +
+	"add_chunks\x18L \x01(\v2\x1a.shardy.event.v1.AddChunksH\x00R\taddChunks\x12A\n" +
+	"\fexpire_input\x18M \x01(\v2\x1c.shardy.event.v1.ExpireInputH\x00R\vexpireInput\x12D\n" +
+	"\rchange_window\x18N \x01(\v2\x1d.shardy.event.v1.ChangeWindowH\x00R\fchangeWindow\x12A\n" +
 	"\fadmit_module\x18Z \x01(\v2\x1c.shardy.event.v1.AdmitModuleH\x00R\vadmitModule\x12D\n" +
 	"\rrefuse_module\x18[ \x01(\v2\x1d.shardy.event.v1.RefuseModuleH\x00R\frefuseModule\x12D\n" +
 	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12;\n" +
@@ -1056,16 +1108,19 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*FailPipeline)(nil),       // 35: shardy.event.v1.FailPipeline
 	(*CancelPipeline)(nil),     // 36: shardy.event.v1.CancelPipeline
 	(*ReopenPipeline)(nil),     // 37: shardy.event.v1.ReopenPipeline
-	(*AdmitModule)(nil),        // 38: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 39: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 40: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 41: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 42: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 43: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 44: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 45: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 46: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 47: shardy.event.v1.ClaimContent
+	(*AddChunks)(nil),          // 38: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 39: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 40: shardy.event.v1.ChangeWindow
+	(*AdmitModule)(nil),        // 41: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 42: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 43: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 44: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 45: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 46: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 47: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 48: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 49: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 50: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1104,22 +1159,25 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	35, // 33: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
 	36, // 34: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
 	37, // 35: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	38, // 36: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	39, // 37: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	40, // 38: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	41, // 39: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	42, // 40: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	43, // 41: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	44, // 42: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	45, // 43: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	46, // 44: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	47, // 45: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 46: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	38, // 36: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	39, // 37: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	40, // 38: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	41, // 39: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	42, // 40: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	43, // 41: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	44, // 42: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	45, // 43: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	46, // 44: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	47, // 45: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	48, // 46: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	49, // 47: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	50, // 48: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 49: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	50, // [50:50] is the sub-list for method output_type
+	50, // [50:50] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1172,6 +1230,9 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_FailPipeline)(nil),
 		(*Command_CancelPipeline)(nil),
 		(*Command_ReopenPipeline)(nil),
+		(*Command_AddChunks)(nil),
+		(*Command_ExpireInput)(nil),
+		(*Command_ChangeWindow)(nil),
 		(*Command_AdmitModule)(nil),
 		(*Command_RefuseModule)(nil),
 		(*Command_ChangePolicy)(nil),

@@ -152,10 +152,12 @@ type PipelineSpec struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Tenant        string                 `protobuf:"bytes,2,opt,name=tenant,proto3" json:"tenant,omitempty"`
 	Stages        []*StageSpec           `protobuf:"bytes,3,rep,name=stages,proto3" json:"stages,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`                           // Refers to a ChunkManifest with the inputs of the first stage.
-	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                              // Number of chunks in the manifest.
-	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`        // The client's idempotency key.
-	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"` // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
+	Manifest      *BlobRef               `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`                              // Refers to a ChunkManifest with the inputs of the first stage.
+	Chunks        uint32                 `protobuf:"varint,5,opt,name=chunks,proto3" json:"chunks,omitempty"`                                 // Number of chunks in the manifest.
+	RequestId     string                 `protobuf:"bytes,6,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`           // The client's idempotency key.
+	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`    // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
+	MoreChunks    bool                   `protobuf:"varint,8,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"`       // The manifest is only the beginning of the input. AddChunks supplies the rest.
+	PrefixedJobs  bool                   `protobuf:"varint,9,opt,name=prefixed_jobs,json=prefixedJobs,proto3" json:"prefixed_jobs,omitempty"` // The IDs of the pipeline's jobs have a common prefix. The orchestrator sets this.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -239,7 +241,21 @@ func (x *PipelineSpec) GetMaxFailures() uint32 {
 	return 0
 }
 
-// ChunkManifest lists the inputs of a stage. It is stored as a blob.
+func (x *PipelineSpec) GetMoreChunks() bool {
+	if x != nil {
+		return x.MoreChunks
+	}
+	return false
+}
+
+func (x *PipelineSpec) GetPrefixedJobs() bool {
+	if x != nil {
+		return x.PrefixedJobs
+	}
+	return false
+}
+
+// ChunkManifest lists consecutive inputs of a stage. It is stored as a blob.
 type ChunkManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        []*BlobRef             `protobuf:"bytes,1,rep,name=chunks,proto3" json:"chunks,omitempty"`
@@ -284,6 +300,59 @@ func (x *ChunkManifest) GetChunks() []*BlobRef {
 	return nil
 }
 
+// ChunkPart is a run of consecutive chunks in a stage's input.
+type ChunkPart struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Manifest      *BlobRef               `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"` // Refers to a ChunkManifest.
+	Chunks        uint32                 `protobuf:"varint,2,opt,name=chunks,proto3" json:"chunks,omitempty"`    // Number of chunks in the manifest.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChunkPart) Reset() {
+	*x = ChunkPart{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChunkPart) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChunkPart) ProtoMessage() {}
+
+func (x *ChunkPart) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChunkPart.ProtoReflect.Descriptor instead.
+func (*ChunkPart) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *ChunkPart) GetManifest() *BlobRef {
+	if x != nil {
+		return x.Manifest
+	}
+	return nil
+}
+
+func (x *ChunkPart) GetChunks() uint32 {
+	if x != nil {
+		return x.Chunks
+	}
+	return 0
+}
+
 // SettledJob is the outcome of the job for one chunk.
 type SettledJob struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
@@ -304,7 +373,7 @@ type SettledJob struct {
 
 func (x *SettledJob) Reset() {
 	*x = SettledJob{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -316,7 +385,7 @@ func (x *SettledJob) String() string {
 func (*SettledJob) ProtoMessage() {}
 
 func (x *SettledJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -329,7 +398,7 @@ func (x *SettledJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettledJob.ProtoReflect.Descriptor instead.
 func (*SettledJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{3}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *SettledJob) GetChunk() uint32 {
@@ -415,7 +484,7 @@ type ReopenedChunk struct {
 
 func (x *ReopenedChunk) Reset() {
 	*x = ReopenedChunk{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -427,7 +496,7 @@ func (x *ReopenedChunk) String() string {
 func (*ReopenedChunk) ProtoMessage() {}
 
 func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -440,7 +509,7 @@ func (x *ReopenedChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenedChunk.ProtoReflect.Descriptor instead.
 func (*ReopenedChunk) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ReopenedChunk) GetChunk() uint32 {
@@ -480,7 +549,7 @@ type PipelineSubmitted struct {
 
 func (x *PipelineSubmitted) Reset() {
 	*x = PipelineSubmitted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -492,7 +561,7 @@ func (x *PipelineSubmitted) String() string {
 func (*PipelineSubmitted) ProtoMessage() {}
 
 func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -505,7 +574,7 @@ func (x *PipelineSubmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineSubmitted.ProtoReflect.Descriptor instead.
 func (*PipelineSubmitted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
@@ -516,17 +585,18 @@ func (x *PipelineSubmitted) GetSpec() *PipelineSpec {
 }
 
 type StageStarted struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
-	Manifest      *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"` // Refers to a ChunkManifest with the stage's inputs.
-	Chunks        uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`    // Number of chunks in the manifest.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Stage           uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Manifest        *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`                                         // Refers to a ChunkManifest with the stage's inputs, or the first part of them.
+	Chunks          uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`                                            // Number of chunks in the manifest.
+	InputDeadlineUs int64                  `protobuf:"varint,4,opt,name=input_deadline_us,json=inputDeadlineUs,proto3" json:"input_deadline_us,omitempty"` // Set if the client will add chunks: the time by which it must do so.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *StageStarted) Reset() {
 	*x = StageStarted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -538,7 +608,7 @@ func (x *StageStarted) String() string {
 func (*StageStarted) ProtoMessage() {}
 
 func (x *StageStarted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -551,7 +621,7 @@ func (x *StageStarted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageStarted.ProtoReflect.Descriptor instead.
 func (*StageStarted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StageStarted) GetStage() uint32 {
@@ -575,6 +645,119 @@ func (x *StageStarted) GetChunks() uint32 {
 	return 0
 }
 
+func (x *StageStarted) GetInputDeadlineUs() int64 {
+	if x != nil {
+		return x.InputDeadlineUs
+	}
+	return 0
+}
+
+// ChunksAdded extends the input of the current stage.
+type ChunksAdded struct {
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Stage           uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
+	Part            *ChunkPart             `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`                                                 // Unset if the fact only ends the input.
+	InputDeadlineUs int64                  `protobuf:"varint,3,opt,name=input_deadline_us,json=inputDeadlineUs,proto3" json:"input_deadline_us,omitempty"` // As in StageStarted. 0 means that the input is complete.
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
+}
+
+func (x *ChunksAdded) Reset() {
+	*x = ChunksAdded{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChunksAdded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChunksAdded) ProtoMessage() {}
+
+func (x *ChunksAdded) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChunksAdded.ProtoReflect.Descriptor instead.
+func (*ChunksAdded) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *ChunksAdded) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *ChunksAdded) GetPart() *ChunkPart {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *ChunksAdded) GetInputDeadlineUs() int64 {
+	if x != nil {
+		return x.InputDeadlineUs
+	}
+	return 0
+}
+
+// WindowChanged sets the number of jobs that the pipeline may have open.
+type WindowChanged struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Window        uint32                 `protobuf:"varint,1,opt,name=window,proto3" json:"window,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WindowChanged) Reset() {
+	*x = WindowChanged{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WindowChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WindowChanged) ProtoMessage() {}
+
+func (x *WindowChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WindowChanged.ProtoReflect.Descriptor instead.
+func (*WindowChanged) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *WindowChanged) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
 // JobsSettled records the outcomes of some of a stage's jobs. It is unrelated to payment.
 type JobsSettled struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -586,7 +769,7 @@ type JobsSettled struct {
 
 func (x *JobsSettled) Reset() {
 	*x = JobsSettled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -598,7 +781,7 @@ func (x *JobsSettled) String() string {
 func (*JobsSettled) ProtoMessage() {}
 
 func (x *JobsSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -611,7 +794,7 @@ func (x *JobsSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobsSettled.ProtoReflect.Descriptor instead.
 func (*JobsSettled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *JobsSettled) GetStage() uint32 {
@@ -640,7 +823,7 @@ type ChunksReopened struct {
 
 func (x *ChunksReopened) Reset() {
 	*x = ChunksReopened{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -652,7 +835,7 @@ func (x *ChunksReopened) String() string {
 func (*ChunksReopened) ProtoMessage() {}
 
 func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -665,7 +848,7 @@ func (x *ChunksReopened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChunksReopened.ProtoReflect.Descriptor instead.
 func (*ChunksReopened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ChunksReopened) GetStage() uint32 {
@@ -698,7 +881,7 @@ type StageCompleted struct {
 
 func (x *StageCompleted) Reset() {
 	*x = StageCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -710,7 +893,7 @@ func (x *StageCompleted) String() string {
 func (*StageCompleted) ProtoMessage() {}
 
 func (x *StageCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -723,7 +906,7 @@ func (x *StageCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageCompleted.ProtoReflect.Descriptor instead.
 func (*StageCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *StageCompleted) GetStage() uint32 {
@@ -742,7 +925,7 @@ type PipelineCompleted struct {
 
 func (x *PipelineCompleted) Reset() {
 	*x = PipelineCompleted{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +937,7 @@ func (x *PipelineCompleted) String() string {
 func (*PipelineCompleted) ProtoMessage() {}
 
 func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +950,7 @@ func (x *PipelineCompleted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCompleted.ProtoReflect.Descriptor instead.
 func (*PipelineCompleted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *PipelineCompleted) GetOutputBytes() uint64 {
@@ -786,7 +969,7 @@ type PipelineFailed struct {
 
 func (x *PipelineFailed) Reset() {
 	*x = PipelineFailed{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -798,7 +981,7 @@ func (x *PipelineFailed) String() string {
 func (*PipelineFailed) ProtoMessage() {}
 
 func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -811,7 +994,7 @@ func (x *PipelineFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineFailed.ProtoReflect.Descriptor instead.
 func (*PipelineFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *PipelineFailed) GetDetail() string {
@@ -831,7 +1014,7 @@ type PipelineCancelled struct {
 
 func (x *PipelineCancelled) Reset() {
 	*x = PipelineCancelled{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -843,7 +1026,7 @@ func (x *PipelineCancelled) String() string {
 func (*PipelineCancelled) ProtoMessage() {}
 
 func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -856,7 +1039,7 @@ func (x *PipelineCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PipelineCancelled.ProtoReflect.Descriptor instead.
 func (*PipelineCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *PipelineCancelled) GetBy() string {
@@ -882,7 +1065,7 @@ type SubmitPipeline struct {
 
 func (x *SubmitPipeline) Reset() {
 	*x = SubmitPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -894,7 +1077,7 @@ func (x *SubmitPipeline) String() string {
 func (*SubmitPipeline) ProtoMessage() {}
 
 func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -907,7 +1090,7 @@ func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipeline.ProtoReflect.Descriptor instead.
 func (*SubmitPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *SubmitPipeline) GetSpec() *PipelineSpec {
@@ -927,7 +1110,7 @@ type SettleJobs struct {
 
 func (x *SettleJobs) Reset() {
 	*x = SettleJobs{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -939,7 +1122,7 @@ func (x *SettleJobs) String() string {
 func (*SettleJobs) ProtoMessage() {}
 
 func (x *SettleJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -952,7 +1135,7 @@ func (x *SettleJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleJobs.ProtoReflect.Descriptor instead.
 func (*SettleJobs) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SettleJobs) GetStage() uint32 {
@@ -974,13 +1157,14 @@ type StartStage struct {
 	Stage         uint32                 `protobuf:"varint,1,opt,name=stage,proto3" json:"stage,omitempty"`
 	Manifest      *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	Chunks        uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`
+	Further       []*ChunkPart           `protobuf:"bytes,4,rep,name=further,proto3" json:"further,omitempty"` // The parts of the input that follow the manifest.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StartStage) Reset() {
 	*x = StartStage{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -992,7 +1176,7 @@ func (x *StartStage) String() string {
 func (*StartStage) ProtoMessage() {}
 
 func (x *StartStage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1005,7 +1189,7 @@ func (x *StartStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStage.ProtoReflect.Descriptor instead.
 func (*StartStage) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *StartStage) GetStage() uint32 {
@@ -1029,6 +1213,155 @@ func (x *StartStage) GetChunks() uint32 {
 	return 0
 }
 
+func (x *StartStage) GetFurther() []*ChunkPart {
+	if x != nil {
+		return x.Further
+	}
+	return nil
+}
+
+// AddChunks extends the input of the first stage.
+type AddChunks struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	First         uint32                 `protobuf:"varint,1,opt,name=first,proto3" json:"first,omitempty"` // The number of chunks that precede the part.
+	Part          *ChunkPart             `protobuf:"bytes,2,opt,name=part,proto3" json:"part,omitempty"`    // Unset to end the input without adding chunks.
+	More          bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"`   // Further chunks follow.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AddChunks) Reset() {
+	*x = AddChunks{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AddChunks) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AddChunks) ProtoMessage() {}
+
+func (x *AddChunks) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AddChunks.ProtoReflect.Descriptor instead.
+func (*AddChunks) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *AddChunks) GetFirst() uint32 {
+	if x != nil {
+		return x.First
+	}
+	return 0
+}
+
+func (x *AddChunks) GetPart() *ChunkPart {
+	if x != nil {
+		return x.Part
+	}
+	return nil
+}
+
+func (x *AddChunks) GetMore() bool {
+	if x != nil {
+		return x.More
+	}
+	return false
+}
+
+// ExpireInput fails a pipeline whose client has not added chunks by the deadline.
+type ExpireInput struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExpireInput) Reset() {
+	*x = ExpireInput{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExpireInput) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExpireInput) ProtoMessage() {}
+
+func (x *ExpireInput) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExpireInput.ProtoReflect.Descriptor instead.
+func (*ExpireInput) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
+}
+
+type ChangeWindow struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Window        uint32                 `protobuf:"varint,1,opt,name=window,proto3" json:"window,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangeWindow) Reset() {
+	*x = ChangeWindow{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangeWindow) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangeWindow) ProtoMessage() {}
+
+func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangeWindow.ProtoReflect.Descriptor instead.
+func (*ChangeWindow) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *ChangeWindow) GetWindow() uint32 {
+	if x != nil {
+		return x.Window
+	}
+	return 0
+}
+
 type FailPipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Detail        string                 `protobuf:"bytes,1,opt,name=detail,proto3" json:"detail,omitempty"`
@@ -1038,7 +1371,7 @@ type FailPipeline struct {
 
 func (x *FailPipeline) Reset() {
 	*x = FailPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1050,7 +1383,7 @@ func (x *FailPipeline) String() string {
 func (*FailPipeline) ProtoMessage() {}
 
 func (x *FailPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1063,7 +1396,7 @@ func (x *FailPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailPipeline.ProtoReflect.Descriptor instead.
 func (*FailPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *FailPipeline) GetDetail() string {
@@ -1083,7 +1416,7 @@ type CancelPipeline struct {
 
 func (x *CancelPipeline) Reset() {
 	*x = CancelPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1095,7 +1428,7 @@ func (x *CancelPipeline) String() string {
 func (*CancelPipeline) ProtoMessage() {}
 
 func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1108,7 +1441,7 @@ func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipeline.ProtoReflect.Descriptor instead.
 func (*CancelPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CancelPipeline) GetBy() string {
@@ -1134,7 +1467,7 @@ type ReopenPipeline struct {
 
 func (x *ReopenPipeline) Reset() {
 	*x = ReopenPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1146,7 +1479,7 @@ func (x *ReopenPipeline) String() string {
 func (*ReopenPipeline) ProtoMessage() {}
 
 func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1159,7 +1492,7 @@ func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenPipeline.ProtoReflect.Descriptor instead.
 func (*ReopenPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
 }
 
 var File_shardy_event_v1_pipeline_proto protoreflect.FileDescriptor
@@ -1173,7 +1506,7 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x04feed\x18\x03 \x01(\x0e2\x1a.shardy.event.v1.StageFeedR\x04feed\x12\x1f\n" +
 	"\vchunk_bytes\x18\x04 \x01(\x04R\n" +
 	"chunkBytes\x122\n" +
-	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xfe\x01\n" +
+	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xc4\x02\n" +
 	"\fPipelineSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x122\n" +
@@ -1182,9 +1515,15 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x06chunks\x18\x05 \x01(\rR\x06chunks\x12\x1d\n" +
 	"\n" +
 	"request_id\x18\x06 \x01(\tR\trequestId\x12!\n" +
-	"\fmax_failures\x18\a \x01(\rR\vmaxFailures\"A\n" +
+	"\fmax_failures\x18\a \x01(\rR\vmaxFailures\x12\x1f\n" +
+	"\vmore_chunks\x18\b \x01(\bR\n" +
+	"moreChunks\x12#\n" +
+	"\rprefixed_jobs\x18\t \x01(\bR\fprefixedJobs\"A\n" +
 	"\rChunkManifest\x120\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\"\xc8\x02\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\"Y\n" +
+	"\tChunkPart\x124\n" +
+	"\bmanifest\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
+	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\xc8\x02\n" +
 	"\n" +
 	"SettledJob\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -1204,11 +1543,18 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x05round\x18\x03 \x01(\rR\x05round\x12\x12\n" +
 	"\x04hole\x18\x04 \x01(\bR\x04hole\"F\n" +
 	"\x11PipelineSubmitted\x121\n" +
-	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"r\n" +
+	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"\x9e\x01\n" +
 	"\fStageStarted\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x124\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
-	"\x06chunks\x18\x03 \x01(\rR\x06chunks\"T\n" +
+	"\x06chunks\x18\x03 \x01(\rR\x06chunks\x12*\n" +
+	"\x11input_deadline_us\x18\x04 \x01(\x03R\x0finputDeadlineUs\"\x7f\n" +
+	"\vChunksAdded\x12\x14\n" +
+	"\x05stage\x18\x01 \x01(\rR\x05stage\x12.\n" +
+	"\x04part\x18\x02 \x01(\v2\x1a.shardy.event.v1.ChunkPartR\x04part\x12*\n" +
+	"\x11input_deadline_us\x18\x03 \x01(\x03R\x0finputDeadlineUs\"'\n" +
+	"\rWindowChanged\x12\x16\n" +
+	"\x06window\x18\x01 \x01(\rR\x06window\"T\n" +
 	"\vJobsSettled\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12/\n" +
 	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\"z\n" +
@@ -1230,12 +1576,20 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\n" +
 	"SettleJobs\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12/\n" +
-	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\"p\n" +
+	"\x04jobs\x18\x02 \x03(\v2\x1b.shardy.event.v1.SettledJobR\x04jobs\"\xa6\x01\n" +
 	"\n" +
 	"StartStage\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x124\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
-	"\x06chunks\x18\x03 \x01(\rR\x06chunks\"&\n" +
+	"\x06chunks\x18\x03 \x01(\rR\x06chunks\x124\n" +
+	"\afurther\x18\x04 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\afurther\"e\n" +
+	"\tAddChunks\x12\x14\n" +
+	"\x05first\x18\x01 \x01(\rR\x05first\x12.\n" +
+	"\x04part\x18\x02 \x01(\v2\x1a.shardy.event.v1.ChunkPartR\x04part\x12\x12\n" +
+	"\x04more\x18\x03 \x01(\bR\x04more\"\r\n" +
+	"\vExpireInput\"&\n" +
+	"\fChangeWindow\x12\x16\n" +
+	"\x06window\x18\x01 \x01(\rR\x06window\"&\n" +
 	"\fFailPipeline\x12\x16\n" +
 	"\x06detail\x18\x01 \x01(\tR\x06detail\"8\n" +
 	"\x0eCancelPipeline\x12\x0e\n" +
@@ -1260,54 +1614,64 @@ func file_shardy_event_v1_pipeline_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_pipeline_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
 var file_shardy_event_v1_pipeline_proto_goTypes = []any{
 	(StageFeed)(0),            // 0: shardy.event.v1.StageFeed
 	(*StageSpec)(nil),         // 1: shardy.event.v1.StageSpec
 	(*PipelineSpec)(nil),      // 2: shardy.event.v1.PipelineSpec
 	(*ChunkManifest)(nil),     // 3: shardy.event.v1.ChunkManifest
-	(*SettledJob)(nil),        // 4: shardy.event.v1.SettledJob
-	(*ReopenedChunk)(nil),     // 5: shardy.event.v1.ReopenedChunk
-	(*PipelineSubmitted)(nil), // 6: shardy.event.v1.PipelineSubmitted
-	(*StageStarted)(nil),      // 7: shardy.event.v1.StageStarted
-	(*JobsSettled)(nil),       // 8: shardy.event.v1.JobsSettled
-	(*ChunksReopened)(nil),    // 9: shardy.event.v1.ChunksReopened
-	(*StageCompleted)(nil),    // 10: shardy.event.v1.StageCompleted
-	(*PipelineCompleted)(nil), // 11: shardy.event.v1.PipelineCompleted
-	(*PipelineFailed)(nil),    // 12: shardy.event.v1.PipelineFailed
-	(*PipelineCancelled)(nil), // 13: shardy.event.v1.PipelineCancelled
-	(*SubmitPipeline)(nil),    // 14: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),        // 15: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),        // 16: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),      // 17: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),    // 18: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),    // 19: shardy.event.v1.ReopenPipeline
-	(*JobSpec)(nil),           // 20: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 21: shardy.event.v1.JobPolicy
-	(*BlobRef)(nil),           // 22: shardy.event.v1.BlobRef
-	(DeadLetterReason)(0),     // 23: shardy.event.v1.DeadLetterReason
+	(*ChunkPart)(nil),         // 4: shardy.event.v1.ChunkPart
+	(*SettledJob)(nil),        // 5: shardy.event.v1.SettledJob
+	(*ReopenedChunk)(nil),     // 6: shardy.event.v1.ReopenedChunk
+	(*PipelineSubmitted)(nil), // 7: shardy.event.v1.PipelineSubmitted
+	(*StageStarted)(nil),      // 8: shardy.event.v1.StageStarted
+	(*ChunksAdded)(nil),       // 9: shardy.event.v1.ChunksAdded
+	(*WindowChanged)(nil),     // 10: shardy.event.v1.WindowChanged
+	(*JobsSettled)(nil),       // 11: shardy.event.v1.JobsSettled
+	(*ChunksReopened)(nil),    // 12: shardy.event.v1.ChunksReopened
+	(*StageCompleted)(nil),    // 13: shardy.event.v1.StageCompleted
+	(*PipelineCompleted)(nil), // 14: shardy.event.v1.PipelineCompleted
+	(*PipelineFailed)(nil),    // 15: shardy.event.v1.PipelineFailed
+	(*PipelineCancelled)(nil), // 16: shardy.event.v1.PipelineCancelled
+	(*SubmitPipeline)(nil),    // 17: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),        // 18: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),        // 19: shardy.event.v1.StartStage
+	(*AddChunks)(nil),         // 20: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),       // 21: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),      // 22: shardy.event.v1.ChangeWindow
+	(*FailPipeline)(nil),      // 23: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),    // 24: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),    // 25: shardy.event.v1.ReopenPipeline
+	(*JobSpec)(nil),           // 26: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),         // 27: shardy.event.v1.JobPolicy
+	(*BlobRef)(nil),           // 28: shardy.event.v1.BlobRef
+	(DeadLetterReason)(0),     // 29: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_event_v1_pipeline_proto_depIdxs = []int32{
-	20, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
+	26, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
 	0,  // 1: shardy.event.v1.StageSpec.feed:type_name -> shardy.event.v1.StageFeed
-	21, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
+	27, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
 	1,  // 3: shardy.event.v1.PipelineSpec.stages:type_name -> shardy.event.v1.StageSpec
-	22, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
-	22, // 5: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
-	22, // 6: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
-	23, // 7: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
-	2,  // 8: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
-	22, // 9: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
-	4,  // 10: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
-	5,  // 11: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
-	2,  // 12: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
-	4,  // 13: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
-	22, // 14: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	28, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
+	28, // 5: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
+	28, // 6: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
+	28, // 7: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
+	29, // 8: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
+	2,  // 9: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
+	28, // 10: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
+	4,  // 11: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
+	5,  // 12: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
+	6,  // 13: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
+	2,  // 14: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
+	5,  // 15: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
+	28, // 16: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
+	4,  // 17: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
+	4,  // 18: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
+	19, // [19:19] is the sub-list for method output_type
+	19, // [19:19] is the sub-list for method input_type
+	19, // [19:19] is the sub-list for extension type_name
+	19, // [19:19] is the sub-list for extension extendee
+	0,  // [0:19] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_pipeline_proto_init() }
@@ -1322,7 +1686,7 @@ func file_shardy_event_v1_pipeline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_pipeline_proto_rawDesc), len(file_shardy_event_v1_pipeline_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   19,
+			NumMessages:   25,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,140 @@
+package host
+
+import (
+	"maps"
+	"sync"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// resizeWindowsEvery is the interval at which windows are compared with the fleet's capacity.
+	resizeWindowsEvery = 250 * time.Millisecond
+	// openJobsPerHost bounds the memory for the open jobs of pipelines. The pipelines that have
+	// unsubmitted chunks share it equally, but each may have pipeline.Window jobs.
+	openJobsPerHost = 1 << 17
+)
+
+// A windowSizer adjusts the windows of this host's pipelines to the capacity of the fleet. Each
+// window is sized for the whole fleet, so that the dispatcher's priorities and fairness decide how
+// pipelines share it. The sizer runs only while some pipeline has chunks that wait for its window.
+type windowSizer struct {
+	host *Host
+	wake chan struct{} // signalled when a pipeline is added to limited
+
+	mu      sync.Mutex
+	limited map[string]windowState // the pipelines with unsubmitted chunks, by ID
+}
+
+// A windowState holds the properties of a pipeline that its window depends on.
+type windowState struct {
+	window, replicas, minTier uint32
+}
+
+func newWindowSizer(h *Host) *windowSizer {
+	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}}
+}
+
+// observe notes the state of a pipeline that was loaded or has changed. It does not block.
+func (w *windowSizer) observe(s *pipeline.State) {
+	if !s.Unsubmitted() {
+		w.forget(s.ID)
+		return
+	}
+	stage := s.Spec.Stages[s.Stage]
+	state := windowState{window: s.Window, replicas: stage.Policy.GetRedundancy(), minTier: stage.Template.GetMinTier()}
+	if stage.Policy.GetInTurn() {
+		state.replicas = 1
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.limited[s.ID] = state
+	select {
+	case w.wake <- struct{}{}:
+	default:
+	}
+}
+
+func (w *windowSizer) forget(id string) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.limited, id)
+}
+
+// run resizes windows until the host is closed.
+func (w *windowSizer) run() {
+	ctx := w.host.ctx
+	for {
+		select {
+		case <-w.wake:
+		case <-ctx.Done():
+			return
+		}
+		for w.resize() {
+			if ctxtime.Sleep(ctx, resizeWindowsEvery) != nil {
+				return
+			}
+		}
+	}
+}
+
+// resize changes the windows that no longer fit the fleet, and waits for the replies, so that an
+// outage of the log does not pile up commands. It reports false if there is no window to watch.
+func (w *windowSizer) resize() bool {
+	h := w.host
+	w.mu.Lock()
+	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool {
+		return h.mode.clustered() && !h.Near(actors.PipelineAddress(id))
+	})
+	limited := maps.Clone(w.limited)
+	w.mu.Unlock()
+	if len(limited) == 0 {
+		return false
+	}
+	stats, err := query(h.ctx, h, func(d *dispatcher) dispatch.Stats { return d.matcher.Stats() })
+	if err != nil {
+		return false
+	}
+	members := w.members()
+	for id, s := range limited {
+		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), members*openJobsPerHost/len(limited))
+		if window != s.window {
+			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
+		}
+	}
+	return true
+}
+
+// members estimates the size of the cluster from this host's part of the shards. A pipeline's jobs
+// are spread over all shards, and each member has about as many workers as this one. If it has
+// fewer, it borrows their credits, and its count of tasks in flight includes those.
+func (w *windowSizer) members() int {
+	h := w.host
+	if !h.mode.clustered() {
+		return 1
+	}
+	owned := 0
+	for _, s := range h.shards {
+		if s.isOwned() {
+			owned++
+		}
+	}
+	return (len(h.shards) + owned/2) / max(owned, 1)
+}
+
+// creditsFrom returns the number of tasks that workers hold, plus the number that the workers of at
+// least the given tier could take in addition.
+func creditsFrom(stats dispatch.Stats, minTier uint32) int {
+	credits := stats.InFlight
+	for _, t := range stats.Tiers {
+		if t.Tier >= minTier {
+			credits += t.FreeCredits
+		}
+	}
+	return credits
+}
