@@ -19,6 +19,8 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.RunJobsRequest.jobs":          MaxBatch,
 	"shardy.operator.v1.WatchJobsRequest.ids":         MaxWatched,
 	"shardy.operator.v1.SubmitPipelineRequest.chunks": MaxChunks,
+	"shardy.operator.v1.SubmitPipelineRequest.inputs": MaxInputs,
+	"shardy.operator.v1.AddChunksRequest.inputs":      MaxInputs,
 	"shardy.operator.v1.DeadLetterIds.ids":            MaxLetters,
 	"shardy.operator.v1.DeadLetterFilter.reasons":     maxReasons,
 	"shardy.operator.v1.ListJobsRequest.states":       maxStates,

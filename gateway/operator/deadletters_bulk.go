@@ -270,7 +270,7 @@ func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successo
 	if spec.Stage != p.p.Stage || p.idle {
 		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
 	}
-	if p.outputs[spec.Chunk] != nil {
+	if p.irregular[spec.Chunk] != nil {
 		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
 	}
 	if c, ok := p.claims[spec.Chunk]; ok && c.Job != v.job.Id && c.Job != successor {

@@ -40,6 +40,7 @@ var (
 	errSlow         = errors.New("the watcher has fallen too far behind: read the current state and watch again")
 	errNotFound     = errors.New("not found")
 	errUndecided    = errors.New("the job is not verified")
+	errCorrected    = errors.New("an output that was already sent was found to be wrong, so the download must start again")
 	errNotCompleted = errors.New("the pipeline is not completed")
 	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
 	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")
@@ -87,6 +88,7 @@ var mappings = []mapping{
 	{errSlow, connect.CodeResourceExhausted, "SLOW_WATCHER"},
 	{errNotFound, connect.CodeNotFound, "NOT_FOUND"},
 	{errUndecided, connect.CodeFailedPrecondition, "UNDECIDED"},
+	{errCorrected, connect.CodeAborted, "OUTPUT_CORRECTED"},
 	{errNotCompleted, connect.CodeFailedPrecondition, "UNENDED"},
 	{errModule, connect.CodeFailedPrecondition, "MODULE_UNKNOWN"},
 	{errBlob, connect.CodeFailedPrecondition, "BLOB_UNKNOWN"},
@@ -143,6 +145,7 @@ var mappings = []mapping{
 	{pipeline.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},
 	{pipeline.ErrInvalid, connect.CodeInvalidArgument, "PIPELINE_INVALID"},
 	{pipeline.ErrRequestConflict, connect.CodeAlreadyExists, "REQUEST_CONFLICT"},
+	{pipeline.ErrInputConflict, connect.CodeAlreadyExists, "INPUT_CONFLICT"},
 	{pipeline.ErrEnded, connect.CodeFailedPrecondition, "PIPELINE_ENDED"},
 	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},

@@ -77,7 +77,7 @@ func (a *API) checkStreamOwner(ctx context.Context, c *caller, stream string) er
 		_, err = a.jobSpec(ctx, c, job)
 		return err
 	case actors.PipelineType:
-		_, err := a.readPipeline(ctx, c, id)
+		_, err := a.pipelineTenant(ctx, c, id)
 		return err
 	default:
 		return errRole

@@ -68,6 +68,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto,
+	operatorv1.File_shardy_operator_v1_input_proto,
 }
 
 // services lists the names of all services, and streaming is the set of procedures that stream
@@ -173,6 +174,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewJobServiceHandler(a, opts...))
 	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
 	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
+	mux.Handle(op.NewPipelineInputServiceHandler(a, opts...))
 	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
 	// larger.
 	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))

@@ -15,9 +15,13 @@ import (
 
 // pipelineView is a pipeline's state, folded from the facts read so far.
 type pipelineView struct {
-	p       *operatorv1.Pipeline
-	next    uint64                      // next revision to read
-	outputs map[uint32]*eventv1.BlobRef // outputs of the current stage, by chunk
+	p     *operatorv1.Pipeline
+	next  uint64               // next revision to read
+	input []*eventv1.ChunkPart // the parts of the first stage
+	// irregular holds the present output, or nil, of each chunk of the current stage that has failed, or was reopened or
+	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
+	irregular map[uint32]*eventv1.BlobRef
+	corrected []uint32 // the chunks of the last stage that were corrected, in the order of the corrections
 	// the job responsible for each chunk of the current stage that was reopened
 	claims map[uint32]pipeline.Claim
 	idle   bool // a stage has completed and the next one has not started
@@ -25,7 +29,7 @@ type pipelineView struct {
 }
 
 func newPipelineView(id string) *pipelineView {
-	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, outputs: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
+	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
 }
 
 // snapshot returns a copy of the pipeline that later facts do not modify.
@@ -43,26 +47,22 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		p.Name, p.Tenant = f.Spec.GetName(), f.Spec.GetTenant()
 		p.Stages, p.Chunks = uint32(len(f.Spec.GetStages())), f.Spec.GetChunks()
 	case *eventv1.StageStarted:
-		p.Chunks = f.Chunks
+		p.Chunks = 0
 		v.startStage(f.Stage)
+		v.addPart(&eventv1.ChunkPart{Manifest: f.Manifest, Chunks: f.Chunks}, f.InputDeadlineUs)
+	case *eventv1.ChunksAdded:
+		v.addPart(f.Part, f.InputDeadlineUs)
 	case *eventv1.JobsSettled:
 		if f.Stage != p.Stage {
 			v.startStage(f.Stage)
 		}
 		for _, j := range f.Jobs {
-			if !j.Corrected {
-				p.Settled++
-			}
-			if j.Verified {
-				v.outputs[j.Chunk] = j.Output
-			} else {
-				delete(v.outputs, j.Chunk)
-				p.Failed++
-			}
+			v.settle(j)
 		}
 	case *eventv1.ChunksReopened:
 		for _, c := range f.Chunks {
 			v.claims[c.Chunk] = pipeline.Claim{Job: c.Job, Round: c.Round}
+			v.irregular[c.Chunk] = nil
 			if c.Hole {
 				p.Settled--
 				p.Failed--
@@ -80,17 +80,42 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	}
 }
 
+func (v *pipelineView) addPart(part *eventv1.ChunkPart, deadlineUs int64) {
+	v.p.Chunks, v.p.MoreChunks = v.p.Chunks+part.GetChunks(), deadlineUs != 0
+	if v.p.Stage == 0 && part != nil {
+		v.input = append(v.input, part)
+	}
+}
+
+func (v *pipelineView) settle(j *eventv1.SettledJob) {
+	if !j.Corrected {
+		v.p.Settled++
+	} else if v.p.Stage+1 == v.p.Stages {
+		v.corrected = append(v.corrected, j.Chunk)
+	}
+	if !j.Verified {
+		v.p.Failed++
+		v.irregular[j.Chunk] = nil
+	} else if _, ok := v.irregular[j.Chunk]; ok || j.Corrected {
+		v.irregular[j.Chunk] = j.Output
+	}
+}
+
 // startStage resets the progress for a new stage.
 func (v *pipelineView) startStage(stage uint32) {
 	v.p.Stage, v.p.Settled, v.idle = stage, 0, false
-	clear(v.outputs)
+	clear(v.irregular)
 	clear(v.claims)
 }
 
 // foldPipeline applies the facts that were appended since the last call.
 func (a *API) foldPipeline(ctx context.Context, c *caller, v *pipelineView) error {
+	return a.foldSpan(ctx, c, v, events.Span{From: v.next})
+}
+
+func (a *API) foldSpan(ctx context.Context, c *caller, v *pipelineView, span events.Span) error {
 	stream := actors.PipelineAddress(v.p.Id).Stream()
-	err := a.readFacts(ctx, stream, events.Span{From: v.next}, func(f events.Fact, r events.Record) bool {
+	err := a.readFacts(ctx, stream, span, func(f events.Fact, r events.Record) bool {
 		v.apply(f, r.Time.UnixMicro())
 		v.next = r.Rev + 1
 		return true
@@ -112,4 +137,14 @@ func (a *API) readPipeline(ctx context.Context, c *caller, id string) (*pipeline
 	}
 	v := newPipelineView(id)
 	return v, a.foldPipeline(ctx, c, v)
+}
+
+// pipelineTenant is like readPipeline, but reads only the submission and returns its tenant.
+func (a *API) pipelineTenant(ctx context.Context, c *caller, id string) (string, error) {
+	if err := events.CheckEntityID(id); err != nil {
+		return "", err
+	}
+	v := newPipelineView(id)
+	err := a.foldSpan(ctx, c, v, events.Span{Limit: 1})
+	return v.p.Tenant, err
 }

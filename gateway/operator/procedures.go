@@ -34,6 +34,7 @@ var procedures = map[string]roles{
 	op.JobServiceDownloadResultProcedure: submitters,
 
 	op.PipelineServiceSubmitPipelineProcedure: submitters,
+	op.PipelineInputServiceAddChunksProcedure: submitters,
 	op.PipelineServiceGetPipelineProcedure:    everyone,
 	op.PipelineServiceListPipelinesProcedure:  everyone,
 	op.PipelineServiceWatchPipelineProcedure:  everyone,

@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -19,6 +20,6 @@ func (a *API) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*o
 	if err != nil {
 		return nil, err
 	}
-	res.Head = uint64(head)
+	res.Head, res.MaxPipelineChunks = uint64(head), pipeline.MaxStageChunks
 	return res, nil
 }

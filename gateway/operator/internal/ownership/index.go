@@ -19,7 +19,7 @@ import (
 
 // indexed selects the facts that establish ownership of content. Unverified results are omitted on
 // purpose, because they stay hidden from the tenant while the job may be computed again.
-var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted"}}
+var indexed = events.Filter{Types: []string{"ContentClaimed", "JobSubmitted", "TaskVerified", "PipelineSubmitted", "StageStarted", "ChunksAdded"}}
 
 // fingerprint is a hash of an owner and a content hash. It is long enough that finding a second
 // pair with the same fingerprint is infeasible.
@@ -124,6 +124,8 @@ func (x *index) apply(ctx context.Context, record events.Record) error {
 		return x.addManifest(ctx, tenant, f.Spec.GetManifest())
 	case *eventv1.StageStarted:
 		return x.addManifest(ctx, tenant, f.Manifest)
+	case *eventv1.ChunksAdded:
+		return x.addManifest(ctx, tenant, f.Part.GetManifest())
 	}
 	return nil
 }
