@@ -112,8 +112,12 @@ func (s *Scanner) Next(size int) ([]byte, error) {
 }
 
 // Chunk builds a program's input from records that Next returned: the header and the records, with
-// LF in place of a CR that ends a record. It is safe for concurrent use.
+// LF in place of a CR that ends a record. The result may be records itself. It is safe for concurrent
+// use.
 func (s *Scanner) Chunk(records []byte) []byte {
+	if len(s.header) == 0 && !s.dialect.cr {
+		return records
+	}
 	chunk := slices.Concat(s.header, records)
 	s.dialect.replaceCR(chunk[:len(s.header)])
 	s.dialect.replaceCR(chunk[len(s.header):])

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -118,6 +119,9 @@ type failover struct {
 // connections but never responds.
 const failoverTimeout = 5 * time.Second
 
+// maxQuickBytes is the size up to which a request with chunks counts as a quick call.
+const maxQuickBytes = 64 << 10
+
 var errNoResponse = errors.New("no response")
 
 func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
@@ -198,7 +202,7 @@ func isIdempotent(req connect.AnyRequest) bool {
 	case *operatorv1.SubmitPipelineRequest:
 		return m.GetSpec().GetRequestId() != ""
 	case *operatorv1.PutBlobRequest, *operatorv1.AdmitModuleRequest, *operatorv1.EditDeadLetterRequest, *operatorv1.SubmitTransactionRequest,
-		*operatorv1.DrainNodeRequest:
+		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest:
 		return true
 	}
 	return false
@@ -218,7 +222,13 @@ func (l *AddressList) RequestID(given string) string {
 // expectsQuickResponse reports whether [failoverTimeout] applies to a call. That requires that the
 // call is safe to repeat and that a healthy orchestrator responds quickly even over a slow link.
 func expectsQuickResponse(req connect.AnyRequest) bool {
-	_, large := req.Any().(*operatorv1.PutBlobRequest)
+	large := false
+	switch m := req.Any().(type) {
+	case *operatorv1.PutBlobRequest:
+		large = true
+	case *operatorv1.SubmitPipelineRequest, *operatorv1.AddChunksRequest:
+		large = proto.Size(m.(proto.Message)) > maxQuickBytes
+	}
 	// Ledger calls may wait for a block or read in bulk.
 	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req)
 }

@@ -20,6 +20,7 @@ import (
 type Client struct {
 	op.JobServiceClient
 	op.PipelineServiceClient
+	op.PipelineInputServiceClient
 	op.ModuleServiceClient
 	op.WorkerServiceClient
 	op.DeadLetterServiceClient
@@ -58,7 +59,8 @@ func DialAt(token string, all ...string) *Client {
 	h, at := routingClient{&http.Client{Transport: bearerTransport{token, sharedTransport}}, addresses}, all[0]
 	opts := connect.WithInterceptors(failover{addresses, history}, retryLedgerReads)
 	return &Client{
-		op.NewJobServiceClient(h, at, opts), op.NewPipelineServiceClient(h, at, opts), op.NewModuleServiceClient(h, at, opts),
+		op.NewJobServiceClient(h, at, opts), op.NewPipelineServiceClient(h, at, opts), op.NewPipelineInputServiceClient(h, at, opts),
+		op.NewModuleServiceClient(h, at, opts),
 		op.NewWorkerServiceClient(h, at, opts), op.NewDeadLetterServiceClient(h, at, opts),
 		op.NewEventServiceClient(h, at, opts), op.NewAuditServiceClient(h, at, opts), op.NewSystemServiceClient(h, at, opts),
 		op.NewLedgerServiceClient(h, at, opts), op.NewMeshServiceClient(h, at, opts), op.NewClusterServiceClient(h, at, opts),

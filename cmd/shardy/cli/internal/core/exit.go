@@ -177,6 +177,14 @@ func errorLines(err error) []string {
 	return lines
 }
 
+// Reason returns the typed reason that the orchestrator gave for err, such as JOB_DECIDED, or "".
+func Reason(err error) string {
+	if e, ok := errors.AsType[*connect.Error](err); ok {
+		return reasonOf(e)
+	}
+	return ""
+}
+
 func reasonOf(e *connect.Error) string {
 	for _, d := range e.Details() {
 		if v, err := d.Value(); err == nil {

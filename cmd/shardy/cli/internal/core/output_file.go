@@ -164,7 +164,8 @@ func checkOutputs(c *cobra.Command) (err error) {
 // goes through a [TerminalWriter].
 type Output struct {
 	io.Writer
-	end func(error) error
+	end    func(error) error
+	Atomic bool // nothing is visible unless Finish succeeds
 }
 
 // Finish closes the output. If err is nil, it moves the temporary file into place; otherwise it
@@ -176,9 +177,9 @@ func (a *App) OpenOutput(ctx context.Context, name string) (*Output, error) {
 	if name == "-" || name == "" {
 		if IsTerminal(a.Out) {
 			s := &TerminalWriter{app: a}
-			return &Output{s, s.finish}, nil
+			return &Output{Writer: s, end: s.finish}, nil
 		}
-		return &Output{a.Out, func(err error) error { return err }}, nil
+		return &Output{Writer: a.Out, end: func(err error) error { return err }}, nil
 	}
 	return OpenFile(ctx, name)
 }
@@ -207,7 +208,7 @@ func OpenFile(ctx context.Context, name string) (*Output, error) {
 			return nil, errors.Join(err, f.Close(), os.Remove(f.Name()))
 		}
 	}
-	return &Output{f, func(err error) error {
+	return &Output{Writer: f, Atomic: true, end: func(err error) error {
 		if cerr := f.Close(); err == nil {
 			err = cerr
 		}
@@ -245,7 +246,7 @@ func openDirect(ctx context.Context, name string) (*Output, error) {
 			// ignored.
 			_ = o.file.SetWriteDeadline(time.Unix(1, 0))
 		})
-		return &Output{o.file, func(err error) error {
+		return &Output{Writer: o.file, end: func(err error) error {
 			if !stop() && err != nil {
 				err = context.Cause(ctx)
 			}

@@ -80,7 +80,7 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 	}
 	chunks := (s.Count + perChunk - 1) / perChunk
 	if chunks > workcmd.MaxChunks {
-		return b, 0, core.Usagef("%d samples would need more than 100,000 chunks: split the input into several runs", s.Count)
+		return b, 0, core.Usagef("%d samples would need more than 1,000,000 chunks: split the input into several runs", s.Count)
 	}
 	b = workcmd.Batch{Title: f.Name, File: n.file, Module: k.Text}
 	if b.Title == "" {

@@ -43,7 +43,7 @@ func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batc
 	}
 	size, _ := n.stages[0].sampleBytes()
 	if (s.Count-1)/perChunk >= workcmd.MaxChunks {
-		return b, core.Usagef("%d samples would need more than 100,000 chunks: split the input into several runs", s.Count)
+		return b, core.Usagef("%d samples would need more than 1,000,000 chunks: split the input into several runs", s.Count)
 	}
 	for at := 0; at < s.Count; at += perChunk {
 		b.Sizes, b.Names = append(b.Sizes, size*min(perChunk, s.Count-at)), append(b.Names, s.Name(at))

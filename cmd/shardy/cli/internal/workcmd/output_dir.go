@@ -6,53 +6,59 @@ import (
 	"path/filepath"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // dirWriter writes the output of each chunk to a file in a directory, under the name of the chunk's
 // input file.
 type dirWriter struct {
+	dir   string
+	names []string
+
 	create    func(name string) (*core.Output, error)
-	dir       string
-	names     []string
 	chunk     uint32 // chunk that the next Write belongs to
 	file      *core.Output
 	fileChunk uint32 // chunk that file belongs to
-	written   map[uint32]bool
+	written   []bool // by chunk
 }
 
-// downloadFiles writes the outputs of a pipeline to files in a directory and returns their total
-// size.
-func downloadFiles(ctx context.Context, a *core.App, api *core.Client, done RunResult, names []string) (uint64, error) {
-	to := &dirWriter{
-		create: func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) },
-		dir:    done.Output, names: names, written: map[uint32]bool{},
+// download writes the outputs that are not empty, and returns their total size. It writes them all
+// again if one is corrected after it was written.
+func (w *dirWriter) download(ctx context.Context, s outputSource) (size uint64, err error) {
+	w.create = func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) }
+	for {
+		w.written = make([]bool, len(w.names))
+		size, err = s.stream(ctx, w, func(chunk uint32) { w.chunk = chunk })
+		if err = w.finishFile(err); core.Reason(err) != reasonCorrected {
+			return size, err
+		}
 	}
-	size, err := streamOutputs(ctx, a, api, done.ID, to, func(m *operatorv1.DownloadOutputResponse) []byte {
-		to.chunk = m.Chunk
-		return m.Data
-	})
-	if err = to.finishFile(err); err != nil {
-		return size, err
-	}
-	for i, name := range names { // The server sends nothing for an empty output.
-		switch to.chunk = uint32(i); {
-		case to.written[to.chunk]:
-		case done.Failed > 0:
+}
+
+// finishEmpty creates the files of the empty outputs. If some chunks have failed, it cannot tell
+// them from those, and adds a note for each file instead.
+func (w *dirWriter) finishEmpty(ctx context.Context, a *core.App, failures bool) error {
+	w.create = func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) }
+	for i, name := range w.names {
+		switch w.chunk = uint32(i); {
+		case w.written[i]:
+		case failures:
 			a.AddNotes(name + " has no new output: it failed, or its output is empty")
 		default:
-			if _, err := to.Write(nil); err != nil {
-				return size, err
+			if _, err := w.Write(nil); err != nil {
+				return err
 			}
 		}
 	}
-	return size, to.finishFile(nil)
+	return w.finishFile(nil)
 }
 
 func (w *dirWriter) Write(data []byte) (int, error) {
 	if w.file == nil || w.fileChunk != w.chunk {
 		if err := w.finishFile(nil); err != nil {
 			return 0, err
+		}
+		if int(w.chunk) >= len(w.names) {
+			return 0, core.Exitf(core.ExitFailed, "the pipeline has an output for chunk %d, but the input has only %d files", w.chunk, len(w.names))
 		}
 		name := filepath.Join(w.dir, w.names[w.chunk])
 		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {

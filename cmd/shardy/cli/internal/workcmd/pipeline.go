@@ -3,7 +3,6 @@ package workcmd
 import (
 	"context"
 	"fmt"
-	"io"
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
@@ -106,7 +105,7 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 				return a.PrintMessage(p)
 			}
 			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "tenant", p.Tenant,
-				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %d settled, %d failed", p.Settled, p.Chunks, p.Failed),
+				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
 				"submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
 		}),
 	}
@@ -121,7 +120,7 @@ func pipelineWatch(a *core.App) *cobra.Command {
 				if a.JSON {
 					return a.PrintMessage(p)
 				}
-				return a.PrintLine("%s  stage %d/%d  chunk %d/%d  %d failed", core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, p.Chunks, p.Failed)
+				return a.PrintLine("%s  stage %d/%d  chunk %d/%s  %d failed", core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed)
 			})
 		}),
 	}
@@ -141,9 +140,19 @@ func followPipeline(ctx context.Context, a *core.App, api *core.Client, id strin
 		return last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING, show(last)
 	})
 	if err == nil && last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		err = core.Exitf(core.ExitFailed, "pipeline %s did not complete (%s): %s", id, core.EnumName(last.GetState()), last.GetDetail())
+		err = &endedError{id, last}
 	}
 	return err
+}
+
+// An endedError reports a pipeline that has failed or was cancelled.
+type endedError struct {
+	id       string
+	pipeline *operatorv1.Pipeline
+}
+
+func (e *endedError) Error() string {
+	return fmt.Sprintf("pipeline %s did not complete (%s): %s", e.id, core.EnumName(e.pipeline.GetState()), e.pipeline.GetDetail())
 }
 
 func pipelineCancel(a *core.App) *cobra.Command {
@@ -165,56 +174,16 @@ func pipelineCancel(a *core.App) *cobra.Command {
 
 func pipelineOutput(a *core.App) *cobra.Command {
 	var to string
+	var follow bool
 	c := &cobra.Command{
 		Use: "output PIPELINE", Short: "Download the concatenated outputs of the last stage", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline output 01k9x2 --output image.raw",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-			_, err := downloadOutput(ctx, a, api, id, to)
+			_, err := outputSource{app: a, api: api, id: id, follow: follow}.toFile(ctx, to)
 			return err
 		}),
 	}
 	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
+	c.Flags().BoolVar(&follow, "follow", false, "if the pipeline is still running, write its output as it is verified")
 	return c
-}
-
-// WriteOutputs writes the outputs of a pipeline's last stage in chunk order and returns their total
-// size.
-func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
-	return streamOutputs(ctx, a, api, id, to, (*operatorv1.DownloadOutputResponse).GetData)
-}
-
-// streamOutputs is like [WriteOutputs] but calls data to extract the bytes from each message. After
-// a reconnection it requests only the remaining bytes.
-func streamOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer, data func(*operatorv1.DownloadOutputResponse) []byte) (uint64, error) {
-	counter := &countingWriter{Writer: to}
-	return core.Download(ctx, a, api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
-		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id, From: counter.n})
-	}, data)
-}
-
-// countingWriter counts the bytes written through it.
-type countingWriter struct {
-	io.Writer
-	n uint64
-}
-
-func (c *countingWriter) Write(data []byte) (int, error) {
-	n, err := c.Writer.Write(data)
-	c.n += uint64(n)
-	return n, err
-}
-
-// downloadOutput writes a pipeline's output to the named file, or to stdout for "-", and returns
-// its size.
-func downloadOutput(ctx context.Context, a *core.App, api *core.Client, id, to string) (size uint64, err error) {
-	out, err := a.OpenOutput(ctx, to)
-	if err != nil {
-		return 0, err
-	}
-	size, err = WriteOutputs(ctx, a, api, id, out)
-	err = out.Finish(err)
-	if s, ok := out.Writer.(*core.TerminalWriter); ok && s.Suppressed {
-		a.Logf("  to download it:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
-	}
-	return size, err
 }

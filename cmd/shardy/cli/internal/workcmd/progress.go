@@ -6,6 +6,8 @@ import (
 	"sync"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -13,9 +15,10 @@ import (
 // progress displays the progress of a pipeline. On a terminal it redraws one line; otherwise it
 // prints a line periodically.
 type progress struct {
-	app   *core.App
-	bar   bool
-	begin time.Time
+	app    *core.App
+	bar    bool
+	begin  time.Time
+	chunks uint32 // the size of the whole input, if it is known before the pipeline has all of it
 
 	// mu guards the fields below, because explainWaits calls idle and note from its own goroutine.
 	mu         sync.Mutex
@@ -25,6 +28,7 @@ type progress struct {
 	printedAt  time.Time
 	advancedAt time.Time // when a chunk last finished or the stage changed
 	lineOpen   bool      // the progress line is on the terminal, without a final newline
+	muted      bool      // the pipeline's output is being written to the terminal
 }
 
 func newProgress(a *core.App) *progress {
@@ -38,12 +42,16 @@ func (p *progress) update(s *operatorv1.Pipeline) error {
 	if s.Stage != p.last.GetStage() || s.Settled != p.last.GetSettled() {
 		p.advancedAt = time.Now()
 	}
+	if s.MoreChunks && p.chunks > 0 {
+		s = proto.CloneOf(s)
+		s.Chunks, s.MoreChunks = p.chunks, false
+	}
 	if p.first == nil || s.Stage != p.first.Stage {
 		p.first, p.firstAt = s, time.Now()
 	}
 	p.last = s
 	ended := s.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING
-	if p.app.JSON || !ended && time.Since(p.printedAt) < p.interval() {
+	if p.app.JSON || p.muted || !ended && time.Since(p.printedAt) < p.interval() {
 		return nil
 	}
 	p.printedAt = time.Now()
@@ -66,11 +74,29 @@ func (p *progress) text() string {
 		full = int(uint64(s.Settled) * width / uint64(s.Chunks))
 	}
 	estimate := ""
-	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled {
+	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled && !s.MoreChunks {
 		estimate = estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
 	}
-	return fmt.Sprintf("stage %d/%d [%-*s] %d/%d verified, %d failed, %s%s", s.Stage+1, s.Stages, width,
-		barFill[:min(full, width)], s.Settled-min(s.Failed, s.Settled), s.Chunks, s.Failed, time.Since(p.begin).Round(100*time.Millisecond), estimate)
+	return fmt.Sprintf("stage %d/%d [%-*s] %d/%s verified, %d failed, %s%s", s.Stage+1, s.Stages, width,
+		barFill[:min(full, width)], s.Settled-min(s.Failed, s.Settled), chunkTotal(s), s.Failed, time.Since(p.begin).Round(100*time.Millisecond), estimate)
+}
+
+// chunkTotal returns the number of chunks in the current stage, with a plus sign if more will follow.
+func chunkTotal(p *operatorv1.Pipeline) string {
+	if p.MoreChunks {
+		return fmt.Sprint(p.Chunks, "+")
+	}
+	return fmt.Sprint(p.Chunks)
+}
+
+// mute erases the progress line and stops displaying it, so that it does not overwrite the output.
+func (p *progress) mute() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.lineOpen {
+		fmt.Fprint(p.app.Err, "\r\x1b[K")
+	}
+	p.lineOpen, p.muted = false, true
 }
 
 func (p *progress) draw() error {

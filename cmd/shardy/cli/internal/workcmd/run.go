@@ -11,9 +11,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -67,7 +65,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	var f RunFlags
 	c := &cobra.Command{
 		Use: "run MODULE", Short: "Run a program, module or GPU kernel over an input split into chunks", Args: cobra.ExactArgs(1),
-		Long: "Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the\n" + "outputs in order. Progress is printed to stderr.\n\n" + "An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" + "writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.\n\n" + "With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
+		Long: "Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the\n" + "outputs in order. Computing starts during the upload, and each output is written once those before it are verified.\n" + "Progress is printed to stderr.\n\n" + "An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" + "writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.\n\n" + "With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
 			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
@@ -87,7 +85,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails and cannot be resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
-	c.Flags().BoolVar(&f.detach, "detach", false, "print the pipeline's ID and exit without waiting")
+	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
@@ -152,25 +150,23 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 			return err
 		}
 	}
-	done, err := Compute(ctx, a, api, b, f)
-	if err != nil {
-		return err
-	}
-	if f.detach {
-		return printRun(a, done)
-	}
+	c := &computation{app: a, api: api, batch: b, flags: f}
+	c.download = func(ctx context.Context, s outputSource) (uint64, error) { return s.toFile(ctx, f.Output) }
+	files := &dirWriter{dir: f.Output, names: b.Names}
 	if b.Names != nil {
-		done.OutputBytes, err = downloadFiles(ctx, a, api, done, b.Names)
-		done.Notes = a.Notes
-	} else {
-		done.OutputBytes, err = downloadOutput(ctx, a, api, done.ID, f.Output)
+		c.download = files.download
 	}
-	if err != nil {
-		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", done.ID))
+	if err := c.run(ctx); err != nil {
 		return err
 	}
-	if a.JSON {
-		return printRun(a, done)
+	if b.Names != nil && !f.detach {
+		if err := files.finishEmpty(ctx, a, c.result.Failed > 0); err != nil {
+			return err
+		}
+		c.result.Notes = a.Notes
+	}
+	if a.JSON || f.detach {
+		return printRun(a, c.result)
 	}
 	return nil
 }
@@ -258,89 +254,9 @@ func (f *RunFlags) applyProgramDefaults(program []byte) {
 	}
 }
 
-// Compute admits the module and submits the chunks as a pipeline. Unless --detach is set, it waits
-// for the pipeline to end.
-func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (done RunResult, err error) {
-	admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
-	if err != nil {
-		return done, err
-	}
-	done = RunResult{Module: core.Hex(admitted.Module.Name), Output: f.Output, Notes: a.Notes}
-	if b.program && admitted.Module.Rewriter < wasm.RewriterVersion {
-		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
-			"again if it changes, for example with --env REVISION=2", b.File)
-	}
-	if err = submitRun(ctx, a, api, admitted.Module.Name, b, f, &done); err != nil {
-		return done, err
-	}
-	a.Logf("pipeline %s: %s", done.ID, phrase.Count(done.Chunks, "chunk"))
-	if f.detach {
-		return done, nil
-	}
-	return done, awaitPipeline(ctx, a, api, &done, b)
-}
-
-// awaitPipeline waits for a pipeline to end. It displays progress, explains long waits, and reports
-// the cause of a failure.
-func awaitPipeline(ctx context.Context, a *core.App, api *core.Client, done *RunResult, b Batch) error {
-	bar := newProgress(a)
-	stop := startExplainingWaits(ctx, a, api, waitTarget{
-		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, api, done.ID) },
-	})
-	state := operatorv1.PipelineState_PIPELINE_STATE_UNSPECIFIED
-	err := followPipeline(ctx, a, api, done.ID, func(p *operatorv1.Pipeline) error {
-		done.Failed, state = p.Failed, p.State
-		return bar.update(p)
-	})
-	stop()
-	bar.finish()
-	switch {
-	case err == nil || a.JSON:
-	// The orchestrator may report the deadline before ctx expires.
-	case ctx.Err() != nil || core.ExitCode(err) == core.ExitTimeout:
-		reportStillRunning(a, done.ID)
-	case state == operatorv1.PipelineState_PIPELINE_STATE_FAILED:
-		reportFailure(ctx, a, api, done.ID, b)
-	}
-	return err
-}
-
 func printRun(a *core.App, r RunResult) error {
 	if a.JSON {
 		return a.PrintJSON(r)
 	}
 	return a.PrintLine("%s", r.ID)
-}
-
-// submitRun uploads the chunks and submits the pipeline.
-func submitRun(ctx context.Context, a *core.App, api *core.Client, module []byte, b Batch, f *RunFlags, done *RunResult) error {
-	work, err := f.spec(module)
-	if err != nil {
-		return err
-	}
-	warnIfNoWorkerFits(ctx, a, api, work, b.largest())
-	if work.Shared, err = Upload(ctx, a, api, &b.SharedData, f.requestID != ""); err != nil {
-		return fmt.Errorf("shared data: %w", err)
-	}
-	refs, err := Upload(ctx, a, api, &b.Chunks, f.requestID != "")
-	if err != nil {
-		return err
-	}
-	done.Chunks = len(refs)
-	for _, r := range refs {
-		done.InputBytes += int(r.Size)
-	}
-	later, err := prepareLaterStages(ctx, a, api, b, f)
-	if err != nil {
-		return err
-	}
-	stages := append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...)
-	res, err := api.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Chunks: refs, Spec: &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: api.Addresses.RequestID(f.requestID), MaxFailures: f.failures, Stages: stages,
-	}})
-	if err != nil {
-		return err
-	}
-	done.ID = res.Id
-	return nil
 }

@@ -118,11 +118,7 @@ func startExplainingWaits(ctx context.Context, a *core.App, api *core.Client, w 
 
 // warnIfNoWorkerFits warns, before the upload, if the work would have to wait because no connected
 // worker has enough memory or accepts the largest chunk.
-func warnIfNoWorkerFits(ctx context.Context, a *core.App, api *core.Client, work *eventv1.JobSpec, largest int) {
-	status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
-	if err != nil || a.JSON {
-		return // The next call reports any connection problem.
-	}
+func warnIfNoWorkerFits(a *core.App, status *operatorv1.GetStatusResponse, work *eventv1.JobSpec, largest int) {
 	memory, input := uint64(0), uint64(0)
 	for _, t := range status.Workers {
 		if t.MaxMemoryBytes == 0 {
@@ -174,7 +170,7 @@ func waitLine(lines []string) string {
 func reportStillRunning(a *core.App, id string) {
 	a.Logf("the pipeline continues to run on the orchestrator")
 	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
-	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s -o FILE", id))
+	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s --follow -o FILE", id))
 	a.Logf("  cancel it:       %s", CommandLine(a, "pipeline cancel %s", id))
 }
 

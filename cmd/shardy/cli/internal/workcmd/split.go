@@ -8,37 +8,34 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
 const (
-	MaxChunks       = 100_000  // per pipeline
-	minDefaultChunk = 64 << 10 // lower bound of the automatic size of text chunks, in bytes
-	// maxDefaultChunk is the upper bound of the automatic size of text chunks. It is the largest input
-	// that the slowest tier 1 worker is offered.
+	MaxChunks       = pipeline.MaxStageChunks // per pipeline
+	minDefaultChunk = 64 << 10                // lower bound of the automatic size of text chunks, in bytes
+	// maxDefaultChunk is the upper bound of the automatic size of text chunks. A worker on a slow link
+	// receives it within seconds.
 	maxDefaultChunk = 512 << 10
 )
 
 // Chunks is an input that has been split. The chunks come from exactly one source: a pipe,
-// InMemory, extents that are read on demand, or Load.
+// InMemory, a cut input, extents of files, or Load.
 type Chunks struct {
 	pipe     *pipe // if set, yields the chunks sequentially and the other sources are unused
 	InMemory [][]byte
 	Names    []string // file of each chunk, relative to the input directory; nil unless a directory was split
 	extents  []extent
-	data     []byte // content of the extents that have no file
-	// scanner is the text scanner that found the extents. Chunk uses it to prepend the CSV header
-	// and to convert line ends. If it is nil, the extents are used unchanged.
-	scanner *split.Scanner
-	notes   []string // messages about input that was skipped or changed
-	Sizes   []int    // sizes of the chunks that Load produces on demand
-	Load    func(i int) ([]byte, error)
+	cut      *cutInput
+	notes    []string // messages about input that was skipped or changed
+	Sizes    []int    // sizes of the chunks that Load produces on demand
+	Load     func(i int) ([]byte, error)
 }
 
-// An extent is the location of a chunk in a file or in memory.
+// An extent is the location of a chunk in a file.
 type extent struct {
-	file   string // empty if the chunk is in memory
+	file   string
 	offset int64
 	size   int
 	// modTime is the file's modification time in Unix nanoseconds. It must not change until the
@@ -47,7 +44,12 @@ type extent struct {
 }
 
 // Count returns the number of chunks. It is 0 for a pipe, whose length is unknown.
-func (p *Chunks) Count() int { return len(p.InMemory) + len(p.extents) + len(p.Sizes) }
+func (p *Chunks) Count() int {
+	if p.cut != nil {
+		return p.cut.count()
+	}
+	return len(p.InMemory) + len(p.extents) + len(p.Sizes)
+}
 
 // Size returns the size of chunk i in bytes.
 func (p *Chunks) Size(i int) int {
@@ -57,8 +59,8 @@ func (p *Chunks) Size(i int) int {
 	if p.Load != nil {
 		return p.Sizes[i]
 	}
-	if p.scanner != nil {
-		return len(p.scanner.Header()) + p.extents[i].size
+	if p.cut != nil {
+		return p.cut.size(i)
 	}
 	return p.extents[i].size
 }
@@ -82,17 +84,13 @@ func (p *Chunks) Chunk(i int) ([]byte, error) {
 	if p.Load != nil {
 		return p.Load(i)
 	}
-	data, err := p.read(p.extents[i])
-	if err == nil && p.scanner != nil {
-		data = p.scanner.Chunk(data)
+	if p.cut != nil {
+		return p.cut.chunk(p.cut.read(i, i+1))
 	}
-	return data, err
+	return p.extents[i].read()
 }
 
-func (p *Chunks) read(e extent) ([]byte, error) {
-	if e.file == "" {
-		return p.data[e.offset:][:e.size:e.size], nil
-	}
+func (e extent) read() ([]byte, error) {
 	f, err := os.Open(e.file)
 	if err != nil {
 		return nil, err
@@ -107,7 +105,7 @@ func (p *Chunks) read(e extent) ([]byte, error) {
 	case n < e.size && !errors.Is(err, io.EOF):
 		return nil, err
 	case n < e.size || info.ModTime().UnixNano() != e.modTime:
-		return nil, core.Exitf(core.ExitFailed, "%s changed while it was being read, so nothing was submitted: copy it first, or pipe it into --input -", e.file)
+		return nil, core.Exitf(core.ExitFailed, "%s changed while it was being read: copy it first, or pipe it into --input -", e.file)
 	}
 	return out, nil
 }
@@ -116,6 +114,9 @@ func (p *Chunks) read(e extent) ([]byte, error) {
 func (p *Chunks) all() iter.Seq2[int, func() ([]byte, error)] {
 	if p.pipe != nil {
 		return p.pipe.all()
+	}
+	if p.cut != nil {
+		return p.cut.all()
 	}
 	return func(yield func(int, func() ([]byte, error)) bool) {
 		for i := range p.Count() {
@@ -220,15 +221,16 @@ func (in Input) splitBytes(size uint64) (p Chunks, err error) {
 	switch {
 	case size > MaxInput:
 		return p, core.Usagef("a chunk of %s exceeds the orchestrator's limit of %s: set a smaller --chunk-size", core.FormatBytes(size), core.FormatBytes(MaxInput))
-	case uint64(in.Size)/size > MaxChunks:
-		return p, core.Usagef("--chunk-size %d would produce more than 100,000 chunks", size)
+	case uint64(in.Size) > size*MaxChunks:
+		return p, core.Usagef("--chunk-size %d would produce more than 1,000,000 chunks", size)
 	case in.Size == 0:
 		return p, core.Usagef("the input is empty")
 	}
-	p.data = in.Data
+	p.cut = &cutInput{in: in}
 	for at := int64(0); at < in.Size; at += int64(size) {
-		p.extents = append(p.extents, extent{in.file, at, int(min(in.Size-at, int64(size))), in.modTime})
+		p.cut.bounds = append(p.cut.bounds, at)
 	}
+	p.cut.bounds = append(p.cut.bounds, in.Size)
 	return p, nil
 }
 
@@ -244,7 +246,7 @@ func splitDir(a *core.App, dir string, hidden bool) (p Chunks, err error) {
 	case len(files) == 0:
 		return p, core.Usagef("%s contains no files", dir)
 	case len(files) > MaxChunks:
-		return p, core.Usagef("%s contains more than 100,000 files", dir)
+		return p, core.Usagef("%s contains more than 1,000,000 files", dir)
 	}
 	for _, f := range files {
 		if f.Info.Size() > MaxInput {

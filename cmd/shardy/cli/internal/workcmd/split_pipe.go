@@ -10,7 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// A pipe yields the chunks of an input of unknown size that can be read only once. For the first 12
+// A pipe yields the chunks of an input of unknown size that can be read only once. For the first 122
 // GiB, it produces the same chunks as a file with the same content. Beyond that, automatically
 // sized chunks grow, so that a very long input fits in [MaxChunks].
 type pipe struct {
@@ -79,7 +79,7 @@ func (p *pipe) next() (data []byte, err error) {
 		return nil, err
 	}
 	if p.count++; p.count > MaxChunks {
-		return nil, core.Usagef("the input has more than 100,000 chunks: set a larger --chunk-size")
+		return nil, core.Usagef("the input has more than 1,000,000 chunks: set a larger --chunk-size")
 	}
 	return data, nil
 }

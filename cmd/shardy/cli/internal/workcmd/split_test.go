@@ -40,7 +40,7 @@ func TestSplitBytes(t *testing.T) {
 			t.Errorf("empty input, chunk size %d: %v", size, err)
 		}
 	}
-	if _, err := (Input{Size: 200_000}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
+	if _, err := (Input{Size: MaxChunks+1}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
 		t.Errorf("too many chunks: %v", err)
 	}
 }
@@ -122,7 +122,7 @@ func TestSplitTextRejectsBadInput(t *testing.T) {
 		{"\xff\xfea\x00", "UTF-16", false},
 		{"one\n" + long, "line 2 exceeds the maximum chunk size", false},
 		{"a,b\n1,2\n\"" + long, "line 3 exceeds the maximum chunk size of 16.0 MiB: is a quote left open?", true},
-		{strings.Repeat("\n", MaxChunks+1), "100,000", false},
+		{strings.Repeat("\n", MaxChunks+1), "1,000,000", false},
 	} {
 		if _, err := splitBothWays(t, t.TempDir(), c.input, 1, c.table); err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%.20q: %v, want %q", c.input, err, c.want)

@@ -85,20 +85,19 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 		size = max(min(max(rest/32, minDefaultChunk), maxDefaultChunk), uint64(in.Size)/(MaxChunks*9/10))
 	}
 	size = min(size, MaxInput)
-	p = Chunks{data: in.Data, scanner: s, notes: s.Notes()}
+	p = Chunks{cut: &cutInput{in: in, bounds: []int64{s.Offset()}, scanner: s}, notes: s.Notes()}
 	for {
-		at := s.Offset()
-		records, err := s.Next(int(size))
+		_, err := s.Next(int(size))
 		switch {
-		case errors.Is(err, io.EOF) && len(p.extents) > 0:
+		case errors.Is(err, io.EOF) && p.Count() > 0:
 			return p, nil
 		// On io.EOF, the input is a header without records, which still makes one chunk.
 		case err != nil && !errors.Is(err, io.EOF):
 			return p, textError(err)
-		case len(p.extents) == MaxChunks:
-			return p, core.Usagef("a chunk size of %s would produce more than 100,000 chunks: set a larger --chunk-size", core.FormatBytes(size))
+		case p.Count() == MaxChunks:
+			return p, core.Usagef("a chunk size of %s would produce more than 1,000,000 chunks: set a larger --chunk-size", core.FormatBytes(size))
 		}
-		p.extents = append(p.extents, extent{in.file, at, len(records), in.modTime})
+		p.cut.bounds = append(p.cut.bounds, s.Offset())
 	}
 }
 

@@ -1,6 +1,7 @@
 package workcmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"sync"
@@ -22,59 +23,111 @@ const (
 	maxProbeMisses = 2 * core.ParallelUploads
 )
 
-// Upload stores the chunks on the orchestrator, sending each distinct chunk once, and returns their
-// references in order. An earlier run may have uploaded some of them, so if probe is set, or the
-// input is large or a pipe, Upload first asks whether a chunk exists.
+// maxSeen is the number of hashes that an uploader remembers in order to send equal chunks once.
+const maxSeen = 1 << 16
+
+// Upload stores the chunks on the orchestrator and returns their references in order.
 func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, probe bool) ([]*eventv1.BlobRef, error) {
-	u := &uploader{api: api, seen: make(map[[32]byte]bool), progress: newUploadProgress(a)}
+	u := newUploader(a, api, p, probe)
+	defer u.close()
+	group := u.begin(ctx)
+	refs := make([]*eventv1.BlobRef, 0, p.Count())
+	for size, read := range p.all() {
+		ref, err := group.start(size, read)
+		if err != nil {
+			return nil, cmp.Or(group.wait(), err)
+		}
+		refs = append(refs, ref)
+	}
+	return refs, group.wait()
+}
+
+// An uploader stores chunks on the orchestrator concurrently, and sends equal chunks once.
+type uploader struct {
+	outageMu sync.Mutex // guards outage
+	outage   core.Outage
+
+	api      *core.Client
+	progress *uploadProgress
+	memory   *semaphore.Weighted // each upload in flight holds a share of maxUploadMemory
+
+	mu         sync.Mutex // guards the fields below
+	seen       map[[32]byte]bool
+	probesLeft int // number of further negative probes after which probing stops; see maxProbeMisses
+}
+
+// newUploader returns an uploader for the given chunks. An earlier run may have uploaded some of
+// them, so if probe is set, or the input is large or a pipe, it first asks whether a chunk exists.
+func newUploader(a *core.App, api *core.Client, p *Chunks, probe bool) *uploader {
+	u := &uploader{api: api, seen: make(map[[32]byte]bool), progress: newUploadProgress(a), memory: semaphore.NewWeighted(maxUploadMemory)}
 	for i := range p.Count() {
 		u.progress.total += uint64(p.Size(i))
 	}
 	if probe || p.pipe != nil || u.progress.total > MaxInput {
 		u.probesLeft = maxProbeMisses
 	}
-	refs := make([]*eventv1.BlobRef, 0, p.Count())
-	group, groupCtx := errgroup.WithContext(ctx)
-	group.SetLimit(core.ParallelUploads)
-	memory := semaphore.NewWeighted(maxUploadMemory)
-	for size, read := range p.all() {
-		held := min(int64(size), maxUploadMemory)
-		if memory.Acquire(groupCtx, held) != nil {
-			break
-		}
-		ref := new(eventv1.BlobRef)
-		refs = append(refs, ref)
-		group.Go(func() error {
-			defer memory.Release(held)
-			data, err := read()
-			if err != nil {
-				return err
-			}
-			sum := sha256.Sum256(data)
-			ref.Sha256, ref.Size = sum[:], uint64(len(data))
-			return u.put(groupCtx, sum, data)
-		})
-	}
-	err := group.Wait()
-	u.progress.finish()
-	if err == nil && ctx.Err() != nil {
-		err = context.Cause(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	return refs, nil
+	return u
 }
 
-// send uploads one blob. It retries while the orchestrator is unavailable.
-func (u *uploader) send(ctx context.Context, data []byte) error {
+// silence stops the uploader's messages. No upload may be in flight.
+func (u *uploader) silence() { u.progress = newUploadProgress(silentApp()) }
+
+// close waits for the uploads in flight. No upload can start afterwards.
+func (u *uploader) close() {
+	_ = u.memory.Acquire(context.Background(), maxUploadMemory) // Only a cancelled context makes it fail.
+	u.progress.finish()
+}
+
+// An uploads is a group of uploads that succeed or fail together. A nil group is empty.
+type uploads struct {
+	uploader *uploader
+	group    *errgroup.Group
+	ctx      context.Context // cancelled when an upload fails
+}
+
+func (u *uploader) begin(ctx context.Context) *uploads {
+	g := &uploads{uploader: u}
+	g.group, g.ctx = errgroup.WithContext(ctx)
+	return g
+}
+
+// start begins the upload of a chunk once the limits on memory and concurrency allow it. The
+// reference is valid after wait has succeeded.
+func (g *uploads) start(size int, read func() ([]byte, error)) (*eventv1.BlobRef, error) {
+	u, held := g.uploader, min(max(int64(size), maxUploadMemory/core.ParallelUploads), maxUploadMemory)
+	if u.memory.Acquire(g.ctx, held) != nil {
+		return nil, context.Cause(g.ctx)
+	}
+	ref := new(eventv1.BlobRef)
+	g.group.Go(func() error {
+		defer u.memory.Release(held)
+		data, err := read()
+		if err != nil {
+			return err
+		}
+		sum := sha256.Sum256(data)
+		ref.Sha256, ref.Size = sum[:], uint64(len(data))
+		return u.put(g.ctx, sum, data)
+	})
+	return ref, nil
+}
+
+func (g *uploads) wait() error {
+	if g == nil {
+		return nil
+	}
+	return g.group.Wait()
+}
+
+// retry repeats an idempotent call while the orchestrator is unavailable.
+func (u *uploader) retry(ctx context.Context, call func() error) error {
 	for {
-		_, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
+		err := call()
 		u.outageMu.Lock() // The other uploads wait during the backoff.
 		if err == nil {
 			u.outage.Reset(u.progress.app)
 		}
-		retry := err != nil && ctx.Err() == nil && core.IsConnectionError(err) && u.outage.Wait(ctx, u.progress.app, "this input has not been submitted yet, ", err)
+		retry := err != nil && ctx.Err() == nil && core.IsConnectionError(err) && u.outage.Wait(ctx, u.progress.app, "the upload is not complete, ", err)
 		u.outageMu.Unlock()
 		if !retry {
 			return err
@@ -82,24 +135,14 @@ func (u *uploader) send(ctx context.Context, data []byte) error {
 	}
 }
 
-// uploader holds the state that the concurrent uploads of one [Upload] call share.
-type uploader struct {
-	outageMu sync.Mutex // guards outage
-	outage   core.Outage
-
-	api      *core.Client
-	progress *uploadProgress
-
-	mu         sync.Mutex // guards the fields below
-	seen       map[[32]byte]bool
-	probesLeft int // number of further negative probes after which probing stops; see maxProbeMisses
-}
-
 // put uploads a chunk, unless this upload has already handled an identical one or a probe shows
 // that the orchestrator has it.
 func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Lock()
 	known, probe := u.seen[sum], u.probesLeft > 0
+	if len(u.seen) == maxSeen {
+		clear(u.seen)
+	}
 	u.seen[sum] = true
 	u.mu.Unlock()
 	if !known && probe {
@@ -113,7 +156,11 @@ func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 		u.mu.Unlock()
 	}
 	if !known {
-		if err := u.send(ctx, data); err != nil {
+		err := u.retry(ctx, func() error {
+			_, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
+			return err
+		})
+		if err != nil {
 			return err
 		}
 	}

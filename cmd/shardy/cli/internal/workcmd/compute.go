@@ -1,0 +1,243 @@
+package workcmd
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// cancelTimeout limits the attempt to cancel a pipeline whose input will not be completed.
+const cancelTimeout = 3 * time.Second
+
+// A computation is one pipeline that a command submits, feeds and waits for.
+type computation struct {
+	app   *core.App
+	api   *core.Client
+	batch Batch
+	flags *RunFlags
+	// download, if set, receives the output and returns its size. It runs while the pipeline does,
+	// unless the orchestrator cannot send the output before the end.
+	download func(context.Context, outputSource) (uint64, error)
+
+	result    RunResult
+	streaming bool                 // the orchestrator accepts chunks and sends output while a pipeline runs
+	feed      *feed                // nil once the input is complete
+	known     []*eventv1.ChunkPart // the parts after the first that an earlier run has added
+}
+
+// Compute admits the module and submits the chunks as a pipeline, which starts on the first chunks
+// while the others are uploaded. Unless --detach is set, it waits for the pipeline to end.
+func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (RunResult, error) {
+	c := &computation{app: a, api: api, batch: b, flags: f}
+	err := c.run(ctx)
+	return c.result, err
+}
+
+func (c *computation) run(ctx context.Context) error {
+	a, b := c.app, &c.batch
+	admitted, err := c.api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
+	if err != nil {
+		return err
+	}
+	c.result = RunResult{Module: core.Hex(admitted.Module.Name), Output: c.flags.Output, Notes: a.Notes}
+	if b.program && admitted.Module.Rewriter < wasm.RewriterVersion {
+		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
+			"again if it changes, for example with --env REVISION=2", b.File)
+	}
+	spec, err := c.prepare(ctx, admitted.Module.Name)
+	if err != nil {
+		return err
+	}
+	if err := c.submit(ctx, spec); err != nil {
+		return err
+	}
+	if n := max(b.Count(), c.result.Chunks); n > 0 {
+		a.Logf("pipeline %s: %s", c.result.ID, phrase.Count(n, "chunk"))
+	} else {
+		a.Logf("pipeline %s: computing while the input is read", c.result.ID)
+	}
+	if c.flags.detach {
+		err = c.finishInput(ctx)
+	} else {
+		err = c.await(ctx)
+	}
+	if err != nil && c.feed != nil {
+		c.abandonInput(ctx, err)
+	}
+	return err
+}
+
+// prepare uploads everything but the chunks, and returns the pipeline's spec.
+func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.PipelineSpec, error) {
+	a, b, f := c.app, &c.batch, c.flags
+	work, err := f.spec(module)
+	if err != nil {
+		return nil, err
+	}
+	status, err := c.api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
+	if err != nil {
+		return nil, err
+	}
+	c.streaming = status.MaxPipelineChunks > 0
+	warnIfNoWorkerFits(a, status, work, b.largest())
+	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData, f.requestID != ""); err != nil {
+		return nil, fmt.Errorf("shared data: %w", err)
+	}
+	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
+	return &eventv1.PipelineSpec{
+		Name: b.Title, Tenant: f.tenant, RequestId: c.api.Addresses.RequestID(f.requestID), MaxFailures: f.failures,
+		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
+	}, err
+}
+
+// submit submits the pipeline with the first part of its input, or with all of it if the
+// orchestrator cannot add chunks later.
+func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (err error) {
+	req, chunks, probe := &operatorv1.SubmitPipelineRequest{Spec: spec}, &c.batch.Chunks, c.flags.requestID != ""
+	if c.streaming {
+		c.feed = newFeed(newUploader(c.app, c.api, chunks, probe), chunks)
+		first := c.feed.nextPart(ctx)
+		err = first.wait()
+		c.feed.uploader.progress.add(first.inlineBytes(), false)
+		c.feed.uploader.progress.finish()
+		req.Inputs, spec.MoreChunks = first.request.Inputs, first.request.More
+	} else {
+		req.Chunks, err = Upload(ctx, c.app, c.api, chunks, probe)
+	}
+	var res *operatorv1.SubmitPipelineResponse
+	if err == nil {
+		res, err = c.api.SubmitPipeline(ctx, req)
+	}
+	if c.feed != nil && (err != nil || !spec.MoreChunks) {
+		c.feed.stop()
+		c.noteInputComplete()
+	}
+	for _, ref := range req.Chunks {
+		c.result.Chunks, c.result.InputBytes = c.result.Chunks+1, c.result.InputBytes+int(ref.Size)
+	}
+	c.result.ID, c.known = res.GetId(), res.GetParts()[min(1, len(res.GetParts())):]
+	return err
+}
+
+// finishInput adds the rest of the input to the pipeline.
+func (c *computation) finishInput(ctx context.Context) error {
+	if c.feed == nil {
+		return nil
+	}
+	err := c.feed.addRest(ctx, c.result.ID, c.known)
+	if err == nil {
+		c.noteInputComplete()
+	}
+	return err
+}
+
+func (c *computation) noteInputComplete() {
+	c.result.Chunks, c.result.InputBytes, c.feed = int(c.feed.chunks), c.feed.bytes, nil
+}
+
+// abandonInput deals with a pipeline whose input this command will not complete. With a request ID,
+// a later run can complete it. Otherwise nobody can, so the pipeline is cancelled.
+func (c *computation) abandonInput(ctx context.Context, cause error) {
+	a, id := c.app, c.result.ID
+	if _, ended := errors.AsType[*endedError](cause); ended || core.Reason(cause) == "PIPELINE_ENDED" {
+		return
+	}
+	if c.flags.requestID != "" {
+		if core.ExitCode(cause) != core.ExitRefused {
+			a.Logf("the input is incomplete; within a day, the same command continues pipeline %s", id)
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+	defer cancel()
+	_, err := c.api.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{Id: id, Reason: "the client could not complete the input"})
+	if err != nil {
+		a.Logf("the input is incomplete; to cancel the pipeline: %s", CommandLine(a, "pipeline cancel %s", id))
+		return
+	}
+	a.Logf("the input is incomplete, so pipeline %s was cancelled", id)
+}
+
+// await completes the input, waits for the pipeline to end and downloads the output, all at once.
+// The watch reports the pipeline's failure and lost connections, so the other two do not.
+func (c *computation) await(ctx context.Context) error {
+	a, id := c.app, c.result.ID
+	bar := newProgress(a)
+	bar.chunks = uint32(c.batch.Count())
+	// The output of an earlier run must wait until its input has been compared with this one.
+	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0, onTerminal: bar.mute}
+	group, groupCtx := errgroup.WithContext(ctx)
+	if c.feed != nil {
+		c.feed.uploader.silence()
+		group.Go(func() error { return unlessReason(c.finishInput(groupCtx), "PIPELINE_ENDED") })
+	}
+	var downloadErr error
+	if c.download != nil && source.follow {
+		group.Go(func() error {
+			c.result.OutputBytes, downloadErr = c.download(groupCtx, source.silent())
+			return unlessReason(downloadErr, "UNENDED")
+		})
+	}
+	completed := false
+	group.Go(func() error {
+		err := c.watch(groupCtx, bar)
+		completed = err == nil
+		return err
+	})
+	err := group.Wait()
+	if err == nil && c.download != nil && !source.follow {
+		c.result.OutputBytes, downloadErr = c.download(ctx, source)
+	}
+	if err == nil {
+		err = downloadErr
+	}
+	c.explain(ctx, err, completed)
+	return err
+}
+
+// watch waits for the pipeline to end. It displays the progress and explains long waits.
+func (c *computation) watch(ctx context.Context, bar *progress) error {
+	id := c.result.ID
+	defer bar.finish()
+	defer startExplainingWaits(ctx, c.app, c.api, waitTarget{
+		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, c.api, id) },
+	})()
+	return followPipeline(ctx, c.app, c.api, id, func(p *operatorv1.Pipeline) error {
+		c.result.Failed = p.Failed
+		return bar.update(p)
+	})
+}
+
+// explain tells the user what has become of the pipeline after an error.
+func (c *computation) explain(ctx context.Context, err error, completed bool) {
+	a, id := c.app, c.result.ID
+	ended, hasEnded := errors.AsType[*endedError](err)
+	switch {
+	case err == nil || a.JSON:
+	case hasEnded:
+		if ended.pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
+			reportFailure(ctx, a, c.api, id, c.batch)
+		}
+	case completed:
+		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
+	case c.feed == nil:
+		reportStillRunning(a, id)
+	}
+}
+
+// unlessReason returns err, or nil if the orchestrator gave this reason for it.
+func unlessReason(err error, reason string) error {
+	if core.Reason(err) == reason {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,182 @@
+package workcmd
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"iter"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// These constants divide an input into parts, each of which is added to the pipeline in one call.
+// The division depends only on the input, so that a repeated run submits the same first part.
+const (
+	maxPartChunks  = 4096
+	maxInlineChunk = 16 << 10  // a larger chunk is uploaded on its own, and the part refers to it
+	maxInlineBytes = 768 << 10 // of all inline chunks of a part; it fits the default limit of proxies
+	// A part also ends once it has minPartBytes and a partGrowth-th of the chunks before it. Work on
+	// large chunks thus starts early, and the number of parts grows only with the logarithm of the input.
+	minPartBytes = 2 << 20
+	partGrowth   = 256
+)
+
+// A feed supplies a pipeline with its input, one part at a time. Only one goroutine at a time may
+// read from it.
+type feed struct {
+	uploader *uploader
+
+	pull func() (size int, read func() ([]byte, error), ok bool)
+	stop func()
+	// These fields describe the next chunk. It is pulled ahead, to tell whether a part is the last.
+	size int
+	read func() ([]byte, error)
+	more bool
+
+	chunks uint32 // the number of chunks that were taken
+	bytes  int    // their total size
+}
+
+// A part is a run of consecutive chunks. Its inputs are complete when the uploads have ended.
+type part struct {
+	request *operatorv1.AddChunksRequest
+	uploads *uploads
+	err     error // why the part is incomplete
+}
+
+func newFeed(u *uploader, chunks *Chunks) *feed {
+	f := &feed{uploader: u}
+	f.pull, f.stop = iter.Pull2(chunks.all())
+	f.size, f.read, f.more = f.pull()
+	return f
+}
+
+// advance counts the next chunk as taken, and pulls the one after it.
+func (f *feed) advance() {
+	f.chunks, f.bytes = f.chunks+1, f.bytes+f.size
+	f.size, f.read, f.more = f.pull()
+}
+
+// nextPart reads the next part and starts the uploads of its large chunks. The feed must have more.
+func (f *feed) nextPart(ctx context.Context) part {
+	p := part{request: &operatorv1.AddChunksRequest{First: f.chunks}, uploads: f.uploader.begin(ctx)}
+	firstByte, inline := f.bytes, 0
+	for full := false; f.more && !full; {
+		in := new(operatorv1.ChunkInput)
+		if f.size <= maxInlineChunk {
+			in.Data, p.err = f.read()
+			inline += f.size
+		} else {
+			in.Ref, p.err = p.uploads.start(f.size, f.read)
+		}
+		if p.err != nil {
+			break
+		}
+		p.request.Inputs = append(p.request.Inputs, in)
+		f.advance()
+		n := len(p.request.Inputs)
+		full = n == maxPartChunks || inline >= maxInlineBytes || f.bytes-firstByte >= minPartBytes && n >= int(p.request.First)/partGrowth
+	}
+	p.request.More = f.more
+	return p
+}
+
+// wait waits for the part's uploads, and returns an error unless the part is complete.
+func (p part) wait() error {
+	if err := p.uploads.wait(); err != nil {
+		return err
+	}
+	return p.err
+}
+
+// inlineBytes returns the size of the chunks that travel in the part's request.
+func (p part) inlineBytes() (n uint64) {
+	for _, in := range p.request.Inputs {
+		n += uint64(len(in.Data))
+	}
+	return n
+}
+
+// skip takes the chunks of a part that an earlier run has added, and checks that they are the same.
+func (f *feed) skip(known *eventv1.ChunkPart) error {
+	manifest, firstChunk, firstByte := new(eventv1.ChunkManifest), f.chunks, f.bytes
+	for f.more && f.chunks-firstChunk < known.Chunks {
+		data, err := f.read()
+		if err != nil {
+			return err
+		}
+		sum := sha256.Sum256(data)
+		manifest.Chunks = append(manifest.Chunks, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))})
+		f.advance()
+	}
+	encoded, err := proto.Marshal(manifest)
+	if err != nil {
+		return err
+	}
+	if sum := sha256.Sum256(encoded); !bytes.Equal(sum[:], known.Manifest.GetSha256()) {
+		return core.Exitf(core.ExitRefused, "this --request-id was already used with an input that differs in the chunks %d to %d: use another one",
+			firstChunk, firstChunk+known.Chunks-1)
+	}
+	f.uploader.progress.add(uint64(f.bytes-firstByte), true)
+	return nil
+}
+
+// produce sends the parts that follow the known ones, up to the end of the input or the first error.
+func (f *feed) produce(ctx context.Context, known []*eventv1.ChunkPart, parts chan<- part) {
+	defer f.stop()
+	var err error
+	for i := 0; i < len(known) && err == nil && ctx.Err() == nil; i++ {
+		err = f.skip(known[i])
+	}
+	for more := true; more; {
+		// If the earlier run has added every chunk, this empty part confirms that its input ends there too.
+		p := part{request: &operatorv1.AddChunksRequest{First: f.chunks}, err: err}
+		if err == nil && f.more {
+			p = f.nextPart(ctx)
+		}
+		more = p.err == nil && p.request.More
+		select {
+		case parts <- p:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// addRest adds the remaining parts to a pipeline, and ends its input. known lists the parts after
+// the first that the pipeline already has. The uploads of a part overlap with the call that adds the
+// previous one.
+//
+// After an error, the goroutine that reads the input may outlive the call, because a read of a pipe
+// cannot be interrupted.
+func (f *feed) addRest(ctx context.Context, id string, known []*eventv1.ChunkPart) error {
+	ctx, cancel := context.WithCancel(ctx)
+	defer f.uploader.close()
+	defer cancel()
+	parts := make(chan part, 1)
+	go f.produce(ctx, known, parts)
+	for {
+		var p part
+		select {
+		case p = <-parts:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		if err := p.wait(); err != nil {
+			return err
+		}
+		p.request.Id = id
+		err := f.uploader.retry(ctx, func() error {
+			_, err := f.uploader.api.AddChunks(ctx, p.request)
+			return err
+		})
+		if err != nil || !p.request.More {
+			return err
+		}
+		f.uploader.progress.add(p.inlineBytes(), false)
+	}
+}

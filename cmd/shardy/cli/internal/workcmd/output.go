@@ -1,0 +1,111 @@
+package workcmd
+
+import (
+	"context"
+	"io"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// reasonCorrected is the orchestrator's reason for ending a download because it has sent an output
+// that was later found to be wrong.
+const reasonCorrected = "OUTPUT_CORRECTED"
+
+// An outputSource is the output of a pipeline's last stage.
+type outputSource struct {
+	app    *core.App
+	api    *core.Client
+	id     string
+	follow bool // receive the output while the pipeline runs
+	// quiet suppresses the messages about lost connections, for a caller that reports them itself.
+	quiet bool
+	// onTerminal, if set, is called before each write to a terminal.
+	onTerminal func()
+}
+
+func (s outputSource) silent() outputSource {
+	s.quiet = true
+	return s
+}
+
+// WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
+func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string, to io.Writer) (uint64, error) {
+	return outputSource{app: a, api: api, id: id}.stream(ctx, to, nil)
+}
+
+// stream writes the outputs in chunk order and returns their total size. After a reconnection it
+// requests only the remaining bytes. If onChunk is not nil, each write belongs to one chunk, and
+// onChunk receives its number first.
+func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
+	a, counter, corrections := s.app, &countingWriter{Writer: to}, uint32(0)
+	if s.quiet {
+		a = silentApp()
+	}
+	return core.Download(ctx, a, s.api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		return s.api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
+			Id: s.id, From: counter.n, Follow: s.follow, Corrections: corrections, Join: onChunk == nil,
+		})
+	}, func(m *operatorv1.DownloadOutputResponse) []byte {
+		if len(m.Data) > 0 {
+			corrections = m.Corrections
+		}
+		if onChunk != nil {
+			onChunk(m.Chunk)
+		}
+		return m.Data
+	})
+}
+
+// silentApp returns an App that discards its messages.
+func silentApp() *core.App { return &core.App{Err: io.Discard} }
+
+// countingWriter counts the bytes written through it.
+type countingWriter struct {
+	io.Writer
+	n uint64
+}
+
+func (c *countingWriter) Write(data []byte) (int, error) {
+	n, err := c.Writer.Write(data)
+	c.n += uint64(n)
+	return n, err
+}
+
+// notifyingWriter calls a function before each write.
+type notifyingWriter struct {
+	io.Writer
+	before func()
+}
+
+func (w notifyingWriter) Write(data []byte) (int, error) {
+	w.before()
+	return w.Writer.Write(data)
+}
+
+// toFile writes the output to the named file, or to stdout for "-", and returns its size. If an
+// output is corrected after it was written, a regular file is written again. Data in a pipe cannot be
+// taken back, so the error is returned.
+func (s outputSource) toFile(ctx context.Context, name string) (size uint64, err error) {
+	for {
+		out, err := s.app.OpenOutput(ctx, name)
+		if err != nil {
+			return 0, err
+		}
+		terminal, isTerminal := out.Writer.(*core.TerminalWriter)
+		to := out.Writer
+		if isTerminal && s.onTerminal != nil {
+			to = notifyingWriter{to, s.onTerminal}
+		}
+		size, err = s.stream(ctx, to, nil)
+		if err = out.Finish(err); out.Atomic && core.Reason(err) == reasonCorrected {
+			continue
+		}
+		if isTerminal && terminal.Suppressed {
+			s.app.Logf("  to download it:  %s", CommandLine(s.app, "pipeline output %s -o FILE", s.id))
+		}
+		return size, err
+	}
+}
