@@ -50,7 +50,7 @@ type client struct {
 	web        *http.Client
 	jobs       operatorv1connect.JobServiceClient
 	streams    operatorv1connect.JobStreamServiceClient
-	others     []operatorv1connect.JobServiceClient // other nodes, which receive submissions round-robin
+	others     []*client // other nodes, which receive submissions round-robin
 	modules    operatorv1connect.ModuleServiceClient
 	system     operatorv1connect.SystemServiceClient
 	events     operatorv1connect.EventServiceClient
@@ -240,7 +240,7 @@ func (c *client) nextNode() operatorv1connect.JobServiceClient {
 	if c.nextIndex == 0 {
 		return c.jobs
 	}
-	return c.others[c.nextIndex-1]
+	return c.others[c.nextIndex-1].jobs
 }
 
 // accepted associates a job with its id, and reports its verdict if that has already arrived.

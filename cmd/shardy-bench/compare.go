@@ -19,6 +19,7 @@ var errNoResult = errors.New("no benchmark result")
 var features = map[string]func(*config){
 	"mesh":      func(c *config) { c.mesh = 1 },
 	"allowance": func(c *config) { c.allowance = true },
+	"cluster":   func(c *config) { c.nodes = 3 },
 }
 
 // compareWith alternates runs without and with a feature (A B A B), so that both are exposed to the
@@ -47,6 +48,7 @@ func compareWith(ctx context.Context, cfg config, with func(*config), out io.Wri
 	return metrics{
 		"pairs": cfg.pairs, "mode": cfg.mode, "variant": cfg.label(),
 		cfg.compare + "_to_none_jobs_per_s": round(median(speed), 3), cfg.compare + "_to_none_server_cpu": round(median(cost), 3),
+		cfg.compare + "_to_none_jobs_per_cpu_s": round(ratio(1, median(cost)), 3),
 	}.print(out)
 }
 

@@ -44,6 +44,7 @@ type config struct {
 	nodes      int
 	ringers    bool
 	fleet      fleetConfig
+	apart      bool
 
 	// The remaining fields are set only in child processes.
 	role   string
@@ -79,13 +80,13 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.BoolVar(&c.replay, "replay", true, "also replay the log and rebuild the read model (mode growth)")
 	f.BoolVar(&c.requestIDs, "request-ids", false, "give jobs request ids, so that their job ids are hashes, like those of a pipeline's jobs")
 	f.BoolVar(&c.attest, "attest", true, "require a signature on every result")
-	f.BoolVar(&c.stream, "stream", true, "submit jobs and receive verdicts on one RunJobs stream; if false, or with several nodes, use SubmitJobs and WatchJobs")
+	f.BoolVar(&c.stream, "stream", true, "submit jobs and receive verdicts on one RunJobs stream; if false, use SubmitJobs and WatchJobs")
 	f.BoolVar(&c.allowance, "allowance", false, "give jobs an allowance for wrong results, so that every verdict involves a random draw")
 	f.IntVar(&c.mesh, "mesh", 0, "1 runs a ledger on which the server is the only validator and pays for every verified job; 0 runs none")
 	f.Float64Var(&c.share, "share", 0, "fraction of the CPUs that settlement may use with -mesh 1; 0 selects the server's default")
 	f.IntVar(&c.agents, "agents", 4, "number of connections per worker process")
 	f.StringVar(&c.profile, "profile", "", "directory for server profiles: CPU and allocations during the measurement, or the heap in mode idle")
-	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\" or \"allowance\" to alternate runs without and with that feature, or \"stalled\" to alternate runs of mode fleet without and with its stalled workers")
+	f.StringVar(&c.compare, "compare", "", "path of a baseline benchmark to alternate with (under all loads of mode table unless -mode is set), or \"mesh\", \"allowance\" or \"cluster\" (three nodes) to alternate runs without and with that feature, or \"stalled\" to alternate runs of mode fleet without and with its stalled workers")
 	f.IntVar(&c.pairs, "pairs", 2, "number of pairs of runs for -compare")
 	f.IntVar(&c.n, "n", 15_000, "number of connections (mode idle), dropped connections (mode reassign) or rounds (mode takeover)")
 	f.IntVar(&c.open, "open", 100_000, "number of open jobs (mode restart)")
@@ -93,6 +94,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.procs, "procs", 4, "number of processes that hold the connections (mode idle)")
 
 	f.IntVar(&c.nodes, "nodes", 1, "number of orchestrator processes; several processes share a separate log server")
+	f.BoolVar(&c.apart, "apart", false, "connect each worker process to only one node, so that every job needs a worker of another node")
 	c.fleet.flags(f)
 
 	f.BoolVar(&c.ringers, "ringers", false, "internal; set for child processes")
@@ -144,6 +146,7 @@ func (c *config) validate() error {
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
 		"compare": c.compare != "" && c.compare != "stalled" && !slices.Contains([]string{"sat", "open", "table"}, c.mode) ||
 			c.compare == "stalled" && (c.mode != "fleet" || c.fleet.stalled == 0) ||
+			c.compare == "cluster" && (c.nodes > 1 || c.mesh > 0 || c.past > 0 || c.serverDir != "") ||
 			c.mode == "table" && (c.compare == "" || features[c.compare] != nil),
 	} {
 		if bad {
@@ -177,6 +180,9 @@ func (c *config) label() string {
 	}
 	if c.nodes > 1 {
 		label += " nodes-" + strconv.Itoa(c.nodes)
+	}
+	if c.apart {
+		label += " apart"
 	}
 	return label
 }

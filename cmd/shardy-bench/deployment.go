@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/ctxtime"
@@ -72,7 +73,7 @@ func deploy(ctx context.Context, cfg config, r roster) (*deployment, error) {
 	d.client = newClient(d.addr)
 	d.client.requestIDs = cfg.requestIDs
 	for _, n := range d.nodes[min(1, len(d.nodes)):] {
-		d.client.others = append(d.client.others, newClient(n.addr).jobs)
+		d.client.others = append(d.client.others, newClient(n.addr))
 	}
 	if err = d.client.admit(ctx); err == nil && cfg.past > 0 {
 		err = d.prefill(ctx, cfg.past)
@@ -130,15 +131,27 @@ func (d *deployment) startWorker(addr string, hold time.Duration) error {
 // startWorkers starts worker processes and waits until all their connections are admitted.
 func (d *deployment) startWorkers(ctx context.Context, n int) error {
 	for i := range n {
-		addr := d.addr
-		if len(d.nodes) > 0 {
-			addr = d.nodes[i%len(d.nodes)].addr
-		}
-		if err := d.startWorker(addr, 0); err != nil {
+		if err := d.startWorker(d.addressesFor(i), 0); err != nil {
 			return err
 		}
 	}
 	return d.awaitWorkers(ctx, n*d.cfg.agents)
+}
+
+// addressesFor returns the addresses, separated by commas, to which the connections of a worker
+// process go in turn. They are spread over all nodes unless -apart is set.
+func (d *deployment) addressesFor(process int) string {
+	if len(d.nodes) == 0 {
+		return d.addr
+	}
+	if d.cfg.apart {
+		return d.nodes[process%len(d.nodes)].addr
+	}
+	var all []string
+	for i := range d.nodes {
+		all = append(all, d.nodes[(process+i)%len(d.nodes)].addr)
+	}
+	return strings.Join(all, ",")
 }
 
 // awaitWorkers polls until n connections are admitted.

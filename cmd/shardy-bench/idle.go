@@ -137,7 +137,7 @@ func (d *deployment) startIdle(ctx context.Context) error {
 // clean is set, the server collects garbage first.
 func (d *deployment) serverMemory(ctx context.Context, clean bool) (rss float64, own heap, err error) {
 	if clean {
-		if err := d.command(ctx, "collect"); err != nil {
+		if err := d.server.command(ctx, "collect"); err != nil {
 			return 0, own, err
 		}
 	}

@@ -132,7 +132,7 @@ func serveLog(ctx context.Context, cfg config) error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
-	serveAs(s.Addr(), func(string) string { return "ok" })
+	serveAs(s.Addr(), new(profiler).obey)
 	return errors.Join(s.Close(), log.Close())
 }
 

@@ -58,24 +58,7 @@ func serve(ctx context.Context, cfg config) error {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- o.Run(ctx) }()
-	var p profiler
-	serveAs(o.Addr(), func(line string) string {
-		verb, rest, _ := strings.Cut(line, " ")
-		switch verb {
-		case "memory":
-			return readHeap()
-		case "collect":
-			return collect()
-		case "profile":
-			return answer(p.start(rest))
-		case "inventory":
-			return answer(writeSnapshots(rest))
-		case "profiled":
-			return answer(p.stop())
-		default:
-			return "unknown " + verb
-		}
-	})
+	serveAs(o.Addr(), new(profiler).obey)
 	cancel()
 	return <-ended
 }
@@ -91,6 +74,25 @@ func answer(err error) string {
 type profiler struct {
 	dir string
 	cpu *os.File
+}
+
+// obey executes a command of the benchmark's main process, and returns the reply.
+func (p *profiler) obey(line string) string {
+	verb, rest, _ := strings.Cut(line, " ")
+	switch verb {
+	case "memory":
+		return readHeap()
+	case "collect":
+		return collect()
+	case "profile":
+		return answer(p.start(rest))
+	case "inventory":
+		return answer(writeSnapshots(rest))
+	case "profiled":
+		return answer(p.stop())
+	default:
+		return "unknown " + verb
+	}
 }
 
 func (p *profiler) start(dir string) (err error) {

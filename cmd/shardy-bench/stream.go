@@ -26,20 +26,31 @@ type streamer struct {
 	open    map[uint64]*job // by index within the call
 }
 
-// streamed returns a load that submits through a streamer until ctx is done.
+// streamers has one streamer for each node, and submits to them in turn.
+type streamers []*streamer
+
+func (all streamers) submit(ctx context.Context, j *job, payload []byte) error {
+	return all[j.id%uint64(len(all))].submit(ctx, j, payload)
+}
+
+// streamed returns a load that submits through one stream to each node until ctx is done.
 func (c *client) streamed(ctx context.Context) (*load, error) {
-	stream, err := c.streams.RunJobs(ctx)
-	if err == nil {
-		_, err = stream.Receive()
+	nodes := append([]*client{c}, c.others...)
+	all := make(streamers, len(nodes))
+	l := newLoad(all)
+	for i, node := range nodes {
+		stream, err := node.streams.RunJobs(ctx)
+		if err == nil {
+			_, err = stream.Receive()
+		}
+		if err != nil {
+			return nil, fmt.Errorf("run jobs: %w", err)
+		}
+		all[i] = &streamer{stream: stream, client: c, load: l, open: map[uint64]*job{}}
+		context.AfterFunc(ctx, func() { _ = stream.CloseRequest() })
+		go all[i].receive()
 	}
-	if err != nil {
-		return nil, fmt.Errorf("run jobs: %w", err)
-	}
-	s := &streamer{stream: stream, client: c, open: map[uint64]*job{}}
-	s.load = newLoad(s)
-	context.AfterFunc(ctx, func() { _ = stream.CloseRequest() })
-	go s.receive()
-	return s.load, nil
+	return l, nil
 }
 
 // submit queues a job without waiting for the server. A refusal is reported later through

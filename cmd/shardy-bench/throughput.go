@@ -82,7 +82,7 @@ func (d *deployment) underLoad(ctx context.Context) (metrics, error) {
 
 // newLoad returns a load that submits through the deployment's client.
 func (d *deployment) newLoad(ctx context.Context) (*load, error) {
-	if d.cfg.stream && d.cfg.nodes == 1 {
+	if d.cfg.stream {
 		return d.client.streamed(ctx)
 	}
 	l := newLoad(d.client)
@@ -139,33 +139,41 @@ func (f metrics) percentilesOf(l *load, byDue bool) {
 
 func (d *deployment) startProfile(ctx context.Context) error { return d.profile(ctx, "profile") }
 
-// profile sends a profiling command to the server if -profile is set.
+// profile sends a profiling command to the servers if -profile is set. Each process of a cluster
+// writes to a subdirectory with its name.
 func (d *deployment) profile(ctx context.Context, verb string) error {
 	if d.cfg.profile == "" {
 		return nil
 	}
-	dir, err := filepath.Abs(d.cfg.profile)
-	if err != nil {
-		return err
+	servers := map[string]*child{"": d.server}
+	if d.log != nil {
+		servers = map[string]*child{roleLog: d.log}
+		for _, n := range d.nodes {
+			servers[n.name] = n.process
+		}
 	}
-	if err := os.MkdirAll(dir, 0o755); err != nil {
-		return err
+	for name, server := range servers {
+		dir, err := filepath.Abs(filepath.Join(d.cfg.profile, name))
+		if err == nil {
+			err = os.MkdirAll(dir, 0o755)
+		}
+		if err == nil {
+			err = server.command(ctx, verb+" "+dir)
+		}
+		if err != nil {
+			return err
+		}
 	}
-	return d.command(ctx, verb+" "+dir)
+	return nil
 }
 
-func (d *deployment) stopProfile(ctx context.Context) error {
-	if d.cfg.profile == "" {
-		return nil
-	}
-	return d.command(ctx, "profiled")
-}
+func (d *deployment) stopProfile(ctx context.Context) error { return d.profile(ctx, "profiled") }
 
 var errAnswer = errors.New("unexpected server reply")
 
-// command sends a command to the server and expects the reply "ok".
-func (d *deployment) command(ctx context.Context, line string) error {
-	answer, err := d.server.ask(ctx, line)
+// command sends a command to a server and expects the reply "ok".
+func (c *child) command(ctx context.Context, line string) error {
+	answer, err := c.ask(ctx, line)
 	if err != nil {
 		return err
 	}

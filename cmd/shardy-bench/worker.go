@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"os"
+	"strings"
 	"sync"
 	"time"
 
@@ -43,8 +44,9 @@ type agentSize struct{ runners, prefetch int }
 
 // newAgent creates one of the run's workers.
 func newAgent(cfg config, index int, owner ed25519.PrivateKey, size agentSize, admitted func()) (*agent.Agent, error) {
+	addrs := strings.Split(cfg.addr, ",")
 	return agent.New(agent.Config{
-		Server: "http://" + cfg.addr, Key: keyOf(cfg.run, cfg.id, index), OwnerKey: owner, Profile: claim(),
+		Server: "http://" + addrs[index%len(addrs)], Key: keyOf(cfg.run, cfg.id, index), OwnerKey: owner, Profile: claim(),
 		Runner: native{cfg.hold}, Runners: size.runners, Prefetch: size.prefetch,
 		Unsigned: !cfg.attest, MaxBackoff: 2 * time.Second, DrainTimeout: time.Second,
 		OnSession: func(uint32) { admitted() },
