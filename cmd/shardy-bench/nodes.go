@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator/identity"
@@ -132,6 +133,9 @@ func serveLog(ctx context.Context, cfg config) error {
 	if err != nil {
 		return errors.Join(err, log.Close())
 	}
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go collector.Pace(ctx, collector.OrchestratorFloor) // Pace garbage collection like `shardy log serve`.
 	serveAs(s.Addr(), new(profiler).obey)
 	return errors.Join(s.Close(), log.Close())
 }

@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -13,6 +14,7 @@ import (
 	"github.com/spf13/pflag"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
+	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/logserver"
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
@@ -112,6 +114,9 @@ func logServeCommand() *cobra.Command {
 			if err := writeAddressFile(cmd.Context(), addressFile, s.Addr()); err != nil {
 				return err
 			}
+			pacing, stopPacing := context.WithCancel(cmd.Context())
+			defer stopPacing()
+			go collector.Pace(pacing, collector.OrchestratorFloor)
 			logger.Info("serving the log", "address", s.Addr(), "data_dir", dataDir)
 			select {
 			case <-cmd.Context().Done():

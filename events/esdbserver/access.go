@@ -161,7 +161,7 @@ func requiredRole(method string) Role {
 			return RoleReader
 		}
 	case linkService:
-		if name == "ReadFiltered" {
+		if name == "ReadFiltered" || name == "Follow" {
 			return RoleReader
 		}
 	case groupsService:

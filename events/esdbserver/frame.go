@@ -20,13 +20,29 @@ type frame struct {
 	text bool // whether to encode the ID as text
 }
 
-// codec encodes frames by hand, and all other messages with the standard protobuf codec.
+// encoded is a message that codec passes on as bytes, for package linkwire.
+type encoded []byte
+
+// codec encodes frames by hand, and all other messages except those of type encoded with the
+// standard protobuf codec.
 type codec struct{ encoding.CodecV2 }
 
 func newCodec() codec { return codec{encoding.GetCodecV2("proto")} }
 
+// Unmarshal decodes a message.
+func (c codec) Unmarshal(data mem.BufferSlice, v any) error {
+	if b, ok := v.(*encoded); ok {
+		*b = data.Materialize()
+		return nil
+	}
+	return c.CodecV2.Unmarshal(data, v)
+}
+
 // Marshal encodes a message. A large frame uses a pooled buffer, which the transport releases.
 func (c codec) Marshal(v any) (mem.BufferSlice, error) {
+	if b, ok := v.(encoded); ok {
+		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
+	}
 	f, ok := v.(*frame)
 	if !ok {
 		return c.CodecV2.Marshal(v)

@@ -11,6 +11,7 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/mem"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -44,7 +45,7 @@ func (f *fuzzStream) RecvMsg(m any) error {
 	if !ok {
 		return io.EOF
 	}
-	if err := proto.Unmarshal(b, m.(proto.Message)); err != nil {
+	if err := newCodec().Unmarshal(mem.BufferSlice{mem.SliceBuffer(b)}, m); err != nil {
 		return status.Error(codes.Internal, "malformed") // as the transport does
 	}
 	return nil

@@ -18,8 +18,8 @@ var errBehind = errors.New("the subscriber has fallen behind the shared tail")
 
 // The hub keeps the newest records, within these limits, for the subscribers that keep up.
 const (
-	hubRecords = 1024
-	hubBytes   = 4 << 20
+	hubRecords = 1 << 14
+	hubBytes   = 8 << 20
 	// Each new record wakes all waiting subscribers. After waking more than manyWaiters, the hub
 	// sleeps for wakeInterval, which limits the rate of such wake-ups.
 	manyWaiters  = 64

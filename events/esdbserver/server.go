@@ -148,6 +148,7 @@ var longLived = map[string]bool{
 	"/" + streamsService + "/BatchAppend": true,
 	"/" + groupsService + "/Read":         true,
 	"/" + linkService + "/Append":         true,
+	"/" + linkService + "/Follow":         true,
 }
 
 // deadline applies CallTimeout to a call before any of its messages is read.

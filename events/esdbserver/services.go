@@ -55,7 +55,11 @@ var services = []*grpc.ServiceDesc{
 	{
 		ServiceName: linkService, HandlerType: (*any)(nil),
 		Methods: []grpc.MethodDesc{unary("Staged", (*Server).staged)},
-		Streams: []grpc.StreamDesc{streaming("Append", true, true, (*Server).linkAppends), serverStreaming("ReadFiltered", (*Server).readFiltered)},
+		Streams: []grpc.StreamDesc{
+			streaming("Append", true, true, (*Server).linkAppends),
+			serverStreaming("ReadFiltered", (*Server).readFiltered),
+			serverStreaming("Follow", (*Server).linkFollow),
+		},
 	},
 	{
 		ServiceName: featuresService, HandlerType: (*any)(nil),
@@ -132,7 +136,7 @@ func (s *Server) supportedMethods(context.Context, *esdbv1.Empty) (*esdbv1.Suppo
 		a.Methods = append(a.Methods, m(atomic, "appendsession"), m(atomic, "appendrecords"))
 		if _, ok := s.log.(events.Stager); ok {
 			link := strings.ToLower(linkService)
-			a.Methods = append(a.Methods, m(link, "append"), m(link, "staged"), m(link, "readfiltered"))
+			a.Methods = append(a.Methods, m(link, "append", "chains"), m(link, "staged"), m(link, "readfiltered"), m(link, "follow"))
 		}
 	}
 	return a, nil

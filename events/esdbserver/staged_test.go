@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 	"github.com/shardy-network/orchestrator/events/memlog"
-	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 func TestStageVerifiesHash(t *testing.T) {
@@ -16,7 +16,7 @@ func TestStageVerifiesHash(t *testing.T) {
 	ctx := context.WithValue(t.Context(), callerKey{}, caller{role: RoleCluster})
 	sum := sha256.Sum256([]byte("right"))
 	for data, want := range map[string]error{"right": nil, "wrong": events.ErrInvalid} {
-		if err := s.stage(ctx, &esdbv1.LinkBlob{Sha256: sum[:], Data: []byte(data)}); !errors.Is(err, want) {
+		if err := s.stage(ctx, linkwire.Blob{Sum: sum[:], Data: []byte(data)}); !errors.Is(err, want) {
 			t.Errorf("staging the %s content: %v", data, err)
 		}
 	}

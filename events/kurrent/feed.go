@@ -3,11 +3,16 @@ package kurrent
 import (
 	"context"
 	"errors"
+	"fmt"
+	"io"
+	"slices"
 	"sync"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/status"
 
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/shared"
 	"github.com/EventStore/EventStore-Client-Go/v4/protos/streams"
@@ -15,6 +20,8 @@ import (
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/fanout"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
+	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
 
 // feedBytes limits the total data and metadata of the events that the feed keeps.
@@ -94,24 +101,26 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 	var trailer metadata.MD
 	confirmTimer := time.AfterFunc(f.l.opts.CallTimeout, func() { cancel(errStalled) })
 	defer confirmTimer.Stop()
-	s, err := streams.NewStreamsClient(cc).Read(f.l.withNodePreference(ctx), subscribeRequest(after), grpc.Trailer(&trailer))
-	for err == nil {
-		var resp *streams.ReadResp
-		if resp, err = s.Recv(); err != nil {
-			break
-		}
-		if !up && resp.GetConfirmation() != nil {
+	var watch sync.WaitGroup
+	defer watch.Wait()
+	defer cancel(nil)
+	confirmed := func() {
+		if !up {
 			up = true
 			confirmTimer.Stop()
 			f.update(func() { f.err = nil })
-			var watch sync.WaitGroup
 			watch.Go(func() { f.watch(ctx, cancel) })
-			defer watch.Wait()
-			defer cancel(nil)
 		}
-		if err := f.handleResponse(resp); err != nil {
-			return up, err
-		}
+	}
+	var invalid error
+	if f.l.linked {
+		invalid, err = f.receivePages(ctx, cc, after, &trailer, confirmed)
+	}
+	if !f.l.linked || status.Code(err) == codes.Unimplemented { // Older Shardy log servers lack the method.
+		invalid, err = f.receiveEvents(ctx, cc, after, &trailer, confirmed)
+	}
+	if invalid != nil {
+		return up, invalid
 	}
 	if errors.Is(context.Cause(ctx), errStalled) {
 		return up, unavailable("%v", errStalled)
@@ -122,6 +131,51 @@ func (f *feed) follow(ctx context.Context) (up bool, err error) {
 		err = errors.Join(err, f.l.reads.followLeader(cc, redirect.addr))
 	}
 	return up, err
+}
+
+// receiveEvents runs a subscription in EventStoreDB's protocol. It ends with an invalid message or
+// with the error of the call.
+func (f *feed) receiveEvents(
+	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
+) (invalid, err error) {
+	s, err := streams.NewStreamsClient(cc).Read(f.l.withNodePreference(ctx), subscribeRequest(after), grpc.Trailer(trailer))
+	for err == nil && invalid == nil {
+		var resp *streams.ReadResp
+		if resp, err = s.Recv(); err != nil {
+			break
+		}
+		if resp.GetConfirmation() != nil {
+			confirmed()
+		}
+		invalid = f.handleResponse(resp)
+	}
+	return invalid, err
+}
+
+// receivePages is like receiveEvents, but uses the log link, which sends many events per message.
+func (f *feed) receivePages(
+	ctx context.Context, cc *grpc.ClientConn, after events.Position, trailer *metadata.MD, confirmed func(),
+) (invalid, err error) {
+	s, err := cc.NewStream(ctx, &grpc.StreamDesc{ServerStreams: true}, followMethod, withLinkCodec(), grpc.Trailer(trailer))
+	if err != nil {
+		return nil, err
+	}
+	if err := s.SendMsg(&esdbv1.FollowRequest{After: uint64(after)}); err != nil && !errors.Is(err, io.EOF) {
+		return nil, err // After io.EOF, RecvMsg returns the cause.
+	}
+	var page []events.Record
+	for {
+		var b []byte
+		if err := s.RecvMsg(&b); err != nil {
+			return nil, err
+		}
+		confirmed()
+		if page, err = linkwire.ParseRecords(page[:0], b); err != nil {
+			return fmt.Errorf("%w: %w", events.ErrCorrupt, err), nil
+		}
+		f.store(page...)
+		clear(page)
+	}
 }
 
 // resumePosition returns the position after which the next subscription starts. The first
@@ -167,15 +221,22 @@ func (f *feed) handleResponse(resp *streams.ReadResp) error {
 	if err != nil || !ok {
 		return err
 	}
-	f.l.opts.Guard.observeRecord(&r)
-	f.mu.Lock()
-	defer f.mu.Unlock()
-	if r.Pos <= f.window.End() {
-		return nil // Some servers begin with the event at the requested position.
-	}
-	f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
-	f.window.Wake()
+	f.store(r)
 	return nil
+}
+
+// store adds records to the window, and wakes the waiting tails.
+func (f *feed) store(rs ...events.Record) {
+	for i := range slices.Backward(rs) { // The guard needs only the newest of them.
+		f.l.opts.Guard.observeRecord(&rs[i])
+	}
+	f.update(func() {
+		for _, r := range rs {
+			if r.Pos > f.window.End() { // Some servers begin with the event at the requested position.
+				f.window.Append(r, r.Pos, len(r.Data)+len(r.Meta))
+			}
+		}
+	})
 }
 
 // feedState is the state of the feed as seen from one tail's position.

@@ -3,40 +3,30 @@ package kurrent
 import (
 	"time"
 
-	"google.golang.org/protobuf/proto"
-
 	"github.com/shardy-network/orchestrator/events"
-	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // linkMessages encodes an append as messages of the log link. Most appends need only one.
-func linkMessages(n uint64, timeout time.Duration, parts []events.Batch) (all [][]byte, err error) {
+func linkMessages(n uint64, timeout time.Duration, parts []events.Batch) (all [][]byte) {
 	const overhead = 48 // bytes per event in a message
-	a := &esdbv1.LinkAppend{Number: n, PatienceMs: uint32(min(timeout.Milliseconds(), 1<<31)), Parts: make([]*esdbv1.LinkPart, 0, len(parts))}
+	a := linkwire.Append{Number: n, PatienceMs: uint32(min(timeout.Milliseconds(), 1<<31)), Parts: make([]linkwire.Part, 0, 2)}
 	size := 0
-	flush := func() {
-		b, marshalErr := proto.Marshal(&esdbv1.LinkRequest{Appends: []*esdbv1.LinkAppend{a}})
-		if err == nil {
-			err = marshalErr
-		}
-		all = append(all, b)
-	}
-	for i := range parts {
-		p := &esdbv1.LinkPart{Stream: parts[i].Stream, Expected: parts[i].Want.Number(), Events: make([]*esdbv1.LinkEvent, 0, len(parts[i].Events))}
-		a.Parts = append(a.Parts, p)
-		for j := range parts[i].Events {
-			d := &parts[i].Events[j]
+	for _, batch := range parts {
+		p, first := linkwire.Part{Stream: batch.Stream, Expected: batch.Want.Number()}, 0
+		for i := range batch.Events {
+			d := &batch.Events[i]
 			more := overhead + len(d.Type) + len(d.Data) + len(d.Meta)
 			if size > 0 && size+more > messageBytes {
-				a.More = true
-				flush()
-				p = &esdbv1.LinkPart{}
-				a, size = &esdbv1.LinkAppend{Number: n, Parts: []*esdbv1.LinkPart{p}}, 0
+				p.Events = batch.Events[first:i]
+				a.Parts, a.More = append(a.Parts, p), true
+				all = append(all, a.AppendTo(nil))
+				a, p, first, size = linkwire.Append{Number: n}, linkwire.Part{}, i, 0
 			}
 			size += more
-			p.Events = append(p.Events, &esdbv1.LinkEvent{Id: d.ID[:], Type: d.Type, Json: d.JSON, Data: d.Data, Meta: d.Meta})
 		}
+		p.Events = batch.Events[first:]
+		a.Parts = append(a.Parts, p)
 	}
-	flush()
-	return all, err
+	return append(all, a.AppendTo(nil))
 }

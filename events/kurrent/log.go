@@ -40,6 +40,7 @@ type Log struct {
 	noBatchAppend atomic.Bool // whether the server lacks BatchAppend
 	linked        bool        // whether the server offered the log link; set once by Open
 	links         logLinks
+	fetches       fetchQueue
 
 	lifetime context.Context // cancelled when Close begins
 	cancel   context.CancelFunc
@@ -59,7 +60,8 @@ var (
 // in any order. It returns at once if access is denied (ErrDenied) or the string is malformed
 // (ErrURI). Errors never contain the password.
 //
-// On Shardy's own log server, the returned log also implements [events.Atomic] and [events.Stager].
+// On Shardy's own log server, the returned log also implements [events.Atomic], [events.Stager] and
+// [events.Chainer].
 func Open(ctx context.Context, uri string, o Options) (events.Log, error) {
 	if err := o.Validate(); err != nil {
 		return nil, err

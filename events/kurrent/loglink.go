@@ -5,6 +5,7 @@ import (
 	"errors"
 	"runtime"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/sync/semaphore"
@@ -24,14 +25,18 @@ import (
 )
 
 // linkFeature is the name under which Shardy's log server announces the log link, its own gRPC
-// service for appends, staged blobs and filtered reads. The other constants name the service's
-// methods.
+// service for appends, staged blobs, filtered reads and subscriptions. The other constants name the
+// service's methods.
 const (
 	linkFeature  = "shardy.log.v1.link"
 	linkMethod   = "/shardy.log.v1.Link/Append"
 	blobMethod   = "/shardy.log.v1.Link/Staged"
 	filterMethod = "/shardy.log.v1.Link/ReadFiltered"
+	followMethod = "/shardy.log.v1.Link/Follow"
 )
+
+// chainFeature is the feature of linkMethod that lets appends depend on each other.
+const chainFeature = "chains"
 
 // linkedLog is a Log on Shardy's own log server, which supports optional interfaces that
 // EventStoreDB does not.
@@ -41,6 +46,7 @@ var (
 	_ events.Backward = linkedLog{}
 	_ events.Atomic   = linkedLog{}
 	_ events.Stager   = linkedLog{}
+	_ events.Chainer  = linkedLog{}
 )
 
 // offersLink asks the server whether it supports the log link.
@@ -51,16 +57,22 @@ func (l *Log) offersLink(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, err
 	}
+	_, offered, err := linkFeatures(ctx, cc)
+	return offered, err
+}
+
+// linkFeatures asks the server whether it has linkMethod, and with which features.
+func linkFeatures(ctx context.Context, cc *grpc.ClientConn) (features []string, offered bool, err error) {
 	all, err := serverfeatures.NewServerFeaturesClient(cc).GetSupportedMethods(ctx, &shared.Empty{})
 	if err = translateError(err, nil, ""); errors.Is(err, events.ErrUnavailable) {
-		return false, err
+		return nil, false, err
 	}
 	for _, m := range all.GetMethods() {
 		if m.GetServiceName() == linkFeature && m.GetMethodName() == "append" {
-			return true, nil
+			return m.GetFeatures(), true, nil
 		}
 	}
-	return false, nil // This includes old servers that do not implement GetSupportedMethods.
+	return nil, false, nil // This includes old servers that do not implement GetSupportedMethods.
 }
 
 // logLink is one long-lived call that carries all appends of the Log, many per message. If it
@@ -70,6 +82,7 @@ type logLink struct {
 	call   grpc.ClientStream
 	ctx    context.Context // the context of the call; cancelled when the call ends
 	cancel context.CancelFunc
+	chains atomic.Pointer[bool] // whether the server has chainFeature; nil until it has been asked
 	pendingCalls[*linkAppend]
 
 	sendBudget *semaphore.Weighted // limits the bytes that wait to be sent
@@ -80,19 +93,23 @@ type logLink struct {
 
 // queuedMessage is a message that holds complete appends, or a part of one large append.
 type queuedMessage struct {
-	bytes    []byte
+	pieces   [][]byte // encoded messages, which form one when they are concatenated
+	size     int
 	reserved int64 // the amount of sendBudget to release after sending
 }
 
 // linkAppend is an append in flight on a logLink.
 type linkAppend struct {
 	parts  []events.Batch
-	result chan linkResult // capacity 1
+	index  int             // identifies the append among those that share result
+	result chan linkResult // has space for all results
 }
 
 type linkResult struct {
-	at  []events.Appended // one entry per part
-	err error
+	at        []events.Appended // one entry per part
+	err       error
+	index     int
+	linkEnded bool // err is that of the whole call, so the outcome is unknown
 }
 
 // maxQueuedBytes limits the bytes that wait to be sent. The largest possible append exceeds it;
@@ -117,7 +134,7 @@ func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 		return k, l.links.blobs.last, nil
 	}
 	ctx, cancel := context.WithCancel(l.lifetime)
-	call, err := cc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, linkMethod, grpc.ForceCodecV2(linkCodec{encoding.GetCodecV2("proto")}))
+	call, err := cc.NewStream(ctx, &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}, linkMethod, withLinkCodec())
 	if err != nil {
 		cancel()
 		return nil, 0, translateError(err, nil, "")
@@ -136,14 +153,32 @@ func (l *Log) openLink(cc *grpc.ClientConn) (*logLink, uint64, error) {
 	return k, l.links.blobs.last, nil
 }
 
-// linkCodec is a codec that sends a []byte unchanged, as an already encoded message.
+// linkCodec is a codec that sends a [][]byte and receives a *[]byte as an encoded message, for package
+// linkwire.
 type linkCodec struct{ encoding.CodecV2 }
 
-func (c linkCodec) Marshal(v any) (mem.BufferSlice, error) {
-	if b, ok := v.([]byte); ok {
-		return mem.BufferSlice{mem.SliceBuffer(b)}, nil
+func withLinkCodec() grpc.CallOption {
+	return grpc.ForceCodecV2(linkCodec{encoding.GetCodecV2("proto")})
+}
+
+func (c linkCodec) Unmarshal(data mem.BufferSlice, v any) error {
+	if b, ok := v.(*[]byte); ok {
+		*b = data.Materialize()
+		return nil
 	}
-	return c.CodecV2.Marshal(v)
+	return c.CodecV2.Unmarshal(data, v)
+}
+
+func (c linkCodec) Marshal(v any) (mem.BufferSlice, error) {
+	pieces, ok := v.([][]byte)
+	if !ok {
+		return c.CodecV2.Marshal(v)
+	}
+	all := make(mem.BufferSlice, len(pieces))
+	for i, b := range pieces {
+		all[i] = mem.SliceBuffer(b)
+	}
+	return all, nil
 }
 
 // push waits for space in the send budget, and queues the messages of an append.
@@ -170,11 +205,12 @@ func (k *logLink) push(ctx context.Context, messages [][]byte) error {
 func (k *logLink) enqueue(reserved int64, messages ...[]byte) {
 	k.queueMu.Lock()
 	for _, m := range messages {
-		if last := len(k.queue) - 1; last >= 0 && len(k.queue[last].bytes)+len(m) <= messageBytes {
-			k.queue[last].bytes = append(k.queue[last].bytes, m...)
-		} else {
-			k.queue = append(k.queue, queuedMessage{bytes: m})
+		last := len(k.queue) - 1
+		if last < 0 || k.queue[last].size+len(m) > messageBytes {
+			k.queue, last = append(k.queue, queuedMessage{}), last+1
 		}
+		q := &k.queue[last]
+		q.pieces, q.size = append(q.pieces, m), q.size+len(m)
 	}
 	k.queue[len(k.queue)-1].reserved += reserved
 	k.queueMu.Unlock()
@@ -197,7 +233,7 @@ func (k *logLink) send() {
 		k.queue = nil
 		k.queueMu.Unlock()
 		for _, m := range all {
-			if k.call.SendMsg(m.bytes) != nil {
+			if k.call.SendMsg(m.pieces) != nil {
 				return // The receive goroutine gets the cause from RecvMsg and fails the pending appends.
 			}
 			k.sendBudget.Release(m.reserved)
@@ -213,7 +249,7 @@ func (k *logLink) receive() {
 			k.cancel() // Prevent new appends from using this link.
 			err = translateError(err, k.call.Trailer(), "")
 			for _, o := range k.close(err) {
-				o.result <- linkResult{err: err}
+				o.result <- linkResult{err: err, index: o.index, linkEnded: true}
 			}
 			return
 		}
@@ -221,7 +257,7 @@ func (k *logLink) receive() {
 		for _, a := range m.GetAnswers() {
 			if o, ok := k.remove(a.GetNumber()); ok {
 				at, err := o.parseAnswer(a)
-				o.result <- linkResult{at, err}
+				o.result <- linkResult{at: at, err: err, index: o.index}
 			}
 		}
 	}
@@ -230,6 +266,9 @@ func (k *logLink) receive() {
 // parseAnswer converts the server's response into results or an error of package events.
 func (o *linkAppend) parseAnswer(a *esdbv1.LinkAnswer) ([]events.Appended, error) {
 	if r := a.GetRefusal(); r != nil {
+		if r.GetSkipped() {
+			return nil, events.ErrSkipped
+		}
 		if c := r.GetConflict(); c != nil {
 			for _, p := range o.parts {
 				if p.Stream == c.GetStream() {
@@ -286,11 +325,7 @@ func (l *Log) appendOverLink(ctx context.Context, cc *grpc.ClientConn, parts []e
 	if end, ok := ctx.Deadline(); ok {
 		timeout = max(time.Until(end), time.Millisecond)
 	}
-	messages, err := linkMessages(n, timeout, parts)
-	if err == nil {
-		err = k.push(ctx, messages)
-	}
-	if err != nil {
+	if err := k.push(ctx, linkMessages(n, timeout, parts)); err != nil {
 		k.remove(n)
 		return nil, err
 	}

@@ -29,16 +29,20 @@ func (d *pendingCalls[P]) silentFor(timeout time.Duration) bool {
 	return time.Since(time.Unix(0, d.lastResponse.Load())) > timeout
 }
 
-// add registers a request and returns its sequence number. It fails if the stream has ended.
-func (d *pendingCalls[P]) add(p P) (uint64, error) {
+// add registers requests under consecutive sequence numbers, and returns the first. It fails if the
+// stream has ended.
+func (d *pendingCalls[P]) add(ps ...P) (uint64, error) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.err != nil {
 		return 0, d.err
 	}
-	d.last++
-	d.waiting[d.last] = p
-	return d.last, nil
+	first := d.last + 1
+	for _, p := range ps {
+		d.last++
+		d.waiting[d.last] = p
+	}
+	return first, nil
 }
 
 // remove removes and returns the request with the given number, if it is still pending.

@@ -41,6 +41,8 @@ type proxy struct {
 	subscriptions atomic.Int64
 	// appended, if set, can change a response to an append.
 	appended atomic.Pointer[func(b []byte) []byte]
+	// edit, if set, can change any request or response.
+	edit atomic.Pointer[func(method string, request bool, b []byte) []byte]
 }
 
 func proxied(t *testing.T, target string) *proxy {
@@ -98,6 +100,12 @@ func (p *proxy) pass(from grpc.ServerStream, to *grpc.ClientConn) error {
 					subscription.Store(p.subscriptions.Add(1))
 				}
 			}
+			if strings.HasSuffix(method, "/Follow") {
+				subscription.Store(p.subscriptions.Add(1))
+			}
+			if edit := p.edit.Load(); edit != nil {
+				f = (*edit)(method, true, f)
+			}
 			if s.SendMsg(&f) != nil {
 				return
 			}
@@ -112,7 +120,7 @@ func (p *proxy) pass(from grpc.ServerStream, to *grpc.ClientConn) error {
 			}
 			return status.Convert(err).Err()
 		}
-		if change := p.answers.Load(); change != nil && strings.Contains(method, "/Read") {
+		if change := p.answers.Load(); change != nil && (strings.Contains(method, "/Read") || subscription.Load() > 0) {
 			b := (*change)(subscription.Load(), f)
 			if b == nil {
 				continue
@@ -121,6 +129,9 @@ func (p *proxy) pass(from grpc.ServerStream, to *grpc.ClientConn) error {
 		}
 		if change := p.appended.Load(); change != nil && strings.HasSuffix(method, "ppend") {
 			f = (*change)(f)
+		}
+		if edit := p.edit.Load(); edit != nil {
+			f = (*edit)(method, false, f)
 		}
 		if err := from.SendMsg(&f); err != nil {
 			return err

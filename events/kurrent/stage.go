@@ -2,15 +2,11 @@ package kurrent
 
 import (
 	"context"
-	"crypto/sha256"
 	"errors"
-	"fmt"
 	"slices"
 
-	"google.golang.org/protobuf/encoding/protowire"
-
 	"github.com/shardy-network/orchestrator/events"
-	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
+	"github.com/shardy-network/orchestrator/events/internal/linkwire"
 )
 
 // pendingBlobs holds the staged blobs that may not be durable yet, in the order in which they were
@@ -37,14 +33,7 @@ const (
 )
 
 // message encodes the blob as a LinkRequest with one LinkBlob.
-func (b *stagedBlob) message() []byte {
-	const head = 1 // the size of a field tag in bytes
-	size := 2*head + protowire.SizeBytes(len(b.sum)) + protowire.SizeBytes(len(b.data))
-	m := make([]byte, 0, head+protowire.SizeBytes(size))
-	m = protowire.AppendVarint(protowire.AppendTag(m, 2, protowire.BytesType), uint64(size))
-	m = protowire.AppendBytes(protowire.AppendTag(m, 1, protowire.BytesType), b.sum[:])
-	return protowire.AppendBytes(protowire.AppendTag(m, 2, protowire.BytesType), b.data)
-}
+func (b *stagedBlob) message() []byte { return linkwire.Blob{Sum: b.sum[:], Data: b.data}.Message() }
 
 // stage queues a blob ahead of all later appends. It reports false if the limit on pending blobs
 // does not allow that.
@@ -142,30 +131,4 @@ func (l linkedLog) Staged(ctx context.Context, sum [32]byte) ([]byte, error) {
 		data, err = l.fetch(c, sum)
 	}
 	return data, l.callerError(ctx, err)
-}
-
-// fetch reads a blob from the server.
-func (l linkedLog) fetch(ctx context.Context, sum [32]byte) ([]byte, error) {
-	select {
-	case l.readSlots <- struct{}{}:
-		defer func() { <-l.readSlots }()
-	case <-ctx.Done():
-		return nil, unavailable("too many concurrent reads")
-	}
-	cc, err := l.reads.conn(ctx)
-	if err != nil {
-		return nil, err
-	}
-	var a esdbv1.StagedResponse
-	if err := cc.Invoke(ctx, blobMethod, &esdbv1.StagedRequest{Sha256: sum[:]}, &a); err != nil {
-		return nil, translateError(err, nil, "")
-	}
-	b := a.GetBlob()
-	switch {
-	case b == nil:
-		return nil, fmt.Errorf("%w: no blob %x", events.ErrNotFound, sum)
-	case sha256.Sum256(b.GetData()) != sum:
-		return nil, fmt.Errorf("%w: the content of blob %x does not match its hash", events.ErrCorrupt, sum)
-	}
-	return b.GetData(), nil
 }

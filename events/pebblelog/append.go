@@ -25,18 +25,53 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 	if err := events.CheckParts(batches); err != nil {
 		return nil, err
 	}
+	parts := partsOf(batches)
+	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
+		return nil, err
+	}
+	return results(parts), nil
+}
+
+// TryAppendAll is like AppendAll, but returns as soon as the events have positions. They are durable
+// when a later call of Synced succeeds. It writes nothing and reports false if AppendAll would fail
+// or recognise a retry, or if one of the streams was ever deleted.
+func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]events.Appended, bool) {
+	if events.CheckParts(batches) != nil {
+		return nil, false
+	}
+	parts := partsOf(batches)
+	if l.lockWithHeads(ctx, parts) != nil {
+		return nil, false
+	}
+	defer l.unlockAndWake()
+	for i := range parts {
+		p := &parts[i]
+		var err error
+		// If a stream is in exactly the expected state, the append cannot be a retry.
+		if p.head, err = l.head(p.Stream); err != nil || p.head.hidden > 0 || p.Want != p.head.expect() {
+			return nil, false
+		}
+	}
+	for i := range parts {
+		parts[i].got = l.addRecords(parts[i].head, parts[i].Events)
+	}
+	return results(parts), true
+}
+
+func partsOf(batches []events.Batch) []part {
 	parts := make([]part, len(batches))
 	for i := range batches {
 		parts[i].Batch = batches[i]
 	}
-	if err := l.runWrite(ctx, parts, func() error { return l.sequenceParts(parts) }); err != nil {
-		return nil, err
-	}
+	return parts
+}
+
+func results(parts []part) []events.Appended {
 	got := make([]events.Appended, len(parts))
 	for i := range parts {
 		got[i] = parts[i].got
 	}
-	return got, nil
+	return got
 }
 
 // AppendAhead adds events to one stream like Append, but returns as soon as they have positions,

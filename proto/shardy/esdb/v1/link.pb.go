@@ -25,7 +25,7 @@ const (
 // least 2 MiB. Two encoded messages may be concatenated into one.
 type LinkRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
-	Appends []*LinkAppend          `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // Unordered. Each append is executed as soon as possible.
+	Appends []*LinkAppend          `protobuf:"bytes,1,rep,name=appends,proto3" json:"appends,omitempty"` // Unordered, except within a chain.
 	// The server stores these blobs before it starts the appends of this or any later message. The
 	// call fails if a blob cannot be stored.
 	Blobs         []*LinkBlob `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
@@ -191,17 +191,184 @@ func (x *FilteredReadRequest) GetTypes() []string {
 	return nil
 }
 
+type FollowRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	After         uint64                 `protobuf:"varint,1,opt,name=after,proto3" json:"after,omitempty"` // Log position, exclusive.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowRequest) Reset() {
+	*x = FollowRequest{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowRequest) ProtoMessage() {}
+
+func (x *FollowRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowRequest.ProtoReflect.Descriptor instead.
+func (*FollowRequest) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *FollowRequest) GetAfter() uint64 {
+	if x != nil {
+		return x.After
+	}
+	return 0
+}
+
+// FollowResponse holds the next events of the log. The first message of a call confirms it, and is
+// empty.
+type FollowResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Records       []*LinkRecord          `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FollowResponse) Reset() {
+	*x = FollowResponse{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FollowResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FollowResponse) ProtoMessage() {}
+
+func (x *FollowResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FollowResponse.ProtoReflect.Descriptor instead.
+func (*FollowResponse) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *FollowResponse) GetRecords() []*LinkRecord {
+	if x != nil {
+		return x.Records
+	}
+	return nil
+}
+
+type LinkRecord struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Event         *LinkEvent             `protobuf:"bytes,1,opt,name=event,proto3" json:"event,omitempty"`
+	Stream        string                 `protobuf:"bytes,2,opt,name=stream,proto3" json:"stream,omitempty"`
+	Revision      uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
+	Position      uint64                 `protobuf:"varint,4,opt,name=position,proto3" json:"position,omitempty"`
+	CreatedNs     uint64                 `protobuf:"varint,5,opt,name=created_ns,json=createdNs,proto3" json:"created_ns,omitempty"` // The time of the append, in nanoseconds since 1970.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LinkRecord) Reset() {
+	*x = LinkRecord{}
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LinkRecord) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LinkRecord) ProtoMessage() {}
+
+func (x *LinkRecord) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LinkRecord.ProtoReflect.Descriptor instead.
+func (*LinkRecord) Descriptor() ([]byte, []int) {
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *LinkRecord) GetEvent() *LinkEvent {
+	if x != nil {
+		return x.Event
+	}
+	return nil
+}
+
+func (x *LinkRecord) GetStream() string {
+	if x != nil {
+		return x.Stream
+	}
+	return ""
+}
+
+func (x *LinkRecord) GetRevision() uint64 {
+	if x != nil {
+		return x.Revision
+	}
+	return 0
+}
+
+func (x *LinkRecord) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
+}
+
+func (x *LinkRecord) GetCreatedNs() uint64 {
+	if x != nil {
+		return x.CreatedNs
+	}
+	return 0
+}
+
 // StagedRequest asks for a blob that was sent in LinkRequest.blobs.
 type StagedRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
+	More          [][]byte               `protobuf:"bytes,2,rep,name=more,proto3" json:"more,omitempty"` // The hashes of up to 63 further blobs. Older servers ignore them.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedRequest) Reset() {
 	*x = StagedRequest{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -213,7 +380,7 @@ func (x *StagedRequest) String() string {
 func (*StagedRequest) ProtoMessage() {}
 
 func (x *StagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[3]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -226,7 +393,7 @@ func (x *StagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedRequest.ProtoReflect.Descriptor instead.
 func (*StagedRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{3}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *StagedRequest) GetSha256() []byte {
@@ -236,16 +403,24 @@ func (x *StagedRequest) GetSha256() []byte {
 	return nil
 }
 
+func (x *StagedRequest) GetMore() [][]byte {
+	if x != nil {
+		return x.More
+	}
+	return nil
+}
+
 type StagedResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Blob          *LinkBlob              `protobuf:"bytes,1,opt,name=blob,proto3" json:"blob,omitempty"` // Unset if the blob was not found.
+	More          []*StagedResponse      `protobuf:"bytes,2,rep,name=more,proto3" json:"more,omitempty"` // One entry for each hash in StagedRequest.more.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StagedResponse) Reset() {
 	*x = StagedResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +432,7 @@ func (x *StagedResponse) String() string {
 func (*StagedResponse) ProtoMessage() {}
 
 func (x *StagedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[4]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,12 +445,19 @@ func (x *StagedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StagedResponse.ProtoReflect.Descriptor instead.
 func (*StagedResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{4}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *StagedResponse) GetBlob() *LinkBlob {
 	if x != nil {
 		return x.Blob
+	}
+	return nil
+}
+
+func (x *StagedResponse) GetMore() []*StagedResponse {
+	if x != nil {
+		return x.More
 	}
 	return nil
 }
@@ -287,14 +469,18 @@ type LinkAppend struct {
 	Parts  []*LinkPart            `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
 	More   bool                   `protobuf:"varint,3,opt,name=more,proto3" json:"more,omitempty"` // The call's next LinkAppend has the same number and continues this one.
 	// The server must not start the append after this timeout. 0 leaves the timeout to the server.
-	PatienceMs    uint32 `protobuf:"varint,4,opt,name=patience_ms,json=patienceMs,proto3" json:"patience_ms,omitempty"`
+	PatienceMs uint32 `protobuf:"varint,4,opt,name=patience_ms,json=patienceMs,proto3" json:"patience_ms,omitempty"`
+	// If not 0, the append starts only after the earlier appends of the same message with the same
+	// chain have succeeded. Otherwise it is refused as skipped. Older servers ignore this field, and
+	// do not list the feature "chains" for the method.
+	Chain         uint64 `protobuf:"varint,5,opt,name=chain,proto3" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LinkAppend) Reset() {
 	*x = LinkAppend{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -306,7 +492,7 @@ func (x *LinkAppend) String() string {
 func (*LinkAppend) ProtoMessage() {}
 
 func (x *LinkAppend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[5]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -319,7 +505,7 @@ func (x *LinkAppend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAppend.ProtoReflect.Descriptor instead.
 func (*LinkAppend) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{5}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *LinkAppend) GetNumber() uint64 {
@@ -350,6 +536,13 @@ func (x *LinkAppend) GetPatienceMs() uint32 {
 	return 0
 }
 
+func (x *LinkAppend) GetChain() uint64 {
+	if x != nil {
+		return x.Chain
+	}
+	return 0
+}
+
 // LinkPart is the part of an append that belongs to one stream. A part without events is only a
 // condition.
 type LinkPart struct {
@@ -363,7 +556,7 @@ type LinkPart struct {
 
 func (x *LinkPart) Reset() {
 	*x = LinkPart{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -375,7 +568,7 @@ func (x *LinkPart) String() string {
 func (*LinkPart) ProtoMessage() {}
 
 func (x *LinkPart) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[6]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -388,7 +581,7 @@ func (x *LinkPart) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPart.ProtoReflect.Descriptor instead.
 func (*LinkPart) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{6}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *LinkPart) GetStream() string {
@@ -425,7 +618,7 @@ type LinkEvent struct {
 
 func (x *LinkEvent) Reset() {
 	*x = LinkEvent{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -437,7 +630,7 @@ func (x *LinkEvent) String() string {
 func (*LinkEvent) ProtoMessage() {}
 
 func (x *LinkEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[7]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -450,7 +643,7 @@ func (x *LinkEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkEvent.ProtoReflect.Descriptor instead.
 func (*LinkEvent) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{7}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *LinkEvent) GetId() []byte {
@@ -497,7 +690,7 @@ type LinkResponse struct {
 
 func (x *LinkResponse) Reset() {
 	*x = LinkResponse{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -509,7 +702,7 @@ func (x *LinkResponse) String() string {
 func (*LinkResponse) ProtoMessage() {}
 
 func (x *LinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[8]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -522,7 +715,7 @@ func (x *LinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkResponse.ProtoReflect.Descriptor instead.
 func (*LinkResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{8}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *LinkResponse) GetAnswers() []*LinkAnswer {
@@ -544,7 +737,7 @@ type LinkAnswer struct {
 
 func (x *LinkAnswer) Reset() {
 	*x = LinkAnswer{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -556,7 +749,7 @@ func (x *LinkAnswer) String() string {
 func (*LinkAnswer) ProtoMessage() {}
 
 func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[9]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -569,7 +762,7 @@ func (x *LinkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkAnswer.ProtoReflect.Descriptor instead.
 func (*LinkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{9}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *LinkAnswer) GetNumber() uint64 {
@@ -604,7 +797,7 @@ type LinkPlace struct {
 
 func (x *LinkPlace) Reset() {
 	*x = LinkPlace{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -616,7 +809,7 @@ func (x *LinkPlace) String() string {
 func (*LinkPlace) ProtoMessage() {}
 
 func (x *LinkPlace) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[10]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -629,7 +822,7 @@ func (x *LinkPlace) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkPlace.ProtoReflect.Descriptor instead.
 func (*LinkPlace) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{10}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *LinkPlace) GetRevision() uint64 {
@@ -652,13 +845,14 @@ type LinkRefusal struct {
 	Text          string                 `protobuf:"bytes,2,opt,name=text,proto3" json:"text,omitempty"`
 	Exception     string                 `protobuf:"bytes,3,opt,name=exception,proto3" json:"exception,omitempty"` // Has the same values as the "exception" trailer of the other services.
 	Conflict      *LinkConflict          `protobuf:"bytes,4,opt,name=conflict,proto3" json:"conflict,omitempty"`
+	Skipped       bool                   `protobuf:"varint,5,opt,name=skipped,proto3" json:"skipped,omitempty"` // An earlier append of the chain was refused.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LinkRefusal) Reset() {
 	*x = LinkRefusal{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -670,7 +864,7 @@ func (x *LinkRefusal) String() string {
 func (*LinkRefusal) ProtoMessage() {}
 
 func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[11]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -683,7 +877,7 @@ func (x *LinkRefusal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkRefusal.ProtoReflect.Descriptor instead.
 func (*LinkRefusal) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{11}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *LinkRefusal) GetCode() int32 {
@@ -714,6 +908,13 @@ func (x *LinkRefusal) GetConflict() *LinkConflict {
 	return nil
 }
 
+func (x *LinkRefusal) GetSkipped() bool {
+	if x != nil {
+		return x.Skipped
+	}
+	return false
+}
+
 // LinkConflict describes the condition that failed.
 type LinkConflict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -726,7 +927,7 @@ type LinkConflict struct {
 
 func (x *LinkConflict) Reset() {
 	*x = LinkConflict{}
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -738,7 +939,7 @@ func (x *LinkConflict) String() string {
 func (*LinkConflict) ProtoMessage() {}
 
 func (x *LinkConflict) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_esdb_v1_link_proto_msgTypes[12]
+	mi := &file_shardy_esdb_v1_link_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -751,7 +952,7 @@ func (x *LinkConflict) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LinkConflict.ProtoReflect.Descriptor instead.
 func (*LinkConflict) Descriptor() ([]byte, []int) {
-	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{12}
+	return file_shardy_esdb_v1_link_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *LinkConflict) GetStream() string {
@@ -789,18 +990,33 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\x13FilteredReadRequest\x12\x14\n" +
 	"\x05after\x18\x01 \x01(\x04R\x05after\x12\x18\n" +
 	"\astreams\x18\x02 \x03(\tR\astreams\x12\x14\n" +
-	"\x05types\x18\x03 \x03(\tR\x05types\"'\n" +
+	"\x05types\x18\x03 \x03(\tR\x05types\"%\n" +
+	"\rFollowRequest\x12\x14\n" +
+	"\x05after\x18\x01 \x01(\x04R\x05after\"F\n" +
+	"\x0eFollowResponse\x124\n" +
+	"\arecords\x18\x01 \x03(\v2\x1a.shardy.esdb.v1.LinkRecordR\arecords\"\xac\x01\n" +
+	"\n" +
+	"LinkRecord\x12/\n" +
+	"\x05event\x18\x01 \x01(\v2\x19.shardy.esdb.v1.LinkEventR\x05event\x12\x16\n" +
+	"\x06stream\x18\x02 \x01(\tR\x06stream\x12\x1a\n" +
+	"\brevision\x18\x03 \x01(\x04R\brevision\x12\x1a\n" +
+	"\bposition\x18\x04 \x01(\x04R\bposition\x12\x1d\n" +
+	"\n" +
+	"created_ns\x18\x05 \x01(\x04R\tcreatedNs\";\n" +
 	"\rStagedRequest\x12\x16\n" +
-	"\x06sha256\x18\x01 \x01(\fR\x06sha256\">\n" +
+	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
+	"\x04more\x18\x02 \x03(\fR\x04more\"r\n" +
 	"\x0eStagedResponse\x12,\n" +
-	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\"\x89\x01\n" +
+	"\x04blob\x18\x01 \x01(\v2\x18.shardy.esdb.v1.LinkBlobR\x04blob\x122\n" +
+	"\x04more\x18\x02 \x03(\v2\x1e.shardy.esdb.v1.StagedResponseR\x04more\"\x9f\x01\n" +
 	"\n" +
 	"LinkAppend\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12.\n" +
 	"\x05parts\x18\x02 \x03(\v2\x18.shardy.esdb.v1.LinkPartR\x05parts\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x12\x1f\n" +
 	"\vpatience_ms\x18\x04 \x01(\rR\n" +
-	"patienceMs\"q\n" +
+	"patienceMs\x12\x14\n" +
+	"\x05chain\x18\x05 \x01(\x04R\x05chain\"q\n" +
 	"\bLinkPart\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\bexpected\x18\x02 \x01(\x12R\bexpected\x121\n" +
@@ -820,12 +1036,13 @@ const file_shardy_esdb_v1_link_proto_rawDesc = "" +
 	"\arefusal\x18\x03 \x01(\v2\x1b.shardy.esdb.v1.LinkRefusalR\arefusal\"C\n" +
 	"\tLinkPlace\x12\x1a\n" +
 	"\brevision\x18\x01 \x01(\x04R\brevision\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\x04R\bposition\"\x8d\x01\n" +
+	"\bposition\x18\x02 \x01(\x04R\bposition\"\xa7\x01\n" +
 	"\vLinkRefusal\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\x05R\x04code\x12\x12\n" +
 	"\x04text\x18\x02 \x01(\tR\x04text\x12\x1c\n" +
 	"\texception\x18\x03 \x01(\tR\texception\x128\n" +
-	"\bconflict\x18\x04 \x01(\v2\x1c.shardy.esdb.v1.LinkConflictR\bconflict\"Z\n" +
+	"\bconflict\x18\x04 \x01(\v2\x1c.shardy.esdb.v1.LinkConflictR\bconflict\x12\x18\n" +
+	"\askipped\x18\x05 \x01(\bR\askipped\"Z\n" +
 	"\fLinkConflict\x12\x16\n" +
 	"\x06stream\x18\x01 \x01(\tR\x06stream\x12\x1a\n" +
 	"\bexpected\x18\x02 \x01(\x12R\bexpected\x12\x16\n" +
@@ -843,37 +1060,43 @@ func file_shardy_esdb_v1_link_proto_rawDescGZIP() []byte {
 	return file_shardy_esdb_v1_link_proto_rawDescData
 }
 
-var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 13)
+var file_shardy_esdb_v1_link_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_shardy_esdb_v1_link_proto_goTypes = []any{
 	(*LinkRequest)(nil),         // 0: shardy.esdb.v1.LinkRequest
 	(*LinkBlob)(nil),            // 1: shardy.esdb.v1.LinkBlob
 	(*FilteredReadRequest)(nil), // 2: shardy.esdb.v1.FilteredReadRequest
-	(*StagedRequest)(nil),       // 3: shardy.esdb.v1.StagedRequest
-	(*StagedResponse)(nil),      // 4: shardy.esdb.v1.StagedResponse
-	(*LinkAppend)(nil),          // 5: shardy.esdb.v1.LinkAppend
-	(*LinkPart)(nil),            // 6: shardy.esdb.v1.LinkPart
-	(*LinkEvent)(nil),           // 7: shardy.esdb.v1.LinkEvent
-	(*LinkResponse)(nil),        // 8: shardy.esdb.v1.LinkResponse
-	(*LinkAnswer)(nil),          // 9: shardy.esdb.v1.LinkAnswer
-	(*LinkPlace)(nil),           // 10: shardy.esdb.v1.LinkPlace
-	(*LinkRefusal)(nil),         // 11: shardy.esdb.v1.LinkRefusal
-	(*LinkConflict)(nil),        // 12: shardy.esdb.v1.LinkConflict
+	(*FollowRequest)(nil),       // 3: shardy.esdb.v1.FollowRequest
+	(*FollowResponse)(nil),      // 4: shardy.esdb.v1.FollowResponse
+	(*LinkRecord)(nil),          // 5: shardy.esdb.v1.LinkRecord
+	(*StagedRequest)(nil),       // 6: shardy.esdb.v1.StagedRequest
+	(*StagedResponse)(nil),      // 7: shardy.esdb.v1.StagedResponse
+	(*LinkAppend)(nil),          // 8: shardy.esdb.v1.LinkAppend
+	(*LinkPart)(nil),            // 9: shardy.esdb.v1.LinkPart
+	(*LinkEvent)(nil),           // 10: shardy.esdb.v1.LinkEvent
+	(*LinkResponse)(nil),        // 11: shardy.esdb.v1.LinkResponse
+	(*LinkAnswer)(nil),          // 12: shardy.esdb.v1.LinkAnswer
+	(*LinkPlace)(nil),           // 13: shardy.esdb.v1.LinkPlace
+	(*LinkRefusal)(nil),         // 14: shardy.esdb.v1.LinkRefusal
+	(*LinkConflict)(nil),        // 15: shardy.esdb.v1.LinkConflict
 }
 var file_shardy_esdb_v1_link_proto_depIdxs = []int32{
-	5,  // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
+	8,  // 0: shardy.esdb.v1.LinkRequest.appends:type_name -> shardy.esdb.v1.LinkAppend
 	1,  // 1: shardy.esdb.v1.LinkRequest.blobs:type_name -> shardy.esdb.v1.LinkBlob
-	1,  // 2: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
-	6,  // 3: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
-	7,  // 4: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
-	9,  // 5: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
-	10, // 6: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
-	11, // 7: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
-	12, // 8: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	5,  // 2: shardy.esdb.v1.FollowResponse.records:type_name -> shardy.esdb.v1.LinkRecord
+	10, // 3: shardy.esdb.v1.LinkRecord.event:type_name -> shardy.esdb.v1.LinkEvent
+	1,  // 4: shardy.esdb.v1.StagedResponse.blob:type_name -> shardy.esdb.v1.LinkBlob
+	7,  // 5: shardy.esdb.v1.StagedResponse.more:type_name -> shardy.esdb.v1.StagedResponse
+	9,  // 6: shardy.esdb.v1.LinkAppend.parts:type_name -> shardy.esdb.v1.LinkPart
+	10, // 7: shardy.esdb.v1.LinkPart.events:type_name -> shardy.esdb.v1.LinkEvent
+	12, // 8: shardy.esdb.v1.LinkResponse.answers:type_name -> shardy.esdb.v1.LinkAnswer
+	13, // 9: shardy.esdb.v1.LinkAnswer.places:type_name -> shardy.esdb.v1.LinkPlace
+	14, // 10: shardy.esdb.v1.LinkAnswer.refusal:type_name -> shardy.esdb.v1.LinkRefusal
+	15, // 11: shardy.esdb.v1.LinkRefusal.conflict:type_name -> shardy.esdb.v1.LinkConflict
+	12, // [12:12] is the sub-list for method output_type
+	12, // [12:12] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_shardy_esdb_v1_link_proto_init() }
@@ -887,7 +1110,7 @@ func file_shardy_esdb_v1_link_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_esdb_v1_link_proto_rawDesc), len(file_shardy_esdb_v1_link_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   13,
+			NumMessages:   16,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
