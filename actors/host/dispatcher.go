@@ -144,14 +144,14 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 func (d *dispatcher) release(r actors.Release) {
 	d.noteReturned(r)
 	d.matcher.Advance(d.host.monotonicUs())
-	if !d.host.mode.clustered() || r.Returned {
+	if !d.host.mode.clustered() {
 		d.matcher.Release(r)
 		return
 	}
 	before := d.matcher.InFlight(r.Holder.Worker)
 	d.matcher.Release(r)
 	if d.matcher.InFlight(r.Holder.Worker) < before {
-		d.loans.ReturnOne(r.Holder.Worker)
+		d.loans.AttemptEnded(r)
 	}
 }
 

@@ -1,7 +1,10 @@
 // Package lending lets the slots of one cluster member use the workers of another.
 //
 // A member announces the slots for which it has no idle worker. The other members queue those slots with their own, and
-// lend one credit of a worker when such a slot reaches the head of the queue.
+// lend one credit of a worker when such a slot reaches the head of the queue. A task on a lent credit costs several
+// messages, so members with similar backlogs keep their workers to themselves: another member's slot counts as younger than
+// it is (localPreference), and every loan ends after maxLoanAge. A loan also ends when its credit would go to a slot of
+// another member, so a borrower with a backlog cannot keep it from work that has a better claim.
 //
 // Messages between members can be lost, and members can disagree about the membership. A loan is therefore a lease. The
 // borrower lists its loans in every announcement. The lender ends the loans that are not listed in time, and replies
@@ -58,11 +61,11 @@ type Loans struct {
 
 // A borrowedWorker is a worker of another member, of which this process has borrowed some credits.
 type borrowedWorker struct {
-	worker   dispatch.Worker
-	lender   string
-	loans    []uint64
-	since    time.Time
-	lastUsed time.Time // when it last had a task of this process
+	worker  dispatch.Worker
+	lender  string
+	loans   []uint64
+	since   time.Time // when it was first borrowed, or when overdue was last set
+	overdue int       // how many of the oldest loans are returned as soon as they are idle
 }
 
 // A loan is one credit of a local worker that another member may use.
@@ -86,12 +89,15 @@ const (
 	announceInterval = 500 * time.Millisecond // between announcements, while slots wait or loans are held
 	// leaseTime is how long a loan, an announcement of waiting slots, or a report of an eligible
 	// worker stays valid without renewal.
-	leaseTime   = 3 * time.Second
-	maxLoanIdle = 2 * time.Second // an unused loan is returned after this time
+	leaseTime = 3 * time.Second
 	// maxLoanAge is the age after which a loan is returned as soon as it is idle, so that the
-	// lender can use the worker for its own jobs.
-	maxLoanAge   = 10 * time.Second
+	// lender can decide again. It is shorter than localPreference, because a longer loan could
+	// reverse the imbalance that caused it, and members would then take turns borrowing.
+	maxLoanAge   = 2 * time.Second
 	maxAnnounced = 64
+	// localPreference is how much longer than a local slot another member's slot must have waited to
+	// come first.
+	localPreference = 3 * time.Second
 )
 
 // New returns the loans of a member that owns none of the shards yet. held is host.Cluster.Held, and may be nil.
@@ -103,10 +109,10 @@ func New(host Host, matcher *dispatch.Matcher, shards int, held func(worker []by
 	}
 }
 
-// Tick returns unused loans, ends those that were not renewed, frees the credits of orphaned tasks
+// Tick returns overdue loans, ends those that were not renewed, frees the credits of orphaned tasks
 // that have finished, and announces the waiting slots to the other members.
 func (l *Loans) Tick(now time.Time) {
-	l.returnUnused(now)
+	l.returnOverdue(now)
 	l.expire(now)
 	l.orphans.release()
 	l.announce(now)
@@ -150,19 +156,18 @@ func (l *Loans) announce(now time.Time) {
 	}
 }
 
-// returnUnused returns the idle loans of workers that have been unused for maxLoanIdle or borrowed
-// for maxLoanAge.
-func (l *Loans) returnUnused(now time.Time) {
+// returnOverdue marks the loans of workers that were borrowed for maxLoanAge, and returns the idle
+// ones among them.
+func (l *Loans) returnOverdue(now time.Time) {
 	back := map[string][]uint64{}
 	for key, b := range l.borrowed {
-		idle := int(l.matcher.Idle([]byte(key)))
-		if idle < len(b.loans) {
-			b.lastUsed = now
+		if now.Sub(b.since) >= maxLoanAge {
+			b.since, b.overdue = now, len(b.loans)
 		}
-		if idle == 0 || now.Sub(b.lastUsed) < maxLoanIdle && now.Sub(b.since) < maxLoanAge {
+		n := min(int(l.matcher.Idle([]byte(key))), b.overdue)
+		if n == 0 {
 			continue
 		}
-		n := min(idle, len(b.loans))
 		back[b.lender] = append(back[b.lender], b.loans[:n]...)
 		l.reduceLoans(key, b.loans[n:])
 	}
@@ -179,7 +184,8 @@ func (l *Loans) reduceLoans(key string, loans []uint64) {
 		l.removeBorrowed(key)
 		return
 	}
-	l.borrowed[key].loans = loans
+	b := l.borrowed[key]
+	b.loans, b.overdue = loans, max(b.overdue-(len(b.loans)-len(loans)), 0)
 	l.matcher.Credits([]byte(key), uint32(len(loans)))
 }
 
@@ -233,7 +239,7 @@ func (l *Loans) HandleLend(from string, m *clusterv1.Lend) {
 			l.borrowed[key] = b
 			l.host.SetLender(x.Worker, from)
 		}
-		b.loans, b.lastUsed = append(b.loans, x.Id), now
+		b.loans = append(b.loans, x.Id)
 		b.worker = dispatch.Worker{
 			Key: x.Worker, Group: x.Group, Tier: x.Tier, MemoryBytes: x.MemoryBytes, ChunkBytes: x.ChunkBytes, MFlops: x.Mflops,
 			FuelPerMs: x.FuelPerMs, Credits: uint32(len(b.loans)), SharedData: x.SharedData, Referee: x.Referee,
@@ -285,7 +291,7 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
 		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
 		names[name] = true
-		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs}
+		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs + localPreference.Microseconds()}
 		for _, b := range w.Barred {
 			seek.Barred = append(seek.Barred, actors.Holder{Worker: b.Worker, Group: b.Group})
 		}
@@ -320,8 +326,9 @@ func (l *Loans) Lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
 	delete(l.announced[to].names, p.Job)
 	w, here := l.local[string(p.Dispatch.Worker)]
-	if !here {
+	if !here { // Only the worker's own member can lend it.
 		l.matcher.Drop(p.Job)
+		l.returnOne(p.Dispatch.Worker)
 		return
 	}
 	l.lastLoanID++
@@ -370,10 +377,20 @@ func (l *Loans) returnAll(worker []byte) {
 	}
 }
 
-// ReturnOne returns one loan of a borrowed worker whose attempt has ended without a result. The
-// worker may have disconnected from its lender. If the loan were kept, the slot could be dispatched
-// to that worker again and again, and use up its attempts within milliseconds.
-func (l *Loans) ReturnOne(worker []byte) {
+// AttemptEnded must be called when an attempt has freed a credit of its worker. If the worker is
+// borrowed, it returns a loan that is overdue, which a backlog would otherwise never leave idle.
+//
+// It also returns a loan if the attempt had no result. The worker may have disconnected from its
+// lender. If the loan were kept, the slot could be dispatched to that worker again and again, and
+// use up its attempts within milliseconds.
+func (l *Loans) AttemptEnded(r actors.Release) {
+	if b := l.borrowed[string(r.Holder.Worker)]; b != nil && (!r.Returned || b.overdue > 0) {
+		l.returnOne(r.Holder.Worker)
+	}
+}
+
+// returnOne returns the oldest loan of a worker, if it is borrowed.
+func (l *Loans) returnOne(worker []byte) {
 	if b := l.borrowed[string(worker)]; b != nil {
 		l.host.Send(b.lender, &clusterv1.GiveBack{Loans: b.loans[:1]})
 		l.reduceLoans(string(worker), b.loans[1:])

@@ -1,0 +1,99 @@
+package host
+
+import (
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// submitOwned submits n jobs of the member's own shards, with the numbers from *next on.
+func (p *testMember) submitOwned(next *int, n int, edit func(*eventv1.JobSpec)) (ids []string) {
+	for ; len(ids) < n; *next++ {
+		id, cmd := submission(*next)
+		if !p.host.Near(actors.JobAddress(id)) {
+			continue
+		}
+		if edit != nil {
+			edit(cmd.GetSubmitJob().Spec)
+		}
+		if _, err := p.host.Do(p.t.Context(), actors.JobAddress(id), cmd); err != nil {
+			p.t.Fatal(err)
+		}
+		ids = append(ids, id)
+	}
+	return ids
+}
+
+// computeFor makes the member's workers take d for each task, and counts the tasks that come from other members.
+func (p *testMember) computeFor(d time.Duration) (lent *atomic.Int64) {
+	lent = new(atomic.Int64)
+	p.onDeliver = func(task actors.Task) {
+		if !p.host.Near(actors.JobAddress(task.Job)) {
+			lent.Add(1)
+		}
+		time.AfterFunc(d, func() { p.finish(task, "right") })
+	}
+	return lent
+}
+
+// A member without workers has a long backlog and has borrowed every credit. Another tenant's job at the lender must not
+// wait for that backlog.
+func TestBorrowerWithBacklogReturnsLoansThatTheLenderNeeds(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newTestCluster(t, 2)
+		borrower, lender := u.members[0], u.members[1]
+		lender.computeFor(330 * time.Millisecond)
+		lender.worker(0, 1)
+		lender.worker(1, 1)
+		time.Sleep(time.Second)
+		next := 0
+		backlog := borrower.submitOwned(&next, 100, nil)
+		time.Sleep(time.Second)
+		id := lender.submitOwned(&next, 1, func(s *eventv1.JobSpec) { s.Tenant = "other" })[0]
+		time.Sleep(3 * time.Second)
+		if lender.state(id).Verdict == nil {
+			t.Error("the lender's job is still waiting")
+		}
+		u.waitVerified(backlog)
+		u.close()
+	})
+}
+
+// One member borrows while the other is idle. Once both have a steady backlog, each must use its own workers again.
+func TestBusyMembersUseTheirOwnWorkers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newTestCluster(t, 2)
+		var lent []*atomic.Int64
+		for i, p := range u.members {
+			lent = append(lent, p.computeFor(230*time.Millisecond))
+			p.worker(2*i, 1)
+			p.worker(2*i+1, 1)
+		}
+		time.Sleep(time.Second)
+		next := 0
+		ids := u.members[0].submitOwned(&next, 8, nil)
+		time.Sleep(200 * time.Millisecond)
+		ids = append(ids, u.members[1].submitOwned(&next, 8, nil)...)
+		var before int64
+		for round := range 120 {
+			if round == 60 {
+				before = lent[0].Load() + lent[1].Load()
+			}
+			for _, p := range u.members {
+				ids = append(ids, p.submitOwned(&next, 1, nil)...)
+			}
+			time.Sleep(230 * time.Millisecond)
+		}
+		if after := lent[0].Load() + lent[1].Load(); before == 0 || after-before > 24 {
+			t.Errorf("%d tasks crossed between the members at first, and %d of the last 240", before, after-before)
+		}
+		u.waitVerified(ids)
+		u.close()
+	})
+}
