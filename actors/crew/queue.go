@@ -36,6 +36,7 @@ type Queue struct {
 	mu      sync.Mutex // guards the fields below
 	jobs    Line[Job]
 	working int // the number of running goroutines
+	surplus int // how many goroutines have rejoined, and should exit unless they are needed
 	started int // the jobs started since the latest check for a stall
 	watched bool
 }
@@ -74,9 +75,32 @@ func (q *Queue) work() {
 		q.mu.Unlock()
 		job.Run()
 		q.mu.Lock()
+		if q.surplus > 0 {
+			if q.surplus--; q.working > q.width {
+				break
+			}
+		}
 	}
 	q.working--
 	q.mu.Unlock()
+}
+
+// Leave is called by a running job that is about to block. The queue goes on without the job's
+// goroutine until the job calls Rejoin, which it MUST do before it returns.
+func (q *Queue) Leave() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.working--; q.working < q.width && q.jobs.Len() > jobsPerWorker*q.working {
+		q.addWorker()
+	}
+}
+
+// Rejoin undoes Leave.
+func (q *Queue) Rejoin() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.working++
+	q.surplus++
 }
 
 // checkForStall adds goroutines if the queue has stalled. It schedules itself again while jobs are

@@ -74,6 +74,10 @@ func (l *logLink) AppendAll(ctx context.Context, parts ...events.Batch) ([]event
 	return l.Log.AppendAll(ctx, parts...)
 }
 
+func (l *logLink) AppendChains(ctx context.Context, appends []events.Chained) ([]events.Outcome, error) {
+	return events.AppendChains(ctx, l, appends)
+}
+
 func (l *logLink) Read(ctx context.Context, stream string, span events.Span) iter.Seq2[events.Record, error] {
 	if l.cut.Load() {
 		return func(yield func(events.Record, error) bool) { yield(events.Record{}, events.ErrUnavailable) }

@@ -22,7 +22,14 @@ type (
 type lendingHost struct{ h *Host }
 
 func (l lendingHost) Send(to string, message any) {
-	l.h.system.Root.RequestWithCustomSender(actor.NewPID(to, dispatcherActor), message, l.h.dispatch)
+	send := func() {
+		l.h.system.Root.RequestWithCustomSender(actor.NewPID(to, dispatcherActor), message, l.h.dispatch)
+	}
+	if m, ok := message.(*clusterv1.Borrow); !ok || len(m.Wants) == 0 {
+		send()
+	} else if !l.h.health.inOutage() { // The message names jobs, whose facts may not be durable yet.
+		l.h.afterAppends(send)
+	}
 }
 
 func (l lendingHost) ShardOfJob(job string) int { return l.h.shardOfJob(job) }

@@ -44,6 +44,7 @@
 //	fenced          Fence                        within 2     a takeover closes Host.Fenced
 //	cluster         Cluster                      within 2     expected revisions; late writes are reloaded
 //	fenced cluster  Cluster and Fence            within 2     a takeover moves the shard to its new owner
+//	pipelined       the same, events.Chainer     after 2      the same
 //
 // In append-ahead mode, step 2 returns as soon as the facts have their positions. Steps 3 and 4, the entity's next
 // commands and the decisions of other entities all proceed while the sync is pending, so one sync can cover a whole
@@ -53,6 +54,18 @@
 // further appends, which get later positions, so a crash that loses a fact also loses everything that was derived from
 // it. Nothing outside the process has seen the lost facts, because replies, observers and external effects wait for the
 // sync. If the sync fails, the caller gets the error, and steps 5 and 7 are skipped.
+//
+// Pipelined mode brings this to a remote log, where an append can fail after the entity has gone on. Only jobs and slots
+// run ahead, and their appends form one chain for each ownership of a shard (package ahead): the log writes a prefix of
+// the chain, and the host learns exactly which, even across an outage. Effects start at once only if they can lead to
+// nothing but later appends of the same chain; the others join steps 5 to 7. A job and its slots share a shard, so that
+// covers the whole life of a job.
+//
+// If an append of a chain fails, usually because another member has taken the shard, the shard is released and its
+// state is discarded, including what the dispatcher has derived from it. Each request that was not written goes to the
+// shard's next owner, unless it is the effect of an append that was not written either. That owner may be this process
+// again, with a new chain. To keep such failures rare, an append that merely guesses that its stream is empty waits for
+// the chain and is then made synchronously, as are the decisions of jobs with an allowance (chain.go).
 //
 // In all other modes, step 2 returns only when the facts are durable, and the entity's own goroutine runs steps 3 to 7
 // before it takes the next command. A fenced append succeeds only if no other process has taken the shard since this

@@ -28,11 +28,15 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 	for i, effect := range effects {
 		switch x := effect.(type) {
 		case actors.Tell:
-			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, kind: kindInternal, job: e.contextFor(x.To)}
+			req := &request{to: x.To, id: cause.Effect(i), cmd: x.Command, kind: kindInternal, job: e.contextFor(x.To), cause: e.ticket}
 			if job != nil && opensSlot(x) {
 				req.onReply = func(any, error) { h.toDispatcher(&slotReported{job}) }
 			}
-			h.route(req)
+			if to := x.To; e.ticket == nil || inChain(to) && h.shardOf(to).parent == e.parent {
+				h.route(req)
+			} else {
+				h.shardOf(to).redirectAfterCause(req)
+			}
 		case actors.Arm:
 			var earliest time.Time
 			if repeated {
@@ -50,21 +54,33 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			h.toDispatcher(x)
 		case actors.Release:
 			h.toDispatcher(effect)
-			if h.mode.clustered() {
-				h.member.tasks.Release(x)
+			if h.mode.clustered() { // The tracker must not learn of it before the attempt's delivery.
+				external = append(external, effect)
 			}
-		case actors.SettleChunk:
-			h.settlements.add(x)
-		case actors.CountWork:
-			if x.FuelPerMs > 0 && h.health.timingsUnreliable() {
-				x.FuelPerMs = 0
+		case actors.SettleChunk, actors.CountWork:
+			if e.ticket == nil {
+				h.addToBatch(effect)
+			} else { // Their receivers are outside the chain.
+				external = append(external, effect)
 			}
-			h.workCounts.add(x)
 		default:
 			external = append(external, x)
 		}
 	}
 	return external
+}
+
+// addToBatch starts an effect whose receiver gets many of them in one command.
+func (h *Host) addToBatch(effect actors.Effect) {
+	switch x := effect.(type) {
+	case actors.SettleChunk:
+		h.settlements.add(x)
+	case actors.CountWork:
+		if x.FuelPerMs > 0 && h.health.timingsUnreliable() {
+			x.FuelPerMs = 0
+		}
+		h.workCounts.add(x)
+	}
 }
 
 // repeatAll runs effects that may have run before. They follow from durable facts, so the external ones need not wait.
@@ -73,7 +89,7 @@ func (e *entityActor) repeatAll(cause events.CommandID, effects []actors.Effect)
 }
 
 // runExternalEffects starts the effects that are visible outside the entities: to workers, the
-// referee and the blob store. The facts that they follow from must be durable.
+// referee and the blob store, and those that runInternalEffects has deferred. The facts that they follow from must be durable.
 func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 	for _, effect := range effects {
 		switch x := effect.(type) {
@@ -85,6 +101,10 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 			} else {
 				h.cfg.Courier.Recall(x.Worker, x.Token, x.Reason)
 			}
+		case actors.Release:
+			h.member.tasks.Release(x)
+		case actors.SettleChunk, actors.CountWork:
+			h.addToBatch(effect)
 		case actors.Referee:
 			h.checks.Referees.Request(x)
 		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:

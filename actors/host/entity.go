@@ -11,6 +11,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -43,11 +44,14 @@ type entityActor struct {
 	expect   events.Expect
 	loaded   bool
 	job      *jobContext
-	deadline *deadline // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
+	ticket   *ahead.Ticket // the append of the current decision, if it is in a chain
+	blocking bool          // whether the goroutine has left the host's queue; see mayBlock
+	deadline *deadline     // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
 }
 
 func (e *entityActor) Receive(ctx actor.Context) {
 	defer e.logPanic(ctx)
+	defer e.rejoin()
 	switch m := ctx.Message().(type) {
 	case *request:
 		e.process(m)
@@ -60,6 +64,22 @@ func (e *entityActor) Receive(ctx actor.Context) {
 		if !e.loaded {
 			e.reloadAfterRestart()
 		}
+	}
+}
+
+// mayBlock must be called before the actor waits for a remote log. In modePipelined the actors share a few goroutines, and
+// the others then continue on another one.
+func (e *entityActor) mayBlock() {
+	if h := e.parent.host; h.mode == modePipelined && !e.blocking {
+		e.blocking = true
+		h.queue.Leave()
+	}
+}
+
+func (e *entityActor) rejoin() {
+	if e.blocking {
+		e.blocking = false
+		e.parent.host.queue.Rejoin()
 	}
 }
 
@@ -90,6 +110,7 @@ func (e *entityActor) waitForLog(err error, try int) bool {
 		panic(err)
 	}
 	h.health.beginOutage(err)
+	e.mayBlock()
 	return h.health.awaitLog(try)
 }
 
@@ -114,7 +135,7 @@ func (e *entityActor) process(req *request) {
 // reset removes all traces of the current entity from the actor.
 func (e *entityActor) reset() {
 	e.parkDeadline()
-	*e = entityActor{parent: e.parent}
+	*e = entityActor{parent: e.parent, blocking: e.blocking}
 }
 
 func (e *entityActor) parkDeadline() {
@@ -168,15 +189,20 @@ func (e *entityActor) load(each func(events.Record)) error {
 // fold reads the stream into entity, including any facts that were appended but not yet synced at
 // the time of the call.
 func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev uint64, err error) {
-	if err := e.awaitDurable(); err != nil {
+	// If the chain is broken, the stream still has the entity's true state.
+	if err := e.awaitDurable(); err != nil && !errors.Is(err, ahead.ErrBroken) {
 		return 0, err
 	}
+	e.mayBlock()
 	h := e.parent.host
 	return fold(h.ctx, h.cfg.Log, e.stream, entity, each)
 }
 
 // awaitDurable returns when the entity's facts are durable.
 func (e *entityActor) awaitDurable() error {
+	if e.chained() {
+		return e.awaitChain()
+	}
 	h := e.parent.host
 	return h.log.StreamSynced(h.ctx, e.stream)
 }
@@ -289,7 +315,7 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 	if e.loaded {
 		return e.decide(req, false)
 	}
-	if req.load == assumeEmpty {
+	if req.load.guesses() {
 		e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
 		return e.decide(req, true)
 	}
@@ -318,7 +344,7 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 	}
 	// A stream that was assumed to be empty may have had earlier facts, whose effects were never
 	// repeated.
-	if req.load == assumeEmpty {
+	if req.load.guesses() {
 		e.repeatEffects()
 	}
 	if req.kind == kindTimer {
@@ -346,7 +372,9 @@ func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, erro
 		guessed = false
 		e.parent.host.postCommits.awaitCapacity()
 		commit := &postCommit{host: e.parent.host, entity: e.addr}
-		switch outcome, err := e.append(req, d.Facts, commit); {
+		switch outcome, err := e.append(req, d, commit); {
+		case outcome == notAttempted:
+			return nil, err
 		case err != nil:
 			return new(d), err
 		case outcome == appended:
@@ -391,22 +419,43 @@ const (
 	appended       appendOutcome = iota
 	alreadyWritten               // The stream has the facts of an earlier try of the command. The entity was reloaded.
 	conflicted                   // Another writer changed the stream. The entity was reloaded.
+	notAttempted                 // An error occurred before the facts were sent to the log.
 )
 
 var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 
-// append writes the facts of one decision at the expected revision. If the outcome is appended, the
-// log calls commit.synced when they are durable.
-func (e *entityActor) append(req *request, facts []events.Fact, commit *postCommit) (appendOutcome, error) {
+// append writes the facts of one decision at the expected revision. If the outcome is appended,
+// commit has adopted the decision, and the log calls commit.synced when the facts are durable.
+func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit) (appendOutcome, error) {
 	h := e.parent.host
 	encoder := encoders.Get().(*events.Encoder)
 	defer encoders.Put(encoder)
 	drafts, err := encoder.Encode(events.Origin{
 		ID: req.id, Command: req.cmd, Node: h.cfg.Node, Epoch: req.shard.epoch, Rules: actors.Rules,
-	}, facts)
+	}, d.Facts)
 	if err != nil {
-		return 0, err
+		return notAttempted, err
 	}
+	if e.mayRunAhead(req) {
+		switch err := e.appendToChain(req, d, drafts, commit); {
+		case err == nil:
+			return appended, nil
+		case !errors.Is(err, ahead.ErrNoSpace):
+			return notAttempted, err
+		}
+	}
+	if e.chained() { // A synchronous append must not overtake the chain.
+		if err := e.awaitChain(); err != nil {
+			return notAttempted, err
+		}
+	}
+	return e.appendDirectly(req, d, drafts, commit)
+}
+
+// appendDirectly is append for facts that are not in a chain.
+func (e *entityActor) appendDirectly(req *request, d actors.Decision, drafts []events.Draft, commit *postCommit) (appendOutcome, error) {
+	e.mayBlock()
+	h := e.parent.host
 	ctx := h.ctx
 	if h.cfg.AppendTimeout > 0 {
 		var cancel context.CancelFunc
@@ -416,12 +465,8 @@ func (e *entityActor) append(req *request, facts []events.Fact, commit *postComm
 	at, err := req.shard.log.AppendAhead(ctx, e.stream, e.expect, commit.synced, drafts...)
 	if err == nil {
 		e.expect = events.At(at.Rev)
-		h.advanceHead(at.Pos)
-		if h.cfg.Written != nil && e.addr.Room != actors.PipelineType { // The facts of a pipeline may be large.
-			for i, f := range facts {
-				h.cfg.Written(at.Pos-events.Position(len(facts)-1-i), f)
-			}
-		}
+		h.appended(e.addr, at.Pos, d.Facts)
+		commit.adopt(req, d, e.job)
 		return appended, nil
 	}
 	if unavailable(err) {
@@ -486,8 +531,11 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 // apply evolves the entity by the facts that were just appended, and starts their effects.
 func (e *entityActor) apply(req *request, d actors.Decision, commit *postCommit) {
 	// The facts become durable even if Evolve or React panics, so the post-commit action must run in any case.
-	commit.adopt(req, d, e.job)
 	defer commit.arrive()
+	defer func() { e.ticket = nil }()
+	if _, submitted := d.Facts[0].(*eventv1.JobSubmitted); submitted && e.chained() {
+		e.parent.noteSubmitted(e.entry)
+	}
 	for _, f := range d.Facts {
 		if err := e.entity.Evolve(f); err != nil {
 			e.loaded = false

@@ -19,14 +19,13 @@ var ErrFenced = hosterr.ErrFenced
 // resumes.
 func (s *shard) fencedLog() events.Ahead {
 	h := s.host
-	shardStream := actors.Address{Room: actors.ShardType, ID: s.id()}.Stream()
 	return synchronousLog(func(ctx context.Context, stream string, want events.Expect, drafts ...events.Draft) (events.Appended, error) {
-		stillOwner := events.Batch{Stream: shardStream, Want: events.At(s.epoch - 1)}
+		stillOwner := s.stillOwner()
 		at, err := h.cfg.Fence.AppendAll(ctx, stillOwner, events.Batch{Stream: stream, Want: want, Events: drafts})
 		if err == nil {
 			return at[1], nil
 		}
-		if conflict, ok := errors.AsType[*events.Conflict](err); !ok || conflict.Stream != shardStream {
+		if conflict, ok := errors.AsType[*events.Conflict](err); !ok || conflict.Stream != stillOwner.Stream {
 			return events.Appended{}, err
 		}
 		if h.mode.clustered() {
@@ -36,6 +35,11 @@ func (s *shard) fencedLog() events.Ahead {
 		}
 		return events.Appended{}, ErrFenced
 	})
+}
+
+// stillOwner returns the condition that no other ownership of the shard has followed the current one.
+func (s *shard) stillOwner() events.Batch {
+	return events.Batch{Stream: actors.Address{Room: actors.ShardType, ID: s.id()}.Stream(), Want: events.At(s.epoch - 1)}
 }
 
 func (h *Host) markFenced() { h.fenceOnce.Do(func() { close(h.fenced) }) }

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
 	"github.com/shardy-network/orchestrator/actors/policy"
@@ -84,7 +85,7 @@ type Config struct {
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
 
 	// Written, if set, is called with each appended fact and its position, possibly before the fact
-	// is durable. It is used only in append-ahead mode (see the package comment). The facts of
+	// is durable. It is used only in the modes that run ahead (see the package comment). The facts of
 	// pipelines are left out. It MUST NOT block.
 	Written func(events.Position, events.Fact)
 
@@ -182,6 +183,8 @@ type Host struct {
 	mode        mode
 	log         events.Ahead // cfg.Log; wrapped in a synchronousLog unless the mode is modeAppendAhead
 	postCommits postCommitQueue
+	writer      *ahead.Writer // set in modePipelined
+	queue       *crew.Queue   // runs the mailboxes if the mode runs ahead
 
 	member *member // set if the mode is clustered
 
@@ -217,7 +220,7 @@ func New(cfg Config) (*Host, error) {
 	h := &Host{cfg: cfg, mode: cfg.mode(), fenced: make(chan struct{}), started: time.Now(), wall: wallClock}
 	h.ctx, h.stop = context.WithCancel(context.Background())
 	h.log = h.mode.aheadLog(cfg.Log)
-	if h.mode.waitsForSync() {
+	if !h.mode.runsAhead() {
 		h.cfg.Written = nil
 	}
 	if h.mode.clustered() {
@@ -234,8 +237,13 @@ func New(cfg Config) (*Host, error) {
 	h.windows = newWindowSizer(h)
 	h.pool = crew.New(idleGoroutines)
 	h.runMailbox = h.runOnOwnGoroutine
-	if !h.mode.waitsForSync() {
-		h.runMailbox = h.pool.Queue(runtime.GOMAXPROCS(0) / 2).Go
+	if h.mode.runsAhead() {
+		h.queue = h.pool.Queue(runtime.GOMAXPROCS(0) / 2)
+		h.runMailbox = h.queue.Go
+	}
+	if h.mode == modePipelined {
+		h.writer = ahead.NewWriter(cfg.Fence.(events.Chainer))
+		h.wg.Go(h.runWriter)
 	}
 	if h.mode.clustered() {
 		h.member = newMember(h)
@@ -400,6 +408,16 @@ func (h *Host) route(req *request) {
 		return
 	}
 	h.shardOf(req.to).route(req)
+}
+
+// appended records the position of the last fact of an append.
+func (h *Host) appended(entity actors.Address, at events.Position, facts []events.Fact) {
+	h.advanceHead(at)
+	if h.cfg.Written != nil && entity.Room != actors.PipelineType { // The facts of a pipeline may be large.
+		for i, f := range facts {
+			h.cfg.Written(at-events.Position(len(facts)-1-i), f)
+		}
+	}
 }
 
 // advanceHead raises head to the position of an append.

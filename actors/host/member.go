@@ -222,8 +222,8 @@ func (m *member) reloadAfterLateWrite(entity actors.Address, pos events.Position
 	}
 }
 
-// fenced releases a shard because the log has refused an append, which means that another process
-// has taken the shard. If the latest View still assigns the shard to this process after
+// fenced releases a shard because the log has refused an append, which usually means that another
+// process has taken the shard. If the latest View still assigns the shard to this process after
 // retakeDelay, it is taken back.
 func (m *member) fenced(s *shard) {
 	m.host.counters.fenced.Add(1)
@@ -258,6 +258,11 @@ func (m *member) Activate(shards []int) (jobs, pipelines int, err error) {
 	h := m.host
 	open, err := m.openWork(shards)
 	if err != nil {
+		return 0, 0, err
+	}
+	// The dispatcher may still have slots of an earlier ownership whose facts were never written. It drops them when it
+	// learns of the loss, and must not dispatch them to the new ownership before that.
+	if _, err := query(h.ctx, h, func(*dispatcher) bool { return true }); err != nil {
 		return 0, 0, err
 	}
 	if len(open.Jobs) > 0 {

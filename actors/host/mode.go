@@ -17,12 +17,16 @@ const (
 	modeFenced                    // a single process whose appends fail after another process has taken over
 	modeCluster                   // a cluster member on a log that cannot fence
 	modeFencedCluster             // a cluster member whose appends to a shard fail after the shard has moved
+	modePipelined                 // like modeFencedCluster, on a log that implements events.Chainer
 )
 
 // mode returns the mode that the configuration selects.
 func (c Config) mode() mode {
 	_, ahead := c.Log.(events.Ahead)
+	_, chains := c.Fence.(events.Chainer)
 	switch {
+	case c.Cluster != nil && chains:
+		return modePipelined
 	case c.Cluster != nil && c.Fence != nil:
 		return modeFencedCluster
 	case c.Cluster != nil:
@@ -35,14 +39,20 @@ func (c Config) mode() mode {
 	return modeSynchronous
 }
 
-// waitsForSync reports whether an append blocks its entity until the facts are durable.
+// runsAhead reports whether most appends return before their facts are durable.
+func (m mode) runsAhead() bool { return m == modeAppendAhead || m == modePipelined }
+
+// waitsForSync reports whether a call of AppendAhead blocks until the facts are durable. In modePipelined, the appends that
+// run ahead go to a chain instead.
 func (m mode) waitsForSync() bool { return m != modeAppendAhead }
 
 // fenced reports whether appends are conditional on this process still owning the shard.
-func (m mode) fenced() bool { return m == modeFenced || m == modeFencedCluster }
+func (m mode) fenced() bool { return m == modeFenced || m == modeFencedCluster || m == modePipelined }
 
 // clustered reports whether other processes own some of the shards.
-func (m mode) clustered() bool { return m == modeCluster || m == modeFencedCluster }
+func (m mode) clustered() bool {
+	return m == modeCluster || m == modeFencedCluster || m == modePipelined
+}
 
 // aheadLog returns the log as an events.Ahead, without a fence.
 func (m mode) aheadLog(log events.Log) events.Ahead {

@@ -19,6 +19,7 @@ func TestConfigSelectsMode(t *testing.T) {
 		modeSynchronous:   {Log: plain},
 		modeFenced:        {Log: ahead, Fence: plain},
 		modeCluster:       {Log: ahead, Cluster: new(Cluster)},
+		modePipelined:     {Log: plain, Cluster: new(Cluster), Fence: new(logLink)},
 		modeFencedCluster: {Log: ahead, Cluster: new(Cluster), Fence: plain},
 	} {
 		if got := cfg.mode(); got != want {

@@ -17,6 +17,10 @@ func (s *shard) isBusy() bool { return s.isOwned() || !s.canTake() }
 // forwarded to the shard's new owner, dropped or failed. If the host is closing, it fails with
 // ErrStopped.
 func (s *shard) redirect(req *request) {
+	if req.cause != nil {
+		s.redirectAfterCause(req)
+		return
+	}
 	h := s.host
 	s.mu.Lock()
 	mine, closed := s.owned, s.closed
@@ -43,7 +47,8 @@ func (s *shard) release() {
 	s.close()
 }
 
-// drainedChan returns a channel that is closed when a released shard has no entity in memory.
+// drainedChan returns a channel that is closed when a released shard has no entity in memory
+// and no append in flight.
 func (s *shard) drainedChan() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -54,7 +59,12 @@ func (s *shard) drainedChan() <-chan struct{} {
 func (s *shard) canTake() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.closed || len(s.children) == 0
+	select {
+	case <-s.drained:
+		return true
+	default:
+		return !s.closed
+	}
 }
 
 // activate makes a shard accept requests after it was taken. No entity from an earlier ownership is
@@ -63,8 +73,11 @@ func (s *shard) activate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		s.closed, s.drained = false, make(chan struct{})
+		s.closed, s.draining, s.drained = false, false, make(chan struct{})
 		s.deadlines.restart()
+	}
+	if h := s.host; h.mode == modePipelined {
+		s.chain = h.writer.NewChain(s.stillOwner(), func() { h.member.fenced(s) })
 	}
 	s.owned = true
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/asynkron/protoactor-go/actor"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 )
 
@@ -33,7 +34,11 @@ type parent struct {
 	deadlines deadlines
 	closed    bool
 	owned     bool          // this process owns the parent's shards; always true outside a cluster
-	drained   chan struct{} // closed when closed is set and children is empty
+	draining  bool          // closed is set and children is empty
+	drained   chan struct{} // closed when draining is set and the chain has no append in flight
+	// chain holds the appends that the current ownership of the shard makes ahead. It is set only in modePipelined, and
+	// only while no entity is in memory, so entities may read it without mu.
+	chain *ahead.Chain
 }
 
 // An entry is the parent's record of an actor and its current entity. The parent's mu guards all
@@ -46,6 +51,8 @@ type entry struct {
 	buf       []*request     // requests that wait for an actor; they count towards Config.EntityMailbox
 	idleSince time.Time      // when evictIdle first saw the entity after its latest request; zero if it has not yet
 	working   bool           // the entity is a worker whose latest request counted its results
+	// emptySlots is used for a job in modePipelined. Bit n is set if slot n is known to have no stream.
+	emptySlots uint64
 }
 
 type spawn struct{ addr actors.Address }
@@ -135,7 +142,7 @@ func (p *parent) addEntry(s *shard, addr actors.Address) *entry {
 }
 
 func (p *parent) register(e *entry, addr actors.Address) *entry {
-	e.addr, p.children[addr] = addr, e
+	e.addr, e.emptySlots, p.children[addr] = addr, 0, e
 	return e
 }
 
@@ -354,12 +361,14 @@ func (p *parent) isClosed() bool {
 }
 
 func (p *parent) checkDrained() {
-	if p.closed && len(p.children) == 0 {
-		select {
-		case <-p.drained:
-		default:
-			close(p.drained)
-		}
+	if !p.closed || len(p.children) > 0 || p.draining {
+		return
+	}
+	p.draining = true
+	if drained := p.drained; p.chain != nil {
+		p.chain.Then(func(error) { close(drained) })
+	} else {
+		close(drained)
 	}
 }
 

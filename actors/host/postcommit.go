@@ -16,6 +16,7 @@ type postCommit struct {
 	host     *Host
 	entity   actors.Address
 	onReply  func(reply any, err error) // nil if no caller waits, or if the reply has been sent
+	request  *request                   // set if the facts are appended to a chain
 	result   any
 	facts    []events.Fact
 	job      *jobContext
@@ -53,6 +54,10 @@ func (c *postCommit) reply(reply any, err error) {
 }
 
 func (c *postCommit) run() {
+	if c.err != nil && c.request != nil {
+		c.contain(c.retry)
+		return
+	}
 	if c.err != nil {
 		c.contain(func() { c.reply(nil, c.err) })
 		return
@@ -80,8 +85,8 @@ func (c *postCommit) contain(step func()) {
 const maxPostCommits = 1 << 16
 
 // A postCommitQueue runs post-commit actions one at a time, in the order in which they become
-// ready. It is used only in append-ahead mode, in which entities continue without waiting for the
-// log to sync (see the package comment).
+// ready. It is used only in append-ahead mode, in which the log reports a sync on a goroutine that
+// must not be delayed (see the package comment).
 type postCommitQueue struct {
 	host *Host
 	full atomic.Bool // the queue has reached maxPostCommits; written under mu
@@ -111,7 +116,7 @@ func (q *postCommitQueue) awaitCapacity() {
 
 // add runs or queues an action whose facts are durable. In append-ahead mode it may be called on
 // the goroutine that syncs the log, and so MUST NOT block. In the other modes it is called on the
-// entity's goroutine, and runs the action there.
+// goroutine of the entity or of the chains' writer, and runs the action there.
 func (q *postCommitQueue) add(c *postCommit) {
 	if q.host.mode.waitsForSync() {
 		c.run()

@@ -91,6 +91,9 @@ func (s *recoveryScan) run(ctx context.Context, open Open) {
 	// The scan reads the facts that were decided before this point, and noteAppend reports all later ones. If the sync
 	// fails, the reads below fail too.
 	_ = h.log.Synced(h.ctx)
+	finished := make(chan struct{})
+	h.afterAppends(func() { close(finished) })
+	<-finished
 	if !h.mode.clustered() && open.Since > 0 {
 		s.scanLog(ctx, open.Since)
 	}

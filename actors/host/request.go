@@ -2,6 +2,7 @@ package host
 
 import (
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -17,6 +18,7 @@ type request struct {
 	job     *jobContext                 // the spec and policy of the job, if the entity is a slot
 	shard   *shard                      // the entity's shard; set by route
 	entry   *entry                      // the actor that received the request; set by parent.send
+	cause   *ahead.Ticket               // the append in a chain whose effect this request is; nil if the cause was durable
 	onReply func(result any, err error) // nil if no caller waits, or if the reply has been sent
 }
 
@@ -61,10 +63,15 @@ const (
 	// assumeEmpty saves that read for a stream that probably does not exist. The entity decides on the zero state, and
 	// the expected revision of the append exposes a wrong guess.
 	assumeEmpty
+	// knownEmpty is like assumeEmpty, for a stream whose name was drawn at random.
+	knownEmpty
 	// checkDuplicate always reads the stream and searches it for the command's ID, because a previous owner of the shard
 	// may have applied the command already.
 	checkDuplicate
 )
+
+// guesses reports whether the entity decides without reading its stream.
+func (l loadHint) guesses() bool { return l == assumeEmpty || l == knownEmpty }
 
 // hintFor returns the hint for a command that is sent for the first time.
 func hintFor(cmd *eventv1.Command) loadHint {

@@ -76,7 +76,7 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 			continue
 		}
 		out[i].Id = id
-		a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, func(_ any, err error) { finish(i, err) })
+		a.submit(id, cmd, func(_ any, err error) { finish(i, err) })
 	}
 	select {
 	case <-done:
@@ -85,6 +85,18 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 		// The outcome is unknown. Repeating the request with the same request ids reveals it.
 		return nil, context.Cause(ctx)
 	}
+}
+
+// submit sends the result of submission to the job.
+func (a *API) submit(id string, cmd *eventv1.Command, done func(reply any, err error)) {
+	host, ok := a.deps.Orchestrator.(interface {
+		TellNew(to actors.Address, cmd *eventv1.Command, done func(reply any, err error))
+	})
+	if ok && cmd.GetSubmitJob().Spec.RequestId == "" {
+		host.TellNew(actors.JobAddress(id), cmd, done)
+		return
+	}
+	a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, done)
 }
 
 // setRefusal records an error as the result for one job of a batch.

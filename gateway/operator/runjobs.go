@@ -9,7 +9,6 @@ import (
 
 	"connectrpc.com/connect"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -130,7 +129,7 @@ func (r *jobRun) submit(ctx context.Context, wanted *operatorv1.NewJob) error {
 		return nil
 	}
 	a.hub.watchJob(id, j)
-	a.deps.Orchestrator.Tell(actors.JobAddress(id), cmd, j.onSubmitted)
+	a.submit(id, cmd, j.onSubmitted)
 	return nil
 }
 

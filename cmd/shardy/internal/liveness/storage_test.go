@@ -70,6 +70,26 @@ func (c *logClient) AppendAll(ctx context.Context, parts ...events.Batch) ([]eve
 	return at, err
 }
 
+// AppendChains fails like AppendAll.
+func (c *logClient) AppendChains(ctx context.Context, appends []events.Chained) ([]events.Outcome, error) {
+	c.calls.Add(int64(len(appends)))
+	if err := c.cross(ctx); err != nil {
+		if c.path.condition() == hosttest.Stalled {
+			go func() {
+				if c.path.pass(c.running) == nil {
+					_, _ = events.AppendChains(c.running, c.Log, appends)
+				}
+			}()
+		}
+		return nil, err
+	}
+	outcomes, err := events.AppendChains(ctx, c.Log, appends)
+	if lost := c.cross(ctx); lost != nil {
+		return nil, lost
+	}
+	return outcomes, err
+}
+
 func (c *logClient) Append(ctx context.Context, stream string, want events.Expect, evs ...events.Draft) (events.Appended, error) {
 	at, err := c.AppendAll(ctx, events.Batch{Stream: stream, Want: want, Events: evs})
 	if err != nil {
