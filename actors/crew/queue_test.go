@@ -3,6 +3,7 @@ package crew
 import (
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -48,4 +49,35 @@ func TestBlockedJobsDoNotStallQueue(t *testing.T) {
 			}
 		})
 	}
+}
+
+// Jobs that leave the queue do not delay the others, and their goroutines do not stay afterwards.
+func TestQueueGoesOnWithoutJobsThatLeave(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		pool := New(4)
+		defer pool.Close()
+		q := pool.Queue(1)
+		release := make(chan struct{})
+		const n = 100
+		var started atomic.Int64
+		for range n {
+			q.Go(Func(func() {
+				started.Add(1)
+				q.Leave()
+				defer q.Rejoin()
+				<-release
+			}))
+		}
+		synctest.Wait() // No time passes, so the queue cannot have noticed a stall.
+		if started.Load() != n {
+			t.Errorf("%d of %d jobs have started", started.Load(), n)
+		}
+		close(release)
+		synctest.Wait()
+		q.mu.Lock()
+		defer q.mu.Unlock()
+		if q.working != 0 || q.surplus != 0 {
+			t.Errorf("%d goroutines are counted as working, and %d as surplus", q.working, q.surplus)
+		}
+	})
 }

@@ -54,6 +54,9 @@ func (e *entityActor) replyWithJobContext(req *request) error {
 	}
 	s, ok := e.entity.Look().(*job.State)
 	if !ok || s.Phase != job.Open {
+		if err := e.awaitDurable(); err != nil {
+			return err
+		}
 		e.repeatEffects() // The effects of a decided job remove it from the dispatcher's matcher.
 		req.reply(nil, job.ErrDecided)
 		return nil

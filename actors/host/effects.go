@@ -89,7 +89,8 @@ func (e *entityActor) repeatAll(cause events.CommandID, effects []actors.Effect)
 }
 
 // runExternalEffects starts the effects that are visible outside the entities: to workers, the
-// referee and the blob store, and those that runInternalEffects has deferred. The facts that they follow from must be durable.
+// referee and the blob store, and those that runInternalEffects has deferred. The facts that
+// they follow from must be durable.
 func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 	for _, effect := range effects {
 		switch x := effect.(type) {

@@ -56,8 +56,8 @@ type logLink struct {
 // message then need one goroutine instead of one each.
 type sequencer interface {
 	// TryAppendAll is like AppendAll of events.Atomic, but returns as soon as the events have
-	// positions. It MUST write nothing and report false if AppendAll would fail or recognise a
-	// retry, or if one of the streams was ever deleted.
+	// positions. It may decline by reporting false and writing nothing, and MUST do so if
+	// AppendAll would fail or one of the streams was ever deleted.
 	TryAppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, bool)
 	// Synced returns when all events that had a position before the call are durable.
 	Synced(ctx context.Context) error

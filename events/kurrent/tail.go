@@ -116,14 +116,13 @@ func (t *tail) readHistory(ctx context.Context, yield func(events.Tick, error) b
 // that position.
 func (t *tail) yield(ctx context.Context, rs []events.Record, shared bool, yield func(events.Tick, error) bool) (bool, error) {
 	for i := range rs {
+		if t.at = rs[i].Pos; !t.f.Match(rs[i].Stream, rs[i].Type) {
+			continue
+		}
 		if err := t.l.doneErr(ctx); err != nil {
 			return false, err
 		}
 		r := rs[i]
-		t.at = r.Pos
-		if !t.f.Match(r.Stream, r.Type) {
-			continue
-		}
 		if shared {
 			r.Data, r.Meta = slices.Clone(r.Data), slices.Clone(r.Meta)
 		}

@@ -33,8 +33,8 @@ func (l *Log) AppendAll(ctx context.Context, batches ...events.Batch) ([]events.
 }
 
 // TryAppendAll is like AppendAll, but returns as soon as the events have positions. They are durable
-// when a later call of Synced succeeds. It writes nothing and reports false if AppendAll would fail
-// or recognise a retry, or if one of the streams was ever deleted.
+// when a later call of Synced succeeds. It writes nothing and reports false if AppendAll would fail,
+// if it repeats an append that is not durable yet, or if one of the streams was ever deleted.
 func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]events.Appended, bool) {
 	if events.CheckParts(batches) != nil {
 		return nil, false
@@ -45,15 +45,12 @@ func (l *Log) TryAppendAll(ctx context.Context, batches ...events.Batch) ([]even
 	}
 	defer l.unlockAndWake()
 	for i := range parts {
-		p := &parts[i]
-		var err error
-		// If a stream is in exactly the expected state, the append cannot be a retry.
-		if p.head, err = l.head(p.Stream); err != nil || p.head.hidden > 0 || p.Want != p.head.expect() {
+		if h, err := l.head(parts[i].Stream); err != nil || h.hidden > 0 {
 			return nil, false
 		}
 	}
-	for i := range parts {
-		parts[i].got = l.addRecords(parts[i].head, parts[i].Events)
+	if l.sequenceParts(parts) != nil {
+		return nil, false
 	}
 	return results(parts), true
 }
