@@ -22,7 +22,7 @@ var facts = []Fact{
 	&eventv1.JobDeadLettered{}, &eventv1.JobRequeued{}, &eventv1.JobDiscarded{}, &eventv1.JobCancelled{},
 	&eventv1.SpareOpened{},
 
-	&eventv1.AssignmentDispatched{}, &eventv1.TaskAcked{}, &eventv1.AckTimedOut{}, &eventv1.ExecutionTimedOut{},
+	&eventv1.AssignmentDispatched{}, &eventv1.TaskAcked{}, &eventv1.DeadlineExtended{}, &eventv1.AckTimedOut{}, &eventv1.ExecutionTimedOut{},
 	&eventv1.AssignmentStripped{}, &eventv1.ResultReturned{}, &eventv1.ResultRejected{},
 	&eventv1.AssignmentDeadLettered{}, &eventv1.AssignmentCancelled{},
 

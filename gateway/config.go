@@ -62,12 +62,14 @@ type Config struct {
 	// Silence is how long a worker may send nothing, not even a pong, before its session is closed.
 	// The default is 2.5 times PingInterval.
 	Silence time.Duration
-	// PayloadTimeout limits the time between a TaskResult and the end of its payload. Default 30 s.
+	// PayloadTimeout limits how far the payload of a result may fall behind a rate of 16 KiB/s.
+	// Default 30 s.
 	PayloadTimeout time.Duration
-	// WriteTimeout limits the time for one write to a worker. Default 10 s.
+	// WriteTimeout limits how long a worker may read none of the data that is queued for it.
+	// Default 30 s.
 	WriteTimeout time.Duration
-	// MaxQueue limits the bytes queued for one worker. A session that exceeds it is closed with
-	// SLOW_READER. Default 32 MiB.
+	// MaxQueue limits the bytes queued for one worker, besides the largest message. Inputs wait
+	// for space. A session whose other messages exceed it is closed with SLOW_READER. Default 32 MiB.
 	MaxQueue int
 	// MaxBytesInFlight limits the total size, over all sessions, of the results being checked and
 	// written to the blob store. Default 512 MiB.
@@ -164,7 +166,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.PingInterval, 20*time.Second)
 	setDefault(&c.Silence, c.PingInterval*5/2)
 	setDefault(&c.PayloadTimeout, 30*time.Second)
-	setDefault(&c.WriteTimeout, 10*time.Second)
+	setDefault(&c.WriteTimeout, 30*time.Second)
 	setDefault(&c.MaxQueue, 32*mebibyte)
 	setDefault(&c.MaxBytesInFlight, 512*mebibyte)
 	setDefault(&c.SessionBytesInFlight, 64*mebibyte)

@@ -12,6 +12,7 @@
 //     reconnect.
 //   - Every recorded result appears in a signed receipt within seconds, unless its worker stays
 //     disconnected.
+//   - A deadline is extended while its task waits for a transfer that keeps a minimum rate.
 //   - No worker can use more memory, time or benchmark capacity than [Config] allows.
 //   - In a cluster, a worker keeps its tasks when it moves to another member's gateway, and when
 //     the member that owns their slots dies.

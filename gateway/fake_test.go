@@ -46,6 +46,10 @@ type fakeHost struct {
 	gone      map[string]int // number of WorkerGone calls by key
 	changed   chan struct{}  // closed and replaced on every change
 
+	// These are set before the first dispatch. The timeouts default to testTimeout.
+	ackTimeout, executionTimeout time.Duration
+	enforceDeadlines             bool
+
 	unavailable atomic.Bool // makes commands fail as if the log were unavailable
 	requests    chan func()
 	idle        sync.WaitGroup
@@ -60,6 +64,7 @@ func newFakeHost(t *testing.T) *fakeHost {
 	h := &fakeHost{
 		entities: map[actors.Address]actors.Entity{}, specs: map[string]*eventv1.JobSpec{}, policies: map[string]*eventv1.JobPolicy{},
 		ready: map[string]dispatch.Worker{}, draining: map[string]bool{}, gone: map[string]int{}, changed: make(chan struct{}), requests: make(chan func(), 1<<14),
+		ackTimeout: testTimeout, executionTimeout: testTimeout,
 	}
 	done := make(chan struct{})
 	go func() {
@@ -125,7 +130,7 @@ func (h *fakeHost) Do(_ context.Context, to actors.Address, cmd *eventv1.Command
 		o(to, d.Facts)
 	}
 	for _, x := range effects {
-		h.effect(x)
+		h.effect(to, x)
 	}
 	return d.Reply, nil
 }
@@ -150,8 +155,12 @@ func (h *fakeHost) notifyChange() {
 	h.changed = make(chan struct{})
 }
 
-func (h *fakeHost) effect(x actors.Effect) {
+func (h *fakeHost) effect(to actors.Address, x actors.Effect) {
 	switch x := x.(type) {
+	case actors.Arm:
+		if h.enforceDeadlines { // The slot ignores a timer that has been replaced.
+			time.AfterFunc(time.Until(time.UnixMicro(x.AtUs)), func() { _, _ = h.Do(context.Background(), to, x.Command) })
+		}
 	case actors.Deliver:
 		h.mu.Lock()
 		x.Task.Spec, x.Task.Policy = h.specs[x.Task.Job], h.policies[x.Task.Job]
@@ -291,7 +300,7 @@ func (h *fakeHost) submit(job string, spec *eventv1.JobSpec) {
 
 func (h *fakeHost) dispatch(t *testing.T, job string, slot uint32, key []byte) {
 	t.Helper()
-	h.assign(t, job, slot, key, testTimeout)
+	h.assign(t, job, slot, key, h.ackTimeout)
 }
 
 // assign is like dispatch, with the given acknowledgement timeout.
@@ -301,7 +310,7 @@ func (h *fakeHost) assign(t *testing.T, job string, slot uint32, key []byte, ack
 	_, _ = rand.Read(seed)
 	_, err := h.Do(t.Context(), actors.SlotAddress(job, slot), &eventv1.Command{Kind: &eventv1.Command_DispatchSlot{
 		DispatchSlot: &eventv1.DispatchSlot{
-			Worker: key, AckTimeoutMs: uint32(ack.Milliseconds()), ExecutionTimeoutMs: uint32(testTimeout.Milliseconds()), MaxAttempts: 5, Seed: seed, Candidates: [][]byte{key[:8]},
+			Worker: key, AckTimeoutMs: uint32(ack.Milliseconds()), ExecutionTimeoutMs: uint32(h.executionTimeout.Milliseconds()), MaxAttempts: 5, Seed: seed, Candidates: [][]byte{key[:8]},
 		},
 	}})
 	if err != nil {

@@ -53,6 +53,7 @@ type Gateway struct {
 	sessions        sessionTable
 	disconnected    disconnectedWorkers
 	offlineReceipts offlineReceipts
+	partials        partialResults
 	inputs          *inputCache
 	limiter         *connLimiter
 	budget          *budget
@@ -145,7 +146,7 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	s := newSession(g, ip, r.Header.Get("Origin") != "")
 	conn, err := socket.Accept(w, r, wire.Subprotocol, g.originCheck(), socket.Options{
-		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.sendReplies, Go: g.pool.Go, Lobby: g.poller,
+		MaxQueue: g.cfg.MaxQueue, WriteTimeout: g.cfg.WriteTimeout, Gather: s.gather, Go: g.pool.Go, Lobby: g.poller,
 	})
 	if err != nil {
 		g.limiter.release(ip)

@@ -49,7 +49,7 @@ func (s *session) handshake() error {
 		return err
 	}
 	s.phase.Store(uint32(wire.PhaseProfile))
-	s.register(proof.GetHeld())
+	s.register(proof)
 	if why := s.gw.suspended.Load(); why != nil { // Suspend may have run before this session was registered.
 		return why
 	}
@@ -101,6 +101,10 @@ func (s *session) readHandshakeMessage() (*workerv1.FromWorker, error) {
 		}
 		if done {
 			return in.Message, wire.Phase(s.phase.Load()).Check(in.Message)
+		}
+		// A peer that has not authenticated must not use up the worker's broken upload.
+		if m := s.in.decoder.Announcement(); m.GetTaskResult().GetOutputOffset() > 0 {
+			return nil, wire.Phase(s.phase.Load()).Check(m)
 		}
 	}
 }
@@ -157,7 +161,7 @@ func (s *session) sendWelcome(held []uint64) {
 			MaxFrameBytes: cfg.MaxFrame, MaxCredits: cfg.MaxCredits, MaxBytesInFlight: cfg.SessionBytesInFlight,
 			PingIntervalMs: uint32(cfg.PingInterval.Milliseconds()), LongQueues: true,
 		},
-		Doors: s.gw.peerAddresses(),
+		Doors: s.gw.peerAddresses(), PartialResult: s.gw.partials.describe(s.key),
 	}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)

@@ -12,11 +12,13 @@ import (
 )
 
 // messageReader assembles a worker's WebSocket messages into protocol messages and enforces the limits on their rate and
-// size. The atomic fields may be used from any goroutine. The others belong to the session's reader goroutine.
+// size. The atomic fields and upload may be used from any goroutine. The others belong to the session's reader goroutine.
 type messageReader struct {
 	conn         *socket.Conn
 	decoder      *wire.Reader[*workerv1.FromWorker]
 	maxPerSecond int
+	partials     *partialResults
+	worker       *[32]byte // the key that Hello has claimed
 	window       messageWindow
 	totalUpload  time.Duration // the sum of the upload times of all payloads so far
 	lastResult   time.Time     // when the last expected result arrived
@@ -27,8 +29,7 @@ type messageReader struct {
 	// the payload limit if it exceeds maxFrame, so that a worker that is demoted from tier 3 can
 	// still return a large result.
 	maxOutput atomic.Uint64
-	// payloadAnnounced is the socket.Clock time at which the outstanding payload was announced, or 0 if there is none.
-	payloadAnnounced atomic.Int64
+	upload    upload
 }
 
 // allowOutput raises maxOutput to at least n. Calls must not be concurrent.
@@ -50,11 +51,12 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 	}
 	r.decoder.SetMaxPayload(max(r.maxFrame.Load(), r.maxOutput.Load()))
 	size, payload := r.decoder.Pending()
-	limit := wire.MaxMeta
+	var data []byte
 	if payload {
-		limit = int(size)
+		data, buf, err = r.readPayload(body, int(size))
+	} else {
+		data, buf, err = r.readMessage(body)
 	}
-	data, buf, err := r.readBody(body, limit, payload)
 	switch {
 	case errors.Is(err, socket.ErrTooLong) && !payload:
 		return in, nil, false, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TOO_LARGE, "the message is larger than the limit of %d bytes", wire.MaxMeta)
@@ -66,53 +68,57 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 		return in, nil, false, err
 	}
 	in, done, err = r.decoder.Feed(binary, data)
-	if done && err == nil {
-		begin := r.payloadAnnounced.Swap(0)
-		if in.Carries {
-			r.totalUpload += uploadTime(time.Duration(socket.Clock()-begin), len(in.Payload))
-			return in, buf, true, nil
-		}
-	} else if err == nil {
-		r.payloadAnnounced.Store(socket.Clock())
+	switch {
+	case err != nil:
+	case in.Carries:
+		return in, buf, true, nil
+	case !done:
+		r.upload.announce(r.decoder.Announcement().GetTaskResult())
 	}
 	releaseBuffer(buf)
 	return in, nil, done, err
 }
 
-// minUploadRate is the lowest bandwidth, in bytes per second, that is accepted as the explanation
-// for a slow upload.
-const minUploadRate = 64 << 10
-
-// uploadTime returns how much of a payload's transfer time counts as upload time rather than run
-// time. The cap ensures that a worker gains nothing by sending a small payload slowly.
-func uploadTime(took time.Duration, size int) time.Duration {
-	return min(max(took, 0), time.Duration(size)*time.Second/minUploadRate)
+func (r *messageReader) readMessage(body io.Reader) ([]byte, *buffer, error) {
+	buf := getBuffer(metaBuffer)
+	n, next, err := r.conn.Read(body, buf.b[:metaBuffer])
+	if errors.Is(err, socket.ErrTooLong) {
+		return r.readLonger(body, buf, n, next)
+	}
+	return buf.b[:n], buf, err
 }
 
-func (r *messageReader) readBody(body io.Reader, limit int, payload bool) ([]byte, *buffer, error) {
-	first := limit
-	if !payload {
-		first = metaBuffer
+// readPayload reads the pending payload, after any part of it that an earlier session received.
+func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, error) {
+	buf, offset := getBuffer(size), 0
+	if m := r.decoder.Announcement().GetTaskResult(); m.GetOutputOffset() > 0 {
+		prefix, ok := r.partials.take(*r.worker, m)
+		if !ok {
+			return nil, nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the first %d bytes of the result are not here; reconnect and send all of it", m.GetOutputOffset())
+		}
+		offset = copy(buf.b, prefix)
 	}
-	buf := getBuffer(first)
-	n, next, err := r.conn.Read(body, buf.b[:first])
-	if err == nil {
-		return buf.b[:n], buf, nil
+	r.upload.receive(body, buf.b[:offset:size])
+	n, next, err := r.conn.Read(&r.upload, buf.b[offset:size])
+	if err != nil && !errors.Is(err, socket.ErrTooLong) {
+		return nil, nil, err // The upload keeps the buffer, so that it can be resumed.
 	}
+	r.totalUpload += r.upload.finish()
+	if err != nil && size < wire.MaxMeta { // This may be a message in place of the payload.
+		return r.readLonger(body, buf, offset+n, next)
+	}
+	return buf.b[:offset+n], buf, err
+}
+
+// readLonger continues a message that did not fit into buf, of which n bytes and next have been
+// read. It releases buf.
+func (r *messageReader) readLonger(body io.Reader, buf *buffer, n int, next byte) ([]byte, *buffer, error) {
 	defer releaseBuffer(buf)
-	if !errors.Is(err, socket.ErrTooLong) || limit >= wire.MaxMeta && payload {
-		return nil, nil, err
-	}
-	limit = wire.MaxMeta
-	long := getBuffer(limit) // This is an unusually long message, or something other than the announced payload.
+	long := getBuffer(wire.MaxMeta)
 	copy(long.b, buf.b[:n])
 	long.b[n] = next
-	k, _, err := r.conn.Read(body, long.b[n+1:limit])
-	if err != nil {
-		releaseBuffer(long)
-		return nil, nil, err
-	}
-	return long.b[:n+1+k], long, nil
+	k, _, err := r.conn.Read(body, long.b[n+1:wire.MaxMeta])
+	return long.b[:n+1+k], long, err
 }
 
 // messageWindow is a fixed-window rate limiter that counts a session's messages in each second.

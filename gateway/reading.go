@@ -51,6 +51,9 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 		s.rejectBadPayload(in, err)
 		return err
 	case !done:
+		if size, _ := s.in.decoder.Pending(); size >= minWatchedUpload {
+			s.watchTransfers()
+		}
 		return nil
 	}
 	if s.status.ackDeadline.Load() != 0 {
@@ -75,7 +78,7 @@ func (s *session) handle(in wire.Incoming[*workerv1.FromWorker], buf *buffer) er
 	case *workerv1.FromWorker_TaskFailed:
 		s.handleTaskFailed(m.TaskFailed)
 	case *workerv1.FromWorker_Credits:
-		s.updateStatus(func(w *workStatus) { w.credits = min(m.Credits.GetCredits(), s.gw.cfg.MaxCredits) })
+		s.handleCredits(m.Credits.GetCredits())
 	case *workerv1.FromWorker_Drain:
 		s.handleDrain()
 	case *workerv1.FromWorker_BenchmarkAnswer:

@@ -39,6 +39,20 @@ func (s *session) replyRecorded(token uint64) { queueReply(s, &s.replies.recorde
 // replyNotRecorded queues a reply that explains why a result was not recorded.
 func (s *session) replyNotRecorded(m *workerv1.TaskSettled) { queueReply(s, &s.replies.other, m) }
 
+// maxUnsentReplies limits the replies to stale results that wait for the connection's writer. It is
+// far above the number of tasks that a worker can hold.
+const maxUnsentReplies = 4 * wire.MaxTokens
+
+// checkReplyBacklog returns an error if the worker keeps sending results without reading the replies.
+func (s *session) checkReplyBacklog() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if n := len(s.replies.other); n > maxUnsentReplies {
+		return wire.Errorf(workerv1.ErrorCode_ERROR_CODE_SLOW_READER, "the worker reads too slowly: %d replies are queued for it", n)
+	}
+	return nil
+}
+
 // queueReply appends to one of the lists in s.replies and wakes the connection's writer, unless the session has ended.
 func queueReply[T any](s *session, list *[]T, reply T) {
 	s.mu.Lock()
@@ -52,7 +66,7 @@ func queueReply[T any](s *session, list *[]T, reply T) {
 	}
 }
 
-// sendReplies sends the queued replies. The connection calls it before each write.
+// sendReplies sends the queued replies.
 func (s *session) sendReplies() {
 	s.mu.Lock()
 	if !s.welcomed {

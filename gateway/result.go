@@ -54,7 +54,7 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 		releaseBuffer(buf)
 		s.gw.count.stale.Add(1)
 		s.replyNotRecorded(&workerv1.TaskSettled{Tokens: []uint64{m.GetToken()}, Outcome: outcome, AtUs: time.Now().UnixMicro()})
-		return nil
+		return s.checkReplyBacklog()
 	}
 	s.in.window.refund(2) // The orchestrator sets the rate of expected results, so the worker is not to blame for it.
 	a := &pendingResult{

@@ -9,9 +9,10 @@ import (
 // register makes s the worker's current session. It resumes the tasks that the worker still holds,
 // whether they come from a session that s replaces, a broken connection, another member, or the
 // time before a restart.
-func (s *session) register(held []uint64) {
+func (s *session) register(p *workerv1.Proof) {
 	s.mu.Lock()
-	s.tasks.beginHandshake(held)
+	s.tasks.beginHandshake(p.GetHeld())
+	s.sends.partial = p.GetPartialInput()
 	s.mu.Unlock()
 	if old := s.gw.sessions.swap(s); old != nil {
 		old.handOverTo(s)
@@ -55,7 +56,7 @@ func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripR
 		s.gw.awaitReconnect(s.key, max(s.gw.cfg.DropGrace, 0), eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, t)
 		return keepTasks
 	}
-	t.uploadAtAck = 0 // The upload time of the new session starts at zero.
+	t.uploadAtAck, t.sending, t.inputEnd, t.lastUpload = 0, false, 0, 0 // These refer to the old connection.
 	s.addTaskLocked(t)
 	return keepTasks
 }
@@ -78,6 +79,7 @@ func (s *session) handOverTo(next *session) {
 	if !ok {
 		return
 	}
+	s.gw.partials.keep(s.key, &s.in.upload)
 	for _, t := range tasks {
 		next.resumeTask(t, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
 	}

@@ -39,6 +39,8 @@ type session struct {
 	welcomed bool // Welcome has been sent; tasks, replies and receipts must not precede it
 	status   workStatus
 	tasks    taskTable
+	sends    sendQueue
+	watch    transferWatch
 	orphans  orphanTable
 	replies  replyQueue
 	receipts receiptQueue
@@ -70,7 +72,10 @@ func newSession(g *Gateway, ip netip.Addr, browser bool) *session {
 // attach gives the session its upgraded connection.
 func (s *session) attach(conn *socket.Conn) {
 	s.conn = conn
-	s.in = messageReader{conn: conn, decoder: wire.NewWorkerReader(s.gw.cfg.MaxFrameTier3), maxPerSecond: s.gw.cfg.MessagesPerSecond}
+	s.in = messageReader{
+		conn: conn, decoder: wire.NewWorkerReader(s.gw.cfg.MaxFrameTier3), maxPerSecond: s.gw.cfg.MessagesPerSecond,
+		partials: &s.gw.partials, worker: &s.key,
+	}
 	s.bench = benchmarker{gw: s.gw, conn: conn, worker: &s.workerIdentity, out: s}
 }
 
@@ -259,6 +264,7 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	s.rechecks.stop()
 	s.bytes.wakeWaiters()
 	if grace > 0 && len(tasks) > 0 && !s.status.leaving {
+		s.gw.partials.keep(s.key, &s.in.upload)
 		s.gw.awaitReconnect(s.key, grace, eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED, slices.Collect(maps.Values(tasks))...)
 		return nil, true, true
 	}

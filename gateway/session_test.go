@@ -354,16 +354,18 @@ func TestInputWaitsForTheStore(t *testing.T) {
 
 func TestSlowReader(t *testing.T) {
 	t.Parallel()
-	r := newRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MaxQueue = 1 << 20 })
-	w, _ := r.join(t, nil)
-	spec := r.spec(t, make([]byte, 4<<20))
-	for i := range 8 { // The worker reads none of these tasks.
-		job := string(rune('a' + i))
-		r.host.submit(job, spec)
-		r.host.dispatch(t, job, 0, w.public())
-	}
-	r.expectStripped(t, "a", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
-	eventually(t, "closed as a slow reader", func() bool { return r.gw.Stats().Closed["SLOW_READER"] == 1 })
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, _ *gateway.Deps) { c.MessagesPerSecond = 1 << 20 })
+		w, _ := r.join(t, nil)
+		m, _ := w.assign("job", r.spec(t, []byte("a")))
+		stale := w.result(m, nil)
+		stale.Token++
+		w.sendResult(stale, nil)
+		synctest.Wait() // The gateway's writer blocks, because the worker reads no replies.
+		w.send(slices.Repeat([][]byte{w.encode(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: stale}}), nil}, 17_000)...)
+		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED)
+		eventually(t, "closed as a slow reader", func() bool { return r.gw.Stats().Closed["SLOW_READER"] == 1 })
+	})
 }
 
 func TestSilentWorkerTimesOut(t *testing.T) {

@@ -83,6 +83,13 @@ func (w *workStatus) expectAck(timeout time.Duration) {
 	w.ackDeadline.CompareAndSwap(0, socket.Clock()+int64(timeout))
 }
 
+// postponeAck moves ackDeadline, if it is set, to timeout from now. The caller holds mu.
+func (w *workStatus) postponeAck(timeout time.Duration) {
+	if w.ackDeadline.Load() != 0 && !w.unresponsive {
+		w.ackDeadline.Store(socket.Clock() + int64(timeout))
+	}
+}
+
 // ackOverdue reports whether ackDeadline has passed. The caller need not hold mu.
 func (w *workStatus) ackOverdue() bool {
 	due := w.ackDeadline.Load()

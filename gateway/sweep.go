@@ -3,7 +3,6 @@ package gateway
 import (
 	"time"
 
-	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -29,24 +28,25 @@ func (g *Gateway) sweep() {
 			if shard == 0 {
 				g.limiter.sweep(now)
 				g.offlineReceipts.expire(now)
+				g.partials.expire(now)
 			}
 		}
 	}
 }
 
 // checkLiveness closes the session if the worker has been silent for too long or an announced
-// payload is overdue, and pings the worker otherwise. Time before resumedAt, the end of this
+// payload has stalled, and pings the worker otherwise. Time before resumedAt, the end of this
 // process's last pause, does not count.
 func (s *session) checkLiveness(resumedAt time.Time) {
 	cfg := s.gw.cfg
 	sinceResume := time.Since(resumedAt)
 	silent := min(time.Since(s.conn.Heard()), sinceResume)
-	announced := s.in.payloadAnnounced.Load()
+	_, uploading, lag := s.in.upload.status(time.Now())
 	switch {
 	case silent > cfg.Silence:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s", silent.Round(time.Millisecond)))
-	case announced != 0 && min(time.Duration(socket.Clock()-announced), sinceResume) > cfg.PayloadTimeout:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload did not arrive within %s", cfg.PayloadTimeout))
+	case uploading && min(lag, sinceResume) > cfg.PayloadTimeout:
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload is more than %s behind the minimum rate of %d KiB/s", cfg.PayloadTimeout, minTransferRate>>10))
 	default:
 		s.conn.Ping()
 	}

@@ -4,7 +4,6 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/crew"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -29,23 +28,6 @@ func (s *session) deliver(t actors.Task) {
 	}
 }
 
-// sendTask sends a task that is already in the task table. If its input is not cached, it is read
-// in the background.
-func (s *session) sendTask(t actors.Task) {
-	ref := t.Spec.GetInput()
-	if len(ref.GetSha256()) != 32 || ref.GetSize() > s.in.maxFrame.Load() {
-		s.undeliverable(t, eventv1.StripReason_STRIP_REASON_WORKER_FAILED, "the input is larger than the worker's payload limit")
-		return
-	}
-	sum := [32]byte(ref.GetSha256())
-	if input, ok := s.gw.inputs.get(sum); ok {
-		s.assign(t, input)
-		return
-	}
-	later := t // The closure captures a copy, so that t stays off the heap when the input is cached.
-	s.gw.runBlobJob(ref.GetSize(), crew.Func(func() { s.fetchAndAssign(later, sum) }))
-}
-
 // addNewTask adds a task to the table before it is sent, so that it is reassigned if the connection
 // ends in the meantime. fresh is false if another goroutine has just added it. If the session
 // cannot accept the task, why is the reason.
@@ -66,6 +48,9 @@ func (s *session) addNewTask(t actors.Task) (fresh bool, why string) {
 
 // addTaskLocked marks a task as in flight and permits a result of the size that the task allows. The caller holds mu.
 func (s *session) addTaskLocked(t *task) {
+	if t.deadline.IsZero() && !t.Acked {
+		t.setDeadline(time.UnixMicro(t.AckDeadlineUs), time.Now())
+	}
 	s.tasks.add(t)
 	s.in.allowOutput(min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3))
 }
@@ -91,9 +76,7 @@ func (s *session) undeliverable(t actors.Task, why eventv1.StripReason, detail s
 // slot's acknowledgement deadline. If it gave up early, the slot would be reassigned and fail again
 // at once, and a blob store outage of a minute would use up all deliveries that the job is allowed.
 func (s *session) fetchAndAssign(t actors.Task, sum [32]byte) {
-	// This leaves time to give the task back before the missed deadline is blamed on the worker.
-	const spare = time.Second
-	for end := time.UnixMicro(t.AckDeadlineUs).Add(-spare); ; {
+	for end := time.UnixMicro(t.AckDeadlineUs).Add(-giveBackMargin); ; {
 		input, err := s.gw.readBlob(sum)
 		if err == nil {
 			s.assign(t, input)
@@ -117,12 +100,13 @@ func (s *session) hasTask(token uint64) bool {
 func (s *session) assign(t actors.Task, input []byte) {
 	spec := t.Spec
 	ack := max(t.AckDeadlineUs/1000-time.Now().UnixMilli(), 0)
+	offset := s.inputOffset(spec.GetInput())
 	m := workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskAssign{TaskAssign: &workerv1.TaskAssign{
 		Token: t.Token, Job: t.Job, Slot: t.Slot, Attempt: t.Attempt,
 		Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256(), InputSize: uint64(len(input)),
 		FuelLimit: spec.GetFuelLimit(), Output: spec.GetOutput(), MinMemoryBytes: spec.GetMinMemoryBytes(),
 		AckTimeoutMs: uint32(min(ack, 1<<31)), ExecutionTimeoutMs: t.ExecutionTimeoutMs, Proof: spec.GetProof(),
-		Shared: s.gw.sharedData(spec),
+		Shared: s.gw.sharedData(spec), InputOffset: offset,
 	}}}
 	buf := getBuffer(metaBuffer)
 	defer releaseBuffer(buf)
@@ -135,7 +119,7 @@ func (s *session) assign(t actors.Task, input []byte) {
 	if !t.Acked && ack > 0 {
 		s.status.expectAck(time.Duration(ack) * time.Millisecond)
 	}
-	if err := s.conn.Send(b, input); err != nil {
+	if err := s.conn.Send(b, input[offset:]); err != nil {
 		s.handleSendError(err)
 		return
 	}
@@ -178,6 +162,8 @@ func (s *session) handleAck(tokens []uint64) {
 		fresh := t != nil && !t.acked
 		if fresh {
 			t.acked, t.ackedAt, t.uploadAtAck = true, now, s.in.totalUpload
+			t.lastUpload = 0
+			t.setDeadline(now.Add(time.Duration(t.ExecutionTimeoutMs)*time.Millisecond), now)
 		}
 		x := s.orphans.get(token)
 		if x != nil {

@@ -12,6 +12,7 @@ import (
 // task is an attempt that is assigned to a worker. The session's mu guards the unexported fields.
 type task struct {
 	actors.Task
+	taskProgress
 	acked       bool          // the worker has acknowledged the task
 	ackedAt     time.Time     // when the acknowledgement arrived at this gateway; zero if it has not
 	unsent      bool          // the task was lost when a connection broke, and has to be sent again

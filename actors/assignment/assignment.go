@@ -40,6 +40,9 @@ const (
 	MaxFreeAttempts = 64
 	// MaxTakeBacks is how often a slot may be taken back from a slow worker.
 	MaxTakeBacks = 3
+	// maxExtensionUs limits how far transfers can move one deadline. It allows for the largest
+	// payload on the slowest link that the gateway accepts.
+	maxExtensionUs = 2 * 3600 * 1_000_000
 )
 
 // A Phase is a stage in the life cycle of a slot.
@@ -80,6 +83,7 @@ type State struct {
 	AckDeadlineUs       int64
 	ExecutionDeadlineUs int64 // 0 until the task is acknowledged
 	ExecutionTimeoutMs  uint32
+	ExtendedUs          int64 // how far transfers have moved the current deadline
 
 	MaxAttempts uint32 // attempt limit given in the last dispatch
 	Counted     uint32 // lost attempts that count towards MaxAttempts
@@ -127,6 +131,14 @@ func Done(s State) bool { return s.Phase >= Returned }
 
 // InFlight reports whether a worker holds the slot.
 func (s State) InFlight() bool { return s.Phase == Dispatched || s.Phase == Running }
+
+// deadlineUs returns the deadline of the attempt that is in flight.
+func (s *State) deadlineUs() int64 {
+	if s.Phase == Running {
+		return s.ExecutionDeadlineUs
+	}
+	return s.AckDeadlineUs
+}
 
 func (s *State) holder() actors.Holder {
 	return actors.Holder{Slot: s.Slot, Worker: s.Worker, Group: s.Group}

@@ -28,6 +28,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.dispatch(k.DispatchSlot, cmd.AtUs)
 	case *eventv1.Command_AckTask:
 		return s.ack(k.AckTask, cmd.AtUs)
+	case *eventv1.Command_ExtendDeadline:
+		return s.extendDeadline(k.ExtendDeadline, cmd.AtUs)
 	case *eventv1.Command_ReturnResult:
 		return s.returnResult(k.ReturnResult, cmd.AtUs)
 	case *eventv1.Command_ExpireAck:
@@ -115,6 +117,18 @@ func (s State) ack(c *eventv1.AckTask, atUs int64) (actors.Decision, error) {
 	}), nil
 }
 
+// extendDeadline moves the attempt's current deadline. It never brings it forward.
+func (s State) extendDeadline(c *eventv1.ExtendDeadline, atUs int64) (actors.Decision, error) {
+	if err := s.checkToken(c.Token); err != nil {
+		return actors.Decision{}, err
+	}
+	deadline := min(atUs+int64(c.TimeoutMs)*1000, s.deadlineUs()-s.ExtendedUs+maxExtensionUs)
+	if deadline <= s.deadlineUs() {
+		return actors.Decision{}, nil
+	}
+	return decideFact(&eventv1.DeadlineExtended{Attempt: s.Attempt, DeadlineUs: deadline}), nil
+}
+
 // checkToken returns an error unless token belongs to the attempt that is in flight.
 func (s *State) checkToken(token uint64) error {
 	switch {
@@ -159,7 +173,7 @@ func (s *State) runMs(c *eventv1.ReturnResult, atUs int64) uint32 {
 		return c.SinceAckMs - min(c.TransferMs, c.SinceAckMs)
 	}
 	atUs -= int64(c.TransferMs) * 1000
-	ackedUs := s.ExecutionDeadlineUs - int64(s.ExecutionTimeoutMs)*1000
+	ackedUs := s.ExecutionDeadlineUs - s.ExtendedUs - int64(s.ExecutionTimeoutMs)*1000
 	return uint32(min(max(atUs-ackedUs, 0)/1000, math.MaxUint32))
 }
 

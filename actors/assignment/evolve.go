@@ -15,10 +15,17 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.AssignmentDispatched:
 		s.Phase, s.Attempt, s.Worker, s.Group, s.Token = Dispatched, f.Attempt, f.Worker, f.Group, f.Token
-		s.AckDeadlineUs, s.ExecutionDeadlineUs = f.AckDeadlineUs, 0
+		s.AckDeadlineUs, s.ExecutionDeadlineUs, s.ExtendedUs = f.AckDeadlineUs, 0, 0
 		s.ExecutionTimeoutMs, s.MaxAttempts = f.ExecutionTimeoutMs, f.MaxAttempts
 	case *eventv1.TaskAcked:
-		s.Phase, s.ExecutionDeadlineUs = Running, f.ExecutionDeadlineUs
+		s.Phase, s.ExecutionDeadlineUs, s.ExtendedUs = Running, f.ExecutionDeadlineUs, 0
+	case *eventv1.DeadlineExtended:
+		s.ExtendedUs += f.DeadlineUs - s.deadlineUs()
+		if s.Phase == Running {
+			s.ExecutionDeadlineUs = f.DeadlineUs
+		} else {
+			s.AckDeadlineUs = f.DeadlineUs
+		}
 	case *eventv1.AckTimedOut, *eventv1.ExecutionTimedOut, *eventv1.ResultRejected:
 		// These facts only record why the attempt was lost. The AssignmentStripped that follows
 		// changes the state.

@@ -18,7 +18,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	switch f := facts[len(facts)-1].(type) {
 	case *eventv1.AssignmentDispatched:
 		return []actors.Effect{actors.Deliver{Task: s.task()}, s.armDeadline()}
-	case *eventv1.TaskAcked:
+	case *eventv1.TaskAcked, *eventv1.DeadlineExtended:
 		return []actors.Effect{s.armDeadline()}
 	case *eventv1.ResultReturned:
 		return []actors.Effect{actors.Disarm{}, s.release(), s.notifyJob()}
@@ -139,7 +139,7 @@ func (s *State) pendingEffects() []actors.Effect {
 // first, and to the execution deadline once the task is acknowledged.
 func (s *State) armDeadline() actors.Effect {
 	if s.Phase == Running {
-		return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs, Command: &eventv1.Command{
+		return actors.Arm{AtUs: s.ExecutionDeadlineUs, LongestMs: s.ExecutionTimeoutMs + uint32(s.ExtendedUs/1000), Command: &eventv1.Command{
 			Kind: &eventv1.Command_ExpireExecution{ExpireExecution: &eventv1.ExpireExecution{Attempt: s.Attempt}},
 		}}
 	}

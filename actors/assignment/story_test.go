@@ -119,6 +119,28 @@ func TestDispatchAckReturn(t *testing.T) {
 		When(&eventv1.ExpireExecution{Attempt: 1}).Refuses(assignment.ErrStaleTimer)
 }
 
+func TestTransfersExtendTheCurrentDeadline(t *testing.T) {
+	const second = 1_000_000
+	extend := func(seconds uint32) *eventv1.ExtendDeadline {
+		return &eventv1.ExtendDeadline{Token: token(1), TimeoutMs: seconds * 1000}
+	}
+	extended := func(seconds int64) *eventv1.DeadlineExtended {
+		return &eventv1.DeadlineExtended{Attempt: 1, DeadlineUs: story.Start + seconds*second}
+	}
+	story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1)).
+		When(&eventv1.ExtendDeadline{Token: token(2), TimeoutMs: 15_000}).Refuses(assignment.ErrStaleToken).
+		When(extend(4)).Nothing().
+		When(extend(15)).Then(extended(15)).
+		Effects(actors.Arm{AtUs: story.Start + 15*second, Command: story.Command(0, &eventv1.ExpireAck{Attempt: 1})}).
+		At(14 * second).When(&eventv1.AckTask{Token: token(1)}).Then(&eventv1.TaskAcked{Attempt: 1, ExecutionDeadlineUs: story.Start + 24*second}).
+		At(20 * second).When(extend(15)).Then(extended(35)).
+		Effects(actors.Arm{AtUs: story.Start + 35*second, LongestMs: 21_000, Command: story.Command(0, &eventv1.ExpireExecution{Attempt: 1})}).
+		When(extend(10_000)).Then(extended(24 + 7200)).
+		When(extend(10_000)).Nothing().
+		At(30 * second).When(result(1)).
+		Then(&eventv1.ResultReturned{Attempt: 1, Status: 1, Output: blob("x"), Fuel: 7, RunMs: 16_000})
+}
+
 // The time to upload a result is not run time. If the reported transfer took longer than the whole
 // attempt, the run time is 0, which means unmeasured.
 func TestRunTimeExcludesUpload(t *testing.T) {

@@ -54,7 +54,8 @@ type Agent struct {
 	blobs    *blobStore
 	gateways *gatewayList
 	tasks    *taskTable
-	writers  *crew.Pool // goroutines that write to the socket
+	partial  partialInput // owned by the goroutine that serves the sessions
+	writers  *crew.Pool   // goroutines that write to the socket
 
 	gpuRunner *gpuRunner // wraps the configured Runner; nil without a GPU
 
@@ -280,6 +281,11 @@ func (a *Agent) measure(ctx context.Context) (mflops uint64, err error) {
 // dialTimeout limits a connection attempt when there is another orchestrator to try.
 const dialTimeout = 5 * time.Second
 
+// writeTimeout limits how long writing may make no progress. It is long because the kernel reports
+// progress only in large steps. The orchestrator enforces a minimum rate, and its silence ends a
+// dead connection sooner.
+const writeTimeout = 2 * time.Minute
+
 func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error) {
 	timeout := a.cfg.HandshakeTimeout
 	if len(a.gateways.others()) > 0 {
@@ -289,7 +295,7 @@ func (a *Agent) connect(ctx context.Context, addr gatewayAddr) (*session, error)
 	defer cancel()
 	s := &session{agent: a, addr: addr, reader: wire.NewOrchestratorReader(a.cfg.MaxPayload), acks: make(map[uint64]struct{})}
 	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(addr.base, "http")+workerPath, wire.Subprotocol,
-		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: a.cfg.Dial})
+		socket.Options{Gather: s.gather, Go: a.writers.Go, Dial: a.cfg.Dial, WriteTimeout: writeTimeout})
 	if err != nil {
 		return nil, err
 	}

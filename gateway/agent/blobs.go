@@ -23,6 +23,8 @@ type blobStore struct {
 	cfg      Config
 	gateways *gatewayList
 
+	unfinished unfinishedDownload
+
 	mu     sync.Mutex
 	cached map[[32]byte][]byte // guarded by mu
 	order  [][32]byte          // keys of cached, oldest first; guarded by mu

@@ -9,12 +9,45 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"sync"
 )
+
+// unfinishedDownload keeps the start of the last download that failed. On a slow link, a download
+// can take longer than the tasks that wait for it are given.
+type unfinishedDownload struct {
+	mu   sync.Mutex
+	name [32]byte // guarded by mu
+	data []byte   // guarded by mu
+}
+
+func (u *unfinishedDownload) keep(name [32]byte, data []byte) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if len(data) > 0 {
+		u.name, u.data = name, data
+	}
+}
+
+// take removes and returns the start of the named blob, or returns nil.
+func (u *unfinishedDownload) take(name [32]byte) (data []byte) {
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if u.name == name {
+		data, u.data = u.data, nil
+	}
+	return data
+}
 
 // fetch downloads a blob from the current orchestrator or, failing that, from others. All
 // orchestrators of one deployment can read the same blobs. An interrupted download resumes where it
-// stopped.
-func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (data []byte, err error) {
+// stopped, even if it failed or its task was cancelled.
+func (l *blobStore) fetch(ctx context.Context, name [32]byte, ticket string) (_ []byte, err error) {
+	data := l.unfinished.take(name)
+	defer func() {
+		if err != nil {
+			l.unfinished.keep(name, data)
+		}
+	}()
 	from := append([]gatewayAddr{l.gateways.current()}, l.gateways.others()...)
 	for _, addr := range from[:min(len(from), maxFetchSources)] {
 		for {

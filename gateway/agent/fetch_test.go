@@ -2,6 +2,7 @@ package agent
 
 import (
 	"bytes"
+	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
 	"fmt"
@@ -79,6 +80,30 @@ func TestInterruptedDownloadResumes(t *testing.T) {
 	server.Close()
 	if b.sent != len(b.data) || len(b.ranges) != 4 || b.ranges[3] != "bytes=900000-" {
 		t.Errorf("sent %d bytes for a blob of %d; ranges %q", b.sent, len(b.data), b.ranges)
+	}
+}
+
+// A download whose task was cancelled continues for the next task.
+func TestCancelledDownloadResumes(t *testing.T) {
+	b := &flakyBlobServer{data: bytes.Repeat([]byte("0123456789"), 100), after: 600}
+	ctx, cancel := context.WithCancel(t.Context())
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Range") != "" && ctx.Err() == nil {
+			cancel()
+			<-r.Context().Done()
+			return
+		}
+		b.ServeHTTP(w, r)
+	}))
+	defer server.Close()
+	l, sum := newTestBlobStore(t, server, ""), sha256.Sum256(b.data)
+	if _, err := l.get(ctx, sum, "a ticket"); err == nil {
+		t.Fatal("the cancelled download succeeded")
+	}
+	got, err := l.get(t.Context(), sum, "a ticket")
+	server.Close()
+	if err != nil || !bytes.Equal(got, b.data) || b.sent != len(b.data) {
+		t.Errorf("got %d bytes after %d were sent: %v", len(got), b.sent, err)
 	}
 }
 

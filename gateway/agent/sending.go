@@ -1,9 +1,12 @@
 package agent
 
 import (
+	"bytes"
 	"maps"
 	"slices"
 	"time"
+
+	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -22,11 +25,29 @@ func (s *session) queueAck(token uint64) {
 
 // queueResult schedules the sending of a task's result. The caller holds taskTable.mu.
 func (s *session) queueResult(it *heldTask) {
-	if !it.queued {
-		it.queued = true
+	switch {
+	case it.queued:
+		return
+	case s.canResume(it): // The orchestrator keeps its part only briefly.
+		s.results = slices.Insert(s.results, 0, it)
+	default:
 		s.results = append(s.results, it)
-		s.conn.Kick()
 	}
+	it.queued = true
+	s.conn.Kick()
+}
+
+// canResume reports whether the orchestrator has the start of a task's output. The caller holds
+// taskTable.mu.
+func (s *session) canResume(it *heldTask) bool {
+	p := s.partialResult
+	return p != nil && bytes.Equal(p.GetSha256(), it.result.GetOutputSha256()) && p.GetSize() <= uint64(len(it.output))
+}
+
+// outgoingResult is a result and its payload.
+type outgoingResult struct {
+	message *workerv1.TaskResult
+	payload []byte
 }
 
 // gather passes waiting acknowledgements and results to the connection, which calls it before each
@@ -36,17 +57,18 @@ func (s *session) gather() {
 	for tokens := range slices.Chunk(acks, wire.MaxTokens) {
 		s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskAck{TaskAck: &workerv1.TaskAck{Tokens: tokens}}})
 	}
-	for result := range slices.Chunk(results, 2) {
-		if s.conn.Send(result...) != nil {
+	for _, r := range results {
+		b, err := wire.AppendFromWorker(nil, &workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: r.message}})
+		if err != nil || s.conn.Send(b, r.payload) != nil {
 			_ = s.conn.Close() // The next session sends the result again.
 			return
 		}
 	}
 }
 
-// takeOutgoing returns the tokens to acknowledge, and the message and payload of each result that
-// fits into resultWindow. A task whose result is sent needs no acknowledgement.
-func (s *session) takeOutgoing() (acks []uint64, results [][]byte) {
+// takeOutgoing returns the tokens to acknowledge, and the results that fit into resultWindow. A
+// task whose result is sent needs no acknowledgement.
+func (s *session) takeOutgoing() (acks []uint64, results []outgoingResult) {
 	tt := s.agent.tasks
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -62,8 +84,14 @@ func (s *session) takeOutgoing() (acks []uint64, results [][]byte) {
 		}
 		it.queued, it.sentAt = false, now
 		delete(s.acks, it.assign.GetToken())
-		results = append(results, it.meta, it.output)
-		queued += len(it.meta) + len(it.output)
+		r := outgoingResult{it.result, it.output}
+		if s.canResume(it) {
+			offset := s.partialResult.GetSize()
+			r, s.partialResult = outgoingResult{proto.CloneOf(it.result), it.output[offset:]}, nil
+			r.message.OutputOffset = offset
+		}
+		results = append(results, r)
+		queued += len(r.payload) + len(r.message.GetProof())
 	}
 	acks = slices.Collect(maps.Keys(s.acks))
 	clear(s.acks)

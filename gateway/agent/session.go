@@ -5,9 +5,6 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
-	"errors"
-	"fmt"
-	"io"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -41,6 +38,8 @@ type session struct {
 	offer   creditOffer         // guarded by taskTable.mu
 	acks    map[uint64]struct{} // tokens to acknowledge; guarded by taskTable.mu
 	results []*heldTask         // tasks whose results wait for the connection, oldest first; guarded by taskTable.mu
+	// partialResult is the start of a result that the orchestrator already has; guarded by taskTable.mu.
+	partialResult *workerv1.Partial
 }
 
 // serve runs the session and returns the error that ended it. When ctx ends, it drains the agent's
@@ -113,8 +112,9 @@ func (s *session) handshake() error {
 	}
 	a, owner, challenge := s.agent, s.agent.ownerKey(), s.challenge
 	p := &workerv1.Proof{
-		Signature: ed25519.Sign(a.key, wire.HelloText(challenge.GetNonce(), s.serverKey, a.public, owner)),
-		Held:      a.tasks.heldTokens(),
+		Signature:    ed25519.Sign(a.key, wire.HelloText(challenge.GetNonce(), s.serverKey, a.public, owner)),
+		Held:         a.tasks.heldTokens(),
+		PartialInput: a.partial.describe(),
 	}
 	if owner != nil {
 		p.OwnerSignature = ed25519.Sign(a.cfg.OwnerKey, wire.OwnerText(challenge.GetNonce(), s.serverKey, a.public))
@@ -130,6 +130,7 @@ func (s *session) handshake() error {
 		return s.errorFor(in.Message)
 	}
 	s.limits, s.offer.turnaround = welcome.GetLimits(), time.Since(asked)
+	s.partialResult = welcome.GetPartialResult()
 	a.tasks.resume(p.Held, welcome.GetResume())
 	a.gateways.learn(welcome.GetDoors(), s.serverKey)
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_ProfileV2{ProfileV2: &workerv1.ProfileV2{Profile: a.profile}}})
@@ -243,51 +244,6 @@ func (s *session) runBenchmark(ctx context.Context, c *workerv1.BenchmarkChallen
 		}
 	}
 	s.send(&workerv1.FromWorker{Kind: &workerv1.FromWorker_BenchmarkAnswer{BenchmarkAnswer: a}})
-}
-
-// readMessage reads one message, together with its payload if it has one.
-func (s *session) readMessage() (wire.Incoming[*workerv1.FromOrchestrator], error) {
-	var announced time.Time
-	for {
-		binary, body, err := s.conn.Next()
-		if err != nil {
-			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.explainReadError(err)
-		}
-		size, payload := s.reader.Pending()
-		var data []byte
-		if payload {
-			data = make([]byte, size) // Feed has checked that size is at most MaxPayload
-			n, _, rerr := s.conn.Read(body, data)
-			data, err, s.download = data[:n], rerr, time.Since(announced)
-		} else {
-			s.meta.Reset()
-			_, err = s.meta.ReadFrom(io.LimitReader(body, wire.MaxMeta+1))
-			data = s.meta.Bytes()
-		}
-		if errors.Is(err, socket.ErrTooLong) {
-			data, err = make([]byte, size+1), nil // makes Feed report the oversized payload
-		}
-		if err != nil {
-			return wire.Incoming[*workerv1.FromOrchestrator]{}, s.explainReadError(err)
-		}
-		in, done, err := s.reader.Feed(binary, data)
-		if err != nil || done {
-			return in, err
-		}
-		announced = time.Now()
-	}
-}
-
-// explainReadError returns a more specific error for a failed read, from the protocol reader's
-// state or the close frame.
-func (s *session) explainReadError(err error) error {
-	if end := s.reader.End(); end != nil {
-		return end
-	}
-	if code, reason, ok := socket.CloseCode(err); ok {
-		return fmt.Errorf("connection closed with code %d %s: %w", code, reason, err)
-	}
-	return err
 }
 
 func (s *session) send(m *workerv1.FromWorker) {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"errors"
+	"fmt"
 	"sync"
 	"time"
 
@@ -50,13 +51,13 @@ type heldTask struct {
 	// arrived and started are the times at which the task joined and left the queue.
 	arrived, started time.Time
 
-	cancelled bool               // removed from the table; guarded by taskTable.mu
-	stop      context.CancelFunc // cancels the run; nil unless running; guarded by taskTable.mu
-	meta      []byte             // the encoded TaskResult, nil until there is one; guarded by taskTable.mu
-	output    []byte             // guarded by taskTable.mu
-	sentAt    time.Time          // when the result was last passed to a connection; guarded by taskTable.mu
-	queued    bool               // the task is in the session's results; guarded by taskTable.mu
-	failure   error              // a failure that waits for a session to report it; guarded by taskTable.mu
+	cancelled bool                 // removed from the table; guarded by taskTable.mu
+	stop      context.CancelFunc   // cancels the run; nil unless running; guarded by taskTable.mu
+	result    *workerv1.TaskResult // nil until there is one; guarded by taskTable.mu
+	output    []byte               // guarded by taskTable.mu
+	sentAt    time.Time            // when the result was last passed to a connection; guarded by taskTable.mu
+	queued    bool                 // the task is in the session's results; guarded by taskTable.mu
+	failure   error                // a failure that waits for a session to report it; guarded by taskTable.mu
 }
 
 func newTaskTable(a *Agent) *taskTable {
@@ -157,10 +158,10 @@ func (tt *taskTable) run(ctx context.Context, it *heldTask) (_ Result, began tim
 
 // finish sends a task's result to the orchestrator, or reports that the task failed.
 func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) {
-	var meta []byte
+	var result *workerv1.TaskResult
 	var out sentResult
 	if err == nil {
-		meta, out, err = tt.encodeResult(it, r)
+		result, out, err = tt.signResult(it, r)
 	}
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
@@ -175,7 +176,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 		tt.stats.Failed++
 		it.failure = err
 	default:
-		it.meta, it.output = meta, r.Output
+		it.result, it.output = result, r.Output
 		tt.outbox.put(it.assign.GetToken(), out)
 		tt.meter.ran(len(r.Output), time.Since(began))
 		tt.adjustCredits()
@@ -191,15 +192,15 @@ func (tt *taskTable) report(s *session, it *heldTask) {
 	case it.failure != nil:
 		s.returnTasks(failureText(it.failure), token)
 		tt.remove(token)
-	case it.meta != nil:
+	case it.result != nil:
 		s.queueResult(it)
 	default:
 		s.queueAck(token)
 	}
 }
 
-// encodeResult signs a result and encodes its message.
-func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, error) {
+// signResult returns the signed message for a result.
+func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, sentResult, error) {
 	m, a := it.assign, tt.agent
 	statement := proof.Statement{
 		Job: m.GetJob(), Slot: m.GetSlot(), Token: m.GetToken(), Module: [32]byte(m.GetModule()),
@@ -216,8 +217,10 @@ func (tt *taskTable) encodeResult(it *heldTask, r Result) ([]byte, sentResult, e
 		result.Attestation = statement.Sign(a.key)
 	}
 	out := sentResult{job: m.GetJob(), slot: m.GetSlot(), checksum: proof.Checksum(r.Status, r.Fuel, statement.Output)}
-	meta, err := wire.AppendFromWorker(nil, &workerv1.FromWorker{Kind: &workerv1.FromWorker_TaskResult{TaskResult: result}})
-	return meta, out, err
+	if len(r.Proof) > wire.MaxProof {
+		return nil, out, fmt.Errorf("the proof has %d bytes, but the limit is %d", len(r.Proof), wire.MaxProof)
+	}
+	return result, out, nil
 }
 
 // settle removes the tasks whose results a TaskSettled message acknowledges. Those results are
@@ -356,7 +359,7 @@ func (tt *taskTable) removeUnfinished(all bool) (tokens []uint64, left int) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for token, it := range tt.byToken {
-		if it.meta == nil && (all || it.stop == nil) {
+		if it.result == nil && (all || it.stop == nil) {
 			tokens = append(tokens, token)
 			tt.remove(token)
 		}

@@ -17,9 +17,12 @@ const (
 	// zeroCopyThreshold is the size from which a write is queued by reference instead of being
 	// copied.
 	zeroCopyThreshold = 16 << 10
-	// tinySize is the size up to which a write to an empty queue is cloned instead of taking a
-	// whole chunk. This matters because thousands of connections are pinged at once.
+	// tinySize is the size up to which a write is cloned instead of starting a new chunk. This
+	// matters because thousands of connections are pinged at once, and because a long message has a
+	// mark and a header between every two frames.
 	tinySize = 32
+	// writeSize is the number of bytes after which a write gets a new deadline.
+	writeSize = 256 << 10
 )
 
 var chunks = sync.Pool{New: func() any { return new([chunkSize]byte) }}
@@ -54,6 +57,7 @@ type bufferedConn struct {
 	queue      []segment // guarded by mu; writes may be appended to the last segment
 	spare      []segment // guarded by mu
 	queued     int       // in bytes, including the write in progress; guarded by mu
+	largest    int       // the largest message since the queue was last empty, in bytes; guarded by mu
 	flushing   bool      // the flusher goroutine is running; guarded by mu
 	kicked     bool      // gather must be called again; guarded by mu
 	zeroCopy   bool      // large writes may be queued by reference; set by Accept before the connection is shared
@@ -155,13 +159,24 @@ func (bc *bufferedConn) Write(p []byte) (int, error) {
 	switch {
 	case bc.zeroCopy && len(p) >= zeroCopyThreshold:
 		bc.queue = append(bc.queue, segment{b: p})
-	case len(p) <= tinySize && len(bc.queue) == 0:
+	case len(p) <= tinySize && bc.nearReference():
 		bc.queue = append(bc.queue, segment{b: bytes.Clone(p)})
 	default:
 		bc.copyIn(p)
 	}
 	bc.startFlusher()
 	return len(p), nil
+}
+
+// nearReference reports whether the queue is empty, or has at most a few tiny writes after one that
+// was queued by reference. The caller holds mu.
+func (bc *bufferedConn) nearReference() bool {
+	for _, s := range bc.queue[max(len(bc.queue)-3, 0):] {
+		if s.pool == nil && len(s.b) > tinySize {
+			return true
+		}
+	}
+	return len(bc.queue) == 0
 }
 
 func (bc *bufferedConn) copyIn(p []byte) {
@@ -196,8 +211,8 @@ func (bc *bufferedConn) kick() {
 	bc.mu.Unlock()
 }
 
-// checkCapacity returns an error unless n more bytes may be queued. An empty queue accepts any
-// size.
+// checkCapacity returns an error unless n more bytes may be queued. The largest message does not
+// count, so that one of any size leaves room for others.
 func (bc *bufferedConn) checkCapacity(n, limit int) error {
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
@@ -206,9 +221,10 @@ func (bc *bufferedConn) checkCapacity(n, limit int) error {
 		return bc.err
 	case bc.ending:
 		return net.ErrClosed
-	case bc.queued > 0 && bc.queued+n > limit:
+	case bc.queued+min(n-bc.largest, 0) > limit:
 		return ErrQueueFull
 	}
+	bc.largest = max(bc.largest, n)
 	return nil
 }
 
@@ -239,9 +255,8 @@ func (bc *bufferedConn) flush() {
 		}
 		batch := bc.queue
 		bc.queue, bc.spare = bc.spare[:0], nil
-		ending := bc.ending
 		bc.mu.Unlock()
-		n, err := bc.write(batch, ending)
+		n, err := bc.write(batch)
 		bc.mu.Lock()
 		bc.queued -= n
 		bc.spare = batch[:0]
@@ -252,18 +267,25 @@ func (bc *bufferedConn) flush() {
 	}
 }
 
-func (bc *bufferedConn) write(batch []segment, ending bool) (total int, err error) {
-	if !ending { // Otherwise end has already set the deadline.
+// renewWriteDeadline gives writing another writeTimeout, unless end has set the final deadline.
+func (bc *bufferedConn) renewWriteDeadline() {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	if !bc.ending {
 		_ = bc.raw.SetWriteDeadline(time.Now().Add(bc.writeTimeout))
 	}
-	if len(batch) == 1 {
-		_, err = bc.raw.Write(batch[0].b)
-	} else {
-		bufs := make(net.Buffers, len(batch))
-		for i := range batch {
-			bufs[i] = batch[i].b
+}
+
+// write writes a batch, with a new deadline after about every writeSize bytes, and releases it.
+func (bc *bufferedConn) write(batch []segment) (total int, err error) {
+	for rest := batch; len(rest) > 0 && err == nil; {
+		n, size := 0, 0
+		for ; n < len(rest) && size < writeSize; n++ {
+			size += len(rest[n].b)
 		}
-		_, err = bufs.WriteTo(bc.raw)
+		bc.renewWriteDeadline()
+		err = bc.writeSegments(rest[:n])
+		rest = rest[n:]
 	}
 	for i := range batch {
 		total += len(batch[i].b)
@@ -275,6 +297,20 @@ func (bc *bufferedConn) write(batch []segment, ending bool) (total int, err erro
 	return total, err
 }
 
+// writeSegments writes segments with as few system calls as possible.
+func (bc *bufferedConn) writeSegments(segments []segment) error {
+	if len(segments) == 1 {
+		_, err := bc.raw.Write(segments[0].b)
+		return err
+	}
+	bufs := make(net.Buffers, len(segments))
+	for i := range segments {
+		bufs[i] = segments[i].b
+	}
+	_, err := bufs.WriteTo(bc.raw)
+	return err
+}
+
 // releaseQueue drops any unwritten data and frees the queue's memory. The caller holds mu.
 func (bc *bufferedConn) releaseQueue() {
 	for i := range bc.queue {
@@ -282,7 +318,7 @@ func (bc *bufferedConn) releaseQueue() {
 			chunks.Put(bc.queue[i].pool)
 		}
 	}
-	bc.queue, bc.spare, bc.queued = nil, nil, 0
+	bc.queue, bc.spare, bc.queued, bc.largest = nil, nil, 0, 0
 }
 
 // closeWrite shuts down only the sending side, so that the peer can read the final messages before
@@ -295,8 +331,8 @@ func (bc *bufferedConn) closeWrite() bool {
 // end shuts down the sending side once the queue is written, and makes reads and writes fail after
 // linger.
 func (bc *bufferedConn) end(linger time.Duration) {
-	_ = bc.raw.SetDeadline(time.Now().Add(linger))
 	bc.mu.Lock()
+	_ = bc.raw.SetDeadline(time.Now().Add(linger))
 	bc.ending = true
 	bc.startFlusher()
 	bc.mu.Unlock()

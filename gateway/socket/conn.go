@@ -36,8 +36,8 @@ var acceptBuffers, dialBuffers sync.Pool
 
 // Options configures a connection. The zero value selects the defaults.
 type Options struct {
-	MaxQueue     int           // limit of the write queue in bytes; an empty queue also accepts a larger message
-	WriteTimeout time.Duration // limit for one write
+	MaxQueue     int           // limit of the write queue in bytes, not counting its largest message
+	WriteTimeout time.Duration // how long writing may make no progress
 	// Gather, if set, is called before each write, so that the owner can add batched messages with
 	// Send. Calls are never concurrent.
 	Gather func()
@@ -56,9 +56,11 @@ type Conn struct {
 	ws       *websocket.Conn
 	buffered *bufferedConn
 	maxQueue int
+	accepted bool         // opened by Accept rather than Dial
 	rtt      atomic.Int64 // lowest round-trip time in nanoseconds; 0 until one is measured
 	lastPing atomic.Int64 // Clock time of the last ping
 	pongs    atomic.Int64
+	delivery deliveryTracker
 	next     [1]byte // scratch space for Read
 
 	// These fields are only set for accepted connections, and belong to the reader goroutine. ws
@@ -91,7 +93,7 @@ func Accept(w http.ResponseWriter, r *http.Request, subprotocol string, origin f
 		c.buffered.end(time.Second)
 		return nil, fmt.Errorf("accept: the client did not request subprotocol %s", subprotocol)
 	}
-	c.buffered.zeroCopy = true
+	c.accepted, c.buffered.zeroCopy = true, true
 	c.start(ws)
 	return c, nil
 }
@@ -161,6 +163,13 @@ func (c *Conn) start(ws *websocket.Conn) {
 	c.ws = ws
 	ws.SetReadLimit(0) // Callers limit the size of the messages that they read.
 	ws.SetPongHandler(c.handlePong)
+	answer := ws.PingHandler()
+	ws.SetPingHandler(func(data string) error {
+		if c.buffered.checkCapacity(len(data), c.maxQueue) != nil { // A flood of pings must not grow the queue.
+			return nil
+		}
+		return answer(data)
+	})
 }
 
 // Next waits for the next message. The returned reader is valid until the next call. After an
@@ -210,11 +219,19 @@ func (c *Conn) Send(messages ...[]byte) error {
 		return err
 	}
 	for _, m := range messages {
-		if err := c.ws.WriteMessage(websocket.BinaryMessage, m); err != nil {
+		if err := c.write(m); err != nil {
 			return err
 		}
 	}
 	return nil
+}
+
+// write queues one message. The caller holds sendMu.
+func (c *Conn) write(m []byte) error {
+	if c.accepted {
+		return c.writeMarked(m)
+	}
+	return c.ws.WriteMessage(websocket.BinaryMessage, m)
 }
 
 // Kick schedules a call to Options.Gather.
@@ -249,6 +266,12 @@ func (c *Conn) handlePong(data string) error {
 // because the peer can send arbitrary values.
 func (c *Conn) recordPong(echoed uint64) {
 	c.pongs.Add(1)
+	if echoed&markFlag != 0 {
+		if c.delivery.confirm(echoed&^markFlag, c.RTT()) {
+			c.buffered.renewWriteDeadline()
+		}
+		return
+	}
 	sent := c.lastPing.Load()
 	if echoed != uint64(sent) {
 		return

@@ -5,6 +5,8 @@
 // one write goes out in the next. Delivery is not guaranteed: when the queue exceeds its limit,
 // Send fails and the caller closes the connection.
 //
+// Writing fails only when it stops making progress. [Conn.Delivery] tells how much the peer has read.
+//
 // An idle connection can be parked with [Conn.Rest]. It then holds no goroutine and only a few
 // hundred bytes of buffers. Parking requires Linux and a connection whose TLS, if any, is
 // terminated outside this process. Otherwise an idle connection keeps one blocked goroutine.

@@ -133,7 +133,7 @@ func masked(head byte, data []byte) []byte {
 // stream is split.
 func TestPongsWithAnySegmentation(t *testing.T) {
 	var nonce [8]byte
-	binary.BigEndian.PutUint64(nonce[:], 0xfedcba9876543210)
+	binary.BigEndian.PutUint64(nonce[:], 0x7edcba9876543210)
 	var stream []byte
 	want, pongs := 0, 0
 	for _, part := range []struct {
@@ -162,7 +162,7 @@ func TestPongsWithAnySegmentation(t *testing.T) {
 	l := newLobby(t)
 	for cut := 1; cut < len(stream); cut += 3 {
 		a, b := pair(t, Options{Lobby: l}, Options{}, nil)
-		a.lastPing.Store(int64(-0x123456789abcdf0)) // This equals nonce.
+		a.lastPing.Store(0x7edcba9876543210) // This equals nonce.
 		s := startParkingReader(a)
 		raw := b.buffered.raw
 		for at := 0; at < len(stream); at += cut {

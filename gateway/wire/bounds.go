@@ -69,6 +69,7 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.size(len(k.Proof.GetSignature()), signatureSize, "signature")
 		b.optional(len(k.Proof.GetOwnerSignature()), signatureSize, "owner_signature")
 		b.atMost(len(k.Proof.GetHeld()), MaxTokens, "held")
+		b.partial(k.Proof.GetPartialInput(), "partial_input")
 	case *workerv1.FromWorker_ProfileV2:
 		b.profile(k.ProfileV2.GetProfile())
 	case *workerv1.FromWorker_BenchmarkAnswer:
@@ -87,6 +88,7 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.atMost(len(k.TaskResult.GetShape()), maxShape, "shape")
 		b.atMost(len(k.TaskResult.GetAttestation()), 2*signatureSize, "attestation")
 		b.atMost(len(k.TaskResult.GetProof()), MaxProof, "proof")
+		b.check(k.TaskResult.GetOutputOffset() <= k.TaskResult.GetOutputSize(), "output_offset")
 	case *workerv1.FromWorker_TaskFailed:
 		b.atMost(len(k.TaskFailed.GetDetail()), MaxDetail, "detail")
 	case *workerv1.FromWorker_Drain:
@@ -95,6 +97,10 @@ func checkFromWorker(m *workerv1.FromWorker) error {
 		b.check(false, "kind")
 	}
 	return b.result()
+}
+
+func (b *bounds) partial(p *workerv1.Partial, field string) {
+	b.check(p == nil || len(p.GetSha256()) == sumSize, field)
 }
 
 func (b *bounds) profile(p *eventv1.Profile) {
@@ -118,6 +124,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		b.atMost(len(k.Welcome.GetSession()), maxNonce, "session")
 		b.atMost(len(k.Welcome.GetResume()), MaxTokens, "resume")
 		b.check(k.Welcome.GetLimits() != nil, "limits")
+		b.partial(k.Welcome.GetPartialResult(), "partial_result")
 	case *workerv1.FromOrchestrator_BenchmarkChallenge:
 		b.atMost(len(k.BenchmarkChallenge.GetNonce()), maxNonce, "nonce")
 		b.size(len(k.BenchmarkChallenge.GetModule()), sumSize, "module")
@@ -130,6 +137,7 @@ func checkFromOrchestrator(m *workerv1.FromOrchestrator) error {
 		b.atMost(len(k.TaskAssign.GetJob()), maxName, "job")
 		b.size(len(k.TaskAssign.GetModule()), sumSize, "module")
 		b.size(len(k.TaskAssign.GetInputSha256()), sumSize, "input_sha256")
+		b.check(k.TaskAssign.GetInputOffset() <= k.TaskAssign.GetInputSize(), "input_offset")
 		b.atMost(len(k.TaskAssign.GetOutput().GetShape()), maxShape, "shape")
 		b.atMost(len(k.TaskAssign.GetShared()), maxShared, "shared")
 		for _, x := range k.TaskAssign.GetShared() {

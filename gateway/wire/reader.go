@@ -57,6 +57,10 @@ func (r *Reader[M]) SetMaxPayload(n uint64) { r.maxPayload = n }
 // Pending reports whether the next message must be a payload, and returns its announced size.
 func (r *Reader[M]) Pending() (size uint64, payload bool) { return r.size, r.pending }
 
+// Announcement returns the message whose payload is pending, or the zero value. If the message has
+// an offset, the caller must put the omitted bytes before the payload that it passes to Feed.
+func (r *Reader[M]) Announcement() M { return r.meta }
+
 // Feed processes one WebSocket message. done reports whether in is complete, which is not yet the
 // case after a message that announces a payload.
 //

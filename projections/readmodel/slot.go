@@ -161,6 +161,12 @@ func (a *attempt) evolve(fact events.Fact, at int64) bool {
 			return false
 		}
 		a.outcome, a.acked, a.runDeadline = OutcomeRunning, at, f.GetExecutionDeadlineUs()
+	case *eventv1.DeadlineExtended:
+		if a.acked != 0 {
+			a.runDeadline = f.GetDeadlineUs()
+		} else {
+			a.ackDeadline = f.GetDeadlineUs()
+		}
 	case *eventv1.AckTimedOut:
 		a.outcome = OutcomeAckTimeout
 	case *eventv1.ExecutionTimedOut:

@@ -94,7 +94,7 @@ async function evict(cache: Cache, needed: number): Promise<void> {
 /** download fetches a blob and verifies its hash. An interrupted download resumes where it stopped. */
 async function download(name: Bytes, ticket: string): Promise<Bytes> {
   const parts: Bytes[] = [];
-  for (let attempt = 1, size = 0; ; attempt++) {
+  for (let attempt = 1, size = 0, most = 0; ; attempt++) {
     try {
       const response = await fetch(`/blob/${hex(name)}${ticket}`, size ? { headers: { Range: `bytes=${size}-` } } : {});
       if (response.status >= 400 && response.status < 500) throw new PermanentError(`the orchestrator refused the download: HTTP status ${response.status}`);
@@ -108,6 +108,7 @@ async function download(name: Bytes, ticket: string): Promise<Bytes> {
       }
       break;
     } catch (e) {
+      if (size > most) [attempt, most] = [1, size]; // only attempts without progress count
       if (e instanceof PermanentError || attempt === maxAttempts) throw e;
       await new Promise((resolve) => setTimeout(resolve, Math.random() * 250 * 2 ** attempt));
     }

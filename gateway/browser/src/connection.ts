@@ -8,7 +8,6 @@ export type WorkerStatus =
   | { phase: "retrying"; detail: string; at: number };
 
 const drainTimeout = 10_000; // ms that running tasks may take after a stop
-const responseTimeout = 30_000; // ms without any message after a result was sent
 const sleepThreshold = 120_000; // ms between two checks; a hidden page's timers fire once a minute
 
 export class WorkerConnection {
@@ -23,7 +22,7 @@ export class WorkerConnection {
     setInterval(() => {
       const now = Date.now(), s = this.session;
       if (now - lastCheck > sleepThreshold) this.reconnect("the device was asleep");
-      else if (s && s.lastResultAt > s.lastMessageAt && now - s.lastResultAt > responseTimeout) this.reconnect("the orchestrator is not responding");
+      else if (s?.unresponsive) this.reconnect("the orchestrator is not responding");
       lastCheck = now;
     }, 10_000);
   }

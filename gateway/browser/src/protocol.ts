@@ -66,9 +66,12 @@ export interface Benchmark {
 
 export interface Admitted { kind: "admitted"; tier: number; mflops: number; memory: number; gpuMops: number; credits: number }
 
+/** PartialPayload is the start of a payload that arrived before a connection broke. size is 0 if there is none. */
+export interface PartialPayload { sha256: Bytes; size: number }
+
 export type FromOrchestrator =
   | { kind: "challenge"; nonce: Bytes; server: Bytes }
-  | { kind: "welcome"; resume: bigint[]; longQueues: boolean }
+  | { kind: "welcome"; resume: bigint[]; longQueues: boolean; partialResult: PartialPayload }
   | Benchmark | Admitted | Rejected | Assign | Settled
   | { kind: "cancel"; tokens: bigint[] }
   | { kind: "drain"; reason: string; hasGateways: boolean }
@@ -83,7 +86,7 @@ export function decode(data: Bytes): FromOrchestrator {
   const outer = new Message(data), kind = outer.last, raw = outer.bytes(kind), m = new Message(raw);
   switch (kind) {
     case 1: return { kind: "challenge", nonce: m.bytes(1, 32), server: m.bytes(2, 32) };
-    case 2: return { kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n };
+    case 2: return { kind: "welcome", resume: m.repeated(3), longQueues: m.message(2).uint64(5) !== 0n, partialResult: partial(m.message(5)) };
     case 3: return {
       kind: "benchmark", measures: m.uint32(1), nonce: m.bytes(2), module: m.bytes(3, 32), input: m.bytes(4), fuel: m.uint64(5), prepare: m.uint64(6) !== 0n, again: m.text(7),
     };
@@ -105,6 +108,8 @@ export function decode(data: Bytes): FromOrchestrator {
   }
   return { kind: "unknown" };
 }
+
+const partial = (m: Message): PartialPayload => ({ sha256: m.bytes(1), size: m.size(2) });
 
 function assign(m: Message): Assign {
   const output = m.message(9);
@@ -134,10 +139,10 @@ export const outgoing = {
     encode([4, encode([1, nonce], [2, r.digest], [3, r.fuel], [4, r.failure], [5, r.output])]),
   credits: (n: number) => encode([5, encode([1, n])]),
   ack: (tokens: bigint[]) => encode([6, encode([1, packVarints(tokens)])]),
-  result: (a: Assign, r: Result, sum: Bytes, attestation: Bytes, queued = 0) => encode([8, encode(
+  result: (a: Assign, r: Result, sum: Bytes, attestation: Bytes, queued = 0, offset = 0) => encode([8, encode(
     [1, a.token], [2, r.status], [3, r.fuel], [4, sum], [5, r.output.length],
     [6, r.status === Status.OK && a.dtype ? a.dtype : undefined],
-    [7, r.status === Status.OK && a.shape.length ? packVarints(a.shape) : undefined], [8, attestation], [10, queued || undefined],
+    [7, r.status === Status.OK && a.shape.length ? packVarints(a.shape) : undefined], [8, attestation], [10, queued || undefined], [11, offset || undefined],
   )]),
   failed: (token: bigint, detail: string) => encode([9, encode([1, token], [2, detail.slice(0, 256)])]),
   drain: (reason: string) => encode([10, encode([1, reason])]),

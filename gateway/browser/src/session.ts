@@ -6,7 +6,7 @@ import type { TaskTable, Sender } from "./tasktable";
 import { type Identity, verify } from "./identity";
 import type { BlobCache } from "./blobcache";
 import { credits, initialPrefetch } from "./credits";
-import { type Admitted, type Assign, Code, type FromOrchestrator, BenchmarkKind, type Benchmark, decode, Refusal, type Rejected, outgoing, type Settled, subprotocol } from "./protocol";
+import { type Admitted, type Assign, Code, type FromOrchestrator, BenchmarkKind, type Benchmark, decode, Refusal, type Rejected, outgoing, type PartialPayload, type Settled, subprotocol } from "./protocol";
 import { storeReceipt, type Receipt } from "./receipts";
 import { helloText, recordedText, refusedText, rejectedText, bytesEqual, sha256 } from "./signed";
 import { type Bytes, Malformed, Message } from "./wire";
@@ -40,6 +40,8 @@ export interface SessionEnd {
 }
 
 const handshakeTimeout = 15_000;
+const responseTimeout = 30_000; // ms without any message after a result has been uploaded
+const minTransferRate = 16; // bytes per ms; about the orchestrator's minimum
 const reviewInterval = 250; // ms between two reviews of the credits
 
 export class Session implements Sender {
@@ -49,11 +51,11 @@ export class Session implements Sender {
   drainReason?: string; // set once the orchestrator stops assigning tasks
   leaving = false;
   closed = false;
-  lastResultAt = 0; // when the last result was sent
-  lastMessageAt = Date.now();
 
   private readonly socket: WebSocket;
   private serverKey: Bytes = new Uint8Array();
+  private answerDue?: number; // when a message must have arrived, because a result was sent
+  private uploadEnd = 0; // when the results sent so far will have arrived at the minimum rate
   private pendingAssign?: Assign;
   private announcedAt = 0; // when pendingAssign arrived
   private proofSentAt = 0;
@@ -77,7 +79,7 @@ export class Session implements Sender {
       this.send(outgoing.hello(context.identity.publicKey));
     };
     this.socket.onmessage = (e: MessageEvent<ArrayBuffer>) => {
-      this.lastMessageAt = Date.now();
+      this.answerDue = undefined;
       const at = performance.now();
       this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data), at)).catch((failure) => {
         console.warn("shardy:", failure);
@@ -99,7 +101,17 @@ export class Session implements Sender {
   send(...messages: Bytes[]): void {
     if (this.socket.readyState !== WebSocket.OPEN) return;
     for (const m of messages) this.socket.send(m);
-    if (messages.length > 1) this.lastResultAt = Date.now();
+    if (messages.length < 2) return;
+    this.uploadEnd = Math.max(this.uploadEnd, Date.now()) + messages[1]!.length / minTransferRate;
+    this.answerDue = this.uploadEnd + responseTimeout;
+  }
+
+  /**
+   * unresponsive reports whether the answer to a result is overdue. A page cannot see a message
+   * arrive in parts, so the payloads in transit get the time that they need at the minimum rate.
+   */
+  get unresponsive(): boolean {
+    return this.answerDue !== undefined && Date.now() > this.answerDue + (this.pendingAssign?.inputSize ?? 0) / minTransferRate;
   }
 
   /** drain tells the orchestrator that the worker is stopping and wants no new tasks. */
@@ -139,7 +151,7 @@ export class Session implements Sender {
       case "welcome":
         this.longQueues = m.longQueues;
         taskTable.meter.turnaround = at - this.proofSentAt;
-        return this.handleWelcome(m.resume);
+        return this.handleWelcome(m.resume, m.partialResult);
       case "benchmark": return void this.runBenchmark(m);
       case "admitted":
         this.admitted = m;
@@ -202,10 +214,10 @@ export class Session implements Sender {
     this.proofSentAt = performance.now();
   }
 
-  private async handleWelcome(resume: bigint[]): Promise<void> {
+  private async handleWelcome(resume: bigint[], partial: PartialPayload): Promise<void> {
     clearTimeout(this.handshakeTimer);
     this.send(outgoing.profile({ ...this.context.claim, gpu: await this.context.gpu.describe() }));
-    this.context.taskTable.attach(this, resume);
+    this.context.taskTable.attach(this, resume, partial);
   }
 
   /** runBenchmark runs a benchmark challenge and sends the answer. */
@@ -230,6 +242,7 @@ export class Session implements Sender {
 
   private async handleSettled(m: Settled): Promise<void> {
     const { taskTable, identity } = this.context, task = taskTable.settle(m);
+    this.uploadEnd = Math.min(this.uploadEnd, Date.now() + taskTable.unsettledBytes / minTransferRate);
     if (!m.receipt.length || !task || m.tokens.length !== 1) return;
     await this.verifyAndStore(refusedText(identity.publicKey, m.tokens[0]!, m.reason, m.at), m.receipt, { refused: m, job: task.assign.job, slot: task.assign.slot });
   }

@@ -6,8 +6,8 @@ import type { Identity } from "./identity";
 import type { BlobCache } from "./blobcache";
 import { type Workload, WorkloadMeter } from "./credits";
 import type { Run } from "./module";
-import { type Assign, Outcome, type Result, outgoing, type Settled } from "./protocol";
-import { checksum, hex, resultText, sha256 } from "./signed";
+import { type Assign, Outcome, type Result, outgoing, type PartialPayload, type Settled } from "./protocol";
+import { bytesEqual, checksum, hex, resultText, sha256 } from "./signed";
 import { type Bytes, Message } from "./wire";
 
 /** Sender is a connection on which task messages can be sent. */
@@ -21,11 +21,14 @@ export interface Task {
   readonly since: number;
   state: "waiting" | "running" | "returned";
   gpu?: boolean; // whether the task runs on the GPU
-  messages?: Bytes[]; // the encoded result and its payload
+  result?: SignedResult;
   sentAt?: number; // when the result was last sent
   failure?: string; // a failure that waits for a connection to report it
   stop?: () => void;
 }
+
+/** SignedResult is a result with its output's hash, its signature, and the ms that its task was queued. */
+interface SignedResult extends Result { sum: Bytes; signature: Bytes; queued: number }
 
 /** SentResult holds the values that the receipt for a result must contain. */
 interface SentResult { job: string; slot: number; checksum: string; recorded: boolean }
@@ -106,9 +109,9 @@ export class TaskTable {
         result = await runOn(this.pool);
       }
       const took = performance.now() - started;
-      const messages = await this.encodeResult(a, result, Math.floor(started - arrived));
+      const signed = await this.signResult(a, result, Math.floor(started - arrived));
       if (!isCurrent()) return;
-      task.messages = messages;
+      task.result = signed;
       task.state = "returned";
       this.counts.returned++;
       this.counts.fuel += result.fuel;
@@ -124,24 +127,24 @@ export class TaskTable {
   }
 
   /** report sends a task's result or failure, if it has one. Without a connection, attach does so later. */
-  private report(task: Task): void {
+  private report(task: Task, offset = 0): void {
     if (!this.sender) return;
     if (task.failure !== undefined) {
       this.tasks.delete(task.assign.token);
       this.sender.send(outgoing.failed(task.assign.token, task.failure));
-    } else if (task.messages) {
+    } else if (task.result) {
+      const r = task.result;
       task.sentAt = performance.now();
-      this.sender.send(...task.messages);
+      this.sender.send(outgoing.result(task.assign, r, r.sum, r.signature, r.queued, offset), r.output.subarray(offset));
     }
   }
 
-  /** encodeResult signs a result and returns the message and its payload. */
-  private async encodeResult(a: Assign, r: Result, queued: number): Promise<Bytes[]> {
+  private async signResult(a: Assign, r: Result, queued: number): Promise<SignedResult> {
     const sum = await sha256(r.output);
     const signature = await this.identity.sign(await resultText(a, r, sum));
     this.sent.set(a.token, { job: a.job, slot: a.slot, checksum: hex(await checksum(r, sum)), recorded: false });
     if (this.sent.size > maxUnreceipted) this.sent.delete(this.sent.keys().next().value!);
-    return [outgoing.result(a, r, sum, signature, queued), r.output];
+    return { ...r, sum, signature, queued };
   }
 
   /**
@@ -155,12 +158,19 @@ export class TaskTable {
     for (const token of m.tokens) {
       const sent = this.sent.get(token);
       if (sent) sent.recorded = m.outcome === Outcome.Recorded;
-      const { messages, sentAt } = this.tasks.get(token) ?? {};
-      if (sent?.recorded && messages && sentAt) this.meter.settled(messages[1]!.length, sentAt, performance.now());
+      const { result, sentAt } = this.tasks.get(token) ?? {};
+      if (sent?.recorded && result && sentAt) this.meter.settled(result.output.length, sentAt, performance.now());
     }
     this.drop(m.tokens);
     this.sender?.adjustCredits();
     return task;
+  }
+
+  /** unsettledBytes is the total size of the outputs that the orchestrator has not settled. */
+  get unsettledBytes(): number {
+    let total = 0;
+    for (const t of this.tasks.values()) total += t.result?.output.length ?? 0;
+    return total;
   }
 
   /** awaitingReceipts reports whether a recorded result still lacks its receipt. */
@@ -194,16 +204,18 @@ export class TaskTable {
 
   /**
    * attach switches to a new connection. It drops the tasks that were not resumed, and resends the
-   * others' acks, results and failures.
+   * others' acks, results and failures. A result whose upload broke goes first, from where it broke.
    */
-  attach(sender: Sender, resumed: bigint[]): void {
+  attach(sender: Sender, resumed: bigint[], partial: PartialPayload): void {
     const keep = new Set(resumed);
     this.drop(this.held.filter((token) => !keep.has(token)));
     this.sender = sender;
     const open = [...this.tasks.values()];
-    const acks = open.filter((t) => !t.messages).map((t) => t.assign.token);
+    const acks = open.filter((t) => !t.result).map((t) => t.assign.token);
     if (acks.length) sender.send(outgoing.ack(acks));
-    for (const t of open) this.report(t);
+    const broken = open.find((t) => t.result && bytesEqual(t.result.sum, partial.sha256));
+    if (broken) this.report(broken, partial.size);
+    for (const t of open) if (t !== broken) this.report(t);
   }
 
   detach(sender: Sender): void {

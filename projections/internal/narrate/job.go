@@ -81,6 +81,8 @@ func slotFact(f events.Fact) Sentence {
 		}
 	case *eventv1.TaskAcked:
 		return sentence("attempt %d was acknowledged", f.Attempt)
+	case *eventv1.DeadlineExtended:
+		return sentence("attempt %d was given more time, because it waits for a transfer", f.Attempt)
 	case *eventv1.AckTimedOut:
 		return sentence("attempt %d timed out: %s", f.Attempt, stripReasons[eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT])
 	case *eventv1.ExecutionTimedOut:

@@ -349,6 +349,60 @@ func (x *TaskAcked) GetExecutionDeadlineUs() int64 {
 	return 0
 }
 
+// DeadlineExtended records that a transfer delayed an attempt. It moves the acknowledgement deadline
+// or, if the task has been acknowledged, the execution deadline.
+type DeadlineExtended struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	DeadlineUs    int64                  `protobuf:"varint,2,opt,name=deadline_us,json=deadlineUs,proto3" json:"deadline_us,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeadlineExtended) Reset() {
+	*x = DeadlineExtended{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeadlineExtended) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeadlineExtended) ProtoMessage() {}
+
+func (x *DeadlineExtended) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeadlineExtended.ProtoReflect.Descriptor instead.
+func (*DeadlineExtended) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *DeadlineExtended) GetAttempt() uint32 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
+func (x *DeadlineExtended) GetDeadlineUs() int64 {
+	if x != nil {
+		return x.DeadlineUs
+	}
+	return 0
+}
+
 type AckTimedOut struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Attempt       uint32                 `protobuf:"varint,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
@@ -358,7 +412,7 @@ type AckTimedOut struct {
 
 func (x *AckTimedOut) Reset() {
 	*x = AckTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -370,7 +424,7 @@ func (x *AckTimedOut) String() string {
 func (*AckTimedOut) ProtoMessage() {}
 
 func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[2]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -383,7 +437,7 @@ func (x *AckTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTimedOut.ProtoReflect.Descriptor instead.
 func (*AckTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{2}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *AckTimedOut) GetAttempt() uint32 {
@@ -402,7 +456,7 @@ type ExecutionTimedOut struct {
 
 func (x *ExecutionTimedOut) Reset() {
 	*x = ExecutionTimedOut{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -414,7 +468,7 @@ func (x *ExecutionTimedOut) String() string {
 func (*ExecutionTimedOut) ProtoMessage() {}
 
 func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[3]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -427,7 +481,7 @@ func (x *ExecutionTimedOut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExecutionTimedOut.ProtoReflect.Descriptor instead.
 func (*ExecutionTimedOut) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{3}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ExecutionTimedOut) GetAttempt() uint32 {
@@ -450,7 +504,7 @@ type AssignmentStripped struct {
 
 func (x *AssignmentStripped) Reset() {
 	*x = AssignmentStripped{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -462,7 +516,7 @@ func (x *AssignmentStripped) String() string {
 func (*AssignmentStripped) ProtoMessage() {}
 
 func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -475,7 +529,7 @@ func (x *AssignmentStripped) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentStripped.ProtoReflect.Descriptor instead.
 func (*AssignmentStripped) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *AssignmentStripped) GetAttempt() uint32 {
@@ -528,7 +582,7 @@ type ResultReturned struct {
 
 func (x *ResultReturned) Reset() {
 	*x = ResultReturned{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -540,7 +594,7 @@ func (x *ResultReturned) String() string {
 func (*ResultReturned) ProtoMessage() {}
 
 func (x *ResultReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -553,7 +607,7 @@ func (x *ResultReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultReturned.ProtoReflect.Descriptor instead.
 func (*ResultReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *ResultReturned) GetAttempt() uint32 {
@@ -634,7 +688,7 @@ type ResultRejected struct {
 
 func (x *ResultRejected) Reset() {
 	*x = ResultRejected{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -646,7 +700,7 @@ func (x *ResultRejected) String() string {
 func (*ResultRejected) ProtoMessage() {}
 
 func (x *ResultRejected) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -659,7 +713,7 @@ func (x *ResultRejected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResultRejected.ProtoReflect.Descriptor instead.
 func (*ResultRejected) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *ResultRejected) GetAttempt() uint32 {
@@ -721,7 +775,7 @@ type AssignmentDeadLettered struct {
 
 func (x *AssignmentDeadLettered) Reset() {
 	*x = AssignmentDeadLettered{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -733,7 +787,7 @@ func (x *AssignmentDeadLettered) String() string {
 func (*AssignmentDeadLettered) ProtoMessage() {}
 
 func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -746,7 +800,7 @@ func (x *AssignmentDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentDeadLettered.ProtoReflect.Descriptor instead.
 func (*AssignmentDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *AssignmentDeadLettered) GetReason() SlotFailure {
@@ -773,7 +827,7 @@ type AssignmentCancelled struct {
 
 func (x *AssignmentCancelled) Reset() {
 	*x = AssignmentCancelled{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -785,7 +839,7 @@ func (x *AssignmentCancelled) String() string {
 func (*AssignmentCancelled) ProtoMessage() {}
 
 func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -798,7 +852,7 @@ func (x *AssignmentCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AssignmentCancelled.ProtoReflect.Descriptor instead.
 func (*AssignmentCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *AssignmentCancelled) GetReason() string {
@@ -833,7 +887,7 @@ type DispatchSlot struct {
 
 func (x *DispatchSlot) Reset() {
 	*x = DispatchSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -845,7 +899,7 @@ func (x *DispatchSlot) String() string {
 func (*DispatchSlot) ProtoMessage() {}
 
 func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -858,7 +912,7 @@ func (x *DispatchSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DispatchSlot.ProtoReflect.Descriptor instead.
 func (*DispatchSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *DispatchSlot) GetWorker() []byte {
@@ -933,7 +987,7 @@ type AckTask struct {
 
 func (x *AckTask) Reset() {
 	*x = AckTask{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -945,7 +999,7 @@ func (x *AckTask) String() string {
 func (*AckTask) ProtoMessage() {}
 
 func (x *AckTask) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -958,12 +1012,65 @@ func (x *AckTask) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckTask.ProtoReflect.Descriptor instead.
 func (*AckTask) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AckTask) GetToken() uint64 {
 	if x != nil {
 		return x.Token
+	}
+	return 0
+}
+
+// ExtendDeadline reports that an attempt waits for a transfer which makes progress.
+type ExtendDeadline struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`                          // The attempt's fencing token.
+	TimeoutMs     uint32                 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"` // The time from this command to the new deadline.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ExtendDeadline) Reset() {
+	*x = ExtendDeadline{}
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ExtendDeadline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ExtendDeadline) ProtoMessage() {}
+
+func (x *ExtendDeadline) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ExtendDeadline.ProtoReflect.Descriptor instead.
+func (*ExtendDeadline) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
+}
+
+func (x *ExtendDeadline) GetToken() uint64 {
+	if x != nil {
+		return x.Token
+	}
+	return 0
+}
+
+func (x *ExtendDeadline) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
 	}
 	return 0
 }
@@ -994,7 +1101,7 @@ type ReturnResult struct {
 
 func (x *ReturnResult) Reset() {
 	*x = ReturnResult{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1006,7 +1113,7 @@ func (x *ReturnResult) String() string {
 func (*ReturnResult) ProtoMessage() {}
 
 func (x *ReturnResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1019,7 +1126,7 @@ func (x *ReturnResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReturnResult.ProtoReflect.Descriptor instead.
 func (*ReturnResult) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ReturnResult) GetToken() uint64 {
@@ -1116,7 +1223,7 @@ type ExpireAck struct {
 
 func (x *ExpireAck) Reset() {
 	*x = ExpireAck{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1128,7 +1235,7 @@ func (x *ExpireAck) String() string {
 func (*ExpireAck) ProtoMessage() {}
 
 func (x *ExpireAck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1141,7 +1248,7 @@ func (x *ExpireAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireAck.ProtoReflect.Descriptor instead.
 func (*ExpireAck) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ExpireAck) GetAttempt() uint32 {
@@ -1161,7 +1268,7 @@ type ExpireExecution struct {
 
 func (x *ExpireExecution) Reset() {
 	*x = ExpireExecution{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1173,7 +1280,7 @@ func (x *ExpireExecution) String() string {
 func (*ExpireExecution) ProtoMessage() {}
 
 func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1186,7 +1293,7 @@ func (x *ExpireExecution) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireExecution.ProtoReflect.Descriptor instead.
 func (*ExpireExecution) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ExpireExecution) GetAttempt() uint32 {
@@ -1208,7 +1315,7 @@ type StripSlot struct {
 
 func (x *StripSlot) Reset() {
 	*x = StripSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1220,7 +1327,7 @@ func (x *StripSlot) String() string {
 func (*StripSlot) ProtoMessage() {}
 
 func (x *StripSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1233,7 +1340,7 @@ func (x *StripSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StripSlot.ProtoReflect.Descriptor instead.
 func (*StripSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *StripSlot) GetToken() uint64 {
@@ -1267,7 +1374,7 @@ type TakeBackSlot struct {
 
 func (x *TakeBackSlot) Reset() {
 	*x = TakeBackSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1279,7 +1386,7 @@ func (x *TakeBackSlot) String() string {
 func (*TakeBackSlot) ProtoMessage() {}
 
 func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1292,7 +1399,7 @@ func (x *TakeBackSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeBackSlot.ProtoReflect.Descriptor instead.
 func (*TakeBackSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TakeBackSlot) GetLateness() *Lateness {
@@ -1314,7 +1421,7 @@ type CancelSlot struct {
 
 func (x *CancelSlot) Reset() {
 	*x = CancelSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1326,7 +1433,7 @@ func (x *CancelSlot) String() string {
 func (*CancelSlot) ProtoMessage() {}
 
 func (x *CancelSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1339,7 +1446,7 @@ func (x *CancelSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelSlot.ProtoReflect.Descriptor instead.
 func (*CancelSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *CancelSlot) GetReason() string {
@@ -1366,7 +1473,7 @@ type AbandonSlot struct {
 
 func (x *AbandonSlot) Reset() {
 	*x = AbandonSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1378,7 +1485,7 @@ func (x *AbandonSlot) String() string {
 func (*AbandonSlot) ProtoMessage() {}
 
 func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1391,7 +1498,7 @@ func (x *AbandonSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AbandonSlot.ProtoReflect.Descriptor instead.
 func (*AbandonSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *AbandonSlot) GetReason() SlotFailure {
@@ -1411,7 +1518,7 @@ type OpenSlot struct {
 
 func (x *OpenSlot) Reset() {
 	*x = OpenSlot{}
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1423,7 +1530,7 @@ func (x *OpenSlot) String() string {
 func (*OpenSlot) ProtoMessage() {}
 
 func (x *OpenSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_assignment_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_assignment_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1436,7 +1543,7 @@ func (x *OpenSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSlot.ProtoReflect.Descriptor instead.
 func (*OpenSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_assignment_proto_rawDescGZIP(), []int{20}
 }
 
 var File_shardy_event_v1_assignment_proto protoreflect.FileDescriptor
@@ -1461,7 +1568,11 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\aopening\x18\v \x01(\rR\aopening\"Y\n" +
 	"\tTaskAcked\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x122\n" +
-	"\x15execution_deadline_us\x18\x02 \x01(\x03R\x13executionDeadlineUs\"'\n" +
+	"\x15execution_deadline_us\x18\x02 \x01(\x03R\x13executionDeadlineUs\"M\n" +
+	"\x10DeadlineExtended\x12\x18\n" +
+	"\aattempt\x18\x01 \x01(\rR\aattempt\x12\x1f\n" +
+	"\vdeadline_us\x18\x02 \x01(\x03R\n" +
+	"deadlineUs\"'\n" +
 	"\vAckTimedOut\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"-\n" +
 	"\x11ExecutionTimedOut\x12\x18\n" +
@@ -1511,7 +1622,11 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x04head\x18\b \x01(\x04R\x04head\x12\x18\n" +
 	"\aopening\x18\t \x01(\rR\aopening\"\x1f\n" +
 	"\aAckTask\x12\x14\n" +
-	"\x05token\x18\x01 \x01(\x04R\x05token\"\xc1\x03\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\"E\n" +
+	"\x0eExtendDeadline\x12\x14\n" +
+	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xc1\x03\n" +
 	"\fReturnResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -1588,51 +1703,53 @@ func file_shardy_event_v1_assignment_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_assignment_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 19)
+var file_shardy_event_v1_assignment_proto_msgTypes = make([]protoimpl.MessageInfo, 21)
 var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(StripReason)(0),               // 0: shardy.event.v1.StripReason
 	(RejectReason)(0),              // 1: shardy.event.v1.RejectReason
 	(*AssignmentDispatched)(nil),   // 2: shardy.event.v1.AssignmentDispatched
 	(*TaskAcked)(nil),              // 3: shardy.event.v1.TaskAcked
-	(*AckTimedOut)(nil),            // 4: shardy.event.v1.AckTimedOut
-	(*ExecutionTimedOut)(nil),      // 5: shardy.event.v1.ExecutionTimedOut
-	(*AssignmentStripped)(nil),     // 6: shardy.event.v1.AssignmentStripped
-	(*ResultReturned)(nil),         // 7: shardy.event.v1.ResultReturned
-	(*ResultRejected)(nil),         // 8: shardy.event.v1.ResultRejected
-	(*AssignmentDeadLettered)(nil), // 9: shardy.event.v1.AssignmentDeadLettered
-	(*AssignmentCancelled)(nil),    // 10: shardy.event.v1.AssignmentCancelled
-	(*DispatchSlot)(nil),           // 11: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),                // 12: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),           // 13: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),              // 14: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),        // 15: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),              // 16: shardy.event.v1.StripSlot
-	(*TakeBackSlot)(nil),           // 17: shardy.event.v1.TakeBackSlot
-	(*CancelSlot)(nil),             // 18: shardy.event.v1.CancelSlot
-	(*AbandonSlot)(nil),            // 19: shardy.event.v1.AbandonSlot
-	(*OpenSlot)(nil),               // 20: shardy.event.v1.OpenSlot
-	(ResultStatus)(0),              // 21: shardy.event.v1.ResultStatus
-	(*BlobRef)(nil),                // 22: shardy.event.v1.BlobRef
-	(OutputMisfit)(0),              // 23: shardy.event.v1.OutputMisfit
-	(SlotFailure)(0),               // 24: shardy.event.v1.SlotFailure
-	(*Lateness)(nil),               // 25: shardy.event.v1.Lateness
+	(*DeadlineExtended)(nil),       // 4: shardy.event.v1.DeadlineExtended
+	(*AckTimedOut)(nil),            // 5: shardy.event.v1.AckTimedOut
+	(*ExecutionTimedOut)(nil),      // 6: shardy.event.v1.ExecutionTimedOut
+	(*AssignmentStripped)(nil),     // 7: shardy.event.v1.AssignmentStripped
+	(*ResultReturned)(nil),         // 8: shardy.event.v1.ResultReturned
+	(*ResultRejected)(nil),         // 9: shardy.event.v1.ResultRejected
+	(*AssignmentDeadLettered)(nil), // 10: shardy.event.v1.AssignmentDeadLettered
+	(*AssignmentCancelled)(nil),    // 11: shardy.event.v1.AssignmentCancelled
+	(*DispatchSlot)(nil),           // 12: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),                // 13: shardy.event.v1.AckTask
+	(*ExtendDeadline)(nil),         // 14: shardy.event.v1.ExtendDeadline
+	(*ReturnResult)(nil),           // 15: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),              // 16: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),        // 17: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),              // 18: shardy.event.v1.StripSlot
+	(*TakeBackSlot)(nil),           // 19: shardy.event.v1.TakeBackSlot
+	(*CancelSlot)(nil),             // 20: shardy.event.v1.CancelSlot
+	(*AbandonSlot)(nil),            // 21: shardy.event.v1.AbandonSlot
+	(*OpenSlot)(nil),               // 22: shardy.event.v1.OpenSlot
+	(ResultStatus)(0),              // 23: shardy.event.v1.ResultStatus
+	(*BlobRef)(nil),                // 24: shardy.event.v1.BlobRef
+	(OutputMisfit)(0),              // 25: shardy.event.v1.OutputMisfit
+	(SlotFailure)(0),               // 26: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 27: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
-	21, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
-	23, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
+	23, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
+	25, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
 	1,  // 4: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	21, // 5: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 6: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	24, // 7: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	21, // 8: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	22, // 9: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	23, // 5: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 6: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	26, // 7: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	23, // 8: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 9: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
 	1,  // 10: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	23, // 11: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	25, // 11: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
 	0,  // 12: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	25, // 13: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
-	24, // 14: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	27, // 13: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	26, // 14: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
 	15, // [15:15] is the sub-list for method output_type
 	15, // [15:15] is the sub-list for method input_type
 	15, // [15:15] is the sub-list for extension type_name
@@ -1652,7 +1769,7 @@ func file_shardy_event_v1_assignment_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_assignment_proto_rawDesc), len(file_shardy_event_v1_assignment_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   19,
+			NumMessages:   21,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -49,6 +49,7 @@ type Command struct {
 	//	*Command_OpenSlot
 	//	*Command_AbandonSlot
 	//	*Command_TakeBackSlot
+	//	*Command_ExtendDeadline
 	//	*Command_ConnectWorker
 	//	*Command_ReportProfile
 	//	*Command_RecordChallenge
@@ -310,6 +311,15 @@ func (x *Command) GetTakeBackSlot() *TakeBackSlot {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_TakeBackSlot); ok {
 			return x.TakeBackSlot
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetExtendDeadline() *ExtendDeadline {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ExtendDeadline); ok {
+			return x.ExtendDeadline
 		}
 	}
 	return nil
@@ -655,6 +665,10 @@ type Command_TakeBackSlot struct {
 	TakeBackSlot *TakeBackSlot `protobuf:"bytes,39,opt,name=take_back_slot,json=takeBackSlot,proto3,oneof"`
 }
 
+type Command_ExtendDeadline struct {
+	ExtendDeadline *ExtendDeadline `protobuf:"bytes,40,opt,name=extend_deadline,json=extendDeadline,proto3,oneof"`
+}
+
 type Command_ConnectWorker struct {
 	ConnectWorker *ConnectWorker `protobuf:"bytes,50,opt,name=connect_worker,json=connectWorker,proto3,oneof"`
 }
@@ -808,6 +822,8 @@ func (*Command_OpenSlot) isCommand_Kind() {}
 func (*Command_AbandonSlot) isCommand_Kind() {}
 
 func (*Command_TakeBackSlot) isCommand_Kind() {}
+
+func (*Command_ExtendDeadline) isCommand_Kind() {}
 
 func (*Command_ConnectWorker) isCommand_Kind() {}
 
@@ -974,7 +990,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xb3\x1a\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xff\x1a\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1009,7 +1025,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"cancelSlot\x128\n" +
 	"\topen_slot\x18% \x01(\v2\x19.shardy.event.v1.OpenSlotH\x00R\bopenSlot\x12A\n" +
 	"\fabandon_slot\x18& \x01(\v2\x1c.shardy.event.v1.AbandonSlotH\x00R\vabandonSlot\x12E\n" +
-	"\x0etake_back_slot\x18' \x01(\v2\x1d.shardy.event.v1.TakeBackSlotH\x00R\ftakeBackSlot\x12G\n" +
+	"\x0etake_back_slot\x18' \x01(\v2\x1d.shardy.event.v1.TakeBackSlotH\x00R\ftakeBackSlot\x12J\n" +
+	"\x0fextend_deadline\x18( \x01(\v2\x1f.shardy.event.v1.ExtendDeadlineH\x00R\x0eextendDeadline\x12G\n" +
 	"\x0econnect_worker\x182 \x01(\v2\x1e.shardy.event.v1.ConnectWorkerH\x00R\rconnectWorker\x12G\n" +
 	"\x0ereport_profile\x183 \x01(\v2\x1e.shardy.event.v1.ReportProfileH\x00R\rreportProfile\x12M\n" +
 	"\x10record_challenge\x184 \x01(\v2 .shardy.event.v1.RecordChallengeH\x00R\x0frecordChallenge\x12A\n" +
@@ -1093,34 +1110,35 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*OpenSlot)(nil),           // 20: shardy.event.v1.OpenSlot
 	(*AbandonSlot)(nil),        // 21: shardy.event.v1.AbandonSlot
 	(*TakeBackSlot)(nil),       // 22: shardy.event.v1.TakeBackSlot
-	(*ConnectWorker)(nil),      // 23: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 24: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 25: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 26: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 27: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 28: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 29: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 30: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 31: shardy.event.v1.ReinstateWorker
-	(*SubmitPipeline)(nil),     // 32: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 33: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 34: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 35: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 36: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 37: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 38: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 39: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 40: shardy.event.v1.ChangeWindow
-	(*AdmitModule)(nil),        // 41: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 42: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 43: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 44: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 45: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 46: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 47: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 48: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 49: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 50: shardy.event.v1.ClaimContent
+	(*ExtendDeadline)(nil),     // 23: shardy.event.v1.ExtendDeadline
+	(*ConnectWorker)(nil),      // 24: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 25: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 26: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 27: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 28: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 29: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 30: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 31: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 32: shardy.event.v1.ReinstateWorker
+	(*SubmitPipeline)(nil),     // 33: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 34: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 35: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 36: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 37: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 38: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 39: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 40: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 41: shardy.event.v1.ChangeWindow
+	(*AdmitModule)(nil),        // 42: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 43: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 44: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 45: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 46: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 47: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 48: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 49: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 50: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 51: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1144,40 +1162,41 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	20, // 18: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
 	21, // 19: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
 	22, // 20: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
-	23, // 21: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	24, // 22: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	25, // 23: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	26, // 24: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	27, // 25: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	28, // 26: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	29, // 27: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	30, // 28: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	31, // 29: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	32, // 30: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	33, // 31: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	34, // 32: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	35, // 33: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	36, // 34: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	37, // 35: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	38, // 36: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	39, // 37: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	40, // 38: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	41, // 39: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	42, // 40: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	43, // 41: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	44, // 42: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	45, // 43: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	46, // 44: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	47, // 45: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	48, // 46: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	49, // 47: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	50, // 48: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 49: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	50, // [50:50] is the sub-list for method output_type
-	50, // [50:50] is the sub-list for method input_type
-	50, // [50:50] is the sub-list for extension type_name
-	50, // [50:50] is the sub-list for extension extendee
-	0,  // [0:50] is the sub-list for field type_name
+	23, // 21: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
+	24, // 22: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	25, // 23: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	26, // 24: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	27, // 25: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	28, // 26: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	29, // 27: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	30, // 28: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	31, // 29: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	32, // 30: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	33, // 31: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	34, // 32: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	35, // 33: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	36, // 34: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	37, // 35: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	38, // 36: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	39, // 37: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	40, // 38: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	41, // 39: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	42, // 40: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	43, // 41: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	44, // 42: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	45, // 43: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	46, // 44: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	47, // 45: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	48, // 46: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	49, // 47: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	50, // 48: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	51, // 49: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 50: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	51, // [51:51] is the sub-list for method output_type
+	51, // [51:51] is the sub-list for method input_type
+	51, // [51:51] is the sub-list for extension type_name
+	51, // [51:51] is the sub-list for extension extendee
+	0,  // [0:51] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1215,6 +1234,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_OpenSlot)(nil),
 		(*Command_AbandonSlot)(nil),
 		(*Command_TakeBackSlot)(nil),
+		(*Command_ExtendDeadline)(nil),
 		(*Command_ConnectWorker)(nil),
 		(*Command_ReportProfile)(nil),
 		(*Command_RecordChallenge)(nil),

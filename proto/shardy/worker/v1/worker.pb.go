@@ -726,7 +726,8 @@ type Proof struct {
 	// Signature by owner_key over "shardy/owner/v1\0" nonce server_key public_key. Required if
 	// owner_key is set.
 	OwnerSignature []byte   `protobuf:"bytes,2,opt,name=owner_signature,json=ownerSignature,proto3" json:"owner_signature,omitempty"`
-	Held           []uint64 `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"` // Tokens of the tasks that the worker still holds from an earlier session.
+	Held           []uint64 `protobuf:"varint,3,rep,packed,name=held,proto3" json:"held,omitempty"`                             // Tokens of the tasks that the worker still holds from an earlier session.
+	PartialInput   *Partial `protobuf:"bytes,4,opt,name=partial_input,json=partialInput,proto3" json:"partial_input,omitempty"` // Optional. See TaskAssign.input_offset.
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -782,6 +783,66 @@ func (x *Proof) GetHeld() []uint64 {
 	return nil
 }
 
+func (x *Proof) GetPartialInput() *Partial {
+	if x != nil {
+		return x.PartialInput
+	}
+	return nil
+}
+
+// Partial describes the start of a payload that arrived before a connection broke.
+type Partial struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Sha256        []byte                 `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"` // SHA-256 of the whole payload.
+	Size          uint64                 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`    // Number of bytes that have arrived.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Partial) Reset() {
+	*x = Partial{}
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Partial) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Partial) ProtoMessage() {}
+
+func (x *Partial) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Partial.ProtoReflect.Descriptor instead.
+func (*Partial) Descriptor() ([]byte, []int) {
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *Partial) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+func (x *Partial) GetSize() uint64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
 type Limits struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	MaxFrameBytes    uint64                 `protobuf:"varint,1,opt,name=max_frame_bytes,json=maxFrameBytes,proto3" json:"max_frame_bytes,omitempty"`            // The largest payload for a worker below tier 3.
@@ -799,7 +860,7 @@ type Limits struct {
 
 func (x *Limits) Reset() {
 	*x = Limits{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[5]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -811,7 +872,7 @@ func (x *Limits) String() string {
 func (*Limits) ProtoMessage() {}
 
 func (x *Limits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[5]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -824,7 +885,7 @@ func (x *Limits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Limits.ProtoReflect.Descriptor instead.
 func (*Limits) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{5}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Limits) GetMaxFrameBytes() uint64 {
@@ -871,13 +932,14 @@ type Welcome struct {
 	// Gateway addresses (WebSocket URLs) of the same operator's other orchestrators. The worker fails
 	// over to them if this one is unavailable.
 	Doors         []string `protobuf:"bytes,4,rep,name=doors,proto3" json:"doors,omitempty"`
+	PartialResult *Partial `protobuf:"bytes,5,opt,name=partial_result,json=partialResult,proto3" json:"partial_result,omitempty"` // See TaskResult.output_offset.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Welcome) Reset() {
 	*x = Welcome{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[6]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -889,7 +951,7 @@ func (x *Welcome) String() string {
 func (*Welcome) ProtoMessage() {}
 
 func (x *Welcome) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[6]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -902,7 +964,7 @@ func (x *Welcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Welcome.ProtoReflect.Descriptor instead.
 func (*Welcome) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{6}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Welcome) GetSession() []byte {
@@ -933,6 +995,13 @@ func (x *Welcome) GetDoors() []string {
 	return nil
 }
 
+func (x *Welcome) GetPartialResult() *Partial {
+	if x != nil {
+		return x.PartialResult
+	}
+	return nil
+}
+
 type ProfileV2 struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Profile       *v1.Profile            `protobuf:"bytes,1,opt,name=profile,proto3" json:"profile,omitempty"`
@@ -942,7 +1011,7 @@ type ProfileV2 struct {
 
 func (x *ProfileV2) Reset() {
 	*x = ProfileV2{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[7]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -954,7 +1023,7 @@ func (x *ProfileV2) String() string {
 func (*ProfileV2) ProtoMessage() {}
 
 func (x *ProfileV2) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[7]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -967,7 +1036,7 @@ func (x *ProfileV2) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProfileV2.ProtoReflect.Descriptor instead.
 func (*ProfileV2) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{7}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *ProfileV2) GetProfile() *v1.Profile {
@@ -998,7 +1067,7 @@ type BenchmarkChallenge struct {
 
 func (x *BenchmarkChallenge) Reset() {
 	*x = BenchmarkChallenge{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[8]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1010,7 +1079,7 @@ func (x *BenchmarkChallenge) String() string {
 func (*BenchmarkChallenge) ProtoMessage() {}
 
 func (x *BenchmarkChallenge) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[8]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1023,7 +1092,7 @@ func (x *BenchmarkChallenge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BenchmarkChallenge.ProtoReflect.Descriptor instead.
 func (*BenchmarkChallenge) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{8}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *BenchmarkChallenge) GetKind() v1.ChallengeKind {
@@ -1088,7 +1157,7 @@ type BenchmarkAnswer struct {
 
 func (x *BenchmarkAnswer) Reset() {
 	*x = BenchmarkAnswer{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[9]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1100,7 +1169,7 @@ func (x *BenchmarkAnswer) String() string {
 func (*BenchmarkAnswer) ProtoMessage() {}
 
 func (x *BenchmarkAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[9]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1113,7 +1182,7 @@ func (x *BenchmarkAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BenchmarkAnswer.ProtoReflect.Descriptor instead.
 func (*BenchmarkAnswer) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{9}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *BenchmarkAnswer) GetNonce() []byte {
@@ -1163,7 +1232,7 @@ type Admitted struct {
 
 func (x *Admitted) Reset() {
 	*x = Admitted{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[10]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1175,7 +1244,7 @@ func (x *Admitted) String() string {
 func (*Admitted) ProtoMessage() {}
 
 func (x *Admitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[10]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1188,7 +1257,7 @@ func (x *Admitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Admitted.ProtoReflect.Descriptor instead.
 func (*Admitted) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{10}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Admitted) GetTier() uint32 {
@@ -1237,7 +1306,7 @@ type Rejected struct {
 
 func (x *Rejected) Reset() {
 	*x = Rejected{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[11]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1249,7 +1318,7 @@ func (x *Rejected) String() string {
 func (*Rejected) ProtoMessage() {}
 
 func (x *Rejected) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[11]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1262,7 +1331,7 @@ func (x *Rejected) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Rejected.ProtoReflect.Descriptor instead.
 func (*Rejected) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{11}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Rejected) GetReason() v1.RejectionReason {
@@ -1311,7 +1380,7 @@ type Credits struct {
 
 func (x *Credits) Reset() {
 	*x = Credits{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[12]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1323,7 +1392,7 @@ func (x *Credits) String() string {
 func (*Credits) ProtoMessage() {}
 
 func (x *Credits) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[12]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1336,7 +1405,7 @@ func (x *Credits) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Credits.ProtoReflect.Descriptor instead.
 func (*Credits) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{12}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Credits) GetCredits() uint32 {
@@ -1363,14 +1432,17 @@ type TaskAssign struct {
 	Proof              *v1.ProofSpec          `protobuf:"bytes,13,opt,name=proof,proto3" json:"proof,omitempty"`
 	// Precedes the payload in the module's input. Sent only to workers whose profile sets
 	// shared_data.
-	Shared        []*SharedData `protobuf:"bytes,14,rep,name=shared,proto3" json:"shared,omitempty"`
+	Shared []*SharedData `protobuf:"bytes,14,rep,name=shared,proto3" json:"shared,omitempty"`
+	// The payload omits this many bytes at its start. It is 0 or, for at most one task of a session,
+	// the size of Proof.partial_input. input_size and input_sha256 describe the whole input.
+	InputOffset   uint64 `protobuf:"varint,15,opt,name=input_offset,json=inputOffset,proto3" json:"input_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskAssign) Reset() {
 	*x = TaskAssign{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[13]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1382,7 +1454,7 @@ func (x *TaskAssign) String() string {
 func (*TaskAssign) ProtoMessage() {}
 
 func (x *TaskAssign) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[13]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1395,7 +1467,7 @@ func (x *TaskAssign) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskAssign.ProtoReflect.Descriptor instead.
 func (*TaskAssign) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{13}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *TaskAssign) GetToken() uint64 {
@@ -1496,6 +1568,13 @@ func (x *TaskAssign) GetShared() []*SharedData {
 	return nil
 }
 
+func (x *TaskAssign) GetInputOffset() uint64 {
+	if x != nil {
+		return x.InputOffset
+	}
+	return 0
+}
+
 // SharedData is content that many tasks have in common.
 type SharedData struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1508,7 +1587,7 @@ type SharedData struct {
 
 func (x *SharedData) Reset() {
 	*x = SharedData{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[14]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1520,7 +1599,7 @@ func (x *SharedData) String() string {
 func (*SharedData) ProtoMessage() {}
 
 func (x *SharedData) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[14]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1533,7 +1612,7 @@ func (x *SharedData) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SharedData.ProtoReflect.Descriptor instead.
 func (*SharedData) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SharedData) GetSha256() []byte {
@@ -1566,7 +1645,7 @@ type TaskAck struct {
 
 func (x *TaskAck) Reset() {
 	*x = TaskAck{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[15]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1578,7 +1657,7 @@ func (x *TaskAck) String() string {
 func (*TaskAck) ProtoMessage() {}
 
 func (x *TaskAck) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[15]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1591,7 +1670,7 @@ func (x *TaskAck) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskAck.ProtoReflect.Descriptor instead.
 func (*TaskAck) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *TaskAck) GetTokens() []uint64 {
@@ -1611,7 +1690,7 @@ type TaskProgress struct {
 
 func (x *TaskProgress) Reset() {
 	*x = TaskProgress{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[16]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1623,7 +1702,7 @@ func (x *TaskProgress) String() string {
 func (*TaskProgress) ProtoMessage() {}
 
 func (x *TaskProgress) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[16]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1636,7 +1715,7 @@ func (x *TaskProgress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskProgress.ProtoReflect.Descriptor instead.
 func (*TaskProgress) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *TaskProgress) GetToken() uint64 {
@@ -1654,24 +1733,27 @@ func (x *TaskProgress) GetPermille() uint32 {
 }
 
 type TaskResult struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
-	Status        v1.ResultStatus        `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
-	Fuel          uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
-	OutputSha256  []byte                 `protobuf:"bytes,4,opt,name=output_sha256,json=outputSha256,proto3" json:"output_sha256,omitempty"`
-	OutputSize    uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // Size in bytes of the payload that follows.
-	Dtype         v1.ElementType         `protobuf:"varint,6,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
-	Shape         []uint64               `protobuf:"varint,7,rep,packed,name=shape,proto3" json:"shape,omitempty"`
-	Attestation   []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"`             // The worker's signature of the result. See docs/verdicts.md#attestation.
-	Proof         []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`                         // The proof that TaskAssign.proof requires, at most 64 KiB.
-	QueuedMs      uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
+	state        protoimpl.MessageState `protogen:"open.v1"`
+	Token        uint64                 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"` // The attempt's fencing token.
+	Status       v1.ResultStatus        `protobuf:"varint,2,opt,name=status,proto3,enum=shardy.event.v1.ResultStatus" json:"status,omitempty"`
+	Fuel         uint64                 `protobuf:"varint,3,opt,name=fuel,proto3" json:"fuel,omitempty"`
+	OutputSha256 []byte                 `protobuf:"bytes,4,opt,name=output_sha256,json=outputSha256,proto3" json:"output_sha256,omitempty"`
+	OutputSize   uint64                 `protobuf:"varint,5,opt,name=output_size,json=outputSize,proto3" json:"output_size,omitempty"` // Size in bytes of the payload that follows.
+	Dtype        v1.ElementType         `protobuf:"varint,6,opt,name=dtype,proto3,enum=shardy.event.v1.ElementType" json:"dtype,omitempty"`
+	Shape        []uint64               `protobuf:"varint,7,rep,packed,name=shape,proto3" json:"shape,omitempty"`
+	Attestation  []byte                 `protobuf:"bytes,8,opt,name=attestation,proto3" json:"attestation,omitempty"`             // The worker's signature of the result. See docs/verdicts.md#attestation.
+	Proof        []byte                 `protobuf:"bytes,9,opt,name=proof,proto3" json:"proof,omitempty"`                         // The proof that TaskAssign.proof requires, at most 64 KiB.
+	QueuedMs     uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
+	// The payload omits this many bytes at its start. It is 0 or, for at most one result of a session,
+	// the size of Welcome.partial_result. output_size and output_sha256 describe the whole output.
+	OutputOffset  uint64 `protobuf:"varint,11,opt,name=output_offset,json=outputOffset,proto3" json:"output_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *TaskResult) Reset() {
 	*x = TaskResult{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[17]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1683,7 +1765,7 @@ func (x *TaskResult) String() string {
 func (*TaskResult) ProtoMessage() {}
 
 func (x *TaskResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[17]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1696,7 +1778,7 @@ func (x *TaskResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskResult.ProtoReflect.Descriptor instead.
 func (*TaskResult) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *TaskResult) GetToken() uint64 {
@@ -1769,6 +1851,13 @@ func (x *TaskResult) GetQueuedMs() uint32 {
 	return 0
 }
 
+func (x *TaskResult) GetOutputOffset() uint64 {
+	if x != nil {
+		return x.OutputOffset
+	}
+	return 0
+}
+
 // TaskFailed reports that this worker could not run the task, for example because it ran out of
 // memory or time, or is draining. It implies nothing about the module.
 type TaskFailed struct {
@@ -1781,7 +1870,7 @@ type TaskFailed struct {
 
 func (x *TaskFailed) Reset() {
 	*x = TaskFailed{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[18]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1793,7 +1882,7 @@ func (x *TaskFailed) String() string {
 func (*TaskFailed) ProtoMessage() {}
 
 func (x *TaskFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[18]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1806,7 +1895,7 @@ func (x *TaskFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskFailed.ProtoReflect.Descriptor instead.
 func (*TaskFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskFailed) GetToken() uint64 {
@@ -1833,7 +1922,7 @@ type TaskCancel struct {
 
 func (x *TaskCancel) Reset() {
 	*x = TaskCancel{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1845,7 +1934,7 @@ func (x *TaskCancel) String() string {
 func (*TaskCancel) ProtoMessage() {}
 
 func (x *TaskCancel) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1858,7 +1947,7 @@ func (x *TaskCancel) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskCancel.ProtoReflect.Descriptor instead.
 func (*TaskCancel) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *TaskCancel) GetTokens() []uint64 {
@@ -1893,7 +1982,7 @@ type TaskSettled struct {
 
 func (x *TaskSettled) Reset() {
 	*x = TaskSettled{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1905,7 +1994,7 @@ func (x *TaskSettled) String() string {
 func (*TaskSettled) ProtoMessage() {}
 
 func (x *TaskSettled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1918,7 +2007,7 @@ func (x *TaskSettled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskSettled.ProtoReflect.Descriptor instead.
 func (*TaskSettled) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *TaskSettled) GetTokens() []uint64 {
@@ -1976,7 +2065,7 @@ type Receipts struct {
 
 func (x *Receipts) Reset() {
 	*x = Receipts{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1988,7 +2077,7 @@ func (x *Receipts) String() string {
 func (*Receipts) ProtoMessage() {}
 
 func (x *Receipts) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2001,7 +2090,7 @@ func (x *Receipts) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Receipts.ProtoReflect.Descriptor instead.
 func (*Receipts) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Receipts) GetBody() []byte {
@@ -2029,7 +2118,7 @@ type ReceiptsBody struct {
 
 func (x *ReceiptsBody) Reset() {
 	*x = ReceiptsBody{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2041,7 +2130,7 @@ func (x *ReceiptsBody) String() string {
 func (*ReceiptsBody) ProtoMessage() {}
 
 func (x *ReceiptsBody) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2054,7 +2143,7 @@ func (x *ReceiptsBody) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReceiptsBody.ProtoReflect.Descriptor instead.
 func (*ReceiptsBody) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ReceiptsBody) GetWorker() []byte {
@@ -2091,7 +2180,7 @@ type RecordedResult struct {
 
 func (x *RecordedResult) Reset() {
 	*x = RecordedResult{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2103,7 +2192,7 @@ func (x *RecordedResult) String() string {
 func (*RecordedResult) ProtoMessage() {}
 
 func (x *RecordedResult) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2116,7 +2205,7 @@ func (x *RecordedResult) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordedResult.ProtoReflect.Descriptor instead.
 func (*RecordedResult) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RecordedResult) GetJob() string {
@@ -2166,7 +2255,7 @@ type Drain struct {
 
 func (x *Drain) Reset() {
 	*x = Drain{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2178,7 +2267,7 @@ func (x *Drain) String() string {
 func (*Drain) ProtoMessage() {}
 
 func (x *Drain) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2191,7 +2280,7 @@ func (x *Drain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Drain.ProtoReflect.Descriptor instead.
 func (*Drain) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Drain) GetReason() string {
@@ -2218,7 +2307,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2230,7 +2319,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_worker_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_worker_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2243,7 +2332,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_worker_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Error) GetCode() ErrorCode {
@@ -2306,11 +2395,15 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\tChallenge\x12\x14\n" +
 	"\x05nonce\x18\x01 \x01(\fR\x05nonce\x12\x1d\n" +
 	"\n" +
-	"server_key\x18\x02 \x01(\fR\tserverKey\"b\n" +
+	"server_key\x18\x02 \x01(\fR\tserverKey\"\xa2\x01\n" +
 	"\x05Proof\x12\x1c\n" +
 	"\tsignature\x18\x01 \x01(\fR\tsignature\x12'\n" +
 	"\x0fowner_signature\x18\x02 \x01(\fR\x0eownerSignature\x12\x12\n" +
-	"\x04held\x18\x03 \x03(\x04R\x04held\"\xcb\x01\n" +
+	"\x04held\x18\x03 \x03(\x04R\x04held\x12>\n" +
+	"\rpartial_input\x18\x04 \x01(\v2\x19.shardy.worker.v1.PartialR\fpartialInput\"5\n" +
+	"\aPartial\x12\x16\n" +
+	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x04R\x04size\"\xcb\x01\n" +
 	"\x06Limits\x12&\n" +
 	"\x0fmax_frame_bytes\x18\x01 \x01(\x04R\rmaxFrameBytes\x12\x1f\n" +
 	"\vmax_credits\x18\x02 \x01(\rR\n" +
@@ -2318,12 +2411,13 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x13max_bytes_in_flight\x18\x03 \x01(\x04R\x10maxBytesInFlight\x12(\n" +
 	"\x10ping_interval_ms\x18\x04 \x01(\rR\x0epingIntervalMs\x12\x1f\n" +
 	"\vlong_queues\x18\x05 \x01(\bR\n" +
-	"longQueues\"\x83\x01\n" +
+	"longQueues\"\xc5\x01\n" +
 	"\aWelcome\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x120\n" +
 	"\x06limits\x18\x02 \x01(\v2\x18.shardy.worker.v1.LimitsR\x06limits\x12\x16\n" +
 	"\x06resume\x18\x03 \x03(\x04R\x06resume\x12\x14\n" +
-	"\x05doors\x18\x04 \x03(\tR\x05doors\"?\n" +
+	"\x05doors\x18\x04 \x03(\tR\x05doors\x12@\n" +
+	"\x0epartial_result\x18\x05 \x01(\v2\x19.shardy.worker.v1.PartialR\rpartialResult\"?\n" +
 	"\tProfileV2\x122\n" +
 	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\xdb\x01\n" +
 	"\x12BenchmarkChallenge\x122\n" +
@@ -2355,7 +2449,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\areceipt\x18\x04 \x01(\fR\areceipt\x12\"\n" +
 	"\rretry_after_s\x18\x05 \x01(\rR\vretryAfterS\"#\n" +
 	"\aCredits\x12\x18\n" +
-	"\acredits\x18\x01 \x01(\rR\acredits\"\xfa\x03\n" +
+	"\acredits\x18\x01 \x01(\rR\acredits\"\x9d\x04\n" +
 	"\n" +
 	"TaskAssign\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x10\n" +
@@ -2374,7 +2468,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x0eack_timeout_ms\x18\v \x01(\rR\fackTimeoutMs\x120\n" +
 	"\x14execution_timeout_ms\x18\f \x01(\rR\x12executionTimeoutMs\x120\n" +
 	"\x05proof\x18\r \x01(\v2\x1a.shardy.event.v1.ProofSpecR\x05proof\x124\n" +
-	"\x06shared\x18\x0e \x03(\v2\x1c.shardy.worker.v1.SharedDataR\x06shared\"P\n" +
+	"\x06shared\x18\x0e \x03(\v2\x1c.shardy.worker.v1.SharedDataR\x06shared\x12!\n" +
+	"\finput_offset\x18\x0f \x01(\x04R\vinputOffset\"P\n" +
 	"\n" +
 	"SharedData\x12\x16\n" +
 	"\x06sha256\x18\x01 \x01(\fR\x06sha256\x12\x12\n" +
@@ -2384,7 +2479,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"@\n" +
 	"\fTaskProgress\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xd2\x02\n" +
+	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xf7\x02\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
@@ -2398,7 +2493,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\vattestation\x18\b \x01(\fR\vattestation\x12\x14\n" +
 	"\x05proof\x18\t \x01(\fR\x05proof\x12\x1b\n" +
 	"\tqueued_ms\x18\n" +
-	" \x01(\rR\bqueuedMs\":\n" +
+	" \x01(\rR\bqueuedMs\x12#\n" +
+	"\routput_offset\x18\v \x01(\x04R\foutputOffset\":\n" +
 	"\n" +
 	"TaskFailed\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x16\n" +
@@ -2470,7 +2566,7 @@ func file_shardy_worker_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_worker_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 26)
+var file_shardy_worker_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(TaskOutcome)(0),           // 0: shardy.worker.v1.TaskOutcome
 	(ErrorCode)(0),             // 1: shardy.worker.v1.ErrorCode
@@ -2479,76 +2575,79 @@ var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(*Hello)(nil),              // 4: shardy.worker.v1.Hello
 	(*Challenge)(nil),          // 5: shardy.worker.v1.Challenge
 	(*Proof)(nil),              // 6: shardy.worker.v1.Proof
-	(*Limits)(nil),             // 7: shardy.worker.v1.Limits
-	(*Welcome)(nil),            // 8: shardy.worker.v1.Welcome
-	(*ProfileV2)(nil),          // 9: shardy.worker.v1.ProfileV2
-	(*BenchmarkChallenge)(nil), // 10: shardy.worker.v1.BenchmarkChallenge
-	(*BenchmarkAnswer)(nil),    // 11: shardy.worker.v1.BenchmarkAnswer
-	(*Admitted)(nil),           // 12: shardy.worker.v1.Admitted
-	(*Rejected)(nil),           // 13: shardy.worker.v1.Rejected
-	(*Credits)(nil),            // 14: shardy.worker.v1.Credits
-	(*TaskAssign)(nil),         // 15: shardy.worker.v1.TaskAssign
-	(*SharedData)(nil),         // 16: shardy.worker.v1.SharedData
-	(*TaskAck)(nil),            // 17: shardy.worker.v1.TaskAck
-	(*TaskProgress)(nil),       // 18: shardy.worker.v1.TaskProgress
-	(*TaskResult)(nil),         // 19: shardy.worker.v1.TaskResult
-	(*TaskFailed)(nil),         // 20: shardy.worker.v1.TaskFailed
-	(*TaskCancel)(nil),         // 21: shardy.worker.v1.TaskCancel
-	(*TaskSettled)(nil),        // 22: shardy.worker.v1.TaskSettled
-	(*Receipts)(nil),           // 23: shardy.worker.v1.Receipts
-	(*ReceiptsBody)(nil),       // 24: shardy.worker.v1.ReceiptsBody
-	(*RecordedResult)(nil),     // 25: shardy.worker.v1.RecordedResult
-	(*Drain)(nil),              // 26: shardy.worker.v1.Drain
-	(*Error)(nil),              // 27: shardy.worker.v1.Error
-	(*v1.Profile)(nil),         // 28: shardy.event.v1.Profile
-	(v1.ChallengeKind)(0),      // 29: shardy.event.v1.ChallengeKind
-	(*v1.Proven)(nil),          // 30: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),    // 31: shardy.event.v1.RejectionReason
-	(*v1.OutputSpec)(nil),      // 32: shardy.event.v1.OutputSpec
-	(*v1.ProofSpec)(nil),       // 33: shardy.event.v1.ProofSpec
-	(v1.ResultStatus)(0),       // 34: shardy.event.v1.ResultStatus
-	(v1.ElementType)(0),        // 35: shardy.event.v1.ElementType
+	(*Partial)(nil),            // 7: shardy.worker.v1.Partial
+	(*Limits)(nil),             // 8: shardy.worker.v1.Limits
+	(*Welcome)(nil),            // 9: shardy.worker.v1.Welcome
+	(*ProfileV2)(nil),          // 10: shardy.worker.v1.ProfileV2
+	(*BenchmarkChallenge)(nil), // 11: shardy.worker.v1.BenchmarkChallenge
+	(*BenchmarkAnswer)(nil),    // 12: shardy.worker.v1.BenchmarkAnswer
+	(*Admitted)(nil),           // 13: shardy.worker.v1.Admitted
+	(*Rejected)(nil),           // 14: shardy.worker.v1.Rejected
+	(*Credits)(nil),            // 15: shardy.worker.v1.Credits
+	(*TaskAssign)(nil),         // 16: shardy.worker.v1.TaskAssign
+	(*SharedData)(nil),         // 17: shardy.worker.v1.SharedData
+	(*TaskAck)(nil),            // 18: shardy.worker.v1.TaskAck
+	(*TaskProgress)(nil),       // 19: shardy.worker.v1.TaskProgress
+	(*TaskResult)(nil),         // 20: shardy.worker.v1.TaskResult
+	(*TaskFailed)(nil),         // 21: shardy.worker.v1.TaskFailed
+	(*TaskCancel)(nil),         // 22: shardy.worker.v1.TaskCancel
+	(*TaskSettled)(nil),        // 23: shardy.worker.v1.TaskSettled
+	(*Receipts)(nil),           // 24: shardy.worker.v1.Receipts
+	(*ReceiptsBody)(nil),       // 25: shardy.worker.v1.ReceiptsBody
+	(*RecordedResult)(nil),     // 26: shardy.worker.v1.RecordedResult
+	(*Drain)(nil),              // 27: shardy.worker.v1.Drain
+	(*Error)(nil),              // 28: shardy.worker.v1.Error
+	(*v1.Profile)(nil),         // 29: shardy.event.v1.Profile
+	(v1.ChallengeKind)(0),      // 30: shardy.event.v1.ChallengeKind
+	(*v1.Proven)(nil),          // 31: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),    // 32: shardy.event.v1.RejectionReason
+	(*v1.OutputSpec)(nil),      // 33: shardy.event.v1.OutputSpec
+	(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
+	(v1.ResultStatus)(0),       // 35: shardy.event.v1.ResultStatus
+	(v1.ElementType)(0),        // 36: shardy.event.v1.ElementType
 }
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
 	6,  // 1: shardy.worker.v1.FromWorker.proof:type_name -> shardy.worker.v1.Proof
-	9,  // 2: shardy.worker.v1.FromWorker.profile_v2:type_name -> shardy.worker.v1.ProfileV2
-	11, // 3: shardy.worker.v1.FromWorker.benchmark_answer:type_name -> shardy.worker.v1.BenchmarkAnswer
-	14, // 4: shardy.worker.v1.FromWorker.credits:type_name -> shardy.worker.v1.Credits
-	17, // 5: shardy.worker.v1.FromWorker.task_ack:type_name -> shardy.worker.v1.TaskAck
-	18, // 6: shardy.worker.v1.FromWorker.task_progress:type_name -> shardy.worker.v1.TaskProgress
-	19, // 7: shardy.worker.v1.FromWorker.task_result:type_name -> shardy.worker.v1.TaskResult
-	20, // 8: shardy.worker.v1.FromWorker.task_failed:type_name -> shardy.worker.v1.TaskFailed
-	26, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
+	10, // 2: shardy.worker.v1.FromWorker.profile_v2:type_name -> shardy.worker.v1.ProfileV2
+	12, // 3: shardy.worker.v1.FromWorker.benchmark_answer:type_name -> shardy.worker.v1.BenchmarkAnswer
+	15, // 4: shardy.worker.v1.FromWorker.credits:type_name -> shardy.worker.v1.Credits
+	18, // 5: shardy.worker.v1.FromWorker.task_ack:type_name -> shardy.worker.v1.TaskAck
+	19, // 6: shardy.worker.v1.FromWorker.task_progress:type_name -> shardy.worker.v1.TaskProgress
+	20, // 7: shardy.worker.v1.FromWorker.task_result:type_name -> shardy.worker.v1.TaskResult
+	21, // 8: shardy.worker.v1.FromWorker.task_failed:type_name -> shardy.worker.v1.TaskFailed
+	27, // 9: shardy.worker.v1.FromWorker.drain:type_name -> shardy.worker.v1.Drain
 	5,  // 10: shardy.worker.v1.FromOrchestrator.challenge:type_name -> shardy.worker.v1.Challenge
-	8,  // 11: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
-	10, // 12: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
-	12, // 13: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
-	13, // 14: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
-	15, // 15: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
-	21, // 16: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
-	22, // 17: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
-	26, // 18: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
-	27, // 19: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
-	23, // 20: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
-	7,  // 21: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
-	28, // 22: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
-	29, // 23: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
-	30, // 24: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
-	31, // 25: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
-	32, // 26: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
-	33, // 27: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
-	16, // 28: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
-	34, // 29: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
-	35, // 30: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
-	0,  // 31: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
-	25, // 32: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
-	1,  // 33: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
-	34, // [34:34] is the sub-list for method output_type
-	34, // [34:34] is the sub-list for method input_type
-	34, // [34:34] is the sub-list for extension type_name
-	34, // [34:34] is the sub-list for extension extendee
-	0,  // [0:34] is the sub-list for field type_name
+	9,  // 11: shardy.worker.v1.FromOrchestrator.welcome:type_name -> shardy.worker.v1.Welcome
+	11, // 12: shardy.worker.v1.FromOrchestrator.benchmark_challenge:type_name -> shardy.worker.v1.BenchmarkChallenge
+	13, // 13: shardy.worker.v1.FromOrchestrator.admitted:type_name -> shardy.worker.v1.Admitted
+	14, // 14: shardy.worker.v1.FromOrchestrator.rejected:type_name -> shardy.worker.v1.Rejected
+	16, // 15: shardy.worker.v1.FromOrchestrator.task_assign:type_name -> shardy.worker.v1.TaskAssign
+	22, // 16: shardy.worker.v1.FromOrchestrator.task_cancel:type_name -> shardy.worker.v1.TaskCancel
+	23, // 17: shardy.worker.v1.FromOrchestrator.task_settled:type_name -> shardy.worker.v1.TaskSettled
+	27, // 18: shardy.worker.v1.FromOrchestrator.drain:type_name -> shardy.worker.v1.Drain
+	28, // 19: shardy.worker.v1.FromOrchestrator.error:type_name -> shardy.worker.v1.Error
+	24, // 20: shardy.worker.v1.FromOrchestrator.receipts:type_name -> shardy.worker.v1.Receipts
+	7,  // 21: shardy.worker.v1.Proof.partial_input:type_name -> shardy.worker.v1.Partial
+	8,  // 22: shardy.worker.v1.Welcome.limits:type_name -> shardy.worker.v1.Limits
+	7,  // 23: shardy.worker.v1.Welcome.partial_result:type_name -> shardy.worker.v1.Partial
+	29, // 24: shardy.worker.v1.ProfileV2.profile:type_name -> shardy.event.v1.Profile
+	30, // 25: shardy.worker.v1.BenchmarkChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
+	31, // 26: shardy.worker.v1.Admitted.proven:type_name -> shardy.event.v1.Proven
+	32, // 27: shardy.worker.v1.Rejected.reason:type_name -> shardy.event.v1.RejectionReason
+	33, // 28: shardy.worker.v1.TaskAssign.output:type_name -> shardy.event.v1.OutputSpec
+	34, // 29: shardy.worker.v1.TaskAssign.proof:type_name -> shardy.event.v1.ProofSpec
+	17, // 30: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
+	35, // 31: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
+	36, // 32: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
+	0,  // 33: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
+	26, // 34: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
+	1,  // 35: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
+	36, // [36:36] is the sub-list for method output_type
+	36, // [36:36] is the sub-list for method input_type
+	36, // [36:36] is the sub-list for extension type_name
+	36, // [36:36] is the sub-list for extension extendee
+	0,  // [0:36] is the sub-list for field type_name
 }
 
 func init() { file_shardy_worker_v1_worker_proto_init() }
@@ -2587,7 +2686,7 @@ func file_shardy_worker_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_worker_v1_worker_proto_rawDesc), len(file_shardy_worker_v1_worker_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   26,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1,0 +1,142 @@
+package gateway
+
+import (
+	"sync/atomic"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// minTransferRate is the lowest rate, in bytes per second, at which a transfer counts as making
+	// progress.
+	minTransferRate = 16 << 10
+	// maxLead limits how long a transfer that was fast counts as making progress after it has stopped.
+	maxLead = 5 * time.Second
+	// watchInterval is the time between two checks of a session's transfers.
+	watchInterval = 500 * time.Millisecond
+	// A deadline that is less than extensionMargin away is moved to extension from now.
+	extensionMargin, extension = 5 * time.Second, 15 * time.Second
+)
+
+// pace compares a transfer with minTransferRate.
+type pace struct {
+	// due is the time by which a transfer at the minimum rate would have got as far.
+	due time.Time
+}
+
+// start begins a transfer after a time without any.
+func (p *pace) start(now time.Time) {
+	if p.due.Before(now) {
+		p.due = now
+	}
+}
+
+// advance counts n transferred bytes.
+func (p *pace) advance(n uint64, now time.Time) {
+	p.due = p.due.Add(transferTime(n))
+	if limit := now.Add(maxLead); p.due.After(limit) {
+		p.due = limit
+	}
+}
+
+// lag returns how far the transfer is behind the minimum rate. It is negative if it makes progress.
+func (p *pace) lag(now time.Time) time.Duration { return now.Sub(p.due) }
+
+// transferTime returns the time that n bytes take at minTransferRate.
+func transferTime(n uint64) time.Duration { return time.Duration(n) * (time.Second / minTransferRate) }
+
+// transferWatch extends the deadlines of a session's tasks while transfers delay them. Its timer
+// runs only during transfers. The session's mu guards all fields except running.
+type transferWatch struct {
+	running   atomic.Bool
+	download  pace
+	confirmed uint64 // socket.Delivery.Confirmed at the last check
+	busy      bool   // data was unconfirmed at the last check
+}
+
+// taskProgress is the state of a task that the transferWatch needs.
+type taskProgress struct {
+	deadline time.Time // the slot's current deadline, as far as this gateway knows; zero if it does not
+	extendAt time.Time // from this time on, a transfer extends the deadline
+	sending  bool      // the input has yet to be passed to the connection
+	inputEnd uint64    // socket.Delivery.Sent after the input
+	// lastUpload is the number of the session's last upload that can delay the task; 0 until one has.
+	lastUpload uint64
+}
+
+func (p *taskProgress) setDeadline(deadline, now time.Time) {
+	p.deadline, p.extendAt = deadline, deadline.Add(-min(extensionMargin, deadline.Sub(now)/2))
+}
+
+// linkRate returns the measured throughput from the gateway to the worker, in bytes per second. It
+// is 0 until the session has delivered an input of at least 128 KiB.
+func (s *session) linkRate() uint64 { return s.conn.Delivery().Rate }
+
+// watchTransfers starts the transferWatch unless it is running.
+func (s *session) watchTransfers() {
+	if !s.watch.running.Load() && s.watch.running.CompareAndSwap(false, true) {
+		time.AfterFunc(watchInterval, s.checkTransfers)
+	}
+}
+
+// checkTransfers extends deadlines, and gives back the tasks that can no longer be sent in time.
+func (s *session) checkTransfers() {
+	s.watch.running.Store(false) // A transfer that starts from now on is not missed.
+	now := time.Now()
+	s.mu.Lock()
+	if s.ended {
+		s.mu.Unlock()
+		return
+	}
+	delayed, active := s.delayedTasksLocked(now)
+	late := s.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
+	s.mu.Unlock()
+	for _, t := range delayed {
+		s.gw.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
+			ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(extension.Milliseconds())},
+		}}, 0)
+	}
+	for _, t := range late {
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
+	}
+	if active {
+		s.watchTransfers()
+	}
+}
+
+// delayedTasksLocked returns the tasks whose deadlines are near and that wait for a transfer which
+// makes progress, and notes their new deadlines. active reports whether transfers still need
+// watching. The caller holds mu.
+func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, active bool) {
+	w, d := &s.watch, s.conn.Delivery()
+	if !w.busy {
+		w.download.start(now.Add(-watchInterval))
+	}
+	w.download.advance(d.Confirmed-w.confirmed, now)
+	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
+	downloading := w.download.lag(now) < 0
+	uploads, pending, lag := s.in.upload.status(now)
+	uploading := lag < 0
+	for _, t := range s.tasks.inFlight {
+		switch {
+		case now.Before(t.extendAt):
+			continue
+		case downloading && !t.acked && (t.sending || d.Confirmed < t.inputEnd):
+		// The task's acknowledgement or result may be queued behind the results of the tasks that
+		// the worker holds now. Later uploads are no excuse, or a busy worker could keep it for ever.
+		case uploading && t.lastUpload == 0:
+			t.lastUpload = uploads + uint64(len(s.tasks.inFlight))
+		case uploading && uploads <= t.lastUpload:
+		default:
+			continue
+		}
+		t.setDeadline(now.Add(extension), now)
+		delayed = append(delayed, t.Task)
+		if !t.acked {
+			s.status.postponeAck(extension)
+		}
+	}
+	return delayed, len(s.tasks.inFlight) > 0 && (w.busy || pending || downloading || uploading || len(s.sends.waiting) > 0)
+}
