@@ -120,17 +120,16 @@ func (d *deployment) addrs() []string {
 	return addrs
 }
 
-// feedFleet uploads and runs the pipeline, and adds the measurements to f. Times count from the
-// submission. Costs also include the upload.
+// feedFleet runs the pipeline, and adds the measurements to f. They include the upload.
 func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, f metrics) error {
+	api, err := newPipelineClient(ctx, d.client, d.addr, w)
+	if err != nil {
+		return err
+	}
 	if err := d.startProfile(ctx); err != nil {
 		return err
 	}
 	before, err := d.sampleFleet(ctx, workers)
-	if err != nil {
-		return err
-	}
-	req, err := w.upload(ctx, d.client)
 	if err != nil {
 		return err
 	}
@@ -139,10 +138,14 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	defer stop()
 	shares := make(chan metrics, 1)
 	go func() { shares <- workers.watchBusy(running, replicas*w.chunks, d.cfg.dur/10) }()
-	api, submitted := d.client.pipelines(d.addr), time.Now()
-	p, err := runPipeline(running, api, req)
-	seconds, finished := time.Since(submitted).Seconds(), err == nil
-	if !finished && time.Since(submitted) < d.cfg.fleet.limit {
+	id, err := api.submit(running)
+	if err != nil {
+		return err
+	}
+	uploaded := time.Since(before.at)
+	p, err := api.await(running, id)
+	seconds, finished := time.Since(before.at).Seconds(), err == nil
+	if !finished && seconds < d.cfg.fleet.limit.Seconds() {
 		return err
 	}
 	stop()
@@ -156,14 +159,14 @@ func (d *deployment) feedFleet(ctx context.Context, workers *fleet, w workload, 
 	}
 	jobs := int(p.GetSettled())
 	f["chunks"], f["verified"], f["finished"] = w.chunks, jobs, finished
-	f["upload_s"], f["run_s"] = round(submitted.Sub(before.at).Seconds(), 1), round(seconds, 1)
+	f["upload_s"], f["run_s"] = round(uploaded.Seconds(), 1), round(seconds, 1)
 	f["chunks_per_s"] = round(float64(jobs)/seconds, 1)
 	f["extra_replicas"] = max(workers.finished.Load()-int64(replicas*jobs), 0)
 	f["departures"], f["benchmark_requests"] = workers.left.Load(), workers.benchmarks.Load()
 	f.fleetCosts(before, after, jobs)
 	f["peak_rss_mib"] = d.meter.memory("status", "VmHWM:")
 	if finished {
-		f["wrong_accepted"], err = w.countWrong(ctx, api, p.GetId())
+		f["wrong_accepted"], err = api.countWrong(ctx, id)
 	}
 	return err
 }
@@ -209,7 +212,7 @@ type fleetSample struct {
 
 func (d *deployment) sampleFleet(ctx context.Context, workers *fleet) (fleetSample, error) {
 	s := fleetSample{
-		at: time.Now(), usage: d.meter.usage(), machine: readMachine(), disk: d.meter.disk(),
+		usage: d.meter.usage(), machine: readMachine(), disk: d.meter.disk(),
 		down: workers.traffic.down.Load(), up: workers.traffic.up.Load(), counters: map[string]uint64{},
 	}
 	if d.log != nil {
@@ -226,6 +229,7 @@ func (d *deployment) sampleFleet(ctx context.Context, workers *fleet) (fleetSamp
 			s.counters[counter.GetName()] += counter.GetValue()
 		}
 	}
+	s.at = time.Now()
 	return s, nil
 }
 

@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 func TestFleetRunsOnePipeline(t *testing.T) {
@@ -83,6 +84,27 @@ func TestCountdownResultMatchesModule(t *testing.T) {
 		}
 		if ms := int64(got.Fuel / medianFuelPerMs); ms != w.task.Milliseconds() {
 			t.Errorf("a task of %s takes the median worker %d ms", w.task, ms)
+		}
+	}
+}
+
+func TestPartsCoverTheChunksOnce(t *testing.T) {
+	for _, w := range []workload{{chunks: 2*maxPartChunks + 1, size: headSize}, {chunks: 3, size: maxChunkSize}} {
+		seen := map[string]bool{}
+		for more := true; more; {
+			var inputs []*operatorv1.ChunkInput
+			if inputs, more = w.part(len(seen)); len(inputs) == 0 || len(inputs)*w.size > maxChunkSize {
+				t.Fatalf("%+v: a part has %d chunks", w, len(inputs))
+			}
+			for _, in := range inputs {
+				if seen[string(in.Data[:headSize])] {
+					t.Fatalf("%+v: two chunks have the same output", w)
+				}
+				seen[string(in.Data[:headSize])] = true
+			}
+		}
+		if len(seen) != w.chunks {
+			t.Errorf("%+v: the parts have %d chunks", w, len(seen))
 		}
 	}
 }

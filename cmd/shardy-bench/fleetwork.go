@@ -8,8 +8,6 @@ import (
 	"fmt"
 	"time"
 
-	"golang.org/x/sync/errgroup"
-
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -63,51 +61,66 @@ func (w workload) fill(chunk int, p []byte) {
 	fillPayload(uint64(chunk), p[8:])
 }
 
-func (c *client) pipelines(addr string) operatorv1connect.PipelineServiceClient {
-	return operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression)
+// pipelineClient runs a workload through the API of one orchestrator.
+type pipelineClient struct {
+	workload
+	pipelines operatorv1connect.PipelineServiceClient
+	inputs    operatorv1connect.PipelineInputServiceClient
+	template  *eventv1.JobSpec
 }
 
-// parallelUploads is the number of chunks that are uploaded at once.
-const parallelUploads = 64
-
-// upload stores the module and the chunks, and returns the request that submits the pipeline.
-func (w workload) upload(ctx context.Context, c *client) (*operatorv1.SubmitPipelineRequest, error) {
+// newPipelineClient returns a client for a workload, whose module it submits for validation.
+func newPipelineClient(ctx context.Context, c *client, addr string, w workload) (*pipelineClient, error) {
 	admitted, err := c.modules.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: []byte(countdown), Canary: make([]byte, headSize)})
 	if err != nil {
 		return nil, fmt.Errorf("validate module: %w", err)
 	}
-	refs := make([]*eventv1.BlobRef, w.chunks)
-	group, ctx := errgroup.WithContext(ctx)
-	group.SetLimit(parallelUploads)
-	for i := range refs {
-		group.Go(func() error {
-			data := make([]byte, w.size)
-			w.fill(i, data)
-			res, err := c.modules.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: data})
-			refs[i] = res.GetRef()
-			return err
-		})
-	}
-	if err := group.Wait(); err != nil {
-		return nil, fmt.Errorf("upload a chunk: %w", err)
-	}
 	first := make([]byte, headSize)
 	w.fill(0, first)
-	return &operatorv1.SubmitPipelineRequest{Chunks: refs, Spec: &eventv1.PipelineSpec{
-		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: &eventv1.JobSpec{
-			Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * countdownResult(first).Fuel,
-		}}},
-	}}, nil
+	return &pipelineClient{
+		workload:  w,
+		pipelines: operatorv1connect.NewPipelineServiceClient(c.web, "http://"+addr, noCompression),
+		inputs:    operatorv1connect.NewPipelineInputServiceClient(c.web, "http://"+addr, noCompression),
+		template:  &eventv1.JobSpec{Module: admitted.GetModule().GetName(), FuelLimit: fuelHeadroom * countdownResult(first).Fuel},
+	}, nil
 }
 
-// runPipeline submits a pipeline and waits until it has ended. It returns the pipeline's latest
-// state, also with an error.
-func runPipeline(ctx context.Context, api operatorv1connect.PipelineServiceClient, req *operatorv1.SubmitPipelineRequest) (*operatorv1.Pipeline, error) {
-	submitted, err := api.SubmitPipeline(ctx, req)
-	if err != nil {
-		return nil, fmt.Errorf("submit the pipeline: %w", err)
+// maxPartChunks is the most chunks that are uploaded in one call.
+const maxPartChunks = 1024
+
+// part returns the chunks of the call that uploads the given one first, and whether more follow.
+func (w workload) part(first int) (inputs []*operatorv1.ChunkInput, more bool) {
+	end := min(first+min(maxPartChunks, maxChunkSize/w.size), w.chunks)
+	for i := first; i < end; i++ {
+		data := make([]byte, w.size)
+		w.fill(i, data)
+		inputs = append(inputs, &operatorv1.ChunkInput{Data: data})
 	}
-	stream, err := api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: submitted.GetId()})
+	return inputs, end < w.chunks
+}
+
+// submit submits the pipeline and uploads its chunks while it runs. It returns the pipeline's ID.
+func (c *pipelineClient) submit(ctx context.Context) (string, error) {
+	inputs, more := c.part(0)
+	res, err := c.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Inputs: inputs, Spec: &eventv1.PipelineSpec{
+		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: c.template}}, MoreChunks: more,
+	}})
+	if err != nil {
+		return "", fmt.Errorf("submit the pipeline: %w", err)
+	}
+	for sent := len(inputs); more; sent += len(inputs) {
+		inputs, more = c.part(sent)
+		if _, err := c.inputs.AddChunks(ctx, &operatorv1.AddChunksRequest{Id: res.GetId(), First: uint32(sent), Inputs: inputs, More: more}); err != nil {
+			return "", fmt.Errorf("upload chunk %d of %d: %w", sent, c.chunks, err)
+		}
+	}
+	return res.GetId(), nil
+}
+
+// await waits until the pipeline has ended. It returns the pipeline's latest state, also with an
+// error.
+func (c *pipelineClient) await(ctx context.Context, id string) (*operatorv1.Pipeline, error) {
+	stream, err := c.pipelines.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
 	if err != nil {
 		return nil, fmt.Errorf("watch the pipeline: %w", err)
 	}
@@ -126,8 +139,8 @@ func runPipeline(ctx context.Context, api operatorv1connect.PipelineServiceClien
 
 // countWrong downloads the output of a completed pipeline, and returns the number of chunks whose
 // output is not the module's.
-func (w workload) countWrong(ctx context.Context, api operatorv1connect.PipelineServiceClient, id string) (wrong int, err error) {
-	stream, err := api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id})
+func (c *pipelineClient) countWrong(ctx context.Context, id string) (wrong int, err error) {
+	stream, err := c.pipelines.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: id, Join: true})
 	if err != nil {
 		return 0, fmt.Errorf("download the output: %w", err)
 	}
@@ -138,12 +151,12 @@ func (w workload) countWrong(ctx context.Context, api operatorv1connect.Pipeline
 	if err := errors.Join(stream.Err(), stream.Close()); err != nil {
 		return 0, fmt.Errorf("download the output: %w", err)
 	}
-	if len(output) != w.chunks*headSize {
-		return 0, fmt.Errorf("the output has %d bytes, want %d", len(output), w.chunks*headSize)
+	if len(output) != c.chunks*headSize {
+		return 0, fmt.Errorf("the output has %d bytes, want %d", len(output), c.chunks*headSize)
 	}
 	want := make([]byte, headSize)
-	for i := range w.chunks {
-		w.fill(i, want)
+	for i := range c.chunks {
+		c.fill(i, want)
 		if !bytes.Equal(output[i*headSize:][:headSize], want) {
 			wrong++
 		}
