@@ -23,6 +23,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli"
 	"github.com/shardy-network/orchestrator/cmd/shardy/collector"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/cmd/shardy/receipts"
 	"github.com/shardy-network/orchestrator/cmd/shardy/relay"
@@ -122,7 +123,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	if f.nice == 0 {
 		f.nice = -1 // in sandbox.Config, 0 selects the default and a negative value means no niceness
 	}
-	f.cacheDir = cacheDir(f.cacheDir)
+	f.cacheDir = cachedir.Resolve(f.cacheDir, "modules")
 	// A job's shared data can be as large as --memory. Size the cache for the shared data of two
 	// jobs.
 	disk := int64(max(1024, 2*f.memoryMiB)) * mebibyte
@@ -187,25 +188,6 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	defer stop()
 	go collector.Pace(ctx, collector.WorkerFloor)
 	return a.Run(ctx)
-}
-
-// cacheDir returns the directory for cached modules and compiled code, or "" for none. The cache
-// matters because a large program takes seconds to compile.
-func cacheDir(given string) string {
-	switch given {
-	case "none":
-		return ""
-	case "":
-		own, err := os.UserCacheDir()
-		if err != nil {
-			return ""
-		}
-		given = filepath.Join(own, "shardy", "modules")
-		if os.MkdirAll(given, 0o700) != nil { // a service account may have no home directory
-			return ""
-		}
-	}
-	return given
 }
 
 // quitAtSecondInterrupt makes a draining agent stop immediately when Ctrl+C is pressed a second

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
+	"github.com/shardy-network/orchestrator/cmd/shardy/internal/cachedir"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
 
@@ -90,6 +91,7 @@ type sandboxFlags struct {
 	timeout     time.Duration
 	interpreter bool
 	engine      string
+	cacheDir    string
 }
 
 // EngineFlag adds the --engine flag, which selects the WebAssembly runtime.
@@ -104,6 +106,8 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
 	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
 	EngineFlag(c, &r.engine)
+	c.Flags().StringVar(&r.cacheDir, "cache-dir", "",
+		"directory for compiled code, up to 1 GiB; the value none disables the cache (default: the user's cache directory)")
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
 }
 
@@ -117,7 +121,10 @@ func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sa
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}
-	box, err := sandbox.New(sandbox.Config{Engine: r.engine, RunTimeout: r.timeout, MaxModuleMemory: max(l.MemoryBytes, 1<<26)})
+	box, err := sandbox.New(sandbox.Config{
+		Engine: r.engine, RunTimeout: r.timeout, MaxModuleMemory: max(l.MemoryBytes, 1<<26),
+		CacheDir: cachedir.Resolve(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
+	})
 	if err != nil {
 		return nil, sandbox.Task{}, core.Usage(err)
 	}

@@ -1,0 +1,33 @@
+// Package cachedir resolves the --cache-dir flag of the commands that run modules. The cache matters
+// because a large program takes seconds to compile.
+package cachedir
+
+import (
+	"os"
+	"path/filepath"
+)
+
+// Resolve returns the directory that the flag's value selects, or "" for no cache. The value "none"
+// disables the cache. An empty value selects shardy/name in the user's cache directory, or no cache
+// if that is not writable, as for a service account without a home directory.
+func Resolve(value, name string) string {
+	if value == "none" {
+		return ""
+	}
+	if value != "" {
+		return value
+	}
+	base, err := os.UserCacheDir()
+	if err != nil {
+		return ""
+	}
+	dir := filepath.Join(base, "shardy", name)
+	if os.MkdirAll(dir, 0o700) != nil {
+		return ""
+	}
+	probe, err := os.MkdirTemp(dir, "probe")
+	if err != nil || os.Remove(probe) != nil {
+		return ""
+	}
+	return dir
+}
