@@ -190,6 +190,24 @@ func TestChildKilledFromOutside(t *testing.T) {
 	}
 }
 
+// On systems without a parent-death signal, this is how a child learns that its parent is gone.
+func TestBusyChildExitsWhenItsInputIsClosed(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s := open(t, Config{})
+	name := load(t, s, spin.build())
+	c := s.child
+	go func() {
+		awaitCPUUse(t.Context(), c.cmd.Process.Pid)
+		_ = c.in.Close()
+	}()
+	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true})
+	wantError(t, err, ErrCrashed)
+	if code := c.cmd.ProcessState.ExitCode(); code != 0 {
+		t.Errorf("exit code %d, want 0", code)
+	}
+}
+
 func TestContextEndsATask(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
