@@ -37,6 +37,10 @@ const maxRegionCost = 200
 
 // editor generates the code for the edits of one function body. Its scratch locals are numbered
 // after the function's own.
+//
+// Every charge updates the global, so the fuel is exact at any trap. A counter in a local would have
+// to be stored before each instruction that can trap, which leaves a gain of about 3 % and makes
+// the code 7 % larger.
 type editor struct {
 	counter   uint32 // index of the fuel global
 	remaining uint32 // i64 local for the new value of the counter
