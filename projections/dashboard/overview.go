@@ -175,7 +175,9 @@ func (pg *overviewPages) addWorkerTables(ctx context.Context, q *pageRequest, v 
 	v.Tiers = table{
 		Caption: "Workers by tier", Compact: true, Columns: columns("Tier", "Connected#", "Idle#", "Draining#", "Known#"),
 		Empty: emptyState{
-			Title: "No workers yet", Text: "A worker connects over WebSocket and is identified by its own key. Start one on this machine:",
+			Title: "No workers yet",
+			Text: "A worker connects over WebSocket and is identified by its own key. A binary built with -tags wasmtime runs Go " +
+				"programs about twice as fast. Start a worker on this machine:",
 			Command: workerCommand,
 		},
 	}
