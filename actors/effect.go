@@ -189,6 +189,10 @@ type CountWork struct {
 	Worker    []byte
 	Delta     *eventv1.Tally
 	FuelPerMs uint64
+	// OutvotedIn is the job in which votes alone contradicted the worker, if the referee could check
+	// its verdict.
+	OutvotedIn string
+	FailedAtUs int64 // approximate time at which the task in Delta.Redone was assigned
 }
 
 func (Tell) effect()         {}

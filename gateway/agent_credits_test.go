@@ -39,7 +39,7 @@ func (r *rig) feed(t *testing.T, a *agent.Agent, name string, n int, input []byt
 func TestCreditsCoverTheRoundTrip(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
-		r, runner := newPipeRig(t, nil), newTimedRunner(2*time.Millisecond)
+		r, runner := newPipeRig(t, withoutTrials), newTimedRunner(2*time.Millisecond)
 		a := (&link{delay: 65 * time.Millisecond}).startAgent(t, r, func(c *agent.Config) { c.Runner = runner })
 		if took := r.feed(t, a, "tiny", 500, []byte("input")); took > 1400*time.Millisecond {
 			t.Errorf("tasks of 1 s in total took %s", took)

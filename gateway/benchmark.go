@@ -50,6 +50,7 @@ type benchmarkProgress struct {
 	timedOut    *pendingChallenge     // a challenge that timed out; the worker is busy with it until it answers
 	wrongAnswer bool                  // an answer was wrong, which load on the machine cannot explain
 
+	admitted    bool // the worker has a tier, and may be running tasks
 	gpuMeasured bool // the GPU has been benchmarked in this session
 
 	pauseRetries int // challenges repeated because this process was paused while timing them
@@ -144,12 +145,13 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 			p.steps = p.steps[1:]
 			continue
 		}
-		c, err := b.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
-		if err != nil && ctx.Err() != nil && b.gw.ctx.Err() == nil {
-			return &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "the orchestrator could not generate a challenge in time"}
+		if step.Kind == eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY && p.proven.GetMflops() > 0 {
+			// A machine that is slower than it claims, or is busy, needs longer to fill its memory too.
+			step.DeadlineMs = max(step.DeadlineMs, admission.MemoryDeadlineMs(step.Size, p.proven.Mflops))
 		}
+		c, err := b.takeChallenge(ctx, step)
 		if err != nil {
-			return fmt.Errorf("get a challenge: %w", err)
+			return err
 		}
 		p.module = c.Module[:]
 		if !prepared[c.Module] {
@@ -172,9 +174,11 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 			}
 			continue
 		}
-		record.ProofTtlS = policy.GetProofTtlS()
-		_, err = b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: record}})
-		if err != nil {
+		if p.admitted && record.Failure != challengePassed && !p.wrongAnswer {
+			p.steps = nil
+			return nil // The worker's tasks may be the cause, so its earlier results stay valid.
+		}
+		if err := b.recordChallenge(record, policy); err != nil {
 			return err
 		}
 		if !p.record(record) {
@@ -182,6 +186,23 @@ func (b *benchmarker) runChallenges(ctx context.Context, policy *eventv1.Admissi
 		}
 	}
 	return nil
+}
+
+func (b *benchmarker) takeChallenge(ctx context.Context, step admission.Challenge) (Challenge, error) {
+	c, err := b.gw.deps.Challenges.Take(ctx, step.Kind, step.Size)
+	switch {
+	case err == nil:
+		return c, nil
+	case ctx.Err() != nil && b.gw.ctx.Err() == nil:
+		return c, &rejection{reason: eventv1.RejectionReason_REJECTION_REASON_CAPACITY, detail: "the orchestrator could not generate a challenge in time"}
+	}
+	return c, fmt.Errorf("get a challenge: %w", err)
+}
+
+func (b *benchmarker) recordChallenge(r *eventv1.RecordChallenge, policy *eventv1.AdmissionPolicy) error {
+	r.ProofTtlS = policy.GetProofTtlS()
+	_, err := b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: r}})
+	return err
 }
 
 // prepare makes the worker fetch and compile a challenge's module, so that this work is not timed.
@@ -227,9 +248,11 @@ func (b *benchmarker) timeChallenge(step admission.Challenge, c Challenge) (*eve
 }
 
 // withoutRTT deducts the network round-trip time from a measured time. It deducts at most
-// Benchmark.MaxRTT, and at most a quarter of the measurement.
+// Benchmark.MaxRTT, and at most three quarters of the measurement. That is enough for a machine at
+// the minimum speed of tier 2 at any distance up to MaxRTT, and a worker that delays its pongs cannot
+// appear more than four times as fast as it is.
 func (b *benchmarker) withoutRTT(took time.Duration) time.Duration {
-	return took - min(b.conn.RTT(), b.gw.cfg.Benchmark.MaxRTT, took/4)
+	return took - min(b.conn.RTT(), b.gw.cfg.Benchmark.MaxRTT, took*3/4)
 }
 
 // sendChallenge sends a challenge and returns the answer and the time it took. If no answer arrives

@@ -114,8 +114,8 @@ type BenchmarkConfig struct {
 	// Default 30 s.
 	PrepareTimeout time.Duration
 	// MaxRTT limits the round-trip time that is deducted from a measurement. The deduction is also
-	// limited to a quarter of the measurement, because a worker could delay its pongs on purpose.
-	// Default 250 ms.
+	// limited to three quarters of the measurement, because a worker could delay its pongs on
+	// purpose. Default 400 ms.
 	MaxRTT time.Duration
 	// Parallel is the number of worker machines that are benchmarked at once. Most of that time is
 	// spent waiting for the worker, so the number does not depend on this machine. Default 16.
@@ -218,7 +218,7 @@ func (c Config) check() error {
 
 func (b BenchmarkConfig) withDefaults() (BenchmarkConfig, error) {
 	setDefault(&b.PrepareTimeout, 30*time.Second)
-	setDefault(&b.MaxRTT, 250*time.Millisecond)
+	setDefault(&b.MaxRTT, 400*time.Millisecond)
 	setDefault(&b.Parallel, 16)
 	setDefault(&b.Wait, 2*time.Minute)
 	setDefault(&b.Tests, 8)

@@ -307,8 +307,16 @@ func (g *Gateway) observe(to actors.Address, facts []events.Fact) {
 			if s := g.sessionOf(to); s != nil {
 				s.requestDrain(clip(f.GetReason()), nil)
 			}
+			g.withSession(to, (*session).checkStanding)
 		case *eventv1.WorkerReinstated:
-			g.withSession(to, func(s *session) { s.reinstate() })
+			g.withSession(to, func(s *session) {
+				s.reinstate()
+				s.checkStanding()
+			})
+		case *eventv1.TrustChanged, *eventv1.WorkerQuarantined, *eventv1.QuarantineEnded:
+			g.withSession(to, (*session).checkStanding)
+		case *eventv1.BenchmarkRequested:
+			g.withSession(to, (*session).remeasure)
 		case *eventv1.TierChanged:
 			// Tier 0 revokes the worker's admission. All other tier changes result from the
 			// gateway's own commands.

@@ -44,9 +44,7 @@ func (b *benchmarker) measureGPU() error {
 	if best == nil {
 		return nil
 	}
-	best.ProofTtlS = b.gw.deps.Admission().GetProofTtlS()
-	_, err := b.gw.workerCommand(b.worker, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: best}})
-	return err
+	return b.recordChallenge(best, b.gw.deps.Admission())
 }
 
 const (

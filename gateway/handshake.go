@@ -142,6 +142,7 @@ func (s *session) recordConnection() error {
 	}
 	if known, ok := reply.(worker.ConnectReply); ok {
 		s.status.draining, s.hasValidProof = known.Drained, known.ProofValid
+		s.status.standing = worker.Standing{Drained: known.Drained}
 		if s.hasValidProof {
 			s.bench.progress.proven = known.Proven
 		}
@@ -198,7 +199,10 @@ func (s *session) recordProfile() error {
 	s.mu.Lock()
 	s.status.benchmarking = true
 	s.mu.Unlock()
-	s.gw.spawn(func() { s.qualify(s.hasValidProof) })
+	s.gw.spawn(func() {
+		s.checkStanding()
+		s.qualify(s.hasValidProof)
+	})
 	return nil
 }
 

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"bytes"
-	"context"
 	"crypto/ed25519"
 	"errors"
 	"fmt"
@@ -32,7 +31,7 @@ func (s *session) qualify(proven bool) {
 			return
 		}
 		// The recorded results have expired in the meantime, or the policy now requires more.
-		s.bench.progress.proven, s.bench.progress.steps = nil, nil
+		s.bench.progress.proven, s.bench.progress.steps, s.bench.progress.admitted = nil, nil, false
 	}
 	begin := time.Now()
 	for tests := 1; ; tests++ {
@@ -98,8 +97,10 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 	case verdict.Rejection != nil:
 		return &rejection{reason: verdict.Rejection.Reason, detail: clip(verdict.Rejection.Detail)}
 	}
-	s.startWork(verdict)
-	if admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.bench.progress.gpuMeasured {
+	s.bench.progress.admitted = true
+	short := admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.bench.progress.gpuMeasured
+	s.startWork(verdict) // This ends the benchmark, so another one may begin.
+	if short {
 		s.scheduleRecheck()
 	}
 	return nil
@@ -112,7 +113,7 @@ func (s *session) startWork(v worker.AdmitReply) {
 	d := dispatch.Worker{
 		Key: s.key[:], Group: s.group, Tier: v.Tier, MemoryBytes: v.Proven.GetMemoryBytes(),
 		ChunkBytes: min(v.ChunkBytes, s.in.maxFrame.Load()), MFlops: v.Proven.GetMflops(), FuelPerMs: v.Proven.GetFuelPerMs(),
-		SharedData: s.profile.GetSharedData(), Cores: s.profile.GetCores(),
+		SharedData: s.profile.GetSharedData(), Cores: s.profile.GetCores(), HasOwner: len(s.owner) > 0,
 		Referee: slices.ContainsFunc(s.gw.cfg.Referees, func(key []byte) bool { return bytes.Equal(key, s.key[:]) }),
 	}
 	s.phase.Store(uint32(wire.PhaseWork))
@@ -121,12 +122,13 @@ func (s *session) startWork(v worker.AdmitReply) {
 		Tier: v.Tier, Proven: v.Proven, ChunkBytes: d.ChunkBytes, MaxCredits: s.gw.cfg.MaxCredits,
 	}}})
 	var draining bool
-	if !s.updateStatus(func(w *workStatus) { w.admit(d); draining = w.draining }) {
+	var reason string
+	if !s.updateStatus(func(w *workStatus) { w.admit(d); draining, reason = w.draining, w.drainReason() }) {
 		return
 	}
 	s.sendUnsentTasks()
 	if draining {
-		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: "drained by an operator"}}})
+		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_Drain{Drain: &workerv1.Drain{Reason: reason}}})
 	}
 }
 
@@ -162,83 +164,12 @@ func (s *session) waitUntilIdle() bool {
 	return true
 }
 
-// recheckSchedule times the repeated benchmarks (rechecks) of an admitted worker that measured
-// below its claims. The session's mu guards all fields.
-type recheckSchedule struct {
-	count int         // rechecks that have started
-	timer *time.Timer // starts the next recheck; nil until first needed
-}
-
-// schedule arranges for f to be called, unless the worker has had cfg.Tests rechecks. The delay doubles with each recheck.
-func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
-	if r.count < cfg.Tests {
-		r.timer = time.AfterFunc(cfg.Look<<min(r.count, 16), f)
-	}
-}
-
-func (r *recheckSchedule) stop() {
-	if r.timer != nil {
-		r.timer.Stop()
-	}
-}
-
-// scheduleRecheck schedules another benchmark for a worker that measured below its claims, because
-// it may have been busy. The growing delay and the limited count bound the cost of an exaggerated
-// claim.
-func (s *session) scheduleRecheck() {
-	cfg := s.gw.cfg.Benchmark
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if !s.ended {
-		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
-	}
-}
-
-// recheck benchmarks an admitted worker again if it is idle and a benchmark slot is free, and is
-// rescheduled otherwise. The worker keeps its earlier results unless it answers wrongly.
-func (s *session) recheck() {
-	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
-	if !free || !s.pauseForBenchmark() {
-		if free {
-			done()
-		}
-		s.scheduleRecheck()
-		return
-	}
-	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.Benchmark.Wait)
-	err := s.bench.runChallenges(ctx, s.gw.deps.Admission())
-	cancel()
-	done()
-	if err == nil {
-		err = s.bench.measureGPU()
-	}
-	if errors.Is(err, errSessionEnded) {
-		return
-	}
-	if err != nil {
-		s.gw.log.Debug("cannot repeat the worker's benchmark", "worker", s.shortKey(), "error", err)
-	}
-	s.qualify(true)
-}
-
-// pauseForBenchmark stops dispatching to an idle worker so that it can be benchmarked. It reports
-// false if the worker has tasks, is not admitted, or is already being benchmarked.
-func (s *session) pauseForBenchmark() (paused bool) {
-	s.updateStatus(func(w *workStatus) {
-		if paused = w.working() && s.tasks.len()+s.orphans.len() == 0; paused {
-			w.benchmarking = true
-			s.rechecks.count++
-		}
-	})
-	return paused
-}
-
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,
-// and benchmarks it again.
+// and benchmarks it again. Only a cluster member with rules older than version 4 revokes admissions.
 func (s *session) requalify() {
 	var revoked bool
 	s.updateStatus(func(w *workStatus) {
-		if revoked = w.working(); revoked {
+		if revoked = w.admitted() && !w.benchmarking; revoked {
 			w.revokeAdmission()
 		}
 	})

@@ -52,7 +52,7 @@ func (g *Gateway) Redirect(n int, url string) (asked int) {
 // reports whether it asked.
 func (s *session) redirect(url string) bool {
 	s.mu.Lock()
-	working := !s.ended && s.status.working() && !s.status.draining
+	working := !s.ended && s.status.admitted() && !s.status.benchmarking && !s.status.draining
 	s.mu.Unlock()
 	if !working {
 		return false

@@ -120,7 +120,11 @@ func (s *session) rejectBadPayload(in wire.Incoming[*workerv1.FromWorker], err e
 func (s *session) startRecording(token uint64) (*task, workerv1.TaskOutcome) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.tasks.startRecording(token)
+	t, outcome := s.tasks.startRecording(token)
+	if t != nil {
+		s.countTrialResultLocked(t)
+	}
+	return t, outcome
 }
 
 // inheritRecording tracks a task whose result the previous session received, if the worker still

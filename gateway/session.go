@@ -31,6 +31,8 @@ type session struct {
 	in    messageReader
 	bench benchmarker
 
+	standingMu sync.Mutex // held, before mu, while a standing is applied
+
 	// mu guards all fields below, except for their atomic members. They share one lock because many
 	// operations change several of them in one step, and because handling a result then needs few
 	// lock acquisitions.
@@ -46,6 +48,8 @@ type session struct {
 	receipts receiptQueue
 	rechecks recheckSchedule
 	bytes    sessionBudget
+
+	standingTimer *time.Timer // calls checkStanding; nil until first needed
 }
 
 // workerIdentity describes the worker at the other end of a session. The handshake fills it in: profile before the
@@ -262,6 +266,10 @@ func (s *session) markEnded(grace time.Duration) (tasks map[uint64]*task, awaite
 	s.orphans.discardAll(s.gw.budget)
 	s.receipts.stopTimer()
 	s.rechecks.stop()
+	s.status.trial.set(false)
+	if s.standingTimer != nil {
+		s.standingTimer.Stop()
+	}
 	s.bytes.wakeWaiters()
 	if grace > 0 && len(tasks) > 0 && !s.status.leaving {
 		s.gw.partials.keep(s.key, &s.in.upload)

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/dispatch"
+	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -16,11 +17,13 @@ type workStatus struct {
 	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
 	// while the worker is not admitted.
 	worker       dispatch.Worker
-	credits      uint32 // the number of tasks that the worker last offered to hold
-	draining     bool   // the worker receives no new tasks
-	leaving      bool   // the worker itself has asked to drain
-	unresponsive bool   // the worker missed ackDeadline, and receives no new tasks until it sends a message
-	benchmarking bool   // a benchmark goroutine is running
+	credits      uint32          // the number of tasks that the worker last offered to hold
+	draining     bool            // the worker receives no new tasks
+	leaving      bool            // the worker itself has asked to drain
+	unresponsive bool            // the worker missed ackDeadline, and receives no new tasks until it sends a message
+	benchmarking bool            // a benchmark goroutine is running
+	standing     worker.Standing // the newest that the worker's entity has reported
+	trial        trial
 	published    publishedStatus
 
 	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
@@ -39,13 +42,23 @@ type publishedStatus struct {
 
 func (w *workStatus) admitted() bool { return w.worker.Tier > 0 }
 
-// working reports whether the worker is admitted and is not being benchmarked.
-func (w *workStatus) working() bool { return w.admitted() && !w.benchmarking }
+// beginBenchmark marks an admitted worker as being benchmarked. It reports false if the worker is not
+// admitted, or is being benchmarked already.
+func (w *workStatus) beginBenchmark() bool {
+	if !w.admitted() || w.benchmarking {
+		return false
+	}
+	w.benchmarking = true
+	return true
+}
 
 // usableCredits returns the number of tasks that the dispatcher may assign to the worker at once.
 func (w *workStatus) usableCredits() uint32 {
-	if !w.working() || w.unresponsive {
+	switch {
+	case !w.admitted() || w.unresponsive:
 		return 0
+	case w.trial.active && !w.worker.Referee:
+		return min(w.credits, w.trial.left)
 	}
 	return w.credits
 }
@@ -64,7 +77,7 @@ func (w *workStatus) publish(o Orchestrator, key []byte) {
 	credits := w.usableCredits()
 	if credits > 0 && !w.published.worker {
 		d := w.worker
-		d.Credits, d.Draining = credits, w.draining
+		d.Credits, d.Draining, d.Quarantined = credits, w.draining, w.standing.Quarantine != nil
 		o.WorkerReady(d)
 		w.published = publishedStatus{worker: true, credits: credits, draining: w.draining}
 		return
@@ -179,6 +192,6 @@ func (s *session) reinstate() {
 	drained := s.status.draining
 	s.mu.Unlock()
 	if drained && !s.gw.draining.Load() {
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the worker is no longer drained; reconnect to receive tasks"))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_DRAINING, "the worker is no longer drained or quarantined; reconnect to receive tasks"))
 	}
 }

@@ -52,6 +52,7 @@ func (s *session) addTaskLocked(t *task) {
 		t.setDeadline(time.UnixMicro(t.AckDeadlineUs), time.Now())
 	}
 	s.tasks.add(t)
+	s.watchTrialLocked()
 	s.in.allowOutput(min(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxFrameTier3))
 }
 

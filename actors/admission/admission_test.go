@@ -233,3 +233,21 @@ func TestTierIsMonotonicInProofAndClaim(t *testing.T) {
 		}
 	})
 }
+
+func TestMaxInput(t *testing.T) {
+	for _, c := range []struct{ memory, own, policy, want uint64 }{
+		{64 << 20, 0, 16 << 20, 16 << 20}, // the least memory of the first tier
+		{64 << 20, 0, 0, 16 << 20},
+		{64 << 20, 0, 1 << 30, 32 << 20},
+		{1 << 30, 3 << 20, 16 << 20, 2 << 20},
+		{1 << 30, 1, 16 << 20, 1},
+		{1 << 30, math.MaxUint64, 16 << 20, 16 << 20},
+		{1, 0, 16 << 20, admission.MinChunkBytes},
+	} {
+		claim := &eventv1.Profile{ChunkBytes: 4 << 20, MaxChunkBytes: c.own} // Released workers send this hint.
+		got := admission.MaxInput(claim, &eventv1.Proven{Mflops: 250, MemoryBytes: c.memory}, &eventv1.AdmissionPolicy{MaxChunkBytes: c.policy})
+		if got != c.want {
+			t.Errorf("%+v: got %d", c, got)
+		}
+	}
+}

@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"math/bits"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -14,7 +15,17 @@ const (
 	MostChunkBytes = 16 << 20 // upper limit if the policy sets none
 )
 
-// ChunkBytes returns the size of the largest input that a worker is offered. It is about three
+// MaxInput returns the size of the largest input that a worker is offered: the least of half of its
+// proven memory, the policy's maximum and the worker's own limit, rounded down to a power of two.
+func MaxInput(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64 {
+	n := min(max(sure.GetMemoryBytes()/2, MinChunkBytes), cmp.Or(policy.GetMaxChunkBytes(), MostChunkBytes))
+	if own := claim.GetMaxChunkBytes(); own > 0 {
+		n = min(n, own)
+	}
+	return uint64(1) << (bits.Len64(n) - 1)
+}
+
+// ChunkBytes is the predecessor of [MaxInput] in rules versions 1 to 3. The size is about three
 // seconds of work at the proven speed, capped at half of the proven memory and at the policy's
 // maximum, and rounded down to a power of two. It is at least [MinChunkBytes].
 func ChunkBytes(sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64 {

@@ -66,7 +66,7 @@ func Plan(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []Challenge {
 	for _, size := range memorySizes(claim, policy) {
 		plan = append(plan, Challenge{
 			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Size: size,
-			DeadlineMs: deadline(size >> 20 * msPerMiB(claim.Mflops)),
+			DeadlineMs: MemoryDeadlineMs(size, claim.Mflops),
 		})
 	}
 	return plan
@@ -103,6 +103,9 @@ func memorySizes(claim *eventv1.Profile, policy *eventv1.AdmissionPolicy) []uint
 	}
 	return sizes
 }
+
+// MemoryDeadlineMs returns the time that a machine of the given speed has for a memory challenge.
+func MemoryDeadlineMs(size, mflops uint64) uint32 { return deadline(size >> 20 * msPerMiB(mflops)) }
 
 // msPerMiB returns the time that a machine of the claimed speed is expected to need to fill one
 // MiB. A sandboxed 5 GFLOPS machine was measured at 1.5 to 3 ms per MiB. Machines below 2 GFLOPS

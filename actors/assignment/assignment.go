@@ -95,6 +95,7 @@ type State struct {
 	Failure    eventv1.SlotFailure // the reason, if dead-lettered
 	Recalled   bool                // whether a worker held the slot when it was cancelled
 	Superseded bool                // whether it was cancelled while its job stayed open
+	suspect    suspect
 
 	Result *eventv1.ResultReturned // set in phase Returned
 }

@@ -32,6 +32,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.AssignmentStripped:
 		s.Phase = Waiting
 		if f.Counts {
+			s.suspect = s.suspectOf(f)
 			s.Counted++
 			s.excludeLastWorker()
 		} else {

@@ -21,7 +21,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	case *eventv1.TaskAcked, *eventv1.DeadlineExtended:
 		return []actors.Effect{s.armDeadline()}
 	case *eventv1.ResultReturned:
-		return []actors.Effect{actors.Disarm{}, s.release(), s.notifyJob()}
+		return s.countRedone([]actors.Effect{actors.Disarm{}, s.release(), s.notifyJob()})
 	case *eventv1.AssignmentStripped:
 		return s.lostAttemptEffects(f.Reason)
 	case *eventv1.AssignmentDeadLettered:

@@ -3,6 +3,7 @@ package dispatch
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"time"
 
@@ -16,6 +17,12 @@ type Slot struct {
 	Number uint32
 }
 
+// A dependence is a period in which no two workers can check each other.
+type dependence struct {
+	present         bool
+	strandedSinceUs int64 // when its first job was stranded; math.MaxInt64 until then
+}
+
 // Abandoned returns the slots that should be abandoned, longest waiting first. A waiting slot
 // qualifies if its job has at least one returned replica and has been stranded for the length of
 // timeout. A job is stranded if no connected, non-draining worker would be eligible for it, even if
@@ -27,6 +34,9 @@ type Slot struct {
 // Match, nowUs must come from a monotonic clock; if it went backwards, timeouts would not advance
 // until it had caught up.
 //
+// While no two workers can check each other, the timeout is served only once: jobs that are stranded
+// later count from the time at which the first one was.
+//
 // Abandoned neither places nor removes slots; use [Matcher.Abandon] to remove them. It is cheap,
 // because jobs that exclude the same workers are examined together and the search stops at the
 // first eligible worker.
@@ -34,6 +44,12 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	m.nowUs = max(m.nowUs, nowUs)
 	m.sweep++
 	m.abandonAfterUs = timeout.Microseconds()
+	switch {
+	case m.commonIdentity().independent():
+		m.dependence = dependence{}
+	case !m.dependence.present:
+		m.dependence = dependence{present: true, strandedSinceUs: math.MaxInt64}
+	}
 	if m.counts.connected == 0 {
 		return nil
 	}
@@ -71,6 +87,10 @@ func (m *Matcher) appendStranded(due []*job, q *queue, f *flow, paused []*worker
 		p := j.mutableHistory()
 		if p.strandedSweep == 0 || p.strandedSweep != m.sweep-1 {
 			p.strandedSinceUs = m.nowUs
+		}
+		if d := &m.dependence; d.present {
+			d.strandedSinceUs = min(d.strandedSinceUs, p.strandedSinceUs)
+			p.strandedSinceUs = d.strandedSinceUs
 		}
 		p.strandedSweep = m.sweep
 		if m.nowUs-p.strandedSinceUs >= m.abandonAfterUs {

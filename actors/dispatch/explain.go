@@ -128,7 +128,9 @@ func (m *Matcher) heldFor(sl *slot) string {
 
 // obstacles counts the connected workers by the reason why they have not received a job's waiting
 // slot.
-type obstacles struct{ tier, referee, other, memory, chunk, shared, draining, paused, late, barred, lost, busy, idle int }
+type obstacles struct {
+	tier, referee, other, memory, chunk, shared, quarantined, draining, paused, late, barred, lost, busy, idle int
+}
 
 // explainWait describes why a job is waiting.
 func (m *Matcher) explainWait(j *job) string {
@@ -150,6 +152,11 @@ func (m *Matcher) explainWait(j *job) string {
 	case tiered == 0:
 		return fmt.Sprintf("no tier %d worker is connected", n.tier)
 	}
+	if t.barred > 0 && t.lost+t.busy+t.idle == 0 {
+		if text := m.explainSharedIdentity(); text != "" {
+			return text
+		}
+	}
 	refereeMismatch := "reserved for the referee's checks"
 	if n.referee {
 		refereeMismatch = "not among the operator's referee machines"
@@ -164,6 +171,7 @@ func (m *Matcher) explainWait(j *job) string {
 		{t.memory, "with too little memory"},
 		{t.chunk, "with a chunk size limit below the input's size"},
 		{t.shared, "without support for shared data"},
+		{t.quarantined, "quarantined"},
 		{t.draining, "draining"},
 		{t.paused, "paused (0 credits)"},
 		{t.late, "held back after a task was late"},
@@ -197,6 +205,8 @@ func (t *obstacles) add(w *worker, n requirement, b *exclusions, applySoft bool)
 		t.chunk++
 	case n.shared && !w.cap.shared:
 		t.shared++
+	case w.draining && w.quarantined:
+		t.quarantined++
 	case w.draining:
 		t.draining++
 	case w.credits == 0:

@@ -99,6 +99,7 @@ type Matcher struct {
 	nowUs          int64  // latest time seen
 	sweep          uint64 // number of calls to Abandoned so far
 	abandonAfterUs int64  // timeout passed to the last call of Abandoned
+	dependence     dependence
 	dataCache      dataCache
 	counts         counts
 	watch          watch

@@ -19,6 +19,8 @@ type Worker struct {
 	Credits     uint32 // slots that it accepts at once, capped by Config.MaxCredits
 	Cores       uint32 // tasks that it runs at once, as it claims; 0 if unknown
 	Draining    bool
+	Quarantined bool // the reason why it is draining; used only for explanations
+	HasOwner    bool // Group includes an owner; used only for explanations
 	SharedData  bool // supports jobs with shared data
 	Referee     bool // takes only the referee's checks
 }
@@ -37,6 +39,8 @@ type worker struct {
 	connected bool
 	draining  bool
 	gone      bool // its session has ended; a later session of the same worker gets a new worker struct
+
+	quarantined, hasOwner bool // see Worker
 
 	peers    *workerGroup // its group within its pool; nil if the worker is not in a pool
 	memberAt int          // index in peers.members
@@ -110,6 +114,7 @@ func (m *Matcher) Ready(r Worker) {
 		}
 	}
 	w.connected, w.group, w.draining = true, r.Group, r.Draining
+	w.quarantined, w.hasOwner = r.Quarantined, r.HasOwner
 	w.cap = capacity{uint8(min(r.Tier, 255)), sizeClassFloor(r.MemoryBytes), sizeClassFloor(r.ChunkBytes), r.SharedData, r.Referee}
 	w.fuelPerMs, w.mflops, w.credits = r.FuelPerMs, r.MFlops, min(r.Credits, m.cfg.MaxCredits)
 	w.cores = int(min(r.Cores, m.cfg.MaxCredits))

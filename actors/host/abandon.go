@@ -18,6 +18,9 @@ const (
 	abandonChecksPerTimeout = 6
 	minAbandonInterval      = 50 * time.Millisecond
 	maxAbandonInterval      = 5 * time.Second
+	// busyAbandonInterval applies for one timeout after a slot was abandoned, because the referee
+	// may then have to decide a whole pipeline.
+	busyAbandonInterval = 250 * time.Millisecond
 	// abandonBatch is the most slots that are abandoned per check. The free capacity of the
 	// referee's queue is a second limit, because each abandoned slot may send its job to the
 	// referee, and a job that finds that queue full becomes a dead letter. The slots that have
@@ -27,18 +30,33 @@ const (
 
 // abandonCheck asks the dispatcher to abandon the slots that have had no eligible worker for the
 // given time.
-type abandonCheck struct{ timeout time.Duration }
+type abandonCheck struct {
+	timeout time.Duration
+	// recent is the number of slots that the previous check abandoned. Their jobs may not have
+	// reached the referee's queue yet.
+	recent int
+}
 
 // runAbandonTimer periodically sends abandonCheck to the dispatcher, until the host is closed.
 func (h *Host) runAbandonTimer() {
 	tick := time.NewTimer(abandonInterval(policy.NoWorkerTimeout(h.cfg.Policy())))
 	defer tick.Stop()
+	var seen int
+	var busyUntil time.Time
 	for {
 		select {
-		case <-tick.C:
+		case now := <-tick.C:
 			timeout := policy.NoWorkerTimeout(h.cfg.Policy())
-			h.toDispatcher(&abandonCheck{timeout})
-			tick.Reset(abandonInterval(timeout))
+			recent := int(h.counters.abandoned.Load()) - seen
+			if seen += recent; recent > 0 {
+				busyUntil = now.Add(timeout)
+			}
+			h.toDispatcher(&abandonCheck{timeout, recent})
+			interval := abandonInterval(timeout)
+			if now.Before(busyUntil) {
+				interval = min(interval, busyAbandonInterval)
+			}
+			tick.Reset(interval)
 		case <-h.ctx.Done():
 			return
 		}
@@ -57,17 +75,17 @@ func (h *Host) workersExcused() bool {
 	return now.Before(h.startGraceEnd()) || h.health.inOutage() || now.Before(h.health.graceUntil()) || h.counters.recovering.Load() > 0
 }
 
-// abandon gives up on the slots that have had no eligible worker for timeout.
-func (d *dispatcher) abandon(timeout time.Duration) {
+// abandon gives up on the slots that have had no eligible worker for c.timeout.
+func (d *dispatcher) abandon(c *abandonCheck) {
 	h := d.host
 	if h.workersExcused() {
 		return
 	}
-	slots := d.matcher.Abandoned(h.monotonicUs(), timeout)
+	slots := d.matcher.Abandoned(h.monotonicUs(), c.timeout)
 	if h.mode.clustered() {
 		slots = slices.DeleteFunc(slots, d.loans.MayBeServed)
 	}
-	for _, slot := range slots[:min(len(slots), abandonBatch, h.checks.Referees.Capacity())] {
+	for _, slot := range slots[:min(len(slots), abandonBatch, max(h.checks.Referees.Capacity()-c.recent, 0))] {
 		d.matcher.Abandon(slot)
 		h.abandon(slot)
 	}

@@ -242,3 +242,27 @@ func TestAssignedSlotIsNotAbandoned(t *testing.T) {
 		f.closeInBubble()
 	})
 }
+
+// When all workers share an address, only the first jobs wait for the no-worker timeout.
+func TestLaterJobsOfDependentWorkersDoNotWait(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		f := newFixture(t, memlog.New(), func(c *Config) { c.Referee = honestReferee{} })
+		defer f.closeInBubble()
+		f.answerTasks()
+		f.host.Start(t.Context(), Open{})
+		for i := range 2 {
+			w := anyWorker(i)
+			w.Group = "network"
+			f.host.WorkerReady(w)
+		}
+		begin := time.Now()
+		for n := range 10 {
+			f.submitRefereed(n)
+			<-f.decided
+		}
+		if d := time.Since(begin); d < 30*time.Second || d > 45*time.Second {
+			t.Errorf("ten jobs, one after another, took %v", d)
+		}
+	})
+}

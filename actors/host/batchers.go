@@ -1,7 +1,6 @@
 package host
 
 import (
-	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -82,72 +81,5 @@ func (s *settlementBatcher) stop() {
 	s.stopped = true
 	if s.timer != nil {
 		s.timer.Stop()
-	}
-}
-
-// A workCountBatcher combines the outcomes of each worker's results into one command per worker. A
-// crash loses the counts of up to Config.CountEvery; verdicts do not depend on them.
-type workCountBatcher struct {
-	host     *Host
-	interval time.Duration
-
-	mu      sync.Mutex
-	pending map[string]*eventv1.RecordWork // by worker key
-	timer   *time.Timer
-	stopped bool
-}
-
-func newWorkCountBatcher(h *Host, every time.Duration) *workCountBatcher {
-	return &workCountBatcher{host: h, interval: every, pending: map[string]*eventv1.RecordWork{}}
-}
-
-func (c *workCountBatcher) add(x actors.CountWork) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.stopped {
-		return
-	}
-	w := c.pending[string(x.Worker)]
-	if w == nil {
-		w = &eventv1.RecordWork{Delta: &eventv1.Tally{}}
-		c.pending[string(x.Worker)] = w
-	}
-	addTally(w.Delta, x.Delta)
-	w.FastestFuelPerMs = max(w.FastestFuelPerMs, x.FuelPerMs)
-	if c.timer == nil {
-		c.timer = time.AfterFunc(c.interval, c.flush)
-	}
-}
-
-func addTally(to, from *eventv1.Tally) {
-	to.Agreed += from.Agreed
-	to.Contradicted += from.Contradicted
-	to.Rejected += from.Rejected
-	to.TimedOut += from.TimedOut
-	to.Dropped += from.Dropped
-	to.Failed += from.Failed
-	to.Fuel += from.Fuel
-	to.RingersPassed += from.RingersPassed
-	to.ChecksPassed += from.ChecksPassed
-	to.RingersFailed += from.RingersFailed
-}
-
-func (c *workCountBatcher) flush() {
-	c.mu.Lock()
-	pending := c.pending
-	c.pending, c.timer = map[string]*eventv1.RecordWork{}, nil
-	c.mu.Unlock()
-	for _, key := range slices.Sorted(maps.Keys(pending)) {
-		cmd := &eventv1.Command{Kind: &eventv1.Command_RecordWork{RecordWork: pending[key]}}
-		c.host.Tell(actors.WorkerAddress([]byte(key)), cmd, nil)
-	}
-}
-
-func (c *workCountBatcher) stop() {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.stopped = true
-	if c.timer != nil {
-		c.timer.Stop()
 	}
 }

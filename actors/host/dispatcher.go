@@ -129,7 +129,7 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 	case *dispatchFailed:
 		d.handleFailure(m)
 	case *abandonCheck:
-		d.abandon(m.timeout)
+		d.abandon(m)
 		return
 	case *dispatchQuery:
 		m.run(d)

@@ -59,7 +59,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			}
 		case actors.SettleChunk, actors.CountWork:
 			if e.ticket == nil {
-				h.addToBatch(effect)
+				h.addToBatch(effect, e.job)
 			} else { // Their receivers are outside the chain.
 				external = append(external, effect)
 			}
@@ -71,7 +71,7 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 }
 
 // addToBatch starts an effect whose receiver gets many of them in one command.
-func (h *Host) addToBatch(effect actors.Effect) {
+func (h *Host) addToBatch(effect actors.Effect, job *jobContext) {
 	switch x := effect.(type) {
 	case actors.SettleChunk:
 		h.settlements.add(x)
@@ -79,7 +79,7 @@ func (h *Host) addToBatch(effect actors.Effect) {
 		if x.FuelPerMs > 0 && h.health.timingsUnreliable() {
 			x.FuelPerMs = 0
 		}
-		h.workCounts.add(x)
+		h.workCounts.add(x, job)
 	}
 }
 
@@ -105,7 +105,7 @@ func (h *Host) runExternalEffects(effects []actors.Effect, job *jobContext) {
 		case actors.Release:
 			h.member.tasks.Release(x)
 		case actors.SettleChunk, actors.CountWork:
-			h.addToBatch(effect)
+			h.addToBatch(effect, job)
 		case actors.Referee:
 			h.checks.Referees.Request(x)
 		case actors.SubmitChunks, actors.CancelChunks, actors.GatherStage:

@@ -47,7 +47,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			s.Again, s.Asked = true, 0
 		}
 		s.Refereeing, s.Drawn, s.Price, s.Backing, s.DrawnBy = true, f.Drawn, f.Price, f.Backing, f.Draw
-		s.Whole, s.Spots = f.Whole, f.Spots
+		s.Whole, s.Spots, s.outvoted = f.Whole, f.Spots, f.Outvoted
 		s.Asked++
 	case *eventv1.RefereeDecided:
 		s.Refereeing = false

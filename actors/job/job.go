@@ -113,6 +113,8 @@ type State struct {
 	// referee computed.
 	Refuted []uint32
 	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
+	// outvoted is set if the review was requested because the votes contradicted a worker.
+	outvoted bool
 
 	SubmittedUs int64
 	DecidedUs   int64 // time of the last terminal fact; 0 while the job is open

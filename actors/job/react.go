@@ -9,9 +9,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// minMeasuredMs is the shortest run time from which a fuel rate is derived. In shorter runs,
-// network and queueing delays outweigh the computation.
-const minMeasuredMs = 100
+// minMeasuredFuel is the least fuel of a run from which a fuel rate is derived. It takes tens of
+// milliseconds on a fast machine. In shorter runs, network and queueing delays outweigh the
+// computation. The limit is not on the run time, which would select the runs that were held up.
+const minMeasuredFuel = 100_000_000
 
 // minFuelPerByte is the least fuel per byte of input and output that a run must use for a fuel rate
 // to be derived from it. That much fuel takes ten times as long as copying and hashing a byte.
@@ -43,6 +44,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = s.reopenChunk(append(effects, s.seek(slotRange(f.FirstSlot, f.Slots), nil)))
 		case *eventv1.RefereeRequested:
 			effects = append(effects, s.askReferee())
+		case *eventv1.RefereeDecided:
+			effects = s.countRefuted(effects, f)
 		case *eventv1.TaskVerified:
 			effects = append(slices.Grow(effects, 2+len(s.Slots)), actors.Forget{Job: s.ID})
 			effects = s.countWork(effects, f.Agreeing, f.Contradicted, f.Basis)
@@ -187,7 +190,11 @@ func (s *State) countWork(
 	}
 	for _, n := range contradicted {
 		if slot := s.slot(n); slot != nil {
-			effects = append(effects, contradictedWork(&slot.Result, ringer))
+			e := contradictedWork(&slot.Result, ringer)
+			if s.hasUncheckedContradiction() {
+				e.OutvotedIn = s.ID
+			}
+			effects = append(effects, e)
 		}
 	}
 	return effects
@@ -201,7 +208,7 @@ func agreedWork(r *quorum.Result, input uint64, ringer bool) actors.CountWork {
 	return actors.CountWork{Worker: r.Worker, Delta: delta, FuelPerMs: fuelRate(r, input)}
 }
 
-func contradictedWork(r *quorum.Result, ringer bool) actors.Effect {
+func contradictedWork(r *quorum.Result, ringer bool) actors.CountWork {
 	delta := &eventv1.Tally{Contradicted: 1}
 	if ringer {
 		delta.RingersFailed = 1
@@ -213,7 +220,7 @@ func contradictedWork(r *quorum.Result, ringer bool) actors.Effect {
 // CPU. That is the case if the run was too short or was dominated by transferring its input and
 // output.
 func fuelRate(r *quorum.Result, input uint64) uint64 {
-	if r.RunMs < minMeasuredMs || r.Fuel/minFuelPerByte < input+r.Output.GetSize() {
+	if r.RunMs == 0 || r.Fuel < minMeasuredFuel || r.Fuel/minFuelPerByte < input+r.Output.GetSize() {
 		return 0
 	}
 	return r.Fuel / uint64(r.RunMs)

@@ -64,6 +64,7 @@ func TestPartialRunSettlesDispute(t *testing.T) {
 			},
 		).
 		Effects( // No worker is credited with a passed check, because the agreeing result was not recomputed.
+			refutedWork(2), refutedWork(4),
 			actors.Forget{Job: id},
 			actors.CountWork{Worker: key(1), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5}},
 			actors.CountWork{Worker: key(3), Delta: &eventv1.Tally{Agreed: 1, Fuel: 5}},
@@ -82,7 +83,7 @@ func TestInconclusivePartialRunRequestsFullRun(t *testing.T) {
 			Reloaded(disputeEffect(candidate("x", 0), candidate("y", 1))).
 			When(refutes(1)).
 			Then(&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{1}, Detail: "1 workgroup of 9"}, whole).
-			Effects(actors.Referee{Job: id, Spec: spec()}).
+			Effects(refutedWork(2), actors.Referee{Job: id, Spec: spec()}).
 			IsDone(false).
 			Reloaded(actors.Referee{Job: id, Spec: spec()}).
 			When(refutes(0)).Refuses(job.ErrInvalid)

@@ -1,6 +1,8 @@
 package job
 
 import (
+	"slices"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
@@ -34,8 +36,11 @@ func (s *State) Caught(facts []events.Fact) (workers [][]byte) {
 // review asks the referee to recompute a verdict that was decided by votes, because a worker that
 // agreed to it returned a wrong result in the job c.Lie. It applies only to jobs with an allowance,
 // and a verdict is reviewed at most once. A command with a seed in c.Spots requests a spot check
-// instead.
+// instead, and one with c.Outvoted the check of a contradiction.
 func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
+	if c.Outvoted {
+		return s.reviewContradiction(c)
+	}
 	if len(c.Spots) > 0 {
 		return s.spotCheck(c)
 	}
@@ -54,10 +59,49 @@ func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 	return actors.Decision{}, nil
 }
 
+// reviewContradiction asks the referee to recompute a verdict in which the votes contradicted a
+// worker, because only the referee's finding counts towards a quarantine.
+func (s State) reviewContradiction(c *eventv1.ReviewJob) (actors.Decision, error) {
+	if c.Lie != "" || len(c.Spots) > 0 {
+		return actors.Decision{}, malformed("outvoted: cannot be combined with lie or spots")
+	}
+	if !s.hasUncheckedContradiction() {
+		return actors.Decision{}, nil
+	}
+	return actors.Decision{Facts: []events.Fact{&eventv1.RefereeRequested{
+		Why: "the votes contradicted a worker, which counts against it only if the referee agrees", Again: true, Outvoted: true,
+	}}}, nil
+}
+
+// hasUncheckedContradiction reports whether the verdict contradicts a worker by votes alone, and the
+// referee may still check it.
+func (s *State) hasUncheckedContradiction() bool {
+	return s.Phase == Verified && !s.Again && len(s.Verdict.Contradicted) > 0 &&
+		s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_QUORUM && s.Policy.Referee != eventv1.RefereeMode_REFEREE_MODE_NEVER
+}
+
+// countRefuted appends the effects that record the results which the referee has just found wrong.
+func (s *State) countRefuted(effects []actors.Effect, f *eventv1.RefereeDecided) []actors.Effect {
+	wrong := f.RefutedSlots
+	if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+		_, wrong = s.partitionSlots(quorum.Checksum(f.Status, f.Fuel, f.Output))
+		wrong = slices.DeleteFunc(wrong, func(n uint32) bool { return slices.Contains(s.Refuted, n) }) // A partial run counted these.
+	}
+	for _, n := range wrong {
+		if slot := s.slot(n); slot != nil {
+			effects = append(effects, actors.CountWork{Worker: slot.Result.Worker, Delta: &eventv1.Tally{Refuted: 1}})
+		}
+	}
+	return effects
+}
+
 // recordReview handles the referee's result for a job that already has a verdict. A different
 // result replaces the verdict.
 func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decision {
 	switch {
+	case s.outvoted && c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
+		// Retries would let dishonest workers build up a backlog for the referee.
+		return actors.Decision{Facts: []events.Fact{&eventv1.RefereeDecided{Outcome: c.Outcome, Detail: c.Detail, Again: true}}}
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET:
 		return retryRefereeLater(atUs)
 	case c.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:

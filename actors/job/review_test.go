@@ -87,3 +87,30 @@ func TestReviewIsIgnoredWhenNotApplicable(t *testing.T) {
 		When(replicaCommand(1, "x")).ThenTypes("ReplicaReturned", "TaskVerified").
 		When(&eventv1.ReviewJob{Lie: dishonestJob}).Then()
 }
+
+func refutedWork(worker byte) actors.Effect {
+	return actors.CountWork{Worker: key(worker), Delta: &eventv1.Tally{Refuted: 1}}
+}
+
+// outvoted returns a job in which three results outvoted that of slot 0, and whose review has been requested.
+func outvoted(t *testing.T) *story.Story {
+	return story.Of(t, &job.EntityType, id).Given(submitted()).
+		When(replicaCommand(0, "y")).When(replicaCommand(1, "x")).When(replicaCommand(2, "x")).When(replicaCommand(3, "x")).
+		When(&eventv1.ReviewJob{Outvoted: true}).ThenTypes("RefereeRequested").Effects(reviewEffect())
+}
+
+func TestRefereeConfirmsAContradiction(t *testing.T) {
+	outvoted(t).When(referee("x")).ThenTypes("RefereeDecided").
+		Effects(refutedWork(1)).
+		When(&eventv1.ReviewJob{Outvoted: true}).Nothing()
+}
+
+func TestReviewOfAContradictionIsNotRetried(t *testing.T) {
+	outvoted(t).When(&eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}).
+		ThenTypes("RefereeDecided").Effects().IsDone(true)
+}
+
+func TestVerdictWithoutContradictionIsNotReviewedForOne(t *testing.T) {
+	verifiedUnchecked(t).When(&eventv1.ReviewJob{Outvoted: true}).Nothing().
+		When(&eventv1.ReviewJob{Outvoted: true, Lie: dishonestJob}).Refuses(job.ErrInvalid)
+}

@@ -50,7 +50,7 @@ func TestSpotCheckRefutesVerdict(t *testing.T) {
 		When(refutes(0, 1)).Then(
 		&eventv1.RefereeDecided{Outcome: refuted, RefutedSlots: []uint32{0, 1}, Detail: "1 workgroup of 9", Refutes: true, Again: true},
 		&eventv1.RefereeRequested{Why: "a part of the accepted result is wrong", Again: true, Whole: true},
-	).Effects(fullCheckEffect).
+	).Effects(refutedWork(1), refutedWork(2), fullCheckEffect).
 		Reloaded(actors.Forget{Job: id}, fullCheckEffect).
 		When(broken).ThenTypes("RefereeDecided", "RefereeRequested").Effects(fullCheckEffect).
 		When(referee("right")).Then(

@@ -28,6 +28,7 @@ import (
 //	tier 3                      40 GFLOPS      2 GiB
 //	proof_ttl                   24 h                           time until a worker is benchmarked again
 //	max_chunk                   16 MiB
+//	quarantine                  on                             see admission.QuarantineRules
 //
 // The other settings are:
 //

@@ -3,6 +3,7 @@ package policy
 import (
 	"fmt"
 
+	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/actors/allowance"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -73,6 +74,9 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 	case a.MaxChunkBytes < 1 || a.MaxChunkBytes > MaxChunkBytes:
 		return invalid("admission: max_chunk_bytes %d: want 1 to %d", a.MaxChunkBytes, MaxChunkBytes)
 	}
+	if err := validateQuarantine(admission.QuarantineRules(a.Quarantine)); err != nil {
+		return err
+	}
 	var mflops, memory, gpuMops uint64
 	for i, t := range a.Tiers {
 		switch {
@@ -85,6 +89,19 @@ func validateAdmission(a *eventv1.AdmissionPolicy) error {
 			return invalid("admission: a requirement of tier %d is lower than in the tier below it, or exceeds the maximum", t.Tier)
 		}
 		mflops, memory, gpuMops = t.Mflops, t.MemoryBytes, t.GpuMops
+	}
+	return nil
+}
+
+func validateQuarantine(q *eventv1.QuarantinePolicy) error {
+	const maxWrongResults, maxSeconds = 100, 365 * 24 * 3600
+	switch {
+	case q.WrongResults > maxWrongResults:
+		return invalid("admission: quarantine: wrong_results %d: want at most %d", q.WrongResults, maxWrongResults)
+	case q.FirstS > q.LongestS:
+		return invalid("admission: quarantine: first_s %d: want at most longest_s (%d)", q.FirstS, q.LongestS)
+	case q.LongestS > maxSeconds:
+		return invalid("admission: quarantine: first_s and longest_s: want at most %d, got %d", maxSeconds, q.LongestS)
 	}
 	return nil
 }

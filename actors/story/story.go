@@ -8,6 +8,7 @@ package story
 
 import (
 	"errors"
+	"reflect"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -274,5 +275,5 @@ func roundTrip(t TB, f events.Fact) events.Fact {
 }
 
 func diff(want, got any) string {
-	return cmp.Diff(want, got, protocmp.Transform(), emptyIsNil)
+	return cmp.Diff(want, got, protocmp.Transform(), emptyIsNil, cmp.Exporter(func(reflect.Type) bool { return true }))
 }

@@ -6,6 +6,7 @@ import (
 	"math"
 	"unicode/utf8"
 
+	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -62,4 +63,13 @@ func checkChallenge(c *eventv1.RecordChallenge) error {
 		return malformed("work %d in %d us: both must be positive for a passed challenge", c.Work, c.ElapsedUs)
 	}
 	return nil
+}
+
+func checkWork(c *eventv1.RecordWork) error {
+	for _, job := range c.OutvotedIn {
+		if events.CheckEntityID(job) != nil {
+			return malformed("outvoted_in: must list the ids of jobs")
+		}
+	}
+	return checkTime(c.FailedAtUs)
 }

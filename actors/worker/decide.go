@@ -15,7 +15,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Decide handles a command under rules version 1. The Why and Detail texts that it writes into
+// Decide handles a command under the current rules. The Why and Detail texts that it writes into
 // facts are compared on replay, so they must not change.
 func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	if err := checkTime(cmd.AtUs); err != nil {
@@ -33,11 +33,13 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 	case *eventv1.Command_RecordChallenge:
 		return s.recordChallenge(k.RecordChallenge, cmd.AtUs)
 	case *eventv1.Command_AdmitWorker:
-		return s.admit(k.AdmitWorker, cmd.AtUs)
+		return s.admit(k.AdmitWorker, cmd.AtUs, admission.MaxInput)
 	case *eventv1.Command_DisconnectWorker:
 		return s.disconnect(k.DisconnectWorker)
 	case *eventv1.Command_RecordWork:
-		return s.recordWork(k.RecordWork)
+		return s.recordWork(k.RecordWork, cmd.AtUs)
+	case *eventv1.Command_CheckStanding:
+		return s.checkStanding(cmd.AtUs), nil
 	case *eventv1.Command_DrainWorker:
 		return s.drain(k.DrainWorker)
 	case *eventv1.Command_BanWorker:
@@ -114,12 +116,13 @@ func (s State) recordChallenge(c *eventv1.RecordChallenge, atUs int64) (actors.D
 
 // updatedProof returns the worker's benchmark results with a passed challenge added. For CPU speed
 // and memory the best measurement counts, because noise can only make a machine look slower. For
-// the GPU the latest one counts.
+// the GPU the latest one counts, and so does a compute challenge that replaces the earlier ones.
 func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Proven {
 	p := &eventv1.Proven{}
-	if s.Proven != nil && atUs < s.Proven.ExpiresUs {
-		p = proto.Clone(s.Proven).(*eventv1.Proven)
-	} else {
+	if s.Proven != nil && (atUs < s.Proven.ExpiresUs || c.Replaces) {
+		p = proto.CloneOf(s.Proven)
+	}
+	if atUs >= p.ExpiresUs {
 		ttl := c.ProofTtlS
 		if ttl == 0 {
 			ttl = DefaultProofTTL
@@ -133,6 +136,9 @@ func (s *State) updatedProof(c *eventv1.RecordChallenge, atUs int64) *eventv1.Pr
 	case eventv1.ChallengeKind_CHALLENGE_KIND_GPU:
 		p.GpuMops = max(c.Work/c.ElapsedUs, 1) // At least 1, because 0 would mean that there is no GPU.
 		return p
+	}
+	if c.Replaces {
+		p.Mflops, p.FuelPerMs = min(p.Mflops, c.MinMflops), 0
 	}
 	p.Mflops = max(p.Mflops, min(c.Work/c.ElapsedUs, s.Profile.Mflops)) // Operations per microsecond equal MFLOPS.
 	p.FuelPerMs = max(p.FuelPerMs, perMs(c.Fuel, c.ElapsedUs))
@@ -148,7 +154,10 @@ func perMs(fuel, elapsedUs uint64) uint64 {
 	return q
 }
 
-func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error) {
+// A chunkRule returns the size of the largest input that a worker is offered.
+type chunkRule func(claim *eventv1.Profile, sure *eventv1.Proven, policy *eventv1.AdmissionPolicy) uint64
+
+func (s State) admit(c *eventv1.AdmitWorker, atUs int64, maxInput chunkRule) (actors.Decision, error) {
 	if s.Banned {
 		return s.reject(&admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_BANNED, Detail: "the worker is banned"})
 	}
@@ -157,7 +166,7 @@ func (s State) admit(c *eventv1.AdmitWorker, atUs int64) (actors.Decision, error
 		return s.reject(s.rejectionCause(err))
 	}
 	sure := admission.Sure(s.Profile, s.Proven)
-	chunk := admission.ChunkBytes(sure, c.Policy)
+	chunk := maxInput(s.Profile, sure, c.Policy)
 	d := actors.Decision{Reply: AdmitReply{Tier: uint32(tier), Proven: sure, ChunkBytes: chunk}}
 	if s.Tier == uint32(tier) && s.ChunkBytes == chunk && proto.Equal(s.Sure, sure) {
 		return d, nil // The worker is already admitted, so a reconnect writes nothing.
@@ -193,21 +202,42 @@ func (s State) reject(err error) (actors.Decision, error) {
 	return d, nil
 }
 
-// recordWork adds to the worker's reliability record. If the worker has become much slower than its
-// benchmark, it also removes the worker's tier and benchmark results.
-func (s State) recordWork(c *eventv1.RecordWork) (actors.Decision, error) {
-	if proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
-		return actors.Decision{}, nil
+// recordWork adds a batch of outcomes to the worker's record, and decides what follows from them: a
+// change of its standing, checks by the referee, and another benchmark.
+func (s State) recordWork(c *eventv1.RecordWork, atUs int64) (actors.Decision, error) {
+	if err := checkWork(c); err != nil || proto.Size(c.Delta) == 0 && c.FastestFuelPerMs == 0 {
+		return actors.Decision{}, err
 	}
-	d := decideFact(&eventv1.ReliabilityChanged{Delta: c.Delta, FastestFuelPerMs: c.FastestFuelPerMs})
-	if s.Tier == 0 || s.Proven == nil || c.FastestFuelPerMs == 0 {
+	rules := admission.QuarantineRules(c.Policy)
+	batch := &eventv1.ReliabilityChanged{
+		Delta: c.Delta, FastestFuelPerMs: s.speedSample(c, atUs), AtUs: atUs, FailedAtUs: c.FailedAtUs,
+		Reviews: s.conduct.jobsToReview(c.OutvotedIn, rules, atUs),
+	}
+	d := decideFact(batch)
+	if f := s.conduct.add(batch).consequence(rules, atUs); f != nil {
+		d.Facts = append(d.Facts, f)
+	}
+	if s.Tier == 0 || s.Proven == nil || batch.FastestFuelPerMs == 0 {
 		return d, nil
 	}
-	speed := s.Speed.add(c.FastestFuelPerMs)
-	if why := speed.driftReason(s.Proven.FuelPerMs); why != "" {
-		d.Facts = append(d.Facts, &eventv1.TierChanged{From: s.Tier, Why: why})
+	speed := s.Speed.add(batch.FastestFuelPerMs)
+	if why := speed.driftReason(s.Proven.FuelPerMs, minDriftSamples); why != "" {
+		d.Facts = append(d.Facts, &eventv1.BenchmarkRequested{Why: why})
 	}
 	return d, nil
+}
+
+// checkStanding ends a quarantine that has expired, and replies with the resulting standing. The
+// worker's gateway sends the command when the worker connects and when its quarantine is due to end,
+// so the entity needs no timer.
+func (s State) checkStanding(atUs int64) actors.Decision {
+	var d actors.Decision
+	c := s.conduct
+	if c.quarantine != nil && atUs >= c.quarantine.UntilUs {
+		d.Facts, c = []events.Fact{&eventv1.QuarantineEnded{}}, c.released()
+	}
+	d.Reply = Standing{Version: c.version, Drained: s.Drained, Trusted: c.trusted, Quarantine: c.quarantine}
+	return d
 }
 
 func (s State) drain(c *eventv1.DrainWorker) (actors.Decision, error) {
@@ -224,9 +254,9 @@ func (s State) ban(c *eventv1.BanWorker) (actors.Decision, error) {
 	return decideFact(&eventv1.WorkerBanned{By: c.By, Reason: c.Reason}), nil
 }
 
-// reinstate ends a drain and a ban.
+// reinstate ends a drain, a ban, a quarantine and its probation.
 func (s State) reinstate(c *eventv1.ReinstateWorker) (actors.Decision, error) {
-	if err := checkOperatorAction(c.By, c.Reason); err != nil || !s.Banned && !s.Drained {
+	if err := checkOperatorAction(c.By, c.Reason); err != nil || !s.Banned && !s.Drained && s.conduct.level == 0 {
 		return actors.Decision{}, err
 	}
 	return decideFact(&eventv1.WorkerReinstated{By: c.By, Reason: c.Reason}), nil

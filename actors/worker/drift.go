@@ -3,6 +3,8 @@ package worker
 import (
 	"fmt"
 	"math/bits"
+
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // Speed is a sliding window of the speeds of completed work, in fuel per millisecond. It holds one
@@ -15,12 +17,27 @@ type Speed struct {
 
 const driftWindow = 32
 
-// driftRules define when a worker's benchmark results are discarded because its real work is too
+// minDriftSamples is the fewest samples that can call a benchmark into question, so that a busy
+// moment cannot.
+const minDriftSamples = 8
+
+// speedSample returns a lower bound on the worker's speed during a batch, in fuel per millisecond,
+// or 0 if the batch has no task that is long enough to be measured.
+//
+// The fastest task alone would underestimate a worker with a long queue, because its run time
+// includes the wait there. Such a worker is never idle, so its throughput shows its speed instead.
+func (s *State) speedSample(c *eventv1.RecordWork, atUs int64) uint64 {
+	if c.FastestFuelPerMs == 0 {
+		return 0
+	}
+	elapsedUs := max(atUs-s.countedUs, 1_000_000) // Verdicts can arrive in bursts.
+	return max(c.FastestFuelPerMs, perMs(c.Delta.GetFuel(), uint64(elapsedUs)))
+}
+
+// driftRules define when a worker is benchmarked again because its real work is too
 // slow. A rule applies if the benchmarked speed exceeds the fastest of the last n samples,
 // multiplied by Allowance, by a factor of more than halfThetas/2. The values were found by
-// simulation. A speed that is overstated a hundredfold beyond Allowance is detected after one
-// sample, and one overstated twofold after 32. An honest worker with light noise is not demoted in
-// a thousand samples.
+// simulation. An honest worker with light noise meets none of them in a thousand samples.
 var driftRules = [...]struct {
 	n          uint32
 	halfThetas uint64
@@ -28,8 +45,7 @@ var driftRules = [...]struct {
 
 // Allowance is the factor by which honest work may appear slower than the benchmark. It is
 // unrelated to the budget in package allowance. The drift rules were calibrated for a single
-// module, but workers run many different ones. Run time also counts from the acknowledgement, so
-// tasks that are queued in the worker appear slow.
+// module, but workers run many different ones.
 const Allowance = 8
 
 func (w Speed) add(rate uint64) Speed {
@@ -45,8 +61,9 @@ func (w *Speed) last(i uint32) uint64 {
 }
 
 // driftReason describes how the samples contradict the benchmarked speed proven, in fuel per
-// millisecond, or returns "" if they do not. The text is recorded in a fact and must not change.
-func (w *Speed) driftReason(proven uint64) string {
+// millisecond, or returns "" if they do not. It applies only the rules for at least minSamples
+// samples. The text is recorded in a fact and must not change.
+func (w *Speed) driftReason(proven uint64, minSamples uint32) string {
 	var fastest uint64
 	i := uint32(0)
 	for _, rule := range driftRules {
@@ -58,7 +75,7 @@ func (w *Speed) driftReason(proven uint64) string {
 		}
 		// Test whether fastest * Allowance * halfThetas/2 < proven, without overflow.
 		hi, lo := bits.Mul64(fastest, Allowance*rule.halfThetas)
-		if hi == 0 && lo/2 < proven {
+		if rule.n >= minSamples && hi == 0 && lo/2 < proven {
 			return fmt.Sprintf("the fastest of the last %d ran at %d fuel/ms, %d are proven", rule.n, fastest, proven)
 		}
 	}

@@ -46,16 +46,26 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			s.Proven, s.Sure, s.ChunkBytes, s.Speed = nil, nil, 0, Speed{}
 		}
 	case *eventv1.ReliabilityChanged:
-		s.Record = s.Record.plus(f.Delta)
+		s.Record, s.conduct, s.countedUs = s.Record.plus(f.Delta), s.conduct.add(f), f.AtUs
 		if f.FastestFuelPerMs > 0 {
 			s.Speed = s.Speed.add(f.FastestFuelPerMs)
 		}
+	case *eventv1.BenchmarkRequested:
+		s.Speed = Speed{}
+	case *eventv1.TrustChanged:
+		s.conduct.trusted = f.Trusted
+		s.conduct.version++
+	case *eventv1.WorkerQuarantined:
+		s.conduct = s.conduct.quarantined(f)
+	case *eventv1.QuarantineEnded:
+		s.conduct = s.conduct.released()
 	case *eventv1.WorkerDrained:
 		s.Drained = true
+		s.conduct.version++
 	case *eventv1.WorkerBanned:
 		s.Banned, s.Tier, s.Sure, s.ChunkBytes = true, 0, nil, 0
 	case *eventv1.WorkerReinstated:
-		s.Drained, s.Banned, s.Rejected = false, false, nil
+		s.Drained, s.Banned, s.Rejected, s.conduct = false, false, nil, s.conduct.reinstated()
 	default:
 		return s, fmt.Errorf("worker %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}

@@ -2,10 +2,11 @@
 // claimed hardware profile, its benchmark results (its proof), whether it is admitted, and the
 // outcomes of its results.
 //
-// A worker gets a tier only with a valid proof, and the proof is invalidated if work comes back
-// much slower than it states. The package imposes no penalties. A slow worker only loses its tier
-// until it is benchmarked again, bans are issued by operators, and money is handled by the ledger.
-// Results are counted in batches, so the record lags behind the verdicts.
+// A worker gets a tier only with a valid proof. If work comes back much slower than the proof
+// states, the worker is benchmarked again while it keeps working. A worker whose results the referee
+// finds wrong, or that keeps failing, is quarantined for some time. Bans are issued by operators, and
+// money is handled by the ledger. Results are counted in batches, so the record lags behind the
+// verdicts.
 package worker
 
 import (
@@ -14,7 +15,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
-	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -69,8 +69,10 @@ type State struct {
 	Drained bool
 	Banned  bool
 
-	Record Record
-	Speed  Speed
+	Record    Record
+	Speed     Speed
+	countedUs int64 // time of the latest batch of results; 0 if unknown
+	conduct   conduct
 }
 
 // Record counts the outcomes of a worker's results. The counters saturate instead of overflowing.
@@ -99,11 +101,19 @@ type AdmitReply struct {
 	Rejection  *admission.Rejection // nil if admitted
 }
 
+// Standing is the reply to CheckStanding. It determines how much work the worker receives.
+type Standing struct {
+	Version    uint64 // of two replies, the one with the higher version is newer
+	Drained    bool
+	Trusted    bool                       // the worker is not on trial
+	Quarantine *eventv1.WorkerQuarantined // nil unless the worker is in quarantine
+}
+
 // EntityType defines the worker entity.
 var EntityType = actors.EntityType[State]{
 	Name:     actors.WorkerType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 4: Decide},
 	Evolve:   Evolve,
 	React:    React,
 	Done:     Done,
@@ -111,10 +121,6 @@ var EntityType = actors.EntityType[State]{
 
 // Done reports whether the worker is disconnected.
 func Done(s State) bool { return !s.Connected }
-
-// React returns no effects. Instead, gateways observe the facts of the workers that are connected
-// to them.
-func React(State, []events.Fact) []actors.Effect { return nil }
 
 // Registered reports whether the worker ever connected.
 func (s *State) Registered() bool { return s.Key != nil }

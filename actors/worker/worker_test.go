@@ -15,7 +15,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/story"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events"
-	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -75,8 +74,8 @@ func admitted(t *testing.T) *story.Story {
 func TestTierFollowsProof(t *testing.T) {
 	sure := &eventv1.Proven{Mflops: 5_000, MemoryBytes: 512 * mib, FuelPerMs: 1_000_000, ExpiresUs: story.Start + hour}
 	s := proven(t).When(&eventv1.AdmitWorker{Policy: policy})
-	s.Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 8 * mib})
-	s.Replies(worker.AdmitReply{Tier: 2, Proven: sure, ChunkBytes: 8 * mib})
+	s.Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 16 * mib})
+	s.Replies(worker.AdmitReply{Tier: 2, Proven: sure, ChunkBytes: 16 * mib})
 	if st := s.State().(worker.State); st.Tier != 2 || !st.ProofValid(story.Start+hour-1) || st.ProofValid(story.Start+hour) {
 		t.Errorf("tier %d, proof until %d", st.Tier, st.Proven.ExpiresUs)
 	}
@@ -106,13 +105,13 @@ func TestGPUIsProvenIndependently(t *testing.T) {
 	multiplied := &eventv1.RecordChallenge{Kind: gpu, Nonce: []byte{4}, Work: 1 << 31, ElapsedUs: 10_000, ProofTtlS: 3600}
 	sure := &eventv1.Proven{Mflops: 5_000, MemoryBytes: 512 * mib, FuelPerMs: 1_000_000, ExpiresUs: story.Start + hour, GpuMops: 214_748}
 	s := proven(t).When(&eventv1.ReportProfile{Profile: withGPU}).When(multiplied).ThenTypes("ChallengePassed")
-	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 8 * mib})
+	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: sure, ChunkBytes: 16 * mib})
 
 	s.When(&eventv1.RecordChallenge{Kind: gpu, Nonce: []byte{5}, Failure: eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED, Detail: "wrong"})
 	s.ThenTypes("ChallengeFailed")
 	bare := proto.CloneOf(sure)
 	bare.GpuMops = 0
-	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: bare, ChunkBytes: 8 * mib})
+	s.When(&eventv1.AdmitWorker{Policy: policy}).Then(&eventv1.WorkerAdmitted{Tier: 2, Proven: bare, ChunkBytes: 16 * mib})
 	if p := s.State().(worker.State); p.Proven.Mflops != 5_000 || p.Failure != nil {
 		t.Errorf("a failed GPU challenge affected the rest of the proof: %v, %v", p.Proven, p.Failure)
 	}
@@ -257,45 +256,6 @@ func TestBetterProofRaisesTheTier(t *testing.T) {
 	}
 }
 
-// TestDrift checks after how many batches a worker is demoted if its work is slower than its proof
-// by a given factor.
-func TestDrift(t *testing.T) {
-	soaktest.SkipShort(t)
-	const rate = 1_000_000
-	for _, c := range []struct {
-		slower  uint64 // factor
-		batches int    // batches until demotion; 0 if not within 100
-	}{
-		{1, 0}, {11, 0}, {13, 32}, {17, 16}, {25, 8}, {49, 4}, {97, 2}, {193, 1}, {1000, 1},
-	} {
-		s := admitted(t)
-		got := 0
-		for i := 1; i <= 100 && got == 0; i++ {
-			s.When(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1}, FastestFuelPerMs: rate / c.slower})
-			if d, _ := s.Outcome(); len(d.Facts) == 2 {
-				got = i
-			}
-		}
-		if got != c.batches {
-			t.Errorf("%d times slower: demoted after %d batches, want %d", c.slower, got, c.batches)
-		}
-		if st := s.State().(worker.State); got > 0 && (st.Tier != 0 || st.ProofValid(story.Start)) {
-			t.Errorf("tier %d, proof %v", st.Tier, st.Proven)
-		}
-	}
-}
-
-func TestOneQuickBatchClearsASlowOne(t *testing.T) {
-	s := admitted(t)
-	for i := range 64 {
-		rate := uint64(15_000) // 66 times slower
-		if i%3 == 2 {
-			rate = 1_000_000
-		}
-		s.When(&eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1}, FastestFuelPerMs: rate}).ThenTypes("ReliabilityChanged")
-	}
-}
-
 func TestEmptyWorkReportWritesNothing(t *testing.T) {
 	s := admitted(t)
 	s.When(&eventv1.RecordWork{}).Nothing()
@@ -373,10 +333,13 @@ func anyCommand(t *rapid.T) proto.Message {
 	case 6, 7:
 		return &eventv1.AdmitWorker{Policy: policy}
 	case 8:
-		return &eventv1.RecordWork{Delta: &eventv1.Tally{Agreed: 1}, FastestFuelPerMs: rapid.Uint64().Draw(t, "rate")}
+		count := rapid.Uint64Range(0, 4)
+		delta := &eventv1.Tally{Agreed: count.Draw(t, "agreed"), Contradicted: count.Draw(t, "contradicted"), Refuted: count.Draw(t, "refuted")}
+		return &eventv1.RecordWork{Delta: delta, FastestFuelPerMs: rapid.Uint64().Draw(t, "rate")}
 	default:
 		return rapid.SampledFrom([]proto.Message{
 			&eventv1.DisconnectWorker{Session: session}, &eventv1.DrainWorker{}, &eventv1.BanWorker{}, &eventv1.ReinstateWorker{},
+			&eventv1.CheckStanding{},
 		}).Draw(t, "act")
 	}
 }

@@ -87,6 +87,7 @@ func (f *serveFlags) dev(ctx context.Context, cfg orchestrator.Config, workers, 
 				"worker", "--server", server, "--sandboxes", "1",
 				"--key-file", filepath.Join(dir, fmt.Sprintf("worker-%d.key", i+1)),
 				"--cache-dir", cfg.Sandbox.CacheDir,
+				"--nice", "0", // At a low priority, they could not pass the benchmark while this machine is busy.
 			}
 			switch {
 			case i >= workers+liars:

@@ -39,6 +39,7 @@ type workerFlags struct {
 	keyFile, ownerKeyFile, cacheDir string
 	sandboxes, prefetch             int
 	memoryMiB, mflops               uint64
+	maxChunkMiB                     uint64
 	nice                            int
 	engine, gpu                     string
 	drain                           time.Duration
@@ -57,7 +58,8 @@ func (f *workerFlags) register(cmd *cobra.Command) {
 	flags.IntVar(&f.sandboxes, "sandboxes", runtime.GOMAXPROCS(0), "number of tasks to run concurrently, each in its own process")
 	flags.IntVar(&f.prefetch, "prefetch", 0, "number of tasks to hold per sandbox, including the running one (default: enough to cover the round trip)")
 	flags.Uint64Var(&f.memoryMiB, "memory", 512, "memory available to each task, in MiB")
-	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in MFLOPS; 0 measures it at startup")
+	flags.Uint64Var(&f.maxChunkMiB, "max-chunk", 0, "largest input to accept, in MiB, rounded down to a power of two; 0 leaves the limit to the orchestrator")
+	flags.Uint64Var(&f.mflops, "mflops", 0, "compute speed to claim, in MFLOPS; 0 claims the speed measured at startup, but at least 4000")
 	flags.IntVar(&f.nice, "nice", 10, "niceness of task processes, from 0 (normal priority) to 19 (lowest)")
 	cli.EngineFlag(cmd, &f.engine)
 	flags.StringVar(&f.gpu, "gpu", "", "run kernels on the GPU: the path of the wgpu-native library, or browser to run an installed Chromium headless as an additional worker with its own key")
@@ -95,6 +97,9 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	}
 	if f.memoryMiB < 1 || f.memoryMiB > 4096 {
 		return cli.Usage(fmt.Errorf("--memory %d: must be 1 to 4096 MiB", f.memoryMiB))
+	}
+	if f.maxChunkMiB > 64 {
+		return cli.Usage(fmt.Errorf("--max-chunk %d: must be 0 to 64 MiB", f.maxChunkMiB))
 	}
 	if len(f.servers) == 0 {
 		return cli.Usage(errors.New("--server: want an address"))
@@ -137,7 +142,7 @@ func (f *workerFlags) run(cmd *cobra.Command) (err error) {
 	defer func() { err = errors.Join(err, pool.Close()) }()
 	cfg := agent.Config{
 		Server: f.servers[0], Servers: f.servers[1:], KeyFile: f.keyFile, Runner: pool, Runners: f.sandboxes, Prefetch: f.prefetch,
-		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops}, Measure: measureSpeed,
+		MaxAllocation: f.memoryMiB * mebibyte, Profile: &eventv1.Profile{Mflops: f.mflops, MaxChunkBytes: f.maxChunkMiB * mebibyte}, Measure: measureSpeed,
 		CacheDir: f.cacheDir, DiskBytes: disk, DrainTimeout: f.drain, Version: "shardy/" + version(), Log: log,
 	}
 	if f.ownerKeyFile != "" {
@@ -247,8 +252,13 @@ func measureSpeed(ctx context.Context, r agent.Runner) (mflops uint64, err error
 			best = d
 		}
 	}
-	return challenge.MilliGFLOPS(q.Work(), best), nil
+	return max(challenge.MilliGFLOPS(q.Work(), best), minClaimedMFlops), nil
 }
+
+// minClaimedMFlops is the least speed that a worker claims by default. A claim limits the tier for as
+// long as the process runs, so a busy moment at the start must not lower it. The orchestrator's own
+// measurement decides the tier, and is repeated if it falls short of the claim.
+const minClaimedMFlops = 4_000
 
 // lie corrupts one byte of a successful result. The corruption depends on the process ID, so
 // separate dishonest workers disagree with each other.

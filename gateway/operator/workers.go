@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -19,6 +20,7 @@ type workerView struct {
 	rejected          bool
 	known             bool
 	stateDetail, last string
+	quarantine        *eventv1.WorkerQuarantined
 }
 
 func (v *workerView) apply(f events.Fact, atUs int64) {
@@ -44,12 +46,16 @@ func (v *workerView) apply(f events.Fact, atUs int64) {
 		w.LastSeenUs, v.connected, v.last = atUs, false, f.Why
 	case *eventv1.ReliabilityChanged:
 		w.Record, w.LastSeenUs = addTally(w.Record, f.Delta), atUs
+	case *eventv1.WorkerQuarantined:
+		v.quarantine = f
+	case *eventv1.QuarantineEnded:
+		v.quarantine = nil
 	case *eventv1.WorkerDrained:
 		v.draining, v.stateDetail = true, f.Reason
 	case *eventv1.WorkerBanned:
 		v.banned, v.stateDetail = true, f.Reason
 	case *eventv1.WorkerReinstated:
-		v.banned, v.draining, v.stateDetail = false, false, ""
+		v.banned, v.draining, v.stateDetail, v.quarantine = false, false, "", nil
 	}
 }
 
@@ -65,6 +71,10 @@ func (v *workerView) finish() *operatorv1.Worker {
 		w.State, w.Detail = "draining", v.stateDetail
 	case v.rejected:
 		w.State = "rejected"
+	case v.quarantine != nil && v.connected:
+		w.State, w.Detail = "quarantined", admission.DescribeQuarantine(v.quarantine)
+	case v.quarantine != nil:
+		w.State, w.Detail = "disconnected", admission.DescribeQuarantine(v.quarantine)
 	case v.connected:
 		w.State = "connected"
 	default:
@@ -78,7 +88,7 @@ func addTally(a, b *eventv1.Tally) *eventv1.Tally {
 		Agreed: a.GetAgreed() + b.GetAgreed(), Contradicted: a.GetContradicted() + b.GetContradicted(),
 		Rejected: a.GetRejected() + b.GetRejected(), TimedOut: a.GetTimedOut() + b.GetTimedOut(),
 		Dropped: a.GetDropped() + b.GetDropped(), Failed: a.GetFailed() + b.GetFailed(), Fuel: a.GetFuel() + b.GetFuel(),
-		ChecksPassed:  a.GetChecksPassed() + b.GetChecksPassed(),
+		ChecksPassed: a.GetChecksPassed() + b.GetChecksPassed(), Refuted: a.GetRefuted() + b.GetRefuted(), Redone: a.GetRedone() + b.GetRedone(),
 		RingersPassed: a.GetRingersPassed() + b.GetRingersPassed(), RingersFailed: a.GetRingersFailed() + b.GetRingersFailed(),
 	}
 }
@@ -143,7 +153,7 @@ func (a *API) BanWorker(ctx context.Context, req *operatorv1.BanWorkerRequest) (
 	return &operatorv1.BanWorkerResponse{}, err
 }
 
-// ReinstateWorker ends a drain or a ban.
+// ReinstateWorker ends a drain, a quarantine or a ban.
 func (a *API) ReinstateWorker(ctx context.Context, req *operatorv1.ReinstateWorkerRequest) (*operatorv1.ReinstateWorkerResponse, error) {
 	err := a.sendWorkerCommand(ctx, req.Key, req.Reason, false, &eventv1.Command{Kind: &eventv1.Command_ReinstateWorker{
 		ReinstateWorker: &eventv1.ReinstateWorker{By: callerOf(ctx).name, Reason: req.Reason},

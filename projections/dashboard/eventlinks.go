@@ -354,6 +354,8 @@ func commandOrigin(c *eventv1.Command) string {
 		return "the worker was benchmarked"
 	case *eventv1.Command_RecordWork:
 		return "the outcomes of the worker's results were recorded"
+	case *eventv1.Command_CheckStanding:
+		return "the quarantine expired"
 	case *eventv1.Command_DrainWorker:
 		return attributed(k.DrainWorker.GetBy(), "drained the worker")
 	case *eventv1.Command_BanWorker:

@@ -163,7 +163,9 @@ func (pg *overviewPages) recentMismatches(ctx context.Context, v Viewer) ([]read
 }
 
 // notBanned lists every worker state except banned.
-var notBanned = []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDisconnected, readmodel.WorkerRejected, readmodel.WorkerDraining}
+var notBanned = []readmodel.WorkerState{
+	readmodel.WorkerConnected, readmodel.WorkerDisconnected, readmodel.WorkerRejected, readmodel.WorkerDraining, readmodel.WorkerQuarantined,
+}
 
 // addWorkerTables adds the worker counts by tier and the list of workers that returned wrong
 // results to v.

@@ -59,7 +59,8 @@ func factTone(f events.Fact) tone {
 	case *eventv1.TaskVerified, *eventv1.PipelineCompleted, *eventv1.WorkerAdmitted, *eventv1.ChallengePassed, *eventv1.ModuleAdmitted:
 		return toneVerified
 	case *eventv1.JobDeadLettered, *eventv1.ResultRejected, *eventv1.AssignmentDeadLettered,
-		*eventv1.ChallengeFailed, *eventv1.AdmissionRejected, *eventv1.WorkerBanned, *eventv1.PipelineFailed, *eventv1.ModuleRefused:
+		*eventv1.ChallengeFailed, *eventv1.AdmissionRejected, *eventv1.WorkerBanned, *eventv1.WorkerQuarantined,
+		*eventv1.PipelineFailed, *eventv1.ModuleRefused:
 		return toneDead
 	case *eventv1.ReplicaFailed:
 		if f.Reason == eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {

@@ -203,6 +203,7 @@ func recordBreakdown(t *eventv1.Tally) ([]property, []barSegment) {
 		{"Failed", countCell(t.GetFailed())},
 		{"Ringers passed", countCell(t.GetRingersPassed())},
 		{"Confirmed by the referee", countCell(t.GetChecksPassed())},
+		{"Found wrong by the referee", countCell(t.GetRefuted())},
 		{"Ringers failed", countCell(t.GetRingersFailed())},
 		{"Fuel of agreed results", countCell(t.GetFuel())},
 	}
@@ -268,7 +269,7 @@ func workerForms(w *readmodel.Worker) []form {
 	switch w.State {
 	case readmodel.WorkerBanned:
 		return []form{reinstate}
-	case readmodel.WorkerDraining:
+	case readmodel.WorkerDraining, readmodel.WorkerQuarantined:
 		return []form{reinstate, ban}
 	}
 	return []form{drain, ban}

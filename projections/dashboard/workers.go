@@ -193,7 +193,7 @@ func workerTone(s readmodel.WorkerState) tone {
 		return toneWaiting
 	case readmodel.WorkerDraining:
 		return toneMismatch
-	case readmodel.WorkerRejected, readmodel.WorkerBanned:
+	case readmodel.WorkerRejected, readmodel.WorkerBanned, readmodel.WorkerQuarantined:
 		return toneDead
 	}
 	return ""

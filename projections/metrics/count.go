@@ -83,6 +83,8 @@ func (m *Metrics) countType(r *events.Record) {
 	case "JobCancelled", "JobDiscarded":
 		m.open.remove(r.Stream)
 		s.decided.WithLabelValues(strings.ToLower(r.Type[len("Job"):]), "").Inc()
+	case "WorkerQuarantined":
+		s.quarantined.Inc()
 	case "WorkerBanned":
 		s.banned.Inc()
 	case "PipelineSubmitted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled":

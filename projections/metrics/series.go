@@ -32,6 +32,7 @@ type series struct {
 	refused     *prometheus.CounterVec // by reason
 	challenges  *prometheus.CounterVec // by kind, outcome
 	banned      prometheus.Counter
+	quarantined prometheus.Counter
 	pipelines   *prometheus.CounterVec // by outcome
 	latency     prometheus.Histogram
 	run         prometheus.Histogram
@@ -95,6 +96,7 @@ func newSeries() *series {
 		refused:     vector("workers_refused_total", "Workers that were refused admission.", "reason"),
 		challenges:  vector("challenges_total", "Benchmark challenges of workers, by kind and outcome.", "kind", "outcome"),
 		banned:      counter("workers_banned_total", "Workers that were banned."),
+		quarantined: counter("workers_quarantined_total", "Times that a worker was quarantined for wrong results or failed tasks."),
 		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed or cancelled.", "event"),
 		latency:     histogram("job_duration_seconds", "Time from submission to verification in seconds, for jobs submitted since the process started."),
 		run:         histogram("run_duration_seconds", "Time from a worker's acknowledgement of a task to its result, in seconds."),
@@ -104,7 +106,7 @@ func newSeries() *series {
 func (s *series) all() []prometheus.Collector {
 	return []prometheus.Collector{
 		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.waves, s.spares, s.referees, s.replicas, s.fuel,
-		s.attempts, s.returned, s.rejected, s.stripped, s.admitted, s.refused, s.challenges, s.banned, s.pipelines,
+		s.attempts, s.returned, s.rejected, s.stripped, s.admitted, s.refused, s.challenges, s.banned, s.quarantined, s.pipelines,
 		s.latency, s.run,
 	}
 }

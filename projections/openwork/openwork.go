@@ -124,7 +124,7 @@ func (w *Work) Filter() events.Filter {
 		"JobSubmitted", "TaskVerified", "JobDeadLettered", "JobRequeued", "JobDiscarded", "JobCancelled", "Referee",
 		"Pipeline", "StageStarted", "JobsSettled", "ChunksReopened",
 		"Worker", "ProfileReported", "ChallengePassed", "ChallengeFailed", "AdmissionRejected", "TierChanged", "ReliabilityChanged",
-		"ModuleAdmitted",
+		"TrustChanged", "QuarantineEnded", "BenchmarkRequested", "ModuleAdmitted",
 	}}
 }
 

@@ -183,7 +183,8 @@ type Chunk struct {
 }
 
 // WorkerState summarises whether a worker can receive work. If several states apply, the precedence
-// is banned, rejected, draining, connected.
+// is banned, rejected, draining, quarantined, connected. A worker is quarantined only while it is
+// connected, because the end of a quarantine is not recorded while it is not.
 type WorkerState string
 
 // These are the states of a worker.
@@ -193,10 +194,11 @@ const (
 	WorkerRejected     WorkerState = "rejected"
 	WorkerDraining     WorkerState = "draining"
 	WorkerBanned       WorkerState = "banned"
+	WorkerQuarantined  WorkerState = "quarantined"
 )
 
 // WorkerStates lists all worker states. The database stores a state as its index in this slice.
-var WorkerStates = []WorkerState{WorkerConnected, WorkerDisconnected, WorkerRejected, WorkerDraining, WorkerBanned}
+var WorkerStates = []WorkerState{WorkerConnected, WorkerDisconnected, WorkerRejected, WorkerDraining, WorkerBanned, WorkerQuarantined}
 
 // Worker describes a worker: its claimed and benchmarked capabilities, and its track record.
 type Worker struct {

@@ -7,6 +7,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -19,6 +20,7 @@ const (
 	// flagCaught means that the worker has returned a wrong result; see Caught. The index
 	// workers_caught hard-codes its value.
 	flagCaught
+	flagQuarantined
 )
 
 // A worker is the in-memory form of a row of the workers table.
@@ -64,6 +66,8 @@ func (w *worker) state() uint8 {
 		s = WorkerRejected
 	case w.flags&flagDrained != 0:
 		s = WorkerDraining
+	case w.flags&flagConnected != 0 && w.flags&flagQuarantined != 0:
+		s = WorkerQuarantined
 	case w.flags&flagConnected != 0:
 		s = WorkerConnected
 	}
@@ -150,18 +154,20 @@ func (w *worker) evolve(fact events.Fact) bool {
 		if f.GetKind() == eventv1.ChallengeKind_CHALLENGE_KIND_GPU {
 			break // A failed GPU benchmark changes nothing, because the worker can run without a GPU.
 		}
-		w.detail = clipDetail(f.GetDetail())
+		w.setBenchmarkDetail(f.GetDetail())
 		if f.GetReason() == eventv1.RejectionReason_REJECTION_REASON_CHALLENGE_FAILED {
 			w.proven = nil
 		}
 	case *eventv1.WorkerAdmitted:
-		w.tier, w.proven, w.chunkBytes, w.detail, w.rejection = f.GetTier(), f.GetProven(), f.GetChunkBytes(), "", 0
+		w.tier, w.proven, w.chunkBytes, w.rejection = f.GetTier(), f.GetProven(), f.GetChunkBytes(), 0
+		w.setBenchmarkDetail("")
 		w.flags &^= flagRejected
 	case *eventv1.AdmissionRejected:
 		w.tier, w.chunkBytes, w.detail, w.rejection = 0, 0, clipDetail(f.GetDetail()), f.GetReason()
 		w.flags |= flagRejected
 	case *eventv1.TierChanged:
-		w.tier, w.detail = f.GetTo(), clipDetail(f.GetWhy())
+		w.tier = f.GetTo()
+		w.setBenchmarkDetail(f.GetWhy())
 		if f.GetTo() == 0 {
 			w.proven, w.chunkBytes = nil, 0
 		}
@@ -170,6 +176,17 @@ func (w *worker) evolve(fact events.Fact) bool {
 		if Caught(w.record) {
 			w.flags |= flagCaught
 		}
+	case *eventv1.TrustChanged, *eventv1.BenchmarkRequested:
+	case *eventv1.WorkerQuarantined:
+		if w.flags&(flagDrained|flagBanned|flagRejected) == 0 {
+			w.detail = admission.DescribeQuarantine(f)
+		}
+		w.flags |= flagQuarantined
+	case *eventv1.QuarantineEnded:
+		if w.flags&(flagDrained|flagBanned|flagRejected) == 0 {
+			w.detail = ""
+		}
+		w.flags &^= flagQuarantined
 	case *eventv1.WorkerDrained:
 		w.detail = clipDetail(f.GetReason())
 		w.flags |= flagDrained
@@ -178,11 +195,18 @@ func (w *worker) evolve(fact events.Fact) bool {
 		w.flags |= flagBanned
 	case *eventv1.WorkerReinstated:
 		w.detail, w.rejection = "", 0
-		w.flags &^= flagDrained | flagBanned | flagRejected
+		w.flags &^= flagDrained | flagBanned | flagRejected | flagQuarantined
 	default:
 		return false
 	}
 	return true
+}
+
+// setBenchmarkDetail sets the explanation of the worker's state, unless that describes a quarantine.
+func (w *worker) setBenchmarkDetail(text string) {
+	if w.flags&flagQuarantined == 0 {
+		w.detail = clipDetail(text)
+	}
 }
 
 // Caught reports whether a worker with this track record has returned a wrong result, that is,
@@ -200,6 +224,8 @@ func addTally(t, d *eventv1.Tally) {
 	t.RingersPassed += d.GetRingersPassed()
 	t.ChecksPassed += d.GetChecksPassed()
 	t.RingersFailed += d.GetRingersFailed()
+	t.Refuted += d.GetRefuted()
+	t.Redone += d.GetRedone()
 }
 
 // message encodes a protobuf message for a column. A nil message becomes NULL.

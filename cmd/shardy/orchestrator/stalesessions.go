@@ -36,7 +36,7 @@ func (o *Orchestrator) endStaleSessions(ctx context.Context) {
 }
 
 func (o *Orchestrator) endSessions(ctx context.Context) error {
-	q := readmodel.WorkerQuery{States: []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDraining}}
+	q := readmodel.WorkerQuery{States: []readmodel.WorkerState{readmodel.WorkerConnected, readmodel.WorkerDraining, readmodel.WorkerQuarantined}}
 	for {
 		rows, next, err := o.model.Workers(ctx, q)
 		if err != nil {

@@ -3,6 +3,7 @@ package narrate
 import (
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/admission"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -32,8 +33,26 @@ func workerFact(f events.Fact) Sentence {
 		return sentence("disconnected%s", colon(f.Why))
 	case *eventv1.ReliabilityChanged:
 		d := f.GetDelta()
-		return sentence("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed",
-			d.GetAgreed(), d.GetContradicted(), d.GetRejected(), d.GetTimedOut(), d.GetDropped(), d.GetFailed())
+		confirmed := ""
+		if n := d.GetRefuted(); n > 0 {
+			confirmed = "; the referee found " + phrase.Count(int64(n), "wrong result")
+		}
+		if n := d.GetRedone(); n > 0 {
+			confirmed += "; other workers completed " + phrase.Count(int64(n), "failed task")
+		}
+		return sentence("%d agreed, %d contradicted, %d rejected, %d timed out, %d dropped, %d failed%s",
+			d.GetAgreed(), d.GetContradicted(), d.GetRejected(), d.GetTimedOut(), d.GetDropped(), d.GetFailed(), confirmed)
+	case *eventv1.TrustChanged:
+		if f.Trusted {
+			return sentence("passed its trial, so its tasks are no longer limited")
+		}
+		return sentence("is on trial again after a contradicted result, so its tasks are limited")
+	case *eventv1.WorkerQuarantined:
+		return sentence("%s", admission.DescribeQuarantine(f))
+	case *eventv1.QuarantineEnded:
+		return sentence("left quarantine and is on probation")
+	case *eventv1.BenchmarkRequested:
+		return sentence("is benchmarked again because its tasks are slow: %s", f.Why)
 	case *eventv1.WorkerDrained:
 		return sentence("%s", Action("drained", f.By, f.Reason))
 	case *eventv1.WorkerBanned:

@@ -18,6 +18,7 @@ var observedTypes = []string{
 	"TaskVerified", "JobDeadLettered", "JobCancelled", "JobDiscarded", "JobRequeued",
 	"Pipeline", "Stage", "JobsSettled", "Chunks", "PolicyChanged", "Module",
 	"WorkerBanned", "WorkerDrained", "WorkerReinstated", "TierChanged",
+	"TrustChanged", "WorkerQuarantined", "QuarantineEnded", "BenchmarkRequested",
 }
 
 // typeJobSubmitted is the type of a job's first event. Observers are notified of it only in the

@@ -93,6 +93,10 @@ func encodeReply(reply any, err error) *clusterv1.Answer {
 			v.Rejection, v.Detail = r.Rejection.Reason, r.Rejection.Detail
 		}
 		a.Reply = &clusterv1.Answer_Admission{Admission: v}
+	case worker.Standing:
+		a.Reply = &clusterv1.Answer_Standing{Standing: &clusterv1.Standing{
+			Version: r.Version, Drained: r.Drained, Trusted: r.Trusted, Quarantine: r.Quarantine,
+		}}
 	case assignment.ReturnReply:
 		a.Reply = &clusterv1.Answer_Returned{Returned: &clusterv1.Returned{Accepted: r.Accepted, Reject: r.Reject}}
 	case *eventv1.ModuleAdmitted:
@@ -145,6 +149,9 @@ func decodeReply(a *clusterv1.Answer) (any, error) {
 			reply.Rejection = &admission.Rejection{Reason: v.Rejection, Detail: v.Detail}
 		}
 		return reply, nil
+	case *clusterv1.Answer_Standing:
+		s := r.Standing
+		return worker.Standing{Version: s.GetVersion(), Drained: s.GetDrained(), Trusted: s.GetTrusted(), Quarantine: s.GetQuarantine()}, nil
 	case *clusterv1.Answer_Returned:
 		return assignment.ReturnReply{Accepted: r.Returned.GetAccepted(), Reject: r.Returned.GetReject()}, nil
 	case *clusterv1.Answer_ModuleAdmitted:

@@ -48,6 +48,7 @@ func TestRepliesRoundTrip(t *testing.T) {
 		worker.ConnectReply{Tier: 2, Proven: &eventv1.Proven{Mflops: 3}, ProofValid: true, Drained: true},
 		worker.AdmitReply{Tier: 1, Proven: &eventv1.Proven{Mflops: 3}, ChunkBytes: 9},
 		worker.AdmitReply{Rejection: &admission.Rejection{Reason: eventv1.RejectionReason_REJECTION_REASON_NO_PROOF, Detail: "none"}},
+		worker.Standing{Version: 3, Drained: true, Trusted: true, Quarantine: &eventv1.WorkerQuarantined{UntilUs: 9}},
 		assignment.ReturnReply{Accepted: true},
 		assignment.ReturnReply{Reject: 1},
 		&eventv1.ModuleAdmitted{Size: 4},

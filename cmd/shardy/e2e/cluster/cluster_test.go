@@ -203,3 +203,23 @@ func TestLogServerRestart(t *testing.T) {
 		t.Errorf("%d members were declared lost while the log server was down", n)
 	}
 }
+
+// TestQuarantineInCluster checks that a quarantine and its end reach a worker's gateway, whichever members own the
+// worker's entity and its jobs.
+func TestQuarantineInCluster(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, false)
+	c.startWorkers(3)
+	dishonest := c.StartWorker("liar", c.nodes[0].addr, "--dishonest", "lie")
+	c.AwaitAdmitted(dishonest)
+	tasks := site.SmallTasks(site.Rand(t), 60)
+	c.Submit(c.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk()), "jobs", tasks, nil)
+	c.AwaitVerified(tasks)
+	logged := func(text string) func() bool {
+		return func() bool { return strings.Contains(strings.Join(c.Group.LastLines("liar", 100), "\n"), text) }
+	}
+	c.Poll("the worker reports its quarantine", logged("quarantined until"))
+	c.MustRun("worker", "reinstate", dishonest.Key)
+	c.Poll("the worker reconnects", logged("no longer drained or quarantined"))
+	c.CheckOutputs(c.stopAndCheck(), tasks)
+}

@@ -66,11 +66,53 @@ func TestDishonestWorkersAreOutvoted(t *testing.T) {
 	s.CheckLog()
 }
 
+// withoutQuarantine returns a policy under which dishonest workers keep receiving tasks.
+func withoutQuarantine() *eventv1.Policy {
+	p := site.QuickPolicy()
+	p.Admission.Quarantine = &eventv1.QuarantinePolicy{Disabled: true}
+	return p
+}
+
+// TestDishonestWorkerIsQuarantined checks that a quarantine limits the wrong results, is visible, survives a restart
+// and can be lifted.
+func TestDishonestWorkerIsQuarantined(t *testing.T) {
+	s := site.Open(t, site.QuickPolicy())
+	s.StartWorkers(3)
+	dishonest := s.StartWorker("liar", s.Addr, "--dishonest", "lie")
+	s.AwaitAdmitted(dishonest)
+	s.AwaitIdle(4)
+	primes := s.AdmitModule("primes", (&site.Task{Low: 0, High: 1000}).Chunk())
+	tasks := site.SmallTasks(site.Rand(t), 300)
+	s.Submit(primes, "before", tasks[:250], nil)
+	s.AwaitVerified(tasks[:250])
+	s.AwaitListed(dishonest.Key[:8], "worker", "list", "--state", "quarantined")
+	if out := s.MustRun("worker", "describe", dishonest.Key).Out; !strings.Contains(out, "because the referee found") {
+		t.Errorf("worker describe does not give the cause:\n%s", out)
+	}
+
+	s.Stop()
+	before := s.ReadHistory().Contradicted()[dishonest.Key]
+	s.Start()
+	s.AwaitIdle(3)
+	s.AwaitListed(dishonest.Key[:8], "worker", "list", "--state", "quarantined")
+	s.Submit(primes, "during", tasks[250:], nil)
+	s.AwaitVerified(tasks[250:])
+	s.MustRun("worker", "reinstate", dishonest.Key)
+	s.AwaitIdle(4)
+	s.Stop()
+	h := s.ReadHistory()
+	s.CheckOutputs(h, tasks)
+	if n := h.Contradicted()[dishonest.Key]; n != before || n < 3 || n > 64 || h.Counts["WorkerQuarantined"] != 1 {
+		t.Errorf("contradicted %d times before the restart and %d in all; event counts: %v", before, n, h.Counts)
+	}
+	s.CheckLog()
+}
+
 // TestRefereeBreaksTie runs one honest and one dishonest worker. No worker is left for a second
 // wave, so the referee decides.
 func TestRefereeBreaksTie(t *testing.T) {
 	t.Parallel()
-	p := site.QuickPolicy()
+	p := withoutQuarantine()
 	p.NoWorkerPatienceMs = uint32(site.Scale(time.Second).Milliseconds())
 	s := site.Open(t, p)
 	honest := s.StartWorkers(1)[0]
@@ -101,7 +143,7 @@ func TestRefereeBreaksTie(t *testing.T) {
 // TestAllWorkersCollude runs workers that all return the same wrong result, so voting alone would
 // always accept it. A near-zero allowance makes the orchestrator check every verdict.
 func TestAllWorkersCollude(t *testing.T) {
-	p := site.QuickPolicy()
+	p := withoutQuarantine()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
 	s := site.Open(t, p)
 	colluders := s.StartWorkers(2, "--dishonest", "collude")
@@ -124,7 +166,7 @@ func TestAllWorkersCollude(t *testing.T) {
 // TestRefereeWorker checks that a worker named by --referee runs the referee's checks and no other
 // tasks. When it is unavailable, the orchestrator runs the checks itself.
 func TestRefereeWorker(t *testing.T) {
-	p := site.QuickPolicy()
+	p := withoutQuarantine()
 	p.Standard.MaxWrongPerMillion, p.Allowance = 1, &eventv1.AllowancePolicy{Span: 1}
 	s := site.Open(t, p)
 	referee := s.StartWorker("own", s.Addr)
@@ -172,7 +214,7 @@ fn main(@builtin(global_invocation_id) id: vec3<u32>) {
 // a margin of one, the vote contradicts the dishonest worker. With a margin of two, the referee
 // does so by running one of the 1,024 workgroups.
 func TestOneWorkgroupRefutesWrongResult(t *testing.T) {
-	p := site.QuickPolicy()
+	p := withoutQuarantine()
 	p.Standard.Margin, p.RingerPerMillion = 1, 0
 	s := site.Open(t, p)
 	honest := s.StartWorkers(2)

@@ -695,6 +695,7 @@ type Answer struct {
 	//	*Answer_Returned
 	//	*Answer_ModuleAdmitted
 	//	*Answer_ModuleRefused
+	//	*Answer_Standing
 	Reply         isAnswer_Reply `protobuf_oneof:"reply"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -828,6 +829,15 @@ func (x *Answer) GetModuleRefused() *v1.ModuleRefused {
 	return nil
 }
 
+func (x *Answer) GetStanding() *Standing {
+	if x != nil {
+		if x, ok := x.Reply.(*Answer_Standing); ok {
+			return x.Standing
+		}
+	}
+	return nil
+}
+
 type isAnswer_Reply interface {
 	isAnswer_Reply()
 }
@@ -860,6 +870,10 @@ type Answer_ModuleRefused struct {
 	ModuleRefused *v1.ModuleRefused `protobuf:"bytes,10,opt,name=module_refused,json=moduleRefused,proto3,oneof"`
 }
 
+type Answer_Standing struct {
+	Standing *Standing `protobuf:"bytes,15,opt,name=standing,proto3,oneof"`
+}
+
 func (*Answer_Job) isAnswer_Reply() {}
 
 func (*Answer_Pipeline) isAnswer_Reply() {}
@@ -873,6 +887,8 @@ func (*Answer_Returned) isAnswer_Reply() {}
 func (*Answer_ModuleAdmitted) isAnswer_Reply() {}
 
 func (*Answer_ModuleRefused) isAnswer_Reply() {}
+
+func (*Answer_Standing) isAnswer_Reply() {}
 
 // Refusal is an error from an entity or from the host. The names identify the sentinel errors that
 // it wraps.
@@ -1135,6 +1151,75 @@ func (x *Admission) GetDetail() string {
 	return ""
 }
 
+// Standing is the reply to CheckStanding.
+type Standing struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Version       uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"` // Of two replies, the one with the higher version is newer.
+	Drained       bool                   `protobuf:"varint,2,opt,name=drained,proto3" json:"drained,omitempty"`
+	Trusted       bool                   `protobuf:"varint,3,opt,name=trusted,proto3" json:"trusted,omitempty"`      // The worker is not on trial.
+	Quarantine    *v1.WorkerQuarantined  `protobuf:"bytes,4,opt,name=quarantine,proto3" json:"quarantine,omitempty"` // Set while the worker is in quarantine.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Standing) Reset() {
+	*x = Standing{}
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[11]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Standing) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Standing) ProtoMessage() {}
+
+func (x *Standing) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[11]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Standing.ProtoReflect.Descriptor instead.
+func (*Standing) Descriptor() ([]byte, []int) {
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{11}
+}
+
+func (x *Standing) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *Standing) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
+}
+
+func (x *Standing) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
+func (x *Standing) GetQuarantine() *v1.WorkerQuarantined {
+	if x != nil {
+		return x.Quarantine
+	}
+	return nil
+}
+
 // Returned is the reply to ReturnResult.
 type Returned struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1146,7 +1231,7 @@ type Returned struct {
 
 func (x *Returned) Reset() {
 	*x = Returned{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1243,7 @@ func (x *Returned) String() string {
 func (*Returned) ProtoMessage() {}
 
 func (x *Returned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[11]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1256,7 @@ func (x *Returned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Returned.ProtoReflect.Descriptor instead.
 func (*Returned) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{11}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Returned) GetAccepted() bool {
@@ -1199,7 +1284,7 @@ type Explain struct {
 
 func (x *Explain) Reset() {
 	*x = Explain{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1211,7 +1296,7 @@ func (x *Explain) String() string {
 func (*Explain) ProtoMessage() {}
 
 func (x *Explain) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[12]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1224,7 +1309,7 @@ func (x *Explain) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Explain.ProtoReflect.Descriptor instead.
 func (*Explain) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{12}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Explain) GetQuestion() uint64 {
@@ -1252,7 +1337,7 @@ type Explained struct {
 
 func (x *Explained) Reset() {
 	*x = Explained{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1349,7 @@ func (x *Explained) String() string {
 func (*Explained) ProtoMessage() {}
 
 func (x *Explained) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[13]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1362,7 @@ func (x *Explained) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Explained.ProtoReflect.Descriptor instead.
 func (*Explained) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{13}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Explained) GetQuestion() uint64 {
@@ -1304,7 +1389,7 @@ type Retire struct {
 
 func (x *Retire) Reset() {
 	*x = Retire{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1316,7 +1401,7 @@ func (x *Retire) String() string {
 func (*Retire) ProtoMessage() {}
 
 func (x *Retire) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[14]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1329,7 +1414,7 @@ func (x *Retire) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Retire.ProtoReflect.Descriptor instead.
 func (*Retire) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{14}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{15}
 }
 
 // Released announces that the sender has stopped writing to these shards.
@@ -1342,7 +1427,7 @@ type Released struct {
 
 func (x *Released) Reset() {
 	*x = Released{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1354,7 +1439,7 @@ func (x *Released) String() string {
 func (*Released) ProtoMessage() {}
 
 func (x *Released) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[15]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1367,7 +1452,7 @@ func (x *Released) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Released.ProtoReflect.Descriptor instead.
 func (*Released) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{15}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Released) GetShards() []uint32 {
@@ -1389,7 +1474,7 @@ type Borrow struct {
 
 func (x *Borrow) Reset() {
 	*x = Borrow{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1401,7 +1486,7 @@ func (x *Borrow) String() string {
 func (*Borrow) ProtoMessage() {}
 
 func (x *Borrow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[16]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1414,7 +1499,7 @@ func (x *Borrow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Borrow.ProtoReflect.Descriptor instead.
 func (*Borrow) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{16}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Borrow) GetWants() []*Want {
@@ -1445,7 +1530,7 @@ type Want struct {
 
 func (x *Want) Reset() {
 	*x = Want{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1457,7 +1542,7 @@ func (x *Want) String() string {
 func (*Want) ProtoMessage() {}
 
 func (x *Want) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[17]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1470,7 +1555,7 @@ func (x *Want) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Want.ProtoReflect.Descriptor instead.
 func (*Want) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{17}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *Want) GetJob() string {
@@ -1519,7 +1604,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1531,7 +1616,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[18]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1544,7 +1629,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{18}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -1574,7 +1659,7 @@ type Lend struct {
 
 func (x *Lend) Reset() {
 	*x = Lend{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1586,7 +1671,7 @@ func (x *Lend) String() string {
 func (*Lend) ProtoMessage() {}
 
 func (x *Lend) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[19]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1599,7 +1684,7 @@ func (x *Lend) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lend.ProtoReflect.Descriptor instead.
 func (*Lend) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{19}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *Lend) GetLoans() []*Loan {
@@ -1649,7 +1734,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1746,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[20]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1759,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{20}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *Loan) GetId() uint64 {
@@ -1757,7 +1842,7 @@ type GiveBack struct {
 
 func (x *GiveBack) Reset() {
 	*x = GiveBack{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1769,7 +1854,7 @@ func (x *GiveBack) String() string {
 func (*GiveBack) ProtoMessage() {}
 
 func (x *GiveBack) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[21]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1782,7 +1867,7 @@ func (x *GiveBack) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveBack.ProtoReflect.Descriptor instead.
 func (*GiveBack) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{21}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *GiveBack) GetLoans() []uint64 {
@@ -1812,7 +1897,7 @@ type Task struct {
 
 func (x *Task) Reset() {
 	*x = Task{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1824,7 +1909,7 @@ func (x *Task) String() string {
 func (*Task) ProtoMessage() {}
 
 func (x *Task) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[22]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1837,7 +1922,7 @@ func (x *Task) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Task.ProtoReflect.Descriptor instead.
 func (*Task) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{22}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *Task) GetJob() string {
@@ -1927,7 +2012,7 @@ type Deliver struct {
 
 func (x *Deliver) Reset() {
 	*x = Deliver{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2024,7 @@ func (x *Deliver) String() string {
 func (*Deliver) ProtoMessage() {}
 
 func (x *Deliver) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[23]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2037,7 @@ func (x *Deliver) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Deliver.ProtoReflect.Descriptor instead.
 func (*Deliver) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{23}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Deliver) GetTask() *Task {
@@ -1974,7 +2059,7 @@ type Recall struct {
 
 func (x *Recall) Reset() {
 	*x = Recall{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1986,7 +2071,7 @@ func (x *Recall) String() string {
 func (*Recall) ProtoMessage() {}
 
 func (x *Recall) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[24]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1999,7 +2084,7 @@ func (x *Recall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recall.ProtoReflect.Descriptor instead.
 func (*Recall) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{24}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Recall) GetWorker() []byte {
@@ -2034,7 +2119,7 @@ type Restore struct {
 
 func (x *Restore) Reset() {
 	*x = Restore{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2046,7 +2131,7 @@ func (x *Restore) String() string {
 func (*Restore) ProtoMessage() {}
 
 func (x *Restore) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[25]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2059,7 +2144,7 @@ func (x *Restore) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restore.ProtoReflect.Descriptor instead.
 func (*Restore) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{25}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *Restore) GetTasks() []*Task {
@@ -2081,7 +2166,7 @@ type Restored struct {
 
 func (x *Restored) Reset() {
 	*x = Restored{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2093,7 +2178,7 @@ func (x *Restored) String() string {
 func (*Restored) ProtoMessage() {}
 
 func (x *Restored) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[26]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2106,7 +2191,7 @@ func (x *Restored) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Restored.ProtoReflect.Descriptor instead.
 func (*Restored) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{26}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *Restored) GetTokens() []uint64 {
@@ -2136,7 +2221,7 @@ type Resume struct {
 
 func (x *Resume) Reset() {
 	*x = Resume{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2148,7 +2233,7 @@ func (x *Resume) String() string {
 func (*Resume) ProtoMessage() {}
 
 func (x *Resume) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[27]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2161,7 +2246,7 @@ func (x *Resume) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resume.ProtoReflect.Descriptor instead.
 func (*Resume) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{27}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *Resume) GetWorker() []byte {
@@ -2197,7 +2282,7 @@ type Resumed struct {
 
 func (x *Resumed) Reset() {
 	*x = Resumed{}
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2209,7 +2294,7 @@ func (x *Resumed) String() string {
 func (*Resumed) ProtoMessage() {}
 
 func (x *Resumed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[28]
+	mi := &file_shardy_cluster_v1_cluster_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2222,7 +2307,7 @@ func (x *Resumed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Resumed.ProtoReflect.Descriptor instead.
 func (*Resumed) Descriptor() ([]byte, []int) {
-	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{28}
+	return file_shardy_cluster_v1_cluster_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *Resumed) GetWorker() []byte {
@@ -2295,7 +2380,7 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"command_id\x18\x03 \x01(\fR\tcommandId\x122\n" +
 	"\acommand\x18\x04 \x01(\v2\x18.shardy.event.v1.CommandR\acommand\x12\x16\n" +
 	"\x06prompt\x18\x05 \x01(\bR\x06prompt\x12\x1a\n" +
-	"\brepeated\x18\x06 \x01(\bR\brepeated\"\xd4\x04\n" +
+	"\brepeated\x18\x06 \x01(\bR\brepeated\"\x8f\x05\n" +
 	"\x06Answer\x12\x1d\n" +
 	"\n" +
 	"command_id\x18\x01 \x01(\fR\tcommandId\x12\x14\n" +
@@ -2309,7 +2394,8 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\breturned\x18\b \x01(\v2\x1b.shardy.cluster.v1.ReturnedH\x00R\breturned\x12J\n" +
 	"\x0fmodule_admitted\x18\t \x01(\v2\x1f.shardy.event.v1.ModuleAdmittedH\x00R\x0emoduleAdmitted\x12G\n" +
 	"\x0emodule_refused\x18\n" +
-	" \x01(\v2\x1e.shardy.event.v1.ModuleRefusedH\x00R\rmoduleRefusedB\a\n" +
+	" \x01(\v2\x1e.shardy.event.v1.ModuleRefusedH\x00R\rmoduleRefused\x129\n" +
+	"\bstanding\x18\x0f \x01(\v2\x1b.shardy.cluster.v1.StandingH\x00R\bstandingB\a\n" +
 	"\x05reply\"3\n" +
 	"\aRefusal\x12\x14\n" +
 	"\x05names\x18\x01 \x03(\tR\x05names\x12\x12\n" +
@@ -2330,7 +2416,14 @@ const file_shardy_cluster_v1_cluster_proto_rawDesc = "" +
 	"\vchunk_bytes\x18\x03 \x01(\x04R\n" +
 	"chunkBytes\x12>\n" +
 	"\trejection\x18\x04 \x01(\x0e2 .shardy.event.v1.RejectionReasonR\trejection\x12\x16\n" +
-	"\x06detail\x18\x05 \x01(\tR\x06detail\"]\n" +
+	"\x06detail\x18\x05 \x01(\tR\x06detail\"\x9c\x01\n" +
+	"\bStanding\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x18\n" +
+	"\adrained\x18\x02 \x01(\bR\adrained\x12\x18\n" +
+	"\atrusted\x18\x03 \x01(\bR\atrusted\x12B\n" +
+	"\n" +
+	"quarantine\x18\x04 \x01(\v2\".shardy.event.v1.WorkerQuarantinedR\n" +
+	"quarantine\"]\n" +
 	"\bReturned\x12\x1a\n" +
 	"\baccepted\x18\x01 \x01(\bR\baccepted\x125\n" +
 	"\x06reject\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.RejectReasonR\x06reject\"7\n" +
@@ -2421,47 +2514,49 @@ func file_shardy_cluster_v1_cluster_proto_rawDescGZIP() []byte {
 	return file_shardy_cluster_v1_cluster_proto_rawDescData
 }
 
-var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 29)
+var file_shardy_cluster_v1_cluster_proto_msgTypes = make([]protoimpl.MessageInfo, 30)
 var file_shardy_cluster_v1_cluster_proto_goTypes = []any{
-	(*Parcel)(nil),            // 0: shardy.cluster.v1.Parcel
-	(*Watch)(nil),             // 1: shardy.cluster.v1.Watch
-	(*Unwatch)(nil),           // 2: shardy.cluster.v1.Unwatch
-	(*Terminated)(nil),        // 3: shardy.cluster.v1.Terminated
-	(*Beat)(nil),              // 4: shardy.cluster.v1.Beat
-	(*Order)(nil),             // 5: shardy.cluster.v1.Order
-	(*Answer)(nil),            // 6: shardy.cluster.v1.Answer
-	(*Refusal)(nil),           // 7: shardy.cluster.v1.Refusal
-	(*Submitted)(nil),         // 8: shardy.cluster.v1.Submitted
-	(*Connected)(nil),         // 9: shardy.cluster.v1.Connected
-	(*Admission)(nil),         // 10: shardy.cluster.v1.Admission
-	(*Returned)(nil),          // 11: shardy.cluster.v1.Returned
-	(*Explain)(nil),           // 12: shardy.cluster.v1.Explain
-	(*Explained)(nil),         // 13: shardy.cluster.v1.Explained
-	(*Retire)(nil),            // 14: shardy.cluster.v1.Retire
-	(*Released)(nil),          // 15: shardy.cluster.v1.Released
-	(*Borrow)(nil),            // 16: shardy.cluster.v1.Borrow
-	(*Want)(nil),              // 17: shardy.cluster.v1.Want
-	(*Party)(nil),             // 18: shardy.cluster.v1.Party
-	(*Lend)(nil),              // 19: shardy.cluster.v1.Lend
-	(*Loan)(nil),              // 20: shardy.cluster.v1.Loan
-	(*GiveBack)(nil),          // 21: shardy.cluster.v1.GiveBack
-	(*Task)(nil),              // 22: shardy.cluster.v1.Task
-	(*Deliver)(nil),           // 23: shardy.cluster.v1.Deliver
-	(*Recall)(nil),            // 24: shardy.cluster.v1.Recall
-	(*Restore)(nil),           // 25: shardy.cluster.v1.Restore
-	(*Restored)(nil),          // 26: shardy.cluster.v1.Restored
-	(*Resume)(nil),            // 27: shardy.cluster.v1.Resume
-	(*Resumed)(nil),           // 28: shardy.cluster.v1.Resumed
-	(*v1.MemberId)(nil),       // 29: shardy.event.v1.MemberId
-	(*v1.Command)(nil),        // 30: shardy.event.v1.Command
-	(*v1.ModuleAdmitted)(nil), // 31: shardy.event.v1.ModuleAdmitted
-	(*v1.ModuleRefused)(nil),  // 32: shardy.event.v1.ModuleRefused
-	(*v1.Profile)(nil),        // 33: shardy.event.v1.Profile
-	(*v1.Proven)(nil),         // 34: shardy.event.v1.Proven
-	(v1.RejectionReason)(0),   // 35: shardy.event.v1.RejectionReason
-	(v1.RejectReason)(0),      // 36: shardy.event.v1.RejectReason
-	(*v1.JobSpec)(nil),        // 37: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),      // 38: shardy.event.v1.JobPolicy
+	(*Parcel)(nil),               // 0: shardy.cluster.v1.Parcel
+	(*Watch)(nil),                // 1: shardy.cluster.v1.Watch
+	(*Unwatch)(nil),              // 2: shardy.cluster.v1.Unwatch
+	(*Terminated)(nil),           // 3: shardy.cluster.v1.Terminated
+	(*Beat)(nil),                 // 4: shardy.cluster.v1.Beat
+	(*Order)(nil),                // 5: shardy.cluster.v1.Order
+	(*Answer)(nil),               // 6: shardy.cluster.v1.Answer
+	(*Refusal)(nil),              // 7: shardy.cluster.v1.Refusal
+	(*Submitted)(nil),            // 8: shardy.cluster.v1.Submitted
+	(*Connected)(nil),            // 9: shardy.cluster.v1.Connected
+	(*Admission)(nil),            // 10: shardy.cluster.v1.Admission
+	(*Standing)(nil),             // 11: shardy.cluster.v1.Standing
+	(*Returned)(nil),             // 12: shardy.cluster.v1.Returned
+	(*Explain)(nil),              // 13: shardy.cluster.v1.Explain
+	(*Explained)(nil),            // 14: shardy.cluster.v1.Explained
+	(*Retire)(nil),               // 15: shardy.cluster.v1.Retire
+	(*Released)(nil),             // 16: shardy.cluster.v1.Released
+	(*Borrow)(nil),               // 17: shardy.cluster.v1.Borrow
+	(*Want)(nil),                 // 18: shardy.cluster.v1.Want
+	(*Party)(nil),                // 19: shardy.cluster.v1.Party
+	(*Lend)(nil),                 // 20: shardy.cluster.v1.Lend
+	(*Loan)(nil),                 // 21: shardy.cluster.v1.Loan
+	(*GiveBack)(nil),             // 22: shardy.cluster.v1.GiveBack
+	(*Task)(nil),                 // 23: shardy.cluster.v1.Task
+	(*Deliver)(nil),              // 24: shardy.cluster.v1.Deliver
+	(*Recall)(nil),               // 25: shardy.cluster.v1.Recall
+	(*Restore)(nil),              // 26: shardy.cluster.v1.Restore
+	(*Restored)(nil),             // 27: shardy.cluster.v1.Restored
+	(*Resume)(nil),               // 28: shardy.cluster.v1.Resume
+	(*Resumed)(nil),              // 29: shardy.cluster.v1.Resumed
+	(*v1.MemberId)(nil),          // 30: shardy.event.v1.MemberId
+	(*v1.Command)(nil),           // 31: shardy.event.v1.Command
+	(*v1.ModuleAdmitted)(nil),    // 32: shardy.event.v1.ModuleAdmitted
+	(*v1.ModuleRefused)(nil),     // 33: shardy.event.v1.ModuleRefused
+	(*v1.Profile)(nil),           // 34: shardy.event.v1.Profile
+	(*v1.Proven)(nil),            // 35: shardy.event.v1.Proven
+	(v1.RejectionReason)(0),      // 36: shardy.event.v1.RejectionReason
+	(*v1.WorkerQuarantined)(nil), // 37: shardy.event.v1.WorkerQuarantined
+	(v1.RejectReason)(0),         // 38: shardy.event.v1.RejectReason
+	(*v1.JobSpec)(nil),           // 39: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),         // 40: shardy.event.v1.JobPolicy
 }
 var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	1,  // 0: shardy.cluster.v1.Parcel.watch:type_name -> shardy.cluster.v1.Watch
@@ -2470,48 +2565,50 @@ var file_shardy_cluster_v1_cluster_proto_depIdxs = []int32{
 	4,  // 3: shardy.cluster.v1.Parcel.beat:type_name -> shardy.cluster.v1.Beat
 	5,  // 4: shardy.cluster.v1.Parcel.order:type_name -> shardy.cluster.v1.Order
 	6,  // 5: shardy.cluster.v1.Parcel.answer:type_name -> shardy.cluster.v1.Answer
-	15, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
-	16, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
-	19, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
-	21, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
-	23, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
-	24, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
-	25, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
-	26, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
-	27, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
-	28, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
-	14, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
-	12, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
-	13, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
-	29, // 19: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
-	30, // 20: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
+	16, // 6: shardy.cluster.v1.Parcel.released:type_name -> shardy.cluster.v1.Released
+	17, // 7: shardy.cluster.v1.Parcel.borrow:type_name -> shardy.cluster.v1.Borrow
+	20, // 8: shardy.cluster.v1.Parcel.lend:type_name -> shardy.cluster.v1.Lend
+	22, // 9: shardy.cluster.v1.Parcel.give_back:type_name -> shardy.cluster.v1.GiveBack
+	24, // 10: shardy.cluster.v1.Parcel.deliver:type_name -> shardy.cluster.v1.Deliver
+	25, // 11: shardy.cluster.v1.Parcel.recall:type_name -> shardy.cluster.v1.Recall
+	26, // 12: shardy.cluster.v1.Parcel.restore:type_name -> shardy.cluster.v1.Restore
+	27, // 13: shardy.cluster.v1.Parcel.restored:type_name -> shardy.cluster.v1.Restored
+	28, // 14: shardy.cluster.v1.Parcel.resume:type_name -> shardy.cluster.v1.Resume
+	29, // 15: shardy.cluster.v1.Parcel.resumed:type_name -> shardy.cluster.v1.Resumed
+	15, // 16: shardy.cluster.v1.Parcel.retire:type_name -> shardy.cluster.v1.Retire
+	13, // 17: shardy.cluster.v1.Parcel.explain:type_name -> shardy.cluster.v1.Explain
+	14, // 18: shardy.cluster.v1.Parcel.explained:type_name -> shardy.cluster.v1.Explained
+	30, // 19: shardy.cluster.v1.Beat.who:type_name -> shardy.event.v1.MemberId
+	31, // 20: shardy.cluster.v1.Order.command:type_name -> shardy.event.v1.Command
 	7,  // 21: shardy.cluster.v1.Answer.refusal:type_name -> shardy.cluster.v1.Refusal
 	8,  // 22: shardy.cluster.v1.Answer.job:type_name -> shardy.cluster.v1.Submitted
 	8,  // 23: shardy.cluster.v1.Answer.pipeline:type_name -> shardy.cluster.v1.Submitted
 	9,  // 24: shardy.cluster.v1.Answer.connected:type_name -> shardy.cluster.v1.Connected
 	10, // 25: shardy.cluster.v1.Answer.admission:type_name -> shardy.cluster.v1.Admission
-	11, // 26: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
-	31, // 27: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
-	32, // 28: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
-	33, // 29: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
-	34, // 30: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
-	34, // 31: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
-	35, // 32: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
-	36, // 33: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
-	17, // 34: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
-	37, // 35: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
-	18, // 36: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
-	20, // 37: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
-	37, // 38: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
-	38, // 39: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
-	22, // 40: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
-	22, // 41: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
-	22, // 42: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
-	43, // [43:43] is the sub-list for method output_type
-	43, // [43:43] is the sub-list for method input_type
-	43, // [43:43] is the sub-list for extension type_name
-	43, // [43:43] is the sub-list for extension extendee
-	0,  // [0:43] is the sub-list for field type_name
+	12, // 26: shardy.cluster.v1.Answer.returned:type_name -> shardy.cluster.v1.Returned
+	32, // 27: shardy.cluster.v1.Answer.module_admitted:type_name -> shardy.event.v1.ModuleAdmitted
+	33, // 28: shardy.cluster.v1.Answer.module_refused:type_name -> shardy.event.v1.ModuleRefused
+	11, // 29: shardy.cluster.v1.Answer.standing:type_name -> shardy.cluster.v1.Standing
+	34, // 30: shardy.cluster.v1.Connected.profile:type_name -> shardy.event.v1.Profile
+	35, // 31: shardy.cluster.v1.Connected.proven:type_name -> shardy.event.v1.Proven
+	35, // 32: shardy.cluster.v1.Admission.proven:type_name -> shardy.event.v1.Proven
+	36, // 33: shardy.cluster.v1.Admission.rejection:type_name -> shardy.event.v1.RejectionReason
+	37, // 34: shardy.cluster.v1.Standing.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	38, // 35: shardy.cluster.v1.Returned.reject:type_name -> shardy.event.v1.RejectReason
+	18, // 36: shardy.cluster.v1.Borrow.wants:type_name -> shardy.cluster.v1.Want
+	39, // 37: shardy.cluster.v1.Want.spec:type_name -> shardy.event.v1.JobSpec
+	19, // 38: shardy.cluster.v1.Want.barred:type_name -> shardy.cluster.v1.Party
+	21, // 39: shardy.cluster.v1.Lend.loans:type_name -> shardy.cluster.v1.Loan
+	39, // 40: shardy.cluster.v1.Task.spec:type_name -> shardy.event.v1.JobSpec
+	40, // 41: shardy.cluster.v1.Task.policy:type_name -> shardy.event.v1.JobPolicy
+	23, // 42: shardy.cluster.v1.Deliver.task:type_name -> shardy.cluster.v1.Task
+	23, // 43: shardy.cluster.v1.Restore.tasks:type_name -> shardy.cluster.v1.Task
+	23, // 44: shardy.cluster.v1.Resumed.tasks:type_name -> shardy.cluster.v1.Task
+	45, // [45:45] is the sub-list for method output_type
+	45, // [45:45] is the sub-list for method input_type
+	45, // [45:45] is the sub-list for extension type_name
+	45, // [45:45] is the sub-list for extension extendee
+	0,  // [0:45] is the sub-list for field type_name
 }
 
 func init() { file_shardy_cluster_v1_cluster_proto_init() }
@@ -2548,6 +2645,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 		(*Answer_Returned)(nil),
 		(*Answer_ModuleAdmitted)(nil),
 		(*Answer_ModuleRefused)(nil),
+		(*Answer_Standing)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
@@ -2555,7 +2653,7 @@ func file_shardy_cluster_v1_cluster_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_cluster_v1_cluster_proto_rawDesc), len(file_shardy_cluster_v1_cluster_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   29,
+			NumMessages:   30,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

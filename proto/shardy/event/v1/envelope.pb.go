@@ -59,6 +59,7 @@ type Command struct {
 	//	*Command_DrainWorker
 	//	*Command_BanWorker
 	//	*Command_ReinstateWorker
+	//	*Command_CheckStanding
 	//	*Command_SubmitPipeline
 	//	*Command_SettleJobs
 	//	*Command_StartStage
@@ -406,6 +407,15 @@ func (x *Command) GetReinstateWorker() *ReinstateWorker {
 	return nil
 }
 
+func (x *Command) GetCheckStanding() *CheckStanding {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_CheckStanding); ok {
+			return x.CheckStanding
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSubmitPipeline() *SubmitPipeline {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SubmitPipeline); ok {
@@ -705,6 +715,10 @@ type Command_ReinstateWorker struct {
 	ReinstateWorker *ReinstateWorker `protobuf:"bytes,58,opt,name=reinstate_worker,json=reinstateWorker,proto3,oneof"`
 }
 
+type Command_CheckStanding struct {
+	CheckStanding *CheckStanding `protobuf:"bytes,59,opt,name=check_standing,json=checkStanding,proto3,oneof"`
+}
+
 type Command_SubmitPipeline struct {
 	SubmitPipeline *SubmitPipeline `protobuf:"bytes,70,opt,name=submit_pipeline,json=submitPipeline,proto3,oneof"`
 }
@@ -842,6 +856,8 @@ func (*Command_DrainWorker) isCommand_Kind() {}
 func (*Command_BanWorker) isCommand_Kind() {}
 
 func (*Command_ReinstateWorker) isCommand_Kind() {}
+
+func (*Command_CheckStanding) isCommand_Kind() {}
 
 func (*Command_SubmitPipeline) isCommand_Kind() {}
 
@@ -990,7 +1006,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xff\x1a\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc8\x1b\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1037,7 +1053,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\fdrain_worker\x188 \x01(\v2\x1c.shardy.event.v1.DrainWorkerH\x00R\vdrainWorker\x12;\n" +
 	"\n" +
 	"ban_worker\x189 \x01(\v2\x1a.shardy.event.v1.BanWorkerH\x00R\tbanWorker\x12M\n" +
-	"\x10reinstate_worker\x18: \x01(\v2 .shardy.event.v1.ReinstateWorkerH\x00R\x0freinstateWorker\x12J\n" +
+	"\x10reinstate_worker\x18: \x01(\v2 .shardy.event.v1.ReinstateWorkerH\x00R\x0freinstateWorker\x12G\n" +
+	"\x0echeck_standing\x18; \x01(\v2\x1e.shardy.event.v1.CheckStandingH\x00R\rcheckStanding\x12J\n" +
 	"\x0fsubmit_pipeline\x18F \x01(\v2\x1f.shardy.event.v1.SubmitPipelineH\x00R\x0esubmitPipeline\x12>\n" +
 	"\vsettle_jobs\x18G \x01(\v2\x1b.shardy.event.v1.SettleJobsH\x00R\n" +
 	"settleJobs\x12>\n" +
@@ -1120,25 +1137,26 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*DrainWorker)(nil),        // 30: shardy.event.v1.DrainWorker
 	(*BanWorker)(nil),          // 31: shardy.event.v1.BanWorker
 	(*ReinstateWorker)(nil),    // 32: shardy.event.v1.ReinstateWorker
-	(*SubmitPipeline)(nil),     // 33: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 34: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 35: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 36: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 37: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 38: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 39: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 40: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 41: shardy.event.v1.ChangeWindow
-	(*AdmitModule)(nil),        // 42: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 43: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 44: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 45: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 46: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 47: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 48: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 49: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 50: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 51: shardy.event.v1.ClaimContent
+	(*CheckStanding)(nil),      // 33: shardy.event.v1.CheckStanding
+	(*SubmitPipeline)(nil),     // 34: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 35: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 36: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 37: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 38: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 39: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 40: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 41: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 42: shardy.event.v1.ChangeWindow
+	(*AdmitModule)(nil),        // 43: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 44: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 45: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 46: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 47: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 48: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 49: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 50: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 51: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 52: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1172,31 +1190,32 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	30, // 28: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
 	31, // 29: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
 	32, // 30: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	33, // 31: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	34, // 32: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	35, // 33: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	36, // 34: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	37, // 35: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	38, // 36: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	39, // 37: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	40, // 38: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	41, // 39: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	42, // 40: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	43, // 41: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	44, // 42: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	45, // 43: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	46, // 44: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	47, // 45: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	48, // 46: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	49, // 47: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	50, // 48: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	51, // 49: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 50: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	51, // [51:51] is the sub-list for method output_type
-	51, // [51:51] is the sub-list for method input_type
-	51, // [51:51] is the sub-list for extension type_name
-	51, // [51:51] is the sub-list for extension extendee
-	0,  // [0:51] is the sub-list for field type_name
+	33, // 31: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	34, // 32: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	35, // 33: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	36, // 34: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	37, // 35: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	38, // 36: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	39, // 37: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	40, // 38: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	41, // 39: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	42, // 40: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	43, // 41: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	44, // 42: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	45, // 43: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	46, // 44: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	47, // 45: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	48, // 46: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	49, // 47: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	50, // 48: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	51, // 49: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	52, // 50: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 51: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	52, // [52:52] is the sub-list for method output_type
+	52, // [52:52] is the sub-list for method input_type
+	52, // [52:52] is the sub-list for extension type_name
+	52, // [52:52] is the sub-list for extension extendee
+	0,  // [0:52] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1244,6 +1263,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_DrainWorker)(nil),
 		(*Command_BanWorker)(nil),
 		(*Command_ReinstateWorker)(nil),
+		(*Command_CheckStanding)(nil),
 		(*Command_SubmitPipeline)(nil),
 		(*Command_SettleJobs)(nil),
 		(*Command_StartStage)(nil),

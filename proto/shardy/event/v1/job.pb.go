@@ -1978,6 +1978,7 @@ type RefereeRequested struct {
 	// If set, this is a spot check of an existing verdict. Only the parts of the chunk that this seed
 	// selects are run.
 	Spots         []byte `protobuf:"bytes,8,opt,name=spots,proto3" json:"spots,omitempty"`
+	Outvoted      bool   `protobuf:"varint,9,opt,name=outvoted,proto3" json:"outvoted,omitempty"` // See ReviewJob.outvoted. The request is dropped if the referee has no CPU budget.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2066,6 +2067,13 @@ func (x *RefereeRequested) GetSpots() []byte {
 		return x.Spots
 	}
 	return nil
+}
+
+func (x *RefereeRequested) GetOutvoted() bool {
+	if x != nil {
+		return x.Outvoted
+	}
+	return false
 }
 
 type RefereeDecided struct {
@@ -3306,7 +3314,9 @@ type ReviewJob struct {
 	Lie   string                 `protobuf:"bytes,1,opt,name=lie,proto3" json:"lie,omitempty"` // Id of the job in which the worker returned a wrong result.
 	// Set instead of lie for a spot check: a 32-byte seed that selects the parts. The seed did not
 	// exist while the job was computed.
-	Spots         []byte `protobuf:"bytes,2,opt,name=spots,proto3" json:"spots,omitempty"`
+	Spots []byte `protobuf:"bytes,2,opt,name=spots,proto3" json:"spots,omitempty"`
+	// Set instead of lie and spots to check a verdict in which the votes contradicted a worker.
+	Outvoted      bool `protobuf:"varint,3,opt,name=outvoted,proto3" json:"outvoted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3353,6 +3363,13 @@ func (x *ReviewJob) GetSpots() []byte {
 		return x.Spots
 	}
 	return nil
+}
+
+func (x *ReviewJob) GetOutvoted() bool {
+	if x != nil {
+		return x.Outvoted
+	}
+	return false
 }
 
 var File_shardy_event_v1_job_proto protoreflect.FileDescriptor
@@ -3477,7 +3494,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\n" +
 	"elapsed_ms\x18\x02 \x01(\rR\telapsedMs\x12\x19\n" +
 	"\busual_ms\x18\x03 \x01(\rR\ausualMs\x12\x16\n" +
-	"\x06groups\x18\x04 \x01(\rR\x06groups\"\xf1\x01\n" +
+	"\x06groups\x18\x04 \x01(\rR\x06groups\"\x8d\x02\n" +
 	"\x10RefereeRequested\x12\x10\n" +
 	"\x03why\x18\x01 \x01(\tR\x03why\x12\x14\n" +
 	"\x05drawn\x18\x02 \x01(\bR\x05drawn\x12\x14\n" +
@@ -3486,7 +3503,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x05again\x18\x05 \x01(\bR\x05again\x12)\n" +
 	"\x04draw\x18\x06 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x14\n" +
-	"\x05spots\x18\b \x01(\fR\x05spots\"\xa4\x03\n" +
+	"\x05spots\x18\b \x01(\fR\x05spots\x12\x1a\n" +
+	"\boutvoted\x18\t \x01(\bR\boutvoted\"\xa4\x03\n" +
 	"\x0eRefereeDecided\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -3592,10 +3610,11 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\tOpenSpare\x12\x1b\n" +
 	"\tlate_slot\x18\x01 \x01(\rR\blateSlot\x125\n" +
 	"\blateness\x18\x02 \x01(\v2\x19.shardy.event.v1.LatenessR\blateness\"\v\n" +
-	"\tReopenJob\"3\n" +
+	"\tReopenJob\"O\n" +
 	"\tReviewJob\x12\x10\n" +
 	"\x03lie\x18\x01 \x01(\tR\x03lie\x12\x14\n" +
-	"\x05spots\x18\x02 \x01(\fR\x05spots*{\n" +
+	"\x05spots\x18\x02 \x01(\fR\x05spots\x12\x1a\n" +
+	"\boutvoted\x18\x03 \x01(\bR\boutvoted*{\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11JOB_KIND_STANDARD\x10\x01\x12\x13\n" +

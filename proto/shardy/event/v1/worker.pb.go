@@ -142,6 +142,56 @@ func (RejectionReason) EnumDescriptor() ([]byte, []int) {
 	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{1}
 }
 
+// QuarantineCause is the reason why a worker was quarantined.
+type QuarantineCause int32
+
+const (
+	QuarantineCause_QUARANTINE_CAUSE_UNSPECIFIED   QuarantineCause = 0
+	QuarantineCause_QUARANTINE_CAUSE_WRONG_RESULTS QuarantineCause = 1 // The referee found results of the worker wrong.
+	QuarantineCause_QUARANTINE_CAUSE_FAILED_TASKS  QuarantineCause = 2 // The worker kept failing tasks that other workers completed.
+)
+
+// Enum value maps for QuarantineCause.
+var (
+	QuarantineCause_name = map[int32]string{
+		0: "QUARANTINE_CAUSE_UNSPECIFIED",
+		1: "QUARANTINE_CAUSE_WRONG_RESULTS",
+		2: "QUARANTINE_CAUSE_FAILED_TASKS",
+	}
+	QuarantineCause_value = map[string]int32{
+		"QUARANTINE_CAUSE_UNSPECIFIED":   0,
+		"QUARANTINE_CAUSE_WRONG_RESULTS": 1,
+		"QUARANTINE_CAUSE_FAILED_TASKS":  2,
+	}
+)
+
+func (x QuarantineCause) Enum() *QuarantineCause {
+	p := new(QuarantineCause)
+	*p = x
+	return p
+}
+
+func (x QuarantineCause) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (QuarantineCause) Descriptor() protoreflect.EnumDescriptor {
+	return file_shardy_event_v1_worker_proto_enumTypes[2].Descriptor()
+}
+
+func (QuarantineCause) Type() protoreflect.EnumType {
+	return &file_shardy_event_v1_worker_proto_enumTypes[2]
+}
+
+func (x QuarantineCause) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use QuarantineCause.Descriptor instead.
+func (QuarantineCause) EnumDescriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{2}
+}
+
 // Profile is a worker's unverified description of itself, sent in the profile_v2 message.
 type Profile struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
@@ -151,10 +201,11 @@ type Profile struct {
 	Cores              uint32                 `protobuf:"varint,4,opt,name=cores,proto3" json:"cores,omitempty"`                                                       // Number of tasks that the worker runs at once.
 	Arch               string                 `protobuf:"bytes,5,opt,name=arch,proto3" json:"arch,omitempty"`                                                          // For example, amd64.
 	Os                 string                 `protobuf:"bytes,6,opt,name=os,proto3" json:"os,omitempty"`
-	Engine             string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`                            // For example, wazero/1.12.0.
-	Agent              string                 `protobuf:"bytes,8,opt,name=agent,proto3" json:"agent,omitempty"`                              // Name and version of the worker software.
-	SharedData         bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"` // The worker accepts jobs with shared data.
-	Gpu                *Gpu                   `protobuf:"bytes,10,opt,name=gpu,proto3" json:"gpu,omitempty"`                                 // Set if the worker runs kernels on a GPU.
+	Engine             string                 `protobuf:"bytes,7,opt,name=engine,proto3" json:"engine,omitempty"`                                        // For example, wazero/1.12.0.
+	Agent              string                 `protobuf:"bytes,8,opt,name=agent,proto3" json:"agent,omitempty"`                                          // Name and version of the worker software.
+	SharedData         bool                   `protobuf:"varint,9,opt,name=shared_data,json=sharedData,proto3" json:"shared_data,omitempty"`             // The worker accepts jobs with shared data.
+	Gpu                *Gpu                   `protobuf:"bytes,10,opt,name=gpu,proto3" json:"gpu,omitempty"`                                             // Set if the worker runs kernels on a GPU.
+	MaxChunkBytes      uint64                 `protobuf:"varint,11,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3" json:"max_chunk_bytes,omitempty"` // The largest input that the worker accepts. 0 means that it sets no limit of its own.
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
 }
@@ -257,6 +308,13 @@ func (x *Profile) GetGpu() *Gpu {
 		return x.Gpu
 	}
 	return nil
+}
+
+func (x *Profile) GetMaxChunkBytes() uint64 {
+	if x != nil {
+		return x.MaxChunkBytes
+	}
+	return 0
 }
 
 // Gpu describes a GPU as the worker's browser reports it. Any field may be empty.
@@ -936,6 +994,10 @@ type Tally struct {
 	RingersPassed uint64                 `protobuf:"varint,8,opt,name=ringers_passed,json=ringersPassed,proto3" json:"ringers_passed,omitempty"` // Jobs with a known answer that the worker got right.
 	RingersFailed uint64                 `protobuf:"varint,9,opt,name=ringers_failed,json=ringersFailed,proto3" json:"ringers_failed,omitempty"` // Jobs with a known answer that the worker got wrong.
 	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"`   // Results that the referee confirmed.
+	Refuted       uint64                 `protobuf:"varint,11,opt,name=refuted,proto3" json:"refuted,omitempty"`                                 // Results that the referee found wrong.
+	// Tasks that timed out, failed or were rejected, and that the next worker completed without
+	// difficulty.
+	Redone        uint64 `protobuf:"varint,12,opt,name=redone,proto3" json:"redone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1040,10 +1102,27 @@ func (x *Tally) GetChecksPassed() uint64 {
 	return 0
 }
 
+func (x *Tally) GetRefuted() uint64 {
+	if x != nil {
+		return x.Refuted
+	}
+	return 0
+}
+
+func (x *Tally) GetRedone() uint64 {
+	if x != nil {
+		return x.Redone
+	}
+	return 0
+}
+
 type ReliabilityChanged struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Delta            *Tally                 `protobuf:"bytes,1,opt,name=delta,proto3" json:"delta,omitempty"`
 	FastestFuelPerMs uint64                 `protobuf:"varint,2,opt,name=fastest_fuel_per_ms,json=fastestFuelPerMs,proto3" json:"fastest_fuel_per_ms,omitempty"` // The highest fuel rate in this batch. 0 if no task ran long enough to be measured.
+	AtUs             int64                  `protobuf:"varint,3,opt,name=at_us,json=atUs,proto3" json:"at_us,omitempty"`                                         // 0 before rules version 4.
+	Reviews          []string               `protobuf:"bytes,4,rep,name=reviews,proto3" json:"reviews,omitempty"`                                                // The jobs from RecordWork.outvoted_in that the referee is asked to check.
+	FailedAtUs       int64                  `protobuf:"varint,5,opt,name=failed_at_us,json=failedAtUs,proto3" json:"failed_at_us,omitempty"`                     // See RecordWork.failed_at_us.
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -1092,6 +1171,225 @@ func (x *ReliabilityChanged) GetFastestFuelPerMs() uint64 {
 	return 0
 }
 
+func (x *ReliabilityChanged) GetAtUs() int64 {
+	if x != nil {
+		return x.AtUs
+	}
+	return 0
+}
+
+func (x *ReliabilityChanged) GetReviews() []string {
+	if x != nil {
+		return x.Reviews
+	}
+	return nil
+}
+
+func (x *ReliabilityChanged) GetFailedAtUs() int64 {
+	if x != nil {
+		return x.FailedAtUs
+	}
+	return 0
+}
+
+// TrustChanged records that a worker has passed its trial, or that it is on trial again. A worker
+// on trial receives only a few tasks until its results have been compared with those of others.
+type TrustChanged struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Trusted       bool                   `protobuf:"varint,1,opt,name=trusted,proto3" json:"trusted,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrustChanged) Reset() {
+	*x = TrustChanged{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[14]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrustChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrustChanged) ProtoMessage() {}
+
+func (x *TrustChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[14]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrustChanged.ProtoReflect.Descriptor instead.
+func (*TrustChanged) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{14}
+}
+
+func (x *TrustChanged) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
+// WorkerQuarantined records that a worker receives no tasks for some time.
+type WorkerQuarantined struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         QuarantineCause        `protobuf:"varint,1,opt,name=cause,proto3,enum=shardy.event.v1.QuarantineCause" json:"cause,omitempty"`
+	Count         uint64                 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"` // Number of wrong results or failed tasks that led to the quarantine.
+	UntilUs       int64                  `protobuf:"varint,3,opt,name=until_us,json=untilUs,proto3" json:"until_us,omitempty"`
+	Level         uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"` // 1 for a first quarantine, and one more for each that begins during probation.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerQuarantined) Reset() {
+	*x = WorkerQuarantined{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerQuarantined) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerQuarantined) ProtoMessage() {}
+
+func (x *WorkerQuarantined) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerQuarantined.ProtoReflect.Descriptor instead.
+func (*WorkerQuarantined) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *WorkerQuarantined) GetCause() QuarantineCause {
+	if x != nil {
+		return x.Cause
+	}
+	return QuarantineCause_QUARANTINE_CAUSE_UNSPECIFIED
+}
+
+func (x *WorkerQuarantined) GetCount() uint64 {
+	if x != nil {
+		return x.Count
+	}
+	return 0
+}
+
+func (x *WorkerQuarantined) GetUntilUs() int64 {
+	if x != nil {
+		return x.UntilUs
+	}
+	return 0
+}
+
+func (x *WorkerQuarantined) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+// QuarantineEnded records that a worker's quarantine has expired. Its probation begins.
+type QuarantineEnded struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuarantineEnded) Reset() {
+	*x = QuarantineEnded{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuarantineEnded) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuarantineEnded) ProtoMessage() {}
+
+func (x *QuarantineEnded) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuarantineEnded.ProtoReflect.Descriptor instead.
+func (*QuarantineEnded) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{16}
+}
+
+// BenchmarkRequested records that a worker's tasks run much more slowly than its benchmark did. The
+// worker keeps its tier and its work while its speed is measured again.
+type BenchmarkRequested struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Why           string                 `protobuf:"bytes,1,opt,name=why,proto3" json:"why,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *BenchmarkRequested) Reset() {
+	*x = BenchmarkRequested{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[17]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *BenchmarkRequested) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*BenchmarkRequested) ProtoMessage() {}
+
+func (x *BenchmarkRequested) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[17]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use BenchmarkRequested.ProtoReflect.Descriptor instead.
+func (*BenchmarkRequested) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{17}
+}
+
+func (x *BenchmarkRequested) GetWhy() string {
+	if x != nil {
+		return x.Why
+	}
+	return ""
+}
+
 type WorkerDrained struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
@@ -1102,7 +1400,7 @@ type WorkerDrained struct {
 
 func (x *WorkerDrained) Reset() {
 	*x = WorkerDrained{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1114,7 +1412,7 @@ func (x *WorkerDrained) String() string {
 func (*WorkerDrained) ProtoMessage() {}
 
 func (x *WorkerDrained) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1127,7 +1425,7 @@ func (x *WorkerDrained) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerDrained.ProtoReflect.Descriptor instead.
 func (*WorkerDrained) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *WorkerDrained) GetBy() string {
@@ -1154,7 +1452,7 @@ type WorkerBanned struct {
 
 func (x *WorkerBanned) Reset() {
 	*x = WorkerBanned{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1166,7 +1464,7 @@ func (x *WorkerBanned) String() string {
 func (*WorkerBanned) ProtoMessage() {}
 
 func (x *WorkerBanned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1179,7 +1477,7 @@ func (x *WorkerBanned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerBanned.ProtoReflect.Descriptor instead.
 func (*WorkerBanned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *WorkerBanned) GetBy() string {
@@ -1206,7 +1504,7 @@ type WorkerReinstated struct {
 
 func (x *WorkerReinstated) Reset() {
 	*x = WorkerReinstated{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1218,7 +1516,7 @@ func (x *WorkerReinstated) String() string {
 func (*WorkerReinstated) ProtoMessage() {}
 
 func (x *WorkerReinstated) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1231,7 +1529,7 @@ func (x *WorkerReinstated) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerReinstated.ProtoReflect.Descriptor instead.
 func (*WorkerReinstated) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *WorkerReinstated) GetBy() string {
@@ -1261,7 +1559,7 @@ type ConnectWorker struct {
 
 func (x *ConnectWorker) Reset() {
 	*x = ConnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1273,7 +1571,7 @@ func (x *ConnectWorker) String() string {
 func (*ConnectWorker) ProtoMessage() {}
 
 func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1286,7 +1584,7 @@ func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectWorker.ProtoReflect.Descriptor instead.
 func (*ConnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *ConnectWorker) GetKey() []byte {
@@ -1333,7 +1631,7 @@ type ReportProfile struct {
 
 func (x *ReportProfile) Reset() {
 	*x = ReportProfile{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1345,7 +1643,7 @@ func (x *ReportProfile) String() string {
 func (*ReportProfile) ProtoMessage() {}
 
 func (x *ReportProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1358,7 +1656,7 @@ func (x *ReportProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportProfile.ProtoReflect.Descriptor instead.
 func (*ReportProfile) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ReportProfile) GetProfile() *Profile {
@@ -1379,14 +1677,18 @@ type RecordChallenge struct {
 	Detail    string                 `protobuf:"bytes,7,opt,name=detail,proto3" json:"detail,omitempty"`
 	// How long the benchmark results stay valid, in seconds, if this challenge is the first of a new
 	// benchmark. 0 means one day.
-	ProofTtlS     uint64 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"`
+	ProofTtlS uint64 `protobuf:"varint,8,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"`
+	// Set if this compute challenge answers a BenchmarkRequested. Its speed then replaces the earlier
+	// one even if it is lower, but does not fall below min_mflops.
+	Replaces      bool   `protobuf:"varint,9,opt,name=replaces,proto3" json:"replaces,omitempty"`
+	MinMflops     uint64 `protobuf:"varint,10,opt,name=min_mflops,json=minMflops,proto3" json:"min_mflops,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordChallenge) Reset() {
 	*x = RecordChallenge{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1398,7 +1700,7 @@ func (x *RecordChallenge) String() string {
 func (*RecordChallenge) ProtoMessage() {}
 
 func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1411,7 +1713,7 @@ func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChallenge.ProtoReflect.Descriptor instead.
 func (*RecordChallenge) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *RecordChallenge) GetKind() ChallengeKind {
@@ -1470,6 +1772,20 @@ func (x *RecordChallenge) GetProofTtlS() uint64 {
 	return 0
 }
 
+func (x *RecordChallenge) GetReplaces() bool {
+	if x != nil {
+		return x.Replaces
+	}
+	return false
+}
+
+func (x *RecordChallenge) GetMinMflops() uint64 {
+	if x != nil {
+		return x.MinMflops
+	}
+	return 0
+}
+
 // AdmitWorker admits or rejects a worker based on its current profile and benchmark results.
 type AdmitWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1480,7 +1796,7 @@ type AdmitWorker struct {
 
 func (x *AdmitWorker) Reset() {
 	*x = AdmitWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1492,7 +1808,7 @@ func (x *AdmitWorker) String() string {
 func (*AdmitWorker) ProtoMessage() {}
 
 func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1505,7 +1821,7 @@ func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitWorker.ProtoReflect.Descriptor instead.
 func (*AdmitWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *AdmitWorker) GetPolicy() *AdmissionPolicy {
@@ -1521,13 +1837,14 @@ type AdmissionPolicy struct {
 	Tiers         []*TierFloor           `protobuf:"bytes,1,rep,name=tiers,proto3" json:"tiers,omitempty"`                             // The minimum requirements of each tier, in ascending order.
 	ProofTtlS     uint64                 `protobuf:"varint,2,opt,name=proof_ttl_s,json=proofTtlS,proto3" json:"proof_ttl_s,omitempty"` // How long benchmark results stay valid, in seconds.
 	MaxChunkBytes uint64                 `protobuf:"varint,3,opt,name=max_chunk_bytes,json=maxChunkBytes,proto3" json:"max_chunk_bytes,omitempty"`
+	Quarantine    *QuarantinePolicy      `protobuf:"bytes,4,opt,name=quarantine,proto3" json:"quarantine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *AdmissionPolicy) Reset() {
 	*x = AdmissionPolicy{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1539,7 +1856,7 @@ func (x *AdmissionPolicy) String() string {
 func (*AdmissionPolicy) ProtoMessage() {}
 
 func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1552,7 +1869,7 @@ func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionPolicy.ProtoReflect.Descriptor instead.
 func (*AdmissionPolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *AdmissionPolicy) GetTiers() []*TierFloor {
@@ -1576,6 +1893,91 @@ func (x *AdmissionPolicy) GetMaxChunkBytes() uint64 {
 	return 0
 }
 
+func (x *AdmissionPolicy) GetQuarantine() *QuarantinePolicy {
+	if x != nil {
+		return x.Quarantine
+	}
+	return nil
+}
+
+// QuarantinePolicy configures the trial and the quarantine of workers. A zero field selects its
+// default.
+type QuarantinePolicy struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Disabled      bool                   `protobuf:"varint,1,opt,name=disabled,proto3" json:"disabled,omitempty"`                             // No worker is put on trial or in quarantine.
+	WrongResults  uint32                 `protobuf:"varint,2,opt,name=wrong_results,json=wrongResults,proto3" json:"wrong_results,omitempty"` // Number of results that the referee must find wrong. The default is 3.
+	FailedTasks   uint32                 `protobuf:"varint,3,opt,name=failed_tasks,json=failedTasks,proto3" json:"failed_tasks,omitempty"`    // Number of consecutive tasks that must fail. The default is 10.
+	FirstS        uint32                 `protobuf:"varint,4,opt,name=first_s,json=firstS,proto3" json:"first_s,omitempty"`                   // Length of a first quarantine, in seconds. The default is 600.
+	LongestS      uint32                 `protobuf:"varint,5,opt,name=longest_s,json=longestS,proto3" json:"longest_s,omitempty"`             // Limit on the length of a quarantine, in seconds. The default is one day.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *QuarantinePolicy) Reset() {
+	*x = QuarantinePolicy{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *QuarantinePolicy) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*QuarantinePolicy) ProtoMessage() {}
+
+func (x *QuarantinePolicy) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use QuarantinePolicy.ProtoReflect.Descriptor instead.
+func (*QuarantinePolicy) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *QuarantinePolicy) GetDisabled() bool {
+	if x != nil {
+		return x.Disabled
+	}
+	return false
+}
+
+func (x *QuarantinePolicy) GetWrongResults() uint32 {
+	if x != nil {
+		return x.WrongResults
+	}
+	return 0
+}
+
+func (x *QuarantinePolicy) GetFailedTasks() uint32 {
+	if x != nil {
+		return x.FailedTasks
+	}
+	return 0
+}
+
+func (x *QuarantinePolicy) GetFirstS() uint32 {
+	if x != nil {
+		return x.FirstS
+	}
+	return 0
+}
+
+func (x *QuarantinePolicy) GetLongestS() uint32 {
+	if x != nil {
+		return x.LongestS
+	}
+	return 0
+}
+
 // TierFloor is the minimum measured capacity for a tier.
 type TierFloor struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
@@ -1591,7 +1993,7 @@ type TierFloor struct {
 
 func (x *TierFloor) Reset() {
 	*x = TierFloor{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1603,7 +2005,7 @@ func (x *TierFloor) String() string {
 func (*TierFloor) ProtoMessage() {}
 
 func (x *TierFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1616,7 +2018,7 @@ func (x *TierFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierFloor.ProtoReflect.Descriptor instead.
 func (*TierFloor) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TierFloor) GetTier() uint32 {
@@ -1657,7 +2059,7 @@ type DisconnectWorker struct {
 
 func (x *DisconnectWorker) Reset() {
 	*x = DisconnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1669,7 +2071,7 @@ func (x *DisconnectWorker) String() string {
 func (*DisconnectWorker) ProtoMessage() {}
 
 func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1682,7 +2084,7 @@ func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisconnectWorker.ProtoReflect.Descriptor instead.
 func (*DisconnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *DisconnectWorker) GetSession() []byte {
@@ -1703,13 +2105,17 @@ type RecordWork struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
 	Delta            *Tally                 `protobuf:"bytes,1,opt,name=delta,proto3" json:"delta,omitempty"`
 	FastestFuelPerMs uint64                 `protobuf:"varint,2,opt,name=fastest_fuel_per_ms,json=fastestFuelPerMs,proto3" json:"fastest_fuel_per_ms,omitempty"`
-	unknownFields    protoimpl.UnknownFields
-	sizeCache        protoimpl.SizeCache
+	// Jobs in which votes alone contradicted the worker, so that the referee could check the verdict.
+	OutvotedIn    []string          `protobuf:"bytes,3,rep,name=outvoted_in,json=outvotedIn,proto3" json:"outvoted_in,omitempty"`
+	FailedAtUs    int64             `protobuf:"varint,4,opt,name=failed_at_us,json=failedAtUs,proto3" json:"failed_at_us,omitempty"` // Approximate time at which the latest task in delta.redone was assigned.
+	Policy        *QuarantinePolicy `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordWork) Reset() {
 	*x = RecordWork{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1721,7 +2127,7 @@ func (x *RecordWork) String() string {
 func (*RecordWork) ProtoMessage() {}
 
 func (x *RecordWork) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1734,7 +2140,7 @@ func (x *RecordWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordWork.ProtoReflect.Descriptor instead.
 func (*RecordWork) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *RecordWork) GetDelta() *Tally {
@@ -1751,6 +2157,64 @@ func (x *RecordWork) GetFastestFuelPerMs() uint64 {
 	return 0
 }
 
+func (x *RecordWork) GetOutvotedIn() []string {
+	if x != nil {
+		return x.OutvotedIn
+	}
+	return nil
+}
+
+func (x *RecordWork) GetFailedAtUs() int64 {
+	if x != nil {
+		return x.FailedAtUs
+	}
+	return 0
+}
+
+func (x *RecordWork) GetPolicy() *QuarantinePolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
+// CheckStanding ends a worker's quarantine if it has expired, and asks for the worker's standing.
+type CheckStanding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStanding) Reset() {
+	*x = CheckStanding{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStanding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStanding) ProtoMessage() {}
+
+func (x *CheckStanding) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStanding.ProtoReflect.Descriptor instead.
+func (*CheckStanding) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{30}
+}
+
 type DrainWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
@@ -1761,7 +2225,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1773,7 +2237,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1786,7 +2250,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DrainWorker) GetBy() string {
@@ -1813,7 +2277,7 @@ type BanWorker struct {
 
 func (x *BanWorker) Reset() {
 	*x = BanWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1825,7 +2289,7 @@ func (x *BanWorker) String() string {
 func (*BanWorker) ProtoMessage() {}
 
 func (x *BanWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1838,7 +2302,7 @@ func (x *BanWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorker.ProtoReflect.Descriptor instead.
 func (*BanWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BanWorker) GetBy() string {
@@ -1865,7 +2329,7 @@ type ReinstateWorker struct {
 
 func (x *ReinstateWorker) Reset() {
 	*x = ReinstateWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1877,7 +2341,7 @@ func (x *ReinstateWorker) String() string {
 func (*ReinstateWorker) ProtoMessage() {}
 
 func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1890,7 +2354,7 @@ func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorker.ProtoReflect.Descriptor instead.
 func (*ReinstateWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *ReinstateWorker) GetBy() string {
@@ -1911,7 +2375,7 @@ var File_shardy_event_v1_worker_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\n" +
-	"\x1cshardy/event/v1/worker.proto\x12\x0fshardy.event.v1\"\xa5\x02\n" +
+	"\x1cshardy/event/v1/worker.proto\x12\x0fshardy.event.v1\"\xcd\x02\n" +
 	"\aProfile\x12\x16\n" +
 	"\x06mflops\x18\x01 \x01(\x04R\x06mflops\x120\n" +
 	"\x14max_allocation_bytes\x18\x02 \x01(\x04R\x12maxAllocationBytes\x12\x1f\n" +
@@ -1925,7 +2389,8 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\vshared_data\x18\t \x01(\bR\n" +
 	"sharedData\x12&\n" +
 	"\x03gpu\x18\n" +
-	" \x01(\v2\x14.shardy.event.v1.GpuR\x03gpu\"c\n" +
+	" \x01(\v2\x14.shardy.event.v1.GpuR\x03gpu\x12&\n" +
+	"\x0fmax_chunk_bytes\x18\v \x01(\x04R\rmaxChunkBytes\"c\n" +
 	"\x03Gpu\x12\x16\n" +
 	"\x06vendor\x18\x01 \x01(\tR\x06vendor\x12\"\n" +
 	"\farchitecture\x18\x02 \x01(\tR\farchitecture\x12 \n" +
@@ -1972,7 +2437,7 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x04node\x18\x03 \x01(\tR\x04node\"@\n" +
 	"\x12WorkerDisconnected\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"\xb5\x02\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xe7\x02\n" +
 	"\x05Tally\x12\x16\n" +
 	"\x06agreed\x18\x01 \x01(\x04R\x06agreed\x12\"\n" +
 	"\fcontradicted\x18\x02 \x01(\x04R\fcontradicted\x12\x1a\n" +
@@ -1984,10 +2449,26 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x0eringers_passed\x18\b \x01(\x04R\rringersPassed\x12%\n" +
 	"\x0eringers_failed\x18\t \x01(\x04R\rringersFailed\x12#\n" +
 	"\rchecks_passed\x18\n" +
-	" \x01(\x04R\fchecksPassed\"q\n" +
+	" \x01(\x04R\fchecksPassed\x12\x18\n" +
+	"\arefuted\x18\v \x01(\x04R\arefuted\x12\x16\n" +
+	"\x06redone\x18\f \x01(\x04R\x06redone\"\xc2\x01\n" +
 	"\x12ReliabilityChanged\x12,\n" +
 	"\x05delta\x18\x01 \x01(\v2\x16.shardy.event.v1.TallyR\x05delta\x12-\n" +
-	"\x13fastest_fuel_per_ms\x18\x02 \x01(\x04R\x10fastestFuelPerMs\"7\n" +
+	"\x13fastest_fuel_per_ms\x18\x02 \x01(\x04R\x10fastestFuelPerMs\x12\x13\n" +
+	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\x12\x18\n" +
+	"\areviews\x18\x04 \x03(\tR\areviews\x12 \n" +
+	"\ffailed_at_us\x18\x05 \x01(\x03R\n" +
+	"failedAtUs\"(\n" +
+	"\fTrustChanged\x12\x18\n" +
+	"\atrusted\x18\x01 \x01(\bR\atrusted\"\x92\x01\n" +
+	"\x11WorkerQuarantined\x126\n" +
+	"\x05cause\x18\x01 \x01(\x0e2 .shardy.event.v1.QuarantineCauseR\x05cause\x12\x14\n" +
+	"\x05count\x18\x02 \x01(\x04R\x05count\x12\x19\n" +
+	"\buntil_us\x18\x03 \x01(\x03R\auntilUs\x12\x14\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\"\x11\n" +
+	"\x0fQuarantineEnded\"&\n" +
+	"\x12BenchmarkRequested\x12\x10\n" +
+	"\x03why\x18\x01 \x01(\tR\x03why\"7\n" +
 	"\rWorkerDrained\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"6\n" +
@@ -2004,7 +2485,7 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x05group\x18\x04 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x05 \x01(\tR\x04node\"C\n" +
 	"\rReportProfile\x122\n" +
-	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\x96\x02\n" +
+	"\aprofile\x18\x01 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\"\xd1\x02\n" +
 	"\x0fRecordChallenge\x122\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x1e.shardy.event.v1.ChallengeKindR\x04kind\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\fR\x05nonce\x12\x12\n" +
@@ -2014,13 +2495,26 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"elapsed_us\x18\x05 \x01(\x04R\telapsedUs\x12:\n" +
 	"\afailure\x18\x06 \x01(\x0e2 .shardy.event.v1.RejectionReasonR\afailure\x12\x16\n" +
 	"\x06detail\x18\a \x01(\tR\x06detail\x12\x1e\n" +
-	"\vproof_ttl_s\x18\b \x01(\x04R\tproofTtlS\"G\n" +
+	"\vproof_ttl_s\x18\b \x01(\x04R\tproofTtlS\x12\x1a\n" +
+	"\breplaces\x18\t \x01(\bR\breplaces\x12\x1d\n" +
+	"\n" +
+	"min_mflops\x18\n" +
+	" \x01(\x04R\tminMflops\"G\n" +
 	"\vAdmitWorker\x128\n" +
-	"\x06policy\x18\x01 \x01(\v2 .shardy.event.v1.AdmissionPolicyR\x06policy\"\x8b\x01\n" +
+	"\x06policy\x18\x01 \x01(\v2 .shardy.event.v1.AdmissionPolicyR\x06policy\"\xce\x01\n" +
 	"\x0fAdmissionPolicy\x120\n" +
 	"\x05tiers\x18\x01 \x03(\v2\x1a.shardy.event.v1.TierFloorR\x05tiers\x12\x1e\n" +
 	"\vproof_ttl_s\x18\x02 \x01(\x04R\tproofTtlS\x12&\n" +
-	"\x0fmax_chunk_bytes\x18\x03 \x01(\x04R\rmaxChunkBytes\"u\n" +
+	"\x0fmax_chunk_bytes\x18\x03 \x01(\x04R\rmaxChunkBytes\x12A\n" +
+	"\n" +
+	"quarantine\x18\x04 \x01(\v2!.shardy.event.v1.QuarantinePolicyR\n" +
+	"quarantine\"\xac\x01\n" +
+	"\x10QuarantinePolicy\x12\x1a\n" +
+	"\bdisabled\x18\x01 \x01(\bR\bdisabled\x12#\n" +
+	"\rwrong_results\x18\x02 \x01(\rR\fwrongResults\x12!\n" +
+	"\ffailed_tasks\x18\x03 \x01(\rR\vfailedTasks\x12\x17\n" +
+	"\afirst_s\x18\x04 \x01(\rR\x06firstS\x12\x1b\n" +
+	"\tlongest_s\x18\x05 \x01(\rR\blongestS\"u\n" +
 	"\tTierFloor\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x16\n" +
 	"\x06mflops\x18\x02 \x01(\x04R\x06mflops\x12!\n" +
@@ -2028,11 +2522,17 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\bgpu_mops\x18\x04 \x01(\x04R\agpuMops\">\n" +
 	"\x10DisconnectWorker\x12\x18\n" +
 	"\asession\x18\x01 \x01(\fR\asession\x12\x10\n" +
-	"\x03why\x18\x02 \x01(\tR\x03why\"i\n" +
+	"\x03why\x18\x02 \x01(\tR\x03why\"\xe7\x01\n" +
 	"\n" +
 	"RecordWork\x12,\n" +
 	"\x05delta\x18\x01 \x01(\v2\x16.shardy.event.v1.TallyR\x05delta\x12-\n" +
-	"\x13fastest_fuel_per_ms\x18\x02 \x01(\x04R\x10fastestFuelPerMs\"5\n" +
+	"\x13fastest_fuel_per_ms\x18\x02 \x01(\x04R\x10fastestFuelPerMs\x12\x1f\n" +
+	"\voutvoted_in\x18\x03 \x03(\tR\n" +
+	"outvotedIn\x12 \n" +
+	"\ffailed_at_us\x18\x04 \x01(\x03R\n" +
+	"failedAtUs\x129\n" +
+	"\x06policy\x18\x05 \x01(\v2!.shardy.event.v1.QuarantinePolicyR\x06policy\"\x0f\n" +
+	"\rCheckStanding\"5\n" +
 	"\vDrainWorker\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"3\n" +
@@ -2056,7 +2556,11 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\"REJECTION_REASON_CHALLENGE_TIMEOUT\x10\x05\x12\x1b\n" +
 	"\x17REJECTION_REASON_BANNED\x10\x06\x12\x1d\n" +
 	"\x19REJECTION_REASON_NO_PROOF\x10\a\x12\x1d\n" +
-	"\x19REJECTION_REASON_CAPACITY\x10\bBFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
+	"\x19REJECTION_REASON_CAPACITY\x10\b*z\n" +
+	"\x0fQuarantineCause\x12 \n" +
+	"\x1cQUARANTINE_CAUSE_UNSPECIFIED\x10\x00\x12\"\n" +
+	"\x1eQUARANTINE_CAUSE_WRONG_RESULTS\x10\x01\x12!\n" +
+	"\x1dQUARANTINE_CAUSE_FAILED_TASKS\x10\x02BFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
 
 var (
 	file_shardy_event_v1_worker_proto_rawDescOnce sync.Once
@@ -2070,61 +2574,71 @@ func file_shardy_event_v1_worker_proto_rawDescGZIP() []byte {
 	return file_shardy_event_v1_worker_proto_rawDescData
 }
 
-var file_shardy_event_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 28)
+var file_shardy_event_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_shardy_event_v1_worker_proto_goTypes = []any{
 	(ChallengeKind)(0),         // 0: shardy.event.v1.ChallengeKind
 	(RejectionReason)(0),       // 1: shardy.event.v1.RejectionReason
-	(*Profile)(nil),            // 2: shardy.event.v1.Profile
-	(*Gpu)(nil),                // 3: shardy.event.v1.Gpu
-	(*Proven)(nil),             // 4: shardy.event.v1.Proven
-	(*WorkerRegistered)(nil),   // 5: shardy.event.v1.WorkerRegistered
-	(*ProfileReported)(nil),    // 6: shardy.event.v1.ProfileReported
-	(*ChallengePassed)(nil),    // 7: shardy.event.v1.ChallengePassed
-	(*ChallengeFailed)(nil),    // 8: shardy.event.v1.ChallengeFailed
-	(*WorkerAdmitted)(nil),     // 9: shardy.event.v1.WorkerAdmitted
-	(*AdmissionRejected)(nil),  // 10: shardy.event.v1.AdmissionRejected
-	(*TierChanged)(nil),        // 11: shardy.event.v1.TierChanged
-	(*WorkerConnected)(nil),    // 12: shardy.event.v1.WorkerConnected
-	(*WorkerDisconnected)(nil), // 13: shardy.event.v1.WorkerDisconnected
-	(*Tally)(nil),              // 14: shardy.event.v1.Tally
-	(*ReliabilityChanged)(nil), // 15: shardy.event.v1.ReliabilityChanged
-	(*WorkerDrained)(nil),      // 16: shardy.event.v1.WorkerDrained
-	(*WorkerBanned)(nil),       // 17: shardy.event.v1.WorkerBanned
-	(*WorkerReinstated)(nil),   // 18: shardy.event.v1.WorkerReinstated
-	(*ConnectWorker)(nil),      // 19: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 20: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 21: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 22: shardy.event.v1.AdmitWorker
-	(*AdmissionPolicy)(nil),    // 23: shardy.event.v1.AdmissionPolicy
-	(*TierFloor)(nil),          // 24: shardy.event.v1.TierFloor
-	(*DisconnectWorker)(nil),   // 25: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 26: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 27: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 28: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 29: shardy.event.v1.ReinstateWorker
+	(QuarantineCause)(0),       // 2: shardy.event.v1.QuarantineCause
+	(*Profile)(nil),            // 3: shardy.event.v1.Profile
+	(*Gpu)(nil),                // 4: shardy.event.v1.Gpu
+	(*Proven)(nil),             // 5: shardy.event.v1.Proven
+	(*WorkerRegistered)(nil),   // 6: shardy.event.v1.WorkerRegistered
+	(*ProfileReported)(nil),    // 7: shardy.event.v1.ProfileReported
+	(*ChallengePassed)(nil),    // 8: shardy.event.v1.ChallengePassed
+	(*ChallengeFailed)(nil),    // 9: shardy.event.v1.ChallengeFailed
+	(*WorkerAdmitted)(nil),     // 10: shardy.event.v1.WorkerAdmitted
+	(*AdmissionRejected)(nil),  // 11: shardy.event.v1.AdmissionRejected
+	(*TierChanged)(nil),        // 12: shardy.event.v1.TierChanged
+	(*WorkerConnected)(nil),    // 13: shardy.event.v1.WorkerConnected
+	(*WorkerDisconnected)(nil), // 14: shardy.event.v1.WorkerDisconnected
+	(*Tally)(nil),              // 15: shardy.event.v1.Tally
+	(*ReliabilityChanged)(nil), // 16: shardy.event.v1.ReliabilityChanged
+	(*TrustChanged)(nil),       // 17: shardy.event.v1.TrustChanged
+	(*WorkerQuarantined)(nil),  // 18: shardy.event.v1.WorkerQuarantined
+	(*QuarantineEnded)(nil),    // 19: shardy.event.v1.QuarantineEnded
+	(*BenchmarkRequested)(nil), // 20: shardy.event.v1.BenchmarkRequested
+	(*WorkerDrained)(nil),      // 21: shardy.event.v1.WorkerDrained
+	(*WorkerBanned)(nil),       // 22: shardy.event.v1.WorkerBanned
+	(*WorkerReinstated)(nil),   // 23: shardy.event.v1.WorkerReinstated
+	(*ConnectWorker)(nil),      // 24: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 25: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 26: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 27: shardy.event.v1.AdmitWorker
+	(*AdmissionPolicy)(nil),    // 28: shardy.event.v1.AdmissionPolicy
+	(*QuarantinePolicy)(nil),   // 29: shardy.event.v1.QuarantinePolicy
+	(*TierFloor)(nil),          // 30: shardy.event.v1.TierFloor
+	(*DisconnectWorker)(nil),   // 31: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 32: shardy.event.v1.RecordWork
+	(*CheckStanding)(nil),      // 33: shardy.event.v1.CheckStanding
+	(*DrainWorker)(nil),        // 34: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 35: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 36: shardy.event.v1.ReinstateWorker
 }
 var file_shardy_event_v1_worker_proto_depIdxs = []int32{
-	3,  // 0: shardy.event.v1.Profile.gpu:type_name -> shardy.event.v1.Gpu
-	2,  // 1: shardy.event.v1.ProfileReported.profile:type_name -> shardy.event.v1.Profile
+	4,  // 0: shardy.event.v1.Profile.gpu:type_name -> shardy.event.v1.Gpu
+	3,  // 1: shardy.event.v1.ProfileReported.profile:type_name -> shardy.event.v1.Profile
 	0,  // 2: shardy.event.v1.ChallengePassed.kind:type_name -> shardy.event.v1.ChallengeKind
-	4,  // 3: shardy.event.v1.ChallengePassed.proven:type_name -> shardy.event.v1.Proven
+	5,  // 3: shardy.event.v1.ChallengePassed.proven:type_name -> shardy.event.v1.Proven
 	0,  // 4: shardy.event.v1.ChallengeFailed.kind:type_name -> shardy.event.v1.ChallengeKind
 	1,  // 5: shardy.event.v1.ChallengeFailed.reason:type_name -> shardy.event.v1.RejectionReason
-	4,  // 6: shardy.event.v1.WorkerAdmitted.proven:type_name -> shardy.event.v1.Proven
+	5,  // 6: shardy.event.v1.WorkerAdmitted.proven:type_name -> shardy.event.v1.Proven
 	1,  // 7: shardy.event.v1.AdmissionRejected.reason:type_name -> shardy.event.v1.RejectionReason
-	14, // 8: shardy.event.v1.ReliabilityChanged.delta:type_name -> shardy.event.v1.Tally
-	2,  // 9: shardy.event.v1.ReportProfile.profile:type_name -> shardy.event.v1.Profile
-	0,  // 10: shardy.event.v1.RecordChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
-	1,  // 11: shardy.event.v1.RecordChallenge.failure:type_name -> shardy.event.v1.RejectionReason
-	23, // 12: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
-	24, // 13: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
-	14, // 14: shardy.event.v1.RecordWork.delta:type_name -> shardy.event.v1.Tally
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	15, // 8: shardy.event.v1.ReliabilityChanged.delta:type_name -> shardy.event.v1.Tally
+	2,  // 9: shardy.event.v1.WorkerQuarantined.cause:type_name -> shardy.event.v1.QuarantineCause
+	3,  // 10: shardy.event.v1.ReportProfile.profile:type_name -> shardy.event.v1.Profile
+	0,  // 11: shardy.event.v1.RecordChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
+	1,  // 12: shardy.event.v1.RecordChallenge.failure:type_name -> shardy.event.v1.RejectionReason
+	28, // 13: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
+	30, // 14: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
+	29, // 15: shardy.event.v1.AdmissionPolicy.quarantine:type_name -> shardy.event.v1.QuarantinePolicy
+	15, // 16: shardy.event.v1.RecordWork.delta:type_name -> shardy.event.v1.Tally
+	29, // 17: shardy.event.v1.RecordWork.policy:type_name -> shardy.event.v1.QuarantinePolicy
+	18, // [18:18] is the sub-list for method output_type
+	18, // [18:18] is the sub-list for method input_type
+	18, // [18:18] is the sub-list for extension type_name
+	18, // [18:18] is the sub-list for extension extendee
+	0,  // [0:18] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_worker_proto_init() }
@@ -2137,8 +2651,8 @@ func file_shardy_event_v1_worker_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_worker_proto_rawDesc), len(file_shardy_event_v1_worker_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   28,
+			NumEnums:      3,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -2875,7 +2875,7 @@ func (x *ListModulesResponse) GetNextPageToken() string {
 type Worker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
-	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // One of connected, disconnected, rejected, draining and banned.
+	State         string                 `protobuf:"bytes,2,opt,name=state,proto3" json:"state,omitempty"` // One of connected, disconnected, rejected, draining, quarantined and banned.
 	Tier          uint32                 `protobuf:"varint,3,opt,name=tier,proto3" json:"tier,omitempty"`
 	Claim         *v1.Profile            `protobuf:"bytes,4,opt,name=claim,proto3" json:"claim,omitempty"`   // The worker's unverified description of itself.
 	Proven        *v1.Proven             `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"` // The worker's capacity as measured by benchmarks.

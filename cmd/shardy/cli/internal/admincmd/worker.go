@@ -30,7 +30,7 @@ func WorkerCommand(a *core.App, extra ...*cobra.Command) *cobra.Command {
 				_, err := api.BanWorker(ctx, &operatorv1.BanWorkerRequest{Key: key, Reason: reason})
 				return err
 			}),
-		workerActionCommand(a, "reinstate", "Undo the drain or ban of a worker", "reinstated", false,
+		workerActionCommand(a, "reinstate", "End the drain, quarantine or ban of a worker", "reinstated", false,
 			func(ctx context.Context, api *core.Client, key []byte, reason string) error {
 				_, err := api.ReinstateWorker(ctx, &operatorv1.ReinstateWorkerRequest{Key: key, Reason: reason})
 				return err
@@ -65,7 +65,7 @@ func workerList(a *core.App) *cobra.Command {
 		}),
 	}
 	p.AddFlags(c)
-	c.Flags().StringVar(&state, "state", "", "filter by state: connected, disconnected, rejected, draining or banned")
+	c.Flags().StringVar(&state, "state", "", "filter by state: connected, disconnected, rejected, draining, quarantined or banned")
 	c.Flags().Uint32Var(&tier, "tier", 0, "filter by tier of measured speed and memory: 1 (lowest) to 3")
 	return c
 }

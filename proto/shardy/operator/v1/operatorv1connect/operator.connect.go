@@ -804,7 +804,7 @@ type WorkerServiceClient interface {
 	DrainWorker(context.Context, *v1.DrainWorkerRequest) (*v1.DrainWorkerResponse, error)
 	// BanWorker revokes a worker's tasks and refuses the worker from now on.
 	BanWorker(context.Context, *v1.BanWorkerRequest) (*v1.BanWorkerResponse, error)
-	// ReinstateWorker ends a drain or a ban.
+	// ReinstateWorker ends a drain, a quarantine or a ban.
 	ReinstateWorker(context.Context, *v1.ReinstateWorkerRequest) (*v1.ReinstateWorkerResponse, error)
 }
 
@@ -918,7 +918,7 @@ type WorkerServiceHandler interface {
 	DrainWorker(context.Context, *v1.DrainWorkerRequest) (*v1.DrainWorkerResponse, error)
 	// BanWorker revokes a worker's tasks and refuses the worker from now on.
 	BanWorker(context.Context, *v1.BanWorkerRequest) (*v1.BanWorkerResponse, error)
-	// ReinstateWorker ends a drain or a ban.
+	// ReinstateWorker ends a drain, a quarantine or a ban.
 	ReinstateWorker(context.Context, *v1.ReinstateWorkerRequest) (*v1.ReinstateWorkerResponse, error)
 }
 

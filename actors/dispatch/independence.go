@@ -1,0 +1,70 @@
+package dispatch
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/shardy-network/orchestrator/actors/quorum"
+)
+
+// A commonIdentity describes what all the workers that take ordinary jobs have in common.
+type commonIdentity struct {
+	workers        int
+	network, owner bool // whether they all share one
+}
+
+// independent reports whether the fleet may have two workers that can check each other.
+func (c commonIdentity) independent() bool { return c.workers != 1 && !c.network && !c.owner }
+
+// commonIdentity visits the workers until it has found two that share nothing.
+func (m *Matcher) commonIdentity() commonIdentity {
+	var c commonIdentity
+	var network, owner string
+	for _, w := range m.workers {
+		if !w.connected || w.draining || w.cap.referee {
+			continue
+		}
+		n, o := w.networkAndOwner()
+		if c.workers++; c.workers == 1 {
+			network, owner, c.network, c.owner = n, o, n != "", o != ""
+			continue
+		}
+		c.network, c.owner = c.network && n == network, c.owner && o == owner
+		if c.independent() {
+			return commonIdentity{}
+		}
+	}
+	return c
+}
+
+// networkAndOwner returns the parts of the worker's identity group. An absent part is empty.
+func (w *worker) networkAndOwner() (network, owner string) {
+	switch parts := slices.Collect(quorum.GroupParts(w.group)); {
+	case len(parts) > 1:
+		return parts[1], parts[0]
+	case w.hasOwner:
+		return "", w.group
+	}
+	return w.group, ""
+}
+
+// explainSharedIdentity names the cause and the remedy if the workers cannot check each other because
+// they all share a network or an owner. Otherwise it returns "".
+func (m *Matcher) explainSharedIdentity() string {
+	c := m.commonIdentity()
+	var shared, remedy string
+	switch {
+	case c.workers < 2 || c.independent():
+		return ""
+	case c.network && c.owner:
+		shared, remedy = "one owner key and one address prefix", "connect a worker of another owner from another network"
+	case c.network:
+		shared, remedy = "one address prefix (/24 for IPv4, /48 for IPv6)", "connect a worker from another network"
+	default:
+		shared, remedy = "one owner key", "connect a worker with another --owner-key-file, or with none"
+	}
+	if c.network {
+		remedy += ", or set serve --trusted-proxy if the address is that of a proxy"
+	}
+	return fmt.Sprintf("all %d available workers share %s, so they may not check each other's results; %s", c.workers, shared, remedy)
+}

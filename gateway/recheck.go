@@ -1,0 +1,158 @@
+package gateway
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/admission"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// An admitted worker is benchmarked again for two reasons, and keeps receiving tasks in both cases. A
+// recheck may raise the tier of a worker that measured below its claims. A remeasurement may lower
+// the tier of one whose tasks are slow.
+
+// recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
+type recheckSchedule struct {
+	count int         // rechecks that have started
+	timer *time.Timer // starts the next recheck; nil until first needed
+}
+
+// schedule arranges for f to be called, unless the worker has had cfg.Tests rechecks. The delay doubles with each recheck.
+func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
+	r.stop()
+	if r.count < cfg.Tests {
+		r.timer = time.AfterFunc(cfg.Look<<min(r.count, 16), f)
+	}
+}
+
+func (r *recheckSchedule) stop() {
+	if r.timer != nil {
+		r.timer.Stop()
+	}
+}
+
+// scheduleRecheck schedules another benchmark for a worker that measured below its claims, because
+// it may have been busy. The growing delay and the limited count bound the cost of an exaggerated
+// claim.
+func (s *session) scheduleRecheck() {
+	cfg := s.gw.cfg.Benchmark
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.ended {
+		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
+	}
+}
+
+// recheck benchmarks an admitted worker again if it is idle and a benchmark slot is free, and is
+// rescheduled otherwise. The worker keeps its earlier results unless it answers wrongly.
+func (s *session) recheck() {
+	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
+	if !free || !s.beginRecheck() {
+		if free {
+			done()
+		}
+		s.scheduleRecheck()
+		return
+	}
+	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.Benchmark.Wait)
+	err := s.bench.runChallenges(ctx, s.gw.deps.Admission())
+	cancel()
+	done()
+	if err == nil {
+		err = s.bench.measureGPU()
+	}
+	s.readmit(err)
+}
+
+// beginRecheck reports whether the worker is admitted, idle and not being benchmarked. If so, the
+// caller becomes the benchmark goroutine.
+func (s *session) beginRecheck() (begun bool) {
+	s.updateStatus(func(w *workStatus) {
+		if begun = s.tasks.len()+s.orphans.len() == 0 && w.beginBenchmark(); begun {
+			s.rechecks.count++
+		}
+	})
+	return begun
+}
+
+// readmit ends a repeated benchmark, whose outcome was err, and applies the recorded results.
+func (s *session) readmit(err error) {
+	if errors.Is(err, errSessionEnded) {
+		return
+	}
+	if err != nil {
+		s.gw.log.Debug("cannot repeat the worker's benchmark", "worker", s.shortKey(), "error", err)
+	}
+	s.qualify(true)
+}
+
+// remeasure replaces the recorded speed of a worker whose tasks are much slower than its benchmark
+// was. If the worker is being benchmarked already it does nothing, because the worker's entity asks
+// again if the tasks stay slow.
+func (s *session) remeasure() {
+	var begun bool
+	var tier uint32
+	s.updateStatus(func(w *workStatus) { begun, tier = w.beginBenchmark(), w.worker.Tier })
+	if begun {
+		s.readmit(s.bench.replaceSpeed(tier, s.gw.deps.Admission()))
+	}
+}
+
+// replaceSpeed times compute challenges until one is fast enough for the worker's tier, and records
+// the fastest. The pauses between them grow, so that the challenges span minutes before the worker
+// loses its tier. It never falls below the first tier, since it does return verified results.
+func (b *benchmarker) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) error {
+	plan := admission.Plan(b.worker.profile, policy)
+	if len(plan) == 0 {
+		return nil
+	}
+	cfg := b.gw.cfg.Benchmark
+	needed := policy.Tiers[min(int(tier), len(policy.Tiers))-1].Mflops
+	var best *eventv1.RecordChallenge
+	for tests := 1; ; tests++ {
+		r, err := b.timeOneChallenge(plan[0])
+		switch {
+		case err != nil:
+			return err
+		case b.progress.wrongAnswer:
+			return b.recordChallenge(r, policy)
+		case r.Failure == challengePassed && (best == nil || r.ElapsedUs < best.ElapsedUs):
+			best = r
+		}
+		if tests >= cfg.Tests || best != nil && best.Work/best.ElapsedUs >= needed {
+			break
+		}
+		if err := errors.Join(b.awaitLateAnswer(), b.wait(nil, cfg.retryDelay(tests))); err != nil {
+			return err
+		}
+	}
+	if best == nil { // Long tasks may have occupied all of the worker's sandboxes.
+		return nil
+	}
+	best.Replaces, best.MinMflops = true, policy.Tiers[0].Mflops
+	b.progress.proven = &eventv1.Proven{
+		Mflops: best.Work / best.ElapsedUs, MemoryBytes: b.progress.proven.GetMemoryBytes(), GpuMops: b.progress.proven.GetGpuMops(),
+	}
+	return b.recordChallenge(best, policy)
+}
+
+// timeOneChallenge waits for a benchmark slot, and then prepares and times a challenge.
+func (b *benchmarker) timeOneChallenge(step admission.Challenge) (*eventv1.RecordChallenge, error) {
+	ctx, cancel := context.WithTimeout(b.gw.ctx, b.gw.cfg.Benchmark.Wait)
+	defer cancel()
+	done, err := b.gw.benchmarkSlots.acquire(ctx, hostPrefix(b.worker.ip))
+	if err != nil {
+		return nil, err
+	}
+	defer done()
+	c, err := b.takeChallenge(ctx, step)
+	if err != nil {
+		return nil, err
+	}
+	if err := b.prepare(step.Kind, c); err != nil {
+		return nil, err
+	}
+	return b.timeChallenge(step, c)
+}
