@@ -48,9 +48,9 @@ type groupTimes struct {
 
 // usualTime describes the time within which two thirds of a cohort's groups finish a task.
 type usualTime struct {
-	ms        uint64
-	fuelPerMs uint64 // the speed that two thirds of the groups do not exceed
-	groups    int    // groups that have finished a task; 0 if they are too few to judge by
+	ms     uint64
+	fuel   uint64 // the same quantile of each group's time multiplied by its benchmarked speed
+	groups int    // groups that have finished a task; 0 if they are too few to judge by
 }
 
 const (
@@ -61,7 +61,7 @@ const (
 	longestDecay = 64
 	// keepTimesUs is how long the times of a group that holds no task are kept.
 	keepTimesUs = 10 * 60 * 1_000_000
-	// maxScale limits the factor by which a slow worker or a large input extends the usual time.
+	// maxScale limits the factor by which a large input extends the usual time.
 	maxScale = 1000
 )
 
@@ -118,7 +118,7 @@ func (c *cohort) usualTime(check uint64, fleet int) usualTime {
 		return c.usual
 	}
 	c.usualCheck, c.usual = check, usualTime{}
-	var times, speeds []uint64
+	var times, fuels []uint64
 	asked := 0
 	for _, g := range c.groups {
 		if g.finished || g.tasks > 0 {
@@ -131,13 +131,13 @@ func (c *cohort) usualTime(check uint64, fleet int) usualTime {
 		if g.runningCheck == check {
 			ms = max(ms, g.runningMs)
 		}
-		times, speeds = append(times, ms), append(speeds, g.fuelPerMs)
+		times, fuels = append(times, ms), append(fuels, min(ms, math.MaxUint32)*min(g.fuelPerMs, math.MaxUint32))
 	}
 	need := max(twoThirds(asked), min(twoThirds(fleet), minGroups), 1)
 	if len(times) >= need {
 		slices.Sort(times)
-		slices.Sort(speeds)
-		c.usual = usualTime{ms: times[need-1], fuelPerMs: speeds[need-1], groups: len(times)}
+		slices.Sort(fuels)
+		c.usual = usualTime{ms: times[need-1], fuel: fuels[need-1], groups: len(times)}
 	}
 	return c.usual
 }
@@ -146,7 +146,7 @@ func (c *cohort) usualTime(check uint64, fleet int) usualTime {
 // benchmark was slower than usual or the input is larger than average. It is never less than the
 // time that the worker's group has needed before.
 func (c *cohort) expectedMs(u usualTime, g *groupTimes, fuelPerMs, input uint64) uint64 {
-	ms := max(scaleUp(u.ms, u.fuelPerMs, fuelPerMs), g.longestMs)
+	ms := max(u.ms, queuedMs(u.fuel, fuelPerMs), g.longestMs)
 	return scaleUp(ms, input, c.bytes/c.placed)
 }
 

@@ -21,6 +21,9 @@ const (
 	// maxLateDoublings is how often the time limit of a worker doubles when it stalls again, so that
 	// one that is slower than its benchmark can finish a task and show its real speed.
 	maxLateDoublings = 2
+	// intervalPerTaskUs is the least time between checks, for each task that workers hold. A check
+	// takes about 0.5 µs per task, so checks use at most about 1 % of the dispatcher's time.
+	intervalPerTaskUs = 50
 	// maxUnmeasured is the most jobs that one call of Unmeasured returns.
 	maxUnmeasured = 4
 	// forgetEvery is the number of checks between removals of old run times.
@@ -32,7 +35,8 @@ type watch struct {
 	workers    map[string]*progress // by key
 	cohorts    map[cohortKey]*cohort
 	unmeasured []string // see Matcher.Unmeasured
-	check      uint64   // number of calls to Stragglers so far
+	check      uint64   // number of checks so far
+	nextUs     int64    // the earliest time of the next check
 }
 
 // A lateTask is a task that has run or waited for much longer than similar tasks take.
@@ -65,10 +69,14 @@ type load struct {
 // The function elsewhere reports whether a worker that this matcher does not know may be able to
 // take a slot. It is nil if there are no such workers.
 //
-// Stragglers takes time in proportion to the number of running tasks. See "Stragglers" in
-// docs/verdicts.md for the rule and the reasons for it.
+// A check visits every task, so some calls do nothing if workers hold more than 10,000 tasks. See
+// "Stragglers" in docs/verdicts.md for the rule and the reasons for it.
 func (m *Matcher) Stragglers(nowUs int64, elsewhere func(Slot) bool) []actors.Tell {
 	m.Advance(nowUs)
+	if m.nowUs < m.watch.nextUs {
+		return nil
+	}
+	m.watch.nextUs = m.nowUs + int64(m.counts.inflight)*intervalPerTaskUs
 	m.watch.check++
 	if m.watch.check%forgetEvery == 0 {
 		m.watch.forgetOldTimes(m.nowUs)
@@ -183,7 +191,7 @@ func (c *stragglerCheck) appendLate(late []lateTask, p *progress) []lateTask {
 // judge reports whether a task is late. A running task is compared with the time expected of its
 // worker. A queued one is compared with the usual time, because any worker could take it instead.
 func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
-	if t.cohort == nil || t.job.decided {
+	if t.cohort == nil {
 		return late, false
 	}
 	u, p := c.usualTime(t), t.progress
@@ -195,14 +203,12 @@ func (c *stragglerCheck) judge(t *task) (late lateTask, ok bool) {
 		return late, false
 	}
 	usualMs, elapsedMs := u.ms, t.elapsedMs(c.nowUs)
-	if t.started {
-		usualMs = max(t.cohort.expectedMs(u, t.times, p.fuelPerMs, t.job.input), uint64(t.job.longestMs))
-	}
-	limit := policy.LateAfterMs(usualMs)
-	if elapsedMs < limit {
+	if elapsedMs < policy.LateAfterMs(usualMs) || t.job.decided { // Most tasks end here, before their job is read.
 		return late, false
 	}
 	if t.started {
+		usualMs = max(t.cohort.expectedMs(u, t.times, p.fuelPerMs, t.job.input), uint64(t.job.longestMs))
+		limit := policy.LateAfterMs(usualMs)
 		if elapsedMs < limit<<min(p.stalls, maxLateDoublings)+c.downloadMs(t) {
 			return late, false
 		}

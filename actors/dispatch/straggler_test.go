@@ -243,6 +243,16 @@ func TestWithdrawnSlotNeitherWaitsNorExcludes(t *testing.T) {
 	expect(t, m, "j/2>a")
 }
 
+func TestChecksAreRarerWithManyTasks(t *testing.T) {
+	s := stalledStage(t, nil)
+	for i := range 20_000 {
+		s.Hold(actors.Hold{Job: fmt.Sprint("other", i), Holder: holder(0, "d")})
+	}
+	s.expectLate(2500, "")
+	s.expectLate(3000, "")
+	s.expectLate(4000, "spare c, take back c")
+}
+
 // BenchmarkStragglers checks 10,000 workers with five tasks each, none of which is late.
 func BenchmarkStragglers(b *testing.B) {
 	s := newStage(nil, "")
@@ -253,6 +263,7 @@ func BenchmarkStragglers(b *testing.B) {
 	}
 	s.submit(50_000)
 	for b.Loop() {
-		s.Stragglers(5_000_000, nil)
+		s.nowMs += 5000
+		s.Stragglers(s.nowMs*1000, nil)
 	}
 }

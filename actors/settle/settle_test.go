@@ -262,6 +262,27 @@ func TestPayments(t *testing.T) {
 	}
 }
 
+// Slot 2 is a spare for slot 0, and slot 3 a spare for slot 1. Its result does not vote, so it is
+// neither paid nor slashed.
+func TestOnlySlotsThatVoteAreSettled(t *testing.T) {
+	s := newScene(t, config(), 10_000_000)
+	s.submit("j", eventv1.JobKind_JOB_KIND_STANDARD)
+	s.write("assignment-j-0", &eventv1.AssignmentDispatched{Attempt: 1, Worker: pub(4), Token: 77})
+	s.work("j", 1, 2, 2_000_000)
+	s.work("j", 2, 3, 2_000_000)
+	s.work("j", 3, 5, 1_000_000)
+	s.verify("j", 2_000_000, quorum, []uint32{1, 2}, nil)
+	s.finish()
+	for worker, want := range map[int]uint64{2: 1_960, 3: 1_960, 4: 0, 5: 0} {
+		if a, _ := s.state.Account(pub(worker)); a.Balance != want {
+			t.Errorf("worker %d was paid %d, want %d", worker, a.Balance, want)
+		}
+	}
+	if len(s.slashed) > 0 {
+		t.Errorf("slashed: %v", s.slashed)
+	}
+}
+
 func TestSlashes(t *testing.T) {
 	s := newScene(t, config(), 10_000_000)
 	s.addJob("by-referee", referee, 4, 1)
