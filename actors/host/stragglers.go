@@ -62,9 +62,10 @@ func (h *Host) neighbourResults(id string) (results []quorum.Result) {
 	if spec.GetPipeline() == "" {
 		return nil
 	}
+	prefixed := id != pipeline.JobID(spec.Pipeline, spec.Stage, spec.Chunk)
 	first := spec.Chunk - min(spec.Chunk, neighbourChunks)
 	for i := range uint32(2*neighbourChunks + 1) {
-		for _, slot := range h.readJob(pipeline.JobID(spec.Pipeline, spec.Stage, first+i)).Slots {
+		for _, slot := range h.readJob(pipeline.ChunkJobID(spec.Pipeline, prefixed, spec.Stage, first+i)).Slots {
 			if slot.Phase == job.SlotReturned {
 				results = append(results, slot.Result)
 			}

@@ -19,7 +19,7 @@ func (f *fixture) submitChunks(n int) (ids []string) {
 		_, cmd := submission(0)
 		spec := cmd.GetSubmitJob().Spec
 		spec.Pipeline, spec.Chunk = events.DeriveEntityID([]byte("stragglers")), i
-		ids = append(ids, pipeline.JobID(spec.Pipeline, 0, i))
+		ids = append(ids, pipeline.ChunkJobID(spec.Pipeline, true, 0, i))
 		if _, err := f.host.Do(f.t.Context(), actors.JobAddress(ids[i]), cmd); err != nil {
 			f.t.Fatal(err)
 		}
