@@ -5,6 +5,8 @@ import (
 	"sync"
 	"time"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
@@ -21,6 +23,7 @@ const maxInputs = 2048
 type inputCache struct {
 	mu    sync.Mutex
 	limit uint64
+	reads singleflight.Group  // reads from the store that are in progress, by hash
 	size  uint64              // guarded by mu
 	m     map[[32]byte][]byte // guarded by mu
 	order [][32]byte          // oldest first, starting at head; guarded by mu
@@ -73,9 +76,8 @@ func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 		return data, nil
 	}
 	for attempt := 0; ; attempt++ {
-		data, err := g.deps.Blobs.Get(g.sharedContext(), sum)
+		data, err := g.readAndCache(sum)
 		if err == nil {
-			g.inputs.put(sum, data)
 			return data, nil
 		}
 		if attempt+1 >= fetchAttempts || g.ctx.Err() != nil {
@@ -91,4 +93,17 @@ func (g *Gateway) readBlob(sum [32]byte) ([]byte, error) {
 			return nil, err
 		}
 	}
+}
+
+// readAndCache reads a blob from the store into the input cache. The replicas of a job are delivered
+// at the same time, so concurrent calls share one read.
+func (g *Gateway) readAndCache(sum [32]byte) ([]byte, error) {
+	data, err, _ := g.inputs.reads.Do(string(sum[:]), func() (any, error) {
+		data, err := g.deps.Blobs.Get(g.sharedContext(), sum)
+		if err == nil {
+			g.inputs.put(sum, data)
+		}
+		return data, err
+	})
+	return data.([]byte), err
 }

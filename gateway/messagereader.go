@@ -6,6 +6,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/socket"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -18,7 +19,8 @@ type messageReader struct {
 	decoder      *wire.Reader[*workerv1.FromWorker]
 	maxPerSecond int
 	partials     *partialResults
-	worker       *[32]byte // the key that Hello has claimed
+	worker       *[32]byte   // the key that Hello has claimed
+	hashed       events.Blob // the payload that the decoder has just hashed
 	window       messageWindow
 	totalUpload  time.Duration // the sum of the upload times of all payloads so far
 	lastResult   time.Time     // when the last expected result arrived
@@ -30,6 +32,12 @@ type messageReader struct {
 	// still return a large result.
 	maxOutput atomic.Uint64
 	upload    upload
+}
+
+// hash is the decoder's hash function. It keeps the result, so that the blob store can use it.
+func (r *messageReader) hash(payload []byte) [32]byte {
+	r.hashed = events.NewBlob(payload)
+	return r.hashed.Sum()
 }
 
 // allowOutput raises maxOutput to at least n. Calls must not be concurrent.
@@ -68,9 +76,12 @@ func (r *messageReader) read(binary bool, body io.Reader) (in wire.Incoming[*wor
 		return in, nil, false, err
 	}
 	in, done, err = r.decoder.Feed(binary, data)
+	hashed := r.hashed
+	r.hashed = events.Blob{}
 	switch {
 	case err != nil:
 	case in.Carries:
+		buf.payload = hashed
 		return in, buf, true, nil
 	case !done:
 		r.upload.announce(r.decoder.Announcement().GetTaskResult())

@@ -37,6 +37,12 @@ type Blobs interface {
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
+// hashedBlobs is an optional extension of Blobs that saves hashing a result a second time.
+type hashedBlobs interface {
+	// PutBlob is like Blobs.Put.
+	PutBlob(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error)
+}
+
 // Challenge is a benchmark task whose correct answer is known.
 type Challenge struct {
 	Nonce  []byte   // 1 to 64 bytes, unique to this challenge

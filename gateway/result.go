@@ -200,12 +200,20 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 	if p.meta.GetStatus() != eventv1.ResultStatus_RESULT_STATUS_OK {
 		return nil
 	}
-	ref, err := g.deps.Blobs.Put(ctx, p.output)
+	ref, err := p.storeOutput(ctx)
 	if err != nil {
 		return err
 	}
 	r.Output = ref
 	return nil
+}
+
+func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, error) {
+	store := p.session.gw.deps.Blobs
+	if hashed, ok := store.(hashedBlobs); ok {
+		return hashed.PutBlob(ctx, p.buf.payload)
+	}
+	return store.Put(ctx, p.output)
 }
 
 // verifyProof runs the verifier that the job specifies. The random seed is drawn only now, when the

@@ -80,6 +80,7 @@ func (s *session) attach(conn *socket.Conn) {
 		conn: conn, decoder: wire.NewWorkerReader(s.gw.cfg.MaxFrameTier3), maxPerSecond: s.gw.cfg.MessagesPerSecond,
 		partials: &s.gw.partials, worker: &s.key,
 	}
+	s.in.decoder.SetHash(s.in.hash)
 	s.bench = benchmarker{gw: s.gw, conn: conn, worker: &s.workerIdentity, out: s}
 }
 

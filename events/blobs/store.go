@@ -142,10 +142,18 @@ func (s *Store) Close() error { return s.bucket.Close() }
 // Put stores data and returns its reference. Putting a blob again resets its age for sweeps, and is
 // cheap if the blob was put recently.
 func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
+	return s.PutBlob(ctx, events.NewBlob(data))
+}
+
+// PutBlob is like Put, for content that has already been hashed.
+func (s *Store) PutBlob(ctx context.Context, content events.Blob) (Ref, error) {
+	data := content.Data()
+	if content.Sum() == [32]byte{} {
+		return Ref{}, fmt.Errorf("%w: the blob has no hash; create it with NewBlob", events.ErrInvalid)
+	}
 	if int64(len(data)) > s.max {
 		return Ref{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), s.max)
 	}
-	content := events.NewBlob(data)
 	ref := Ref{Sum: content.Sum(), Size: uint64(len(data))}
 	if s.stager != nil && len(data) <= events.MaxStagedBytes {
 		if err := s.stager.Stage(ctx, content); err != nil {

@@ -55,10 +55,10 @@ type decodedMessage struct {
 	}
 }
 
-// openDecoder opens an empty page and loads the readAll script.
-func openDecoder(t *testing.T) *browsertest.Tab {
+// openScript opens an empty page and loads a script that may import the sources.
+func openScript(t *testing.T, source string) *browsertest.Tab {
 	t.Helper()
-	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: readAll, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
+	script := bundle(t, api.BuildOptions{Stdin: &api.StdinOptions{Contents: source, ResolveDir: "src", Loader: api.LoaderTS}, Format: api.FormatIIFE})
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "text/html")
 	}))
@@ -124,7 +124,7 @@ func (u decodedMessage) equal(o decodedMessage) bool {
 func TestDecoderAgreesWithProtobuf(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	tab := openDecoder(t)
+	tab := openScript(t, readAll)
 	seed := uint64(time.Now().UnixNano())
 	t.Logf("seed %d", seed)
 	d := rand.New(rand.NewPCG(seed, 0))
@@ -178,7 +178,7 @@ func TestDecoderAgreesWithProtobuf(t *testing.T) {
 func TestSignedResult(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	tab := openDecoder(t)
+	tab := openScript(t, readAll)
 	d := rand.New(rand.NewPCG(1, 0))
 	for range 20 {
 		m, output, fuel := randomTask(d), [32]byte(randomBytes(d, 32)), d.Uint64()

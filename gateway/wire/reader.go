@@ -20,6 +20,7 @@ type Incoming[M any] struct {
 type Reader[M any] struct {
 	decode     func([]byte) (M, error)
 	announces  func(M) (size uint64, sum []byte, ok bool)
+	hash       func([]byte) [32]byte
 	maxPayload uint64
 	err        error // the first error, which all later calls return
 
@@ -32,13 +33,13 @@ type Reader[M any] struct {
 // NewWorkerReader returns a Reader for messages from a worker, with payloads of at most maxPayload
 // bytes.
 func NewWorkerReader(maxPayload uint64) *Reader[*workerv1.FromWorker] {
-	return &Reader[*workerv1.FromWorker]{decode: DecodeFromWorker, announces: resultPayload, maxPayload: maxPayload}
+	return &Reader[*workerv1.FromWorker]{decode: DecodeFromWorker, announces: resultPayload, hash: sha256.Sum256, maxPayload: maxPayload}
 }
 
 // NewOrchestratorReader returns a Reader for messages from the orchestrator, with payloads of at
 // most maxPayload bytes.
 func NewOrchestratorReader(maxPayload uint64) *Reader[*workerv1.FromOrchestrator] {
-	return &Reader[*workerv1.FromOrchestrator]{decode: DecodeFromOrchestrator, announces: assignPayload, maxPayload: maxPayload}
+	return &Reader[*workerv1.FromOrchestrator]{decode: DecodeFromOrchestrator, announces: assignPayload, hash: sha256.Sum256, maxPayload: maxPayload}
 }
 
 func resultPayload(m *workerv1.FromWorker) (uint64, []byte, bool) {
@@ -53,6 +54,10 @@ func assignPayload(m *workerv1.FromOrchestrator) (uint64, []byte, bool) {
 
 // SetMaxPayload changes the limit for payloads announced from now on.
 func (r *Reader[M]) SetMaxPayload(n uint64) { r.maxPayload = n }
+
+// SetHash replaces the function that computes the SHA-256 of a payload, for a caller that needs the
+// hash in another form too.
+func (r *Reader[M]) SetHash(hash func(payload []byte) [32]byte) { r.hash = hash }
 
 // Pending reports whether the next message must be a payload, and returns its announced size.
 func (r *Reader[M]) Pending() (size uint64, payload bool) { return r.size, r.pending }
@@ -108,7 +113,7 @@ func (r *Reader[M]) payload(data []byte) (in Incoming[M], done bool, err error) 
 	if uint64(len(data)) != size {
 		return in, false, r.lengthError(data, size)
 	}
-	in.Sum = sha256.Sum256(data)
+	in.Sum = r.hash(data)
 	if !bytes.Equal(in.Sum[:], sum) {
 		return in, false, Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISMATCH, "the payload has SHA-256 %x, but %x was announced", in.Sum, sum)
 	}

@@ -21,7 +21,11 @@ func (s blobStore) Get(ctx context.Context, sum [32]byte) ([]byte, error) {
 }
 
 func (s blobStore) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, error) {
-	ref, err := s.Store.Put(ctx, data)
+	return s.PutBlob(ctx, events.NewBlob(data))
+}
+
+func (s blobStore) PutBlob(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error) {
+	ref, err := s.Store.PutBlob(ctx, content)
 	if err != nil {
 		return nil, asLogError(err)
 	}

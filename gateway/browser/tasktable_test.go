@@ -1,0 +1,63 @@
+package browser
+
+import (
+	"bytes"
+	"encoding/hex"
+	"encoding/json"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/browser/browsertest"
+	"github.com/shardy-network/orchestrator/gateway/wire"
+)
+
+// reconnectScript finishes two tasks without a connection: task 1 fails, and task 2 returns its
+// input. It then attaches a connection whose orchestrator has the first two bytes of that output.
+const reconnectScript = `
+import { credits } from "./credits";
+import { hex, sha256 } from "./signed";
+import { TaskTable } from "./tasktable";
+globalThis.credits = credits;
+globalThis.reconnect = async () => {
+  const sum = new Uint8Array(32), input = new TextEncoder().encode("output"), sent = [];
+  const pool = { run: (r) => ({ result: r.fuel === 1n ? Promise.reject("no memory") : Promise.resolve({ status: 1, fuel: 1n, output: r.input }) }) };
+  let table;
+  await new Promise((finished) => {
+    table = new TaskTable({ sign: async () => new Uint8Array(64) }, { module() {}, shared() {} }, pool, { accepts: () => false }, () => {
+      if (table.counts.failed && table.counts.returned) finished();
+    });
+    for (const n of [1n, 2n]) table.add({ token: n, job: "job", slot: 0, module: sum, inputSum: sum, fuel: n, shape: [], shared: [] }, input, 0);
+  });
+  table.attach({ send: (...m) => sent.push(...m.map((b) => hex(b))), adjustCredits() {} }, table.held, { sha256: await sha256(input), size: 2 });
+  return JSON.stringify(sent);
+};
+`
+
+func TestTaskTableResumesResultAndReportsFailure(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	tab := openScript(t, reconnectScript)
+	var sent []string
+	if err := json.Unmarshal([]byte(browsertest.Say[string](tab, "reconnect()")), &sent); err != nil || len(sent) != 4 {
+		t.Fatalf("sent %q (%v), want an acknowledgement, a result, its payload and a failure", sent, err)
+	}
+	message := func(i int) []byte { b, _ := hex.DecodeString(sent[i]); return b }
+	m, err := wire.DecodeFromWorker(message(1))
+	if r := m.GetTaskResult(); err != nil || r.GetOutputOffset() != 2 || r.GetOutputSize() != 6 || !bytes.Equal(message(2), []byte("tput")) {
+		t.Errorf("result %v (%v) with payload %q", m, err, message(2))
+	}
+	if m, err := wire.DecodeFromWorker(message(3)); err != nil || m.GetTaskFailed().GetToken() != 1 {
+		t.Errorf("got %v (%v), want the failure of task 1", m, err)
+	}
+	// These are cases of the native worker's test.
+	for workload, want := range map[string]int{
+		"{runners: 1, turnaround: 130, run: 0.5, download: 0, upload: 0, bytes: 0}":      621,
+		"{runners: 16, turnaround: 100, run: 10000, download: 0, upload: 0, bytes: 0}":   17,
+		"{runners: 2, turnaround: 130, run: 1, download: 16000, upload: 0, bytes: 0}":    4,
+		"{runners: 2, turnaround: 130, run: 1, download: 0, upload: 0, bytes: 16 << 20}": 6,
+	} {
+		if got := browsertest.Say[int](tab, "credits("+workload+")"); got != want {
+			t.Errorf("%s: %d credits, want %d", workload, got, want)
+		}
+	}
+}
