@@ -35,7 +35,7 @@ var allowed = map[string]string{
 	"SubmitJobs": "roa", "GetJob": "roae", "ListJobs": "roae", "WatchJobs": "roae", "CancelJob": "roa",
 	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
 	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
-	"CancelPipeline": "roa", "DownloadOutput": "roa",
+	"CancelPipeline": "roa", "DownloadOutput": "roa", "AddChunks": "roa",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",

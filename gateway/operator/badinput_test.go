@@ -434,6 +434,39 @@ func TestAbandonedBodyIsNotParsedAsRequest(t *testing.T) {
 	}
 }
 
+// A pacedReader delivers its data at a fixed rate, as a slow link does.
+type pacedReader struct {
+	data *bytes.Reader
+	tick <-chan time.Time
+}
+
+func (r pacedReader) Read(p []byte) (int, error) {
+	<-r.tick
+	return r.data.Read(p[:min(len(p), 32<<10)])
+}
+
+func TestSlowUploadOutlastsTheReadTimeout(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	cfg := configWithTokens()
+	cfg.ReadTimeout = 2 * time.Second
+	w := operatortest.Start(t, cfg)
+	body, err := proto.Marshal(&operatorv1.PutBlobRequest{Data: make([]byte, 4<<20)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	tick := time.NewTicker(20 * time.Millisecond)
+	defer tick.Stop()
+	res, err := operatortest.Client("alice").Post(w.URL+"/shardy.operator.v1.ModuleService/PutBlob", "application/proto", pacedReader{bytes.NewReader(body), tick.C})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		t.Errorf("status %s", res.Status)
+	}
+}
+
 // TestWatchesMissNothing submits jobs from several clients while watches of all jobs and of named
 // jobs are running.
 func TestWatchesMissNothing(t *testing.T) {

@@ -62,7 +62,7 @@ type Config struct {
 	// negative or if there are no tokens.
 	RequestRate  float64
 	RequestBurst int           // Default twice RequestRate.
-	ReadTimeout  time.Duration // Time to read a request's body. Default 30 s.
+	ReadTimeout  time.Duration // Time to read a request's body, or each 64 KiB of it. Default 30 s.
 	WriteTimeout time.Duration // Time for each write of a response. Default 30 s.
 	// Heartbeat is the longest time that a stream stays idle, because proxies close idle
 	// connections. Default 15 s.

@@ -103,7 +103,7 @@ func withIOTimeouts(cfg Config, next http.Handler) http.Handler {
 				// Replace the body on a copy of the request. The server inspects the body of the
 				// original to decide whether the connection can be reused. If it found a wrapper
 				// there, it would parse the rest of an abandoned body as the next request.
-				body := &timedBody{ReadCloser: r.Body, rc: rc}
+				body := &timedBody{ReadCloser: r.Body, rc: rc, timeout: cfg.ReadTimeout}
 				r = r.WithContext(r.Context())
 				r.Body = body
 			}
@@ -127,12 +127,17 @@ func stopReading(ctx context.Context) {
 
 var longAgo = time.Unix(1, 0)
 
-// timedBody clears the read deadline at the end of the body, because a streaming response may take
-// longer.
+// minBodyProgress is the number of bytes of a request's body that must arrive within the read timeout.
+const minBodyProgress = 64 << 10
+
+// timedBody extends the read deadline while a large body keeps arriving. It clears the deadline at
+// the end of the body, because a streaming response may take longer.
 type timedBody struct {
 	io.ReadCloser
-	rc   *http.ResponseController
-	done bool
+	rc      *http.ResponseController
+	timeout time.Duration
+	arrived int // bytes read since the deadline was set
+	done    bool
 }
 
 func (b *timedBody) Read(p []byte) (int, error) {
@@ -140,6 +145,10 @@ func (b *timedBody) Read(p []byte) (int, error) {
 	if errors.Is(err, io.EOF) && !b.done {
 		b.done = true
 		_ = b.rc.SetReadDeadline(time.Time{}) // Setting the deadline succeeded before.
+	}
+	if b.arrived += n; b.arrived >= minBodyProgress && !b.done {
+		b.arrived = 0
+		_ = b.rc.SetReadDeadline(time.Now().Add(b.timeout))
 	}
 	return n, err
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // check is like expect but takes a command line, which it splits at spaces.
@@ -172,11 +173,14 @@ func TestCompressedInput(t *testing.T) {
 	s := newScript(t)
 	small, large := "one\ntwo\n", strings.Repeat(strings.Repeat("x", 1023)+"\n", workcmd.MaxInput/1024+2048)
 	packed := gzipped(t, large)
-	s.write("cut-short", packed[:len(packed)-6])
-	s.check("run echo.wasm --input cut-short --split lines --detach", core.ExitFailed, "gzip input is truncated or corrupt")
 	s.write("twice", gzipped(t, string(gzipped(t, small))))
 	s.check("run echo.wasm --input twice --split lines --detach", core.ExitUsage, "still compressed")
 	s.expectNothingSubmitted()
+	s.write("cut-short", packed[:len(packed)-6])
+	s.check("run echo.wasm --input cut-short --split lines --detach", core.ExitFailed, "gzip input is truncated or corrupt")
+	if p := s.onlyPipeline(); p.State != operatorv1.PipelineState_PIPELINE_STATE_CANCELLED {
+		t.Errorf("the pipeline of the truncated input is %v", p)
+	}
 
 	s.write("small", gzipped(t, small))
 	s.check("run echo.wasm --input small --split lines --chunk-size 1 --timeout 1m", core.ExitOK, "2 chunks")

@@ -50,7 +50,7 @@ func respond(status int, contentType, body string) http.HandlerFunc {
 func TestPermanentRefusalIsReportedAtOnce(t *testing.T) {
 	soaktest.SkipShort(t)
 	s := newScript(t)
-	s.write("in", []byte("text"))
+	s.write("in", make([]byte, 20<<10)) // large enough for an upload of its own
 	for _, c := range []struct {
 		procedure string
 		answer    http.HandlerFunc
@@ -96,7 +96,7 @@ func TestRetryMessageMentionsOnlySubmittedWork(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s := newParallelScript(t)
-	s.write("in", []byte("text"))
+	s.write("in", make([]byte, 20<<10)) // large enough for an upload of its own
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	cases := []struct {

@@ -41,7 +41,7 @@ var namedErrors = map[string]error{
 
 	"pipeline.ErrNotFound": pipeline.ErrNotFound, "pipeline.ErrInvalid": pipeline.ErrInvalid,
 	"pipeline.ErrRequestConflict": pipeline.ErrRequestConflict, "pipeline.ErrEnded": pipeline.ErrEnded,
-	"pipeline.ErrNotGathering": pipeline.ErrNotGathering,
+	"pipeline.ErrNotGathering": pipeline.ErrNotGathering, "pipeline.ErrInputConflict": pipeline.ErrInputConflict,
 
 	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
 

@@ -6,12 +6,14 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -63,19 +65,24 @@ func (s *simulation) submitJobs(random *rand.Rand) {
 	}
 }
 
-// submitPipeline submits a pipeline of one or two stages. A quarter of them have a chunk that traps, and a quarter are
+// submitPipeline submits a pipeline of one or two stages, with its input in one or more parts. A quarter of them have a chunk that traps, and a quarter are
 // cancelled.
 func (s *simulation) submitPipeline(random *rand.Rand) {
-	manifest, n, outcome := new(eventv1.ChunkManifest), 2+random.IntN(12), random.IntN(4)
+	n, outcome := 2+random.IntN(12), random.IntN(4)
 	bad := random.IntN(n)
+	var chunks []*eventv1.BlobRef
 	for i := range n {
-		manifest.Chunks = append(manifest.Chunks, s.chunk(random, outcome == 0 && i == bad))
+		chunks = append(chunks, s.chunk(random, outcome == 0 && i == bad))
 	}
-	data, err := proto.Marshal(manifest)
-	if err != nil {
-		panic(err)
+	var parts []*eventv1.ChunkPart
+	for refs := range slices.Chunk(chunks, 1+random.IntN(2*n)) {
+		data, err := proto.Marshal(&eventv1.ChunkManifest{Chunks: refs})
+		if err != nil {
+			panic(err)
+		}
+		parts = append(parts, &eventv1.ChunkPart{Manifest: s.blobs.put(data), Chunks: uint32(len(refs))})
 	}
-	spec := &eventv1.PipelineSpec{Manifest: s.blobs.put(data), Chunks: uint32(n)}
+	spec := &eventv1.PipelineSpec{Manifest: parts[0].Manifest, Chunks: parts[0].Chunks, MoreChunks: len(parts) > 1, PrefixedJobs: true}
 	for i := range 1 + random.IntN(2) {
 		stage := &eventv1.StageSpec{Template: s.template(), Policy: s.policy.Standard}
 		if i > 0 {
@@ -85,6 +92,13 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 	}
 	to := actors.PipelineAddress(newID(random))
 	s.submit(random, to, &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec}}})
+	for i, part := range parts[1:] {
+		add := &eventv1.AddChunks{First: uint32(i+1) * spec.Chunks, Part: part, More: i+2 < len(parts)}
+		err := s.call(random, to, &eventv1.Command{Kind: &eventv1.Command_AddChunks{AddChunks: add}})
+		if err != nil && !errors.Is(err, pipeline.ErrEnded) {
+			s.t.Errorf("add chunks to %s: %v", to.Stream(), err)
+		}
+	}
 	if outcome == 1 {
 		time.Sleep(between(random, 0, 20*time.Millisecond<<random.IntN(8)))
 		cancel := &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: "test", Reason: "test"}}}

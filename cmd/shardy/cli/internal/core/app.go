@@ -3,6 +3,8 @@ package core
 import (
 	"context"
 	"io"
+	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -21,6 +23,9 @@ type App struct {
 
 	Files FileGuard
 	Notes []string // messages about input that was skipped or changed
+
+	logMu   sync.Mutex   // serialises the lines that LogLine writes
+	outages atomic.Int32 // the number of reported outages that have not ended
 }
 
 // RunE adapts do to cobra's RunE and applies --timeout to its context. It returns an error without

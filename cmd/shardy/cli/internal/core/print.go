@@ -89,5 +89,9 @@ func (a *App) Logf(format string, args ...any) {
 	}
 }
 
-// LogLine prints one line to stderr, with secrets redacted.
-func (a *App) LogLine(text string) { fmt.Fprintln(a.Err, OneLine(redact.Text(text))) }
+// LogLine prints one line to stderr, with secrets redacted. It is safe for concurrent use.
+func (a *App) LogLine(text string) {
+	a.logMu.Lock()
+	defer a.logMu.Unlock()
+	fmt.Fprintln(a.Err, OneLine(redact.Text(text)))
+}

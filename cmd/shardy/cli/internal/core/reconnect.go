@@ -140,7 +140,8 @@ type Outage struct {
 
 // Wait sleeps for an exponentially growing backoff and reports whether the caller should retry. It
 // returns false when ctx ends or the outage has lasted for [reconnectTimeout]. Once per outage,
-// after [outageReportDelay], it prints a message that includes workStatus and err.
+// after [outageReportDelay], it prints a message that includes workStatus and err, unless a
+// concurrent call of the command has done so.
 func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error) bool {
 	if o.since.IsZero() {
 		o.since, o.backoff = time.Now(), initialBackoff
@@ -151,7 +152,9 @@ func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error)
 	}
 	if elapsed > outageReportDelay && !o.reported {
 		o.reported = true
-		a.Logf("lost the connection to the orchestrator; %sretrying for up to %s: %s", workStatus, reconnectTimeout, err)
+		if a.outages.Add(1) == 1 {
+			a.Logf("lost the connection to the orchestrator; %sretrying for up to %s: %s", workStatus, reconnectTimeout, err)
+		}
 	}
 	if ctxtime.Sleep(ctx, o.backoff) != nil {
 		return false
@@ -162,7 +165,7 @@ func (o *Outage) Wait(ctx context.Context, a *App, workStatus string, err error)
 
 // Reset ends the outage. If Wait reported the outage to the user, Reset reports the recovery.
 func (o *Outage) Reset(a *App) {
-	if o.reported {
+	if o.reported && a.outages.Add(-1) == 0 {
 		a.Logf("reconnected after %s", time.Since(o.since).Round(time.Second))
 	}
 	*o = Outage{}

@@ -168,7 +168,7 @@ func (c *computation) abandonInput(ctx context.Context, cause error) {
 }
 
 // await completes the input, waits for the pipeline to end and downloads the output, all at once.
-// The watch reports the pipeline's failure and lost connections, so the other two do not.
+// The watch reports the pipeline's failure, so the other two do not.
 func (c *computation) await(ctx context.Context) error {
 	a, id := c.app, c.result.ID
 	bar := newProgress(a)
@@ -177,13 +177,13 @@ func (c *computation) await(ctx context.Context) error {
 	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0, onTerminal: bar.mute}
 	group, groupCtx := errgroup.WithContext(ctx)
 	if c.feed != nil {
-		c.feed.uploader.silence()
+		c.feed.uploader.progress.mute()
 		group.Go(func() error { return unlessReason(c.finishInput(groupCtx), "PIPELINE_ENDED") })
 	}
 	var downloadErr error
 	if c.download != nil && source.follow {
 		group.Go(func() error {
-			c.result.OutputBytes, downloadErr = c.download(groupCtx, source.silent())
+			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
 			return unlessReason(downloadErr, "UNENDED")
 		})
 	}

@@ -20,15 +20,8 @@ type outputSource struct {
 	api    *core.Client
 	id     string
 	follow bool // receive the output while the pipeline runs
-	// quiet suppresses the messages about lost connections, for a caller that reports them itself.
-	quiet bool
 	// onTerminal, if set, is called before each write to a terminal.
 	onTerminal func()
-}
-
-func (s outputSource) silent() outputSource {
-	s.quiet = true
-	return s
 }
 
 // WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
@@ -40,11 +33,8 @@ func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string,
 // requests only the remaining bytes. If onChunk is not nil, each write belongs to one chunk, and
 // onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
-	a, counter, corrections := s.app, &countingWriter{Writer: to}, uint32(0)
-	if s.quiet {
-		a = silentApp()
-	}
-	return core.Download(ctx, a, s.api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+	counter, corrections := &countingWriter{Writer: to}, uint32(0)
+	return core.Download(ctx, s.app, s.api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
 		return s.api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
 			Id: s.id, From: counter.n, Follow: s.follow, Corrections: corrections, Join: onChunk == nil,
 		})
@@ -58,9 +48,6 @@ func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uin
 		return m.Data
 	})
 }
-
-// silentApp returns an App that discards its messages.
-func silentApp() *core.App { return &core.App{Err: io.Discard} }
 
 // countingWriter counts the bytes written through it.
 type countingWriter struct {

@@ -161,6 +161,7 @@ type uploadProgress struct {
 	sent      uint64
 	printedAt time.Time
 	lineOpen  bool // the progress line is on the terminal, without a final newline
+	muted     bool // the pipeline's progress is displayed instead
 }
 
 func newUploadProgress(a *core.App) *uploadProgress {
@@ -180,7 +181,7 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 		interval = 200 * time.Millisecond
 	}
 	took := now.Sub(p.begin)
-	if p.app.JSON || took < 2*time.Second || now.Sub(p.printedAt) < interval {
+	if p.app.JSON || p.muted || took < 2*time.Second || now.Sub(p.printedAt) < interval {
 		return
 	}
 	p.printedAt = now
@@ -195,6 +196,12 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 	}
 	p.lineOpen = true
 	fmt.Fprintf(p.app.Err, "\r\x1b[K%s", text)
+}
+
+func (p *uploadProgress) mute() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.muted = true
 }
 
 // finish erases the progress line.

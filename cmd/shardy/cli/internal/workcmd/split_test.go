@@ -40,7 +40,7 @@ func TestSplitBytes(t *testing.T) {
 			t.Errorf("empty input, chunk size %d: %v", size, err)
 		}
 	}
-	if _, err := (Input{Size: MaxChunks+1}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
+	if _, err := (Input{Size: MaxChunks + 1}).splitBytes(1); core.ExitCode(err) != core.ExitUsage {
 		t.Errorf("too many chunks: %v", err)
 	}
 }

@@ -69,9 +69,6 @@ func newUploader(a *core.App, api *core.Client, p *Chunks, probe bool) *uploader
 	return u
 }
 
-// silence stops the uploader's messages. No upload may be in flight.
-func (u *uploader) silence() { u.progress = newUploadProgress(silentApp()) }
-
 // close waits for the uploads in flight. No upload can start afterwards.
 func (u *uploader) close() {
 	_ = u.memory.Acquire(context.Background(), maxUploadMemory) // Only a cancelled context makes it fail.
