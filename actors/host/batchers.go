@@ -9,22 +9,29 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// settleBatch is the number of job outcomes of one pipeline stage at which they are sent to the
-// pipeline without waiting for the timer.
-const settleBatch = 128
+// The outcomes of one pipeline stage are sent without waiting for the timer when there are
+// settleBatch of them, or maxSettleBatch while the pipeline has not answered the previous ones.
+const (
+	settleBatch    = 128
+	maxSettleBatch = 1024
+)
 
 // A settlementBatcher combines the outcomes of jobs into one SettleJobs command per pipeline stage.
 // It is unrelated to payments on the ledger. Pending outcomes are lost in a crash. That is safe
 // because a reloaded pipeline submits the chunks without an outcome again, and their jobs then
 // report their verdicts again.
+//
+// On a remote log, a pipeline takes one round trip for each command, and every member sends to it.
+// Batches therefore grow while one is unanswered, instead of queueing up behind it.
 type settlementBatcher struct {
-	host     *Host
+	tell     func(actors.Address, *eventv1.Command, func(any, error))
 	interval time.Duration
 
-	mu      sync.Mutex
-	pending map[stageKey][]*eventv1.SettledJob
-	timer   *time.Timer // set while outcomes are pending
-	stopped bool
+	mu         sync.Mutex
+	pending    map[stageKey][]*eventv1.SettledJob
+	unanswered map[stageKey]int // the number of commands in flight
+	timer      *time.Timer      // set while outcomes are pending that wait for no answer
+	stopped    bool
 }
 
 type stageKey struct {
@@ -33,7 +40,7 @@ type stageKey struct {
 }
 
 func newSettlementBatcher(h *Host, every time.Duration) *settlementBatcher {
-	return &settlementBatcher{host: h, interval: every, pending: map[stageKey][]*eventv1.SettledJob{}}
+	return &settlementBatcher{tell: h.Tell, interval: every, pending: map[stageKey][]*eventv1.SettledJob{}, unanswered: map[stageKey]int{}}
 }
 
 func (s *settlementBatcher) add(x actors.SettleChunk) {
@@ -44,35 +51,66 @@ func (s *settlementBatcher) add(x actors.SettleChunk) {
 		return
 	}
 	s.pending[key] = append(s.pending[key], x.Job)
-	full := s.pending[key]
-	if len(full) < settleBatch {
-		full = nil
-		if s.timer == nil {
-			s.timer = time.AfterFunc(s.interval, s.flush)
-		}
-	} else {
-		delete(s.pending, key)
-	}
+	full := s.takeIfFull(key)
 	s.mu.Unlock()
-	if full != nil {
-		s.send(key, full)
-	}
+	s.send(key, full)
 }
 
-func (s *settlementBatcher) flush() {
+// takeIfFull returns the outcomes of a stage if they must be sent now. Otherwise it makes sure that
+// the timer or an answer will send them. The caller holds mu.
+func (s *settlementBatcher) takeIfFull(key stageKey) []*eventv1.SettledJob {
+	n, idle := len(s.pending[key]), s.unanswered[key] == 0
+	if n >= maxSettleBatch || idle && n >= settleBatch {
+		return s.take(key)
+	}
+	if idle && n > 0 && s.timer == nil && !s.stopped {
+		s.timer = time.AfterFunc(s.interval, func() { s.sendPending(false) })
+	}
+	return nil
+}
+
+// take removes the outcomes of a stage, which the caller must send. The caller holds mu.
+func (s *settlementBatcher) take(key stageKey) []*eventv1.SettledJob {
+	jobs := s.pending[key]
+	delete(s.pending, key)
+	s.unanswered[key]++
+	return jobs
+}
+
+// flush sends all pending outcomes.
+func (s *settlementBatcher) flush() { s.sendPending(true) }
+
+// sendPending sends the outcomes of all stages, or of those that wait for no answer.
+func (s *settlementBatcher) sendPending(all bool) {
+	due := map[stageKey][]*eventv1.SettledJob{}
 	s.mu.Lock()
-	pending := s.pending
-	s.pending, s.timer = map[stageKey][]*eventv1.SettledJob{}, nil
+	s.timer = nil
+	for key := range s.pending {
+		if all || s.unanswered[key] == 0 {
+			due[key] = s.take(key)
+		}
+	}
 	s.mu.Unlock()
-	for key, jobs := range pending {
+	for key, jobs := range due {
 		s.send(key, jobs)
 	}
 }
 
 func (s *settlementBatcher) send(key stageKey, jobs []*eventv1.SettledJob) {
+	if len(jobs) == 0 {
+		return
+	}
 	slices.SortStableFunc(jobs, func(a, b *eventv1.SettledJob) int { return int(a.Chunk) - int(b.Chunk) })
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{Stage: key.stage, Jobs: jobs}}}
-	s.host.Tell(actors.PipelineAddress(key.pipeline), cmd, nil)
+	s.tell(actors.PipelineAddress(key.pipeline), cmd, func(any, error) {
+		s.mu.Lock()
+		if s.unanswered[key]--; s.unanswered[key] == 0 {
+			delete(s.unanswered, key)
+		}
+		full := s.takeIfFull(key)
+		s.mu.Unlock()
+		s.send(key, full)
+	})
 }
 
 func (s *settlementBatcher) stop() {
