@@ -16,15 +16,16 @@ import (
 type workStatus struct {
 	// worker is the description of the worker for the dispatcher, without its credits and drain state. Its Tier is 0
 	// while the worker is not admitted.
-	worker       dispatch.Worker
-	credits      uint32          // the number of tasks that the worker last offered to hold
-	draining     bool            // the worker receives no new tasks
-	leaving      bool            // the worker itself has asked to drain
-	unresponsive bool            // the worker missed ackDeadline, and receives no new tasks until it sends a message
-	benchmarking bool            // a benchmark goroutine is running
-	standing     worker.Standing // the newest that the worker's entity has reported
-	trial        trial
-	published    publishedStatus
+	worker        dispatch.Worker
+	admittedChunk uint64          // the largest input, before the bandwidth is considered
+	credits       uint32          // the number of tasks that the worker last offered to hold
+	draining      bool            // the worker receives no new tasks
+	leaving       bool            // the worker itself has asked to drain
+	unresponsive  bool            // the worker missed ackDeadline, and receives no new tasks until it sends a message
+	benchmarking  bool            // a benchmark goroutine is running
+	standing      worker.Standing // the newest that the worker's entity has reported
+	trial         trial
+	published     publishedStatus
 
 	// ackDeadline is the socket.Clock time by which the worker must acknowledge the first task that was sent after its
 	// last message. It is 0 if there is no such task. It is cleared only under mu, and is never 0 while unresponsive
@@ -66,6 +67,7 @@ func (w *workStatus) usableCredits() uint32 {
 // admit ends the benchmark and stores the worker's new description.
 func (w *workStatus) admit(d dispatch.Worker) {
 	w.worker, w.benchmarking, w.published.worker = d, false, false
+	w.admittedChunk = d.ChunkBytes
 }
 
 // revokeAdmission marks the worker as not admitted and as being benchmarked.

@@ -20,7 +20,10 @@ func (g *Gateway) sweep() {
 			return
 		case now := <-tick.C:
 			resumedAt, _ := g.lastPause()
-			scratch = g.sessions.eachInShard(shard, scratch, func(s *session) { s.checkLiveness(resumedAt) })
+			scratch = g.sessions.eachInShard(shard, scratch, func(s *session) {
+				s.checkLiveness(resumedAt)
+				s.updateChunkLimit()
+			})
 			if now.Sub(renewed) >= g.cfg.CommandTimeout {
 				renewed = now
 				g.renewSharedDeadline()
