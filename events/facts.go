@@ -30,7 +30,7 @@ var facts = []Fact{
 	&eventv1.WorkerAdmitted{}, &eventv1.AdmissionRejected{}, &eventv1.TierChanged{}, &eventv1.WorkerConnected{},
 	&eventv1.WorkerDisconnected{}, &eventv1.ReliabilityChanged{}, &eventv1.WorkerDrained{}, &eventv1.WorkerBanned{},
 	&eventv1.WorkerReinstated{}, &eventv1.TrustChanged{}, &eventv1.WorkerQuarantined{}, &eventv1.QuarantineEnded{},
-	&eventv1.BenchmarkRequested{},
+	&eventv1.BenchmarkRequested{}, &eventv1.WorkerSnapshotTaken{},
 
 	&eventv1.PipelineSubmitted{}, &eventv1.StageStarted{}, &eventv1.JobsSettled{}, &eventv1.ChunksReopened{}, &eventv1.StageCompleted{},
 	&eventv1.PipelineCompleted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineCancelled{}, &eventv1.ChunksAdded{}, &eventv1.WindowChanged{},

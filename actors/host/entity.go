@@ -195,6 +195,9 @@ func (e *entityActor) fold(entity actors.Entity, each func(events.Record)) (rev 
 	}
 	e.mayBlock()
 	h := e.parent.host
+	if e.addr.Room == actors.WorkerType && each == nil {
+		return foldWorker(h.ctx, h.cfg.Log, e.stream, entity)
+	}
 	return fold(h.ctx, h.cfg.Log, e.stream, entity, each)
 }
 

@@ -513,12 +513,8 @@ func fold(ctx context.Context, log events.Log, stream string, entity actors.Enti
 		if each != nil {
 			each(r)
 		}
-		f, err := events.Decode(r)
-		if err != nil {
+		if err := evolve(entity, r); err != nil {
 			return 0, err
-		}
-		if err := entity.Evolve(f); err != nil {
-			return 0, fmt.Errorf("evolve %s/%d (%s): %w", stream, r.Rev, r.Type, err)
 		}
 		rev = r.Rev
 	}

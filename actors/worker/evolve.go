@@ -13,7 +13,10 @@ import (
 
 // Evolve applies a fact to the state. It returns an error for facts of other entity types.
 func Evolve(s State, fact events.Fact) (State, error) {
+	s.sinceSnapshot++
 	switch f := fact.(type) {
+	case *eventv1.WorkerSnapshotTaken:
+		s = restore(s.ID, f)
 	case *eventv1.WorkerRegistered:
 		s.Key, s.Owner = f.Key, f.Owner
 	case *eventv1.WorkerConnected:

@@ -73,6 +73,8 @@ type State struct {
 	Speed     Speed
 	countedUs int64 // time of the latest batch of results; 0 if unknown
 	conduct   conduct
+
+	sinceSnapshot uint64 // number of facts after the latest snapshot, or in total if there is none
 }
 
 // Record counts the outcomes of a worker's results. The counters saturate instead of overflowing.
@@ -113,7 +115,7 @@ type Standing struct {
 var EntityType = actors.EntityType[State]{
 	Name:     actors.WorkerType,
 	Zero:     func(id string) State { return State{ID: id} },
-	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 4: Decide},
+	Versions: map[uint32]actors.DecideFunc[State]{1: decideV1, 4: decideWithSnapshots},
 	Evolve:   Evolve,
 	React:    React,
 	Done:     Done,

@@ -176,7 +176,7 @@ func (w *worker) evolve(fact events.Fact) bool {
 		if Caught(w.record) {
 			w.flags |= flagCaught
 		}
-	case *eventv1.TrustChanged, *eventv1.BenchmarkRequested:
+	case *eventv1.TrustChanged, *eventv1.BenchmarkRequested, *eventv1.WorkerSnapshotTaken:
 	case *eventv1.WorkerQuarantined:
 		if w.flags&(flagDrained|flagBanned|flagRejected) == 0 {
 			w.detail = admission.DescribeQuarantine(f)

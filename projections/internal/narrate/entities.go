@@ -53,6 +53,8 @@ func workerFact(f events.Fact) Sentence {
 		return sentence("left quarantine and is on probation")
 	case *eventv1.BenchmarkRequested:
 		return sentence("is benchmarked again because its tasks are slow: %s", f.Why)
+	case *eventv1.WorkerSnapshotTaken:
+		return sentence("had its state saved in a snapshot")
 	case *eventv1.WorkerDrained:
 		return sentence("%s", Action("drained", f.By, f.Reason))
 	case *eventv1.WorkerBanned:

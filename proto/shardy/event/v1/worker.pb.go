@@ -1546,6 +1546,298 @@ func (x *WorkerReinstated) GetReason() string {
 	return ""
 }
 
+// WorkerSnapshotTaken repeats the state that all earlier facts of the worker give, so that the
+// worker can be loaded without them. It changes nothing.
+type WorkerSnapshotTaken struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Identity      *WorkerRegistered      `protobuf:"bytes,1,opt,name=identity,proto3" json:"identity,omitempty"`
+	Session       *WorkerConnected       `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"` // The latest session.
+	Connected     bool                   `protobuf:"varint,3,opt,name=connected,proto3" json:"connected,omitempty"`
+	Profile       *Profile               `protobuf:"bytes,4,opt,name=profile,proto3" json:"profile,omitempty"`
+	Proven        *Proven                `protobuf:"bytes,5,opt,name=proven,proto3" json:"proven,omitempty"`       // The latest benchmark results.
+	Nonce         []byte                 `protobuf:"bytes,6,opt,name=nonce,proto3" json:"nonce,omitempty"`         // Of the latest challenge.
+	Failure       *ChallengeFailed       `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`     // Unset if a later challenge was passed.
+	Admission     *WorkerAdmitted        `protobuf:"bytes,8,opt,name=admission,proto3" json:"admission,omitempty"` // Its tier is 0 if the worker is not admitted.
+	Rejection     *AdmissionRejected     `protobuf:"bytes,9,opt,name=rejection,proto3" json:"rejection,omitempty"` // The current rejection, if any.
+	Drained       bool                   `protobuf:"varint,10,opt,name=drained,proto3" json:"drained,omitempty"`
+	Banned        bool                   `protobuf:"varint,11,opt,name=banned,proto3" json:"banned,omitempty"`
+	Record        *Tally                 `protobuf:"bytes,12,opt,name=record,proto3" json:"record,omitempty"`                         // The sum of all batches, without refuted and redone.
+	Speeds        []uint64               `protobuf:"varint,13,rep,packed,name=speeds,proto3" json:"speeds,omitempty"`                 // The latest samples in fuel per millisecond, oldest first.
+	CountedUs     int64                  `protobuf:"varint,14,opt,name=counted_us,json=countedUs,proto3" json:"counted_us,omitempty"` // Time of the latest batch.
+	Conduct       *WorkerConduct         `protobuf:"bytes,15,opt,name=conduct,proto3" json:"conduct,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WorkerSnapshotTaken) Reset() {
+	*x = WorkerSnapshotTaken{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerSnapshotTaken) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerSnapshotTaken) ProtoMessage() {}
+
+func (x *WorkerSnapshotTaken) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerSnapshotTaken.ProtoReflect.Descriptor instead.
+func (*WorkerSnapshotTaken) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
+}
+
+func (x *WorkerSnapshotTaken) GetIdentity() *WorkerRegistered {
+	if x != nil {
+		return x.Identity
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetSession() *WorkerConnected {
+	if x != nil {
+		return x.Session
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetConnected() bool {
+	if x != nil {
+		return x.Connected
+	}
+	return false
+}
+
+func (x *WorkerSnapshotTaken) GetProfile() *Profile {
+	if x != nil {
+		return x.Profile
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetProven() *Proven {
+	if x != nil {
+		return x.Proven
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetNonce() []byte {
+	if x != nil {
+		return x.Nonce
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetFailure() *ChallengeFailed {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetAdmission() *WorkerAdmitted {
+	if x != nil {
+		return x.Admission
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetRejection() *AdmissionRejected {
+	if x != nil {
+		return x.Rejection
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetDrained() bool {
+	if x != nil {
+		return x.Drained
+	}
+	return false
+}
+
+func (x *WorkerSnapshotTaken) GetBanned() bool {
+	if x != nil {
+		return x.Banned
+	}
+	return false
+}
+
+func (x *WorkerSnapshotTaken) GetRecord() *Tally {
+	if x != nil {
+		return x.Record
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetSpeeds() []uint64 {
+	if x != nil {
+		return x.Speeds
+	}
+	return nil
+}
+
+func (x *WorkerSnapshotTaken) GetCountedUs() int64 {
+	if x != nil {
+		return x.CountedUs
+	}
+	return 0
+}
+
+func (x *WorkerSnapshotTaken) GetConduct() *WorkerConduct {
+	if x != nil {
+		return x.Conduct
+	}
+	return nil
+}
+
+// WorkerConduct is the part of a snapshot that decides a worker's trial, quarantine and probation.
+// The type conduct in actors/worker documents its fields.
+type WorkerConduct struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Version        uint64                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
+	Trusted        bool                   `protobuf:"varint,2,opt,name=trusted,proto3" json:"trusted,omitempty"`
+	Quarantine     *WorkerQuarantined     `protobuf:"bytes,3,opt,name=quarantine,proto3" json:"quarantine,omitempty"`
+	Level          uint32                 `protobuf:"varint,4,opt,name=level,proto3" json:"level,omitempty"`
+	Streak         uint64                 `protobuf:"varint,5,opt,name=streak,proto3" json:"streak,omitempty"`
+	Clean          uint64                 `protobuf:"varint,6,opt,name=clean,proto3" json:"clean,omitempty"`
+	Wrong          uint64                 `protobuf:"varint,7,opt,name=wrong,proto3" json:"wrong,omitempty"`
+	Failed         uint64                 `protobuf:"varint,8,opt,name=failed,proto3" json:"failed,omitempty"`
+	FirstFailedUs  int64                  `protobuf:"varint,9,opt,name=first_failed_us,json=firstFailedUs,proto3" json:"first_failed_us,omitempty"`
+	LastFailedUs   int64                  `protobuf:"varint,10,opt,name=last_failed_us,json=lastFailedUs,proto3" json:"last_failed_us,omitempty"`
+	Reviews        uint32                 `protobuf:"varint,11,opt,name=reviews,proto3" json:"reviews,omitempty"`
+	ReviewsUntilUs int64                  `protobuf:"varint,12,opt,name=reviews_until_us,json=reviewsUntilUs,proto3" json:"reviews_until_us,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *WorkerConduct) Reset() {
+	*x = WorkerConduct{}
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WorkerConduct) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WorkerConduct) ProtoMessage() {}
+
+func (x *WorkerConduct) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WorkerConduct.ProtoReflect.Descriptor instead.
+func (*WorkerConduct) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
+}
+
+func (x *WorkerConduct) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetTrusted() bool {
+	if x != nil {
+		return x.Trusted
+	}
+	return false
+}
+
+func (x *WorkerConduct) GetQuarantine() *WorkerQuarantined {
+	if x != nil {
+		return x.Quarantine
+	}
+	return nil
+}
+
+func (x *WorkerConduct) GetLevel() uint32 {
+	if x != nil {
+		return x.Level
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetStreak() uint64 {
+	if x != nil {
+		return x.Streak
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetClean() uint64 {
+	if x != nil {
+		return x.Clean
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetWrong() uint64 {
+	if x != nil {
+		return x.Wrong
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetFailed() uint64 {
+	if x != nil {
+		return x.Failed
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetFirstFailedUs() int64 {
+	if x != nil {
+		return x.FirstFailedUs
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetLastFailedUs() int64 {
+	if x != nil {
+		return x.LastFailedUs
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetReviews() uint32 {
+	if x != nil {
+		return x.Reviews
+	}
+	return 0
+}
+
+func (x *WorkerConduct) GetReviewsUntilUs() int64 {
+	if x != nil {
+		return x.ReviewsUntilUs
+	}
+	return 0
+}
+
 type ConnectWorker struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Key           []byte                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
@@ -1559,7 +1851,7 @@ type ConnectWorker struct {
 
 func (x *ConnectWorker) Reset() {
 	*x = ConnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1571,7 +1863,7 @@ func (x *ConnectWorker) String() string {
 func (*ConnectWorker) ProtoMessage() {}
 
 func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1584,7 +1876,7 @@ func (x *ConnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConnectWorker.ProtoReflect.Descriptor instead.
 func (*ConnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *ConnectWorker) GetKey() []byte {
@@ -1631,7 +1923,7 @@ type ReportProfile struct {
 
 func (x *ReportProfile) Reset() {
 	*x = ReportProfile{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1935,7 @@ func (x *ReportProfile) String() string {
 func (*ReportProfile) ProtoMessage() {}
 
 func (x *ReportProfile) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1948,7 @@ func (x *ReportProfile) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportProfile.ProtoReflect.Descriptor instead.
 func (*ReportProfile) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *ReportProfile) GetProfile() *Profile {
@@ -1688,7 +1980,7 @@ type RecordChallenge struct {
 
 func (x *RecordChallenge) Reset() {
 	*x = RecordChallenge{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1700,7 +1992,7 @@ func (x *RecordChallenge) String() string {
 func (*RecordChallenge) ProtoMessage() {}
 
 func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1713,7 +2005,7 @@ func (x *RecordChallenge) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordChallenge.ProtoReflect.Descriptor instead.
 func (*RecordChallenge) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RecordChallenge) GetKind() ChallengeKind {
@@ -1796,7 +2088,7 @@ type AdmitWorker struct {
 
 func (x *AdmitWorker) Reset() {
 	*x = AdmitWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1808,7 +2100,7 @@ func (x *AdmitWorker) String() string {
 func (*AdmitWorker) ProtoMessage() {}
 
 func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1821,7 +2113,7 @@ func (x *AdmitWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitWorker.ProtoReflect.Descriptor instead.
 func (*AdmitWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *AdmitWorker) GetPolicy() *AdmissionPolicy {
@@ -1844,7 +2136,7 @@ type AdmissionPolicy struct {
 
 func (x *AdmissionPolicy) Reset() {
 	*x = AdmissionPolicy{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1856,7 +2148,7 @@ func (x *AdmissionPolicy) String() string {
 func (*AdmissionPolicy) ProtoMessage() {}
 
 func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1869,7 +2161,7 @@ func (x *AdmissionPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmissionPolicy.ProtoReflect.Descriptor instead.
 func (*AdmissionPolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *AdmissionPolicy) GetTiers() []*TierFloor {
@@ -1915,7 +2207,7 @@ type QuarantinePolicy struct {
 
 func (x *QuarantinePolicy) Reset() {
 	*x = QuarantinePolicy{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1927,7 +2219,7 @@ func (x *QuarantinePolicy) String() string {
 func (*QuarantinePolicy) ProtoMessage() {}
 
 func (x *QuarantinePolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1940,7 +2232,7 @@ func (x *QuarantinePolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QuarantinePolicy.ProtoReflect.Descriptor instead.
 func (*QuarantinePolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *QuarantinePolicy) GetDisabled() bool {
@@ -1993,7 +2285,7 @@ type TierFloor struct {
 
 func (x *TierFloor) Reset() {
 	*x = TierFloor{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2005,7 +2297,7 @@ func (x *TierFloor) String() string {
 func (*TierFloor) ProtoMessage() {}
 
 func (x *TierFloor) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2018,7 +2310,7 @@ func (x *TierFloor) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierFloor.ProtoReflect.Descriptor instead.
 func (*TierFloor) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TierFloor) GetTier() uint32 {
@@ -2059,7 +2351,7 @@ type DisconnectWorker struct {
 
 func (x *DisconnectWorker) Reset() {
 	*x = DisconnectWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2071,7 +2363,7 @@ func (x *DisconnectWorker) String() string {
 func (*DisconnectWorker) ProtoMessage() {}
 
 func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2084,7 +2376,7 @@ func (x *DisconnectWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DisconnectWorker.ProtoReflect.Descriptor instead.
 func (*DisconnectWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *DisconnectWorker) GetSession() []byte {
@@ -2115,7 +2407,7 @@ type RecordWork struct {
 
 func (x *RecordWork) Reset() {
 	*x = RecordWork{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2127,7 +2419,7 @@ func (x *RecordWork) String() string {
 func (*RecordWork) ProtoMessage() {}
 
 func (x *RecordWork) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2140,7 +2432,7 @@ func (x *RecordWork) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordWork.ProtoReflect.Descriptor instead.
 func (*RecordWork) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *RecordWork) GetDelta() *Tally {
@@ -2187,7 +2479,7 @@ type CheckStanding struct {
 
 func (x *CheckStanding) Reset() {
 	*x = CheckStanding{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2491,7 @@ func (x *CheckStanding) String() string {
 func (*CheckStanding) ProtoMessage() {}
 
 func (x *CheckStanding) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2504,7 @@ func (x *CheckStanding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStanding.ProtoReflect.Descriptor instead.
 func (*CheckStanding) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{32}
 }
 
 type DrainWorker struct {
@@ -2225,7 +2517,7 @@ type DrainWorker struct {
 
 func (x *DrainWorker) Reset() {
 	*x = DrainWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2237,7 +2529,7 @@ func (x *DrainWorker) String() string {
 func (*DrainWorker) ProtoMessage() {}
 
 func (x *DrainWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2250,7 +2542,7 @@ func (x *DrainWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorker.ProtoReflect.Descriptor instead.
 func (*DrainWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{31}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *DrainWorker) GetBy() string {
@@ -2277,7 +2569,7 @@ type BanWorker struct {
 
 func (x *BanWorker) Reset() {
 	*x = BanWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2289,7 +2581,7 @@ func (x *BanWorker) String() string {
 func (*BanWorker) ProtoMessage() {}
 
 func (x *BanWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2302,7 +2594,7 @@ func (x *BanWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorker.ProtoReflect.Descriptor instead.
 func (*BanWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{32}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BanWorker) GetBy() string {
@@ -2329,7 +2621,7 @@ type ReinstateWorker struct {
 
 func (x *ReinstateWorker) Reset() {
 	*x = ReinstateWorker{}
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2341,7 +2633,7 @@ func (x *ReinstateWorker) String() string {
 func (*ReinstateWorker) ProtoMessage() {}
 
 func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_worker_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_worker_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2354,7 +2646,7 @@ func (x *ReinstateWorker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorker.ProtoReflect.Descriptor instead.
 func (*ReinstateWorker) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{33}
+	return file_shardy_event_v1_worker_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReinstateWorker) GetBy() string {
@@ -2477,7 +2769,41 @@ const file_shardy_event_v1_worker_proto_rawDesc = "" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\":\n" +
 	"\x10WorkerReinstated\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"{\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\xb9\x05\n" +
+	"\x13WorkerSnapshotTaken\x12=\n" +
+	"\bidentity\x18\x01 \x01(\v2!.shardy.event.v1.WorkerRegisteredR\bidentity\x12:\n" +
+	"\asession\x18\x02 \x01(\v2 .shardy.event.v1.WorkerConnectedR\asession\x12\x1c\n" +
+	"\tconnected\x18\x03 \x01(\bR\tconnected\x122\n" +
+	"\aprofile\x18\x04 \x01(\v2\x18.shardy.event.v1.ProfileR\aprofile\x12/\n" +
+	"\x06proven\x18\x05 \x01(\v2\x17.shardy.event.v1.ProvenR\x06proven\x12\x14\n" +
+	"\x05nonce\x18\x06 \x01(\fR\x05nonce\x12:\n" +
+	"\afailure\x18\a \x01(\v2 .shardy.event.v1.ChallengeFailedR\afailure\x12=\n" +
+	"\tadmission\x18\b \x01(\v2\x1f.shardy.event.v1.WorkerAdmittedR\tadmission\x12@\n" +
+	"\trejection\x18\t \x01(\v2\".shardy.event.v1.AdmissionRejectedR\trejection\x12\x18\n" +
+	"\adrained\x18\n" +
+	" \x01(\bR\adrained\x12\x16\n" +
+	"\x06banned\x18\v \x01(\bR\x06banned\x12.\n" +
+	"\x06record\x18\f \x01(\v2\x16.shardy.event.v1.TallyR\x06record\x12\x16\n" +
+	"\x06speeds\x18\r \x03(\x04R\x06speeds\x12\x1d\n" +
+	"\n" +
+	"counted_us\x18\x0e \x01(\x03R\tcountedUs\x128\n" +
+	"\aconduct\x18\x0f \x01(\v2\x1e.shardy.event.v1.WorkerConductR\aconduct\"\x8b\x03\n" +
+	"\rWorkerConduct\x12\x18\n" +
+	"\aversion\x18\x01 \x01(\x04R\aversion\x12\x18\n" +
+	"\atrusted\x18\x02 \x01(\bR\atrusted\x12B\n" +
+	"\n" +
+	"quarantine\x18\x03 \x01(\v2\".shardy.event.v1.WorkerQuarantinedR\n" +
+	"quarantine\x12\x14\n" +
+	"\x05level\x18\x04 \x01(\rR\x05level\x12\x16\n" +
+	"\x06streak\x18\x05 \x01(\x04R\x06streak\x12\x14\n" +
+	"\x05clean\x18\x06 \x01(\x04R\x05clean\x12\x14\n" +
+	"\x05wrong\x18\a \x01(\x04R\x05wrong\x12\x16\n" +
+	"\x06failed\x18\b \x01(\x04R\x06failed\x12&\n" +
+	"\x0ffirst_failed_us\x18\t \x01(\x03R\rfirstFailedUs\x12$\n" +
+	"\x0elast_failed_us\x18\n" +
+	" \x01(\x03R\flastFailedUs\x12\x18\n" +
+	"\areviews\x18\v \x01(\rR\areviews\x12(\n" +
+	"\x10reviews_until_us\x18\f \x01(\x03R\x0ereviewsUntilUs\"{\n" +
 	"\rConnectWorker\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\fR\x03key\x12\x14\n" +
 	"\x05owner\x18\x02 \x01(\fR\x05owner\x12\x18\n" +
@@ -2575,45 +2901,47 @@ func file_shardy_event_v1_worker_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_worker_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_shardy_event_v1_worker_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_shardy_event_v1_worker_proto_goTypes = []any{
-	(ChallengeKind)(0),         // 0: shardy.event.v1.ChallengeKind
-	(RejectionReason)(0),       // 1: shardy.event.v1.RejectionReason
-	(QuarantineCause)(0),       // 2: shardy.event.v1.QuarantineCause
-	(*Profile)(nil),            // 3: shardy.event.v1.Profile
-	(*Gpu)(nil),                // 4: shardy.event.v1.Gpu
-	(*Proven)(nil),             // 5: shardy.event.v1.Proven
-	(*WorkerRegistered)(nil),   // 6: shardy.event.v1.WorkerRegistered
-	(*ProfileReported)(nil),    // 7: shardy.event.v1.ProfileReported
-	(*ChallengePassed)(nil),    // 8: shardy.event.v1.ChallengePassed
-	(*ChallengeFailed)(nil),    // 9: shardy.event.v1.ChallengeFailed
-	(*WorkerAdmitted)(nil),     // 10: shardy.event.v1.WorkerAdmitted
-	(*AdmissionRejected)(nil),  // 11: shardy.event.v1.AdmissionRejected
-	(*TierChanged)(nil),        // 12: shardy.event.v1.TierChanged
-	(*WorkerConnected)(nil),    // 13: shardy.event.v1.WorkerConnected
-	(*WorkerDisconnected)(nil), // 14: shardy.event.v1.WorkerDisconnected
-	(*Tally)(nil),              // 15: shardy.event.v1.Tally
-	(*ReliabilityChanged)(nil), // 16: shardy.event.v1.ReliabilityChanged
-	(*TrustChanged)(nil),       // 17: shardy.event.v1.TrustChanged
-	(*WorkerQuarantined)(nil),  // 18: shardy.event.v1.WorkerQuarantined
-	(*QuarantineEnded)(nil),    // 19: shardy.event.v1.QuarantineEnded
-	(*BenchmarkRequested)(nil), // 20: shardy.event.v1.BenchmarkRequested
-	(*WorkerDrained)(nil),      // 21: shardy.event.v1.WorkerDrained
-	(*WorkerBanned)(nil),       // 22: shardy.event.v1.WorkerBanned
-	(*WorkerReinstated)(nil),   // 23: shardy.event.v1.WorkerReinstated
-	(*ConnectWorker)(nil),      // 24: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 25: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 26: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 27: shardy.event.v1.AdmitWorker
-	(*AdmissionPolicy)(nil),    // 28: shardy.event.v1.AdmissionPolicy
-	(*QuarantinePolicy)(nil),   // 29: shardy.event.v1.QuarantinePolicy
-	(*TierFloor)(nil),          // 30: shardy.event.v1.TierFloor
-	(*DisconnectWorker)(nil),   // 31: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 32: shardy.event.v1.RecordWork
-	(*CheckStanding)(nil),      // 33: shardy.event.v1.CheckStanding
-	(*DrainWorker)(nil),        // 34: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 35: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 36: shardy.event.v1.ReinstateWorker
+	(ChallengeKind)(0),          // 0: shardy.event.v1.ChallengeKind
+	(RejectionReason)(0),        // 1: shardy.event.v1.RejectionReason
+	(QuarantineCause)(0),        // 2: shardy.event.v1.QuarantineCause
+	(*Profile)(nil),             // 3: shardy.event.v1.Profile
+	(*Gpu)(nil),                 // 4: shardy.event.v1.Gpu
+	(*Proven)(nil),              // 5: shardy.event.v1.Proven
+	(*WorkerRegistered)(nil),    // 6: shardy.event.v1.WorkerRegistered
+	(*ProfileReported)(nil),     // 7: shardy.event.v1.ProfileReported
+	(*ChallengePassed)(nil),     // 8: shardy.event.v1.ChallengePassed
+	(*ChallengeFailed)(nil),     // 9: shardy.event.v1.ChallengeFailed
+	(*WorkerAdmitted)(nil),      // 10: shardy.event.v1.WorkerAdmitted
+	(*AdmissionRejected)(nil),   // 11: shardy.event.v1.AdmissionRejected
+	(*TierChanged)(nil),         // 12: shardy.event.v1.TierChanged
+	(*WorkerConnected)(nil),     // 13: shardy.event.v1.WorkerConnected
+	(*WorkerDisconnected)(nil),  // 14: shardy.event.v1.WorkerDisconnected
+	(*Tally)(nil),               // 15: shardy.event.v1.Tally
+	(*ReliabilityChanged)(nil),  // 16: shardy.event.v1.ReliabilityChanged
+	(*TrustChanged)(nil),        // 17: shardy.event.v1.TrustChanged
+	(*WorkerQuarantined)(nil),   // 18: shardy.event.v1.WorkerQuarantined
+	(*QuarantineEnded)(nil),     // 19: shardy.event.v1.QuarantineEnded
+	(*BenchmarkRequested)(nil),  // 20: shardy.event.v1.BenchmarkRequested
+	(*WorkerDrained)(nil),       // 21: shardy.event.v1.WorkerDrained
+	(*WorkerBanned)(nil),        // 22: shardy.event.v1.WorkerBanned
+	(*WorkerReinstated)(nil),    // 23: shardy.event.v1.WorkerReinstated
+	(*WorkerSnapshotTaken)(nil), // 24: shardy.event.v1.WorkerSnapshotTaken
+	(*WorkerConduct)(nil),       // 25: shardy.event.v1.WorkerConduct
+	(*ConnectWorker)(nil),       // 26: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),       // 27: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),     // 28: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),         // 29: shardy.event.v1.AdmitWorker
+	(*AdmissionPolicy)(nil),     // 30: shardy.event.v1.AdmissionPolicy
+	(*QuarantinePolicy)(nil),    // 31: shardy.event.v1.QuarantinePolicy
+	(*TierFloor)(nil),           // 32: shardy.event.v1.TierFloor
+	(*DisconnectWorker)(nil),    // 33: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),          // 34: shardy.event.v1.RecordWork
+	(*CheckStanding)(nil),       // 35: shardy.event.v1.CheckStanding
+	(*DrainWorker)(nil),         // 36: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),           // 37: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),     // 38: shardy.event.v1.ReinstateWorker
 }
 var file_shardy_event_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.event.v1.Profile.gpu:type_name -> shardy.event.v1.Gpu
@@ -2626,19 +2954,29 @@ var file_shardy_event_v1_worker_proto_depIdxs = []int32{
 	1,  // 7: shardy.event.v1.AdmissionRejected.reason:type_name -> shardy.event.v1.RejectionReason
 	15, // 8: shardy.event.v1.ReliabilityChanged.delta:type_name -> shardy.event.v1.Tally
 	2,  // 9: shardy.event.v1.WorkerQuarantined.cause:type_name -> shardy.event.v1.QuarantineCause
-	3,  // 10: shardy.event.v1.ReportProfile.profile:type_name -> shardy.event.v1.Profile
-	0,  // 11: shardy.event.v1.RecordChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
-	1,  // 12: shardy.event.v1.RecordChallenge.failure:type_name -> shardy.event.v1.RejectionReason
-	28, // 13: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
-	30, // 14: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
-	29, // 15: shardy.event.v1.AdmissionPolicy.quarantine:type_name -> shardy.event.v1.QuarantinePolicy
-	15, // 16: shardy.event.v1.RecordWork.delta:type_name -> shardy.event.v1.Tally
-	29, // 17: shardy.event.v1.RecordWork.policy:type_name -> shardy.event.v1.QuarantinePolicy
-	18, // [18:18] is the sub-list for method output_type
-	18, // [18:18] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	6,  // 10: shardy.event.v1.WorkerSnapshotTaken.identity:type_name -> shardy.event.v1.WorkerRegistered
+	13, // 11: shardy.event.v1.WorkerSnapshotTaken.session:type_name -> shardy.event.v1.WorkerConnected
+	3,  // 12: shardy.event.v1.WorkerSnapshotTaken.profile:type_name -> shardy.event.v1.Profile
+	5,  // 13: shardy.event.v1.WorkerSnapshotTaken.proven:type_name -> shardy.event.v1.Proven
+	9,  // 14: shardy.event.v1.WorkerSnapshotTaken.failure:type_name -> shardy.event.v1.ChallengeFailed
+	10, // 15: shardy.event.v1.WorkerSnapshotTaken.admission:type_name -> shardy.event.v1.WorkerAdmitted
+	11, // 16: shardy.event.v1.WorkerSnapshotTaken.rejection:type_name -> shardy.event.v1.AdmissionRejected
+	15, // 17: shardy.event.v1.WorkerSnapshotTaken.record:type_name -> shardy.event.v1.Tally
+	25, // 18: shardy.event.v1.WorkerSnapshotTaken.conduct:type_name -> shardy.event.v1.WorkerConduct
+	18, // 19: shardy.event.v1.WorkerConduct.quarantine:type_name -> shardy.event.v1.WorkerQuarantined
+	3,  // 20: shardy.event.v1.ReportProfile.profile:type_name -> shardy.event.v1.Profile
+	0,  // 21: shardy.event.v1.RecordChallenge.kind:type_name -> shardy.event.v1.ChallengeKind
+	1,  // 22: shardy.event.v1.RecordChallenge.failure:type_name -> shardy.event.v1.RejectionReason
+	30, // 23: shardy.event.v1.AdmitWorker.policy:type_name -> shardy.event.v1.AdmissionPolicy
+	32, // 24: shardy.event.v1.AdmissionPolicy.tiers:type_name -> shardy.event.v1.TierFloor
+	31, // 25: shardy.event.v1.AdmissionPolicy.quarantine:type_name -> shardy.event.v1.QuarantinePolicy
+	15, // 26: shardy.event.v1.RecordWork.delta:type_name -> shardy.event.v1.Tally
+	31, // 27: shardy.event.v1.RecordWork.policy:type_name -> shardy.event.v1.QuarantinePolicy
+	28, // [28:28] is the sub-list for method output_type
+	28, // [28:28] is the sub-list for method input_type
+	28, // [28:28] is the sub-list for extension type_name
+	28, // [28:28] is the sub-list for extension extendee
+	0,  // [0:28] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_worker_proto_init() }
@@ -2652,7 +2990,7 @@ func file_shardy_event_v1_worker_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_worker_proto_rawDesc), len(file_shardy_event_v1_worker_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   34,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   0,
 		},
