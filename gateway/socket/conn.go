@@ -249,7 +249,7 @@ func (c *Conn) Ping() {
 	now := Clock()
 	c.lastPing.Store(now)
 	var b [8]byte
-	binary.BigEndian.PutUint64(b[:], uint64(now))
+	binary.BigEndian.PutUint64(b[:], uint64(now)&^markFlag) // A fake clock can be negative.
 	_ = c.ws.WriteControl(websocket.PingMessage, b[:], time.Time{})
 }
 
@@ -273,7 +273,7 @@ func (c *Conn) recordPong(echoed uint64) {
 		return
 	}
 	sent := c.lastPing.Load()
-	if echoed != uint64(sent) {
+	if echoed != uint64(sent)&^markFlag {
 		return
 	}
 	took := max(Clock()-sent, 1)
