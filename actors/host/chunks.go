@@ -39,9 +39,9 @@ const (
 // gatheredPartChunks is the number of chunks in each manifest that the host writes.
 const gatheredPartChunks = 4096
 
-// maxSubmitting is the number of jobs of one pipeline that may be in submission at a time. It keeps
+// maxJobCommands is the number of commands to its jobs that a pipeline may have in flight. It keeps
 // a large window from flooding the log's queue, which other work shares.
-const maxSubmitting = 1024
+const maxJobCommands = 1024
 
 func newChunkRunner(h *Host) *chunkRunner {
 	return &chunkRunner{host: h, waiting: map[string][]actors.Effect{}}
@@ -129,50 +129,49 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 		return fmt.Errorf("the pipeline has no stage %d", x.Stage)
 	}
 	stage := x.Spec.Stages[x.Stage]
-	replies := make(chan error, min(len(chunks), maxSubmitting))
-	await := func() error {
+	return c.commandJobs(x.From, x.To, func(chunk uint32) (string, *eventv1.Command) {
+		spec := proto.CloneOf(stage.Template)
+		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = chunks[chunk-x.From], x.Pipeline, x.Stage, chunk, x.Spec.Tenant
+		return pipelines.ChunkJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Stage, chunk),
+			&eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}}
+	})
+}
+
+// cancel cancels the jobs for a range of a pipeline's chunks.
+func (c *chunkRunner) cancel(x actors.CancelChunks) {
+	// The error is dropped, because a job that is decided, or was never submitted, refuses the command.
+	_ = c.commandJobs(x.From, x.To, func(chunk uint32) (string, *eventv1.Command) {
+		return pipelines.ChunkJobID(x.Pipeline, x.Prefixed, x.Stage, chunk),
+			&eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
+	})
+}
+
+// commandJobs sends a command to the job of each chunk in [from, to), and returns the first refusal. It
+// waits for all replies even then, so that the pipeline's next effect cannot overtake a command.
+func (c *chunkRunner) commandJobs(from, to uint32, command func(chunk uint32) (job string, cmd *eventv1.Command)) (first error) {
+	replies := make(chan error, min(to-from, maxJobCommands))
+	for next, pending := from, 0; next < to || pending > 0; pending-- {
+		for ; next < to && pending < cap(replies); next, pending = next+1, pending+1 {
+			chunk := next
+			job, cmd := command(chunk)
+			c.host.route(&request{
+				to: actors.JobAddress(job), id: randomCommandID(), cmd: cmd, kind: kindInternal, load: hintFor(cmd),
+				onReply: func(_ any, err error) {
+					if err != nil {
+						err = fmt.Errorf("chunk %d: %w", chunk, err)
+					}
+					replies <- err
+				},
+			})
+		}
 		select {
 		case err := <-replies:
-			return err
+			first = cmp.Or(first, err)
 		case <-c.host.ctx.Done():
 			return ErrStopped
 		}
 	}
-	for i, input := range chunks {
-		if i >= cap(replies) {
-			if err = cmp.Or(err, await()); errors.Is(err, ErrStopped) {
-				return err
-			}
-		}
-		spec := proto.CloneOf(stage.Template)
-		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, x.From+uint32(i), x.Spec.Tenant
-		c.host.route(&request{
-			to: actors.JobAddress(pipelines.ChunkJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Stage, spec.Chunk)), id: randomCommandID(),
-			cmd:  &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}},
-			kind: kindInternal, load: assumeEmpty,
-			onReply: func(_ any, err error) {
-				if err != nil {
-					err = fmt.Errorf("chunk %d: %w", spec.Chunk, err)
-				}
-				replies <- err
-			},
-		})
-	}
-	// Wait even after an error, so that the cancellation which follows cannot overtake a submission.
-	for range cap(replies) {
-		err = cmp.Or(err, await())
-	}
-	return err
-}
-
-// cancel cancels the jobs for a range of a pipeline's chunks. The range is bounded by the number of
-// jobs that a pipeline may have open. A job that is decided, or was never submitted, refuses the
-// command.
-func (c *chunkRunner) cancel(x actors.CancelChunks) {
-	for i := x.From; i < x.To; i++ {
-		cmd := &eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
-		c.host.Tell(actors.JobAddress(pipelines.ChunkJobID(x.Pipeline, x.Prefixed, x.Stage, i)), cmd, nil)
-	}
+	return first
 }
 
 func (c *chunkRunner) gather(x actors.GatherStage) error {

@@ -16,7 +16,7 @@ const (
 	// resizeWindowsEvery is the interval at which windows are compared with the fleet's capacity.
 	resizeWindowsEvery = 250 * time.Millisecond
 	// openJobsPerHost bounds the memory for the open jobs of pipelines. The pipelines that have
-	// unsubmitted chunks share it equally, but each may have pipeline.Window jobs.
+	// unsubmitted chunks share what the others leave of it, but each may have pipeline.Window jobs.
 	openJobsPerHost = 1 << 17
 )
 
@@ -29,6 +29,8 @@ type windowSizer struct {
 
 	mu      sync.Mutex
 	limited map[string]windowState // the pipelines with unsubmitted chunks, by ID
+	// ending holds the number of open jobs of each other running pipeline that has more than pipeline.Window.
+	ending map[string]uint32
 }
 
 // A windowState holds the properties of a pipeline that its window depends on.
@@ -37,13 +39,19 @@ type windowState struct {
 }
 
 func newWindowSizer(h *Host) *windowSizer {
-	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}}
+	return &windowSizer{host: h, wake: make(chan struct{}, 1), limited: map[string]windowState{}, ending: map[string]uint32{}}
 }
 
 // observe notes the state of a pipeline that was loaded or has changed. It does not block.
 func (w *windowSizer) observe(s *pipeline.State) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	delete(w.limited, s.ID)
+	delete(w.ending, s.ID)
 	if !s.Unsubmitted() {
-		w.forget(s.ID)
+		if s.Phase == pipeline.Running && s.Submitted > s.Settled+pipeline.Window {
+			w.ending[s.ID] = s.Submitted - s.Settled
+		}
 		return
 	}
 	stage := s.Spec.Stages[s.Stage]
@@ -51,19 +59,11 @@ func (w *windowSizer) observe(s *pipeline.State) {
 	if stage.Policy.GetInTurn() {
 		state.replicas = 1
 	}
-	w.mu.Lock()
-	defer w.mu.Unlock()
 	w.limited[s.ID] = state
 	select {
 	case w.wake <- struct{}{}:
 	default:
 	}
-}
-
-func (w *windowSizer) forget(id string) {
-	w.mu.Lock()
-	defer w.mu.Unlock()
-	delete(w.limited, id)
 }
 
 // run resizes windows until the host is closed.
@@ -87,12 +87,7 @@ func (w *windowSizer) run() {
 // outage of the log does not pile up commands. It reports false if there is no window to watch.
 func (w *windowSizer) resize() bool {
 	h := w.host
-	w.mu.Lock()
-	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool {
-		return h.mode.clustered() && !h.Near(actors.PipelineAddress(id))
-	})
-	limited := maps.Clone(w.limited)
-	w.mu.Unlock()
+	limited, reserved := w.snapshot()
 	if len(limited) == 0 {
 		return false
 	}
@@ -102,12 +97,26 @@ func (w *windowSizer) resize() bool {
 	}
 	members := w.members()
 	for id, s := range limited {
-		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), members*openJobsPerHost/len(limited))
+		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), (members*openJobsPerHost-reserved)/len(limited))
 		if window != s.window {
 			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
 		}
 	}
 	return true
+}
+
+// snapshot returns the pipelines with unsubmitted chunks, and the number of open jobs of the others.
+// It forgets the pipelines whose shards have moved.
+func (w *windowSizer) snapshot() (limited map[string]windowState, reserved int) {
+	moved := func(id string) bool { return w.host.mode.clustered() && !w.host.Near(actors.PipelineAddress(id)) }
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool { return moved(id) })
+	maps.DeleteFunc(w.ending, func(id string, _ uint32) bool { return moved(id) })
+	for _, open := range w.ending {
+		reserved += int(open)
+	}
+	return maps.Clone(w.limited), reserved
 }
 
 // members estimates the size of the cluster from this host's part of the shards. A pipeline's jobs

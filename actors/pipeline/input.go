@@ -123,8 +123,10 @@ func (s State) applyAdded(f *eventv1.ChunksAdded) (State, error) {
 	return s, nil
 }
 
+// addPart appends in place, because copying the list for every part would make loading quadratic. An
+// older state cannot see the new element, but of two successors of one state only the later is valid.
 func (s *State) addPart(manifest *eventv1.BlobRef, chunks uint32) {
-	s.Parts = append(slices.Clip(s.Parts), Part{Range{s.Chunks, s.Chunks + chunks}, manifest})
+	s.Parts = append(s.Parts, Part{Range{s.Chunks, s.Chunks + chunks}, manifest})
 	s.Chunks += chunks
 	if s.Stage == 0 {
 		s.Input = s.Parts

@@ -136,5 +136,9 @@ func (k *Key) id(s *job.State) string {
 	if events.SortsByTime(s.ID) {
 		return events.NewEntityID(time.UnixMicro(s.DecidedUs), [10]byte(drawn))
 	}
-	return events.WithPrefixOf(s.ID, events.DeriveEntityID([]byte("ringer"), drawn))
+	id := events.DeriveEntityID([]byte("ringer"), drawn)
+	if s.Spec.GetPipeline() == "" {
+		return id
+	}
+	return events.WithPrefixOf(s.ID, id)
 }

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io"
 
+	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -15,6 +16,9 @@ import (
 
 // maxManifestBytes is large enough for a manifest with MaxChunks references.
 const maxManifestBytes = 8 << 20
+
+// parallelInputs is the number of a request's inputs that are stored at once. It hides the latency of an object store.
+const parallelInputs = 16
 
 // AddChunks appends chunks to the input of a running pipeline, or ends its input.
 func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (*operatorv1.AddChunksResponse, error) {
@@ -66,23 +70,33 @@ func (a *API) prepareManifest(ctx context.Context, req *operatorv1.SubmitPipelin
 // the manifest that lists them all.
 func (a *API) storeInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput, limit uint64) (*eventv1.ChunkPart, error) {
 	refs := make([]*eventv1.BlobRef, len(inputs))
-	for i, in := range inputs {
-		var err error
-		switch {
-		case in.Ref != nil && len(in.Data) > 0:
-			err = invalidField(fmt.Sprintf("inputs[%d]", i), "set either ref or data, not both")
-		case in.Ref != nil:
-			refs[i], err = in.Ref, a.checkContent(ctx, tenant, fmt.Sprintf("inputs[%d]", i), in.Ref, limit)
-		case uint64(len(in.Data)) > limit:
-			err = aboveLimit(fmt.Sprintf("inputs[%d]", i), uint64(len(in.Data)), "max_input_bytes", limit)
-		default:
-			refs[i], err = a.storeBlob(ctx, in.Data)
-		}
-		if err != nil {
-			return nil, err
-		}
+	group, groupCtx := errgroup.WithContext(ctx)
+	for first := range min(len(inputs), parallelInputs) {
+		group.Go(func() (err error) {
+			for i := first; i < len(inputs) && err == nil; i += parallelInputs {
+				refs[i], err = a.storeInput(groupCtx, tenant, i, inputs[i], limit)
+			}
+			return err
+		})
+	}
+	if err := group.Wait(); err != nil {
+		return nil, err
 	}
 	return a.storeManifest(ctx, refs)
+}
+
+func (a *API) storeInput(ctx context.Context, tenant string, i int, in *operatorv1.ChunkInput, limit uint64) (*eventv1.BlobRef, error) {
+	if in.Ref == nil && uint64(len(in.Data)) <= limit {
+		return a.storeBlob(ctx, in.Data)
+	}
+	switch field := fmt.Sprintf("inputs[%d]", i); {
+	case in.Ref == nil:
+		return nil, aboveLimit(field, uint64(len(in.Data)), "max_input_bytes", limit)
+	case len(in.Data) > 0:
+		return nil, invalidField(field, "set either ref or data, not both")
+	default:
+		return in.Ref, a.checkContent(ctx, tenant, field, in.Ref, limit)
+	}
 }
 
 func (a *API) storeManifest(ctx context.Context, chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {

@@ -3,6 +3,8 @@ package operator
 import (
 	"context"
 	"fmt"
+	"math"
+	"slices"
 
 	"connectrpc.com/connect"
 
@@ -31,11 +33,11 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 	if err != nil {
 		return err
 	}
-	if req.Follow && req.From > 0 && req.Corrections != uint32(len(v.corrected)) {
-		return fmt.Errorf("%w while the download was interrupted", errCorrected)
-	}
 	cursor := &outputCursor{api: a, view: v, early: map[uint32]*eventv1.BlobRef{}}
-	sender := &outputSender{api: a, req: req, view: v, out: out}
+	sender := &outputSender{api: a, req: req, view: v, out: out, unseen: math.MaxUint32}
+	if req.Follow && req.From > 0 && int(req.Corrections) < len(v.corrected) {
+		sender.unseen = slices.Min(v.corrected[req.Corrections:])
+	}
 	for first := true; ; first = false {
 		running := v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !(running && req.Follow) {
@@ -130,6 +132,8 @@ type outputSender struct {
 	view *pipelineView
 	out  *connect.ServerStream[operatorv1.DownloadOutputResponse]
 
+	// unseen is the first chunk that was corrected while a resumed download was interrupted, or MaxUint32.
+	unseen  uint32
 	at      uint64                             // the offset of the next byte in the whole output
 	pending *operatorv1.DownloadOutputResponse // the response that is being filled, or nil
 }
@@ -140,6 +144,9 @@ func (s *outputSender) sendReady(ctx context.Context, cursor *outputCursor) erro
 		chunk, output, err := cursor.next(ctx)
 		if err != nil {
 			return err
+		}
+		if s.at < s.req.From && (output == nil || chunk >= s.unseen) && s.unseen != math.MaxUint32 {
+			return fmt.Errorf("%w: chunk %d", errCorrected, s.unseen)
 		}
 		if output == nil {
 			return s.flush()

@@ -196,7 +196,8 @@ func TestFollowedOutputEndsWhenSentDataIsCorrected(t *testing.T) {
 	}
 	wantCode(t, "the open download", out.end(), connect.CodeAborted, "OUTPUT_CORRECTED")
 	wantCode(t, "a resumed download", p.follow(&operatorv1.DownloadOutputRequest{From: 6}).end(), connect.CodeAborted, "OUTPUT_CORRECTED")
-	p.follow(&operatorv1.DownloadOutputRequest{From: 1, Corrections: 1}).expect("right")
+	p.follow(&operatorv1.DownloadOutputRequest{From: 1}).expect("right")
+	p.follow(&operatorv1.DownloadOutputRequest{From: 2, Corrections: 1}).expect("ight")
 	p.follow(&operatorv1.DownloadOutputRequest{}).expect("aright")
 }
 

@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -119,9 +118,6 @@ type failover struct {
 // connections but never responds.
 const failoverTimeout = 5 * time.Second
 
-// maxQuickBytes is the size up to which a request with chunks counts as a quick call.
-const maxQuickBytes = 64 << 10
-
 var errNoResponse = errors.New("no response")
 
 func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
@@ -224,10 +220,10 @@ func (l *AddressList) RequestID(given string) string {
 func expectsQuickResponse(req connect.AnyRequest) bool {
 	large := false
 	switch m := req.Any().(type) {
-	case *operatorv1.PutBlobRequest:
+	case *operatorv1.PutBlobRequest, *operatorv1.AddChunksRequest:
 		large = true
-	case *operatorv1.SubmitPipelineRequest, *operatorv1.AddChunksRequest:
-		large = proto.Size(m.(proto.Message)) > maxQuickBytes
+	case *operatorv1.SubmitPipelineRequest:
+		large = len(m.Inputs) > 0
 	}
 	// Ledger calls may wait for a block or read in bulk.
 	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req)

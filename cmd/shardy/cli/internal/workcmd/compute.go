@@ -9,6 +9,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -110,6 +111,8 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 		c.feed.uploader.progress.add(first.inlineBytes(), false)
 		c.feed.uploader.progress.finish()
 		req.Inputs, spec.MoreChunks = first.request.Inputs, first.request.More
+	} else if chunks.Count() > pipeline.MaxChunks {
+		return core.Usagef("the input has %d chunks, but this orchestrator's release accepts 100,000: set a larger --chunk-size", chunks.Count())
 	} else {
 		req.Chunks, err = Upload(ctx, c.app, c.api, chunks, probe)
 	}
@@ -173,8 +176,10 @@ func (c *computation) await(ctx context.Context) error {
 	a, id := c.app, c.result.ID
 	bar := newProgress(a)
 	bar.chunks = uint32(c.batch.Count())
-	// The output of an earlier run must wait until its input has been compared with this one.
-	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0, onTerminal: bar.mute}
+	// The output of an earlier run must wait until its input has been compared with this one. A terminal
+	// shows the progress instead, and gets the output at the end.
+	terminal := (c.flags.Output == "-" || c.flags.Output == "") && core.IsTerminal(a.Out)
+	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0 && !terminal}
 	group, groupCtx := errgroup.WithContext(ctx)
 	if c.feed != nil {
 		c.feed.uploader.progress.mute()

@@ -20,7 +20,7 @@ const (
 	maxInlineChunk = 16 << 10  // a larger chunk is uploaded on its own, and the part refers to it
 	maxInlineBytes = 768 << 10 // of all inline chunks of a part; it fits the default limit of proxies
 	// A part also ends once it has minPartBytes and a partGrowth-th of the chunks before it. Work on
-	// large chunks thus starts early, and the number of parts grows only with the logarithm of the input.
+	// large chunks thus starts early, and a million of them make only a few thousand parts.
 	minPartBytes = 2 << 20
 	partGrowth   = 256
 )

@@ -20,8 +20,6 @@ type outputSource struct {
 	api    *core.Client
 	id     string
 	follow bool // receive the output while the pipeline runs
-	// onTerminal, if set, is called before each write to a terminal.
-	onTerminal func()
 }
 
 // WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
@@ -61,17 +59,6 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 	return n, err
 }
 
-// notifyingWriter calls a function before each write.
-type notifyingWriter struct {
-	io.Writer
-	before func()
-}
-
-func (w notifyingWriter) Write(data []byte) (int, error) {
-	w.before()
-	return w.Writer.Write(data)
-}
-
 // toFile writes the output to the named file, or to stdout for "-", and returns its size. If an
 // output is corrected after it was written, a regular file is written again. Data in a pipe cannot be
 // taken back, so the error is returned.
@@ -81,16 +68,11 @@ func (s outputSource) toFile(ctx context.Context, name string) (size uint64, err
 		if err != nil {
 			return 0, err
 		}
-		terminal, isTerminal := out.Writer.(*core.TerminalWriter)
-		to := out.Writer
-		if isTerminal && s.onTerminal != nil {
-			to = notifyingWriter{to, s.onTerminal}
-		}
-		size, err = s.stream(ctx, to, nil)
+		size, err = s.stream(ctx, out, nil)
 		if err = out.Finish(err); out.Atomic && core.Reason(err) == reasonCorrected {
 			continue
 		}
-		if isTerminal && terminal.Suppressed {
+		if terminal, ok := out.Writer.(*core.TerminalWriter); ok && terminal.Suppressed {
 			s.app.Logf("  to download it:  %s", CommandLine(s.app, "pipeline output %s -o FILE", s.id))
 		}
 		return size, err

@@ -2,6 +2,8 @@ package workcmd
 
 import (
 	"context"
+	"errors"
+	"io/fs"
 	"os"
 	"path/filepath"
 
@@ -30,6 +32,13 @@ func (w *dirWriter) download(ctx context.Context, s outputSource) (size uint64, 
 		size, err = s.stream(ctx, w, func(chunk uint32) { w.chunk = chunk })
 		if err = w.finishFile(err); core.Reason(err) != reasonCorrected {
 			return size, err
+		}
+		for i, written := range w.written { // The corrected chunk may now have no output to replace its file.
+			if written {
+				if err := os.Remove(filepath.Join(w.dir, w.names[i])); err != nil && !errors.Is(err, fs.ErrNotExist) {
+					return size, err
+				}
+			}
 		}
 	}
 }

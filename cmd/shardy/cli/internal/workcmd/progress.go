@@ -28,7 +28,6 @@ type progress struct {
 	printedAt  time.Time
 	advancedAt time.Time // when a chunk last finished or the stage changed
 	lineOpen   bool      // the progress line is on the terminal, without a final newline
-	muted      bool      // the pipeline's output is being written to the terminal
 }
 
 func newProgress(a *core.App) *progress {
@@ -51,7 +50,7 @@ func (p *progress) update(s *operatorv1.Pipeline) error {
 	}
 	p.last = s
 	ended := s.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING
-	if p.app.JSON || p.muted || !ended && time.Since(p.printedAt) < p.interval() {
+	if p.app.JSON || !ended && time.Since(p.printedAt) < p.interval() {
 		return nil
 	}
 	p.printedAt = time.Now()
@@ -87,16 +86,6 @@ func chunkTotal(p *operatorv1.Pipeline) string {
 		return fmt.Sprint(p.Chunks, "+")
 	}
 	return fmt.Sprint(p.Chunks)
-}
-
-// mute erases the progress line and stops displaying it, so that it does not overwrite the output.
-func (p *progress) mute() {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.lineOpen {
-		fmt.Fprint(p.app.Err, "\r\x1b[K")
-	}
-	p.lineOpen, p.muted = false, true
 }
 
 func (p *progress) draw() error {

@@ -23,7 +23,7 @@ const (
 	maxProbeMisses = 2 * core.ParallelUploads
 )
 
-// maxSeen is the number of hashes that an uploader remembers in order to send equal chunks once.
+// maxSeen is the number of hashes that an uploader remembers in order to skip equal chunks.
 const maxSeen = 1 << 16
 
 // Upload stores the chunks on the orchestrator and returns their references in order.
@@ -42,7 +42,7 @@ func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, probe
 	return refs, group.wait()
 }
 
-// An uploader stores chunks on the orchestrator concurrently, and sends equal chunks once.
+// An uploader stores chunks on the orchestrator concurrently, and skips those that it has stored.
 type uploader struct {
 	outageMu sync.Mutex // guards outage
 	outage   core.Outage
@@ -132,15 +132,11 @@ func (u *uploader) retry(ctx context.Context, call func() error) error {
 	}
 }
 
-// put uploads a chunk, unless this upload has already handled an identical one or a probe shows
+// put uploads a chunk, unless this upload has already stored an identical one or a probe shows
 // that the orchestrator has it.
 func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 	u.mu.Lock()
 	known, probe := u.seen[sum], u.probesLeft > 0
-	if len(u.seen) == maxSeen {
-		clear(u.seen)
-	}
-	u.seen[sum] = true
 	u.mu.Unlock()
 	if !known && probe {
 		res, err := u.api.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
@@ -161,6 +157,12 @@ func (u *uploader) put(ctx context.Context, sum [32]byte, data []byte) error {
 			return err
 		}
 	}
+	u.mu.Lock()
+	if len(u.seen) == maxSeen {
+		clear(u.seen)
+	}
+	u.seen[sum] = true // Only now, because a part may name the chunk as soon as put has returned.
+	u.mu.Unlock()
 	u.progress.add(uint64(len(data)), known)
 	return nil
 }
