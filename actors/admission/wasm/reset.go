@@ -22,12 +22,18 @@ const maxDataGap = 256
 // differs from a new one only in its memory.
 //
 // Reusable reports false if the module has other state, because it can change a table or drop a
-// segment, or if Lint would refuse its sections or instructions. The copy is valid only if the
+// segment, or if Lint would refuse its sections or instructions. It also reports false if the module or
+// its reset would execute ref.func, for which wazero allocates memory that lasts as long as the instance.
+//
+// The copy is valid only if the
 // module is, because the module cannot refer to the added type and function.
 func Reusable(b []byte, limits Limits) (reusable []byte, data []Range, ok bool) {
 	limits = limits.withDefaults()
 	m, err := parseAs(b, limits, true)
 	if err != nil || m.checkInterface() != nil || m.changesTablesOrSegments(limits) {
+		return nil, nil, false
+	}
+	if slices.ContainsFunc(m.variables, func(v variable) bool { return len(v.initial) > 0 && v.initial[0] == opRefFunc }) {
 		return nil, nil, false
 	}
 	if _, taken := m.exports[ResetFunction]; taken {
@@ -51,12 +57,12 @@ func Reusable(b []byte, limits Limits) (reusable []byte, data []Range, ok bool) 
 }
 
 // changesTablesOrSegments reports whether an instruction can change state other than the memory and
-// the globals. It also reports true for code that it cannot decode.
+// the globals. It also reports true for ref.func, and for code that it cannot decode.
 func (m *module) changesTablesOrSegments(limits Limits) bool {
 	for f := range m.bodies {
 		c, locals, _ := m.openBody(f, limits) // the cursor keeps the error
 		for !c.done() {
-			if i := m.decode(c, locals); i.op == opTableSet || i.op == opMisc && i.sub > miscMemoryInit &&
+			if i := m.decode(c, locals); i.op == opTableSet || i.op == opRefFunc || i.op == opMisc && i.sub > miscMemoryInit &&
 				i.sub != miscMemoryCopy && i.sub != miscMemoryFill && i.sub != miscTableSize {
 				return true
 			}

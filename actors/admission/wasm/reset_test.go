@@ -21,6 +21,7 @@ func TestModulesWithOtherStateAreNotReusable(t *testing.T) {
 		{"table.size", "\xfc\x10\x00", true},
 		{"table.fill", "\xfc\x11\x00", false},
 		{"table.get", "\x25\x00", true},
+		{"ref.func", "\xd2\x00\x1a", false},
 		{"table.set", "\x26\x00", false},
 		{"a call of the function that would be added", "\x10\x02", false},
 		{"a block of the type that would be added", "\x02\x03\x0b", false},

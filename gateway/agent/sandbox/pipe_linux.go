@@ -16,8 +16,8 @@ const (
 	minSplice = 32 << 10
 )
 
-// requestWriter returns a writer for the pipe to a child. The caller MUST NOT modify written data
-// until the child has read it or has been stopped.
+// requestWriter returns a writer for the pipe to a child. The caller MUST keep written data alive
+// and unmodified until the child has read it or has been stopped.
 func requestWriter(pipe *os.File) io.Writer {
 	conn, err := pipe.SyscallConn()
 	if err != nil {

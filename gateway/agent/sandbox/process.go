@@ -111,6 +111,7 @@ func (c *child) roundTrip(ctx context.Context, kind byte, parts ...[]byte) ([]by
 }
 
 func (c *child) transfer(kind byte, parts ...[]byte) ([]byte, error) {
+	defer runtime.KeepAlive(parts) // The pipe may refer to their pages until the child has answered.
 	if err := writeFrame(c.writer, kind, parts...); err != nil {
 		return nil, c.exitError(err)
 	}
