@@ -78,7 +78,7 @@ func (h *Host) workersExcused() bool {
 // abandon gives up on the slots that have had no eligible worker for c.timeout.
 func (d *dispatcher) abandon(c *abandonCheck) {
 	h := d.host
-	if h.workersExcused() {
+	if h.workersExcused() || h.loansDelayed() {
 		return
 	}
 	slots := d.matcher.Abandoned(h.monotonicUs(), c.timeout)

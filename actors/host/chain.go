@@ -110,6 +110,9 @@ func (e *entityActor) appendToChain(req *request, d actors.Decision, drafts []ev
 // awaitChain returns when the appends that the entity's shard has made ahead are durable. Its state and its current request
 // may both derive from them. It fails with ErrFenced if they were not written.
 func (e *entityActor) awaitChain() error {
+	if e.parent.host.health.inOutage() { // The chain reports an outage only to those who already wait.
+		return errOutage
+	}
 	e.mayBlock()
 	return e.parent.chain.Wait()
 }

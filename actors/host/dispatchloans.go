@@ -28,8 +28,18 @@ func (l lendingHost) Send(to string, message any) {
 	if m, ok := message.(*clusterv1.Borrow); !ok || len(m.Wants) == 0 {
 		send()
 	} else if !l.h.health.inOutage() { // The message names jobs, whose facts may not be durable yet.
-		l.h.afterAppends(send)
+		l.h.borrowWaiting.CompareAndSwap(nil, new(time.Now()))
+		l.h.afterAppends(func() {
+			send()
+			l.h.borrowWaiting.Store(nil)
+		})
 	}
+}
+
+// loansDelayed reports whether a slow log has held up the requests for loans, so that the other members' offers may lapse.
+func (h *Host) loansDelayed() bool {
+	since := h.borrowWaiting.Load()
+	return since != nil && time.Since(*since) > time.Second
 }
 
 func (l lendingHost) ShardOfJob(job string) int { return l.h.shardOfJob(job) }

@@ -205,6 +205,8 @@ type Host struct {
 	graceEnd atomic.Pointer[time.Time]
 	wall     func() time.Time // the wall clock, which tests replace
 	counters counters
+	// borrowWaiting is the time since which a request for loans has waited for the log, or nil.
+	borrowWaiting atomic.Pointer[time.Time]
 }
 
 type observer struct {
