@@ -66,6 +66,22 @@ func (s *State) outranked(n uint32) bool {
 	return len(earlier) > 0
 }
 
+// VoteLost reports whether slot n and all of its rivals have failed. If they failed for different
+// reasons, the lack of an eligible worker takes precedence, because it also affects the next wave.
+func (s State) VoteLost(n uint32) (reason eventv1.SlotFailure, lost bool) {
+	original := s.original(n)
+	for i := range s.Slots {
+		switch slot := &s.Slots[i]; {
+		case s.original(s.First+uint32(i)) != original:
+		case slot.Phase != SlotFailed:
+			return 0, false
+		case reason != eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER:
+			reason, lost = slot.Failure, true
+		}
+	}
+	return reason, lost
+}
+
 // openSpare opens a spare for a late slot. It does nothing if the slot already has an open one.
 func (s State) openSpare(c *eventv1.OpenSpare) (actors.Decision, error) {
 	if _, err := s.checkClosable(c.LateSlot, SlotOpen); err != nil {

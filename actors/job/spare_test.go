@@ -49,6 +49,14 @@ func TestOpenSpare(t *testing.T) {
 	story.Of(t, &job.EntityType, id).Given(waits).When(spareFor(0)).Refuses(job.ErrNoSpare)
 }
 
+func TestAbandonedSpareDoesNotPreventTheNextWave(t *testing.T) {
+	abandoned := &eventv1.ReplicaFailed{Slot: 2, Reason: noEligibleWorker}
+	story.Of(t, &job.EntityType, id).Given(submitted(), spareOpened(2, 0), abandoned, replicaFact(0, "a")).
+		When(replicaCommand(1, "b")).ThenTypes("ReplicaReturned", "ConsensusMismatch", "WaveOpened")
+	story.Of(t, &job.EntityType, id).Given(submitted(), spareOpened(2, 0), abandoned, &eventv1.ReplicaFailed{Slot: 0, Reason: exhausted}).
+		When(replicaCommand(1, "b")).ThenTypes("ReplicaReturned", "RefereeRequested")
+}
+
 // The draw for an allowance must depend only on the results that vote.
 func TestOutrankedResultDoesNotAffectTheDraw(t *testing.T) {
 	first := submitted()

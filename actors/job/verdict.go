@@ -92,11 +92,17 @@ func (s *State) waveLost() bool {
 }
 
 // lacksEligibleWorker reports whether a slot of the wave was abandoned because no worker was
-// eligible. Another wave would then find no worker either.
+// eligible, and none of its rivals returned a result. Another wave would then find no worker either.
 func (s *State) lacksEligibleWorker() bool {
-	return slices.ContainsFunc(s.Slots[s.WaveFirst-s.First:], func(slot Slot) bool {
-		return slot.Failure == eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER
-	})
+	for n := s.WaveFirst; n < s.nextSlot(); n++ {
+		if s.slot(n).Failure != eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER {
+			continue
+		}
+		if _, lost := s.VoteLost(n); lost {
+			return true
+		}
+	}
+	return false
 }
 
 // hasResult reports whether any slot of the round returned a result.
