@@ -74,9 +74,9 @@ func (h *jobHistory) apply(f events.Fact) {
 	case *eventv1.ReplicaReturned:
 		h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, result: f})
 	case *eventv1.ReplicaFailed:
-		// A simulation opens no spares, so it uses only the one slot that stands for the others.
-		if f.Reason != eventv1.SlotFailure_SLOT_FAILURE_SUPERSEDED {
-			h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, failed: f.Reason})
+		// A simulation opens no spares, so a slot and its spares have one outcome.
+		if reason, lost := h.state.VoteLost(f.Slot); lost {
+			h.outcomes = append(h.outcomes, slotOutcome{slot: f.Slot, failed: reason})
 		}
 	case *eventv1.RefereeRequested:
 		if f.Drawn {

@@ -35,6 +35,7 @@ func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, er
 		return a, err
 	}
 	asked, used, again := 0, 0, h.requeues
+	recorded := map[uint32]uint32{} // by simulated slot, the slot of its outcome in the log, if they differ
 	cmd := &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{
 		Spec: h.state.Spec, Policy: p, FirstSlot: h.firstSlot,
 	}}}
@@ -54,7 +55,11 @@ func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, er
 		case used == len(h.outcomes):
 			a.missing, err = uint64(a.state.Pending), errNeedsResults
 		default:
-			cmd = h.outcomes[used].command(a.state)
+			slot := firstOpenSlot(&a.state)
+			if n := h.outcomes[used].slot; n != slot {
+				recorded[slot] = n
+			}
+			cmd = h.outcomes[used].command(slot)
 			h.addDraw(&a.state, cmd)
 			used++
 		}
@@ -62,7 +67,27 @@ func (h *jobHistory) simulate(p *eventv1.JobPolicy, known truth) (simulation, er
 			return a, err
 		}
 	}
+	renumberSlots(a.verdict, recorded)
 	return a, nil
+}
+
+// renumberSlots replaces the slot numbers in a verdict. A simulation opens no spares, so its numbers
+// must be translated before they are compared with recorded ones.
+func renumberSlots(verdict events.Fact, numbers map[uint32]uint32) {
+	v, ok := verdict.(interface {
+		GetAgreeing() []uint32
+		GetContradicted() []uint32
+	})
+	if !ok {
+		return
+	}
+	for _, slots := range [][]uint32{v.GetAgreeing(), v.GetContradicted()} {
+		for i, slot := range slots {
+			if n, ok := numbers[slot]; ok {
+				slots[i] = n
+			}
+		}
+	}
 }
 
 // apply decides cmd and applies the resulting facts.
@@ -112,10 +137,13 @@ func (h *jobHistory) addDraw(s *job.State, cmd *eventv1.Command) {
 	job.SetDraw(cmd, d)
 }
 
-// command returns the command that reports this outcome for the first open slot.
-func (e *slotOutcome) command(s job.State) *eventv1.Command {
+func firstOpenSlot(s *job.State) uint32 {
 	i := slices.IndexFunc(s.Slots, func(slot job.Slot) bool { return slot.Phase == job.SlotOpen })
-	slot := s.First + uint32(max(i, 0))
+	return s.First + uint32(max(i, 0))
+}
+
+// command returns the command that reports this outcome for the given slot.
+func (e *slotOutcome) command(slot uint32) *eventv1.Command {
 	if e.result == nil {
 		return &eventv1.Command{Kind: &eventv1.Command_RecordFailure{RecordFailure: &eventv1.RecordFailure{Slot: slot, Reason: e.failed}}}
 	}

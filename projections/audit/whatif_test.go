@@ -10,6 +10,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/audit"
@@ -47,6 +48,26 @@ func TestWhatIfSamePolicyChangesNothing(outer *testing.T) {
 			t.Fatalf("%+v", c)
 		}
 	})
+}
+
+func TestWhatIfSamePolicyChangesNothingWithSpares(t *testing.T) {
+	superseded, _ := audittest.Scene(t, "spare")
+	// The job's first slot is abandoned, and its spare has the vote.
+	abandoned, _ := audittest.Scene(t, "spare")
+	job := actors.JobAddress(abandoned.Submit(true))
+	late := &eventv1.Lateness{Worker: make([]byte, 32), ElapsedMs: 2500, UsualMs: 40, Groups: 8}
+	abandoned.Do(job, &eventv1.Command{Kind: &eventv1.Command_OpenSpare{OpenSpare: &eventv1.OpenSpare{Lateness: late}}})
+	abandoned.Do(job, &eventv1.Command{Kind: &eventv1.Command_RecordFailure{RecordFailure: &eventv1.RecordFailure{
+		Reason: eventv1.SlotFailure_SLOT_FAILURE_NO_ELIGIBLE_WORKER,
+	}}})
+	abandoned.Take(0)
+	abandoned.Work()
+	for name, w := range map[string]*audittest.World{"superseded": superseded, "abandoned": abandoned} {
+		c := whatIf(t, w.Log, audit.WhatIfOptions{Alternatives: []audit.Alternative{{Name: "same", Policy: &eventv1.Policy{}}}})
+		if p := c.Policies[0]; c.Recorded.Verified == 0 || p.Account != c.Recorded || p.Changed+p.Resting+p.Wanting != 0 {
+			t.Errorf("%s: recorded %+v, simulated %+v", name, c.Recorded, p)
+		}
+	}
 }
 
 // The comparison does not depend on Workers or MaxOpen.
