@@ -19,6 +19,10 @@ type progress struct {
 	running, queued taskList
 	resultUs        int64 // when it last returned a result
 
+	runningBytes uint64 // total size of the inputs of the running tasks
+	linkRate     uint64 // measured throughput to the worker in bytes per second; 0 if unknown
+	transferUs   int64  // when an unfinished transfer last made progress
+
 	// behind is set while the worker is not expected to start another task soon. The next result
 	// clears it, as does the end of the last task.
 	behind bool
@@ -41,6 +45,8 @@ type task struct {
 	started    bool
 	restored   bool   // it was placed before a restart, so its run time is unknown
 	asked      bool   // Stragglers has reported it in its current state
+	bytes      uint64 // size of its input
+	bytesAhead uint64 // total size of the inputs of the tasks that were running when it started
 	lateMs     uint64 // the limit that its run time has exceeded; 0 if it has not
 }
 
@@ -105,14 +111,14 @@ func (m *Matcher) track(j *job, sl *slot, w *worker, restored bool) {
 		m.watch.workers[w.key] = w.progress
 	}
 	p, t := w.progress, &sl.task
-	*t = task{job: j, slot: sl.number, progress: p, sinceUs: m.nowUs, restored: restored}
+	*t = task{job: j, slot: sl.number, progress: p, sinceUs: m.nowUs, restored: restored, bytes: j.input}
 	if j.terms.bypass {
 		t.cohort = m.watch.cohortOf(j.terms)
 		t.times = t.cohort.add(sl.holder, j.input)
 	}
 	// The order of restored tasks is unknown, so any of them may be running.
-	if t.started = restored || p.cores == 0 || p.running.len < p.cores; t.started {
-		p.running.push(t)
+	if restored || p.cores == 0 || p.running.len < p.cores {
+		p.start(t, m.nowUs)
 	} else {
 		p.queued.push(t)
 	}
@@ -126,6 +132,7 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	}
 	if t.started {
 		p.running.remove(t)
+		p.runningBytes -= t.bytes
 	} else {
 		p.queued.remove(t)
 	}
@@ -143,7 +150,7 @@ func (m *Matcher) untrack(t *task, returned bool) {
 	switch {
 	case returned:
 		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.nowUs, false, 0, 0
-	case t.stalled() && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
+	case t.stalled(m.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
 		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
 		p.restUntilUs, p.stalls = m.nowUs+min(rest, maxRestUs), min(p.stalls+1, maxRestDoublings)
 	}
@@ -158,15 +165,25 @@ func (m *Matcher) untrack(t *task, returned bool) {
 func (m *Matcher) startQueued(p *progress) {
 	for t := p.queued.first; t != nil && (p.cores == 0 || p.running.len < p.cores); t = p.queued.first {
 		p.queued.remove(t)
-		t.started, t.sinceUs, t.asked = true, m.nowUs, false
-		p.running.push(t)
+		p.start(t, m.nowUs)
 	}
+}
+
+// start counts a task as running.
+func (p *progress) start(t *task, nowUs int64) {
+	t.started, t.sinceUs, t.asked, t.bytesAhead = true, nowUs, false, p.runningBytes
+	p.runningBytes += t.bytes
+	p.running.push(t)
 }
 
 func (t *task) elapsedMs(nowUs int64) uint64 { return uint64(nowUs-t.sinceUs) / 1000 }
 
-// stalled reports whether the task is late and its worker has returned nothing since it started.
-func (t *task) stalled() bool { return t.lateMs > 0 && t.progress.resultUs <= t.sinceUs }
+// stalled reports whether the task is late, its worker has returned nothing since it started, and no
+// transfer has made progress for as long as the task's limit.
+func (t *task) stalled(nowUs int64) bool {
+	p := t.progress
+	return t.lateMs > 0 && p.resultUs <= t.sinceUs && uint64(nowUs-p.transferUs)/1000 >= t.lateMs
+}
 
 // progressChanged updates the availability of p's worker, if it is connected.
 func (m *Matcher) progressChanged(p *progress) {
@@ -187,3 +204,16 @@ func (m *Matcher) Pardon(key []byte) {
 // Advance sets the matcher's time, by which it measures run times. Call it before Hold and Release.
 // As for Match, nowUs must come from a monotonic clock.
 func (m *Matcher) Advance(nowUs int64) { m.nowUs = max(m.nowUs, nowUs) }
+
+// Transferred records the measured throughput to a worker, which is 0 if unknown, and whether an
+// unfinished transfer of an input or a result is making progress. Call Advance first.
+func (m *Matcher) Transferred(key []byte, bytesPerSecond uint64, moving bool) {
+	p := m.watch.workers[string(key)]
+	if p == nil {
+		return
+	}
+	p.linkRate = bytesPerSecond
+	if moving {
+		p.transferUs = m.nowUs
+	}
+}

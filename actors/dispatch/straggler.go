@@ -24,6 +24,8 @@ const (
 	// intervalPerTaskUs is the least time between checks, for each task that workers hold. A check
 	// takes about 0.5 µs per task, so checks use at most about 1 % of the dispatcher's time.
 	intervalPerTaskUs = 50
+	// minLinkBytesPerMs limits the time that a worker gains by reading its inputs slowly.
+	minLinkBytesPerMs = 16
 	// maxUnmeasured is the most jobs that one call of Unmeasured returns.
 	maxUnmeasured = 4
 	// forgetEvery is the number of checks between removals of old run times.
@@ -54,9 +56,10 @@ type stragglerCheck struct {
 	loads     map[*queue]*load
 }
 
-// load counts the workers that can serve a queue.
+// load counts the identity groups that can serve a queue. A group counts once, as it does in a draw,
+// however many workers it has.
 type load struct {
-	workers      int
+	groups       int
 	withCredit   int
 	withFreeCore int
 	credits      int // free credits that the check has not used yet
@@ -179,7 +182,7 @@ func (c *stragglerCheck) appendLate(late []lateTask, p *progress) []lateTask {
 	for _, first := range [...]*task{p.running.first, p.queued.first} {
 		for t := first; c.mayBeLate(t); t = t.next {
 			if x, ok := c.judge(t); ok {
-				stalled = stalled || t.stalled()
+				stalled = stalled || t.stalled(c.nowUs)
 				x.stalled = stalled
 				late = append(late, x)
 			}
@@ -233,14 +236,19 @@ func (c *stragglerCheck) usualTime(t *task) usualTime {
 	return t.cohort.usualTime(c.watch.check, fleet)
 }
 
-// downloadMs returns the time that the slowest supported link needs for a task's input, and for its
-// shared data unless the worker is known to have it.
+// downloadMs returns the time allowed for a task's input, and for its shared data unless the worker
+// is known to have it. A measured link is allowed half of its rate, because the rate varies, and
+// carries the inputs of the worker's earlier running tasks first.
 func (c *stragglerCheck) downloadMs(t *task) uint64 {
-	bytes := t.job.input
-	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
-		bytes += t.job.terms.bytes
+	bytes, rate := t.job.input, c.cfg.TransferBytesPerMs
+	if measured := t.progress.linkRate; measured > 0 {
+		bytes, rate = bytes+t.bytesAhead, max(measured/2/1000, minLinkBytesPerMs)
 	}
-	return bytes / c.cfg.TransferBytesPerMs
+	ms := bytes / rate
+	if has, _ := c.dataCache.has(t.progress.key, t.job.terms.data); !has {
+		ms += t.job.terms.bytes / min(rate, c.cfg.TransferBytesPerMs) // It takes another connection.
+	}
+	return ms
 }
 
 func (c *stragglerCheck) holdBack(p *progress) {
@@ -252,8 +260,8 @@ func (c *stragglerCheck) holdBack(p *progress) {
 
 // remedy returns the command for a late task, unless there is no better worker for it now.
 //
-// The next worker is drawn from those with a free credit. Colluders who answer instantly always
-// have one, so a task that could still finish is moved only while most workers have one too.
+// The next worker is drawn from the groups with a free credit. Colluders who answer instantly always
+// have one, so a task that could still finish is moved only while most groups have one too.
 func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	j := t.job
 	if t.asked || j.waiting > 0 && t.started {
@@ -263,12 +271,12 @@ func (c *stragglerCheck) remedy(t lateTask) (tell actors.Tell, ok bool) {
 	l := c.loadOf(q)
 	switch {
 	case t.started:
-		ok = 2*l.withCredit >= l.workers && c.reserve(t, q, l)
+		ok = 2*l.withCredit >= l.groups && c.reserve(t, q, l)
 	case t.stalled:
 		b := j.exclusions()
 		ok = hasUnbarredWorker(q.pools, &b, false) || c.elsewhere(Slot{j.id, t.slot})
 	default:
-		ok = l.withFreeCore >= twoThirds(l.workers) && c.reserve(t, q, l)
+		ok = l.withFreeCore >= twoThirds(l.groups) && c.reserve(t, q, l)
 	}
 	if !ok {
 		return tell, false
@@ -303,18 +311,21 @@ func (c *stragglerCheck) loadOf(q *queue) *load {
 		return l
 	}
 	l := new(load)
+	// A group may have workers in several pools.
+	all, withCredit, withFreeCore := map[identity]bool{}, map[identity]bool{}, map[identity]bool{}
 	for _, p := range q.pools {
 		for _, g := range p.all {
-			l.workers += len(g.members)
-			l.withCredit += len(g.idle)
+			all[g.id] = true
 			for _, w := range g.idle {
 				l.credits += int(w.freeCredits())
+				withCredit[g.id] = true
 				if w.progress.hasFreeCore() {
-					l.withFreeCore++
+					withFreeCore[g.id] = true
 				}
 			}
 		}
 	}
+	l.groups, l.withCredit, l.withFreeCore = len(all), len(withCredit), len(withFreeCore)
 	c.loads[q] = l
 	return l
 }

@@ -166,6 +166,52 @@ func TestInstantMinorityMakesNoWorkerLate(t *testing.T) {
 	s.expectLate(60_000, "")
 }
 
+// Idle keys at one address must not make a busy fleet look idle, or a late task would move while only
+// they can take it.
+func TestIdleKeysOfOneGroupCountOnce(t *testing.T) {
+	s := newStage(t, "abcdef")
+	s.submit(12)
+	s.end(1000, "abcde", true)
+	s.end(2000, "abcde", true)
+	s.submit(10)
+	for i := range 64 {
+		w := worker(fmt.Sprint("key", i))
+		w.Group, w.Cores = "one address", 1
+		s.Ready(w)
+	}
+	s.expectLate(3000, "take back f")
+	s.end(3000, "abcde", true)
+	s.expectLate(3500, "spare f")
+}
+
+// Two inputs of 1 MiB share a link of 1 Mbit/s. At half of that rate they need 33.8 s.
+func TestMeasuredLinkGetsTimeForItsInputs(t *testing.T) {
+	s := newStage(t, "ab")
+	w := worker("c")
+	w.Cores, w.Credits = 2, 2
+	s.Ready(w)
+	s.edit = func(x *actors.Seek) { x.Spec.Input.Size = mib }
+	s.submit(6)
+	s.Transferred([]byte("c"), 125_000, false)
+	s.end(100, "aabb", true)
+	s.expectLate(18_500, "")
+	s.expectLate(19_000, "spare c")
+	s.expectLate(35_500, "")
+	s.expectLate(36_000, "spare c")
+}
+
+func TestTransferInProgressIsNoStall(t *testing.T) {
+	for _, c := range []struct{ lostMs, wantHeld int }{{4000, 2}, {6000, 0}} {
+		s := stalledStage(t, nil)
+		s.Advance(2900 * 1000)
+		s.Transferred([]byte("c"), 0, true)
+		s.expectLate(3000, "spare c, take back c")
+		s.end(int64(c.lostMs), "cc", false)
+		s.submit(6)
+		s.expectHeld("c", c.wantHeld)
+	}
+}
+
 func TestFewResultsInLargeFleetMakeNoWorkerLate(t *testing.T) {
 	s := newStage(t, "abcdefghijklmnopqrst")
 	s.submit(3)

@@ -48,6 +48,11 @@ type (
 		key []byte
 		on  bool
 	}
+	workerTransferred struct {
+		key    []byte
+		rate   uint64
+		moving bool
+	}
 	placeNow       struct{}
 	workerGone     struct{ key []byte }
 	dispatchFailed struct {
@@ -124,6 +129,10 @@ func (d *dispatcher) Receive(ctx actor.Context) {
 		d.matcher.Credits(m.key, m.n)
 	case *workerDrain:
 		d.matcher.Drain(m.key, m.on)
+	case *workerTransferred:
+		d.matcher.Advance(d.host.monotonicUs())
+		d.matcher.Transferred(m.key, m.rate, m.moving)
+		return
 	case *workerGone:
 		d.matcher.Gone(m.key)
 	case *dispatchFailed:
@@ -248,6 +257,12 @@ func (h *Host) WorkerCredits(key []byte, n uint32) {
 // has.
 func (h *Host) WorkerDrain(key []byte, on bool) {
 	h.toDispatcher(&workerDrain{key, on})
+}
+
+// WorkerTransferred tells the dispatcher the measured throughput to a worker, and whether a transfer
+// is making progress, so that it does not mistake a slow link for a stall.
+func (h *Host) WorkerTransferred(key []byte, bytesPerSecond uint64, moving bool) {
+	h.toDispatcher(&workerTransferred{key, bytesPerSecond, moving})
 }
 
 // WorkerGone notifies the dispatcher that a worker's session has ended. The gateway that had the
