@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 func (h *fakeHost) credits(key []byte) int {
@@ -90,6 +91,50 @@ func TestIdleAgentReturnsToInitialCredits(t *testing.T) {
 				time.Sleep(2 * time.Second)
 				if n := r.host.credits(a.PublicKey()); n != 8 {
 					t.Errorf("%d credits when idle, want 8", n)
+				}
+			})
+		})
+	}
+}
+
+// The worker has two cores and has acknowledged 40 tasks.
+func TestLongQueueIsTakenBackWhenCreditsStayLow(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		credits []uint32 // one each second
+		kept    int
+	}{
+		"far lower":        {[]uint32{5}, 5},
+		"below the cores":  {[]uint32{1}, 4},
+		"somewhat lower":   {[]uint32{20}, 40},
+		"briefly lower":    {[]uint32{3, 40}, 40},
+		"paused":           {[]uint32{0}, 40},
+		"lower and paused": {[]uint32{3, 0}, 40},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newPipeRig(t, withoutTrials)
+				r.host.executionTimeout = time.Minute
+				w, _ := r.join(t, nil)
+				var tokens []uint64
+				for i := range 40 {
+					m, _ := w.assign(fmt.Sprint("job", i), r.spec(t, []byte("input")))
+					tokens = append(tokens, m.GetToken())
+				}
+				w.sendAck(tokens...)
+				for _, n := range c.credits {
+					w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Credits{Credits: &workerv1.Credits{Credits: n}}})
+					time.Sleep(time.Second)
+				}
+				time.Sleep(3 * time.Second)
+				if n := countFacts[*eventv1.AssignmentStripped](r.host); n != 40-c.kept {
+					t.Fatalf("%d tasks were taken back, want %d", n, 40-c.kept)
+				}
+				for i := c.kept; i < 40; i++ {
+					if f := factOf[*eventv1.AssignmentStripped](t, r.host, actors.SlotAddress(fmt.Sprint("job", i), 0), nil); f.GetCounts() {
+						t.Errorf("job%d lost an attempt", i)
+					}
+					w.await("cancellation", func(m *workerv1.FromOrchestrator) bool { return m.GetTaskCancel() != nil })
 				}
 			})
 		})

@@ -43,6 +43,7 @@ type fakeHost struct {
 	policies  map[string]*eventv1.JobPolicy
 	ready     map[string]dispatch.Worker
 	draining  map[string]bool
+	links     []linkReport
 	gone      map[string]int // number of WorkerGone calls by key
 	changed   chan struct{}  // closed and replaced on every change
 
@@ -213,6 +214,18 @@ func (h *fakeHost) WorkerCredits(key []byte, n uint32) {
 		h.ready[string(key)] = w
 	}
 	h.notifyChange()
+}
+
+// A linkReport holds the arguments of a call to WorkerTransferred.
+type linkReport struct {
+	rate   uint64
+	moving bool
+}
+
+func (h *fakeHost) WorkerTransferred(_ []byte, rate uint64, moving bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.links = append(h.links, linkReport{rate, moving})
 }
 
 func (h *fakeHost) WorkerDrain(key []byte, on bool) {

@@ -28,6 +28,13 @@ type Orchestrator interface {
 	WorkerGone(key []byte)
 }
 
+// transferObserver is an optional extension of Orchestrator, with the rules of its Worker methods.
+type transferObserver interface {
+	// WorkerTransferred receives the measured throughput to a worker, which is 0 if unknown, and whether
+	// an unfinished transfer is making progress.
+	WorkerTransferred(key []byte, bytesPerSecond uint64, moving bool)
+}
+
 // Blobs is the gateway's interface to the blob store.
 type Blobs interface {
 	// Put stores a blob. It MUST make the blob durable no later than any event that is appended

@@ -1,11 +1,13 @@
 package gateway
 
 import (
+	"cmp"
 	"sync/atomic"
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 const (
@@ -54,6 +56,9 @@ type transferWatch struct {
 	download  pace
 	confirmed uint64 // socket.Delivery.Confirmed at the last check
 	busy      bool   // data was unconfirmed at the last check
+	rate      uint64 // the linkRate that the dispatcher has
+	// expected is set if the last watched upload is a result that one of the session's tasks allows.
+	expected bool
 }
 
 // taskProgress is the state of a task that the transferWatch needs.
@@ -81,6 +86,16 @@ func (s *session) watchTransfers() {
 	}
 }
 
+// watchUpload watches the payload that m announces. It can extend deadlines only if its task is in
+// flight and allows its size. Otherwise a worker could keep its tasks by sending arbitrary data.
+func (s *session) watchUpload(m *workerv1.TaskResult) {
+	s.mu.Lock()
+	t := s.tasks.get(m.GetToken())
+	s.watch.expected = t != nil && m.GetOutputSize() <= cmp.Or(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxOutput)
+	s.mu.Unlock()
+	s.watchTransfers()
+}
+
 // checkTransfers extends deadlines, and gives back the tasks that can no longer be sent in time.
 func (s *session) checkTransfers() {
 	s.watch.running.Store(false) // A transfer that starts from now on is not missed.
@@ -106,6 +121,15 @@ func (s *session) checkTransfers() {
 	}
 }
 
+// reportTransfersLocked tells the dispatcher of a new link rate or of a transfer that makes progress.
+// The caller holds mu.
+func (s *session) reportTransfersLocked(rate uint64, moving bool) {
+	if o, ok := s.gw.deps.Orchestrator.(transferObserver); ok && (moving || rate != s.watch.rate) {
+		s.watch.rate = rate
+		o.WorkerTransferred(s.key[:], rate, moving)
+	}
+}
+
 // delayedTasksLocked returns the tasks whose deadlines are near and that wait for a transfer which
 // makes progress, and notes their new deadlines. active reports whether transfers still need
 // watching. The caller holds mu.
@@ -118,7 +142,8 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
 	downloading := w.download.lag(now) < 0
 	uploads, pending, lag := s.in.upload.status(now)
-	uploading := lag < 0
+	uploading := w.expected && lag < 0
+	s.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
 	for _, t := range s.tasks.inFlight {
 		switch {
 		case now.Before(t.extendAt):

@@ -52,7 +52,7 @@ func (s *session) processFrame(binary bool, body io.Reader) error {
 		return err
 	case !done:
 		if size, _ := s.in.decoder.Pending(); size >= minWatchedUpload {
-			s.watchTransfers()
+			s.watchUpload(s.in.decoder.Announcement().GetTaskResult())
 		}
 		return nil
 	}

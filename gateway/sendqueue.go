@@ -27,6 +27,9 @@ type sendQueue struct {
 	loading uint64   // the total size of the inputs that have left waiting and not reached the connection
 	// partial is the start of an input that the worker received before its last connection broke.
 	partial *workerv1.Partial
+
+	takeBack   *time.Timer // calls takeBackExcess; nil until first needed
+	takeBackAt time.Time   // when takeBackExcess is due; zero if it is not
 }
 
 // sendTask sends a task that is already in the task table, as soon as the connection has space.
@@ -127,8 +130,10 @@ func (s *session) inputOffset(input *eventv1.BlobRef) uint64 {
 func (s *session) handleCredits(credits uint32) {
 	var excess []actors.Task
 	s.updateStatus(func(w *workStatus) {
+		earlier := w.credits
 		w.credits = min(credits, s.gw.cfg.MaxCredits)
 		excess = s.removeWaitingLocked(func(*task) bool { return len(s.tasks.inFlight) > int(w.credits) })
+		s.watchQueueLocked(earlier)
 	})
 	for _, t := range excess {
 		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the worker has lowered its credits")

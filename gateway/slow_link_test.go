@@ -140,6 +140,59 @@ func TestLaterUploadsDoNotExcuseATask(t *testing.T) {
 	})
 }
 
+func TestUnexpectedUploadDoesNotExcuseATask(t *testing.T) {
+	t.Parallel()
+	for name, spoil := range map[string]func(*eventv1.JobSpec) (tokenOffset uint64){
+		"unknown token": func(*eventv1.JobSpec) uint64 { return 1 },
+		"too large":     func(s *eventv1.JobSpec) uint64 { s.Output = &eventv1.OutputSpec{MaxBytes: 100}; return 0 },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, l := newTimedRig(t), new(link)
+				r.dialer = l.dialer(t, r)
+				w, _ := r.join(t, nil)
+				spec, output := r.spec(t, []byte("a")), make([]byte, 500_000)
+				offset := spoil(spec)
+				m, _ := w.assign("job", spec)
+				w.ack(m)
+				result := w.result(m, output)
+				result.Token += offset
+				l.up.rate.Store(20 << 10)
+				w.sendResult(result, output)
+				time.Sleep(12 * time.Second)
+				if n := countFacts[*eventv1.ExecutionTimedOut](r.host); n != 1 {
+					t.Errorf("%d tasks timed out, want 1", n)
+				}
+			})
+		})
+	}
+}
+
+func TestDispatcherLearnsOfSlowTransfers(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, l := newTimedRig(t), new(link)
+		a := l.startAgent(t, r, func(c *agent.Config) { c.Runner = newTimedRunner(time.Second) })
+		l.down.rate.Store(megabit)
+		l.up.rate.Store(megabit)
+		input := r.start(t, "job", 2_000_000, a.PublicKey())
+		var got []linkReport
+		for _, wait := range []time.Duration{8 * time.Second, 16 * time.Second} {
+			r.host.mu.Lock()
+			r.host.links = []linkReport{{}}
+			r.host.mu.Unlock()
+			time.Sleep(wait)
+			r.host.mu.Lock()
+			got = append(got, r.host.links[len(r.host.links)-1])
+			r.host.mu.Unlock()
+		}
+		r.expectReversed(t, "job", input)
+		if down, up := got[0], got[1]; !down.moving || !up.moving || up.rate < megabit*9/10 || up.rate > megabit*11/10 {
+			t.Errorf("the reports during the download and the upload were %+v and %+v", down, up)
+		}
+	})
+}
+
 func TestBrokenTransferResumes(t *testing.T) {
 	t.Parallel()
 	const size = 2_000_000

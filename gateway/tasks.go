@@ -163,7 +163,8 @@ func (s *session) handleAck(tokens []uint64) {
 		fresh := t != nil && !t.acked
 		if fresh {
 			t.acked, t.ackedAt, t.uploadAtAck = true, now, s.in.totalUpload
-			t.lastUpload = 0
+			s.tasks.acks++
+			t.ackNumber, t.lastUpload = s.tasks.acks, 0
 			t.setDeadline(now.Add(time.Duration(t.ExecutionTimeoutMs)*time.Millisecond), now)
 		}
 		x := s.orphans.get(token)

@@ -15,6 +15,7 @@ type task struct {
 	taskProgress
 	acked       bool          // the worker has acknowledged the task
 	ackedAt     time.Time     // when the acknowledgement arrived at this gateway; zero if it has not
+	ackNumber   uint64        // orders the tasks that have the same ackedAt
 	unsent      bool          // the task was lost when a connection broke, and has to be sent again
 	uploadAtAck time.Duration // the session's total upload time when the task was acknowledged
 }
@@ -43,6 +44,7 @@ func (t *task) forTransfer() actors.Task {
 type taskTable struct {
 	inFlight  map[uint64]*task
 	recording map[uint64]*task
+	acks      uint64 // the number of acknowledgements so far
 
 	// These two fields are only used during the handshake, until Welcome is sent.
 	reported map[uint64]bool // tokens that the worker reported as held

@@ -38,7 +38,7 @@ const (
 	// MaxFreeAttempts is the number of lost attempts that may be exempt from the attempt limit.
 	// Later ones count whatever their reason.
 	MaxFreeAttempts = 64
-	// MaxTakeBacks is how often a slot may be taken back from a slow worker.
+	// MaxTakeBacks is how often a slot may be taken back before the dispatcher stops doing so.
 	MaxTakeBacks = 3
 	// maxExtensionUs limits how far transfers can move one deadline. It allows for the largest
 	// payload on the slowest link that the gateway accepts.

@@ -205,8 +205,7 @@ func (s State) strip(c *eventv1.StripSlot) (actors.Decision, error) {
 	}
 	switch c.Reason {
 	case eventv1.StripReason_STRIP_REASON_UNSPECIFIED, eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT,
-		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED,
-		eventv1.StripReason_STRIP_REASON_TAKEN_BACK:
+		eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
 		return actors.Decision{}, malformed("strip reason %v can only be set by the slot itself", c.Reason)
 	}
 	if eventv1.StripReason_name[int32(c.Reason)] == "" {

@@ -324,7 +324,6 @@ func TestTakeBackIsFreeAndBounded(t *testing.T) {
 		s.When(dispatch(1)).Then(dispatched(attempt, 1)).
 			When(takeBack(1, 1999)).Refuses(assignment.ErrInvalid).
 			When(takeBack(2, 2000)).Refuses(assignment.ErrStaleToken).
-			When(&eventv1.StripSlot{Token: token(attempt), Reason: fact.Reason}).Refuses(assignment.ErrInvalid).
 			When(takeBack(1, 2000)).Then(fact).
 			Effects(
 				actors.Disarm{}, actors.Release{Job: job, Holder: holder(1)},

@@ -1,0 +1,73 @@
+package gateway
+
+import (
+	"cmp"
+	"slices"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// takeBackDelay is how long credits must stay low before acknowledged tasks are taken back. A worker
+// with short tasks lowers its credits after any brief delay, and empties its queue within this time.
+const takeBackDelay = 2 * time.Second
+
+// tasksToKeep returns the number of tasks that a worker may keep. It is at least two for each core,
+// which is all that a worker with fixed credits holds.
+func (w *workStatus) tasksToKeep() int { return max(int(w.credits), 2*int(w.worker.Cores)) }
+
+// farAboveCredits reports whether n tasks are far more than the worker wants. Credits of 0 only pause
+// assignments.
+func (w *workStatus) farAboveCredits(n int) bool { return w.credits > 0 && n > 2*w.tasksToKeep() }
+
+// watchQueueLocked starts or stops the wait for takeBackExcess after the credits have changed. Tasks
+// for the earlier credits may still be on their way to the session. The caller holds mu.
+func (s *session) watchQueueLocked(earlierCredits uint32) {
+	switch q := &s.sends; {
+	case !s.status.farAboveCredits(max(len(s.tasks.inFlight), int(earlierCredits))):
+		q.takeBackAt = time.Time{}
+	case q.takeBackAt.IsZero():
+		q.takeBackAt = time.Now().Add(takeBackDelay)
+		if q.takeBack == nil {
+			q.takeBack = time.AfterFunc(takeBackDelay, s.takeBackExcess)
+		} else {
+			q.takeBack.Reset(takeBackDelay)
+		}
+	}
+}
+
+// takeBackExcess gives the newest acknowledged tasks back to their slots, which recall them, if the
+// worker still holds far more than it wants. They would otherwise delay more urgent jobs or time out.
+func (s *session) takeBackExcess() {
+	s.mu.Lock()
+	var excess []actors.Task
+	if due := s.sends.takeBackAt; !s.ended && !due.IsZero() && !time.Now().Before(due) {
+		s.sends.takeBackAt = time.Time{}
+		excess = s.excessTasksLocked()
+	}
+	s.mu.Unlock()
+	for _, t := range excess {
+		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_TAKEN_BACK, "the worker has lowered its credits")
+	}
+}
+
+// excessTasksLocked returns the acknowledged tasks beyond tasksToKeep. The caller holds mu.
+func (s *session) excessTasksLocked() (excess []actors.Task) {
+	if !s.status.farAboveCredits(len(s.tasks.inFlight)) {
+		return nil
+	}
+	var acked []*task
+	for _, t := range s.tasks.inFlight {
+		if t.acked {
+			acked = append(acked, t)
+		}
+	}
+	slices.SortFunc(acked, func(a, b *task) int {
+		return cmp.Or(a.ackedAt.Compare(b.ackedAt), cmp.Compare(a.ackNumber, b.ackNumber))
+	})
+	for _, t := range acked[min(s.status.tasksToKeep(), len(acked)):] {
+		excess = append(excess, t.Task)
+	}
+	return excess
+}
