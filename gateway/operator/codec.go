@@ -6,8 +6,10 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 
 	"connectrpc.com/connect"
+	"github.com/klauspost/compress/gzip"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/proto"
@@ -24,6 +26,12 @@ var strictDecoding = connect.WithHandlerOptions(
 	connect.WithCodec(binaryCodec{}), connect.WithCodec(jsonCodec{"json"}), connect.WithCodec(jsonCodec{"json; charset=utf-8"}),
 	connect.WithInterceptors(decodeErrorInterceptor{}),
 )
+
+// fastGzip replaces Connect's gzip, whose default level is slower than most networks.
+var fastGzip = connect.WithCompression("gzip", func() connect.Decompressor { return new(gzip.Reader) }, func() connect.Compressor {
+	w, _ := gzip.NewWriterLevel(io.Discard, gzip.BestSpeed) // Only an invalid level is an error.
+	return w
+})
 
 type binaryCodec struct{}
 

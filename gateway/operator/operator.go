@@ -165,6 +165,7 @@ func (a *API) routes() http.Handler {
 		connect.WithRequestGate(a.auth.gate),
 		connect.WithReadMaxBytes(a.cfg.MaxRequestBytes),
 		connect.WithCompressMinBytes(1024),
+		fastGzip,
 		connect.WithInterceptors(apiInterceptor{a}),
 		connect.WithRecover(func(_ context.Context, spec connect.Spec, _ http.Header, p any) error {
 			return toConnect(fmt.Errorf("panic in %s: %v", spec.Procedure, p))
