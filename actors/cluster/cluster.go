@@ -68,6 +68,18 @@ func (s State) index(id Run) int {
 // Has reports whether this run of a process is a member.
 func (s State) Has(id Run) bool { return s.index(id) >= 0 }
 
+// unannouncedRules is the rules version of a member that announces none.
+const unannouncedRules = 3
+
+// Rules returns the newest rules version that this build and all members know.
+func (s State) Rules() uint32 {
+	rules := uint32(actors.Rules)
+	for _, m := range s.Members {
+		rules = min(rules, max(m.Seat.GetRules(), unannouncedRules))
+	}
+	return rules
+}
+
 // ByNode returns the member with the given node name.
 func (s State) ByNode(node string) (Member, bool) {
 	for _, m := range s.Members {

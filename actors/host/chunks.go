@@ -183,14 +183,18 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 		}
 	}
 	start := &eventv1.StartStage{Stage: x.Stage}
+	partChunks := gatheredPartChunks
+	if c.host.upgrading() { // The previous release knows only one manifest for each stage.
+		partChunks = pipelines.MaxChunks
+	}
 	// The first manifest is written even if it is empty, so that the pipeline records why it fails.
-	first := chunks[:min(len(chunks), gatheredPartChunks)]
+	first := chunks[:min(len(chunks), partChunks)]
 	part, err := c.putManifest(first)
 	if err != nil {
 		return err
 	}
 	start.Manifest, start.Chunks = part.Manifest, part.Chunks
-	for further := range slices.Chunk(chunks[len(first):], gatheredPartChunks) {
+	for further := range slices.Chunk(chunks[len(first):], partChunks) {
 		if part, err = c.putManifest(further); err != nil {
 			return err
 		}

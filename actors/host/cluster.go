@@ -56,6 +56,7 @@ type View struct {
 	Owners  []string // by shard; empty if the shard has no owner
 	Before  []string // the previous owners, by shard; empty if that process is no longer a member
 	Members []string // all members except this process
+	Rules   uint32   // the newest rules version that all members know; 0 means actors.Rules
 }
 
 // Say sends a heartbeat to another process.
@@ -90,7 +91,8 @@ func NewSystem(logger *slog.Logger) *actor.ActorSystem {
 // background.
 func (h *Host) Place(v View) {
 	m := h.member
-	m.placer.SetView(placement.View(v))
+	m.rules.update(v)
+	m.placer.SetView(placement.View{Owners: v.Owners, Before: v.Before, Members: v.Members})
 	for _, address := range m.tasks.SetMembers(v.Members) {
 		h.system.Root.Send(m.orders, &watchPeer{address})
 	}

@@ -31,6 +31,7 @@ type testCluster struct {
 	t       *testing.T
 	log     *memlog.Log
 	members []*testMember
+	rules   uint32 // for View.Rules
 }
 
 // A testMember is one process of a testCluster. It is also its own Gateway.
@@ -203,7 +204,7 @@ func (u *testCluster) place() {
 		if p.dead.Load() {
 			continue
 		}
-		v := View{Owners: make([]string, 16), Before: make([]string, 16)}
+		v := View{Owners: make([]string, 16), Before: make([]string, 16), Rules: u.rules}
 		for i := range v.Owners {
 			v.Owners[i] = alive[i%len(alive)]
 		}

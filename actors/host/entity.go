@@ -364,7 +364,8 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, error) {
 	for range maxConflicts {
 		e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
-		d, refusal := e.entity.Decide(actors.Rules, req.cmd)
+		req.rules = e.parent.host.Rules()
+		d, refusal := e.entity.Decide(req.rules, req.cmd)
 		if refusal != nil || len(d.Facts) == 0 {
 			if !guessed {
 				return nil, e.replyWithoutFacts(req, d, refusal)
@@ -434,7 +435,7 @@ func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit
 	encoder := encoders.Get().(*events.Encoder)
 	defer encoders.Put(encoder)
 	drafts, err := encoder.Encode(events.Origin{
-		ID: req.id, Command: req.cmd, Node: h.cfg.Node, Epoch: req.shard.epoch, Rules: actors.Rules,
+		ID: req.id, Command: req.cmd, Node: h.cfg.Node, Epoch: req.shard.epoch, Rules: req.rules,
 	}, d.Facts)
 	if err != nil {
 		return notAttempted, err
@@ -510,7 +511,7 @@ func (e *entityActor) replyIfDuplicate(req *request) (done bool, err error) {
 	rev, err := e.fold(entity, func(r events.Record) {
 		if !done && r.ID.Command() == req.id {
 			done = true
-			first, _ = entity.Decide(actors.Rules, req.cmd)
+			first, _ = entity.Decide(e.parent.host.Rules(), req.cmd)
 		}
 	})
 	switch {

@@ -409,6 +409,9 @@ func (h *Host) route(req *request) {
 		req.reply(nil, errOutage)
 		return
 	}
+	if h.upgrading() && !h.restrictToOldRules(req) {
+		return
+	}
 	h.shardOf(req.to).route(req)
 }
 

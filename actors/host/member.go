@@ -46,6 +46,7 @@ type member struct {
 	inbox     forward.Inbox
 	questions forward.Questions
 	tasks     *tracking.Tracker
+	rules     rulesGate
 }
 
 // watchPeer asks the actor that runs member.receiveOrders to watch the connection to another

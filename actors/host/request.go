@@ -19,6 +19,7 @@ type request struct {
 	shard   *shard                      // the entity's shard; set by route
 	entry   *entry                      // the actor that received the request; set by parent.send
 	cause   *ahead.Ticket               // the append in a chain whose effect this request is; nil if the cause was durable
+	rules   uint32                      // the rules version of the latest decision; set by entityActor.decide
 	onReply func(result any, err error) // nil if no caller waits, or if the reply has been sent
 }
 

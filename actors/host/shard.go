@@ -98,11 +98,12 @@ func (s *shard) take() error {
 			AtUs: h.wallUs(),
 			Kind: &eventv1.Command_TakeShard{TakeShard: &eventv1.TakeShard{Node: h.cfg.Node}},
 		}
-		d, err := entity.Decide(actors.Rules, cmd)
+		rules := h.Rules()
+		d, err := entity.Decide(rules, cmd)
 		if err != nil {
 			return err
 		}
-		drafts, err := events.Encode(events.Origin{ID: randomCommandID(), Command: cmd, Node: h.cfg.Node, Rules: actors.Rules}, d.Facts)
+		drafts, err := events.Encode(events.Origin{ID: randomCommandID(), Command: cmd, Node: h.cfg.Node, Rules: rules}, d.Facts)
 		if err != nil {
 			return err
 		}

@@ -87,6 +87,9 @@ type Deps struct {
 	Counts Counts
 	// Status returns the process's version, node name, key and counters. Optional.
 	Status func(ctx context.Context) (*operatorv1.GetStatusResponse, error)
+	// Rules returns the rules version that is in force, which is lower than actors.Rules while a
+	// cluster is being upgraded. Optional.
+	Rules func() uint32
 	// Prover proves that the records in an audit bundle (the evidence file for one verdict) are
 	// covered by a signed checkpoint of the log. Optional: without it, bundles state that they have
 	// no checkpoint.

@@ -132,6 +132,7 @@ var mappings = []mapping{
 
 	{host.ErrBusy, connect.CodeResourceExhausted, "BUSY"},
 	{host.ErrStopped, connect.CodeUnavailable, "CLOSING"},
+	{host.ErrUpgrading, connect.CodeFailedPrecondition, "UPGRADING"},
 	{host.ErrUnknownEntityType, connect.CodeInternal, "UNKNOWN_ROOM"},
 
 	{job.ErrNotFound, connect.CodeNotFound, "NOT_FOUND"},

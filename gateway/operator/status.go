@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -20,6 +21,9 @@ func (a *API) GetStatus(ctx context.Context, _ *operatorv1.GetStatusRequest) (*o
 	if err != nil {
 		return nil, err
 	}
-	res.Head, res.MaxPipelineChunks = uint64(head), pipeline.MaxStageChunks
+	res.Head = uint64(head)
+	if a.deps.Rules == nil || a.deps.Rules() == actors.Rules {
+		res.MaxPipelineChunks = pipeline.MaxStageChunks
+	}
 	return res, nil
 }

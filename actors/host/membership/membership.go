@@ -23,7 +23,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -424,7 +423,7 @@ func (m *Membership) decide(ctx context.Context, cmd *eventv1.Command) error {
 	for i := range seed {
 		seed[i] = byte(rand.Uint32())
 	}
-	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(seed[:]), Command: cmd, Node: m.cfg.Node, Rules: actors.Rules}, d.Facts)
+	drafts, err := events.Encode(events.Origin{ID: events.NewCommandID(seed[:]), Command: cmd, Node: m.cfg.Node, Rules: state.Rules()}, d.Facts)
 	if err != nil {
 		return err
 	}

@@ -5,6 +5,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/events"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -289,7 +290,7 @@ func (m *Membership) watchCommand() *eventv1.Command {
 }
 
 func (m *Membership) joinFact() *eventv1.MemberJoined {
-	s := &eventv1.MemberJoined{Who: m.me.Wire()}
+	s := &eventv1.MemberJoined{Who: m.me.Wire(), Rules: actors.Rules}
 	if c := m.cfg.Cluster; c != nil {
 		s.PeerId, s.Addresses, s.ApiUrl, s.Ledger, s.Lean = c.Seat.PeerId, c.Seat.Addresses, c.Seat.ApiUrl, c.Seat.Ledger, c.Seat.Lean
 	}

@@ -347,7 +347,7 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	deps := operator.Deps{
 		Orchestrator: o.host, Log: o.log, Blobs: o.blobs, Catalogue: catalogue{o}, Counts: catalogue{o},
 		Trial: trial{box}, Public: o.isPublicModule, Ticket: o.gateway.Honours, Status: o.status, Ready: o.ready,
-		Address: o.gateway.AddressOf, Expect: o.gateway.Expect,
+		Address: o.gateway.AddressOf, Expect: o.gateway.Expect, Rules: o.host.Rules,
 		Live: func(key []byte) (operator.Live, bool) {
 			credits, held, ok := o.gateway.Live(key)
 			return operator.Live{Credits: credits, InFlight: held}, ok

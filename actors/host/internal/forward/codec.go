@@ -56,7 +56,7 @@ var namedErrors = map[string]error{
 	"events.ErrCorrupt": events.ErrCorrupt, "events.ErrUnknownType": events.ErrUnknownType, "events.ErrMalformed": events.ErrMalformed,
 	"events.ErrBadID": events.ErrBadID, "events.ErrSkipped": events.ErrSkipped,
 
-	"host.ErrBusy": hosterr.ErrBusy, "host.ErrStopped": hosterr.ErrStopped,
+	"host.ErrBusy": hosterr.ErrBusy, "host.ErrStopped": hosterr.ErrStopped, "host.ErrUpgrading": hosterr.ErrUpgrading,
 	"host.ErrUnknownRoom": hosterr.ErrUnknownEntityType, "host.ErrFenced": hosterr.ErrFenced,
 	"context.DeadlineExceeded": context.DeadlineExceeded, "context.Canceled": context.Canceled,
 }

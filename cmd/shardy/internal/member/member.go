@@ -25,7 +25,7 @@ type Change struct {
 // View returns the owner of each of the given number of shards after the change, together with the
 // previous owner of each shard that moved, if that process can still hand it over.
 func (c Change) View(shards int) host.View {
-	v := host.View{Owners: make([]string, shards), Before: make([]string, shards)}
+	v := host.View{Owners: make([]string, shards), Before: make([]string, shards), Rules: c.Now.Rules()}
 	for _, m := range c.Now.Members {
 		if m.Run != c.Me {
 			v.Members = append(v.Members, m.Seat.GetPeerId())

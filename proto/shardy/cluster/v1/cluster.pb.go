@@ -23,7 +23,7 @@ const (
 )
 
 // Parcel is a message from an actor in one member to an actor in another member of the same
-// cluster. Both members run the same release.
+// cluster. During an upgrade, they run different releases.
 type Parcel struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	To    string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`     // Name of the receiving actor.

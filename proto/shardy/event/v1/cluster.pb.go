@@ -83,6 +83,7 @@ type MemberJoined struct {
 	ApiUrl        string                 `protobuf:"bytes,4,opt,name=api_url,json=apiUrl,proto3" json:"api_url,omitempty"` // The URL for clients and workers.
 	Ledger        bool                   `protobuf:"varint,5,opt,name=ledger,proto3" json:"ledger,omitempty"`              // The member represents the operator on the ledger.
 	Lean          bool                   `protobuf:"varint,6,opt,name=lean,proto3" json:"lean,omitempty"`                  // The member keeps no read model, dashboard or Merkle proofs. Other members serve those requests.
+	Rules         uint32                 `protobuf:"varint,7,opt,name=rules,proto3" json:"rules,omitempty"`                // The newest rules version that the member knows. 0 means 3.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -157,6 +158,13 @@ func (x *MemberJoined) GetLean() bool {
 		return x.Lean
 	}
 	return false
+}
+
+func (x *MemberJoined) GetRules() uint32 {
+	if x != nil {
+		return x.Rules
+	}
+	return 0
 }
 
 // MemberDoubted records that one member (by) suspects that another (who) has failed.
@@ -640,14 +648,15 @@ const file_shardy_event_v1_cluster_proto_rawDesc = "" +
 	"\x1dshardy/event/v1/cluster.proto\x12\x0fshardy.event.v1\"0\n" +
 	"\bMemberId\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x10\n" +
-	"\x03run\x18\x02 \x01(\x06R\x03run\"\xb7\x01\n" +
+	"\x03run\x18\x02 \x01(\x06R\x03run\"\xcd\x01\n" +
 	"\fMemberJoined\x12+\n" +
 	"\x03who\x18\x01 \x01(\v2\x19.shardy.event.v1.MemberIdR\x03who\x12\x17\n" +
 	"\apeer_id\x18\x02 \x01(\tR\x06peerId\x12\x1c\n" +
 	"\taddresses\x18\x03 \x03(\tR\taddresses\x12\x17\n" +
 	"\aapi_url\x18\x04 \x01(\tR\x06apiUrl\x12\x16\n" +
 	"\x06ledger\x18\x05 \x01(\bR\x06ledger\x12\x12\n" +
-	"\x04lean\x18\x06 \x01(\bR\x04lean\"\x93\x01\n" +
+	"\x04lean\x18\x06 \x01(\bR\x04lean\x12\x14\n" +
+	"\x05rules\x18\a \x01(\rR\x05rules\"\x93\x01\n" +
 	"\rMemberDoubted\x12+\n" +
 	"\x03who\x18\x01 \x01(\v2\x19.shardy.event.v1.MemberIdR\x03who\x12)\n" +
 	"\x02by\x18\x02 \x01(\v2\x19.shardy.event.v1.MemberIdR\x02by\x12\x14\n" +

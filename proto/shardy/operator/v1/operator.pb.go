@@ -5571,7 +5571,7 @@ type GetStatusResponse struct {
 	Recovering   bool                   `protobuf:"varint,13,opt,name=recovering,proto3" json:"recovering,omitempty"` // The process is still reloading open jobs and pipelines.
 	Counters     []*Counter             `protobuf:"bytes,14,rep,name=counters,proto3" json:"counters,omitempty"`
 	// The most chunks that a pipeline may have. It is 0 for a release without AddChunks, and without
-	// follow in DownloadOutput.
+	// follow in DownloadOutput, and while a cluster has members of such a release.
 	MaxPipelineChunks uint32 `protobuf:"varint,30,opt,name=max_pipeline_chunks,json=maxPipelineChunks,proto3" json:"max_pipeline_chunks,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
