@@ -43,14 +43,17 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.SpareOpened:
 		return s.withSpare(f)
 	case *eventv1.RefereeRequested:
-		if f.Again && !s.Again {
+		if f.Again && (!s.Again || s.outvoted) {
 			s.Again, s.Asked = true, 0
 		}
 		s.Refereeing, s.Drawn, s.Price, s.Backing, s.DrawnBy = true, f.Drawn, f.Price, f.Backing, f.Draw
 		s.Whole, s.Spots, s.outvoted = f.Whole, f.Spots, f.Outvoted
 		s.Asked++
 	case *eventv1.RefereeDecided:
-		s.Refereeing = false
+		if s.outvoted && f.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
+			s.Again = false // The review is not retried, so the verdict is still unchecked.
+		}
+		s.Refereeing, s.outvoted = false, false
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 			s.Refuted = f.RefutedSlots
 		}

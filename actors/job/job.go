@@ -113,7 +113,7 @@ type State struct {
 	// referee computed.
 	Refuted []uint32
 	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
-	// outvoted is set if the review was requested because the votes contradicted a worker.
+	// outvoted is set while a review is pending only because the votes contradicted a worker.
 	outvoted bool
 
 	SubmittedUs int64

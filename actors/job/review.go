@@ -47,7 +47,9 @@ func (s State) review(c *eventv1.ReviewJob) (actors.Decision, error) {
 	if events.CheckEntityID(c.Lie) != nil {
 		return actors.Decision{}, malformed("lie: must be the id of a job")
 	}
-	if s.Phase != Verified || s.Again || s.Policy.GetMaxWrongPerMillion() == 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
+	// The pending review of a contradiction may be dropped, so this request replaces it.
+	reviewed := s.Again && !s.outvoted
+	if s.Phase != Verified || reviewed || s.Policy.GetMaxWrongPerMillion() == 0 || s.Policy.Referee == eventv1.RefereeMode_REFEREE_MODE_NEVER {
 		return actors.Decision{}, nil
 	}
 	switch s.Verdict.Basis {

@@ -114,3 +114,24 @@ func TestVerdictWithoutContradictionIsNotReviewedForOne(t *testing.T) {
 	verifiedUnchecked(t).When(&eventv1.ReviewJob{Outvoted: true}).Nothing().
 		When(&eventv1.ReviewJob{Outvoted: true, Lie: dishonestJob}).Refuses(job.ErrInvalid)
 }
+
+var noBudget = &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET}
+
+// outvotedWithAllowance is like outvoted, for a job to which a look-back applies.
+func outvotedWithAllowance(t *testing.T) *story.Story {
+	return jobWithAllowance(t).When(replicaCommand(1, "y")).When(replicaCommand(2, "x")).When(closingReplica(3, "x", 1<<63)).
+		When(&eventv1.ReviewJob{Outvoted: true}).ThenTypes("RefereeRequested")
+}
+
+func TestDroppedReviewOfAContradictionLeavesTheVerdictOpenToChecks(t *testing.T) {
+	outvoted(t).When(noBudget).When(&eventv1.ReviewJob{Spots: seed}).ThenTypes("RefereeRequested")
+	outvotedWithAllowance(t).When(noBudget).When(&eventv1.ReviewJob{Lie: dishonestJob}).ThenTypes("RefereeRequested")
+}
+
+func TestLookBackDuringReviewOfAContradictionWaitsForTheReferee(t *testing.T) {
+	outvotedWithAllowance(t).When(&eventv1.ReviewJob{Lie: dishonestJob}).ThenTypes("RefereeRequested").
+		When(&eventv1.ReviewJob{Lie: dishonestJob}).Nothing().
+		When(noBudget).Then().IsDone(false).
+		When(referee("y")).ThenTypes("RefereeDecided", "TaskVerified")
+	outvotedWithAllowance(t).When(referee("x")).When(&eventv1.ReviewJob{Lie: dishonestJob}).Nothing()
+}
