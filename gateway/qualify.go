@@ -25,6 +25,7 @@ var errSessionEnded = errors.New("gateway: session ended")
 // benchmarked again. qualify runs in the benchmark goroutine, while status.benchmarking is set.
 func (s *session) qualify(proven bool) {
 	if proven {
+		wasWorking := s.bench.progress.admitted
 		err := s.admit(s.gw.deps.Admission())
 		if !s.bench.isRetryable(err) {
 			s.closeIfFailed(err)
@@ -32,6 +33,9 @@ func (s *session) qualify(proven bool) {
 		}
 		// The recorded results have expired in the meantime, or the policy now requires more.
 		s.bench.progress.proven, s.bench.progress.steps, s.bench.progress.admitted = nil, nil, false
+		if wasWorking && !s.finishTasks() {
+			return
+		}
 	}
 	begin := time.Now()
 	for tests := 1; ; tests++ {
@@ -162,6 +166,16 @@ func (s *session) waitUntilIdle() bool {
 		}
 	}
 	return true
+}
+
+// finishTasks pauses the worker until its next admission, and waits until it has no tasks. Their
+// deadlines limit the wait. It reports false if the session has ended.
+func (s *session) finishTasks() bool {
+	for {
+		if err := s.pauseUntilIdle(); !errors.Is(err, errStillBusy) {
+			return err == nil
+		}
+	}
 }
 
 // requalify stops dispatching to a worker whose admission was revoked, lets it finish its tasks,

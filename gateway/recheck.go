@@ -9,9 +9,29 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// An admitted worker is benchmarked again for two reasons, and keeps receiving tasks in both cases. A
-// recheck may raise the tier of a worker that measured below its claims. A remeasurement may lower
-// the tier of one whose tasks are slow.
+// An admitted worker is benchmarked again for two reasons, and keeps its tier and its tasks in both
+// cases. A recheck may raise the tier of a worker that measured below its claims. A remeasurement may
+// lower the tier of one whose tasks are slow.
+//
+// A challenge waits for a sandbox behind the worker's tasks, and that wait is part of the measured
+// time. A slow answer therefore means something only if the worker was paused and had no tasks.
+
+// errStillBusy ends a repeated benchmark of a worker whose tasks take too long to wait for.
+var errStillBusy = errors.New("gateway: the worker is still busy with its tasks")
+
+// pauseUntilIdle stops dispatching to the worker until unpause or its next admission, and waits for
+// a limited time until it has no tasks.
+func (s *session) pauseUntilIdle() error {
+	if !s.updateStatus(func(w *workStatus) { w.paused = true }) || !s.waitUntilIdle() {
+		return errSessionEnded
+	}
+	if s.taskCount() > 0 {
+		return errStillBusy
+	}
+	return nil
+}
+
+func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = false }) }
 
 // recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
 type recheckSchedule struct {
@@ -45,32 +65,32 @@ func (s *session) scheduleRecheck() {
 	}
 }
 
-// recheck benchmarks an admitted worker again if it is idle and a benchmark slot is free, and is
-// rescheduled otherwise. The worker keeps its earlier results unless it answers wrongly.
+// recheck benchmarks an admitted worker again if a benchmark slot is free, and is rescheduled
+// otherwise. The worker keeps its earlier results unless it answers wrongly.
 func (s *session) recheck() {
 	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
+	if free {
+		done() // Other workers may use the slot while this one finishes its tasks.
+	}
 	if !free || !s.beginRecheck() {
-		if free {
-			done()
-		}
 		s.scheduleRecheck()
 		return
 	}
-	ctx, cancel := context.WithTimeout(s.gw.ctx, s.gw.cfg.Benchmark.Wait)
-	err := s.bench.runChallenges(ctx, s.gw.deps.Admission())
-	cancel()
-	done()
+	err := s.pauseUntilIdle()
+	if err == nil {
+		err = s.bench.run(s.gw.deps.Admission())
+	}
 	if err == nil {
 		err = s.bench.measureGPU()
 	}
 	s.readmit(err)
 }
 
-// beginRecheck reports whether the worker is admitted, idle and not being benchmarked. If so, the
-// caller becomes the benchmark goroutine.
+// beginRecheck reports whether the worker is admitted and not being benchmarked. If so, the caller
+// becomes the benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		if begun = s.tasks.len()+s.orphans.len() == 0 && w.beginBenchmark(); begun {
+		if begun = w.beginBenchmark(); begun {
 			s.rechecks.count++
 		}
 	})
@@ -96,14 +116,17 @@ func (s *session) remeasure() {
 	var tier uint32
 	s.updateStatus(func(w *workStatus) { begun, tier = w.beginBenchmark(), w.worker.Tier })
 	if begun {
-		s.readmit(s.bench.replaceSpeed(tier, s.gw.deps.Admission()))
+		s.readmit(s.replaceSpeed(tier, s.gw.deps.Admission()))
 	}
 }
 
 // replaceSpeed times compute challenges until one is fast enough for the worker's tier, and records
 // the fastest. The pauses between them grow, so that the challenges span minutes before the worker
 // loses its tier. It never falls below the first tier, since it does return verified results.
-func (b *benchmarker) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) error {
+//
+// The first challenge does not interrupt the worker's work. It is paused for each of the others.
+func (s *session) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy) error {
+	b := &s.bench
 	plan := admission.Plan(b.worker.profile, policy)
 	if len(plan) == 0 {
 		return nil
@@ -112,7 +135,13 @@ func (b *benchmarker) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy)
 	needed := policy.Tiers[min(int(tier), len(policy.Tiers))-1].Mflops
 	var best *eventv1.RecordChallenge
 	for tests := 1; ; tests++ {
+		if tests > 1 {
+			if err := s.pauseUntilIdle(); err != nil {
+				return err
+			}
+		}
 		r, err := b.timeOneChallenge(plan[0])
+		s.unpause()
 		switch {
 		case err != nil:
 			return err
@@ -128,7 +157,7 @@ func (b *benchmarker) replaceSpeed(tier uint32, policy *eventv1.AdmissionPolicy)
 			return err
 		}
 	}
-	if best == nil { // Long tasks may have occupied all of the worker's sandboxes.
+	if best == nil {
 		return nil
 	}
 	best.Replaces, best.MinMflops = true, policy.Tiers[0].Mflops

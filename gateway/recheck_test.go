@@ -6,13 +6,16 @@ import (
 	"testing/synctest"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
-// The worker keeps its credits while it is measured again, and its tier unless every challenge is slow.
+// The worker keeps its credits during the first challenge, and its tier unless every challenge is slow.
 func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 	t.Parallel()
 	const slow = 2 * time.Second // This is too slow even for tier 1.
@@ -31,7 +34,9 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 			r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
 			answers := 0
 			m := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
-				w.expectCredits(8)
+				if answers == 0 {
+					w.expectCredits(8)
+				}
 				a := rightAnswer(q)
 				if !q.GetPrepare() {
 					if answers++; answers <= c.slowAnswers {
@@ -44,6 +49,7 @@ func TestSlowWorkerIsMeasuredAgainWhileItWorks(t *testing.T) {
 			if m.GetAdmitted().GetTier() != c.tier || answers != min(c.slowAnswers+1, 8) {
 				t.Errorf("%s: got %v after %d answers", name, m, answers)
 			}
+			w.expectCredits(8)
 			w.completeTask("job")
 		})
 	}
@@ -87,5 +93,117 @@ func TestDistanceDoesNotLowerTheTier(t *testing.T) {
 		if w := r.host.waitReady(t, a.PublicKey()); w.Tier != 2 || w.MFlops > 2100 {
 			t.Errorf("tier %d with %d MFLOPS", w.Tier, w.MFlops)
 		}
+	})
+}
+
+// finishWhilePaused expects that the worker receives no new tasks, and returns the result of m after a
+// time that would spoil any challenge that had been sent.
+func (w *scriptedWorker) finishWhilePaused(m *workerv1.TaskAssign) {
+	w.t.Helper()
+	time.Sleep(3 * time.Second)
+	w.expectCredits(0)
+	w.sendResult(w.result(m, []byte("out")), []byte("out"))
+}
+
+// holdTask gives the worker a task, which it acknowledges.
+func (w *scriptedWorker) holdTask() *workerv1.TaskAssign {
+	w.t.Helper()
+	m, _ := w.assign("held", w.rig.spec(w.t, []byte("held")))
+	w.ack(m)
+	return m
+}
+
+// answerNextChallenge answers up to and including the next timed challenge, for which it takes the given time.
+func (w *scriptedWorker) answerNextChallenge(takes time.Duration) {
+	w.t.Helper()
+	for timed := false; !timed; {
+		m, _ := w.await("challenge", func(m *workerv1.FromOrchestrator) bool { return m.GetBenchmarkChallenge() != nil })
+		q := m.GetBenchmarkChallenge()
+		if timed = !q.GetPrepare(); timed {
+			time.Sleep(takes)
+		}
+		w.sendMessage(answerMessage(rightAnswer(q)))
+	}
+}
+
+func (w *scriptedWorker) expectTier(tier uint32) {
+	w.t.Helper()
+	if m := w.answerChallenges(rightAnswer); m.GetAdmitted().GetTier() != tier {
+		w.t.Fatalf("got %v, want tier %d", m, tier)
+	}
+	w.expectCredits(8)
+}
+
+// The first challenge waits behind the worker's task, so the second is sent when the task is done.
+func TestSlowChallengeIsRepeatedWithoutTasks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, fastRetries)
+		w, _ := r.join(t, nil)
+		m := w.holdTask()
+		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
+		w.answerNextChallenge(2 * time.Second)
+		w.finishWhilePaused(m)
+		w.expectTier(2)
+	})
+}
+
+func TestWorkerThatIsNeverIdleKeepsItsTier(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Wait = 4 * time.Second })
+		w, _ := r.join(t, nil)
+		w.holdTask()
+		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
+		m := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			if !q.GetPrepare() {
+				time.Sleep(2 * time.Second)
+			}
+			return rightAnswer(q)
+		})
+		if m.GetAdmitted().GetTier() != 2 {
+			t.Errorf("got %v", m)
+		}
+		w.expectCredits(8)
+	})
+}
+
+func TestBacklogDoesNotPreventARecheck(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) { fastRetries(c, d); c.Benchmark.Look = time.Second })
+		w := r.introduce(t, honestProfile())
+		first := w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+			time.Sleep(500 * time.Millisecond)
+			return rightAnswer(q)
+		})
+		if first.GetAdmitted().GetTier() != 1 {
+			t.Fatalf("got %v", first)
+		}
+		w.offer(8)
+		r.host.waitReady(t, w.public())
+		w.finishWhilePaused(w.holdTask())
+		w.expectTier(2)
+	})
+}
+
+// The worker cannot run the repeated challenge, and its earlier results have expired by then.
+func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			fastRetries(c, d)
+			policy := proto.CloneOf(d.Admission())
+			policy.ProofTtlS = 1
+			d.Admission = func() *eventv1.AdmissionPolicy { return policy }
+		})
+		w, _ := r.join(t, nil)
+		m := w.holdTask()
+		time.Sleep(2 * time.Second)
+		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
+		q, _ := w.await("challenge", func(m *workerv1.FromOrchestrator) bool { return m.GetBenchmarkChallenge() != nil })
+		w.sendMessage(answerMessage(&workerv1.BenchmarkAnswer{Nonce: q.GetBenchmarkChallenge().GetNonce(), Failure: "busy"}))
+		w.finishWhilePaused(m)
+		w.expectTier(2)
 	})
 }

@@ -23,6 +23,7 @@ type workStatus struct {
 	leaving       bool            // the worker itself has asked to drain
 	unresponsive  bool            // the worker missed ackDeadline, and receives no new tasks until it sends a message
 	benchmarking  bool            // a benchmark goroutine is running
+	paused        bool            // the worker receives no new tasks, so that they do not delay a challenge
 	standing      worker.Standing // the newest that the worker's entity has reported
 	trial         trial
 	published     publishedStatus
@@ -56,7 +57,7 @@ func (w *workStatus) beginBenchmark() bool {
 // usableCredits returns the number of tasks that the dispatcher may assign to the worker at once.
 func (w *workStatus) usableCredits() uint32 {
 	switch {
-	case !w.admitted() || w.unresponsive:
+	case !w.admitted() || w.unresponsive || w.paused:
 		return 0
 	case w.trial.active && !w.worker.Referee:
 		return min(w.credits, w.trial.left)
@@ -66,7 +67,7 @@ func (w *workStatus) usableCredits() uint32 {
 
 // admit ends the benchmark and stores the worker's new description.
 func (w *workStatus) admit(d dispatch.Worker) {
-	w.worker, w.benchmarking, w.published.worker = d, false, false
+	w.worker, w.benchmarking, w.paused, w.published.worker = d, false, false, false
 	w.admittedChunk = d.ChunkBytes
 }
 
