@@ -193,6 +193,14 @@ type CountWork struct {
 	// its verdict.
 	OutvotedIn string
 	FailedAtUs int64 // approximate time at which the task in Delta.Redone was assigned
+	Redo       *Redo // set with Delta.Redone, which counts only if the referee confirms it
+}
+
+// A Redo is the next worker's completion of a task that a worker lost.
+type Redo struct {
+	Result   *eventv1.ResultReturned
+	EasyMs   uint32 // the time within which the referee must get the same result
+	TimedOut bool   // the task was lost to a timeout
 }
 
 func (Tell) effect()         {}

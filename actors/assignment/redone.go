@@ -10,28 +10,30 @@ import (
 )
 
 // A suspect is a worker that lost an attempt, possibly through its own fault. That is established
-// only when the next worker completes the task without difficulty. A bad module or an outage of the
-// orchestrator makes the next attempt fail too, and then no worker is blamed.
+// only when the next worker and then the referee complete the task without difficulty. A bad module
+// makes them fail too, and then no worker is blamed.
 type suspect struct {
-	worker []byte // nil if there is no suspect
-	atUs   int64  // the attempt's acknowledgement deadline, which is soon after its assignment
+	worker   []byte // nil if there is no suspect
+	atUs     int64  // the attempt's acknowledgement deadline, which is soon after its assignment
+	timedOut bool
 }
 
-// moduleFailures are words in the failures that a module can cause on some machines and not on
-// others, as the native and the browser worker report them.
-var moduleFailures = []string{"memory", "stack", "recursion", "compile", "too large", "killed", "crashed"}
+// excusedFailures are words in the failures that a module can cause on some machines and not on
+// others, and in those of downloads, as the native and the browser worker report them.
+var excusedFailures = []string{"memory", "stack", "recursion", "compile", "too large", "killed", "crashed", "fetch", "download"}
 
 // suspectOf returns the suspect after a lost attempt that counts. Lost connections are not held
 // against a worker, because either side may be the cause.
 func (s *State) suspectOf(f *eventv1.AssignmentStripped) suspect {
 	detail := strings.ToLower(f.Detail)
-	if s.Counted > 0 || slices.ContainsFunc(moduleFailures, func(word string) bool { return strings.Contains(detail, word) }) {
+	if s.Counted > 0 || slices.ContainsFunc(excusedFailures, func(word string) bool { return strings.Contains(detail, word) }) {
 		return suspect{}
 	}
 	switch f.Reason {
-	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT,
-		eventv1.StripReason_STRIP_REASON_WORKER_FAILED, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
-		return suspect{s.Worker, s.AckDeadlineUs}
+	case eventv1.StripReason_STRIP_REASON_ACK_TIMEOUT, eventv1.StripReason_STRIP_REASON_EXECUTION_TIMEOUT:
+		return suspect{s.Worker, s.AckDeadlineUs, true}
+	case eventv1.StripReason_STRIP_REASON_WORKER_FAILED, eventv1.StripReason_STRIP_REASON_RESULT_REJECTED:
+		return suspect{s.Worker, s.AckDeadlineUs, false}
 	}
 	return suspect{}
 }
@@ -40,11 +42,16 @@ func (s *State) suspectOf(f *eventv1.AssignmentStripped) suspect {
 // difficulty. A second attempt has twice the time, so this is a quarter of the usual limit.
 const easyShare = 8
 
-// countRedone appends the effect that blames the suspect, if the slot's result shows that the task
-// was not the cause.
+// countRedone appends the effect that blames the suspect, if the slot's result suggests that the
+// task was not the cause. The host asks the referee before it counts the failure.
 func (s *State) countRedone(effects []actors.Effect) []actors.Effect {
-	if s.suspect.worker == nil || bytes.Equal(s.suspect.worker, s.Worker) || s.Result.RunMs > s.ExecutionTimeoutMs/easyShare {
+	easyMs := s.ExecutionTimeoutMs / easyShare
+	if s.suspect.worker == nil || bytes.Equal(s.suspect.worker, s.Worker) ||
+		s.Result.Status != eventv1.ResultStatus_RESULT_STATUS_OK || s.Result.RunMs > easyMs {
 		return effects
 	}
-	return append(effects, actors.CountWork{Worker: s.suspect.worker, Delta: &eventv1.Tally{Redone: 1}, FailedAtUs: s.suspect.atUs})
+	return append(effects, actors.CountWork{
+		Worker: s.suspect.worker, Delta: &eventv1.Tally{Redone: 1}, FailedAtUs: s.suspect.atUs,
+		Redo: &actors.Redo{Result: s.Result, EasyMs: easyMs, TimedOut: s.suspect.timedOut},
+	})
 }

@@ -42,3 +42,14 @@ func TestFailureCountsOnlyIfTheNextWorkerSucceedsEasily(t *testing.T) {
 		}
 	}
 }
+
+func TestFailureDoesNotCountIfTheModuleTraps(t *testing.T) {
+	trap := returned(2)
+	trap.Status = eventv1.ResultStatus_RESULT_STATUS_TRAP
+	s := story.Of(t, &assignment.EntityType, slot).Given(dispatched(1, 1), stripped(1, ackTimeout, true), dispatched(2, 2), trap)
+	for _, e := range assignment.React(s.State().(assignment.State), []events.Fact{trap}) {
+		if count, ok := e.(actors.CountWork); ok {
+			t.Errorf("counted %v", count.Delta)
+		}
+	}
+}

@@ -39,10 +39,18 @@ func newWorkCountBatcher(h *Host, every time.Duration) *workCountBatcher {
 
 // add counts an outcome. job is the context of the slot that reports it, and may be nil.
 func (c *workCountBatcher) add(x actors.CountWork, job *jobContext) {
-	// Agreed results end a series of failures, so failures count only in jobs that can have them.
-	if x.Delta.Redone > 0 && (job == nil || job.policy.GetMargin() < 2) {
+	if x.Redo == nil {
+		c.count(x)
 		return
 	}
+	// Agreed results end a series of failures, so failures count only in jobs that can have them.
+	if job != nil && job.policy.GetMargin() >= 2 && job.policy.GetReferee() != eventv1.RefereeMode_REFEREE_MODE_NEVER {
+		c.host.checks.Failures.Confirm(x, job.spec)
+	}
+}
+
+// count counts an outcome that needs no further confirmation.
+func (c *workCountBatcher) count(x actors.CountWork) {
 	if urgent := c.merge(x); urgent != nil {
 		c.send(x.Worker, urgent)
 	}

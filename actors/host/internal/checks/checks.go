@@ -6,6 +6,7 @@
 //   - Ringers issues verified jobs again to test other workers, and requests spot checks, in which the referee
 //     recomputes the same jobs.
 //   - Referees queues disputes, checks and reviews, and reports the referee's findings to the jobs.
+//   - Failures has the referee confirm the lost tasks that count towards a worker's quarantine.
 //
 // A review is the referee's check of a verdict that was already accepted. When the referee finds a wrong result, the
 // package requests reviews of the latest verdicts that the same worker agreed to.
@@ -57,6 +58,15 @@ type Config struct {
 	RingerKey    []byte
 	Agreed       func(ctx context.Context, worker []byte, most int) ([]string, error)
 	Paid         bool
+	Blobs        Blobs
+
+	// Confirmed receives the failures that the referee has confirmed. It must not block.
+	Confirmed func(actors.CountWork)
+}
+
+// Blobs is the part of host.Blobs that the checks use.
+type Blobs interface {
+	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
 // Checks holds the checks of one host.
@@ -64,13 +74,14 @@ type Checks struct {
 	Allowances *Allowances
 	Referees   *Referees
 	Ringers    *Ringers
+	Failures   *Failures
 
 	lookBack *lookBack
 }
 
 // New returns the checks of a host. They queue their work until Run is called.
 func New(cfg Config, host Host) *Checks {
-	c := &Checks{lookBack: newLookBack(&cfg, host)}
+	c := &Checks{Failures: newFailures(&cfg), lookBack: newLookBack(&cfg, host)}
 	c.Allowances = newAllowances(&cfg, host, c.lookBack)
 	c.Referees = newReferees(&cfg, host, c.Allowances)
 	c.Ringers = newRingers(&cfg, host, c.Referees)
@@ -80,7 +91,7 @@ func New(cfg Config, host Host) *Checks {
 // Run does the background work. It returns when ctx is done and all its goroutines have ended.
 func (c *Checks) Run(ctx context.Context) {
 	var wg sync.WaitGroup
-	for _, run := range []func(context.Context){c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.lookBack.run} {
+	for _, run := range []func(context.Context){c.Allowances.run, c.Allowances.standings.run, c.Referees.run, c.Ringers.run, c.Failures.run, c.lookBack.run} {
 		wg.Go(func() { run(ctx) })
 	}
 	wg.Wait()

@@ -995,8 +995,8 @@ type Tally struct {
 	RingersFailed uint64                 `protobuf:"varint,9,opt,name=ringers_failed,json=ringersFailed,proto3" json:"ringers_failed,omitempty"` // Jobs with a known answer that the worker got wrong.
 	ChecksPassed  uint64                 `protobuf:"varint,10,opt,name=checks_passed,json=checksPassed,proto3" json:"checks_passed,omitempty"`   // Results that the referee confirmed.
 	Refuted       uint64                 `protobuf:"varint,11,opt,name=refuted,proto3" json:"refuted,omitempty"`                                 // Results that the referee found wrong.
-	// Tasks that timed out, failed or were rejected, and that the next worker completed without
-	// difficulty.
+	// Tasks that timed out, failed or were rejected, and that the next worker and the referee
+	// completed without difficulty.
 	Redone        uint64 `protobuf:"varint,12,opt,name=redone,proto3" json:"redone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
