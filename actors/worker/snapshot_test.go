@@ -19,8 +19,8 @@ func TestSnapshotCoversEveryField(t *testing.T) {
 		v = reflect.NewAt(v.Type(), v.Addr().UnsafePointer()).Elem() // This makes unexported fields settable.
 		switch n++; v.Kind() {
 		case reflect.Struct:
-			for i := range v.NumField() {
-				fill(v.Field(i))
+			for _, field := range v.Fields() {
+				fill(field)
 			}
 		case reflect.Array:
 			for i := range v.Len() {
