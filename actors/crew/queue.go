@@ -13,6 +13,11 @@ const (
 	// goroutines is then quadrupled.
 	stallJobs = 64
 	stallTime = 10 * time.Millisecond
+	// A queue also stalls when the CPU is overloaded. More goroutines then only contend for the same
+	// locks, and prolong the stall. A queue therefore grows beyond crowded goroutines only after
+	// blockedChecks consecutive checks in which it has started no job at all.
+	crowded       = 256
+	blockedChecks = 10
 )
 
 // A Job is a unit of work for a Queue.
@@ -38,6 +43,7 @@ type Queue struct {
 	working int // the number of running goroutines
 	surplus int // how many goroutines have rejoined, and should exit unless they are needed
 	started int // the jobs started since the latest check for a stall
+	blocked int // the consecutive checks that found no job started
 	watched bool
 }
 
@@ -56,7 +62,7 @@ func (q *Queue) Go(job Job) {
 	if q.working < q.width && q.jobs.Len() > jobsPerWorker*q.working {
 		q.addWorker()
 	} else if !q.watched {
-		q.watched, q.started = true, 0
+		q.watched, q.started, q.blocked = true, 0, 0
 		time.AfterFunc(stallTime, q.checkForStall)
 	}
 }
@@ -108,8 +114,15 @@ func (q *Queue) Rejoin() {
 func (q *Queue) checkForStall() {
 	q.mu.Lock()
 	defer q.mu.Unlock()
+	if q.blocked++; q.started > 0 {
+		q.blocked = 0
+	}
+	more := min(3*q.working, q.jobs.Len())
+	if q.blocked < blockedChecks {
+		more = min(more, crowded-q.working)
+	}
 	if q.started < stallJobs {
-		for range min(3*q.working, q.jobs.Len()) {
+		for range more {
 			q.addWorker()
 		}
 	}
