@@ -60,6 +60,7 @@ type Gateway struct {
 	taskAcks        *ackDelayer
 	benchmarkSlots  *benchmarkSlots
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
+	executing       atomic.Int64  // calls of execute in progress
 	draining        atomic.Bool
 	count           counters
 	stopObserving   func() // cancels Orchestrator.Observe
@@ -136,6 +137,9 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.warnOfProxy(r)
 	ip := g.clientIP(r)
 	refusal := g.refusal()
+	if refusal == nil && g.executing.Load() >= maxExecuting {
+		refusal = wire.Errorf(workerv1.ErrorCode_ERROR_CODE_RATE, "too many workers are connecting at once")
+	}
 	if refusal == nil {
 		refusal = g.limiter.acquire(ip, time.Now())
 	}
@@ -343,8 +347,15 @@ func (g *Gateway) withSession(to actors.Address, f func(*session)) {
 	}
 }
 
+// maxExecuting is the number of sessions that may wait for their workers' entities before new
+// connections are refused. If a whole fleet were let in at once, every handshake would time out in
+// the host's queue and start again, and none would finish.
+const maxExecuting = 512
+
 // execute sends a command and waits for the reply. It retries temporary errors until CommandTimeout has passed.
 func (g *Gateway) execute(to actors.Address, cmd *eventv1.Command) (any, error) {
+	g.executing.Add(1)
+	defer g.executing.Add(-1)
 	ctx, cancel := context.WithTimeout(g.ctx, g.cfg.CommandTimeout)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
