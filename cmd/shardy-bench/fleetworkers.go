@@ -74,6 +74,10 @@ type fleet struct {
 	benchmarks    atomic.Int64 // challenges that workers received and could not answer
 }
 
+// maxConnecting is the number of workers that connect at once. With more, the server would refuse
+// some, and the run would wait for their backoff.
+const maxConnecting = 500
+
 // startFleet starts the workers, which are spread over the given servers, and waits until all are
 // admitted. They stop when ctx ends; the caller must wait for fleet.running, also after an error.
 func startFleet(ctx context.Context, cfg fleetConfig, run string, all []traits, servers []string) (*fleet, error) {
@@ -82,14 +86,14 @@ func startFleet(ctx context.Context, cfg fleetConfig, run string, all []traits, 
 		web: &http.Client{Transport: &http.Transport{MaxConnsPerHost: 64, MaxIdleConnsPerHost: 64}},
 	}
 	failed := make(chan error, len(all))
-	for i, t := range all {
-		w := &simWorker{traits: t, fleet: f, server: servers[i%len(servers)]}
-		f.workers = append(f.workers, w)
-		f.running.Go(func() { failed <- w.live(ctx) })
-	}
 	stuck := time.NewTimer(readyTimeout)
 	defer stuck.Stop()
 	for n := range all {
+		for i := len(f.workers); i < min(n+maxConnecting, len(all)); i++ {
+			w := &simWorker{traits: all[i], fleet: f, server: servers[i%len(servers)]}
+			f.workers = append(f.workers, w)
+			f.running.Go(func() { failed <- w.live(ctx) })
+		}
 		select {
 		case <-f.admitted:
 			stuck.Reset(readyTimeout)
