@@ -11,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -254,4 +255,15 @@ func TestOnePipelineOccupiesAFleetThatGrows(t *testing.T) {
 		}
 	}
 	w.Do(operatortest.Hold)
+}
+
+func TestStatusOffersStreamingOnlyAfterUpgrade(t *testing.T) {
+	t.Parallel()
+	for _, rules := range []uint32{3, actors.Rules} {
+		w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) { d.Rules = func() uint32 { return rules } })
+		status, err := dial(w, "alice").GetStatus(t.Context(), &operatorv1.GetStatusRequest{})
+		if err != nil || (status.MaxPipelineChunks > 0) != (rules == actors.Rules) {
+			t.Errorf("rules version %d: %v, %v", rules, status, err)
+		}
+	}
 }
