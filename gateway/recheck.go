@@ -86,11 +86,11 @@ func (s *session) recheck() {
 	s.readmit(err)
 }
 
-// beginRecheck reports whether the worker is admitted and not being benchmarked. If so, the caller
-// becomes the benchmark goroutine.
+// beginRecheck reports whether the worker is admitted, is not being benchmarked, and has no orphaned
+// tasks, which pauseUntilIdle would not wait for. If so, the caller becomes the benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		if begun = w.beginBenchmark(); begun {
+		if begun = s.orphans.len() == 0 && w.beginBenchmark(); begun {
 			s.rechecks.count++
 		}
 	})
