@@ -59,6 +59,7 @@ type Gateway struct {
 	budget          *budget
 	taskAcks        *ackDelayer
 	benchmarkSlots  *benchmarkSlots
+	rechecking      chan struct{} // a semaphore that limits how many workers are paused for a recheck
 	verifySlots     chan struct{} // semaphore for signature checks during handshakes
 	executing       atomic.Int64  // calls of execute in progress
 	draining        atomic.Bool
@@ -99,6 +100,7 @@ func New(cfg Config, deps Deps) (*Gateway, error) {
 		limiter:        newConnLimiter(cfg),
 		budget:         newBudget(cfg.MaxBytesInFlight),
 		benchmarkSlots: newBenchmarkSlots(cfg.Benchmark.Parallel),
+		rechecking:     make(chan struct{}, cfg.Benchmark.Parallel),
 		verifySlots:    make(chan struct{}, 4),
 		pool:           crew.New(512),
 		poller:         socket.NewLobby(),

@@ -68,6 +68,13 @@ func (s *session) scheduleRecheck() {
 // recheck benchmarks an admitted worker again if a benchmark slot is free, and is rescheduled
 // otherwise. The worker keeps its earlier results unless it answers wrongly.
 func (s *session) recheck() {
+	select {
+	case s.gw.rechecking <- struct{}{}:
+		defer func() { <-s.gw.rechecking }()
+	default: // After a restart, the timers of a whole fleet fire together.
+		s.scheduleRecheck()
+		return
+	}
 	done, free := s.gw.benchmarkSlots.tryAcquire(hostPrefix(s.ip))
 	if free {
 		done() // Other workers may use the slot while this one finishes its tasks.

@@ -187,6 +187,32 @@ func TestBacklogDoesNotPreventARecheck(t *testing.T) {
 	})
 }
 
+func TestRechecksPauseFewWorkersAtOnce(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			fastRetries(c, d)
+			c.Benchmark.Look, c.Benchmark.Parallel = 15*time.Second, 1
+		})
+		var workers []*scriptedWorker
+		for _, job := range []string{"first", "second"} {
+			w := r.introduce(t, honestProfile())
+			w.answerChallenges(func(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+				time.Sleep(500 * time.Millisecond)
+				return rightAnswer(q)
+			})
+			w.offer(8)
+			r.host.waitReady(t, w.public())
+			m, _ := w.assign(job, r.spec(t, []byte(job)))
+			w.ack(m)
+			workers = append(workers, w)
+		}
+		time.Sleep(16 * time.Second)
+		workers[0].expectCredits(0)
+		workers[1].expectCredits(8)
+	})
+}
+
 // The worker cannot run the repeated challenge, and its earlier results have expired by then.
 func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
 	t.Parallel()
