@@ -79,6 +79,11 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	case *eventv1.Command_ChangeWindow, *eventv1.Command_OpenSpare, *eventv1.Command_TakeBackSlot, *eventv1.Command_ExtendDeadline:
 		req.reply(nil, nil)
 		return false
+	case *eventv1.Command_StripSlot:
+		if k.StripSlot.GetReason() == eventv1.StripReason_STRIP_REASON_TAKEN_BACK {
+			req.reply(nil, nil)
+			return false
+		}
 	case *eventv1.Command_CheckStanding:
 		h.pool.Go(func() { req.reply(h.readStanding(req)) })
 		return false

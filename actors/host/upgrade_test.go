@@ -153,6 +153,13 @@ func TestLateTasksWaitForUpgrade(t *testing.T) {
 			}
 		}
 		extendAll()
+		p.fixture.mu.Lock()
+		for _, task := range p.delivered { // A gateway does this when a worker lowers its credits.
+			p.host.Tell(actors.SlotAddress(task.Job, task.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{
+				StripSlot: &eventv1.StripSlot{Token: task.Token, Reason: eventv1.StripReason_STRIP_REASON_TAKEN_BACK},
+			}}, nil)
+		}
+		p.fixture.mu.Unlock()
 		synctest.Wait()
 		u.expectRecords(false, "SpareOpened", "AssignmentStripped", "DeadlineExtended")
 
