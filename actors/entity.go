@@ -21,7 +21,8 @@ import (
 // budget.
 //
 // Version 4 adds pipelines that accept chunks while they run, spare replicas and the quarantine of
-// workers. Each needs a command or a policy field that older versions lack.
+// workers. Each needs a command or a policy field that older versions lack. It also changes the
+// worker's decisions on chunk sizes and slow tasks, for which that entity keeps the old function.
 const Rules = 4
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

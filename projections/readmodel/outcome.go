@@ -21,7 +21,7 @@ const (
 	OutcomeBanned
 	OutcomeDrained
 	OutcomeNotResumed  // The worker did not have the task after the orchestrator restarted.
-	OutcomeUndelivered // The session ended before delivery began.
+	OutcomeUndelivered // The task did not reach the worker.
 	OutcomeStripped    // The task was taken from the worker for another reason.
 )
 

@@ -41,7 +41,7 @@ var stripReasons = map[eventv1.StripReason]string{
 	eventv1.StripReason_STRIP_REASON_BANNED:            "the worker was banned",
 	eventv1.StripReason_STRIP_REASON_DRAINED:           "the worker was drained",
 	eventv1.StripReason_STRIP_REASON_NOT_RESUMED:       "the worker did not resume the task after the orchestrator restarted",
-	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the worker disconnected before delivery began",
+	eventv1.StripReason_STRIP_REASON_UNDELIVERED:       "the task did not reach the worker",
 	eventv1.StripReason_STRIP_REASON_TAKEN_BACK:        "the worker was slow and had not started the task",
 }
 

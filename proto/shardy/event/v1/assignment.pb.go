@@ -36,7 +36,7 @@ const (
 	StripReason_STRIP_REASON_DRAINED           StripReason = 8
 	// The worker no longer had the task after the orchestrator restarted. The attempt does not count.
 	StripReason_STRIP_REASON_NOT_RESUMED StripReason = 9
-	StripReason_STRIP_REASON_UNDELIVERED StripReason = 10 // The session ended before delivery began. The attempt does not count.
+	StripReason_STRIP_REASON_UNDELIVERED StripReason = 10 // The task did not reach the worker. The attempt does not count.
 	StripReason_STRIP_REASON_TAKEN_BACK  StripReason = 11 // The task was queued at a slow worker and had not started. The attempt does not count.
 )
 
