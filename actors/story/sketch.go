@@ -140,6 +140,8 @@ func sketchGo(b *strings.Builder, v reflect.Value) {
 
 func sketchComposite(b *strings.Builder, v reflect.Value) {
 	switch v.Kind() {
+	case reflect.Pointer:
+		sketchGo(b, v.Elem())
 	case reflect.Struct:
 		b.WriteByte('{')
 		sketchStruct(b, v, "")

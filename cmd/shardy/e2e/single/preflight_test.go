@@ -16,7 +16,7 @@ import (
 // chunk size.
 func TestRunReportsProblemsEarly(t *testing.T) {
 	s := site.Open(t, site.QuickPolicy())
-	s.StartWorkers(1)
+	s.StartWorkers(1, "--max-chunk", "8")
 	program, err := os.ReadFile("../../../../actors/admission/link/testdata/echo.wasm")
 	s.Must(err)
 	wasm, input := s.WriteFile("echo.wasm", program), s.WriteFile("input", []byte("one\n"))
