@@ -147,11 +147,11 @@ func TestMessageIsReadWholeOrRefused(t *testing.T) {
 
 func TestMissingFieldsAreNamed(t *testing.T) {
 	text := `{"tiers": [{"tier": 1, "mflops": 0, "memoryBytes": "5"}, {"tier": 2, "memory_bytes": null}], "proof_ttl_s": 0}`
-	got, err := written.Missing([]byte(text), new(eventv1.AdmissionPolicy).ProtoReflect().Descriptor(), "gpu_mops")
+	got, err := written.Missing([]byte(text), new(eventv1.AdmissionPolicy).ProtoReflect().Descriptor(), "quarantine", "gpu_mops")
 	if want := []string{"tiers[1].mflops", "tiers[1].memory_bytes", "max_chunk_bytes"}; err != nil || !slices.Equal(got, want) {
 		t.Errorf("%v, %v, want %v", got, err, want)
 	}
-	got, err = written.Missing([]byte(text), new(eventv1.AdmissionPolicy).ProtoReflect().Descriptor(), "gpu_mops", "mflops", "memory_bytes", "max_chunk_bytes")
+	got, err = written.Missing([]byte(text), new(eventv1.AdmissionPolicy).ProtoReflect().Descriptor(), "quarantine", "gpu_mops", "mflops", "memory_bytes", "max_chunk_bytes")
 	if err != nil || len(got) != 0 {
 		t.Errorf("%v, %v", got, err)
 	}
