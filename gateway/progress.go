@@ -6,14 +6,12 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
 const (
-	// minTransferRate is the lowest rate, in bytes per second, at which a transfer counts as making
-	// progress.
-	minTransferRate = 16 << 10
 	// maxLead limits how long a transfer that was fast counts as making progress after it has stopped.
 	maxLead = 5 * time.Second
 	// watchInterval is the time between two checks of a session's transfers.
@@ -22,7 +20,7 @@ const (
 	extensionMargin, extension = 5 * time.Second, 15 * time.Second
 )
 
-// pace compares a transfer with minTransferRate.
+// pace compares a transfer with policy.MinTransferRate.
 type pace struct {
 	// due is the time by which a transfer at the minimum rate would have got as far.
 	due time.Time
@@ -46,8 +44,10 @@ func (p *pace) advance(n uint64, now time.Time) {
 // lag returns how far the transfer is behind the minimum rate. It is negative if it makes progress.
 func (p *pace) lag(now time.Time) time.Duration { return now.Sub(p.due) }
 
-// transferTime returns the time that n bytes take at minTransferRate.
-func transferTime(n uint64) time.Duration { return time.Duration(n) * (time.Second / minTransferRate) }
+// transferTime returns the time that n bytes take at policy.MinTransferRate.
+func transferTime(n uint64) time.Duration {
+	return time.Duration(n) * (time.Second / policy.MinTransferRate)
+}
 
 // transferWatch extends the deadlines of a session's tasks while transfers delay them. Its timer
 // runs only during transfers. The session's mu guards all fields except running.

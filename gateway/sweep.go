@@ -3,6 +3,7 @@ package gateway
 import (
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
@@ -49,7 +50,7 @@ func (s *session) checkLiveness(resumedAt time.Time) {
 	case silent > cfg.Silence:
 		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_TIMEOUT, "the worker sent nothing for %s", silent.Round(time.Millisecond)))
 	case uploading && min(lag, sinceResume) > cfg.PayloadTimeout:
-		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload is more than %s behind the minimum rate of %d KiB/s", cfg.PayloadTimeout, minTransferRate>>10))
+		s.close(wire.Errorf(workerv1.ErrorCode_ERROR_CODE_PAYLOAD_MISSING, "the announced payload is more than %s behind the minimum rate of %d KiB/s", cfg.PayloadTimeout, policy.MinTransferRate>>10))
 	default:
 		s.conn.Ping()
 	}

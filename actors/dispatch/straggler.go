@@ -25,7 +25,7 @@ const (
 	// takes about 0.5 µs per task, so checks use at most about 1 % of the dispatcher's time.
 	intervalPerTaskUs = 50
 	// minLinkBytesPerMs limits the time that a worker gains by reading its inputs slowly.
-	minLinkBytesPerMs = 16
+	minLinkBytesPerMs = policy.MinTransferRate / 1000
 	// maxUnmeasured is the most jobs that one call of Unmeasured returns.
 	maxUnmeasured = 4
 	// forgetEvery is the number of checks between removals of old run times.

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -19,8 +20,6 @@ const (
 	// failureRest is the length of the pause after a run of the referee, as a multiple of the run's
 	// time. Failures thus take at most a tenth of the time of one sandbox.
 	failureRest = 9
-	// minDownloadRate is the slowest supported link, in bytes per second.
-	minDownloadRate = 16 << 10
 	// downloadMemory is the time without timeouts after which a worker may need to download again.
 	downloadMemory = 10 * time.Minute
 	maxDownloads   = 4096
@@ -117,7 +116,7 @@ func (f *Failures) mayBeDownloading(ctx context.Context, x failure) bool {
 		if len(f.downloads) >= maxDownloads {
 			clear(f.downloads) // This only gives the workers more time.
 		}
-		t.doneUs = atUs + int64((size+module)/minDownloadRate+1)*1_000_000
+		t.doneUs = atUs + int64((size+module)/policy.MinTransferRate+1)*1_000_000
 	}
 	t.lastUs = max(t.lastUs, atUs)
 	f.downloads[key] = t
