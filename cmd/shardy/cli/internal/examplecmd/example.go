@@ -9,13 +9,11 @@ import (
 	"slices"
 	"strings"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // Command returns the "shardy example" command.
@@ -197,9 +195,7 @@ func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.P
 		return err
 	}
 	var joined bytes.Buffer
-	if _, err := core.Download(ctx, a, api, &joined, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
-		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: done.ID})
-	}, (*operatorv1.DownloadOutputResponse).GetData); err != nil {
+	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, &joined); err != nil {
 		return err
 	}
 	result, err := assemble(p, joined.Bytes())
