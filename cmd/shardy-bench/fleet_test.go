@@ -2,7 +2,6 @@ package main
 
 import (
 	"bytes"
-	"crypto/sha256"
 	"errors"
 	"io"
 	"math"
@@ -13,7 +12,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -61,19 +59,7 @@ func TestFleetOutlivesDepartures(t *testing.T) {
 
 // TestCountdownResultMatchesModule checks that the referee confirms an honest worker's result.
 func TestCountdownResultMatchesModule(t *testing.T) {
-	module, err := wasm.Rewrite([]byte(countdown), wasm.Options{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	box, err := sandbox.New(sandbox.Config{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer box.Close()
-	name := sha256.Sum256(module)
-	if err := box.Load(t.Context(), name, module); err != nil {
-		t.Fatal(err)
-	}
+	box, name := loadInSandbox(t, countdown)
 	for _, w := range []workload{{size: headSize, task: time.Millisecond}, {size: maxChunkSize, task: 10 * time.Second}} {
 		input := make([]byte, w.size)
 		w.fill(7, input)

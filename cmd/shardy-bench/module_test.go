@@ -11,10 +11,10 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// TestNativeRunnerMatchesModule checks that the native runner returns the module's real result, so
-// that the referee confirms it.
-func TestNativeRunnerMatchesModule(t *testing.T) {
-	module, err := wasm.Rewrite([]byte(head), wasm.Options{})
+// loadInSandbox meters a module and loads it into a sandbox that lasts until the test ends.
+func loadInSandbox(t *testing.T, code string) (*sandbox.Sandbox, [32]byte) {
+	t.Helper()
+	module, err := wasm.Rewrite([]byte(code), wasm.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -22,11 +22,18 @@ func TestNativeRunnerMatchesModule(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer box.Close()
+	t.Cleanup(func() { box.Close() })
 	name := sha256.Sum256(module)
 	if err := box.Load(t.Context(), name, module); err != nil {
 		t.Fatal(err)
 	}
+	return box, name
+}
+
+// TestNativeRunnerMatchesModule checks that the native runner returns the module's real result, so
+// that the referee confirms it.
+func TestNativeRunnerMatchesModule(t *testing.T) {
+	box, name := loadInSandbox(t, head)
 	input := make([]byte, payloadSize)
 	fillPayload(7, input)
 	want, err := box.Run(t.Context(), sandbox.Task{Module: name, Input: input, FuelLimit: 10 * headFuel})
