@@ -63,6 +63,20 @@ func (d *dialect) lineEnd(text []byte, atEOF bool) int {
 	return i + 1
 }
 
+// plainLines returns the extent of the lines at the start of text that need no parsing: each is a whole record, and has
+// neither a quote nor a NUL byte. Finding them together is much faster than one by one.
+func (d *dialect) plainLines(text []byte) record {
+	if d.cr {
+		return record{}
+	}
+	if d.quotes {
+		text, _, _ = bytes.Cut(text, []byte{'"'})
+	}
+	text, _, _ = bytes.Cut(text, []byte{0})
+	text = text[:bytes.LastIndexByte(text, '\n')+1]
+	return record{size: len(text), lines: bytes.Count(text, []byte{'\n'})}
+}
+
 // scan finds the first record of text. If delimiter is not nil, it is called with the index of each delimiter outside of quotes.
 func (d *dialect) scan(text []byte, atEOF bool, delimiter func(at int)) (r record, err error) {
 	var q quoting

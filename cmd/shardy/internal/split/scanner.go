@@ -53,6 +53,9 @@ type Scanner struct {
 	buf     []byte // the bytes that were read and are in no chunk yet
 	offset  int64  // offset of buf[0] in the input
 	line    int    // the number of the line that the next record starts on
+
+	skipping bool   // Skip was called more recently than Next
+	spare    []byte // a buffer that fill may overwrite, because no caller has seen it
 }
 
 // NewScanner reads the beginning of the input, including the header of a CSV file.
@@ -92,12 +95,27 @@ func (s *Scanner) Offset() int64 { return s.offset }
 // size bytes together with the header, and at least one. The caller may keep the returned slice.
 // After the last record it returns io.EOF.
 func (s *Scanner) Next(size int) ([]byte, error) {
+	s.skipping, s.spare = false, nil
+	return s.next(size)
+}
+
+// Skip is like Next, but only advances Offset. It reuses its buffer, which makes it several times faster.
+func (s *Scanner) Skip(size int) error {
+	s.skipping = true
+	_, err := s.next(size)
+	return err
+}
+
+func (s *Scanner) next(size int) ([]byte, error) {
 	size = min(size, s.opts.MaxChunk) - len(s.header)
 	used := 0
 	for used == 0 || used < size {
-		r, err := s.record(used)
-		if err != nil {
-			return nil, err
+		r := s.dialect.plainLines(s.buf[used:min(max(size, used), len(s.buf))])
+		if r.size == 0 {
+			var err error
+			if r, err = s.record(used); err != nil {
+				return nil, err
+			}
 		}
 		if r.size == 0 || used > 0 && used+r.size > size {
 			break
@@ -134,7 +152,14 @@ func (s *Scanner) consume(n int) []byte {
 
 // fill at least doubles the buffer, so that rescanning an incomplete record takes linear time overall.
 func (s *Scanner) fill() {
-	buf := append(make([]byte, 0, 2*len(s.buf)+sampleBytes), s.buf...)
+	size, buf := 2*len(s.buf)+sampleBytes, s.spare
+	if cap(buf) < size {
+		buf = make([]byte, 0, size)
+	}
+	if s.skipping {
+		s.spare = buf
+	}
+	buf = append(buf[:0:size], s.buf...)
 	for len(buf) < cap(buf) && s.readErr == nil {
 		var n int
 		n, s.readErr = s.r.Read(buf[len(buf):cap(buf)])

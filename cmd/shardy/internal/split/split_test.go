@@ -7,6 +7,7 @@ import (
 	"encoding/csv"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -205,6 +206,55 @@ func TestRecordsSpanReads(t *testing.T) {
 		if size != len(body) {
 			t.Fatalf("%d of %d bytes", size, len(body))
 		}
+	}
+}
+
+// Skip finds the same boundaries as Next across many reads, and does not overwrite what Next has returned.
+func TestSkipMatchesNext(t *testing.T) {
+	var text strings.Builder
+	text.WriteString("id,text\n")
+	for i := 0; text.Len() < 6*sampleBytes; i++ {
+		fmt.Fprintf(&text, "%d,%s\n", i, strings.Repeat("x", i%300))
+		if i%1000 == 0 {
+			fmt.Fprintf(&text, "%d,\"two\nlines\"\n", i)
+		}
+	}
+	const size = 100_000
+	want, _, err := cut(text.String(), size, asCSV)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := NewScanner(strings.NewReader(text.String()), Options{CSV: true, MaxChunk: size})
+	if err != nil {
+		t.Fatal(err)
+	}
+	kept := map[int][]byte{}
+	for i, chunk := range want {
+		start := s.Offset()
+		if i%25 == 24 {
+			kept[i], err = s.Next(size)
+		} else {
+			err = s.Skip(size)
+		}
+		if got := int(s.Offset()-start) + len(s.Header()); err != nil || got != len(chunk) {
+			t.Fatalf("chunk %d has %d bytes, want %d (error: %v)", i, got, len(chunk), err)
+		}
+	}
+	if err := s.Skip(size); !errors.Is(err, io.EOF) {
+		t.Fatalf("after the last chunk: got %v, want EOF", err)
+	}
+	for i, records := range kept {
+		if string(s.Chunk(records)) != want[i] {
+			t.Errorf("chunk %d was overwritten", i)
+		}
+	}
+}
+
+// An error names its line, although the plain lines before it are not parsed one by one.
+func TestErrorNamesLineAfterPlainLines(t *testing.T) {
+	text := strings.Repeat("some text\n", 200_000) + "a\x00b\n"
+	if _, _, err := cut(text, 300_000, asLines); err == nil || !strings.Contains(err.Error(), "line 200001 ") {
+		t.Fatalf("got %v, want an error for line 200001", err)
 	}
 }
 

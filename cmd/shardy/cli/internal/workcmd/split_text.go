@@ -87,7 +87,7 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 	size = min(size, MaxInput)
 	p = Chunks{cut: &cutInput{in: in, bounds: []int64{s.Offset()}, scanner: s}, notes: s.Notes()}
 	for {
-		_, err := s.Next(int(size))
+		err := s.Skip(int(size))
 		switch {
 		case errors.Is(err, io.EOF) && p.Count() > 0:
 			return p, nil
