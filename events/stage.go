@@ -17,6 +17,14 @@ type Stager interface {
 	Staged(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
+// SyncStaged returns when the blobs that were staged through log before the call are durable. On a
+// remote log, only the appends of the same client imply that. A client MUST therefore call SyncStaged
+// before another process may append an event that refers to one of those blobs.
+func SyncStaged(ctx context.Context, log Atomic) error {
+	_, err := log.AppendAll(ctx, Batch{Stream: "blobs", Want: Any}) // It has no events, and its expectation always holds.
+	return err
+}
+
 // MaxStagedBytes is the maximum size of a staged blob.
 const MaxStagedBytes = 64 << 10
 

@@ -43,6 +43,7 @@ type member struct {
 
 	placer    *placement.Placer
 	outbox    *forward.Outbox
+	content   forward.ContentGate
 	inbox     forward.Inbox
 	questions forward.Questions
 	tasks     *tracking.Tracker
@@ -56,6 +57,7 @@ type watchPeer struct{ address string }
 func newMember(h *Host) *member {
 	m := &member{host: h}
 	m.outbox = forward.NewOutbox(h.ctx, m, h.cfg.Shards, h.cfg.EntityMailbox)
+	m.content = forward.ContentGate{Sync: m.syncContent, Send: m.transmit, Go: h.wg.Go}
 	m.tasks = tracking.New(h.ctx, m, h.cfg.Courier, h.cfg.Cluster.Door)
 	return m
 }
@@ -241,7 +243,19 @@ func (m *member) Send(to string, message any) {
 }
 
 func (m *member) SendRequest(owner string, shard int, order *clusterv1.Order) {
-	m.host.system.Root.RequestWithCustomSender(actor.NewPID(owner, shardName(shard)), order, m.orders)
+	m.content.Pass(forward.Transmission{Owner: owner, Shard: shard, Order: order})
+}
+
+// syncContent makes the content that this process has staged durable. A log that cannot fence stages none.
+func (m *member) syncContent() error {
+	if h := m.host; h.mode.fenced() {
+		return events.SyncStaged(h.ctx, h.cfg.Fence)
+	}
+	return nil
+}
+
+func (m *member) transmit(t forward.Transmission) {
+	m.host.system.Root.RequestWithCustomSender(actor.NewPID(t.Owner, shardName(t.Shard)), t.Order, m.orders)
 }
 
 func (m *member) OwnsShard(shard int) bool        { return m.host.shards[shard].isOwned() }

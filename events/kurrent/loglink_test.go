@@ -149,6 +149,26 @@ func TestBlobIsResentAfterServerRestart(t *testing.T) {
 	}
 }
 
+// A blob stays in a client that has no open link, until SyncStaged sends it.
+func TestSyncStagedMakesBlobsVisibleToOtherClients(t *testing.T) {
+	forEachServer(t, func(t *testing.T, connect func() events.Log) {
+		writer, reader := connect(), connect().(events.Stager)
+		sum, data := blob(1, 1000)
+		if err := writer.(events.Stager).Stage(t.Context(), events.NewBlob(data)); err != nil {
+			t.Fatal(err)
+		}
+		if err := events.SyncStaged(t.Context(), writer.(events.Atomic)); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := reader.Staged(t.Context(), sum); err != nil || !bytes.Equal(got, data) {
+			t.Errorf("another client read %d of %d bytes: %v", len(got), len(data), err)
+		}
+		if head, err := writer.Head(t.Context()); err != nil || head != 0 {
+			t.Errorf("the log has %d events: %v", head, err)
+		}
+	})
+}
+
 // TestBlobsWithoutAppends stages more than the limit on pending blobs without appending, and then
 // restarts the server.
 func TestBlobsWithoutAppends(t *testing.T) {

@@ -25,8 +25,7 @@ type stagedBlob struct {
 	data   []byte
 }
 
-// These constants limit the memory of pending blobs. At the limit, Stage makes them durable with an
-// empty append whose expectation always holds.
+// These constants limit the memory of pending blobs. At the limit, Stage makes them durable.
 const (
 	maxPendingBlobBytes = 16 << 20
 	blobOverhead        = 256
@@ -104,7 +103,7 @@ func (l linkedLog) Stage(ctx context.Context, content events.Blob) error {
 	c, cancel := l.callContext(ctx)
 	defer cancel()
 	for !l.links.stage(sum, data) {
-		if _, err := l.appendAll(c, []events.Batch{{Stream: "blobs", Want: events.Any}}); err != nil {
+		if err := events.SyncStaged(c, l); err != nil {
 			return l.callerError(ctx, err)
 		}
 	}

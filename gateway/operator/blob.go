@@ -62,6 +62,9 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 		return a.findBlob(ctx, req.Sha256)
 	}
 	ref, err := a.storeBlob(ctx, req.Data)
+	if err == nil && a.deps.SyncStaged != nil && ref.Size <= events.MaxStagedBytes {
+		err = a.deps.SyncStaged(ctx)
+	}
 	if err != nil {
 		return nil, err
 	}

@@ -8,6 +8,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/operator"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -36,6 +37,19 @@ func (p fakeCluster) DrainNode(_ context.Context, req *operatorv1.DrainNodeReque
 	}
 	p.drained[req.Node] = true
 	return &operatorv1.DrainNodeResponse{Shards: 128}, nil
+}
+
+// A client may use its blob at another member, which finds a small one only in the log.
+func TestUploadIsRefusedUnlessItsBlobIsDurable(t *testing.T) {
+	w := operatortest.StartWith(t, configWithTokens(), func(d *operator.Deps) {
+		d.SyncStaged = func(context.Context) error { return events.ErrUnavailable }
+	})
+	if _, err := dial(w, "ops").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: []byte("small")}); connect.CodeOf(err) != connect.CodeUnavailable {
+		t.Errorf("a small blob: got %v, want unavailable", err)
+	}
+	if _, err := dial(w, "ops").PutBlob(t.Context(), &operatorv1.PutBlobRequest{Data: make([]byte, events.MaxStagedBytes+1)}); err != nil {
+		t.Errorf("a blob for the bucket: %v", err)
+	}
 }
 
 func TestDrainingAProcess(t *testing.T) {

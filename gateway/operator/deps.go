@@ -112,6 +112,9 @@ type Deps struct {
 	// Cluster gives access to the processes that share this one's log and work. Optional: without
 	// it, ClusterService returns CodeUnimplemented.
 	Cluster Cluster
+	// SyncStaged makes the small blobs that were stored so far durable. A cluster member needs it,
+	// because a client may use an uploaded blob at another member. Optional.
+	SyncStaged func(ctx context.Context) error
 	// Address returns the IP address or network that identifies an anonymous client. Optional: the
 	// default is the connection's remote address.
 	Address func(r *http.Request) netip.Prefix

@@ -365,6 +365,9 @@ func (o *Orchestrator) buildAPI(ctx context.Context) error {
 	}
 	if o.cluster != nil {
 		deps.Cluster = clusterAPI{o}
+		if log, ok := o.log.(events.Atomic); ok {
+			deps.SyncStaged = func(ctx context.Context) error { return events.SyncStaged(ctx, log) }
+		}
 	}
 	if o.api, err = operator.New(ctx, o.cfg.api(), deps); err != nil {
 		return err
