@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -64,6 +65,37 @@ func (a *API) prepareManifest(ctx context.Context, req *operatorv1.SubmitPipelin
 	}
 	spec.Manifest, spec.Chunks = part.GetManifest(), part.GetChunks()
 	return err
+}
+
+// matchWholeInput handles a request that has the first part of an input and repeats a request that
+// had all of it, as clients and servers of earlier releases send it. It returns the stored input as
+// two parts, the request's and the rest, so that the client can compare the rest with its own.
+func (a *API) matchWholeInput(ctx context.Context, c *caller, id string, spec *eventv1.PipelineSpec) ([]*eventv1.ChunkPart, error) {
+	v, err := a.readPipeline(ctx, c, id)
+	if err != nil {
+		return nil, err
+	}
+	if len(v.input) != 1 || v.input[0].Chunks <= spec.Chunks {
+		return nil, pipeline.ErrRequestConflict
+	}
+	whole := proto.CloneOf(spec)
+	whole.Manifest, whole.Chunks, whole.MoreChunks = v.input[0].Manifest, v.input[0].Chunks, false
+	if err := a.submitPipeline(ctx, id, whole); err != nil { // The pipeline compares the other fields.
+		return nil, err
+	}
+	manifest, err := a.readManifest(ctx, whole.Manifest)
+	if err != nil {
+		return nil, err
+	}
+	first, err := a.storeManifest(ctx, manifest.Chunks[:spec.Chunks])
+	if err != nil {
+		return nil, err
+	}
+	if !proto.Equal(first.Manifest, spec.Manifest) {
+		return nil, pipeline.ErrRequestConflict
+	}
+	rest, err := a.storeManifest(ctx, manifest.Chunks[spec.Chunks:])
+	return []*eventv1.ChunkPart{first, rest}, err
 }
 
 // storeInputs stores the inputs that carry their content, checks that the others exist, and stores

@@ -2,9 +2,11 @@ package operator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -46,21 +48,27 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 		return nil, invalidField("max_failures", "must not exceed the number of chunks")
 	}
 	id := a.idFor("pipeline", tenant, spec.RequestId, actors.PipelineAddress)
-	_, err = a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
-		SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec},
-	}})
+	res := &operatorv1.SubmitPipelineResponse{Id: id}
+	switch err = a.submitPipeline(ctx, id, spec); {
+	case spec.MoreChunks && errors.Is(err, pipeline.ErrRequestConflict):
+		res.Parts, err = a.matchWholeInput(ctx, c, id, spec)
+	case spec.MoreChunks && spec.RequestId != "" && err == nil:
+		var v *pipelineView
+		if v, err = a.readPipeline(ctx, c, id); err == nil {
+			res.Parts = v.input
+		}
+	}
 	if err != nil {
 		return nil, err
 	}
-	res := &operatorv1.SubmitPipelineResponse{Id: id}
-	if spec.MoreChunks && spec.RequestId != "" {
-		v, err := a.readPipeline(ctx, c, id)
-		if err != nil {
-			return nil, err
-		}
-		res.Parts = v.input
-	}
 	return res, nil
+}
+
+func (a *API) submitPipeline(ctx context.Context, id string, spec *eventv1.PipelineSpec) error {
+	_, err := a.deps.Orchestrator.Do(ctx, actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
+		SubmitPipeline: &eventv1.SubmitPipeline{Spec: spec},
+	}})
+	return err
 }
 
 // prepareStage validates a stage's template and resolves its policy.

@@ -135,18 +135,51 @@ func TestRunSendsSmallChunksInFewRequests(t *testing.T) {
 	}
 }
 
+// asEarlierRelease returns an address at which the orchestrator claims not to accept chunks for a running pipeline.
+func (s *script) asEarlierRelease() string {
+	status, err := proto.Marshal(&operatorv1.GetStatusResponse{Version: "earlier"})
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	address, _ := s.proxyThatAnswers("GetStatus", respond(http.StatusOK, "application/proto", string(status)))
+	return address
+}
+
 func TestRunUploadsFirstForAnEarlierRelease(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
 	s, text := newParallelScript(t), longText()
-	status, err := proto.Marshal(&operatorv1.GetStatusResponse{Version: "earlier"})
-	if err != nil {
-		t.Fatal(err)
-	}
-	address, _ := s.proxyThatAnswers("GetStatus", respond(http.StatusOK, "application/proto", string(status)))
 	var out bytes.Buffer
-	code := s.runPiped(bytes.NewReader(text), &out, "--address", address)
+	code := s.runPiped(bytes.NewReader(text), &out, "--address", s.asEarlierRelease())
 	if want := fmt.Sprintf(": %d chunks", s.onlyPipeline().Chunks); code != 0 || !bytes.Equal(out.Bytes(), text) || !strings.Contains(s.err, want) {
 		t.Errorf("exit %d with %d of %d bytes: %s", code, out.Len(), len(text), s.err)
+	}
+}
+
+func TestRunRepeatsARequestFromBeforeAnUpgrade(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	s, text := newParallelScript(t), longText()
+	if code := s.runPiped(bytes.NewReader(text), io.Discard, "--request-id", "monday", "--address", s.asEarlierRelease()); code != 0 {
+		t.Fatalf("exit %d: %s", code, s.err)
+	}
+	first := s.onlyPipeline()
+	var out bytes.Buffer
+	if code := s.runPiped(bytes.NewReader(text), &out, "--request-id", "monday"); code != 0 || !bytes.Equal(out.Bytes(), text) || s.onlyPipeline().Id != first.Id {
+		t.Fatalf("exit %d with %d of %d bytes: %s", code, out.Len(), len(text), s.err)
+	}
+	changedAt := func(offset int) []byte {
+		changed := bytes.Clone(text)
+		changed[offset] = 'y'
+		return changed
+	}
+	for name, input := range map[string][]byte{"changed early": changedAt(100), "changed late": changedAt(10 << 20), "longer": append(bytes.Clone(text), text...)} {
+		out.Reset()
+		if code := s.runPiped(bytes.NewReader(input), &out, "--request-id", "monday"); code != core.ExitRefused || out.Len() > 0 {
+			t.Errorf("%s: exit %d with %d bytes of output: %s", name, code, out.Len(), s.err)
+		}
+	}
+	if code := s.runPiped(bytes.NewReader(text), io.Discard, "--request-id", "monday", "--max-failures", "1"); code != core.ExitRefused {
+		t.Errorf("other flags: exit %d: %s", code, s.err)
 	}
 }
