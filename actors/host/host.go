@@ -300,7 +300,7 @@ func (h *Host) Start(ctx context.Context, open Open) {
 		h.member.start()
 		return
 	}
-	h.startReopening(ctx, open, kindInternal)
+	h.startReopening(ctx, open)
 }
 
 // Close stops the actors, waits for the appends in flight and ends the background work.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -173,6 +174,38 @@ func TestCancelledJobWithLateResultGoesIdle(t *testing.T) {
 		if n := log.reads.Load() - before; n > 0 {
 			f.t.Errorf("the idle host read %d streams in a second", n)
 		}
+	})
+}
+
+// The process stopped between a pipeline's cancellation and that of its jobs. After the restart, the outcome of a job
+// reaches the pipeline just before the request to reopen it.
+func TestCancellationOfAPipelineResumesBehindAnOutcome(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		log, blobs := newHeldLog(""), new(memBlobs)
+		withPipelines := func(c *Config) { c.Rooms, c.Blobs = rooms.Of, blobs }
+		f := newFixture(t, log, withPipelines)
+		f.host.Start(t.Context(), Open{})
+		if err := f.submitPipeline("cancelled", 3, false); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Second)
+		f.close()
+		pipeline := actors.PipelineAddress(events.DeriveEntityID([]byte("cancelled")))
+		cancelled := events.Draft{ID: events.ID{1}, Type: "PipelineCancelled"}
+		if _, err := log.Append(t.Context(), pipeline.Stream(), events.Any, cancelled); err != nil {
+			t.Fatal(err)
+		}
+
+		f = newFixture(t, log, withPipelines)
+		f.host.Tell(pipeline, &eventv1.Command{Kind: &eventv1.Command_SettleJobs{SettleJobs: &eventv1.SettleJobs{}}}, nil)
+		f.host.Start(t.Context(), Open{Pipelines: []string{pipeline.ID}})
+		time.Sleep(time.Second)
+		if got := eventTypes(t, log, events.Filter{Types: []string{"JobCancelled"}}); len(got) != 3 {
+			t.Errorf("%d of 3 jobs were cancelled", len(got))
+		}
+		f.close()
+		time.Sleep(3 * time.Second) // Let the actor systems' throttle goroutines end.
 	})
 }
 

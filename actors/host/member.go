@@ -291,7 +291,7 @@ func (m *member) Activate(shards []int) (jobs, pipelines int, err error) {
 	for _, i := range shards {
 		m.outbox.RouteLocally(i)
 	}
-	h.startReopening(h.ctx, open, kindInternal)
+	h.startReopening(h.ctx, open)
 	return len(open.Jobs), len(open.Pipelines), nil
 }
 
@@ -305,7 +305,7 @@ func (m *member) MemberLeft() {
 		}
 	}
 	if open, err := m.openWork(owned); err == nil {
-		m.host.startReopening(m.host.ctx, Open{Pipelines: open.Pipelines}, kindReload)
+		m.host.startReopening(m.host.ctx, Open{Pipelines: open.Pipelines})
 	}
 }
 

@@ -9,18 +9,18 @@ import (
 
 // startReopening runs reopen in the background. The jobs and pipelines are counted in
 // Stats.Recovering before it returns.
-func (h *Host) startReopening(ctx context.Context, open Open, kind requestKind) {
+func (h *Host) startReopening(ctx context.Context, open Open) {
 	h.counters.recovering.Add(int64(len(open.Jobs) + len(open.Pipelines)))
-	h.wg.Go(func() { h.reopen(ctx, open, kind) })
+	h.wg.Go(func() { h.reopen(ctx, open) })
 }
 
 // reopen resumes unfinished work, with at most RecoverInFlight entities at a time. Jobs that were
 // never dispatched are queued without loading their actors. The other jobs and the pipelines are
 // loaded, which makes them and their slots repeat any effects that a crash has lost.
 //
-// kind is the kind of the requests to pipelines. With kindReload, pipelines that are already in
-// memory repeat their effects too.
-func (h *Host) reopen(ctx context.Context, open Open, kind requestKind) {
+// A pipeline is reloaded even if it is in memory. One that has ended may have been loaded by the
+// outcome of a job, and has then not repeated its cancellations.
+func (h *Host) reopen(ctx context.Context, open Open) {
 	limit := make(chan struct{}, h.cfg.RecoverInFlight)
 	acquire := func() (done func(), ok bool) {
 		select {
@@ -44,7 +44,7 @@ func (h *Host) reopen(ctx context.Context, open Open, kind requestKind) {
 		if !ok {
 			return
 		}
-		h.reopenOne(actors.PipelineAddress(id), kind, done)
+		h.reopenOne(actors.PipelineAddress(id), kindReload, done)
 	}
 }
 
