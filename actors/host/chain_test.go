@@ -272,6 +272,30 @@ func TestChainSurvivesLostAnswers(t *testing.T) {
 	}
 }
 
+// A batch is written, its answer is lost, and the log comes back read-only for a while. Its refusals say nothing about the
+// first try, whose effects must still run.
+func TestChainSurvivesDenialOfARepeat(t *testing.T) {
+	onChains(t, func(u *testCluster, p *testMember, log *chainLog) {
+		p.onDeliver = func(task actors.Task) { p.finish(task, "right") }
+		var first []events.Outcome
+		log.disturb(func(send func() ([]events.Outcome, error)) ([]events.Outcome, error) {
+			time.Sleep(time.Millisecond)
+			if first == nil {
+				first, _ = send()
+				return nil, events.ErrUnavailable
+			}
+			return slices.Repeat([]events.Outcome{{Err: events.ErrDenied}}, len(first)), nil
+		})
+		id, _ := p.submitNew(1)
+		time.Sleep(10 * time.Second)
+		log.disturb(nil)
+		u.waitVerified([]string{id})
+		if stats, err := p.host.Stats(u.t.Context()); err != nil || stats.Fenced > 0 {
+			u.t.Errorf("%d broken chains, %v", stats.Fenced, err)
+		}
+	})
+}
+
 // The old owner of a shard finishes its appends before it lets the new one go ahead, so a planned move fences nothing.
 func TestHandoverWaitsForTheChain(t *testing.T) {
 	onChains(t, func(u *testCluster, p *testMember, log *chainLog) {

@@ -237,6 +237,9 @@ func (w *Writer) nextBatch() (tickets []*Ticket, appends []events.Chained) {
 func (w *Writer) send(ctx context.Context, appends []events.Chained, awaitLog func(error, int) bool) ([]events.Outcome, bool) {
 	for try := 0; len(appends) > 0; try++ {
 		outcomes, err := w.log.AppendChains(ctx, appends)
+		if i := slices.IndexFunc(outcomes, isDenied); try > 0 && i >= 0 {
+			err = outcomes[i].Err // The log denies access before it looks for the earlier try, so the outcome is still unknown.
+		}
 		if err == nil {
 			return outcomes, true
 		}
@@ -253,6 +256,8 @@ func (w *Writer) send(ctx context.Context, appends []events.Chained, awaitLog fu
 	}
 	return nil, true
 }
+
+func isDenied(o events.Outcome) bool { return errors.Is(o.Err, events.ErrDenied) }
 
 // reportOutage tells the owners of all queued appends, and the callers of Wait, that the log is unavailable.
 func (w *Writer) reportOutage(err error) {
