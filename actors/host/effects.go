@@ -34,8 +34,15 @@ func (e *entityActor) runInternalEffects(cause events.CommandID, effects []actor
 			}
 			if to := x.To; e.ticket == nil || inChain(to) && h.shardOf(to).parent == e.parent {
 				h.route(req)
-			} else {
-				h.shardOf(to).redirectAfterCause(req)
+			} else { // No entity in a chain tells one outside it today, but that must stay safe.
+				req.cause = nil
+				e.ticket.Then(func(err error) {
+					if err != nil {
+						req.reply(nil, ErrFenced)
+						return
+					}
+					h.route(req)
+				})
 			}
 		case actors.Arm:
 			var earliest time.Time
