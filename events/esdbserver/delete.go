@@ -4,10 +4,33 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"hash/maphash"
+	"sync/atomic"
 
 	"github.com/shardy-network/orchestrator/events"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
 )
+
+// A streamSet is a set of stream names in constant memory. It may report a name that was never added. The zero value is
+// empty and safe for concurrent use.
+type streamSet struct{ bits [1 << 10]atomic.Uint64 }
+
+var streamSetSeed = maphash.MakeSeed()
+
+func (s *streamSet) bit(stream string) (*atomic.Uint64, uint64) {
+	hash := maphash.String(streamSetSeed, stream)
+	return &s.bits[hash/64%uint64(len(s.bits))], 1 << (hash % 64)
+}
+
+func (s *streamSet) add(stream string) {
+	word, bit := s.bit(stream)
+	word.Or(bit)
+}
+
+func (s *streamSet) mayContain(stream string) bool {
+	word, bit := s.bit(stream)
+	return word.Load()&bit != 0
+}
 
 // delete soft-deletes a stream: it hides the events, and replaces the stream's metadata with a $tb
 // ("truncate before") of softDeleted. As in EventStoreDB, deleting a missing stream is an error
@@ -29,7 +52,7 @@ func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.D
 		return nil, streamDeleted(stream)
 	}
 	if errors.Is(err, events.ErrNotFound) && want != events.Exists {
-		s.deletedEmpty.Store(true)
+		s.deletedEmpty.add(stream)
 		err = nil
 	}
 	if err != nil {

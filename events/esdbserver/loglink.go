@@ -275,10 +275,12 @@ func (k *logLink) spawn(f func()) error {
 // It reports false, having written nothing, for an append that fails or that involves one of
 // EventStoreDB's features: ACLs, system streams, deleted streams, and retries without a revision.
 func (k *logLink) trySequence(a *linkAppend) ([]events.Appended, bool) {
-	if k.ahead == nil || a.err != nil || k.s.cfg.ReadOnly || callerOf(k.ctx).role != RoleCluster || k.s.deletedEmpty.Load() {
+	if k.ahead == nil || a.err != nil || k.s.cfg.ReadOnly || callerOf(k.ctx).role != RoleCluster {
 		return nil, false
 	}
-	special := func(p events.Batch) bool { return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") }
+	special := func(p events.Batch) bool {
+		return anyRevision(p.Want) || strings.HasPrefix(p.Stream, "$") || len(p.Events) > 0 && k.s.deletedEmpty.mayContain(p.Stream)
+	}
 	if slices.ContainsFunc(a.parts, special) || !time.Now().Before(a.deadline) {
 		return nil, false
 	}

@@ -35,7 +35,7 @@ type Server struct {
 	hub  *hub
 	ids  recentIDs
 
-	deletedEmpty atomic.Bool // whether a stream without events has been deleted; see clearDeletedMark
+	deletedEmpty streamSet // the streams that were deleted while they had no events; see clearDeletedMark
 
 	groups *groups
 	id     events.ID // the instance ID of this node; random for each Server

@@ -124,9 +124,9 @@ func (s *Server) appendToLog(ctx context.Context, stream string, want events.Exp
 // clearDeletedMark runs after an append whose first event has the revision first. If the stream's
 // metadata still marks it as soft-deleted, it updates the metadata. To save reading the metadata,
 // it skips streams that are known not to be deleted. It also skips an append at revision 0, unless
-// this server has deleted a stream that had no events.
+// this server may have deleted the stream while it had no events.
 func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
-	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.Load() || s.ids.isNotDeleted(stream) {
+	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.mayContain(stream) || s.ids.isNotDeleted(stream) {
 		return
 	}
 	m, err := s.streamInfo(ctx, stream)

@@ -12,6 +12,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/EventStore/EventStore-Client-Go/v4/esdb"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
@@ -126,6 +127,51 @@ func TestChainEndsAtItsFirstFailure(t *testing.T) {
 		}
 		expect(t.Context(), t, l, events.Filter{Streams: []string{"b"}}, 0, 3)
 	})
+}
+
+// syncCountingLog counts the appends that wait for a sync of their own.
+type syncCountingLog struct {
+	*pebblelog.Log
+	syncs atomic.Int64
+}
+
+func (l *syncCountingLog) AppendAll(ctx context.Context, parts ...events.Batch) ([]events.Appended, error) {
+	l.syncs.Add(1)
+	return l.Log.AppendAll(ctx, parts...)
+}
+
+func TestDeletingAMissingStreamKeepsChainsInOneSync(t *testing.T) {
+	inner, err := pebblelog.Open(t.TempDir(), pebblelog.Options{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	log := &syncCountingLog{Log: inner}
+	s := serve(t, log, esdbserver.Config{})
+	cfg, err := esdb.ParseConnectionString("esdb://" + s.addr + "?tls=false")
+	if err != nil {
+		t.Fatal(err)
+	}
+	cfg.Logger = nil
+	client, err := esdb.NewClient(cfg) // This package's own client does not send such a deletion.
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	if _, err := client.DeleteStream(t.Context(), "missing", esdb.DeleteStreamOptions{}); err != nil {
+		t.Fatal(err)
+	}
+	l := s.open(kurrent.Options{})
+	var appends []events.Chained
+	for i := range 100 {
+		appends = append(appends, chained(1, fmt.Sprint("s-", i), events.Absent))
+	}
+	outcomes, err := l.(events.Chainer).AppendChains(t.Context(), appends)
+	if err != nil || outcomes[99].Err != nil {
+		t.Fatal(outcomes, err)
+	}
+	if n := log.syncs.Load(); n > 3 { // A name can collide with the deleted one.
+		t.Errorf("%d of 100 appends waited for their own sync", n)
+	}
 }
 
 func TestChainsThatAreTooLargeAreRefused(t *testing.T) {
