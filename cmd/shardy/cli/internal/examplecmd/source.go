@@ -11,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/workcmd"
 	"github.com/shardy-network/orchestrator/cmd/shardy/examples"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // runSource builds an example with a locally installed compiler and runs it on the workers.
@@ -44,10 +43,7 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 		return err
 	}
 	var result bytes.Buffer
-	stream, err := api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{Id: done.ID})
-	if err := core.Receive(stream, err, func(res *operatorv1.DownloadOutputResponse) (bool, error) {
-		return false, core.WriteAll(&result, res.Data)
-	}); err != nil {
+	if _, err := workcmd.WriteOutputs(ctx, a, api, done.ID, &result); err != nil {
 		return err
 	}
 	right := bytes.Equal(result.Bytes(), files[output])
