@@ -69,6 +69,12 @@ type Blobs interface {
 	Get(ctx context.Context, sum [32]byte) ([]byte, error)
 }
 
+// blobSizer is implemented by Blobs that can tell the size of a blob without reading it, as the
+// orchestrator's store does. host.Blobs does not require this.
+type blobSizer interface {
+	Size(ctx context.Context, sum [32]byte) (int64, error)
+}
+
 // Checks holds the checks of one host.
 type Checks struct {
 	Allowances *Allowances

@@ -127,6 +127,10 @@ func (f *Failures) moduleSize(ctx context.Context, spec *eventv1.JobSpec) (size 
 	if f.cfg.Blobs == nil || len(spec.Module) != sha256.Size {
 		return 0, false
 	}
+	if store, ok := f.cfg.Blobs.(blobSizer); ok {
+		n, err := store.Size(ctx, [32]byte(spec.Module))
+		return uint64(n), err == nil
+	}
 	module, err := f.cfg.Blobs.Get(ctx, [32]byte(spec.Module))
 	return uint64(len(module)), err == nil
 }
