@@ -31,15 +31,21 @@ func tileInput(n ...uint32) []byte {
 // colourAt returns the test image's pixel, which differs from its neighbours.
 func colourAt(x, y int) color.NRGBA { return color.NRGBA{uint8(x), uint8(y), uint8(x * y), 255} }
 
-// tiledPipeline submits a pipeline that draws a 40×30 image in 16×16 tiles, with smaller tiles at
-// the edges.
-func (w *simulator) tiledPipeline() string {
-	var inputs [][]byte
+// tileInputs divides a 40×30 image into six tiles of 16×16, which are smaller at the edges.
+func tileInputs() (inputs [][]byte) {
 	for y := 0; y < 30; y += 16 {
 		for x := 0; x < 40; x += 16 {
 			inputs = append(inputs, tileInput(40, 30, uint32(x), uint32(y), uint32(min(16, 40-x)), uint32(min(16, 30-y))))
 		}
 	}
+	return inputs
+}
+
+// tiledPipeline submits a pipeline that draws the tiles of tileInputs.
+func (w *simulator) tiledPipeline() string { return w.submitTiles(tileInputs(), false) }
+
+// submitTiles submits a pipeline that draws tiles. If more is set, further chunks follow.
+func (w *simulator) submitTiles(inputs [][]byte, more bool) string {
 	w.output = func(_ actors.Task, spec *eventv1.JobSpec) []byte {
 		w.mu.Lock()
 		input := w.blobs[[32]byte(spec.Input.Sha256)]
@@ -58,7 +64,7 @@ func (w *simulator) tiledPipeline() string {
 		return out
 	}
 	return w.pipeline("picture", inputs, func(p *eventv1.PipelineSpec) {
-		p.Stages[0].Name = "raytrace"
+		p.Stages[0].Name, p.MoreChunks = "raytrace", more
 		p.Stages[0].Template.Labels = []*eventv1.Label{{Key: PreviewLabel, Value: PreviewTiles}}
 	})
 }
@@ -133,6 +139,32 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	if size := decodePNG(t, s.get(linkJob(job)+"/output.png")).Bounds().Size(); size != image.Pt(8, 14) {
 		t.Errorf("the tile has %v", size)
 	}
+}
+
+// The image is viewed after each part, so later parts are drawn onto a cached canvas.
+func TestPipelineImageShowsEveryPartOfInput(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, nil)
+	inputs := tileInputs()
+	id := s.sim.submitTiles(inputs[:2], true)
+	expectTiles := func(n int) {
+		t.Helper()
+		s.sim.runAllTasks()
+		s.expectText(linkPipeline(id), fmt.Sprintf("%d of %d tiles, each verified", n, n))
+		img := decodePNG(t, s.get(linkPipeline(id)+"/picture.png"))
+		for i, input := range inputs {
+			at, _ := parseTile(input)
+			p := at.bounds.Max.Sub(image.Pt(1, 1))
+			if drawn := color.NRGBAModel.Convert(img.At(p.X, p.Y)) == colourAt(p.X, p.Y); drawn != (i < n) {
+				t.Errorf("after %d chunks, tile %d is drawn: %t", n, i, drawn)
+			}
+		}
+	}
+	expectTiles(2)
+	s.sim.addChunks(id, 2, inputs[2:5], true)
+	expectTiles(5)
+	s.sim.addChunks(id, 5, inputs[5:], false)
+	expectTiles(6)
 }
 
 // The page lists the failed chunk and links to its dead letter.

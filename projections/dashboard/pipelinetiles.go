@@ -93,7 +93,6 @@ func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 // stageImage is the image of one stage, assembled from the tiles that are verified so far.
 type stageImage struct {
 	mu        sync.Mutex // guards the fields below
-	inputs    []*eventv1.BlobRef
 	canvas    *image.NRGBA
 	painted   map[uint32]bool // chunks that were drawn or found to be invalid
 	shown     int             // number of chunks that were drawn
@@ -137,8 +136,8 @@ func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
 	return stage, ok
 }
 
-// prepare returns the cached image of a stage. On first use it loads the chunk manifest and
-// allocates the canvas.
+// prepare returns the cached image of a stage. On first use it allocates the canvas, whose size
+// is in the stage's first chunk.
 func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stage) (*stageImage, error) {
 	p := tr.cached(fmt.Sprintf("%s/%d/%x", id, s.Stage, s.Manifest.GetSha256()))
 	p.mu.Lock()
@@ -162,7 +161,7 @@ func (tr *tileRenderer) prepare(ctx context.Context, id string, s readmodel.Stag
 	if !ok {
 		return nil, errNotFound
 	}
-	p.inputs, p.canvas = manifest.Chunks, image.NewNRGBA(image.Rectangle{Max: first.canvas})
+	p.canvas = image.NewNRGBA(image.Rectangle{Max: first.canvas})
 	return p, nil
 }
 
@@ -180,7 +179,7 @@ func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage
 			return nil, err
 		}
 		for _, c := range chunks {
-			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] || int(c.Chunk) >= len(p.inputs) {
+			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] {
 				continue
 			}
 			shown, err := tr.paintChunk(ctx, p, c)
@@ -204,7 +203,12 @@ func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage
 
 // paintChunk draws a chunk's output onto p and reports whether it was a valid tile of that canvas.
 func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
-	head, err := tr.content.readPrefix(ctx, p.inputs[c.Chunk], tileHeader)
+	// The stage's manifest lists only the first part of its input, so the job supplies the chunk.
+	job, err := tr.model.Job(ctx, c.Job)
+	if err != nil {
+		return false, err
+	}
+	head, err := tr.content.readPrefix(ctx, job.Spec.GetInput(), tileHeader)
 	if err != nil {
 		return false, err
 	}

@@ -123,8 +123,8 @@ func (w *simulator) submit(change func(*eventv1.JobSpec, *eventv1.JobPolicy)) st
 	return id
 }
 
-// pipeline submits a single-stage pipeline with the given chunks and returns its ID.
-func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.PipelineSpec)) string {
+// putManifest stores chunks and the manifest that lists them.
+func (w *simulator) putManifest(inputs [][]byte) *eventv1.BlobRef {
 	manifest := &eventv1.ChunkManifest{}
 	for _, in := range inputs {
 		manifest.Chunks = append(manifest.Chunks, w.put(in))
@@ -133,10 +133,22 @@ func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.
 	if err != nil {
 		w.t.Fatal(err)
 	}
+	return w.put(data)
+}
+
+// addChunks adds a part to a pipeline's input, which has first chunks so far.
+func (w *simulator) addChunks(id string, first uint32, inputs [][]byte, more bool) {
+	w.mustExecute(actors.PipelineAddress(id), &eventv1.Command{Kind: &eventv1.Command_AddChunks{AddChunks: &eventv1.AddChunks{
+		First: first, Part: &eventv1.ChunkPart{Manifest: w.putManifest(inputs), Chunks: uint32(len(inputs))}, More: more,
+	}}})
+}
+
+// pipeline submits a single-stage pipeline with the given chunks and returns its ID.
+func (w *simulator) pipeline(name string, inputs [][]byte, change func(*eventv1.PipelineSpec)) string {
 	template := w.spec()
 	template.Input, template.Tenant = nil, ""
 	spec := &eventv1.PipelineSpec{
-		Name: name, Tenant: "acme", Manifest: w.put(data), Chunks: uint32(len(inputs)), MaxFailures: 1,
+		Name: name, Tenant: "acme", Manifest: w.putManifest(inputs), Chunks: uint32(len(inputs)), MaxFailures: 1,
 		Stages: []*eventv1.StageSpec{{Name: "only", Template: template, Policy: testPolicy()}},
 	}
 	if change != nil {
@@ -274,7 +286,7 @@ func (w *simulator) submitChunks(x actors.SubmitChunks) {
 	stage := x.Spec.Stages[x.Stage]
 	for i := x.From; i < x.To; i++ {
 		spec := proto.CloneOf(stage.Template)
-		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = manifest.Chunks[i], x.Pipeline, x.Stage, i, x.Spec.Tenant
+		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = manifest.Chunks[i-x.First], x.Pipeline, x.Stage, i, x.Spec.Tenant
 		w.queue = append(w.queue, queuedEffect{id: w.newCommandID(), effect: actors.Tell{
 			To:      actors.JobAddress(chunkJob(x.Pipeline, x.Stage, i)),
 			Command: &eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}},
