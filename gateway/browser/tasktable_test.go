@@ -61,3 +61,78 @@ func TestTaskTableResumesResultAndReportsFailure(t *testing.T) {
 		}
 	}
 }
+
+// queueScript gives a task table a pool of one thread, which finishes only the tasks whose fuel
+// limit is 1. The clock moves only when the script sets it.
+const queueScript = `
+import { TaskTable } from "./tasktable";
+import { ThreadPool } from "./threadpool";
+let now = 0, threads = 0;
+performance.now = () => now;
+globalThis.Worker = class {
+  constructor() { threads++; }
+  postMessage(run) { if (run.fuel === 1n) this.onmessage({ data: { result: { status: 1, fuel: 1n, output: run.input } } }); }
+  terminate() {}
+};
+const newTable = ({ onGPU = false, downloading = false }) => {
+  let token = 0n, changed = () => {};
+  const sum = new Uint8Array(32), state = { downloading: false };
+  const blobs = { module: () => state.downloading ? new Promise(() => {}) : undefined, shared() {} };
+  const gpu = Object.assign(new ThreadPool("", 1), { accepts: () => onGPU });
+  const table = new TaskTable({ sign: async () => new Uint8Array(64) }, blobs, new ThreadPool("", 1), gpu, () => changed());
+  const add = (fuel) => table.add({ token: ++token, job: "job", slot: 0, module: sum, inputSum: sum, fuel, shape: [], shared: [], timeout: 1e9 }, sum, 0);
+  return {
+    table,
+    async finishShortTask() {
+      await new Promise((resolve) => { changed = () => table.counts.returned && resolve(); add(1n); });
+      state.downloading = downloading;
+    },
+    // A task reaches its pool through promises alone, so it has done so before a timer fires.
+    async addLongTasks(n) {
+      while (n--) add(2n);
+      await new Promise((resolve) => setTimeout(resolve));
+    },
+  };
+};
+globalThis.threadsAfterDrop = async () => {
+  const { table, addLongTasks } = newTable({});
+  await addLongTasks(100);
+  table.drop(table.held);
+  return threads;
+};
+globalThis.runTimes = async (how) => {
+  const { table, finishShortTask, addLongTasks } = newTable(how), times = [];
+  const measure = () => times.push(Math.round(table.workload(1).run));
+  await finishShortTask();
+  now += 900;
+  await addLongTasks(3);
+  measure();
+  now += 5000;
+  measure();
+  table.drop(table.held);
+  measure();
+  return times.join(" ");
+};
+`
+
+// Stopping a run frees its thread, which must not start a task that is being dropped too.
+func TestDroppedTasksStartNoThreads(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	if got := browsertest.Say[int](openScript(t, queueScript), "threadsAfterDrop()"); got != 1 {
+		t.Errorf("%d threads were started, want 1", got)
+	}
+}
+
+// After a short task and an idle period, tasks arrive and wait for 5 s. The run time, from which the
+// credits follow, must include that wait for as long as it lasts.
+func TestWaitingTasksLowerCredits(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	tab := openScript(t, queueScript)
+	for _, how := range []string{"{}", "{onGPU: true}", "{downloading: true}"} {
+		if got, want := browsertest.Say[string](tab, "runTimes("+how+")"), "0 5000 0"; got != want {
+			t.Errorf("%s: the run times are %s ms, want %s", how, got, want)
+		}
+	}
+}

@@ -9,6 +9,7 @@ const maxDownloadBytes = 256 << 20; // per blob
 const maxCacheBytes = 1 << 30; // on disk
 const cacheName = "shardy shared data";
 const maxAttempts = 5;
+const stallTimeout = 30_000; // ms without data after which a download is resumed with a new request
 
 /**
  * PromiseCache is an LRU cache with a size limit. Concurrent requests for a missing entry share one
@@ -91,31 +92,59 @@ async function evict(cache: Cache, needed: number): Promise<void> {
   }
 }
 
+/** Download is the start of a blob. size is the total length of the parts. */
+interface Download { readonly path: string; parts: Bytes[]; size: number }
+
+/** unfinished is the last download that failed after some progress. The next one of that blob continues it. */
+let unfinished: Download | undefined;
+
 /** download fetches a blob and verifies its hash. An interrupted download resumes where it stopped. */
 async function download(name: Bytes, ticket: string): Promise<Bytes> {
-  const parts: Bytes[] = [];
-  for (let attempt = 1, size = 0, most = 0; ; attempt++) {
+  let d: Download = { path: `/blob/${hex(name)}`, parts: [], size: 0 };
+  if (unfinished?.path === d.path) [d, unfinished] = [unfinished, undefined];
+  for (let attempt = 1, most = d.size; ; attempt++) {
     try {
-      const response = await fetch(`/blob/${hex(name)}${ticket}`, size ? { headers: { Range: `bytes=${size}-` } } : {});
-      if (response.status >= 400 && response.status < 500) throw new PermanentError(`the orchestrator refused the download: HTTP status ${response.status}`);
-      if (!response.ok || !response.body) throw new Error(`the download failed: HTTP status ${response.status}`);
-      if (response.status !== 206) size = parts.length = 0;
-      for (const r = response.body.getReader(); ;) {
-        const { done, value } = await r.read();
-        if (done) break;
-        if ((size += value.length) > maxDownloadBytes) throw new PermanentError("the download exceeds the limit of 256 MiB");
-        parts.push(value);
-      }
+      await fetchRest(d, ticket);
       break;
     } catch (e) {
-      if (size > most) [attempt, most] = [1, size]; // only attempts without progress count
-      if (e instanceof PermanentError || attempt === maxAttempts) throw e;
+      if (e instanceof PermanentError) throw e;
+      if (d.size > most) [attempt, most] = [1, d.size]; // only attempts without progress count
+      if (attempt === maxAttempts) {
+        if (d.size) unfinished = d;
+        throw e;
+      }
       await new Promise((resolve) => setTimeout(resolve, Math.random() * 250 * 2 ** attempt));
     }
   }
-  const data = new Uint8Array(await new Blob(parts).arrayBuffer());
+  const data = new Uint8Array(await new Blob(d.parts).arrayBuffer());
   if (!bytesEqual(await sha256(data), name)) throw new Error("the downloaded data does not match its SHA-256");
   return data;
+}
+
+/**
+ * fetchRest adds the rest of a blob to d with one request. A browser waits indefinitely on a dead
+ * connection, so the request is aborted once no data has arrived for stallTimeout.
+ */
+async function fetchRest(d: Download, ticket: string): Promise<void> {
+  const request = new AbortController();
+  const startTimer = () => setTimeout(() => request.abort(new Error(`the download received no data for ${stallTimeout / 1000} s`)), stallTimeout);
+  let timer = startTimer();
+  try {
+    const response = await fetch(d.path + ticket, { signal: request.signal, headers: d.size ? { Range: `bytes=${d.size}-` } : {} });
+    if (response.status >= 400 && response.status < 500) throw new PermanentError(`the orchestrator refused the download: HTTP status ${response.status}`);
+    if (!response.ok || !response.body) throw new Error(`the download failed: HTTP status ${response.status}`);
+    if (response.status !== 206) d.size = d.parts.length = 0;
+    for (const r = response.body.getReader(); ;) {
+      clearTimeout(timer);
+      timer = startTimer();
+      const { done, value } = await r.read();
+      if (done) return;
+      if ((d.size += value.length) > maxDownloadBytes) throw new PermanentError("the download exceeds the limit of 256 MiB");
+      d.parts.push(value);
+    }
+  } finally {
+    clearTimeout(timer);
+  }
 }
 
 class PermanentError extends Error {}

@@ -40,6 +40,8 @@ export class TaskTable {
   readonly counts = { returned: 0, recorded: 0, refused: 0, late: 0, failed: 0, fuel: 0n };
   private readonly sent = new Map<bigint, SentResult>();
   readonly meter = new WorkloadMeter();
+  // The tasks that wait for a download, a thread or the GPU, with their times of arrival, oldest first.
+  private readonly waiting = new Map<Task, number>();
   private lastStart = 0; // when a run last started
   private sender?: Sender;
 
@@ -57,9 +59,9 @@ export class TaskTable {
 
   /** workload returns the measurements from which the credits follow. */
   workload(runners: number): Workload {
-    const w = this.meter.workload(runners);
+    const w = this.meter.workload(runners), [oldest] = this.waiting.values();
     // Long tasks that follow short ones must lower the credits before the first of them finishes.
-    if (w.run > 0 && this.pool.hasWaiting) w.run = Math.max(w.run, performance.now() - this.lastStart);
+    if (w.run > 0 && oldest !== undefined) w.run = Math.max(w.run, performance.now() - Math.max(this.lastStart, oldest));
     return w;
   }
 
@@ -86,6 +88,7 @@ export class TaskTable {
     const a = task.assign, isCurrent = () => this.tasks.get(a.token) === task;
     const arrived = performance.now();
     let started = arrived;
+    this.waiting.set(task, arrived);
     try {
       const [module, shared] = await Promise.all([this.blobs.module(a.module), this.blobs.shared(a.shared)]);
       if (!isCurrent()) return;
@@ -93,6 +96,7 @@ export class TaskTable {
       const runOn = async <T>(backend: { run(r: Run, timeout: number, onStart: () => void): { result: Promise<T>; stop: () => void } }) => {
         const run = backend.run(request, a.timeout, () => {
           task.state = "running";
+          this.waiting.delete(task);
           started = this.lastStart = performance.now();
           this.onChange();
         });
@@ -118,6 +122,7 @@ export class TaskTable {
       this.meter.ran(result.output.length, took);
       this.sender?.adjustCredits();
     } catch (e) {
+      this.waiting.delete(task);
       if (e instanceof Stopped || !isCurrent()) return;
       task.failure = String(e);
       this.counts.failed++;
@@ -194,11 +199,16 @@ export class TaskTable {
 
   /** drop removes tasks and stops their runs. */
   drop(tokens: Iterable<bigint>): void {
+    const started: Task[] = [];
     for (const token of tokens) {
       const task = this.tasks.get(token);
+      if (!task) continue;
       this.tasks.delete(token);
-      task?.stop?.();
+      if (this.waiting.delete(task)) task.stop?.();
+      else started.push(task);
     }
+    // These stop last. Otherwise the pool would start a new thread for each of the waiting ones.
+    for (const task of started) task.stop?.();
     this.onChange();
   }
 

@@ -24,11 +24,6 @@ export class ThreadPool {
   /** size is the maximum number of concurrent runs. */
   constructor(private readonly script: string, private size: number) {}
 
-  /** hasWaiting reports whether a run waits for a thread. */
-  get hasWaiting(): boolean {
-    return this.waiting.length > 0;
-  }
-
   resize(size: number): void {
     this.size = size;
     for (const spare of this.idle.splice(Math.max(0, size - this.running.size))) spare.terminate();
