@@ -15,11 +15,14 @@ import (
 
 var errNoResult = errors.New("no benchmark result")
 
+// comparedNodes is the size of the cluster of -compare cluster.
+const comparedNodes = 3
+
 // features maps the values of -compare that name a server feature to functions that enable it.
 var features = map[string]func(*config){
 	"mesh":      func(c *config) { c.mesh = 1 },
 	"allowance": func(c *config) { c.allowance = true },
-	"cluster":   func(c *config) { c.nodes = 3 },
+	"cluster":   func(c *config) { c.nodes = comparedNodes },
 }
 
 // compareWith alternates runs without and with a feature (A B A B), so that both are exposed to the

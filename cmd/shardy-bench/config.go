@@ -45,6 +45,7 @@ type config struct {
 	ringers    bool
 	fleet      fleetConfig
 	apart      bool
+	lean       int
 
 	// The remaining fields are set only in child processes.
 	role   string
@@ -94,6 +95,7 @@ func (c *config) flags(out io.Writer) *flag.FlagSet {
 	f.IntVar(&c.procs, "procs", 4, "number of processes that hold the connections (mode idle)")
 
 	f.IntVar(&c.nodes, "nodes", 1, "number of orchestrator processes; several processes share a separate log server")
+	f.IntVar(&c.lean, "lean", 0, "number of a cluster's nodes that keep no read model, as with serve --lean")
 	f.BoolVar(&c.apart, "apart", false, "connect each worker process to only one node, so that every job needs a worker of another node")
 	c.fleet.flags(f)
 
@@ -141,6 +143,7 @@ func (c *config) validate() error {
 		"share":  c.share != 0 && !(c.share >= 0.01 && c.share <= 1),
 		"agents": c.agents < 1 || c.agents > 1000,
 		"pairs":  c.pairs < 1,
+		"lean":   c.lean < 0 || c.role == "" && c.lean >= c.clusterSize(),
 		"folder": c.serverDir != "" && (c.nodes > 1 || c.mesh > 0 || c.compare == "mesh"),
 		"nodes":  c.nodes < 1 || c.nodes > 9 || c.nodes > 1 && (c.mesh > 0 || !slices.Contains([]string{"sat", "open", "takeover", "fleet"}, c.mode)),
 		"n":      c.n < 1 || c.mode == "idle" && c.n < c.procs, "open": c.open < 1, "past": c.past < 0 || c.past > 0 && c.nodes > 1, "procs": c.procs < 1,
@@ -154,6 +157,14 @@ func (c *config) validate() error {
 		}
 	}
 	return c.fleet.validate()
+}
+
+// clusterSize returns the largest number of nodes in any run.
+func (c *config) clusterSize() int {
+	if c.compare == "cluster" {
+		return comparedNodes
+	}
+	return c.nodes
 }
 
 // label returns the value of the result's "variant" field: the -variant flag if it is set, and
@@ -180,6 +191,9 @@ func (c *config) label() string {
 	}
 	if c.nodes > 1 {
 		label += " nodes-" + strconv.Itoa(c.nodes)
+	}
+	if c.nodes > 1 && c.lean > 0 {
+		label += " lean-" + strconv.Itoa(c.lean)
 	}
 	if c.apart {
 		label += " apart"

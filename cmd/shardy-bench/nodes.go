@@ -24,6 +24,7 @@ const roleLog = "log"
 type node struct {
 	name    string
 	addr    string
+	lean    bool
 	process *child
 	cluster operatorv1connect.ClusterServiceClient
 }
@@ -47,7 +48,7 @@ func (d *deployment) startNodes(ctx context.Context) (err error) {
 		return err
 	}
 	for i := range d.cfg.nodes {
-		n := &node{name: "node-" + strconv.Itoa(i+1), addr: "127.0.0.1:0"}
+		n := &node{name: "node-" + strconv.Itoa(i+1), addr: "127.0.0.1:0", lean: i >= d.cfg.nodes-d.cfg.lean}
 		d.nodes = append(d.nodes, n)
 		d.meter.dirs = append(d.meter.dirs, filepath.Join(d.dir, n.name))
 		if err := d.startNode(ctx, n); err != nil {
@@ -62,8 +63,12 @@ func (d *deployment) secrets() string { return filepath.Join(d.dir, "cluster.jso
 
 // startNode starts or restarts a node.
 func (d *deployment) startNode(ctx context.Context, n *node) error {
+	lean := "0"
+	if n.lean {
+		lean = "1"
+	}
 	var err error
-	n.process, err = spawn(n.name, filepath.Join(d.dir, n.name+".log"), "-role", roleServer, "-addr", n.addr,
+	n.process, err = spawn(n.name, filepath.Join(d.dir, n.name+".log"), "-role", roleServer, "-addr", n.addr, "-lean", lean,
 		"-dir", filepath.Join(d.dir, n.name), "-attest="+strconv.FormatBool(d.cfg.attest), "-allowance="+strconv.FormatBool(d.cfg.allowance), "-node", n.name,
 		"-ringers="+strconv.FormatBool(d.cfg.ringers), "-log", d.logURL, "-shared", d.dir)
 	if err != nil {
@@ -147,6 +152,6 @@ func configureMember(c *orchestrator.Config, cfg config) error {
 		return err
 	}
 	c.Node, c.LogURL, c.BlobURL = cfg.node, cfg.log, filepath.Join(cfg.shared, "blobs")
-	c.Cluster = &orchestrator.ClusterConfig{Secrets: secrets}
+	c.Cluster = &orchestrator.ClusterConfig{Secrets: secrets, Lean: cfg.lean > 0}
 	return nil
 }
