@@ -81,6 +81,7 @@ func (s *Settler) onSubmitted(id string, f *eventv1.JobSubmitted) {
 	s.jobs[id] = j
 	if s.config.Ahead {
 		replicas := max(f.GetPolicy().GetMaxReplicas(), f.GetPolicy().GetRedundancy(), 1)
+		j.EscrowedReplicas = replicas
 		s.queue(&ledgerv1.Deed{
 			Kind: ledgerv1.DeedKind_DEED_KIND_ESCROW, Job: id, Round: 1,
 			Escrow: s.escrowAmount(s.config.Prices.Price(spec.FuelLimit), int(replicas)),

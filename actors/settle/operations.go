@@ -3,6 +3,7 @@ package settle
 import (
 	"bytes"
 	"crypto/ed25519"
+	"crypto/sha256"
 	"math/bits"
 	"slices"
 
@@ -44,14 +45,36 @@ func (s *Settler) onVerdict(j *ledgerv1.PendingJob, f *eventv1.TaskVerified) {
 		s.markUnpaid(j)
 		return
 	}
+	slash := slashFor(j, f, d)
+	d.Agreeing = withOutrankedResults(j, f, d.Agreeing)
 	pay := &ledgerv1.Deed{Kind: ledgerv1.DeedKind_DEED_KIND_PAY, Job: j.Id, Round: j.Round, Decision: d, Price: s.config.Prices.Price(f.Fuel)}
 	if !j.Escrowed {
 		pay.Escrow = s.escrowAmount(pay.Price, len(d.Agreeing))
 	}
 	s.queue(pay)
-	if slash := slashFor(j, f, d); slash != nil {
+	if slash != nil {
 		s.scheduleSlash(slash)
 	}
+}
+
+// withOutrankedResults returns the agreeing results, followed by the equal results that had no vote
+// because a slot and its spare both returned one. Their workers hold receipts, with which they could
+// otherwise prove that they were left out.
+func withOutrankedResults(j *ledgerv1.PendingJob, f *eventv1.TaskVerified, agreeing []*ledgerv1.Result) []*ledgerv1.Result {
+	slots := slices.Clone(f.Agreeing)
+	for _, s := range j.Slots {
+		if len(s.Result.Output) == sha256.Size && !slices.Contains(f.Agreeing, s.Result.Slot) {
+			slots = append(slots, s.Result.Slot)
+		}
+	}
+	if len(slots) == len(f.Agreeing) {
+		return agreeing
+	}
+	all := attestedResults(j, slots, func(sum [32]byte) bool { return bytes.Equal(sum[:], f.Checksum) })
+	if j.Escrowed { // The ledger would refuse the whole payment if it exceeded the escrow.
+		all = all[:min(len(all), max(len(agreeing), int(j.EscrowedReplicas)))]
+	}
+	return all
 }
 
 // onCorrection cancels the payment and slash for a verdict that was later corrected, if they are

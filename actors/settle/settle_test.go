@@ -262,8 +262,8 @@ func TestPayments(t *testing.T) {
 	}
 }
 
-// Slot 2 is a spare for slot 0, and slot 3 a spare for slot 1. Its result does not vote, so it is
-// neither paid nor slashed.
+// Slot 2 is a spare for slot 0, and slot 3 a spare for slot 1. Its wrong result does not vote, so
+// it is neither paid nor slashed.
 func TestOnlySlotsThatVoteAreSettled(t *testing.T) {
 	s := newScene(t, config(), 10_000_000)
 	s.submit("j", eventv1.JobKind_JOB_KIND_STANDARD)
@@ -280,6 +280,49 @@ func TestOnlySlotsThatVoteAreSettled(t *testing.T) {
 	}
 	if len(s.slashed) > 0 {
 		t.Errorf("slashed: %v", s.slashed)
+	}
+}
+
+// Slot 0 and its spare, slot 2, both returned the right result. The spare is paid, but its result does
+// not give the verdict the lead of two that a slash requires.
+func TestOutrankedResultIsPaidWithoutAVote(t *testing.T) {
+	for _, ahead := range []bool{false, true} {
+		c := config()
+		c.Ahead = ahead
+		s := newScene(t, c, 10_000_000)
+		s.submit("j", eventv1.JobKind_JOB_KIND_STANDARD)
+		s.work("j", 0, 2, 2_000_000)
+		s.work("j", 1, 5, 1_000_000)
+		s.work("j", 2, 3, 2_000_000)
+		s.work("j", 3, 4, 2_000_000)
+		s.verify("j", 2_000_000, referee, []uint32{0, 3}, []uint32{1})
+		s.finish()
+		for worker, want := range map[int]uint64{2: 1_960, 3: 1_960, 4: 1_960, 5: 0} {
+			if a, _ := s.state.Account(pub(worker)); a.Balance != want {
+				t.Errorf("ahead %t: worker %d was paid %d, want %d", ahead, worker, a.Balance, want)
+			}
+		}
+		if len(s.slashed) > 0 {
+			t.Errorf("ahead %t: slashed: %v", ahead, s.slashed)
+		}
+	}
+}
+
+// The escrow covers two workers, so paying a third would cost the other two their payment.
+func TestOutrankedResultDoesNotExceedTheEscrow(t *testing.T) {
+	c := config()
+	c.Ahead = true
+	s := newScene(t, c, 10_000_000)
+	s.submit("j", eventv1.JobKind_JOB_KIND_STANDARD)
+	s.log[0].fact.(*eventv1.JobSubmitted).Policy.MaxReplicas = 2
+	s.finish() // The escrow is now on the ledger.
+	for slot, worker := range []int{1, 2, 3, 4} {
+		s.work("j", uint32(slot), worker, 5_000_000)
+	}
+	s.verify("j", 5_000_000, quorum, []uint32{0, 1}, nil)
+	s.finish()
+	if paid, refused, _ := s.settler.Counts(); paid != 1 || refused != 0 {
+		t.Errorf("%d payments were made and %d refused", paid, refused)
 	}
 }
 

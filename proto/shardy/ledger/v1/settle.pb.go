@@ -203,16 +203,17 @@ func (x *SettlerState) GetUnpaid() uint64 {
 
 // PendingJob is a job that is undecided, or is a dead letter that has not been discarded.
 type PendingJob struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	Round         uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
-	Module        []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"`
-	Input         []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
-	Slots         []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"`                           // Ordered by slot number.
-	Escrowed      bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`                    // An escrow for the job has been requested.
-	FirstSlot     uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"` // The first slot of the round.
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Id               string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Round            uint32                 `protobuf:"varint,2,opt,name=round,proto3" json:"round,omitempty"`
+	Module           []byte                 `protobuf:"bytes,3,opt,name=module,proto3" json:"module,omitempty"`
+	Input            []byte                 `protobuf:"bytes,4,opt,name=input,proto3" json:"input,omitempty"`
+	Slots            []*PendingSlot         `protobuf:"bytes,5,rep,name=slots,proto3" json:"slots,omitempty"`                                                // Ordered by slot number.
+	Escrowed         bool                   `protobuf:"varint,6,opt,name=escrowed,proto3" json:"escrowed,omitempty"`                                         // An escrow for the job has been requested.
+	FirstSlot        uint32                 `protobuf:"varint,7,opt,name=first_slot,json=firstSlot,proto3" json:"first_slot,omitempty"`                      // The first slot of the round.
+	EscrowedReplicas uint32                 `protobuf:"varint,8,opt,name=escrowed_replicas,json=escrowedReplicas,proto3" json:"escrowed_replicas,omitempty"` // The number of workers that the escrow is certain to cover.
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *PendingJob) Reset() {
@@ -290,6 +291,13 @@ func (x *PendingJob) GetEscrowed() bool {
 func (x *PendingJob) GetFirstSlot() uint32 {
 	if x != nil {
 		return x.FirstSlot
+	}
+	return 0
+}
+
+func (x *PendingJob) GetEscrowedReplicas() uint32 {
+	if x != nil {
+		return x.EscrowedReplicas
 	}
 	return 0
 }
@@ -550,7 +558,7 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x04paid\x18\b \x01(\x04R\x04paid\x12\x18\n" +
 	"\arefused\x18\t \x01(\x04R\arefused\x12\x16\n" +
 	"\x06unpaid\x18\n" +
-	" \x01(\x04R\x06unpaid\"\xd0\x01\n" +
+	" \x01(\x04R\x06unpaid\"\xfd\x01\n" +
 	"\n" +
 	"PendingJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
@@ -560,7 +568,8 @@ const file_shardy_ledger_v1_settle_proto_rawDesc = "" +
 	"\x05slots\x18\x05 \x03(\v2\x1d.shardy.ledger.v1.PendingSlotR\x05slots\x12\x1a\n" +
 	"\bescrowed\x18\x06 \x01(\bR\bescrowed\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\a \x01(\rR\tfirstSlot\"Y\n" +
+	"first_slot\x18\a \x01(\rR\tfirstSlot\x12+\n" +
+	"\x11escrowed_replicas\x18\b \x01(\rR\x10escrowedReplicas\"Y\n" +
 	"\vPendingSlot\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x120\n" +
 	"\x06result\x18\x02 \x01(\v2\x18.shardy.ledger.v1.ResultR\x06result\"\x80\x03\n" +
