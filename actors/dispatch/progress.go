@@ -31,6 +31,9 @@ type progress struct {
 	stalls uint8
 	// restUntilUs is the end of the pause that follows a stall; 0 if there is none.
 	restUntilUs int64
+	// wantedSinceUs is the time since which the resting worker has been the only one in this matcher
+	// that could take some waiting slot; 0 if it is not.
+	wantedSinceUs int64
 }
 
 // A task is the part of a lease that measures its progress.
@@ -152,7 +155,7 @@ func (m *Matcher) untrack(t *task, returned bool) {
 		p.resultUs, p.behind, p.stalls, p.restUntilUs = m.nowUs, false, 0, 0
 	case t.stalled(m.nowUs) && p.restUntilUs == 0 && elapsedMs >= policy.LateAfterMs(uint64(t.job.longestMs)):
 		rest := int64(t.lateMs) * 1000 * restFactor << p.stalls
-		p.restUntilUs, p.stalls = m.nowUs+min(rest, maxRestUs), min(p.stalls+1, maxRestDoublings)
+		p.restUntilUs, p.wantedSinceUs, p.stalls = m.nowUs+min(rest, maxRestUs), 0, min(p.stalls+1, maxRestDoublings)
 	}
 	p.behind = p.behind && p.running.len > 0
 	*t = task{}

@@ -28,6 +28,9 @@ const (
 	minLinkBytesPerMs = policy.MinTransferRate / 1000
 	// maxUnmeasured is the most jobs that one call of Unmeasured returns.
 	maxUnmeasured = 4
+	// elsewhereTimeoutUs is how long a resting worker is passed over in favour of a worker that another
+	// cluster member says it has. That member does not know of the rest, and may mean the same worker.
+	elsewhereTimeoutUs = 5_000_000
 	// forgetEvery is the number of checks between removals of old run times.
 	forgetEvery = 64
 )
@@ -151,21 +154,30 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 	if len(resting) == 0 {
 		return
 	}
-	var stranded []*flow
+	var unserved, stranded []*flow // without an eligible worker in this matcher, and without one anywhere
 	for _, q := range c.queues {
 		for _, f := range q.flows {
-			if !hasUnbarredWorker(q.pools, &f.excluded, false) && !c.elsewhere(f.jobs[0].waitingSlot()) {
+			if hasUnbarredWorker(q.pools, &f.excluded, false) {
+				continue
+			}
+			if unserved = append(unserved, f); !c.elsewhere(f.jobs[0].waitingSlot()) {
 				stranded = append(stranded, f)
 			}
 		}
 	}
 	for _, p := range resting {
-		w := c.workers[p.key]
-		needed := w != nil && slices.ContainsFunc(stranded, func(f *flow) bool {
-			return w.cap.meets(f.queue.need) && !f.excluded.excludes(w, false)
-		})
+		needed := false
+		if w := c.workers[p.key]; w != nil {
+			serves := func(f *flow) bool { return w.cap.meets(f.queue.need) && !f.excluded.excludes(w, false) }
+			if !slices.ContainsFunc(unserved, serves) {
+				p.wantedSinceUs = 0
+			} else {
+				p.wantedSinceUs = cmp.Or(p.wantedSinceUs, c.nowUs)
+				needed = c.nowUs-p.wantedSinceUs >= elsewhereTimeoutUs || slices.ContainsFunc(stranded, serves)
+			}
+		}
 		if needed || c.nowUs >= p.restUntilUs {
-			p.restUntilUs = 0
+			p.restUntilUs, p.wantedSinceUs = 0, 0
 			c.progressChanged(p)
 		}
 	}

@@ -2,6 +2,7 @@ package host
 
 import (
 	"bytes"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // submitChunks submits n similar jobs, as a pipeline does for its chunks.
@@ -122,5 +124,43 @@ func TestStalledWorkerIsBypassedInCluster(t *testing.T) {
 			t.Errorf("verified after %v with %d spares", d, spares)
 		}
 		u.close()
+	})
+}
+
+// A borrowed worker stalls once. Its own member does not know of the rest that follows, and keeps offering it as the only
+// second worker that the jobs can get.
+func TestRestOfTheOnlyBorrowedWorkerEndsEarly(t *testing.T) {
+	withLender(t, defaultConfig, func(u *testCluster, owner, lender *testMember) {
+		t := u.t
+		var stall atomic.Bool
+		stalled := make(chan actors.Task, 1)
+		for _, p := range u.members {
+			p.onDeliver = func(task actors.Task) {
+				if p.ack(task); p == lender && stall.CompareAndSwap(true, false) {
+					stalled <- task
+					return
+				}
+				time.AfterFunc(10*time.Second, func() { p.finish(task, "right") })
+			}
+		}
+		owner.worker(0, 1)
+		lender.worker(1, 1)
+		owner.worker(2, 1) // With only two workers, neither can be late.
+		ids := owner.submitChunks(12)
+		for range 8 {
+			<-owner.decided
+		}
+		owner.host.WorkerDrain(key(2), true)
+		stall.Store(true)
+		time.Sleep(time.Minute)
+		late := <-stalled
+		lender.host.Tell(actors.SlotAddress(late.Job, late.Slot), &eventv1.Command{Kind: &eventv1.Command_StripSlot{StripSlot: &eventv1.StripSlot{
+			Token: late.Token, Reason: eventv1.StripReason_STRIP_REASON_SOCKET_DROPPED,
+		}}}, nil)
+		begin := time.Now()
+		u.waitVerified(ids)
+		if d := time.Since(begin); d > 2*time.Minute { // The rest would last five minutes.
+			t.Errorf("the jobs took %v after the stall", d)
+		}
 	})
 }
