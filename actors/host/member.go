@@ -57,7 +57,7 @@ type watchPeer struct{ address string }
 func newMember(h *Host) *member {
 	m := &member{host: h}
 	m.outbox = forward.NewOutbox(h.ctx, m, h.cfg.Shards, h.cfg.EntityMailbox)
-	m.content = forward.ContentGate{Sync: m.syncContent, Send: m.transmit, Go: h.wg.Go}
+	m.content = forward.ContentGate{Sync: m.syncContent, Drop: m.outbox.Undelivered, Send: m.transmit, Go: h.wg.Go}
 	m.tasks = tracking.New(h.ctx, m, h.cfg.Courier, h.cfg.Cluster.Door)
 	return m
 }
@@ -248,10 +248,21 @@ func (m *member) SendRequest(owner string, shard int, order *clusterv1.Order) {
 
 // syncContent makes the content that this process has staged durable. A log that cannot fence stages none.
 func (m *member) syncContent() error {
-	if h := m.host; h.mode.fenced() {
-		return events.SyncStaged(h.ctx, h.cfg.Fence)
+	h := m.host
+	if !h.mode.fenced() {
+		return nil
 	}
-	return nil
+	err := events.SyncStaged(h.ctx, h.cfg.Fence)
+	switch {
+	case err == nil:
+	case h.ctx.Err() != nil:
+		return ErrStopped
+	case unavailable(err):
+		h.health.beginOutage(err)
+	default:
+		h.cfg.Logger.Error("cannot make content durable", "error", err)
+	}
+	return err
 }
 
 func (m *member) transmit(t forward.Transmission) {

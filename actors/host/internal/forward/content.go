@@ -4,6 +4,7 @@ import (
 	"slices"
 	"sync"
 
+	"github.com/shardy-network/orchestrator/actors"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
@@ -19,54 +20,78 @@ type Transmission struct {
 // next append of the process that has stored it, but the facts of a forwarded command are appended by another one. Without
 // the gate, a crash of this process could leave a verified job without its output.
 //
-// Requests keep their order. The exported fields must be set before the first call of Pass.
+// The requests for one entity keep their order. The exported fields must be set before the first call of Pass.
 type ContentGate struct {
 	// Sync returns when the content that this process stored before the call is durable.
 	Sync func() error
+	// Drop is called instead of Send for a request whose call of Sync has failed.
+	Drop func(Transmission, error)
 	// Send transmits a request, and Go starts a goroutine. Neither may block.
 	Send func(Transmission)
 	Go   func(func())
 
-	mu      sync.Mutex // guards the fields below, and is held while Send is called
+	mu      sync.Mutex // guards the fields below
 	waiting []Transmission
-	syncing bool // a goroutine is in run
+	// held counts the requests for each entity that wait or are being synced. It is nil unless a goroutine is in run.
+	held map[actors.Address]int
 }
 
-// Pass sends a request now, or after a call of Sync that it shares with other requests. If that call fails, the requests
-// that need it are dropped, and the Outbox sends them again. Pass does not block.
+// Pass sends a request now, or after a call of Sync that it shares with other requests. It does not block.
 func (g *ContentGate) Pass(t Transmission) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if !g.syncing && !t.mayAddContent() {
+	if !t.mayAddContent() && g.held[t.entity()] == 0 {
 		g.Send(t)
 		return
 	}
-	if g.waiting = append(g.waiting, t); !g.syncing {
-		g.syncing = true
+	if g.held == nil {
+		g.held = map[actors.Address]int{}
 		g.Go(g.run)
 	}
+	g.waiting = append(g.waiting, t)
+	g.held[t.entity()]++
 }
 
 // run sends the waiting requests until there are none.
 func (g *ContentGate) run() {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	for len(g.waiting) > 0 {
-		batch := g.waiting
-		g.waiting = nil
+	for batch := g.take(); len(batch) > 0; batch = g.take() {
 		var err error
 		if slices.ContainsFunc(batch, Transmission.mayAddContent) {
-			g.mu.Unlock()
 			err = g.Sync()
-			g.mu.Lock()
 		}
 		for _, t := range batch {
-			if err == nil || !t.mayAddContent() {
+			if err != nil && t.mayAddContent() {
+				g.Drop(t, err)
+			} else {
 				g.Send(t)
 			}
+			g.release(t)
 		}
 	}
-	g.syncing = false
+}
+
+// take removes and returns the waiting requests. If there are none, run must end.
+func (g *ContentGate) take() []Transmission {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	batch := g.waiting
+	if g.waiting = nil; len(batch) == 0 {
+		g.held = nil
+	}
+	return batch
+}
+
+// release lets later requests for the same entity pass, unless another one is held.
+func (g *ContentGate) release(t Transmission) {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	if g.held[t.entity()]--; g.held[t.entity()] == 0 {
+		delete(g.held, t.entity())
+	}
+}
+
+func (t Transmission) entity() actors.Address {
+	return actors.Address{Room: t.Order.GetRoom(), ID: t.Order.GetId()}
 }
 
 // mayAddContent reports whether the command may be the first to refer to some content. It is true unless the opposite is

@@ -2,6 +2,7 @@ package forward
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -118,20 +119,39 @@ func (o *Outbox) HandleAnswer(from string, m *clusterv1.Answer) {
 		q.mu.Unlock()
 		return
 	}
-	id := events.CommandID(m.CommandId)
-	var req Request
-	for i, x := range q.requests[:q.sent] {
-		if x.ID() == id {
-			req = x
-			q.requests = append(q.requests[:i], q.requests[i+1:]...)
-			q.sent--
-			break
-		}
-	}
+	req := q.removeSent(events.CommandID(m.CommandId))
 	q.mu.Unlock()
 	if req != nil { // Otherwise this is a duplicate reply.
 		req.Reply(decodeReply(m))
 	}
+}
+
+// Undelivered reports that a request could not be sent. One that fails fast gets err. Any other stays queued, and is
+// sent again by ResendStale.
+func (o *Outbox) Undelivered(t Transmission, err error) {
+	if !t.Order.Prompt {
+		return
+	}
+	q := &o.queues[t.Shard]
+	q.mu.Lock()
+	req := q.removeSent(events.CommandID(t.Order.CommandId))
+	q.mu.Unlock()
+	if req != nil {
+		req.Reply(nil, err)
+	}
+}
+
+// removeSent removes and returns the request with the given ID, or nil if no such request was sent to the current owner.
+// The caller holds mu.
+func (q *shardQueue) removeSent(id events.CommandID) Request {
+	i := slices.IndexFunc(q.requests[:q.sent], func(r Request) bool { return r.ID() == id })
+	if i < 0 {
+		return nil
+	}
+	req := q.requests[i]
+	q.requests = slices.Delete(q.requests, i, i+1)
+	q.sent--
+	return req
 }
 
 // flushLater flushes a shard's queue after retryDelay, to the member that owns the shard then.
