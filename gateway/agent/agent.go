@@ -109,6 +109,7 @@ func (a *Agent) Run(ctx context.Context) error {
 		runners.Go(func() { a.tasks.runLoop(runCtx) })
 	}
 	defer a.writers.Close()
+	defer a.blobs.stopLoads()
 	defer runners.Wait()
 	defer a.tasks.close()
 	defer stop(errStopped)

@@ -24,6 +24,7 @@ type blobStore struct {
 	gateways *gatewayList
 
 	unfinished unfinishedDownload
+	loaders    sync.WaitGroup // goroutines that load modules
 
 	mu     sync.Mutex
 	cached map[[32]byte][]byte // guarded by mu
@@ -41,54 +42,8 @@ type blobLock struct {
 	callers int           // holder and waiters; guarded by blobStore.mu
 }
 
-// moduleLoad tracks the loading of one module into the runner. ready is closed when it has
-// finished.
-type moduleLoad struct {
-	ready chan struct{}
-	err   error // valid once ready is closed
-}
-
 func newBlobStore(cfg Config) *blobStore {
 	return &blobStore{cfg: cfg, gateways: newGatewayList(cfg), cached: make(map[[32]byte][]byte), loads: make(map[[32]byte]*moduleLoad), locks: make(map[[32]byte]*blobLock)}
-}
-
-// load loads a module into the runner unless it is loaded already. Concurrent callers share one
-// load. After a failure, the next caller tries again.
-func (l *blobStore) load(ctx context.Context, name [32]byte) error {
-	l.mu.Lock()
-	pending := l.loads[name]
-	first := pending == nil
-	if first {
-		pending = &moduleLoad{ready: make(chan struct{})}
-		l.loads[name] = pending
-	}
-	l.mu.Unlock()
-	if !first {
-		select {
-		case <-pending.ready:
-			return pending.err
-		case <-ctx.Done():
-			return context.Cause(ctx)
-		}
-	}
-	module, err := l.get(ctx, name, "")
-	if err == nil {
-		err = l.cfg.Runner.Load(ctx, name, module)
-	}
-	pending.err = err
-	if err != nil {
-		l.forget(name)
-	}
-	close(pending.ready)
-	return err
-}
-
-// forget makes the next call of load start over. It is used when loading failed or the runner has
-// evicted the module.
-func (l *blobStore) forget(name [32]byte) {
-	l.mu.Lock()
-	delete(l.loads, name)
-	l.mu.Unlock()
 }
 
 // get returns a blob from memory, from disk or from an orchestrator. The ticket authorises the

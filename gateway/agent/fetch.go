@@ -10,7 +10,27 @@ import (
 	"net/http"
 	"net/url"
 	"sync"
+	"time"
 )
+
+// stallTimeout limits how long a request for a blob may receive nothing.
+const stallTimeout = 30 * time.Second
+
+var errStalled = fmt.Errorf("no data arrived for %s", stallTimeout)
+
+// watchedBody postpones a timer by stallTimeout whenever data arrives.
+type watchedBody struct {
+	io.Reader
+	stall *time.Timer
+}
+
+func (b watchedBody) Read(p []byte) (int, error) {
+	n, err := b.Reader.Read(p)
+	if n > 0 {
+		b.stall.Reset(stallTimeout)
+	}
+	return n, err
+}
 
 // unfinishedDownload keeps the start of the last download that failed. On a slow link, a download
 // can take longer than the tasks that wait for it are given.
@@ -75,6 +95,10 @@ func (l *blobStore) fetchFrom(ctx context.Context, base string, name [32]byte, t
 	if ticket != "" {
 		blobURL += "?ticket=" + url.QueryEscape(ticket)
 	}
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	stall := time.AfterFunc(stallTimeout, func() { cancel(errStalled) })
+	defer stall.Stop()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, blobURL, nil)
 	if err != nil {
 		return have, err
@@ -94,7 +118,7 @@ func (l *blobStore) fetchFrom(ctx context.Context, base string, name [32]byte, t
 	default:
 		return nil, fmt.Errorf("fetch blob %x: HTTP status %d", name[:4], resp.StatusCode)
 	}
-	rest, err := io.ReadAll(io.LimitReader(resp.Body, int64(l.cfg.MaxBlob)+1-int64(len(have))))
+	rest, err := io.ReadAll(io.LimitReader(watchedBody{resp.Body, stall}, int64(l.cfg.MaxBlob)+1-int64(len(have))))
 	data := append(have, rest...)
 	if err != nil && uint64(len(data)) <= l.cfg.MaxBlob {
 		return data, fmt.Errorf("fetch blob: %w", err)
