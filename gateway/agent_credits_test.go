@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -201,5 +202,45 @@ func TestAgentReportsTaskThatFailsDuringHandshake(t *testing.T) {
 		factOf(t, r.host, actors.WorkerAddress(a.PublicKey()), func(f *eventv1.WorkerConnected) bool { return f != first })
 		close(fail) // The worker has listed the task in its Proof, and Welcome is on its way.
 		r.expectStripped(t, "job", eventv1.StripReason_STRIP_REASON_WORKER_FAILED)
+	})
+}
+
+// Tiny tasks raise the credits, and the tasks that fill them have large outputs.
+func TestAgentWaitsWhileItHoldsLargeOutputs(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r, l, large := newPipeRig(t, withoutTrials), &link{delay: time.Millisecond}, make([]byte, 8<<20)
+		var produced atomic.Int64
+		a := l.startAgent(t, r, func(c *agent.Config) {
+			c.Runner = runnerFunc(func(task agent.Task) (agent.Result, error) {
+				result := agent.Result{Status: eventv1.ResultStatus_RESULT_STATUS_OK}
+				if string(task.Input) == "large" {
+					time.Sleep(10 * time.Millisecond)
+					produced.Add(1)
+					result.Output = large
+				}
+				return result, nil
+			})
+		})
+		r.feed(t, a, "tiny", 50, []byte("tiny"))
+		const tasks = 12
+		if n := r.host.credits(a.PublicKey()); n < tasks {
+			t.Fatalf("%d credits after tiny tasks", n)
+		}
+		l.up.rate.Store(megabit)
+		for i := range tasks {
+			r.host.submit(fmt.Sprint("large", i), r.spec(t, []byte("large")))
+			r.host.dispatch(t, fmt.Sprint("large", i), 0, a.PublicKey())
+		}
+		time.Sleep(time.Second)
+		if n := produced.Load(); n != 9 {
+			t.Fatalf("the worker holds %d outputs of 8 MiB, want 9", n)
+		}
+		l.up.rate.Store(0)
+		factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("large0", 0), nil)
+		time.Sleep(time.Second)
+		if n := produced.Load(); n != tasks {
+			t.Errorf("%d of %d tasks ran after the link had recovered", n, tasks)
+		}
 	})
 }

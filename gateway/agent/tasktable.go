@@ -22,9 +22,10 @@ type taskTable struct {
 	agent *Agent
 
 	mu       sync.Mutex
-	wake     sync.Cond            // uses mu; signalled when queue or closed changes
+	wake     sync.Cond            // uses mu; signalled when a runner may have work, or closed changes
 	byToken  map[uint64]*heldTask // guarded by mu
 	queue    []*heldTask          // tasks waiting to run, oldest first; guarded by mu
+	outputs  int                  // total size of the outputs in byToken; guarded by mu
 	session  *session             // nil while disconnected; guarded by mu
 	draining bool                 // new tasks are refused; guarded by mu
 	closed   bool                 // guarded by mu
@@ -106,11 +107,14 @@ func (tt *taskTable) runLoop(ctx context.Context) {
 
 // dequeue waits for the next task, and returns it with a context that ends when the task is
 // cancelled. It returns nil once the table is closed.
+//
+// It also waits while the unacknowledged outputs exceed maxSpareBytes. The credits cannot ensure
+// that limit, because they follow the outputs of earlier tasks.
 func (tt *taskTable) dequeue(ctx context.Context) (*heldTask, context.Context) {
 	tt.mu.Lock()
 	defer tt.mu.Unlock()
 	for {
-		for len(tt.queue) == 0 && !tt.closed {
+		for (len(tt.queue) == 0 || tt.outputs > maxSpareBytes) && !tt.closed {
 			tt.wake.Wait()
 		}
 		if tt.closed {
@@ -177,6 +181,7 @@ func (tt *taskTable) finish(it *heldTask, r Result, began time.Time, err error) 
 		it.failure = err
 	default:
 		it.result, it.output = result, r.Output
+		tt.outputs += len(r.Output)
 		tt.outbox.put(it.assign.GetToken(), out)
 		tt.meter.ran(len(r.Output), time.Since(began))
 		tt.adjustCredits()
@@ -285,9 +290,15 @@ func (tt *taskTable) remove(token uint64) {
 	}
 	delete(tt.byToken, token)
 	it.cancelled = true
+	if tt.outputs > maxSpareBytes {
+		tt.wake.Broadcast()
+	}
+	tt.outputs -= len(it.output)
 	it.output = nil
 	if it.stop != nil {
 		it.stop()
+	} else {
+		it.input = nil // The task may stay in the queue for a long time.
 	}
 	if tt.session != nil {
 		tt.scheduleReview(tt.session)
