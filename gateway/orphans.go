@@ -142,6 +142,9 @@ func (s *session) matchKnownTask(t actors.Task) bool {
 	s.mu.Lock()
 	old := s.tasks.get(t.Token)
 	x := s.orphans.remove(t.Token)
+	if x != nil {
+		s.watch.orphanClaimed(t.Token, s.outputLimit(t))
+	}
 	switch {
 	case s.ended:
 	case old != nil:

@@ -57,8 +57,10 @@ type transferWatch struct {
 	confirmed uint64 // socket.Delivery.Confirmed at the last check
 	busy      bool   // data was unconfirmed at the last check
 	rate      uint64 // the linkRate that the dispatcher has
-	// expected is set if the last watched upload is a result that one of the session's tasks allows.
-	expected bool
+	// token and size describe the last watched upload. expected is set if its task allows it.
+	token, size uint64
+	expected    bool
+	recalls     recentRecalls
 }
 
 // taskProgress is the state of a task that the transferWatch needs.
@@ -86,14 +88,36 @@ func (s *session) watchTransfers() {
 	}
 }
 
+// outputLimit returns the size of the largest output that a task allows, in bytes.
+func (s *session) outputLimit(t actors.Task) uint64 {
+	return cmp.Or(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxOutput)
+}
+
 // watchUpload watches the payload that m announces. It can extend deadlines only if its task is in
-// flight and allows its size. Otherwise a worker could keep its tasks by sending arbitrary data.
+// flight or has just been recalled, and allows its size. Otherwise a worker could keep its tasks by
+// sending arbitrary data. Nothing is known about an orphan, so its result counts only for as long as
+// it is one, unless a slot claims it.
 func (s *session) watchUpload(m *workerv1.TaskResult) {
 	s.mu.Lock()
-	t := s.tasks.get(m.GetToken())
-	s.watch.expected = t != nil && m.GetOutputSize() <= cmp.Or(t.Spec.GetOutput().GetMaxBytes(), s.gw.cfg.MaxOutput)
+	w := &s.watch
+	w.token, w.size = m.GetToken(), m.GetOutputSize()
+	if t := s.tasks.get(w.token); t != nil {
+		w.expected = w.size <= s.outputLimit(t.Task)
+	} else {
+		w.expected = w.recalls.take(w.token, w.size, time.Now())
+	}
 	s.mu.Unlock()
 	s.watchTransfers()
+}
+
+// orphanClaimed notes that a slot has adopted or recalled an orphan, and reports whether the last
+// watched upload is its result.
+func (w *transferWatch) orphanClaimed(token, maxOutput uint64) bool {
+	if w.token != token {
+		return false
+	}
+	w.expected = w.size <= maxOutput
+	return true
 }
 
 // checkTransfers extends deadlines, and gives back the tasks that can no longer be sent in time.
@@ -142,7 +166,7 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
 	downloading := w.download.lag(now) < 0
 	uploads, pending, lag := s.in.upload.status(now)
-	uploading := w.expected && lag < 0
+	uploading := (w.expected || s.orphans.get(w.token) != nil) && lag < 0
 	s.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
 	for _, t := range s.tasks.inFlight {
 		switch {
@@ -163,5 +187,6 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 			s.status.postponeAck(extension)
 		}
 	}
-	return delayed, len(s.tasks.inFlight) > 0 && (w.busy || pending || downloading || uploading || len(s.sends.waiting) > 0)
+	// A pending upload also delays the tasks that are delivered or adopted before it ends.
+	return delayed, pending || len(s.tasks.inFlight) > 0 && (w.busy || downloading || uploading || len(s.sends.waiting) > 0)
 }

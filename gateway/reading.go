@@ -39,6 +39,9 @@ func (s *session) deactivateIfIdle() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.tasks.deactivateIfEmpty()
+	if !s.tasks.active.Load() {
+		s.watch.recalls = nil // The worker is silent, so it has no results queued.
+	}
 }
 
 // processFrame handles one WebSocket message.

@@ -38,7 +38,7 @@ func (r *rig) dial(t *testing.T, key ed25519.PrivateKey) *scriptedWorker {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(r.url, "http")+"/ws/worker", wire.Subprotocol, socket.Options{Dial: r.dialer})
+	conn, err := socket.Dial(ctx, "ws"+strings.TrimPrefix(r.url, "http")+"/ws/worker", wire.Subprotocol, socket.Options{Dial: r.dialer, WriteTimeout: 2 * testTimeout})
 	if err != nil {
 		t.Fatal(err)
 	}

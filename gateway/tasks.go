@@ -140,6 +140,11 @@ func (s *session) recall(token uint64, reason string) (here bool) {
 		s.tasks.recallDuringHandshake(token)
 	}
 	orphaned := s.orphans.discard(token, s.gw.budget)
+	if t := s.tasks.get(token); t != nil {
+		s.watch.recalls.add(token, s.outputLimit(t.Task), time.Now())
+	} else if orphaned && !s.watch.orphanClaimed(token, s.gw.cfg.MaxFrameTier3) {
+		s.watch.recalls.add(token, s.gw.cfg.MaxFrameTier3, time.Now())
+	}
 	s.mu.Unlock()
 	if _, ok := s.deleteTask(token); early || !ok && !orphaned {
 		// No message is needed: Welcome will omit the task, or its result has arrived, or it was
