@@ -124,8 +124,8 @@ type BenchmarkConfig struct {
 	// Default 2 min.
 	Wait time.Duration
 	// Tests is the number of benchmarks that a worker may fail, possibly because it was busy,
-	// before it is told to reconnect later. It also limits how often an admitted worker is
-	// benchmarked again because it measured below its claims. Default 8.
+	// before it is told to reconnect later. An admitted worker that measures below its claims is
+	// also benchmarked again this many times, and hourly afterwards. Default 8.
 	Tests int
 	// Pause is the delay before the first retry of a benchmark. It doubles up to MaxPause. The
 	// defaults are 2 s and 1 min.

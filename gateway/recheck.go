@@ -35,16 +35,21 @@ func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = fa
 
 // recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
 type recheckSchedule struct {
-	count int         // rechecks that have started
+	count int         // rechecks that have started since the worker last reached its claims
 	timer *time.Timer // starts the next recheck; nil until first needed
 }
 
-// schedule arranges for f to be called, unless the worker has had cfg.Tests rechecks. The delay doubles with each recheck.
+// lateRecheckDelay is the shortest time between rechecks after the first BenchmarkConfig.Tests.
+const lateRecheckDelay = time.Hour
+
+// schedule arranges for f to be called. The delay doubles with each of the first cfg.Tests rechecks.
 func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
 	r.stop()
+	delay := max(lateRecheckDelay, cfg.Look)
 	if r.count < cfg.Tests {
-		r.timer = time.AfterFunc(cfg.Look<<min(r.count, 16), f)
+		delay = cfg.Look << min(r.count, 16)
 	}
+	r.timer = time.AfterFunc(delay, f)
 }
 
 func (r *recheckSchedule) stop() {
@@ -54,8 +59,7 @@ func (r *recheckSchedule) stop() {
 }
 
 // scheduleRecheck schedules another benchmark for a worker that measured below its claims, because
-// it may have been busy. The growing delay and the limited count bound the cost of an exaggerated
-// claim.
+// it may have been busy. The growing delay bounds the cost of an exaggerated claim.
 func (s *session) scheduleRecheck() {
 	cfg := s.gw.cfg.Benchmark
 	s.mu.Lock()
@@ -63,6 +67,15 @@ func (s *session) scheduleRecheck() {
 	if !s.ended {
 		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
 	}
+}
+
+// resetRechecks ends the rechecks of a worker that has reached its claims. If it is demoted later,
+// they begin with the shortest delay again.
+func (s *session) resetRechecks() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.rechecks.stop()
+	s.rechecks.count = 0
 }
 
 // recheck benchmarks an admitted worker again if a benchmark slot is free, and is rescheduled

@@ -233,3 +233,51 @@ func TestExpiredBenchmarkIsRepeatedWithoutTasks(t *testing.T) {
 		w.expectTier(2)
 	})
 }
+
+func slowAnswer(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
+	time.Sleep(500 * time.Millisecond)
+	return rightAnswer(q)
+}
+
+// joinBelowClaim connects a worker that measures in tier 1 in its benchmark and in the given number
+// of rechecks.
+func (r *rig) joinBelowClaim(t *testing.T, rechecks int) *scriptedWorker {
+	t.Helper()
+	w := r.introduce(t, honestProfile())
+	for range 1 + rechecks {
+		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
+			t.Fatalf("got %v, want tier 1", m)
+		}
+	}
+	w.offer(8)
+	return w
+}
+
+func TestRechecksContinueHourly(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+			fastRetries(c, d)
+			c.PingInterval = time.Hour // A scripted worker answers pings only while it reads.
+		})
+		r.dialer = new(link).dialer(t, r)
+		w := r.joinBelowClaim(t, 8)
+		time.Sleep(time.Hour - time.Second)
+		w.expectCredits(8)
+		w.expectTier(2)
+	})
+}
+
+func TestRecoveryRestartsTheRechecks(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, fastRetries)
+		w := r.joinBelowClaim(t, 7)
+		w.expectTier(2)
+		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
+		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
+			t.Fatalf("got %v, want tier 1", m)
+		}
+		w.expectTier(2)
+	})
+}
