@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"bytes"
+
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -64,8 +66,15 @@ func (s *session) tryResumeTask(t *task, why eventv1.StripReason) eventv1.StripR
 // sendUnsentTasks sends the tasks that were lost in transit when the previous connection broke.
 func (s *session) sendUnsentTasks() {
 	s.mu.Lock()
-	lost := s.tasks.takeUnsent()
+	lost, partial := s.tasks.takeUnsent(), s.sends.partial.GetSha256()
 	s.mu.Unlock()
+	// The worker keeps the start of only one input, and would replace it if another one broke first.
+	for i, t := range lost {
+		if bytes.Equal(t.Spec.GetInput().GetSha256(), partial) {
+			lost[0], lost[i] = t, lost[0]
+			break
+		}
+	}
 	for _, t := range lost {
 		s.sendTask(t)
 	}

@@ -325,3 +325,26 @@ func TestWorkerThatStopsReading(t *testing.T) {
 		}
 	})
 }
+
+// If the connection broke during another input, the worker would replace the part that it has kept.
+func TestPartialInputIsSentFirst(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newPipeRig(t, withoutTrials)
+		old, _ := r.join(t, nil)
+		var last *workerv1.TaskAssign
+		for i := range 100 {
+			last, _ = old.assign(fmt.Sprint("job", i), r.spec(t, fmt.Append(nil, "input", i)))
+		}
+		w := r.dial(t, old.key)
+		w.hello()
+		proof := w.proof()
+		// A size of 0 lets the scripted worker receive the whole input.
+		proof.PartialInput = &workerv1.Partial{Sha256: last.GetInputSha256()}
+		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: proof}})
+		w.profile(honestProfile())
+		if m, _ := w.await("task", isAssign); m.GetTaskAssign().GetToken() != last.GetToken() {
+			t.Errorf("%s was sent before %s", m.GetTaskAssign().GetJob(), last.GetJob())
+		}
+	})
+}
