@@ -115,8 +115,11 @@ func (l *blobStore) fetchFrom(ctx context.Context, base string, name [32]byte, t
 	case resp.StatusCode == http.StatusOK:
 		have = nil
 	case resp.StatusCode == http.StatusPartialContent && len(have) > 0:
+	case resp.StatusCode == http.StatusRequestedRangeNotSatisfiable:
+		have = nil // No other status says that these bytes are of no use.
+		fallthrough
 	default:
-		return nil, fmt.Errorf("fetch blob %x: HTTP status %d", name[:4], resp.StatusCode)
+		return have, fmt.Errorf("fetch blob %x: HTTP status %d", name[:4], resp.StatusCode)
 	}
 	rest, err := io.ReadAll(io.LimitReader(watchedBody{resp.Body, stall}, int64(l.cfg.MaxBlob)+1-int64(len(have))))
 	data := append(have, rest...)

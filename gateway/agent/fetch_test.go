@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"path/filepath"
 	"sync"
+	"sync/atomic"
 	"testing"
 
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -147,5 +148,28 @@ func TestSharedDataIsFetchedOnce(t *testing.T) {
 	server.Close()
 	if len(b.ranges) != 1 || len(l.locks) != 0 {
 		t.Errorf("%d requests and %d remaining locks, want 1 and 0", len(b.ranges), len(l.locks))
+	}
+}
+
+func TestDownloadResumesAfterAnErrorStatus(t *testing.T) {
+	for status, repeated := range map[int]int{
+		http.StatusServiceUnavailable: 0, http.StatusTooManyRequests: 0, http.StatusRequestedRangeNotSatisfiable: 600,
+	} {
+		b := &flakyBlobServer{data: bytes.Repeat([]byte("0123456789"), 100), after: 600}
+		var requests atomic.Int32
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			if requests.Add(1) == 2 {
+				w.WriteHeader(status)
+				return
+			}
+			b.ServeHTTP(w, r)
+		}))
+		l, sum := newTestBlobStore(t, server, ""), sha256.Sum256(b.data)
+		_, first := l.get(t.Context(), sum, "a ticket")
+		got, err := l.get(t.Context(), sum, "a ticket")
+		server.Close()
+		if first == nil || err != nil || !bytes.Equal(got, b.data) || b.sent != len(b.data)+repeated {
+			t.Errorf("status %d: got %d bytes after %d were sent: %v, then %v", status, len(got), b.sent, first, err)
+		}
 	}
 }
