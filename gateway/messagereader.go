@@ -99,18 +99,39 @@ func (r *messageReader) readMessage(body io.Reader) ([]byte, *buffer, error) {
 	return buf.b[:n], buf, err
 }
 
+// A payload's buffer starts with at most firstPayloadBuffer bytes, and grows by the factor
+// payloadGrowth when it is full. Announcing a large payload therefore takes little memory.
+const firstPayloadBuffer, payloadGrowth = wire.MaxMeta, 4
+
+// payloadBuffer returns a buffer that begins with the received part of a payload of the given size.
+func payloadBuffer(received []byte, size int) *buffer {
+	buf := getBuffer(min(size, max(firstPayloadBuffer, payloadGrowth*len(received))))
+	copy(buf.b, received)
+	return buf
+}
+
 // readPayload reads the pending payload, after any part of it that an earlier session received.
 func (r *messageReader) readPayload(body io.Reader, size int) ([]byte, *buffer, error) {
-	buf, offset := getBuffer(size), 0
+	var prefix []byte
 	if m := r.decoder.Announcement().GetTaskResult(); m.GetOutputOffset() > 0 {
-		prefix, ok := r.partials.take(*r.worker, m)
-		if !ok {
+		var ok bool
+		if prefix, ok = r.partials.take(*r.worker, m); !ok {
 			return nil, nil, wire.Errorf(workerv1.ErrorCode_ERROR_CODE_UNAVAILABLE, "the first %d bytes of the result are not here; reconnect and send all of it", m.GetOutputOffset())
 		}
-		offset = copy(buf.b, prefix)
 	}
-	r.upload.receive(body, buf.b[:offset:size])
-	n, next, err := r.conn.Read(&r.upload, buf.b[offset:size])
+	buf, offset := payloadBuffer(prefix, size), len(prefix)
+	end := min(size, len(buf.b))
+	r.upload.receive(body, buf.b[:offset:end])
+	n, next, err := r.conn.Read(&r.upload, buf.b[offset:end])
+	for end < size && errors.Is(err, socket.ErrTooLong) {
+		full := buf
+		buf = payloadBuffer(full.b[:end], size)
+		buf.b[end] = next
+		offset, end = end+1, min(size, len(buf.b))
+		r.upload.receive(body, buf.b[:offset:end])
+		releaseBuffer(full)
+		n, next, err = r.conn.Read(&r.upload, buf.b[offset:end])
+	}
 	if err != nil && !errors.Is(err, socket.ErrTooLong) {
 		return nil, nil, err // The upload keeps the buffer, so that it can be resumed.
 	}
