@@ -125,7 +125,8 @@ type BenchmarkConfig struct {
 	Wait time.Duration
 	// Tests is the number of benchmarks that a worker may fail, possibly because it was busy,
 	// before it is told to reconnect later. An admitted worker that measures below its claims is
-	// also benchmarked again this many times, and hourly afterwards. Default 8.
+	// also benchmarked again this many times, and then after pauses that double from an hour.
+	// Default 8.
 	Tests int
 	// Pause is the delay before the first retry of a benchmark. It doubles up to MaxPause. The
 	// defaults are 2 s and 1 min.

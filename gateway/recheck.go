@@ -42,12 +42,16 @@ type recheckSchedule struct {
 // lateRecheckDelay is the shortest time between rechecks after the first BenchmarkConfig.Tests.
 const lateRecheckDelay = time.Hour
 
-// schedule arranges for f to be called. The delay doubles with each of the first cfg.Tests rechecks.
+// maxLateDoublings is how often that time doubles. Each recheck costs the orchestrator about a second
+// of CPU time, and any number of workers may exaggerate their claims for good.
+const maxLateDoublings = 5
+
+// schedule arranges for f to be called. The delay doubles with each recheck.
 func (r *recheckSchedule) schedule(cfg BenchmarkConfig, f func()) {
 	r.stop()
-	delay := max(lateRecheckDelay, cfg.Look)
-	if r.count < cfg.Tests {
-		delay = cfg.Look << min(r.count, 16)
+	delay := cfg.Look << min(r.count, 16)
+	if late := r.count - cfg.Tests; late >= 0 {
+		delay = max(lateRecheckDelay, cfg.Look) << min(late, maxLateDoublings)
 	}
 	r.timer = time.AfterFunc(delay, f)
 }

@@ -253,7 +253,7 @@ func (r *rig) joinBelowClaim(t *testing.T, rechecks int) *scriptedWorker {
 	return w
 }
 
-func TestRechecksContinueHourly(t *testing.T) {
+func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {
 		r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
@@ -263,6 +263,11 @@ func TestRechecksContinueHourly(t *testing.T) {
 		r.dialer = new(link).dialer(t, r)
 		w := r.joinBelowClaim(t, 8)
 		time.Sleep(time.Hour - time.Second)
+		w.expectCredits(8)
+		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
+			t.Fatalf("got %v, want tier 1", m)
+		}
+		time.Sleep(2*time.Hour - time.Second)
 		w.expectCredits(8)
 		w.expectTier(2)
 	})
