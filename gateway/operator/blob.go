@@ -103,7 +103,8 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobRes
 }
 
 // sendContent streams a blob in parts. The log refers to the blob, so a missing blob is reported as
-// data loss.
+// data loss. The last part is sent only after the store has verified the hash, because a client that
+// has all of a blob can resume its download after it and would never see the error.
 func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(part []byte) error) error {
 	if len(ref.GetSha256()) != 32 {
 		return fmt.Errorf("%w: an event has no valid content hash", events.ErrMalformed)
@@ -117,25 +118,35 @@ func (a *API) sendContent(ctx context.Context, ref *eventv1.BlobRef, send func(p
 	}
 	defer content.Close()
 	buf := make([]byte, min(partBytes, ref.Size))
-	if len(buf) == 0 {
-		return send(nil)
-	}
-	for {
-		n, err := io.ReadFull(content, buf)
-		if n > 0 {
-			if err := send(buf[:n]); err != nil {
-				return err
-			}
+	for left := ref.Size; ; {
+		part := buf[:min(partBytes, left)]
+		left -= uint64(len(part))
+		_, err := io.ReadFull(content, part)
+		if err == nil && left == 0 {
+			err = readEnd(content)
 		}
-		switch {
-		case errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF):
-			return nil
-		case err != nil:
-			return fmt.Errorf("%w: content %x: %w", events.ErrUnavailable, ref.Sha256, err)
-		case ctx.Err() != nil:
+		if errors.Is(err, blobs.ErrCorrupt) {
+			return err
+		}
+		if err != nil {
+			return fmt.Errorf("%w: content %x: %v", events.ErrUnavailable, ref.Sha256, err) // Wrapping would expose io.EOF.
+		}
+		if err := send(part); err != nil || left == 0 {
+			return err
+		}
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
 	}
+}
+
+// readEnd reads the end of a blob, at which the store verifies its hash.
+func readEnd(content io.Reader) error {
+	extra, err := io.Copy(io.Discard, content)
+	if err == nil && extra > 0 {
+		return fmt.Errorf("%w: it is %d bytes longer than the log says", blobs.ErrCorrupt, extra)
+	}
+	return err
 }
 
 // mayFetch authorises a download of a blob by its hash. Modules are public, a job's shared data
