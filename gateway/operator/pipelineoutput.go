@@ -48,14 +48,17 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 				return err
 			}
 		}
-		if err := sender.sendReady(ctx, cursor); err != nil || !running {
+		if err := sender.sendReady(ctx, cursor); err != nil {
 			return err
 		}
-		select {
-		case <-changed.ch:
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		if running {
+			select {
+			case <-changed.ch:
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
 		}
+		// A correction can change or fail even a completed pipeline while its output is being sent.
 		known := len(v.corrected)
 		if err := a.foldPipeline(ctx, c, v); err != nil {
 			return err
@@ -64,6 +67,9 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 			if chunk < cursor.chunk {
 				return fmt.Errorf("%w: chunk %d", errCorrected, chunk)
 			}
+		}
+		if !running && v.p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+			return nil
 		}
 	}
 }

@@ -232,6 +232,7 @@ func (c *computation) explain(ctx context.Context, err error, completed bool) {
 		if ended.pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
 			reportFailure(ctx, a, c.api, id, c.batch)
 		}
+	case core.Reason(err) == "UNENDED": // A correction has failed the pipeline after it completed.
 	case completed:
 		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
 	case c.feed == nil:

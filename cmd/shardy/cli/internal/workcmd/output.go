@@ -33,8 +33,9 @@ func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string,
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
 	counter, corrections := &countingWriter{Writer: to}, uint32(0)
 	return core.Download(ctx, s.app, s.api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		// The orchestrator checks a resumed download for corrections only if it has Follow.
 		return s.api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
-			Id: s.id, From: counter.n, Follow: s.follow, Corrections: corrections, Join: onChunk == nil,
+			Id: s.id, From: counter.n, Follow: s.follow || counter.n > 0, Corrections: corrections, Join: onChunk == nil,
 		})
 	}, func(m *operatorv1.DownloadOutputResponse) []byte {
 		if len(m.Data) > 0 {
