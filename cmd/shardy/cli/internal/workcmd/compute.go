@@ -181,15 +181,26 @@ func (c *computation) await(ctx context.Context) error {
 	terminal := (c.flags.Output == "-" || c.flags.Output == "") && core.IsTerminal(a.Out)
 	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0 && !terminal}
 	group, groupCtx := errgroup.WithContext(ctx)
+	inputDone := make(chan struct{})
 	if c.feed != nil {
 		c.feed.uploader.progress.mute()
-		group.Go(func() error { return unlessReason(c.finishInput(groupCtx), "PIPELINE_ENDED") })
 	}
+	group.Go(func() error {
+		err := unlessReason(c.finishInput(groupCtx), "PIPELINE_ENDED")
+		if err == nil {
+			close(inputDone)
+		}
+		return err
+	})
 	var downloadErr error
 	if c.download != nil && source.follow {
 		group.Go(func() error {
 			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
-			return unlessReason(downloadErr, "UNENDED")
+			err := unlessReason(downloadErr, "UNENDED")
+			if err != nil {
+				awaitInput(groupCtx, inputDone, func() { bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err)) })
+			}
+			return err
 		})
 	}
 	completed := false
@@ -207,6 +218,24 @@ func (c *computation) await(ctx context.Context) error {
 	}
 	c.explain(ctx, err, completed)
 	return err
+}
+
+// awaitInput delays the error of a download until the input is complete or ctx ends. Otherwise the
+// error would cancel a healthy pipeline, whose input may be a pipe that cannot be read again. It calls
+// notify if it has to wait.
+func awaitInput(ctx context.Context, inputDone <-chan struct{}, notify func()) {
+	select {
+	case <-inputDone:
+		return
+	case <-ctx.Done():
+		return
+	default:
+		notify()
+	}
+	select {
+	case <-inputDone:
+	case <-ctx.Done():
+	}
 }
 
 // watch waits for the pipeline to end. It displays the progress and explains long waits.
