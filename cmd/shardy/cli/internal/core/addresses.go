@@ -16,6 +16,7 @@ import (
 	"connectrpc.com/connect"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
@@ -110,6 +111,7 @@ func (c routingClient) Do(r *http.Request) (*http.Response, error) {
 // certainly not delivered.
 type failover struct {
 	addresses *AddressList
+	transport http.RoundTripper // for health checks
 	*callHistory
 }
 
@@ -117,6 +119,9 @@ type failover struct {
 // The last address has no such limit. The timeout is needed because a frozen process accepts
 // connections but never responds.
 const failoverTimeout = 5 * time.Second
+
+// healthCheckInterval is the pause before each health check during an upload.
+const healthCheckInterval = 5 * time.Second
 
 var errNoResponse = errors.New("no response")
 
@@ -126,7 +131,11 @@ func (f failover) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		for {
 			at := f.addresses.current()
 			last := len(failures.errs) == len(f.addresses.all)-1
-			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), next, req)
+			call := next
+			if len(f.addresses.all) > 1 && isUpload(req) {
+				call = f.whileResponsive(at, next)
+			}
+			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), call, req)
 			if err == nil {
 				f.answered.Store(true)
 				switch req.Any().(type) {
@@ -165,6 +174,39 @@ func callAddress(ctx context.Context, index int, limited bool, next connect.Unar
 		err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w within %s", errNoResponse, failoverTimeout))
 	}
 	return res, mapClosedConnection(ctx, err)
+}
+
+// whileResponsive wraps a call that may take any time. While the call lasts, it sends health checks to
+// the same address, and ends the call as unavailable if none is answered for [streamIdleTimeout]. This
+// distinguishes a frozen process from a slow link.
+func (f failover) whileResponsive(index int, next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		ctx, watchdog := withIdleWatchdog(ctx, true)
+		go func() {
+			for ctxtime.Sleep(ctx, healthCheckInterval) == nil {
+				if f.responds(ctx, index) {
+					watchdog.start()
+				}
+			}
+		}()
+		res, err := next(ctx, req)
+		return res, watchdog.end(err)
+	}
+}
+
+// responds reports whether an address answers a health check. Any status counts, because a proxy may
+// refuse the path.
+func (f failover) responds(ctx context.Context, index int) bool {
+	req, err := http.NewRequestWithContext(ctx, http.MethodHead, f.addresses.all[index]+"/healthz", nil)
+	if err != nil {
+		return false
+	}
+	res, err := f.transport.RoundTrip(req)
+	if err != nil {
+		return false
+	}
+	res.Body.Close()
+	return true
 }
 
 // shouldFailOver reports whether err is specific to one address: the connection failed, or that
@@ -218,15 +260,19 @@ func (l *AddressList) RequestID(given string) string {
 // expectsQuickResponse reports whether [failoverTimeout] applies to a call. That requires that the
 // call is safe to repeat and that a healthy orchestrator responds quickly even over a slow link.
 func expectsQuickResponse(req connect.AnyRequest) bool {
-	large := false
+	// Ledger calls may wait for a block or read in bulk.
+	return !isUpload(req) && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req)
+}
+
+// isUpload reports whether a call can carry chunks, so that its duration depends on the link.
+func isUpload(req connect.AnyRequest) bool {
 	switch m := req.Any().(type) {
 	case *operatorv1.PutBlobRequest, *operatorv1.AddChunksRequest:
-		large = true
+		return true
 	case *operatorv1.SubmitPipelineRequest:
-		large = len(m.Inputs) > 0
+		return len(m.Inputs) > 0
 	}
-	// Ledger calls may wait for a block or read in bulk.
-	return !large && !isLedgerProcedure(req.Spec().Procedure) && isIdempotent(req)
+	return false
 }
 
 func isLedgerProcedure(procedure string) bool {

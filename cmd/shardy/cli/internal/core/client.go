@@ -57,7 +57,7 @@ func (a *App) Dial() (*Client, error) {
 func DialAt(token string, all ...string) *Client {
 	addresses, history := &AddressList{all: all}, new(callHistory)
 	h, at := routingClient{&http.Client{Transport: bearerTransport{token, sharedTransport}}, addresses}, all[0]
-	opts := connect.WithInterceptors(failover{addresses, history}, retryLedgerReads)
+	opts := connect.WithInterceptors(failover{addresses, h.Transport, history}, retryLedgerReads)
 	return &Client{
 		op.NewJobServiceClient(h, at, opts), op.NewPipelineServiceClient(h, at, opts), op.NewPipelineInputServiceClient(h, at, opts),
 		op.NewModuleServiceClient(h, at, opts),
