@@ -34,24 +34,39 @@ const streamIdleTimeout = 50 * time.Second
 func ReceiveWithRetry[T any](
 	ctx context.Context, a *App, api *Client, open func(context.Context) (*connect.ServerStreamForClient[T], error), do func(*T) (stop bool, err error),
 ) error {
+	return receiveWithRetry(ctx, a, api, open, func(*T) bool { return true }, do)
+}
+
+// receiveWithRetry implements [ReceiveWithRetry]. isProgress is called before do, and reports whether
+// a message ends an outage. Other messages end it only if their stream has lasted for [maxBackoff], as
+// it has at a heartbeat, because a stream may send them and then fail at every attempt.
+func receiveWithRetry[T any](
+	ctx context.Context, a *App, api *Client, open func(context.Context) (*connect.ServerStreamForClient[T], error),
+	isProgress func(*T) bool, do func(*T) (stop bool, err error),
+) error {
 	var outage Outage
 	var failures allFailedError
 	for {
-		at := api.Addresses.current()
+		at, opened := api.Addresses.current(), time.Now()
 		streamCtx, watchdog := withIdleWatchdog(ctx, len(api.Addresses.all) > 1)
 		var handlerErr error // error returned by do, which is never retried
 		stream, err := open(streamCtx)
 		err = Receive(stream, err, func(m *T) (bool, error) {
 			watchdog.Stop() // The time spent in do does not count as silence.
 			api.answered.Store(true)
-			outage.Reset(a)
-			failures = allFailedError{}
+			if isProgress(m) || time.Since(opened) > maxBackoff {
+				outage.Reset(a)
+				failures = allFailedError{}
+			}
 			var stop bool
 			stop, handlerErr = do(m)
 			watchdog.start()
 			return stop, handlerErr
 		})
 		err = mapClosedConnection(ctx, watchdog.end(err))
+		if err == nil {
+			outage.Reset(a)
+		}
 		if err == nil || handlerErr != nil || ctx.Err() != nil || !IsConnectionError(err) {
 			return err
 		}
@@ -179,21 +194,24 @@ func Download[T any](
 	ctx context.Context, a *App, api *Client, to io.Writer, open func(context.Context) (*connect.ServerStreamForClient[T], error), data func(*T) []byte,
 ) (size uint64, err error) {
 	var offset uint64 // position of the current stream in the content
-	err = ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[T], error) {
+	var fresh []byte  // the bytes of the current message that have not been written before
+	err = receiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[T], error) {
 		offset = 0
 		return open(ctx)
-	}, func(m *T) (bool, error) {
+	}, func(m *T) (progress bool) {
 		part := data(m)
 		if x, ok := any(m).(interface{ GetAt() uint64 }); ok {
 			offset = max(offset, x.GetAt())
 		}
-		known := min(size-offset, uint64(len(part)))
+		fresh = part[min(size-offset, uint64(len(part))):]
 		offset += uint64(len(part))
-		if part = part[known:]; len(part) == 0 {
+		return len(fresh) > 0
+	}, func(*T) (bool, error) {
+		if len(fresh) == 0 {
 			return false, nil
 		}
-		size += uint64(len(part))
-		return false, WriteAll(to, part)
+		size += uint64(len(fresh))
+		return false, WriteAll(to, fresh)
 	})
 	return size, err
 }
