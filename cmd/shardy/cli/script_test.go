@@ -30,8 +30,11 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
+// asShardy is the environment variable that makes the test binary run as shardy.
+const asShardy = "SHARDY_TEST_AS_SHARDY"
+
 func TestMain(m *testing.M) {
-	if len(os.Args) == 2 && os.Args[1] == sandbox.Argument || len(os.Args) == 3 && os.Args[1] == gpu.Argument {
+	if os.Getenv(asShardy) != "" || len(os.Args) == 2 && os.Args[1] == sandbox.Argument || len(os.Args) == 3 && os.Args[1] == gpu.Argument {
 		os.Exit(Main())
 	}
 	os.Exit(m.Run())

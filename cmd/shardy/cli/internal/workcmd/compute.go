@@ -197,7 +197,7 @@ func (c *computation) await(ctx context.Context) error {
 		group.Go(func() error {
 			c.result.OutputBytes, downloadErr = c.download(groupCtx, source)
 			err := unlessReason(downloadErr, "UNENDED")
-			if err != nil {
+			if err != nil && !readerHasLeft(err) {
 				awaitInput(groupCtx, inputDone, func() { bar.note(fmt.Sprintf("the download failed, but the upload continues: %s", err)) })
 			}
 			return err

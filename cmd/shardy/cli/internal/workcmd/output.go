@@ -2,7 +2,11 @@ package workcmd
 
 import (
 	"context"
+	"errors"
 	"io"
+	"io/fs"
+	"runtime"
+	"syscall"
 
 	"connectrpc.com/connect"
 
@@ -46,6 +50,16 @@ func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uin
 		}
 		return m.Data
 	})
+}
+
+// readerHasLeft reports whether err comes from writing to a pipe that its reader has closed, as head does.
+func readerHasLeft(err error) bool {
+	e, ok := errors.AsType[*fs.PathError](err)
+	if ok && runtime.GOOS == "windows" {
+		const brokenPipe, pipeClosing = syscall.Errno(109), syscall.Errno(232) // ERROR_BROKEN_PIPE and ERROR_NO_DATA
+		return errors.Is(e, brokenPipe) || errors.Is(e, pipeClosing)
+	}
+	return ok && errors.Is(e, syscall.EPIPE)
 }
 
 // countingWriter counts the bytes written through it.

@@ -5,7 +5,9 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 
 	"github.com/spf13/cobra"
 
@@ -150,6 +152,11 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 			return err
 		}
 	}
+	// With this handler, a write to a closed stdout fails instead of killing the process, which can then
+	// cancel the pipeline or say that it continues.
+	brokenPipe := make(chan os.Signal, 1)
+	signal.Notify(brokenPipe, syscall.SIGPIPE)
+	defer signal.Stop(brokenPipe)
 	c := &computation{app: a, api: api, batch: b, flags: f}
 	c.download = func(ctx context.Context, s outputSource) (uint64, error) { return s.toFile(ctx, f.Output) }
 	files := &dirWriter{dir: f.Output, names: b.Names}
