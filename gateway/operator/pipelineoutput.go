@@ -17,6 +17,9 @@ import (
 // outputFacts is the number of facts that an outputCursor reads at a time.
 const outputFacts = 32
 
+// maxEarlyOutputs limits the references that an outputCursor keeps while it waits for an earlier chunk.
+const maxEarlyOutputs = 1 << 16
+
 // DownloadOutput streams the outputs of the last stage in chunk order. A failed chunk, which the
 // pipeline's max_failures may allow, is skipped, and an empty chunk is sent as one empty response
 // unless the request allows joining. When a download resumes at an offset, chunks that lie entirely
@@ -33,7 +36,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 	if err != nil {
 		return err
 	}
-	cursor := &outputCursor{api: a, view: v, early: map[uint32]*eventv1.BlobRef{}}
+	cursor := newOutputCursor(a, v)
 	sender := &outputSender{api: a, req: req, view: v, out: out, unseen: math.MaxUint32}
 	if req.Follow && req.From > 0 && int(req.Corrections) < len(v.corrected) {
 		sender.unseen = slices.Min(v.corrected[req.Corrections:])
@@ -83,12 +86,23 @@ type outputCursor struct {
 	rev   uint64                      // the next revision to read
 	chunk uint32                      // the next chunk to yield
 	early map[uint32]*eventv1.BlobRef // the outputs of later chunks that have been read
+
+	// Outputs of chunks from horizon on are dropped, and read again when the cursor arrives there.
+	horizon uint32
+	dropped uint64 // the first revision with a dropped output, or MaxUint64
+}
+
+func newOutputCursor(a *API, v *pipelineView) *outputCursor {
+	return &outputCursor{api: a, view: v, early: map[uint32]*eventv1.BlobRef{}, horizon: maxEarlyOutputs, dropped: math.MaxUint64}
 }
 
 // next returns the next chunk that has an output. The output is nil if the view has no further one.
 func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.BlobRef, err error) {
 	p := c.view.p
 	for p.Stage+1 == p.Stages && c.chunk < p.Chunks {
+		if c.chunk == c.horizon {
+			c.horizon, c.rev, c.dropped = c.horizon+maxEarlyOutputs, min(c.rev, c.dropped), math.MaxUint64
+		}
 		output, known := c.view.irregular[c.chunk]
 		if !known {
 			output, known = c.early[c.chunk]
@@ -118,7 +132,9 @@ func (c *outputCursor) read(ctx context.Context) error {
 		c.rev = r.Rev + 1
 		if settled, ok := f.(*eventv1.JobsSettled); ok && settled.Stage == c.view.p.Stage {
 			for _, j := range settled.Jobs {
-				if j.Verified && j.Chunk >= c.chunk {
+				if j.Verified && j.Chunk >= c.horizon {
+					c.dropped = min(c.dropped, r.Rev)
+				} else if j.Verified && j.Chunk >= c.chunk {
 					c.early[j.Chunk] = j.Output
 				}
 			}
