@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/actors/worker"
 	"github.com/shardy-network/orchestrator/events/memlog"
@@ -48,18 +49,25 @@ func TestOnlyConfirmedFailuresQuarantine(t *testing.T) {
 		answer      string
 		referee     time.Duration
 		module      int
+		timeoutMs   uint32 // the deployment's longest execution timeout; that of the jobs is 400
 		quarantined bool
 	}{
-		"broken worker":    {"broken", "right", time.Millisecond, 10 << 20, true},
-		"stalled worker":   {"", "right", time.Millisecond, 100 << 10, true},
-		"colluders":        {"broken", "garbage", time.Millisecond, 100 << 10, false},
-		"slow module":      {"", "right", 8 * time.Second, 100 << 10, false},
-		"blob unavailable": {"fetch blob 01020304: HTTP status 503", "right", time.Millisecond, 100 << 10, false},
-		"long download":    {"", "right", time.Millisecond, 10 << 20, false},
+		"broken worker":    {"broken", "right", time.Millisecond, 10 << 20, 400, true},
+		"stalled worker":   {"", "right", time.Millisecond, 100 << 10, 400, true},
+		"colluders":        {"broken", "garbage", time.Millisecond, 100 << 10, 400, false},
+		"slow module":      {"", "right", 8 * time.Second, 100 << 10, 400, false},
+		"blob unavailable": {"fetch blob 01020304: HTTP status 503", "right", time.Millisecond, 100 << 10, 400, false},
+		"impatient client": {"", "right", time.Millisecond, 100 << 10, 60_000, false},
+		"long download":    {"", "right", time.Millisecond, 10 << 20, 400, false},
 	} {
 		run := func(t *testing.T) {
 			referee := &timedReferee{takes: c.referee}
-			f := newFixture(t, memlog.New(), func(cfg *Config) { cfg.Referee, cfg.Rooms, cfg.Blobs = referee, rooms.Of, moduleOfSize{size: c.module} })
+			deployed := policy.Default()
+			deployed.Standard.MaxExecutionTimeoutMs = c.timeoutMs
+			f := newFixture(t, memlog.New(), func(cfg *Config) {
+				cfg.Referee, cfg.Rooms, cfg.Blobs = referee, rooms.Of, moduleOfSize{size: c.module}
+				cfg.Policy = func() *eventv1.Policy { return deployed }
+			})
 			defer f.closeInBubble()
 			f.onDeliver = func(task actors.Task) {
 				f.ack(task)

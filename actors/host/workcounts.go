@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission"
+	"github.com/shardy-network/orchestrator/actors/policy"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -44,9 +45,19 @@ func (c *workCountBatcher) add(x actors.CountWork, job *jobContext) {
 		return
 	}
 	// Agreed results end a series of failures, so failures count only in jobs that can have them.
-	if job != nil && job.policy.GetMargin() >= 2 && job.policy.GetReferee() != eventv1.RefereeMode_REFEREE_MODE_NEVER {
-		c.host.checks.Failures.Confirm(x, job.spec)
+	if job == nil || job.policy.GetMargin() < 2 || job.policy.GetReferee() == eventv1.RefereeMode_REFEREE_MODE_NEVER {
+		return
 	}
+	if x.Redo.TimedOut && shortensTimeouts(job, c.host.cfg.Policy()) { // A client could otherwise quarantine distant workers.
+		return
+	}
+	c.host.checks.Failures.Confirm(x, job.spec)
+}
+
+// shortensTimeouts reports whether a job gives its workers less time than the deployment's policy does.
+func shortensTimeouts(job *jobContext, p *eventv1.Policy) bool {
+	deployed, _ := policy.ForKind(p, job.spec.GetKind()) // The kind of a submitted job is valid.
+	return job.policy.GetAckTimeoutMs() < deployed.GetAckTimeoutMs() || job.policy.GetMaxExecutionTimeoutMs() < deployed.GetMaxExecutionTimeoutMs()
 }
 
 // count counts an outcome that needs no further confirmation.
