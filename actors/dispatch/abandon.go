@@ -30,9 +30,9 @@ type dependence struct {
 //
 // Call Abandoned every few seconds. A job's timeout starts at the first call that finds no eligible
 // worker, and starts again after a call that finds one. No slot times out while no worker at all is
-// connected, because that is a temporary outage and not a shortage of eligible workers. As for
-// Match, nowUs must come from a monotonic clock; if it went backwards, timeouts would not advance
-// until it had caught up.
+// connected, apart from quarantined ones, because that is a temporary outage and not a shortage of
+// eligible workers. As for Match, nowUs must come from a monotonic clock; if it went backwards,
+// timeouts would not advance until it had caught up.
 //
 // While no two workers can check each other, the timeout is served only once: jobs that are stranded
 // later count from the time at which the first one was.
@@ -50,7 +50,7 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 	case !m.dependence.present:
 		m.dependence = dependence{present: true, strandedSinceUs: math.MaxInt64}
 	}
-	if m.counts.connected == 0 {
+	if m.onlyQuarantined() {
 		return nil
 	}
 	var due []*job
@@ -72,6 +72,19 @@ func (m *Matcher) Abandoned(nowUs int64, timeout time.Duration) []Slot {
 		}
 	}
 	return slots
+}
+
+// onlyQuarantined reports whether every connected worker, if there is any, is in quarantine.
+func (m *Matcher) onlyQuarantined() bool {
+	if m.counts.connected > m.counts.draining {
+		return false
+	}
+	for _, w := range m.workers {
+		if w.connected && !w.quarantined {
+			return false
+		}
+	}
+	return true
 }
 
 // appendStranded appends to due the jobs of f that already have a result and have had no eligible

@@ -70,3 +70,19 @@ func TestQuarantinedWorkersAreExplained(t *testing.T) {
 	m.Seek(seek("j", 0))
 	expectExplanation(t, m, "waiting for 1 of 1 worker: 1 connected worker is of tier 2 or higher: 1 quarantined")
 }
+
+// A quarantined worker that stays connected does not turn an outage of all others into a shortage.
+func TestNoSlotIsAbandonedWhileOnlyQuarantinedWorkersAreConnected(t *testing.T) {
+	m := dispatch.New(dispatch.Config{})
+	liar := worker("liar")
+	liar.Draining, liar.Quarantined = true, true
+	m.Ready(liar)
+	s := seek("j", 1)
+	s.Used = []actors.Holder{{Worker: []byte("ann"), Group: "ann"}}
+	m.Seek(s)
+	expectAbandoned(t, m, 0, "[]")
+	expectAbandoned(t, m, 30*second, "[]")
+	m.Ready(worker("ann"))
+	expectAbandoned(t, m, 31*second, "[]")
+	expectAbandoned(t, m, 61*second, "[{j 1}]")
+}

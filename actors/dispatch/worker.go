@@ -19,7 +19,7 @@ type Worker struct {
 	Credits     uint32 // slots that it accepts at once, capped by Config.MaxCredits
 	Cores       uint32 // tasks that it runs at once, as it claims; 0 if unknown
 	Draining    bool
-	Quarantined bool // the reason why it is draining; used only for explanations
+	Quarantined bool // the reason why it is draining
 	HasOwner    bool // Group includes an owner; used only for explanations
 	SharedData  bool // supports jobs with shared data
 	Referee     bool // takes only the referee's checks
