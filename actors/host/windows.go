@@ -2,6 +2,7 @@ package host
 
 import (
 	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -16,7 +17,7 @@ const (
 	// resizeWindowsEvery is the interval at which windows are compared with the fleet's capacity.
 	resizeWindowsEvery = 250 * time.Millisecond
 	// openJobsPerHost bounds the memory for the open jobs of pipelines. The pipelines that have
-	// unsubmitted chunks share what the others leave of it, but each may have pipeline.Window jobs.
+	// unsubmitted chunks share it as windowLimit says, but each may have pipeline.Window jobs.
 	openJobsPerHost = 1 << 17
 )
 
@@ -87,7 +88,7 @@ func (w *windowSizer) run() {
 // outage of the log does not pile up commands. It reports false if there is no window to watch.
 func (w *windowSizer) resize() bool {
 	h := w.host
-	limited, reserved := w.snapshot()
+	limited, ending := w.snapshot()
 	if len(limited) == 0 {
 		return false
 	}
@@ -96,8 +97,9 @@ func (w *windowSizer) resize() bool {
 		return false
 	}
 	members := w.members()
+	limit := windowLimit(members*openJobsPerHost, len(limited), ending)
 	for id, s := range limited {
-		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), (members*openJobsPerHost-reserved)/len(limited))
+		window := pipeline.WindowFor(s.window, members*creditsFrom(stats, s.minTier), int(s.replicas), limit)
 		if window != s.window {
 			h.chunks.commandPipeline(id, &eventv1.Command{Kind: &eventv1.Command_ChangeWindow{ChangeWindow: &eventv1.ChangeWindow{Window: window}}})
 		}
@@ -105,18 +107,26 @@ func (w *windowSizer) resize() bool {
 	return true
 }
 
-// snapshot returns the pipelines with unsubmitted chunks, and the number of open jobs of the others.
+// windowLimit returns the largest window for each of the limited pipelines, which have unsubmitted chunks. They share
+// what the ending ones leave of total. An ending pipeline may keep its open jobs indefinitely, for example if no worker can
+// run them, so each limited one gets at least an equal share, even if the sum then exceeds total.
+func windowLimit(total, limited int, ending []uint32) int {
+	left := total
+	for _, open := range ending {
+		left -= int(open)
+	}
+	return max(left/limited, total/(limited+len(ending)))
+}
+
+// snapshot returns the pipelines with unsubmitted chunks, and the numbers of open jobs of the others.
 // It forgets the pipelines whose shards have moved.
-func (w *windowSizer) snapshot() (limited map[string]windowState, reserved int) {
+func (w *windowSizer) snapshot() (limited map[string]windowState, ending []uint32) {
 	moved := func(id string) bool { return w.host.mode.clustered() && !w.host.Near(actors.PipelineAddress(id)) }
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	maps.DeleteFunc(w.limited, func(id string, _ windowState) bool { return moved(id) })
 	maps.DeleteFunc(w.ending, func(id string, _ uint32) bool { return moved(id) })
-	for _, open := range w.ending {
-		reserved += int(open)
-	}
-	return maps.Clone(w.limited), reserved
+	return maps.Clone(w.limited), slices.Collect(maps.Values(w.ending))
 }
 
 // members estimates the size of the cluster from this host's part of the shards. A pipeline's jobs

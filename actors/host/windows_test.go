@@ -1,0 +1,22 @@
+package host
+
+import (
+	"slices"
+	"testing"
+)
+
+func TestWindowLimit(t *testing.T) {
+	for name, c := range map[string]struct {
+		limited int
+		ending  []uint32
+		want    int
+	}{
+		"alone":                          {1, nil, 120_000},
+		"beside a small ending pipeline": {2, []uint32{2000}, 59_000},
+		"beside pipelines that wait":     {1, slices.Repeat([]uint32{10_900}, 11), 10_000},
+	} {
+		if got := windowLimit(120_000, c.limited, c.ending); got != c.want {
+			t.Errorf("%s: got %d, want %d", name, got, c.want)
+		}
+	}
+}
