@@ -95,8 +95,8 @@ func (s *session) outputLimit(t actors.Task) uint64 {
 
 // watchUpload watches the payload that m announces. It can extend deadlines only if its task is in
 // flight or has just been recalled, and allows its size. Otherwise a worker could keep its tasks by
-// sending arbitrary data. Nothing is known about an orphan, so its result counts only for as long as
-// it is one, unless a slot claims it.
+// sending arbitrary data. A worker can invent an orphan, so its result counts only once a slot has
+// claimed it.
 func (s *session) watchUpload(m *workerv1.TaskResult) {
 	s.mu.Lock()
 	w := &s.watch
@@ -166,7 +166,7 @@ func (s *session) delayedTasksLocked(now time.Time) (delayed []actors.Task, acti
 	w.confirmed, w.busy = d.Confirmed, d.Confirmed < d.Marked
 	downloading := w.download.lag(now) < 0
 	uploads, pending, lag := s.in.upload.status(now)
-	uploading := (w.expected || s.orphans.get(w.token) != nil) && lag < 0
+	uploading := w.expected && lag < 0
 	s.reportTransfersLocked(d.Rate, downloading && w.busy || uploading && pending)
 	for _, t := range s.tasks.inFlight {
 		switch {

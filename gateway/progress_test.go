@@ -97,8 +97,8 @@ func TestUploadOfAnOrphan(t *testing.T) {
 	}{
 		"adopted":            {claim: "adopt"},
 		"recalled":           {claim: "recall"},
-		"adopted, too large": {claim: "adopt", maxOutput: 100, keptFor: 35 * time.Second},
-		"never claimed":      {keptFor: 45 * time.Second},
+		"adopted, too large": {claim: "adopt", maxOutput: 100, keptFor: 15 * time.Second},
+		"never claimed":      {keptFor: 15 * time.Second},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -114,17 +114,14 @@ func TestUploadOfAnOrphan(t *testing.T) {
 				l.up.rate.Store(slowUplink)
 				m := &workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()}
 				w.sendResult(w.result(m, output), output)
-				time.Sleep(20 * time.Second)
-				if n := countFacts[*eventv1.ExecutionTimedOut](r.host); n != 0 {
-					t.Fatal("a task timed out behind the result of an orphan")
-				}
+				time.Sleep(3 * time.Second)
 				switch c.claim {
 				case "adopt":
 					r.gw.Restore(restoredTask(r, "job", public, spec, token))
 				case "recall":
 					r.gw.Recall(public, token, "decided")
 				}
-				time.Sleep(cmp.Or(c.keptFor, time.Minute) - 20*time.Second)
+				time.Sleep(cmp.Or(c.keptFor, time.Minute) - 3*time.Second)
 				lost := countFacts[*eventv1.ExecutionTimedOut](r.host) > 0
 				if n := r.gw.Stats().Sessions; lost != (c.keptFor > 0) || n != 1 {
 					t.Errorf("a task timed out: %t; %d sessions", lost, n)
