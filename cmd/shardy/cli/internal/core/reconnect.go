@@ -64,7 +64,7 @@ func receiveWithRetry[T any](
 			return stop, handlerErr
 		})
 		err = mapClosedConnection(ctx, watchdog.end(err))
-		if err == nil {
+		if err == nil || Reason(err) != "" && !IsConnectionError(err) { // The orchestrator has answered.
 			outage.Reset(a)
 		}
 		if err == nil || handlerErr != nil || ctx.Err() != nil || !IsConnectionError(err) {

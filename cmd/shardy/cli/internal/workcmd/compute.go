@@ -186,11 +186,11 @@ func (c *computation) await(ctx context.Context) error {
 		c.feed.uploader.progress.mute()
 	}
 	group.Go(func() error {
-		err := unlessReason(c.finishInput(groupCtx), "PIPELINE_ENDED")
+		err := c.finishInput(groupCtx)
 		if err == nil {
 			close(inputDone)
 		}
-		return err
+		return unlessReason(err, "PIPELINE_ENDED")
 	})
 	var downloadErr error
 	if c.download != nil && source.follow {
@@ -212,6 +212,9 @@ func (c *computation) await(ctx context.Context) error {
 	err := group.Wait()
 	if err == nil && c.download != nil && !source.follow {
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
+	}
+	if err == nil && core.Reason(downloadErr) == "UNENDED" { // A correction has failed the pipeline after it completed.
+		err = followPipeline(ctx, a, c.api, id, func(*operatorv1.Pipeline) error { return nil })
 	}
 	if err == nil {
 		err = downloadErr
@@ -261,7 +264,6 @@ func (c *computation) explain(ctx context.Context, err error, completed bool) {
 		if ended.pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
 			reportFailure(ctx, a, c.api, id, c.batch)
 		}
-	case core.Reason(err) == "UNENDED": // A correction has failed the pipeline after it completed.
 	case completed:
 		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
 	case c.feed == nil:
