@@ -20,7 +20,7 @@ type Transmission struct {
 // next append of the process that has stored it, but the facts of a forwarded command are appended by another one. Without
 // the gate, a crash of this process could leave a verified job without its output.
 //
-// The requests for one entity keep their order. The exported fields must be set before the first call of Pass.
+// The requests for one entity that are sent keep their order. The exported fields must be set before the first call of Pass.
 type ContentGate struct {
 	// Sync returns when the content that this process stored before the call is durable.
 	Sync func() error
