@@ -4,6 +4,8 @@ import (
 	"slices"
 	"sync"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/actors"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -48,6 +50,8 @@ func (g *ContentGate) Pass(t Transmission) {
 		g.held = map[actors.Address]int{}
 		g.Go(g.run)
 	}
+	// An earlier transmission may be answered meanwhile, after which the command belongs to its sender again.
+	t.Order = proto.CloneOf(t.Order)
 	g.waiting = append(g.waiting, t)
 	g.held[t.entity()]++
 }
