@@ -49,7 +49,7 @@ type fakeHost struct {
 
 	// These are set before the first dispatch. The timeouts default to testTimeout.
 	ackTimeout, executionTimeout time.Duration
-	enforceDeadlines             bool
+	enforceDeadlines             atomic.Bool
 
 	unavailable atomic.Bool // makes commands fail as if the log were unavailable
 	requests    chan func()
@@ -159,7 +159,7 @@ func (h *fakeHost) notifyChange() {
 func (h *fakeHost) effect(to actors.Address, x actors.Effect) {
 	switch x := x.(type) {
 	case actors.Arm:
-		if h.enforceDeadlines { // The slot ignores a timer that has been replaced.
+		if h.enforceDeadlines.Load() { // The slot ignores a timer that has been replaced.
 			time.AfterFunc(time.Until(time.UnixMicro(x.AtUs)), func() { _, _ = h.Do(context.Background(), to, x.Command) })
 		}
 	case actors.Deliver:

@@ -38,10 +38,11 @@ func TestUploadOfARecalledTask(t *testing.T) {
 				w, _ := r.join(t, nil)
 				spec := r.spec(t, []byte("a"))
 				spec.Output = &eventv1.OutputSpec{MaxBytes: c.maxOutput}
-				r.host.enforceDeadlines = false
+				r.host.enforceDeadlines.Store(false)
 				m, _ := w.assign("recalled", spec)
 				w.ack(m)
-				r.host.enforceDeadlines = true
+				synctest.Wait()
+				r.host.enforceDeadlines.Store(true)
 				r.gw.Recall(w.public(), m.GetToken(), "a spare has won")
 				if c.before != nil {
 					c.before(w, m)
@@ -109,7 +110,8 @@ func TestUploadOfAnOrphan(t *testing.T) {
 				spec.Output = &eventv1.OutputSpec{MaxBytes: c.maxOutput}
 				token := r.host.seedSlot(t, "job", spec, public)
 				w, _ := r.join(t, key, token)
-				r.host.executionTimeout, r.host.enforceDeadlines = 10*time.Second, true
+				r.host.executionTimeout = 10 * time.Second
+				r.host.enforceDeadlines.Store(true)
 				w.holdTask()
 				l.up.rate.Store(slowUplink)
 				m := &workerv1.TaskAssign{Token: token, Job: "job", Module: spec.GetModule(), InputSha256: spec.GetInput().GetSha256()}

@@ -20,7 +20,8 @@ const megabit = 125_000 // bytes per second
 // newTimedRig returns a pipe rig whose slots have the default timeouts and enforce them.
 func newTimedRig(t *testing.T) *rig {
 	r := newPipeRig(t, nil)
-	r.host.ackTimeout, r.host.executionTimeout, r.host.enforceDeadlines = 5*time.Second, 10*time.Second, true
+	r.host.ackTimeout, r.host.executionTimeout = 5*time.Second, 10*time.Second
+	r.host.enforceDeadlines.Store(true)
 	return r
 }
 
