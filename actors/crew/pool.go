@@ -11,17 +11,19 @@ import "sync"
 // A Pool is a set of reusable goroutines. Its methods are safe for concurrent use.
 type Pool struct {
 	maxIdle int // the limit on len(idle)
-	all     sync.WaitGroup
 
-	mu     sync.Mutex
-	idle   []chan func() // a stack with one channel of capacity 1 for each idle goroutine
-	closed bool
+	mu         sync.Mutex
+	idle       []chan func() // a stack with one channel of capacity 1 for each idle goroutine
+	goroutines int           // idle or running
+	closed     bool
+	closers    []chan struct{} // one for each waiting call of Close; closed when goroutines reaches 0
 }
 
 // New returns a pool that keeps at most idle goroutines waiting for work. Call Close to end them.
 func New(idle int) *Pool { return &Pool{maxIdle: idle} }
 
-// Go runs f on a goroutine of the pool. Once Close has been called, only running jobs may call Go.
+// Go runs f on a goroutine of the pool. It may be called during and after Close, because timers and
+// replies start jobs too. Close does not wait for a job that starts after all others have finished.
 func (p *Pool) Go(f func()) {
 	p.mu.Lock()
 	if n := len(p.idle); n > 0 {
@@ -31,13 +33,13 @@ func (p *Pool) Go(f func()) {
 		next <- f
 		return
 	}
+	p.goroutines++
 	p.mu.Unlock()
-	p.all.Add(1)
 	go p.work(f)
 }
 
 func (p *Pool) work(f func()) {
-	defer p.all.Done()
+	defer p.exit()
 	jobs := make(chan func(), 1)
 	for f != nil {
 		f()
@@ -46,6 +48,24 @@ func (p *Pool) work(f func()) {
 		}
 		f = <-jobs
 	}
+}
+
+func (p *Pool) exit() {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.goroutines--
+	p.releaseClosers()
+}
+
+// releaseClosers lets the calls of Close return if no goroutine is left. The caller holds mu.
+func (p *Pool) releaseClosers() {
+	if p.goroutines > 0 {
+		return
+	}
+	for _, done := range p.closers {
+		close(done)
+	}
+	p.closers = nil
 }
 
 // park adds a goroutine to the idle ones. It returns false if the goroutine should exit instead.
@@ -66,7 +86,9 @@ func (p *Pool) Close() {
 	for _, jobs := range p.idle {
 		jobs <- nil
 	}
-	p.idle = nil
+	done := make(chan struct{})
+	p.idle, p.closers = nil, append(p.closers, done)
+	p.releaseClosers()
 	p.mu.Unlock()
-	p.all.Wait()
+	<-done
 }

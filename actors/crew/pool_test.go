@@ -1,6 +1,7 @@
 package crew
 
 import (
+	"runtime"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -45,4 +46,21 @@ func TestJobsDoNotWaitForEachOther(t *testing.T) {
 		})
 	}
 	all.Wait()
+}
+
+// A job starts just as the last one ends and Close is about to return.
+func TestJobsMayStartWhileThePoolCloses(t *testing.T) {
+	for range 20_000 {
+		p := New(1)
+		var all sync.WaitGroup
+		all.Go(p.Close)
+		for range 4 {
+			ran := make(chan struct{})
+			p.Go(func() { close(ran) })
+			<-ran
+			runtime.Gosched()
+		}
+		all.Wait()
+		p.Close()
+	}
 }
