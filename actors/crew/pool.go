@@ -16,11 +16,15 @@ type Pool struct {
 	idle       []chan func() // a stack with one channel of capacity 1 for each idle goroutine
 	goroutines int           // idle or running
 	closed     bool
-	closers    []chan struct{} // one for each waiting call of Close; closed when goroutines reaches 0
+	empty      sync.Cond // uses mu; broadcast when goroutines reaches 0
 }
 
 // New returns a pool that keeps at most idle goroutines waiting for work. Call Close to end them.
-func New(idle int) *Pool { return &Pool{maxIdle: idle} }
+func New(idle int) *Pool {
+	p := &Pool{maxIdle: idle}
+	p.empty.L = &p.mu
+	return p
+}
 
 // Go runs f on a goroutine of the pool. It may be called during and after Close, because timers and
 // replies start jobs too. Close does not wait for a job that starts after all others have finished.
@@ -53,19 +57,9 @@ func (p *Pool) work(f func()) {
 func (p *Pool) exit() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.goroutines--
-	p.releaseClosers()
-}
-
-// releaseClosers lets the calls of Close return if no goroutine is left. The caller holds mu.
-func (p *Pool) releaseClosers() {
-	if p.goroutines > 0 {
-		return
+	if p.goroutines--; p.goroutines == 0 {
+		p.empty.Broadcast()
 	}
-	for _, done := range p.closers {
-		close(done)
-	}
-	p.closers = nil
 }
 
 // park adds a goroutine to the idle ones. It returns false if the goroutine should exit instead.
@@ -82,13 +76,13 @@ func (p *Pool) park(jobs chan func()) bool {
 // Close waits until all jobs have finished and all goroutines have exited.
 func (p *Pool) Close() {
 	p.mu.Lock()
+	defer p.mu.Unlock()
 	p.closed = true
 	for _, jobs := range p.idle {
 		jobs <- nil
 	}
-	done := make(chan struct{})
-	p.idle, p.closers = nil, append(p.closers, done)
-	p.releaseClosers()
-	p.mu.Unlock()
-	<-done
+	p.idle = nil
+	for p.goroutines > 0 {
+		p.empty.Wait()
+	}
 }
