@@ -177,7 +177,7 @@ func (c *stragglerCheck) endRests(resting []*progress) {
 			}
 		}
 		if needed || c.nowUs >= p.restUntilUs {
-			p.restUntilUs, p.wantedSinceUs = 0, 0
+			p.restUntilUs = 0
 			c.progressChanged(p)
 		}
 	}
