@@ -237,8 +237,10 @@ func (w *Writer) nextBatch() (tickets []*Ticket, appends []events.Chained) {
 func (w *Writer) send(ctx context.Context, appends []events.Chained, awaitLog func(error, int) bool) ([]events.Outcome, bool) {
 	for try := 0; len(appends) > 0; try++ {
 		outcomes, err := w.log.AppendChains(ctx, appends)
-		if i := slices.IndexFunc(outcomes, isDenied); try > 0 && i >= 0 {
-			err = outcomes[i].Err // The log denies access before it looks for the earlier try, so the outcome is still unknown.
+		if try > 0 { // The log denies access before it looks for the earlier try, so the outcome is then still unknown.
+			if i := slices.IndexFunc(outcomes, isDenied); i >= 0 {
+				err = outcomes[i].Err
+			}
 		}
 		if err == nil {
 			return outcomes, true
