@@ -239,15 +239,21 @@ func slowAnswer(q *workerv1.BenchmarkChallenge) *workerv1.BenchmarkAnswer {
 	return rightAnswer(q)
 }
 
+// measureInTier1 answers a benchmark slowly, and expects the lowest tier.
+func (w *scriptedWorker) measureInTier1() {
+	w.t.Helper()
+	if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
+		w.t.Fatalf("got %v, want tier 1", m)
+	}
+}
+
 // joinBelowClaim connects a worker that measures in tier 1 in its benchmark and in the given number
 // of rechecks.
 func (r *rig) joinBelowClaim(t *testing.T, rechecks int) *scriptedWorker {
 	t.Helper()
 	w := r.introduce(t, honestProfile())
 	for range 1 + rechecks {
-		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
-			t.Fatalf("got %v, want tier 1", m)
-		}
+		w.measureInTier1()
 	}
 	w.offer(8)
 	return w
@@ -264,9 +270,7 @@ func TestRechecksContinueWithGrowingPauses(t *testing.T) {
 		w := r.joinBelowClaim(t, 8)
 		time.Sleep(time.Hour - time.Second)
 		w.expectCredits(8)
-		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
-			t.Fatalf("got %v, want tier 1", m)
-		}
+		w.measureInTier1()
 		time.Sleep(2*time.Hour - time.Second)
 		w.expectCredits(8)
 		w.expectTier(2)
@@ -280,9 +284,7 @@ func TestRecoveryRestartsTheRechecks(t *testing.T) {
 		w := r.joinBelowClaim(t, 7)
 		w.expectTier(2)
 		r.host.announce(actors.WorkerAddress(w.public()), &eventv1.BenchmarkRequested{})
-		if m := w.answerChallenges(slowAnswer); m.GetAdmitted().GetTier() != 1 {
-			t.Fatalf("got %v, want tier 1", m)
-		}
+		w.measureInTier1()
 		w.expectTier(2)
 	})
 }
