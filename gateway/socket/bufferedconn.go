@@ -57,7 +57,7 @@ type bufferedConn struct {
 	queue      []segment // guarded by mu; writes may be appended to the last segment
 	spare      []segment // guarded by mu
 	queued     int       // in bytes, including the write in progress; guarded by mu
-	largest    int       // the largest message since the queue was last empty, in bytes; guarded by mu
+	largest    int       // the largest message since one found the queue empty, in bytes; guarded by mu
 	flushing   bool      // the flusher goroutine is running; guarded by mu
 	kicked     bool      // gather must be called again; guarded by mu
 	zeroCopy   bool      // large writes may be queued by reference; set by Accept before the connection is shared
@@ -204,18 +204,23 @@ func (bc *bufferedConn) startFlusher() {
 // kick makes the flusher call gather soon.
 func (bc *bufferedConn) kick() {
 	bc.mu.Lock()
-	if !bc.kicked && bc.err == nil {
+	if bc.gather != nil && !bc.kicked && bc.err == nil {
 		bc.kicked = true
 		bc.startFlusher()
 	}
 	bc.mu.Unlock()
 }
 
-// checkCapacity returns an error unless n more bytes may be queued. The largest message does not
-// count, so that one of any size leaves room for others.
-func (bc *bufferedConn) checkCapacity(n, limit int) error {
+// admit returns an error unless a message of n bytes may be queued. The largest message does not
+// count, so that one of any size leaves room for others. The caller MUST write the message before
+// admit is called again.
+func (bc *bufferedConn) admit(n, limit int) error {
 	bc.mu.Lock()
 	defer bc.mu.Unlock()
+	// The flusher cannot reset largest, because the queue may run empty while a message is written.
+	if bc.queued == 0 {
+		bc.largest = 0
+	}
 	switch {
 	case bc.err != nil:
 		return bc.err
@@ -226,6 +231,13 @@ func (bc *bufferedConn) checkCapacity(n, limit int) error {
 	}
 	bc.largest = max(bc.largest, n)
 	return nil
+}
+
+// isFull reports whether the queue exceeds limit, not counting its largest message.
+func (bc *bufferedConn) isFull(limit int) bool {
+	bc.mu.Lock()
+	defer bc.mu.Unlock()
+	return bc.queued-bc.largest > limit
 }
 
 // flush is the flusher goroutine. It writes until the queue is empty, and is the only writer to
@@ -318,7 +330,7 @@ func (bc *bufferedConn) releaseQueue() {
 			chunks.Put(bc.queue[i].pool)
 		}
 	}
-	bc.queue, bc.spare, bc.queued, bc.largest = nil, nil, 0, 0
+	bc.queue, bc.spare, bc.queued = nil, nil, 0
 }
 
 // closeWrite shuts down only the sending side, so that the peer can read the final messages before

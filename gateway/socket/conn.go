@@ -165,7 +165,7 @@ func (c *Conn) start(ws *websocket.Conn) {
 	ws.SetPongHandler(c.handlePong)
 	answer := ws.PingHandler()
 	ws.SetPingHandler(func(data string) error {
-		if c.buffered.checkCapacity(len(data), c.maxQueue) != nil { // A flood of pings must not grow the queue.
+		if c.buffered.isFull(c.maxQueue) { // A flood of pings must not grow the queue.
 			return nil
 		}
 		return answer(data)
@@ -215,7 +215,7 @@ func (c *Conn) Send(messages ...[]byte) error {
 	}
 	c.sendMu.Lock()
 	defer c.sendMu.Unlock()
-	if err := c.buffered.checkCapacity(total, c.maxQueue); err != nil {
+	if err := c.buffered.admit(total, c.maxQueue); err != nil {
 		return err
 	}
 	for _, m := range messages {
@@ -234,7 +234,7 @@ func (c *Conn) write(m []byte) error {
 	return c.ws.WriteMessage(websocket.BinaryMessage, m)
 }
 
-// Kick schedules a call to Options.Gather.
+// Kick schedules a call to Options.Gather, if that is set.
 func (c *Conn) Kick() { c.buffered.kick() }
 
 // Queued returns the number of bytes that have not been written yet.

@@ -271,3 +271,7 @@ func TestDialReportsTheHTTPStatus(t *testing.T) {
 		t.Fatalf("got %v", err)
 	}
 }
+
+func TestKickWithoutGatherStartsNoFlusher(t *testing.T) {
+	newBufferedConn(nil, Options{Go: func(func()) { t.Error("a flusher was started") }}).kick()
+}

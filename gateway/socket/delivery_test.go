@@ -2,6 +2,7 @@ package socket
 
 import (
 	"bytes"
+	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -52,5 +53,28 @@ func TestLargestMessageLeavesRoomForOthers(t *testing.T) {
 		if err := a.Send(make([]byte, size)); err != nil {
 			t.Fatalf("%d bytes: %v", size, err)
 		}
+	}
+}
+
+func TestLargestMessageIsRememberedIfTheFlusherEndsBeforeItIsWritten(t *testing.T) {
+	const limit, large = 1 << 10, 1 << 20
+	near, far := net.Pipe()
+	defer near.Close()
+	defer far.Close()
+	var flusher func() // Only the test runs it.
+	bc := newBufferedConn(near, Options{Gather: func() {}, Go: func(f func()) { flusher = f }})
+	bc.kick()
+	if err := bc.admit(large, limit); err != nil {
+		t.Fatal(err)
+	}
+	flusher()
+	if _, err := bc.Write(make([]byte, large)); err != nil {
+		t.Fatal(err)
+	}
+	if err := bc.admit(10, limit); err != nil || bc.isFull(limit) {
+		t.Fatalf("a small message after the large one: %v; the queue is full: %t", err, bc.isFull(limit))
+	}
+	if err := bc.admit(large, limit); err != ErrQueueFull {
+		t.Fatalf("a second large message: %v, want %v", err, ErrQueueFull)
 	}
 }
