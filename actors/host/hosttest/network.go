@@ -49,12 +49,14 @@ type link struct {
 	watches []watch
 }
 
+// envelope and watch hold names instead of PIDs. A PID caches the process that it resolves to, so one that two actor
+// systems shared would let messages bypass the network.
 type envelope struct {
-	to, sender *actor.PID
+	to, sender string // sender is empty if there is none
 	message    proto.Message
 }
 
-type watch struct{ watcher, watched *actor.PID }
+type watch struct{ watcher, watched string }
 
 // NewNetwork returns a network that calls condition whenever it has messages to deliver on a path.
 func NewNetwork(condition func(from, to string) Condition) *Network {
@@ -95,8 +97,9 @@ func (n *Network) breakLink(broken path) {
 			if system == nil {
 				break
 			}
-			if ref, ok := system.ProcessRegistry.GetLocal(w.watcher.Id); ok {
-				ref.SendSystemMessage(w.watcher, &actor.Terminated{Who: w.watched, Why: actor.TerminatedReason_AddressTerminated})
+			if ref, ok := system.ProcessRegistry.GetLocal(w.watcher); ok {
+				who := actor.NewPID(p.to, w.watched)
+				ref.SendSystemMessage(system.NewLocalPID(w.watcher), &actor.Terminated{Who: who, Why: actor.TerminatedReason_AddressTerminated})
 			}
 		}
 		l.queue, l.watches = nil, nil
@@ -132,7 +135,11 @@ func (n *Network) deliver(p path, l *link) {
 		return
 	case condition == Up:
 		for _, x := range l.queue {
-			system.Root.RequestWithCustomSender(system.NewLocalPID(x.to.Id), x.message, x.sender)
+			var sender *actor.PID
+			if x.sender != "" {
+				sender = actor.NewPID(p.from, x.sender)
+			}
+			system.Root.RequestWithCustomSender(system.NewLocalPID(x.to), x.message, sender)
 		}
 	}
 	l.queue, l.busy = nil, false
@@ -146,13 +153,18 @@ type remote struct {
 
 func (r remote) SendUserMessage(pid *actor.PID, message any) {
 	_, m, sender := actor.UnwrapEnvelope(message)
-	x := envelope{pid, sender, proto.Clone(m.(proto.Message))}
+	// Like mesh/transport, the network does not carry the reply to a message for an actor that is gone. That reply is
+	// sent from within deliver, which holds mu.
+	if _, ok := m.(*actor.DeadLetterResponse); ok {
+		return
+	}
+	x := envelope{pid.Id, sender.GetId(), proto.Clone(m.(proto.Message))}
 	r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.queue = append(l.queue, x) })
 }
 
 func (r remote) SendSystemMessage(pid *actor.PID, message any) {
 	if w, ok := message.(*actor.Watch); ok {
-		r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher, pid}) })
+		r.network.enqueue(path{r.from, pid.Address}, func(l *link) { l.watches = append(l.watches, watch{w.Watcher.Id, pid.Id}) })
 	}
 }
 
