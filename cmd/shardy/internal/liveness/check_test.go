@@ -74,9 +74,14 @@ func (s *simulation) leftovers(p *process, connections map[string]int) (problems
 	}
 	credits, gw := 0, p.gateway.Stats()
 	for _, w := range s.workers {
-		if _, held, connected := p.gateway.Live(w.public()); connected {
+		if asked, held, connected := p.gateway.Live(w.public()); connected {
 			connections[w.name]++
-			credits += w.credits()
+			expect("credits of "+w.name, int(asked), w.credits())
+			offered, onTrial := p.offers.offer(w.public())
+			if limited := onTrial && 0 < offered && offered < w.credits(); !limited {
+				expect("credits offered for "+w.name, offered, w.credits())
+			}
+			credits += offered
 			expect("tasks in the session of "+w.name, int(held), 0)
 		}
 	}

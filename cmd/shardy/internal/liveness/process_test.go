@@ -58,6 +58,7 @@ type process struct {
 	runner   *projections.Runner
 	open     *openwork.Work
 	host     *host.Host
+	offers   *offerRecorder
 	gateway  *gateway.Gateway
 	member   *membership.Membership // nil without a cluster
 	list     cluster.State          // the membership list as member last reported it
@@ -189,7 +190,8 @@ func (p *process) build(head events.Position) (err error) {
 	if p.host, err = host.New(cfg); err != nil {
 		return err
 	}
-	deps.Orchestrator, deps.Paused = p.host, p.host.Paused
+	p.offers = &offerRecorder{Host: p.host}
+	deps.Orchestrator, deps.Paused = p.offers, p.host.Paused
 	if p.member != nil {
 		deps.Elsewhere, deps.Doors = p.host.Elsewhere, func() []string { return member.GatewayURLs(p.member.List()) }
 	}
