@@ -27,6 +27,9 @@ type sendQueue struct {
 	loading uint64   // the total size of the inputs that have left waiting and not reached the connection
 	// partial is the start of an input that the worker received before its last connection broke.
 	partial *workerv1.Partial
+	// resuming is the token of the task with that input while it is loading, and 0 otherwise. Other
+	// tasks wait meanwhile; see sendUnsentTasks.
+	resuming uint64
 
 	takeBack   *time.Timer // calls takeBackExcess; nil until first needed
 	takeBackAt time.Time   // when takeBackExcess is due; zero if it is not
@@ -80,7 +83,7 @@ func (s *session) nextToSend() (_ actors.Task, ok bool) {
 	q := &s.sends
 	for len(q.waiting) > 0 {
 		t := s.tasks.get(q.waiting[0])
-		if t != nil && q.loading+uint64(s.conn.Queued()) >= uint64(min(inputWindow, s.gw.cfg.MaxQueue/2)) {
+		if t != nil && (q.resuming != 0 || q.loading+uint64(s.conn.Queued()) >= uint64(min(inputWindow, s.gw.cfg.MaxQueue/2))) {
 			s.watchTransfers()
 			return actors.Task{}, false
 		}
@@ -88,6 +91,9 @@ func (s *session) nextToSend() (_ actors.Task, ok bool) {
 			continue
 		}
 		q.loading += t.Spec.GetInput().GetSize()
+		if q.partial != nil && bytes.Equal(q.partial.GetSha256(), t.Spec.GetInput().GetSha256()) {
+			q.resuming = t.Token
+		}
 		next := t.Task
 		if !t.acked {
 			next.AckDeadlineUs = t.deadline.UnixMicro()
@@ -103,6 +109,9 @@ func (s *session) doneSending(sent actors.Task) {
 	d := s.conn.Delivery()
 	s.mu.Lock()
 	s.sends.loading -= sent.Spec.GetInput().GetSize()
+	if s.sends.resuming == sent.Token {
+		s.sends.resuming = 0
+	}
 	if t := s.tasks.get(sent.Token); t != nil {
 		t.sending, t.inputEnd = false, d.Sent
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/gateway"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
@@ -330,22 +331,33 @@ func TestWorkerThatStopsReading(t *testing.T) {
 // If the connection broke during another input, the worker would replace the part that it has kept.
 func TestPartialInputIsSentFirst(t *testing.T) {
 	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		r := newPipeRig(t, withoutTrials)
-		old, _ := r.join(t, nil)
-		var last *workerv1.TaskAssign
-		for i := range 100 {
-			last, _ = old.assign(fmt.Sprint("job", i), r.spec(t, fmt.Append(nil, "input", i)))
-		}
-		w := r.dial(t, old.key)
-		w.hello()
-		proof := w.proof()
-		// A size of 0 lets the scripted worker receive the whole input.
-		proof.PartialInput = &workerv1.Partial{Sha256: last.GetInputSha256()}
-		w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: proof}})
-		w.profile(honestProfile())
-		if m, _ := w.await("task", isAssign); m.GetTaskAssign().GetToken() != last.GetToken() {
-			t.Errorf("%s was sent before %s", m.GetTaskAssign().GetJob(), last.GetJob())
-		}
-	})
+	const cache = 4 << 10
+	for name, size := range map[string]int{"cached": 1, "read from the store": cache} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r := newPipeRig(t, func(c *gateway.Config, d *gateway.Deps) {
+					withoutTrials(c, d)
+					c.InputCache, d.Blobs = cache, &countingBlobs{Blobs: d.Blobs}
+				})
+				old, _ := r.join(t, nil)
+				for i := range 99 {
+					old.assign(fmt.Sprint("job", i), r.spec(t, fmt.Append(nil, "input", i)))
+				}
+				last, _ := old.assign("partial", r.spec(t, make([]byte, size)))
+				w := r.dial(t, old.key)
+				w.hello()
+				proof := w.proof()
+				// A size of 0 lets the scripted worker receive the whole input.
+				proof.PartialInput = &workerv1.Partial{Sha256: last.GetInputSha256()}
+				w.sendMessage(&workerv1.FromWorker{Kind: &workerv1.FromWorker_Proof{Proof: proof}})
+				w.profile(honestProfile())
+				if m, _ := w.await("task", isAssign); m.GetTaskAssign().GetToken() != last.GetToken() {
+					t.Errorf("%s was sent before the partial input", m.GetTaskAssign().GetJob())
+				}
+				for range 99 {
+					w.await("the other tasks", isAssign)
+				}
+			})
+		})
+	}
 }
