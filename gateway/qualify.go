@@ -103,13 +103,9 @@ func (s *session) admit(policy *eventv1.AdmissionPolicy) error {
 	}
 	s.bench.progress.admitted = true
 	short := admission.Short(s.profile, verdict.Proven, policy) || admission.GPUUnproven(s.profile, verdict.Proven) && !s.bench.progress.gpuMeasured
-	if !short {
-		s.resetRechecks()
-	}
+	s.setRechecksWanted(short)
 	s.startWork(verdict) // This ends the benchmark, so another one may begin.
-	if short {
-		s.scheduleRecheck()
-	}
+	s.scheduleRecheck()
 	return nil
 }
 

@@ -35,8 +35,9 @@ func (s *session) unpause() { s.updateStatus(func(w *workStatus) { w.paused = fa
 
 // recheckSchedule times the rechecks of a worker. The session's mu guards all fields.
 type recheckSchedule struct {
-	count int         // rechecks that have started since the worker last reached its claims
-	timer *time.Timer // starts the next recheck; nil until first needed
+	wanted bool        // the worker was below its claims at its last admission
+	count  int         // rechecks that have started since the worker last reached its claims
+	timer  *time.Timer // starts the next recheck; nil until first needed
 }
 
 // lateRecheckDelay is the shortest time between rechecks after the first BenchmarkConfig.Tests.
@@ -62,24 +63,26 @@ func (r *recheckSchedule) stop() {
 	}
 }
 
-// scheduleRecheck schedules another benchmark for a worker that measured below its claims, because
-// it may have been busy. The growing delay bounds the cost of an exaggerated claim.
+// scheduleRecheck schedules another benchmark if the worker measured below its claims, because it
+// may have been busy. The growing delay bounds the cost of an exaggerated claim.
 func (s *session) scheduleRecheck() {
 	cfg := s.gw.cfg.Benchmark
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.ended {
+	if !s.ended && s.rechecks.wanted {
 		s.rechecks.schedule(cfg, func() { s.gw.trySpawn(s.recheck) })
 	}
 }
 
-// resetRechecks ends the rechecks of a worker that has reached its claims. If it is demoted later,
-// they begin with the shortest delay again.
-func (s *session) resetRechecks() {
+// setRechecksWanted records whether the worker is below its claims. If it is not, the rechecks end,
+// and after a later demotion they begin with the shortest delay again.
+func (s *session) setRechecksWanted(wanted bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rechecks.stop()
-	s.rechecks.count = 0
+	if s.rechecks.wanted = wanted; !wanted {
+		s.rechecks.stop()
+		s.rechecks.count = 0
+	}
 }
 
 // recheck benchmarks an admitted worker again if a benchmark slot is free, and is rescheduled
@@ -110,11 +113,12 @@ func (s *session) recheck() {
 	s.readmit(err)
 }
 
-// beginRecheck reports whether the worker is admitted, is not being benchmarked, and has no orphaned
-// tasks, which pauseUntilIdle would not wait for. If so, the caller becomes the benchmark goroutine.
+// beginRecheck reports whether the worker is admitted below its claims, is not being benchmarked, and
+// has no orphaned tasks, which pauseUntilIdle would not wait for. If so, the caller becomes the
+// benchmark goroutine.
 func (s *session) beginRecheck() (begun bool) {
 	s.updateStatus(func(w *workStatus) {
-		if begun = s.orphans.len() == 0 && w.beginBenchmark(); begun {
+		if begun = s.rechecks.wanted && s.orphans.len() == 0 && w.beginBenchmark(); begun {
 			s.rechecks.count++
 		}
 	})
