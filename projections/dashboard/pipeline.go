@@ -210,7 +210,9 @@ func (pg *pipelinePages) addOutput(ctx context.Context, q *pageRequest, p *readm
 	}
 	size := stageImg.canvas.Rect.Max
 	done := stage.Settled - min(stage.Failed, stage.Settled)
-	v.Image = fmt.Sprintf("%s/picture.png?tiles=%d", linkPipeline(p.ID), done)
+	// An open page loads the image again only if its URL changes. A correction leaves the number of
+	// tiles as it is, but a pipeline that has completed then completes again.
+	v.Image = fmt.Sprintf("%s/picture.png?ended=%d&tiles=%d", linkPipeline(p.ID), max(0, p.Ended.UnixMicro()), done)
 	v.Width, v.Height = size.X, size.Y
 	v.TileProgress = fmt.Sprintf("%s of %s, each verified", formatCount(done), phrase.Count(int(stage.Chunks), "tile"))
 }

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/binary"
 	"fmt"
+	"html"
 	"image"
 	"image/color"
 	"image/png"
@@ -69,6 +70,9 @@ func (w *simulator) submitTiles(inputs [][]byte, more bool) string {
 	})
 }
 
+// imageTag matches the image of tileInputs on a pipeline's page, and captures its URL.
+var imageTag = regexp.MustCompile(`src="(/pipelines/[^"]+)" width="40" height="30"`)
+
 func decodePNG(t testing.TB, a response) image.Image {
 	t.Helper()
 	if a.status != http.StatusOK || a.header.Get("Content-Type") != "image/png" || a.header.Get("X-Content-Type-Options") != "nosniff" ||
@@ -91,7 +95,6 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	w.isDishonest = func(worker int, _ actors.Task) bool { return worker == 2 }
 	id := w.tiledPipeline()
 	page := s.expectText(linkPipeline(id), "Stage 1 of 1: 0 of 6 chunks done", "0 of 6 tiles, each verified", "Open 6")
-	imageTag := regexp.MustCompile(`src="(/pipelines/[^"]+)" width="40" height="30"`)
 	at := imageTag.FindStringSubmatch(page)
 	if at == nil {
 		t.Fatalf("no image on the page:\n%s", page)
@@ -101,7 +104,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	}
 	w.settlePipelines()
 	s.waitForModel()
-	img := decodePNG(t, s.get(at[1]))
+	img := decodePNG(t, s.get(html.UnescapeString(at[1])))
 	clear, drawn := 0, 0
 	for y := range 30 {
 		for x := range 40 {
@@ -123,7 +126,7 @@ func TestPipelineImageFillsInAsTilesArrive(t *testing.T) {
 	if retry := imageTag.FindStringSubmatch(page); retry == nil || retry[1] == at[1] {
 		t.Error("the image URL did not change with its content")
 	}
-	img = decodePNG(t, s.get(imageTag.FindStringSubmatch(page)[1]))
+	img = decodePNG(t, s.get(html.UnescapeString(imageTag.FindStringSubmatch(page)[1])))
 	for y := range 30 {
 		for x := range 40 {
 			if c := color.NRGBAModel.Convert(img.At(x, y)).(color.NRGBA); c != colourAt(x, y) {
@@ -165,6 +168,50 @@ func TestPipelineImageShowsEveryPartOfInput(t *testing.T) {
 	expectTiles(5)
 	s.sim.addChunks(id, 5, inputs[5:], false)
 	expectTiles(6)
+}
+
+// The image is viewed before the referee reviews the last tile, so its canvas is cached.
+func TestPipelineImageFollowsCorrectedVerdict(t *testing.T) {
+	t.Parallel()
+	for name, c := range map[string]struct {
+		status eventv1.ResultStatus
+		output []byte
+		want   color.NRGBA
+	}{
+		"replaced":  {eventv1.ResultStatus_RESULT_STATUS_OK, bytes.Repeat([]byte{7}, 3*8*14), color.NRGBA{7, 7, 7, 255}},
+		"withdrawn": {status: eventv1.ResultStatus_RESULT_STATUS_TRAP},
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newFixture(t, nil)
+			w := s.sim
+			w.isDishonest = func(_ int, t actors.Task) bool { return t.Slot == 0 } // A contradiction allows a review.
+			id := w.tiledPipeline()
+			view := func(want color.NRGBA) (link string) {
+				t.Helper()
+				w.runAllTasks()
+				link = html.UnescapeString(imageTag.FindStringSubmatch(s.expectText(linkPipeline(id), "Completed"))[1])
+				img := decodePNG(t, s.get(link))
+				for at, want := range map[image.Point]color.NRGBA{{1, 1}: colourAt(1, 1), {39, 29}: want} {
+					if got := color.NRGBAModel.Convert(img.At(at.X, at.Y)); got != want {
+						t.Errorf("pixel %v is %v, want %v", at, got, want)
+					}
+				}
+				return link
+			}
+			before := view(colourAt(39, 29))
+			job := actors.JobAddress(chunkJob(id, 0, 5))
+			w.mustExecute(job, &eventv1.Command{Kind: &eventv1.Command_ReviewJob{ReviewJob: &eventv1.ReviewJob{Outvoted: true}}})
+			right := &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: c.status, Fuel: 500_000}
+			if c.output != nil {
+				right.Output = w.put(c.output)
+			}
+			w.mustExecute(job, &eventv1.Command{Kind: &eventv1.Command_RecordReferee{RecordReferee: right}})
+			if view(c.want) == before {
+				t.Error("the image URL did not change, so an open page keeps the old image")
+			}
+		})
+	}
 }
 
 // The page lists the failed chunk and links to its dead letter.

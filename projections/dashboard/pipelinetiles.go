@@ -1,11 +1,13 @@
 package dashboard
 
 import (
+	"bytes"
 	"context"
 	"encoding/binary"
 	"fmt"
 	"image"
 	"image/color"
+	"slices"
 	"sync"
 
 	"github.com/hashicorp/golang-lru/v2/simplelru"
@@ -92,12 +94,17 @@ func (t tile) paint(on *image.NRGBA, output []byte, shift image.Point) bool {
 
 // stageImage is the image of one stage, assembled from the tiles that are verified so far.
 type stageImage struct {
-	mu        sync.Mutex // guards the fields below
-	canvas    *image.NRGBA
-	painted   map[uint32]bool // chunks that were drawn or found to be invalid
-	shown     int             // number of chunks that were drawn
-	png       []byte          // the canvas encoded as PNG when len(painted) was pngChunks
-	pngChunks int
+	mu      sync.Mutex // guards the fields below
+	canvas  *image.NRGBA
+	painted map[uint32][]byte // hashes of the outputs that were drawn or found to be invalid, by chunk
+	png     []byte            // the canvas encoded as PNG; nil if the canvas has changed since
+}
+
+// isOutdatedBy reports whether the chunk was drawn from a verdict that has since been corrected or
+// withdrawn. The caller holds mu.
+func (p *stageImage) isOutdatedBy(c readmodel.Chunk) bool {
+	sum, painted := p.painted[c.Chunk]
+	return painted && !bytes.Equal(sum, c.Output.GetSha256())
 }
 
 // tileRenderer assembles the images of tiled stages and caches the most recently viewed ones.
@@ -120,7 +127,7 @@ func (tr *tileRenderer) cached(key string) *stageImage {
 	defer tr.mu.Unlock()
 	img, ok := tr.images.Get(key)
 	if !ok {
-		img = &stageImage{painted: map[uint32]bool{}}
+		img = &stageImage{painted: map[uint32][]byte{}}
 		tr.images.Add(key, img)
 	}
 	return img
@@ -173,54 +180,57 @@ func (tr *tileRenderer) render(ctx context.Context, id string, s readmodel.Stage
 	}
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	var chunks []readmodel.Chunk
 	for from := uint32(0); from < s.Chunks; from += readmodel.MaxPage {
-		chunks, err := tr.model.Chunks(ctx, id, s.Stage, from, readmodel.MaxPage)
+		page, err := tr.model.Chunks(ctx, id, s.Stage, from, readmodel.MaxPage)
 		if err != nil {
 			return nil, err
 		}
-		for _, c := range chunks {
-			if c.State != operatorv1.JobState_JOB_STATE_VERIFIED || p.painted[c.Chunk] {
-				continue
-			}
-			shown, err := tr.paintChunk(ctx, p, c)
-			if err != nil {
-				return nil, err
-			}
-			p.painted[c.Chunk] = true
-			if shown {
-				p.shown++
-			}
-		}
+		chunks = append(chunks, page...)
 	}
-	if p.png == nil || p.pngChunks != len(p.painted) {
+	if slices.ContainsFunc(chunks, p.isOutdatedBy) { // Tiles may overlap, so all are drawn again.
+		clear(p.canvas.Pix)
+		clear(p.painted)
+		p.png = nil
+	}
+	for _, c := range chunks {
+		if _, painted := p.painted[c.Chunk]; painted || c.State != operatorv1.JobState_JOB_STATE_VERIFIED {
+			continue
+		}
+		if err := tr.paintChunk(ctx, p, c); err != nil {
+			return nil, err
+		}
+		p.painted[c.Chunk], p.png = c.Output.GetSha256(), nil
+	}
+	if p.png == nil {
 		if p.png, err = encodePNG(p.canvas); err != nil {
 			return nil, err
 		}
-		p.pngChunks = len(p.painted)
 	}
 	return p.png, nil
 }
 
-// paintChunk draws a chunk's output onto p and reports whether it was a valid tile of that canvas.
-func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) (bool, error) {
+// paintChunk draws a chunk's output onto p, unless it is not a valid tile of that canvas.
+func (tr *tileRenderer) paintChunk(ctx context.Context, p *stageImage, c readmodel.Chunk) error {
 	// The stage's manifest lists only the first part of its input, so the job supplies the chunk.
 	job, err := tr.model.Job(ctx, c.Job)
 	if err != nil {
-		return false, err
+		return err
 	}
 	head, err := tr.content.readPrefix(ctx, job.Spec.GetInput(), tileHeader)
 	if err != nil {
-		return false, err
+		return err
 	}
 	t, ok := parseTile(head)
 	if !ok || t.canvas != p.canvas.Rect.Max || c.Output.GetSize() != uint64(t.size()) {
-		return false, nil
+		return nil
 	}
 	output, err := tr.content.readPrefix(ctx, c.Output, int64(t.size()))
 	if err != nil {
-		return false, err
+		return err
 	}
-	return t.paint(p.canvas, output, image.Point{}), nil
+	t.paint(p.canvas, output, image.Point{})
+	return nil
 }
 
 // drawTile returns one job's output as an image, if it is a valid tile.
