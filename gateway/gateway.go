@@ -54,6 +54,7 @@ type Gateway struct {
 	disconnected    disconnectedWorkers
 	offlineReceipts offlineReceipts
 	partials        partialResults
+	downloads       downloadTable
 	inputs          *inputCache
 	limiter         *connLimiter
 	budget          *budget

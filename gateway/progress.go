@@ -71,6 +71,8 @@ type taskProgress struct {
 	inputEnd uint64    // socket.Delivery.Sent after the input
 	// lastUpload is the number of the session's last upload that can delay the task; 0 until one has.
 	lastUpload uint64
+	// downloadEnd is the time until which module downloads can delay the task; zero until one has.
+	downloadEnd time.Time
 }
 
 func (p *taskProgress) setDeadline(deadline, now time.Time) {
@@ -132,16 +134,21 @@ func (s *session) checkTransfers() {
 	delayed, active := s.delayedTasksLocked(now)
 	late := s.removeWaitingLocked(func(t *task) bool { return t.deadline.Sub(now) < giveBackMargin })
 	s.mu.Unlock()
-	for _, t := range delayed {
-		s.gw.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
-			ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(extension.Milliseconds())},
-		}}, 0)
-	}
+	s.gw.extendDeadlines(delayed)
 	for _, t := range late {
 		s.gw.strip(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "earlier inputs for the worker have stalled")
 	}
 	if active {
 		s.watchTransfers()
+	}
+}
+
+// extendDeadlines asks the tasks' slots to move their deadlines to extension from now.
+func (g *Gateway) extendDeadlines(tasks []actors.Task) {
+	for _, t := range tasks {
+		g.sendCommand(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ExtendDeadline{
+			ExtendDeadline: &eventv1.ExtendDeadline{Token: t.Token, TimeoutMs: uint32(extension.Milliseconds())},
+		}}, 0)
 	}
 }
 

@@ -404,7 +404,7 @@ func (o *Orchestrator) listen(ctx context.Context) (err error) {
 	serves := o.services()
 	for _, path := range operator.Paths() {
 		if handler := serves(path); strings.Contains(path, "/blob/") {
-			mux.Handle(path, shareBlobs(o.cfg.Door.Origins, handler))
+			mux.Handle(path, shareBlobs(o.cfg.Door.Origins, o.gateway.WatchDownloads(handler)))
 		} else {
 			mux.Handle(path, handler)
 		}

@@ -1,6 +1,7 @@
 package liveness
 
 import (
+	"bytes"
 	"context"
 	"encoding/hex"
 	"fmt"
@@ -227,15 +228,15 @@ func (p *process) cluster(head events.Position) *host.Cluster {
 func (p *process) routes() http.Handler {
 	mux := http.NewServeMux()
 	mux.Handle("/ws/worker", p.gateway)
-	mux.HandleFunc("/blob/{sum}", func(w http.ResponseWriter, r *http.Request) {
+	mux.Handle("/blob/{sum}", p.gateway.WatchDownloads(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		sum, _ := hex.DecodeString(r.PathValue("sum"))
 		data, err := p.sim.blobs.get([32]byte(sum))
 		if err != nil {
 			http.NotFound(w, r)
 			return
 		}
-		_, _ = w.Write(data)
-	})
+		http.ServeContent(w, r, "", time.Time{}, bytes.NewReader(data))
+	})))
 	return mux
 }
 

@@ -21,6 +21,7 @@ type worker struct {
 	servers    []string
 	runners    int
 	uplink     valve
+	rate       int // bytes per second that each connection receives; 0 is unlimited
 	runner     runner
 	restarting atomic.Bool
 	run        atomic.Pointer[workerRun]
@@ -48,7 +49,11 @@ func (s *simulation) startWorker(w *worker) {
 		}
 		reset, end := context.WithCancel(p.alive)
 		context.AfterFunc(alive, end)
-		return p.listener.dial(ctx, reset, &w.uplink, &n.toWorkers)
+		conn, err := p.listener.dial(ctx, reset, &w.uplink, &n.toWorkers)
+		if err == nil && w.rate > 0 {
+			conn = slowConn{conn, w.rate}
+		}
+		return conn, err
 	}
 	a, err := agent.New(agent.Config{
 		Server: w.servers[0], Servers: w.servers[1:], Key: w.key, Runner: &w.runner, Runners: w.runners, Profile: &eventv1.Profile{Mflops: 3000},
