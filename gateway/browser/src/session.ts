@@ -40,7 +40,7 @@ export interface SessionEnd {
 }
 
 const handshakeTimeout = 15_000;
-const responseTimeout = 30_000; // ms without any message after a result has been uploaded
+const responseTimeout = 30_000; // ms without any message after a result has been uploaded, or has stalled
 const minTransferRate = 16; // bytes per ms; about the orchestrator's minimum
 const reviewInterval = 250; // ms between two reviews of the credits
 
@@ -56,6 +56,9 @@ export class Session implements Sender {
   private serverKey: Bytes = new Uint8Array();
   private answerDue?: number; // when a message must have arrived, because a result was sent
   private uploadEnd = 0; // when the results sent so far will have arrived at the minimum rate
+  private sentBytes = 0; // passed to the socket
+  private uploads: { start: number; end: number }[] = []; // the payloads that may still be buffered, as ranges of sentBytes
+  private progress = { sent: 0, at: 0 }; // the bytes that had left the socket's buffer at the last sign of life
   private pendingAssign?: Assign;
   private announcedAt = 0; // when pendingAssign arrived
   private proofSentAt = 0;
@@ -80,6 +83,7 @@ export class Session implements Sender {
     };
     this.socket.onmessage = (e: MessageEvent<ArrayBuffer>) => {
       this.answerDue = undefined;
+      this.progress.at = Date.now();
       const at = performance.now();
       this.handlerChain = this.handlerChain.then(() => this.handleMessage(new Uint8Array(e.data), at)).catch((failure) => {
         console.warn("shardy:", failure);
@@ -100,18 +104,34 @@ export class Session implements Sender {
 
   send(...messages: Bytes[]): void {
     if (this.socket.readyState !== WebSocket.OPEN) return;
-    for (const m of messages) this.socket.send(m);
+    for (const m of messages) {
+      this.socket.send(m);
+      this.sentBytes += m.length;
+    }
     if (messages.length < 2) return;
+    this.uploads.push({ start: this.sentBytes - messages[1]!.length, end: this.sentBytes });
     this.uploadEnd = Math.max(this.uploadEnd, Date.now()) + messages[1]!.length / minTransferRate;
     this.answerDue = this.uploadEnd + responseTimeout;
   }
 
   /**
-   * unresponsive reports whether the answer to a result is overdue. A page cannot see a message
-   * arrive in parts, so the payloads in transit get the time that they need at the minimum rate.
+   * unresponsive reports whether a result has stalled or its answer is overdue. A page cannot see a
+   * message arrive in parts, so the payloads in transit get the time that they need at the minimum rate.
    */
   get unresponsive(): boolean {
+    if (this.uploadStalled()) return true;
     return this.answerDue !== undefined && Date.now() > this.answerDue + (this.pendingAssign?.inputSize ?? 0) / minTransferRate;
+  }
+
+  /**
+   * uploadStalled reports whether sending has paused within a payload for responseTimeout.
+   * It never does in a browser whose bufferedAmount falls only by whole messages.
+   */
+  private uploadStalled(): boolean {
+    const sent = this.sentBytes - this.socket.bufferedAmount, now = Date.now();
+    if (sent !== this.progress.sent) this.progress = { sent, at: now };
+    this.uploads = this.uploads.filter((u) => sent < u.end);
+    return this.uploads.some((u) => u.start < sent) && now - this.progress.at >= responseTimeout;
   }
 
   /** drain tells the orchestrator that the worker is stopping and wants no new tasks. */
