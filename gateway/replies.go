@@ -77,5 +77,22 @@ func (s *session) sendReplies() {
 	s.mu.Unlock()
 	for _, m := range queued.messages() {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
+		for _, token := range s.inFlightAmong(m.Tokens) {
+			// The task was delivered again while the reply was queued. The worker drops it on reading
+			// the reply, and its slot, which has ended the attempt, would never recall it.
+			s.deleteTask(token)
+		}
 	}
+}
+
+// inFlightAmong returns those of the tokens whose tasks are in flight.
+func (s *session) inFlightAmong(tokens []uint64) (found []uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, token := range tokens {
+		if s.tasks.get(token) != nil {
+			found = append(found, token)
+		}
+	}
+	return found
 }
