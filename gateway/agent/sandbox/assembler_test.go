@@ -167,7 +167,4 @@ func wantError(t *testing.T, err error, kinds ...error) {
 	}
 }
 
-const (
-	shortTimeout = 300 * time.Millisecond
-	longTimeout  = 2 * time.Second // a parent that the module blocked would be paused for this long
-)
+const shortTimeout = 300 * time.Millisecond

@@ -37,31 +37,30 @@ func sharedSandbox(t *testing.T) *Sandbox {
 	return shared.box
 }
 
-// countParentProgress runs garbage collections in this process until stop is called. stop returns
-// the number of collections after which the child had used more CPU time. The count stays near zero
-// if the child's task blocks the parent.
-func countParentProgress(pid int) (stop func() int) {
-	quit, done := make(chan struct{}), make(chan int)
-	go func() {
-		rounds := 0
-		for before := cpuTicks(pid); ; {
-			select {
-			case <-quit:
-				done <- rounds
-				return
-			case <-time.After(5 * time.Millisecond):
-			}
-			runtime.GC()
-			if now := cpuTicks(pid); now > before {
-				before = now
-				rounds++
-			}
+// checkParentProgress checks that this process can collect garbage while the child of s does work,
+// which must take seconds. The work is cancelled after three collections between which the child has
+// used CPU time.
+func checkParentProgress(t *testing.T, s *Sandbox, work func(context.Context) error) {
+	t.Helper()
+	pid := childPID(t, s)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- work(ctx) }()
+	for rounds, before := 0, cpuTicks(pid); rounds < 3; {
+		select {
+		case err := <-done:
+			t.Fatalf("the parent was blocked: it made progress only %d times while the child ran: %v", rounds, err)
+		case <-time.After(5 * time.Millisecond):
 		}
-	}()
-	return func() int {
-		close(quit)
-		return <-done
+		runtime.GC()
+		if now := cpuTicks(pid); now > before {
+			before = now
+			rounds++
+		}
 	}
+	cancel()
+	wantError(t, <-done, context.Canceled)
 }
 
 // childPID starts the child of an idle sandbox, if necessary, and returns its process ID.
@@ -80,19 +79,18 @@ func TestEndlessLoopIsKilledWithoutBlockingTheParent(t *testing.T) {
 	t.Parallel()
 	s := open(t, Config{})
 	name := load(t, s, spin.build())
+	checkParentProgress(t, s, func(ctx context.Context) error {
+		_, err := s.Run(ctx, Task{Module: name, Unmetered: true, Timeout: time.Minute})
+		return err
+	})
 	pid := childPID(t, s)
-	stop := countParentProgress(pid)
 	begin := time.Now()
-	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true, Timeout: longTimeout})
-	took, rounds := time.Since(begin), stop()
+	_, err := s.Run(t.Context(), Task{Module: name, Unmetered: true, Timeout: shortTimeout})
+	took := time.Since(begin)
 	wantError(t, err, ErrTimeout)
 	if took > time.Minute {
-		t.Errorf("took %s to kill a task with a timeout of %s", took, longTimeout)
+		t.Errorf("took %s to kill a task with a timeout of %s", took, shortTimeout)
 	}
-	if rounds < 3 {
-		t.Errorf("the parent was blocked: it made progress only %d times while the child ran", rounds)
-	}
-	t.Logf("killed %s after the timeout; the parent made progress %d times meanwhile", took-longTimeout, rounds)
 	if _, err := os.Stat(fmt.Sprintf("/proc/%d", pid)); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("child %d still exists: %v", pid, err)
 	}
@@ -104,7 +102,7 @@ func TestCompileBombIsStopped(t *testing.T) {
 	t.Parallel()
 	// The lint refuses a function with 20,000 loops. wazero's compiler would need half a minute and
 	// gigabytes for it.
-	loops, limit := 20_000, longTimeout
+	loops, limit := 20_000, shortTimeout
 	if testEngine != Wazero { // other engines take time proportional to the number of loops
 		loops, limit = 140_000, 50*time.Millisecond
 	}
@@ -113,14 +111,11 @@ func TestCompileBombIsStopped(t *testing.T) {
 	_, err := wasm.Lint(bomb, wasm.Limits{})
 	wantError(t, err, wasm.ErrComplex)
 
+	unhurried := open(t, Config{CompileTimeout: time.Minute})
+	checkParentProgress(t, unhurried, func(ctx context.Context) error { return unhurried.Load(ctx, wasm.Name(bomb), bomb) })
+
 	s := open(t, Config{CompileTimeout: limit})
-	stop := countParentProgress(childPID(t, s))
-	err = s.Load(t.Context(), wasm.Name(bomb), bomb)
-	rounds := stop()
-	wantError(t, err, ErrCompile, ErrTimeout)
-	if rounds < 3 {
-		t.Errorf("the parent was blocked: it made progress only %d times while the child ran", rounds)
-	}
+	wantError(t, s.Load(t.Context(), wasm.Name(bomb), bomb), ErrCompile, ErrTimeout)
 	s.cfg.CompileTimeout = time.Minute // The short limit was only for the module that is slow to compile.
 	checkUsable(t, s)
 }
