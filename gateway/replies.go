@@ -4,7 +4,9 @@ import (
 	"slices"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/gateway/wire"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	workerv1 "github.com/shardy-network/orchestrator/proto/shardy/worker/v1"
 )
 
@@ -77,21 +79,21 @@ func (s *session) sendReplies() {
 	s.mu.Unlock()
 	for _, m := range queued.messages() {
 		s.send(&workerv1.FromOrchestrator{Kind: &workerv1.FromOrchestrator_TaskSettled{TaskSettled: m}})
-		for _, token := range s.inFlightAmong(m.Tokens) {
-			// The task was delivered again while the reply was queued. The worker drops it on reading
-			// the reply, and its slot, which has ended the attempt, would never recall it.
-			s.deleteTask(token)
+		// A task may have been delivered again while the reply was queued. The worker drops it on reading
+		// the reply, and a slot that has ended the attempt would never recall it.
+		for _, t := range s.inFlightAmong(m.Tokens) {
+			s.undeliverable(t, eventv1.StripReason_STRIP_REASON_UNDELIVERED, "the task crossed the reply to its result")
 		}
 	}
 }
 
-// inFlightAmong returns those of the tokens whose tasks are in flight.
-func (s *session) inFlightAmong(tokens []uint64) (found []uint64) {
+// inFlightAmong returns the tasks in flight that have one of the tokens.
+func (s *session) inFlightAmong(tokens []uint64) (found []actors.Task) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, token := range tokens {
-		if s.tasks.get(token) != nil {
-			found = append(found, token)
+		if t := s.tasks.get(token); t != nil {
+			found = append(found, t.Task)
 		}
 	}
 	return found
