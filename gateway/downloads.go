@@ -153,10 +153,11 @@ func (s *session) delayedByDownloads(blobs blobSizes, now time.Time) (delayed []
 			continue
 		}
 		// Without this limit, a worker could keep its tasks by downloading the module repeatedly.
-		if t.downloadEnd.IsZero() {
-			t.downloadEnd = now.Add(transferTime(size))
+		if t.downloadSize == 0 {
+			t.downloadStart = now
 		}
-		if now.Before(t.downloadEnd) {
+		t.downloadSize = max(t.downloadSize, size)
+		if now.Sub(t.downloadStart) < transferTime(t.downloadSize) {
 			t.setDeadline(now.Add(extension), now)
 			delayed = append(delayed, t.Task)
 		}

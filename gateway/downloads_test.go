@@ -1,6 +1,7 @@
 package gateway_test
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"fmt"
@@ -30,7 +31,6 @@ func (w slowResponse) Write(p []byte) (int, error) {
 // rate, and a task has 10 s.
 func TestModuleDownloadExtendsDeadlinesWithinLimits(t *testing.T) {
 	t.Parallel()
-	module := make([]byte, 1<<20)
 	for name, c := range map[string]struct {
 		rate        int
 		otherBlob   bool
@@ -52,21 +52,14 @@ func TestModuleDownloadExtendsDeadlinesWithinLimits(t *testing.T) {
 				other.Module = make([]byte, 32)
 				queued, _ := w.assign("queued", other)
 				w.sendAck(first.GetToken(), queued.GetToken())
-				go func() { // Reading answers the gateway's pings.
-					for err := error(nil); err == nil; {
-						_, _, err = w.receive()
-					}
-				}()
+				go w.discardMessages()
 				sum := spec.Module
 				if c.otherBlob {
 					sum = spec.Input.Sha256
 				}
 				request := httptest.NewRequest(http.MethodGet, fmt.Sprintf("/blob/%x", sum), nil)
 				request.RemoteAddr = cmp.Or(c.address, "127.0.0.1:3")
-				blobs := r.gw.WatchDownloads(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-					w.Header().Set("Content-Length", strconv.Itoa(len(module)))
-					_, _ = w.Write(module)
-				}))
+				blobs := r.blobsOfSize(1 << 20)
 				go func() {
 					for t.Context().Err() == nil {
 						blobs.ServeHTTP(slowResponse{httptest.NewRecorder(), t.Context(), c.rate}, request)
@@ -83,5 +76,45 @@ func TestModuleDownloadExtendsDeadlinesWithinLimits(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The task of the large module is first extended for the small one, which allows for only 64 s.
+func TestLargerModuleExtendsDeadlinesFurther(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		r := newTimedRig(t)
+		w, _ := r.join(t, nil)
+		sizes := []int{1 << 20, 4 << 20}
+		for i := range sizes {
+			spec := r.spec(t, []byte("a"))
+			spec.Module = bytes.Repeat([]byte{byte(i)}, 32)
+			m, _ := w.assign(fmt.Sprint("job", i), spec)
+			w.sendAck(m.GetToken())
+		}
+		go w.discardMessages()
+		for i, size := range sizes {
+			request := httptest.NewRequest(http.MethodGet, fmt.Sprintf("/blob/%x", bytes.Repeat([]byte{byte(i)}, 32)), nil)
+			request.RemoteAddr = "127.0.0.1:3"
+			r.blobsOfSize(size).ServeHTTP(slowResponse{httptest.NewRecorder(), t.Context(), 32 << 10}, request)
+		}
+		if n := countFacts[*eventv1.ExecutionTimedOut](r.host); n != 0 {
+			t.Fatalf("%d tasks timed out during the downloads", n)
+		}
+	})
+}
+
+// blobsOfSize returns a watched handler that answers every request with size bytes.
+func (r *rig) blobsOfSize(size int) http.Handler {
+	return r.gw.WatchDownloads(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Length", strconv.Itoa(size))
+		_, _ = w.Write(make([]byte, size))
+	}))
+}
+
+// discardMessages reads until the connection ends, which answers the gateway's pings.
+func (w *scriptedWorker) discardMessages() {
+	for err := error(nil); err == nil; {
+		_, _, err = w.receive()
 	}
 }

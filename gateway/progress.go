@@ -71,8 +71,10 @@ type taskProgress struct {
 	inputEnd uint64    // socket.Delivery.Sent after the input
 	// lastUpload is the number of the session's last upload that can delay the task; 0 until one has.
 	lastUpload uint64
-	// downloadEnd is the time until which module downloads can delay the task; zero until one has.
-	downloadEnd time.Time
+	// downloadStart is when a module download first delayed the task, and downloadSize is the size of
+	// the largest that has, in bytes. Both are zero until one has.
+	downloadStart time.Time
+	downloadSize  uint64
 }
 
 func (p *taskProgress) setDeadline(deadline, now time.Time) {
