@@ -37,7 +37,7 @@ func TestStalledUploadEndsTheConnection(t *testing.T) {
 		name, left string
 		want       int
 	}{
-		{"stalled after 20 s", "1_600_000 - 16_000 * Math.min(s, 20)", 50},
+		{"stalled after 20 s", "1_600_000 - 16_000 * Math.min(s, 20)", 80},
 		{"sent at the minimum rate", "Math.max(0, 1_600_000 - 16_000 * s)", 140},
 		{"counted in whole messages", "s < 100 ? 1_600_000 : 0", 140},
 	} {

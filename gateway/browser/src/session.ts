@@ -40,7 +40,8 @@ export interface SessionEnd {
 }
 
 const handshakeTimeout = 15_000;
-const responseTimeout = 30_000; // ms without any message after a result has been uploaded, or has stalled
+const responseTimeout = 30_000; // ms without any message after a result has been uploaded
+const stallTimeout = 60_000; // ms; an orchestrator with a slow store may pause reading for 30 s
 const minTransferRate = 16; // bytes per ms; about the orchestrator's minimum
 const reviewInterval = 250; // ms between two reviews of the credits
 
@@ -124,14 +125,14 @@ export class Session implements Sender {
   }
 
   /**
-   * uploadStalled reports whether sending has paused within a payload for responseTimeout.
+   * uploadStalled reports whether sending has paused within a payload for stallTimeout.
    * It never does in a browser whose bufferedAmount falls only by whole messages.
    */
   private uploadStalled(): boolean {
     const sent = this.sentBytes - this.socket.bufferedAmount, now = Date.now();
     if (sent !== this.progress.sent) this.progress = { sent, at: now };
     this.uploads = this.uploads.filter((u) => sent < u.end);
-    return this.uploads.some((u) => u.start < sent) && now - this.progress.at >= responseTimeout;
+    return this.uploads.some((u) => u.start < sent) && now - this.progress.at >= stallTimeout;
   }
 
   /** drain tells the orchestrator that the worker is stopping and wants no new tasks. */
