@@ -12,6 +12,7 @@
 package lending
 
 import (
+	"bytes"
 	"fmt"
 	"maps"
 	"slices"
@@ -77,9 +78,10 @@ type loan struct {
 }
 
 // An announcement holds the waiting slots for which another member last requested workers. Each
-// slot is a placeholder job in the local matcher, and names holds the IDs of those jobs.
+// slot is a placeholder job in the local matcher, and barred holds the workers that must not take
+// it, by the ID of that job.
 type announcement struct {
-	names   map[string]bool
+	barred  map[string][]actors.Holder
 	expires time.Time
 }
 
@@ -283,19 +285,20 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 			answer.Ended = append(answer.Ended, id)
 		}
 	}
-	var before map[string]bool
+	var before map[string][]actors.Holder
 	if w := l.announced[from]; w != nil {
-		before = w.names
+		before = w.barred
 	}
-	names := make(map[string]bool, len(m.Wants))
+	barred := make(map[string][]actors.Holder, len(m.Wants))
 	for _, w := range m.Wants[:min(len(m.Wants), maxAnnounced)] {
 		name := fmt.Sprint(foreignPrefix, from, foreignPrefix, w.Job, foreignPrefix, w.Slot)
-		names[name] = true
 		seek := actors.Seek{Job: name, Spec: w.Spec, Slots: []uint32{0}, SinceUs: w.SinceUs + localPreference.Microseconds()}
 		for _, b := range w.Barred {
 			seek.Barred = append(seek.Barred, actors.Holder{Worker: b.Worker, Group: b.Group})
 		}
-		if !before[name] {
+		barred[name] = seek.Barred
+		if old, queued := before[name]; !queued || !slices.EqualFunc(old, seek.Barred, sameParty) {
+			l.matcher.Forget(name) // Seek only adds to a job's barred workers.
 			l.matcher.Seek(seek)
 		}
 		if l.matcher.Anyone(w.Spec, seek.Barred) && !slices.Contains(answer.May, w.Job) {
@@ -303,19 +306,21 @@ func (l *Loans) HandleBorrow(from string, m *clusterv1.Borrow) {
 		}
 	}
 	for name := range before {
-		if !names[name] {
+		if _, waiting := barred[name]; !waiting {
 			l.matcher.Forget(name)
 		}
 	}
-	l.announced[from] = &announcement{names, expires}
+	l.announced[from] = &announcement{barred, expires}
 	if len(answer.May)+len(answer.Ended) > 0 {
 		l.host.Send(from, answer)
 	}
 }
 
+func sameParty(a, b actors.Holder) bool { return bytes.Equal(a.Worker, b.Worker) && a.Group == b.Group }
+
 // removeAnnouncement removes the announced slots of another member from the matcher.
 func (l *Loans) removeAnnouncement(from string) {
-	for _, name := range slices.Sorted(maps.Keys(l.announced[from].names)) {
+	for _, name := range slices.Sorted(maps.Keys(l.announced[from].barred)) {
 		l.matcher.Forget(name)
 	}
 	delete(l.announced, from)
@@ -324,7 +329,7 @@ func (l *Loans) removeAnnouncement(from string) {
 // Lend lends one credit of the worker that the matcher has chosen for another member's slot.
 func (l *Loans) Lend(p dispatch.Placement) {
 	to, _, _ := strings.Cut(p.Job[len(foreignPrefix):], foreignPrefix)
-	delete(l.announced[to].names, p.Job)
+	delete(l.announced[to].barred, p.Job)
 	w, here := l.local[string(p.Dispatch.Worker)]
 	if !here { // Only the worker's own member can lend it.
 		l.matcher.Drop(p.Job)
