@@ -148,3 +148,10 @@ func TestPrefixedJobIDsShareOnlyTheirPrefix(t *testing.T) {
 		t.Errorf("two pipelines have the prefix %s", first[:4])
 	}
 }
+
+// The host may have set the timer from a state that it then found to be outdated.
+func TestReloadCancelsTheTimerOfACompleteInput(t *testing.T) {
+	s, p := streamed(t, 1)
+	s.When(&eventv1.AddChunks{First: 1}).Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), To: 1}, actors.Disarm{})
+	s.When(settle(0, verified(0))).IsDone(true).Reloaded(actors.Disarm{})
+}

@@ -12,6 +12,9 @@ import (
 // again, or cancel the open jobs again.
 func React(s State, facts []events.Fact) []actors.Effect {
 	if len(facts) == 0 {
+		if s.Spec.GetMoreChunks() { // This also cancels a timer that was set from an outdated state.
+			return append(s.pendingEffects(), s.inputTimer())
+		}
 		return s.pendingEffects()
 	}
 	var effects []actors.Effect
@@ -42,9 +45,6 @@ func (s *State) pendingEffects() []actors.Effect {
 		var effects []actors.Effect
 		for _, r := range mergeRanges(s.Open()) {
 			effects = s.submitChunks(effects, r)
-		}
-		if s.InputDeadlineUs != 0 {
-			effects = append(effects, s.inputTimer())
 		}
 		return append(effects, s.reopenEditedJobs()...)
 	case Gathering:
