@@ -34,9 +34,10 @@ const (
 	// faultTime is the period in which faults and workloads begin.
 	faultTime = 12 * time.Second
 	// recoveryTime is how long the system may take to become idle after the last fault. It covers
-	// an attempt that times out, a worker's longest reconnect pause, and the wait of a member that
-	// was expelled several times.
-	recoveryTime = 3 * time.Minute
+	// an attempt that times out, a worker's longest reconnect pause, the wait of a member that was
+	// expelled several times, and the rest of a worker that has stalled, which lasts ten times as long
+	// as it took to detect the stall.
+	recoveryTime = 6 * time.Minute
 )
 
 // topology is the shape of a deployment.
