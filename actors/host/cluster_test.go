@@ -20,9 +20,11 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/dispatch"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // A testCluster is several hosts on one log. Their messages are copied as if they had crossed a
@@ -456,5 +458,35 @@ func TestResentRequestIsAppliedOnce(t *testing.T) {
 		}
 		f.close()
 		time.Sleep(3 * time.Second)
+	})
+}
+
+// A refusal writes nothing, so no failed append reveals that the entity in memory is outdated.
+func TestFormerOwnerDoesNotRefuseOnOutdatedState(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newTestCluster(t, 2, func(c *Config) { c.Rooms, c.CountEvery, c.IdleAfter = rooms.Of, time.Minute, time.Minute })
+		time.Sleep(time.Second)
+		late, next := u.members[0], u.members[1]
+		if !late.host.Near(actors.WorkerAddress(key(0))) {
+			late, next = next, late
+		}
+		do := func(p *testMember, cmd *eventv1.Command) {
+			t.Helper()
+			if _, err := p.host.Do(t.Context(), actors.WorkerAddress(key(0)), cmd); err != nil {
+				t.Errorf("%T at %s: %v", cmd.Kind, p.address, err)
+			}
+		}
+		do(late, &eventv1.Command{Kind: &eventv1.Command_ConnectWorker{ConnectWorker: &eventv1.ConnectWorker{Key: key(0), Session: key(0)[:16]}}})
+		next.host.Place(allTo(next, late))
+		time.Sleep(3 * time.Second)
+		do(next, &eventv1.Command{Kind: &eventv1.Command_ReportProfile{ReportProfile: &eventv1.ReportProfile{
+			Profile: &eventv1.Profile{Mflops: 3000, MaxAllocationBytes: 1 << 30},
+		}}})
+		time.AfterFunc(retakeDelay/2, func() { late.host.Place(allTo(next, next)) })
+		do(late, &eventv1.Command{Kind: &eventv1.Command_RecordChallenge{RecordChallenge: &eventv1.RecordChallenge{ // It needs the profile.
+			Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY, Nonce: []byte{1}, Work: 1 << 20, ElapsedUs: 1000, ProofTtlS: 3600,
+		}}})
+		u.close()
 	})
 }

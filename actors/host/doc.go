@@ -31,7 +31,7 @@
 //
 // A command that produces no facts, such as a refusal or a duplicate, is answered after the entity's earlier facts are
 // durable, because the answer depends on them. Loading an entity waits for them too. Entities wait only for the log,
-// never for each other.
+// never for each other. In a cluster, the stream is read again before an external caller is refused.
 //
 // # Modes
 //

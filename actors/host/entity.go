@@ -316,11 +316,11 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		req.kind, e.loaded = kindInternal, false
 	}
 	if e.loaded {
-		return e.decide(req, false)
+		return e.decide(req, stateInMemory)
 	}
 	if req.load.guesses() {
 		e.entity, e.expect, e.loaded = e.kind.Open(e.addr.ID), events.Absent, true
-		return e.decide(req, true)
+		return e.decide(req, stateGuessed)
 	}
 	if err := e.load(nil); err != nil {
 		return nil, err
@@ -331,7 +331,7 @@ func (e *entityActor) attempt(req *request, unconfirmed *actors.Decision) (*acto
 		req.reply(nil, nil)
 		return nil, nil
 	}
-	return e.decide(req, false)
+	return e.decide(req, stateRead)
 }
 
 // resolve reloads the entity after an append with an unknown outcome. It reports whether the request is finished; if
@@ -358,22 +358,41 @@ func (e *entityActor) resolve(req *request, d actors.Decision) (finished bool, e
 	return req.kind.failsFast(), nil
 }
 
-// decide decides a request on the loaded state and appends its facts. guessed says that the stream
-// was assumed to be empty without reading it. Only an append can confirm that guess, so a decision
-// without facts is made again on the real state.
-func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, error) {
+// A stateSource says where the state for a decision comes from.
+type stateSource uint8
+
+const (
+	// stateRead was read from the stream for this request.
+	stateRead stateSource = iota
+	// stateInMemory remains from earlier requests. In a cluster, another member may have appended
+	// since, which only an append would reveal. An external caller is therefore refused only after
+	// the stream has been read again.
+	stateInMemory
+	// stateGuessed assumes that the stream is empty. Only an append can confirm that guess, so a
+	// decision without facts is made again on the real state.
+	stateGuessed
+)
+
+// decide decides a request on the loaded state and appends its facts.
+func (e *entityActor) decide(req *request, source stateSource) (*actors.Decision, error) {
 	for range maxConflicts {
 		e.parent.host.checks.Allowances.Draw(e.entity, req.cmd)
 		req.rules = e.parent.host.Rules()
 		d, refusal := e.entity.Decide(req.rules, req.cmd)
+		if refusal != nil && source == stateInMemory && req.kind.failsFast() && e.parent.host.mode.clustered() {
+			if err := e.refresh(); err != nil {
+				return nil, err
+			}
+			return e.decide(req, stateRead)
+		}
 		if refusal != nil || len(d.Facts) == 0 {
-			if !guessed {
+			if source != stateGuessed {
 				return nil, e.replyWithoutFacts(req, d, refusal)
 			}
 			req.load, e.loaded = loadIfNeeded, false
 			return e.attempt(req, nil)
 		}
-		guessed = false
+		source = stateRead // If the append conflicts, the stream is read again.
 		e.parent.host.postCommits.awaitCapacity()
 		commit := &postCommit{host: e.parent.host, entity: e.addr}
 		switch outcome, err := e.append(req, d, commit); {
@@ -390,6 +409,16 @@ func (e *entityActor) decide(req *request, guessed bool) (*actors.Decision, erro
 		}
 	}
 	return nil, fmt.Errorf("%s: gave up after %d concurrent writes: %w", e.stream, maxConflicts, events.ErrConflict)
+}
+
+// refresh loads the entity again, and repeats its effects if another member has appended to it.
+func (e *entityActor) refresh() error {
+	before := e.expect
+	err := e.load(nil)
+	if err == nil && e.expect != before {
+		e.repeatEffects()
+	}
+	return err
 }
 
 // replyWithoutFacts answers a request that writes nothing: a refusal or a duplicate. The reply
