@@ -490,3 +490,17 @@ func TestFormerOwnerDoesNotRefuseOnOutdatedState(t *testing.T) {
 		u.close()
 	})
 }
+
+// Close would wait for a shard that was opened again until its context ended.
+func TestTakeoverThatEndsDuringCloseLeavesTheShardClosed(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newTestCluster(t, 1)
+		time.Sleep(time.Second)
+		u.close()
+		s := u.members[0].host.shards[0]
+		if s.activate(); !s.isClosed() {
+			t.Error("the shard is open")
+		}
+	})
+}

@@ -237,6 +237,16 @@ func (hl *health) close() (inOutage bool) {
 	return hl.recovered != nil
 }
 
+// isClosing reports whether the host has begun to close.
+func (hl *health) isClosing() bool {
+	select {
+	case <-hl.closing:
+		return true
+	default:
+		return false
+	}
+}
+
 // outageSince returns the start of the current outage, and whether there is one.
 func (hl *health) outageSince() (time.Time, bool) {
 	hl.mu.Lock()

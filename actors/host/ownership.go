@@ -68,11 +68,11 @@ func (s *shard) canTake() bool {
 }
 
 // activate makes a shard accept requests after it was taken. No entity from an earlier ownership is
-// in memory.
+// in memory. If the host is closing, a closed shard stays closed.
 func (s *shard) activate() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.closed && !s.host.health.isClosing() {
 		s.closed, s.draining, s.drained = false, false, make(chan struct{})
 		s.deadlines.restart()
 	}
