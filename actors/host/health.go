@@ -23,13 +23,12 @@ import (
 // during the pause have not been read yet.
 type health struct {
 	host    *Host
-	closing chan struct{} // closed when the host begins to close
+	closing chan struct{} // closed, under mu, when the host begins to close
 	down    atomic.Bool   // an outage is in progress; readable without mu
 
 	mu          sync.Mutex
 	recovered   chan struct{} // non-nil during an outage, and closed at its end
-	closed      bool
-	outageStart time.Time // the start of the latest outage
+	outageStart time.Time     // the start of the latest outage
 	// A deadline that expires between graceStart and graceEnd is postponed to graceEnd, because the
 	// worker is not at fault.
 	graceStart, graceEnd time.Time
@@ -118,7 +117,7 @@ var errOutage = fmt.Errorf("%w: waiting for it to recover", events.ErrUnavailabl
 func (hl *health) beginOutage(cause error) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
-	if hl.recovered != nil || hl.closed {
+	if hl.recovered != nil || hl.isClosing() {
 		return
 	}
 	hl.recovered, hl.outageStart = make(chan struct{}), time.Now()
@@ -230,8 +229,7 @@ func (hl *health) timingsUnreliable() bool {
 func (hl *health) close() (inOutage bool) {
 	hl.mu.Lock()
 	defer hl.mu.Unlock()
-	if !hl.closed {
-		hl.closed = true
+	if !hl.isClosing() {
 		close(hl.closing)
 	}
 	return hl.recovered != nil
