@@ -20,7 +20,7 @@ var facts = []Fact{
 	&eventv1.JobSubmitted{}, &eventv1.ReplicaReturned{}, &eventv1.ReplicaFailed{}, &eventv1.ConsensusMismatch{},
 	&eventv1.WaveOpened{}, &eventv1.RefereeRequested{}, &eventv1.RefereeDecided{}, &eventv1.TaskVerified{},
 	&eventv1.JobDeadLettered{}, &eventv1.JobRequeued{}, &eventv1.JobDiscarded{}, &eventv1.JobCancelled{},
-	&eventv1.SpareOpened{},
+	&eventv1.SpareOpened{}, &eventv1.VerdictReused{},
 
 	&eventv1.AssignmentDispatched{}, &eventv1.TaskAcked{}, &eventv1.DeadlineExtended{}, &eventv1.AckTimedOut{}, &eventv1.ExecutionTimedOut{},
 	&eventv1.AssignmentStripped{}, &eventv1.ResultReturned{}, &eventv1.ResultRejected{},
@@ -34,6 +34,7 @@ var facts = []Fact{
 
 	&eventv1.PipelineSubmitted{}, &eventv1.StageStarted{}, &eventv1.JobsSettled{}, &eventv1.ChunksReopened{}, &eventv1.StageCompleted{},
 	&eventv1.PipelineCompleted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineCancelled{}, &eventv1.ChunksAdded{}, &eventv1.WindowChanged{},
+	&eventv1.PipelineResumed{},
 
 	&eventv1.ModuleAdmitted{}, &eventv1.ModuleRefused{}, &eventv1.PolicyChanged{}, &eventv1.ShardTaken{},
 

@@ -576,6 +576,7 @@ type ResultReturned struct {
 	// The output violation that the gateway found, if any. The worker's signature covers the output
 	// regardless.
 	Misfit        OutputMisfit `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"`
+	Diagnosis     *Diagnosis   `protobuf:"bytes,10,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Set only for a status other than OK, and only if the worker sent one.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -671,6 +672,13 @@ func (x *ResultReturned) GetMisfit() OutputMisfit {
 		return x.Misfit
 	}
 	return OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
+}
+
+func (x *ResultReturned) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
 }
 
 type ResultRejected struct {
@@ -1094,7 +1102,8 @@ type ReturnResult struct {
 	Misfit     OutputMisfit `protobuf:"varint,11,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	// Time since the worker acknowledged the task, if the acknowledgement was not recorded
 	// separately. Otherwise 0.
-	SinceAckMs    uint32 `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
+	SinceAckMs    uint32     `protobuf:"varint,12,opt,name=since_ack_ms,json=sinceAckMs,proto3" json:"since_ack_ms,omitempty"`
+	Diagnosis     *Diagnosis `protobuf:"bytes,20,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1211,6 +1220,13 @@ func (x *ReturnResult) GetSinceAckMs() uint32 {
 		return x.SinceAckMs
 	}
 	return 0
+}
+
+func (x *ReturnResult) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
 }
 
 // ExpireAck reports that the deadline for acknowledging an attempt has passed.
@@ -1581,7 +1597,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.StripReasonR\x06reason\x12\x16\n" +
 	"\x06counts\x18\x03 \x01(\bR\x06counts\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xcc\x02\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"\x86\x03\n" +
 	"\x0eResultReturned\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -1592,7 +1608,9 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\n" +
 	"proof_seed\x18\a \x01(\fR\tproofSeed\x12\x15\n" +
 	"\x06run_ms\x18\b \x01(\rR\x05runMs\x125\n" +
-	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\"\x98\x02\n" +
+	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x128\n" +
+	"\tdiagnosis\x18\n" +
+	" \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\x98\x02\n" +
 	"\x0eResultRejected\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\x125\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.RejectReasonR\x06reason\x12\x16\n" +
@@ -1626,7 +1644,7 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"\x0eExtendDeadline\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xc1\x03\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xfb\x03\n" +
 	"\fReturnResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -1643,7 +1661,8 @@ const file_shardy_event_v1_assignment_proto_rawDesc = "" +
 	"transferMs\x125\n" +
 	"\x06misfit\x18\v \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12 \n" +
 	"\fsince_ack_ms\x18\f \x01(\rR\n" +
-	"sinceAckMs\"%\n" +
+	"sinceAckMs\x128\n" +
+	"\tdiagnosis\x18\x14 \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"%\n" +
 	"\tExpireAck\x12\x18\n" +
 	"\aattempt\x18\x01 \x01(\rR\aattempt\"+\n" +
 	"\x0fExpireExecution\x12\x18\n" +
@@ -1731,30 +1750,33 @@ var file_shardy_event_v1_assignment_proto_goTypes = []any{
 	(ResultStatus)(0),              // 23: shardy.event.v1.ResultStatus
 	(*BlobRef)(nil),                // 24: shardy.event.v1.BlobRef
 	(OutputMisfit)(0),              // 25: shardy.event.v1.OutputMisfit
-	(SlotFailure)(0),               // 26: shardy.event.v1.SlotFailure
-	(*Lateness)(nil),               // 27: shardy.event.v1.Lateness
+	(*Diagnosis)(nil),              // 26: shardy.event.v1.Diagnosis
+	(SlotFailure)(0),               // 27: shardy.event.v1.SlotFailure
+	(*Lateness)(nil),               // 28: shardy.event.v1.Lateness
 }
 var file_shardy_event_v1_assignment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.AssignmentStripped.reason:type_name -> shardy.event.v1.StripReason
 	23, // 1: shardy.event.v1.ResultReturned.status:type_name -> shardy.event.v1.ResultStatus
 	24, // 2: shardy.event.v1.ResultReturned.output:type_name -> shardy.event.v1.BlobRef
 	25, // 3: shardy.event.v1.ResultReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	1,  // 4: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
-	23, // 5: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
-	24, // 6: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
-	26, // 7: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
-	23, // 8: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
-	24, // 9: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
-	1,  // 10: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
-	25, // 11: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
-	0,  // 12: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
-	27, // 13: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
-	26, // 14: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
-	15, // [15:15] is the sub-list for method output_type
-	15, // [15:15] is the sub-list for method input_type
-	15, // [15:15] is the sub-list for extension type_name
-	15, // [15:15] is the sub-list for extension extendee
-	0,  // [0:15] is the sub-list for field type_name
+	26, // 4: shardy.event.v1.ResultReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	1,  // 5: shardy.event.v1.ResultRejected.reason:type_name -> shardy.event.v1.RejectReason
+	23, // 6: shardy.event.v1.ResultRejected.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 7: shardy.event.v1.ResultRejected.output:type_name -> shardy.event.v1.BlobRef
+	27, // 8: shardy.event.v1.AssignmentDeadLettered.reason:type_name -> shardy.event.v1.SlotFailure
+	23, // 9: shardy.event.v1.ReturnResult.status:type_name -> shardy.event.v1.ResultStatus
+	24, // 10: shardy.event.v1.ReturnResult.output:type_name -> shardy.event.v1.BlobRef
+	1,  // 11: shardy.event.v1.ReturnResult.reject:type_name -> shardy.event.v1.RejectReason
+	25, // 12: shardy.event.v1.ReturnResult.misfit:type_name -> shardy.event.v1.OutputMisfit
+	26, // 13: shardy.event.v1.ReturnResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 14: shardy.event.v1.StripSlot.reason:type_name -> shardy.event.v1.StripReason
+	28, // 15: shardy.event.v1.TakeBackSlot.lateness:type_name -> shardy.event.v1.Lateness
+	27, // 16: shardy.event.v1.AbandonSlot.reason:type_name -> shardy.event.v1.SlotFailure
+	17, // [17:17] is the sub-list for method output_type
+	17, // [17:17] is the sub-list for method input_type
+	17, // [17:17] is the sub-list for extension type_name
+	17, // [17:17] is the sub-list for extension extendee
+	0,  // [0:17] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_assignment_proto_init() }

@@ -144,6 +144,16 @@ func (m *ResultReturned) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Diagnosis != nil {
+		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x52
+	}
 	if m.Misfit != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Misfit))
 		i--
@@ -321,6 +331,18 @@ func (m *ReturnResult) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Diagnosis != nil {
+		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xa2
+	}
 	if m.SinceAckMs != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.SinceAckMs))
 		i--
@@ -483,6 +505,10 @@ func (m *ResultReturned) SizeVT() (n int) {
 	if m.Misfit != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Misfit))
 	}
+	if m.Diagnosis != nil {
+		l = m.Diagnosis.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -576,6 +602,10 @@ func (m *ReturnResult) SizeVT() (n int) {
 	}
 	if m.SinceAckMs != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.SinceAckMs))
+	}
+	if m.Diagnosis != nil {
+		l = m.Diagnosis.SizeVT()
+		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)
 	return n

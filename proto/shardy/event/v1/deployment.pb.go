@@ -86,6 +86,7 @@ type ModuleAdmitted struct {
 	CanaryFuel    uint64                 `protobuf:"varint,6,opt,name=canary_fuel,json=canaryFuel,proto3" json:"canary_fuel,omitempty"`       // Fuel that the trial run used.
 	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`                                     // Size of the rewritten module in bytes.
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"` // The rewritten module makes the bits of NaNs the same on every machine.
+	Source        *BlobRef               `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`                                  // For a WASI program, the submitted bytes with their settings. Earlier releases did not store them.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -176,6 +177,13 @@ func (x *ModuleAdmitted) GetCanonicalNan() bool {
 	return false
 }
 
+func (x *ModuleAdmitted) GetSource() *BlobRef {
+	if x != nil {
+		return x.Source
+	}
+	return nil
+}
+
 type ModuleRefused struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Original      []byte                 `protobuf:"bytes,1,opt,name=original,proto3" json:"original,omitempty"` // SHA-256 of the module as submitted.
@@ -255,6 +263,7 @@ type AdmitModule struct {
 	CanaryFuel    uint64                 `protobuf:"varint,6,opt,name=canary_fuel,json=canaryFuel,proto3" json:"canary_fuel,omitempty"`
 	Size          uint64                 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
 	CanonicalNan  bool                   `protobuf:"varint,8,opt,name=canonical_nan,json=canonicalNan,proto3" json:"canonical_nan,omitempty"`
+	Source        *BlobRef               `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -343,6 +352,13 @@ func (x *AdmitModule) GetCanonicalNan() bool {
 		return x.CanonicalNan
 	}
 	return false
+}
+
+func (x *AdmitModule) GetSource() *BlobRef {
+	if x != nil {
+		return x.Source
+	}
+	return nil
 }
 
 type RefuseModule struct {
@@ -925,7 +941,7 @@ var File_shardy_event_v1_deployment_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\n" +
-	" shardy/event/v1/deployment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\x8d\x02\n" +
+	" shardy/event/v1/deployment.proto\x12\x0fshardy.event.v1\x1a\x19shardy/event/v1/job.proto\x1a\x1cshardy/event/v1/worker.proto\"\xbf\x02\n" +
 	"\x0eModuleAdmitted\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -935,12 +951,13 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\vcanary_fuel\x18\x06 \x01(\x04R\n" +
 	"canaryFuel\x12\x12\n" +
 	"\x04size\x18\a \x01(\x04R\x04size\x12#\n" +
-	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\"s\n" +
+	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\x120\n" +
+	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\"s\n" +
 	"\rModuleRefused\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
 	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1a\n" +
-	"\brewriter\x18\x04 \x01(\rR\brewriter\"\x8a\x02\n" +
+	"\brewriter\x18\x04 \x01(\rR\brewriter\"\xbc\x02\n" +
 	"\vAdmitModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\fR\x04name\x12\x1a\n" +
@@ -950,7 +967,8 @@ const file_shardy_event_v1_deployment_proto_rawDesc = "" +
 	"\vcanary_fuel\x18\x06 \x01(\x04R\n" +
 	"canaryFuel\x12\x12\n" +
 	"\x04size\x18\a \x01(\x04R\x04size\x12#\n" +
-	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\"r\n" +
+	"\rcanonical_nan\x18\b \x01(\bR\fcanonicalNan\x120\n" +
+	"\x06source\x18\t \x01(\v2\x18.shardy.event.v1.BlobRefR\x06source\"r\n" +
 	"\fRefuseModule\x12\x1a\n" +
 	"\boriginal\x18\x01 \x01(\fR\boriginal\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\tR\x04code\x12\x16\n" +
@@ -1026,24 +1044,27 @@ var file_shardy_event_v1_deployment_proto_goTypes = []any{
 	(*TakeShard)(nil),            // 10: shardy.event.v1.TakeShard
 	(*DeploymentIdentified)(nil), // 11: shardy.event.v1.DeploymentIdentified
 	(*IdentifyDeployment)(nil),   // 12: shardy.event.v1.IdentifyDeployment
-	(*JobPolicy)(nil),            // 13: shardy.event.v1.JobPolicy
-	(*AdmissionPolicy)(nil),      // 14: shardy.event.v1.AdmissionPolicy
+	(*BlobRef)(nil),              // 13: shardy.event.v1.BlobRef
+	(*JobPolicy)(nil),            // 14: shardy.event.v1.JobPolicy
+	(*AdmissionPolicy)(nil),      // 15: shardy.event.v1.AdmissionPolicy
 }
 var file_shardy_event_v1_deployment_proto_depIdxs = []int32{
 	0,  // 0: shardy.event.v1.ModuleAdmitted.class:type_name -> shardy.event.v1.ModuleClass
-	0,  // 1: shardy.event.v1.AdmitModule.class:type_name -> shardy.event.v1.ModuleClass
-	13, // 2: shardy.event.v1.Policy.standard:type_name -> shardy.event.v1.JobPolicy
-	13, // 3: shardy.event.v1.Policy.stress:type_name -> shardy.event.v1.JobPolicy
-	13, // 4: shardy.event.v1.Policy.lite_test:type_name -> shardy.event.v1.JobPolicy
-	14, // 5: shardy.event.v1.Policy.admission:type_name -> shardy.event.v1.AdmissionPolicy
-	6,  // 6: shardy.event.v1.Policy.allowance:type_name -> shardy.event.v1.AllowancePolicy
-	5,  // 7: shardy.event.v1.PolicyChanged.policy:type_name -> shardy.event.v1.Policy
-	5,  // 8: shardy.event.v1.ChangePolicy.policy:type_name -> shardy.event.v1.Policy
-	9,  // [9:9] is the sub-list for method output_type
-	9,  // [9:9] is the sub-list for method input_type
-	9,  // [9:9] is the sub-list for extension type_name
-	9,  // [9:9] is the sub-list for extension extendee
-	0,  // [0:9] is the sub-list for field type_name
+	13, // 1: shardy.event.v1.ModuleAdmitted.source:type_name -> shardy.event.v1.BlobRef
+	0,  // 2: shardy.event.v1.AdmitModule.class:type_name -> shardy.event.v1.ModuleClass
+	13, // 3: shardy.event.v1.AdmitModule.source:type_name -> shardy.event.v1.BlobRef
+	14, // 4: shardy.event.v1.Policy.standard:type_name -> shardy.event.v1.JobPolicy
+	14, // 5: shardy.event.v1.Policy.stress:type_name -> shardy.event.v1.JobPolicy
+	14, // 6: shardy.event.v1.Policy.lite_test:type_name -> shardy.event.v1.JobPolicy
+	15, // 7: shardy.event.v1.Policy.admission:type_name -> shardy.event.v1.AdmissionPolicy
+	6,  // 8: shardy.event.v1.Policy.allowance:type_name -> shardy.event.v1.AllowancePolicy
+	5,  // 9: shardy.event.v1.PolicyChanged.policy:type_name -> shardy.event.v1.Policy
+	5,  // 10: shardy.event.v1.ChangePolicy.policy:type_name -> shardy.event.v1.Policy
+	11, // [11:11] is the sub-list for method output_type
+	11, // [11:11] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_deployment_proto_init() }

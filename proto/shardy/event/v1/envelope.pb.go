@@ -39,6 +39,7 @@ type Command struct {
 	//	*Command_ReopenJob
 	//	*Command_ReviewJob
 	//	*Command_OpenSpare
+	//	*Command_ReuseVerdict
 	//	*Command_DispatchSlot
 	//	*Command_AckTask
 	//	*Command_ReturnResult
@@ -69,6 +70,7 @@ type Command struct {
 	//	*Command_AddChunks
 	//	*Command_ExpireInput
 	//	*Command_ChangeWindow
+	//	*Command_ResumePipeline
 	//	*Command_AdmitModule
 	//	*Command_RefuseModule
 	//	*Command_ChangePolicy
@@ -222,6 +224,15 @@ func (x *Command) GetOpenSpare() *OpenSpare {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_OpenSpare); ok {
 			return x.OpenSpare
+		}
+	}
+	return nil
+}
+
+func (x *Command) GetReuseVerdict() *ReuseVerdict {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ReuseVerdict); ok {
+			return x.ReuseVerdict
 		}
 	}
 	return nil
@@ -497,6 +508,15 @@ func (x *Command) GetChangeWindow() *ChangeWindow {
 	return nil
 }
 
+func (x *Command) GetResumePipeline() *ResumePipeline {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_ResumePipeline); ok {
+			return x.ResumePipeline
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetAdmitModule() *AdmitModule {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_AdmitModule); ok {
@@ -635,6 +655,10 @@ type Command_OpenSpare struct {
 	OpenSpare *OpenSpare `protobuf:"bytes,20,opt,name=open_spare,json=openSpare,proto3,oneof"`
 }
 
+type Command_ReuseVerdict struct {
+	ReuseVerdict *ReuseVerdict `protobuf:"bytes,21,opt,name=reuse_verdict,json=reuseVerdict,proto3,oneof"`
+}
+
 type Command_DispatchSlot struct {
 	DispatchSlot *DispatchSlot `protobuf:"bytes,30,opt,name=dispatch_slot,json=dispatchSlot,proto3,oneof"`
 }
@@ -755,6 +779,10 @@ type Command_ChangeWindow struct {
 	ChangeWindow *ChangeWindow `protobuf:"bytes,78,opt,name=change_window,json=changeWindow,proto3,oneof"`
 }
 
+type Command_ResumePipeline struct {
+	ResumePipeline *ResumePipeline `protobuf:"bytes,79,opt,name=resume_pipeline,json=resumePipeline,proto3,oneof"`
+}
+
 type Command_AdmitModule struct {
 	AdmitModule *AdmitModule `protobuf:"bytes,90,opt,name=admit_module,json=admitModule,proto3,oneof"`
 }
@@ -817,6 +845,8 @@ func (*Command_ReviewJob) isCommand_Kind() {}
 
 func (*Command_OpenSpare) isCommand_Kind() {}
 
+func (*Command_ReuseVerdict) isCommand_Kind() {}
+
 func (*Command_DispatchSlot) isCommand_Kind() {}
 
 func (*Command_AckTask) isCommand_Kind() {}
@@ -876,6 +906,8 @@ func (*Command_AddChunks) isCommand_Kind() {}
 func (*Command_ExpireInput) isCommand_Kind() {}
 
 func (*Command_ChangeWindow) isCommand_Kind() {}
+
+func (*Command_ResumePipeline) isCommand_Kind() {}
 
 func (*Command_AdmitModule) isCommand_Kind() {}
 
@@ -1006,7 +1038,7 @@ var File_shardy_event_v1_envelope_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
-	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xc8\x1b\n" +
+	"\x1eshardy/event/v1/envelope.proto\x12\x0fshardy.event.v1\x1a\x1fshardy/event/v1/allowance.proto\x1a shardy/event/v1/assignment.proto\x1a\x1dshardy/event/v1/cluster.proto\x1a\x1dshardy/event/v1/content.proto\x1a shardy/event/v1/deployment.proto\x1a\x19shardy/event/v1/job.proto\x1a\x1eshardy/event/v1/pipeline.proto\x1a\x1cshardy/event/v1/worker.proto\"\xda\x1c\n" +
 	"\aCommand\x12\x13\n" +
 	"\x05at_us\x18\x01 \x01(\x03R\x04atUs\x12;\n" +
 	"\n" +
@@ -1029,6 +1061,7 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"review_job\x18\x13 \x01(\v2\x1a.shardy.event.v1.ReviewJobH\x00R\treviewJob\x12;\n" +
 	"\n" +
 	"open_spare\x18\x14 \x01(\v2\x1a.shardy.event.v1.OpenSpareH\x00R\topenSpare\x12D\n" +
+	"\rreuse_verdict\x18\x15 \x01(\v2\x1d.shardy.event.v1.ReuseVerdictH\x00R\freuseVerdict\x12D\n" +
 	"\rdispatch_slot\x18\x1e \x01(\v2\x1d.shardy.event.v1.DispatchSlotH\x00R\fdispatchSlot\x125\n" +
 	"\back_task\x18\x1f \x01(\v2\x18.shardy.event.v1.AckTaskH\x00R\aackTask\x12D\n" +
 	"\rreturn_result\x18  \x01(\v2\x1d.shardy.event.v1.ReturnResultH\x00R\freturnResult\x12;\n" +
@@ -1066,7 +1099,8 @@ const file_shardy_event_v1_envelope_proto_rawDesc = "" +
 	"\n" +
 	"add_chunks\x18L \x01(\v2\x1a.shardy.event.v1.AddChunksH\x00R\taddChunks\x12A\n" +
 	"\fexpire_input\x18M \x01(\v2\x1c.shardy.event.v1.ExpireInputH\x00R\vexpireInput\x12D\n" +
-	"\rchange_window\x18N \x01(\v2\x1d.shardy.event.v1.ChangeWindowH\x00R\fchangeWindow\x12A\n" +
+	"\rchange_window\x18N \x01(\v2\x1d.shardy.event.v1.ChangeWindowH\x00R\fchangeWindow\x12J\n" +
+	"\x0fresume_pipeline\x18O \x01(\v2\x1f.shardy.event.v1.ResumePipelineH\x00R\x0eresumePipeline\x12A\n" +
 	"\fadmit_module\x18Z \x01(\v2\x1c.shardy.event.v1.AdmitModuleH\x00R\vadmitModule\x12D\n" +
 	"\rrefuse_module\x18[ \x01(\v2\x1d.shardy.event.v1.RefuseModuleH\x00R\frefuseModule\x12D\n" +
 	"\rchange_policy\x18\\ \x01(\v2\x1d.shardy.event.v1.ChangePolicyH\x00R\fchangePolicy\x12;\n" +
@@ -1117,46 +1151,48 @@ var file_shardy_event_v1_envelope_proto_goTypes = []any{
 	(*ReopenJob)(nil),          // 10: shardy.event.v1.ReopenJob
 	(*ReviewJob)(nil),          // 11: shardy.event.v1.ReviewJob
 	(*OpenSpare)(nil),          // 12: shardy.event.v1.OpenSpare
-	(*DispatchSlot)(nil),       // 13: shardy.event.v1.DispatchSlot
-	(*AckTask)(nil),            // 14: shardy.event.v1.AckTask
-	(*ReturnResult)(nil),       // 15: shardy.event.v1.ReturnResult
-	(*ExpireAck)(nil),          // 16: shardy.event.v1.ExpireAck
-	(*ExpireExecution)(nil),    // 17: shardy.event.v1.ExpireExecution
-	(*StripSlot)(nil),          // 18: shardy.event.v1.StripSlot
-	(*CancelSlot)(nil),         // 19: shardy.event.v1.CancelSlot
-	(*OpenSlot)(nil),           // 20: shardy.event.v1.OpenSlot
-	(*AbandonSlot)(nil),        // 21: shardy.event.v1.AbandonSlot
-	(*TakeBackSlot)(nil),       // 22: shardy.event.v1.TakeBackSlot
-	(*ExtendDeadline)(nil),     // 23: shardy.event.v1.ExtendDeadline
-	(*ConnectWorker)(nil),      // 24: shardy.event.v1.ConnectWorker
-	(*ReportProfile)(nil),      // 25: shardy.event.v1.ReportProfile
-	(*RecordChallenge)(nil),    // 26: shardy.event.v1.RecordChallenge
-	(*AdmitWorker)(nil),        // 27: shardy.event.v1.AdmitWorker
-	(*DisconnectWorker)(nil),   // 28: shardy.event.v1.DisconnectWorker
-	(*RecordWork)(nil),         // 29: shardy.event.v1.RecordWork
-	(*DrainWorker)(nil),        // 30: shardy.event.v1.DrainWorker
-	(*BanWorker)(nil),          // 31: shardy.event.v1.BanWorker
-	(*ReinstateWorker)(nil),    // 32: shardy.event.v1.ReinstateWorker
-	(*CheckStanding)(nil),      // 33: shardy.event.v1.CheckStanding
-	(*SubmitPipeline)(nil),     // 34: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),         // 35: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),         // 36: shardy.event.v1.StartStage
-	(*FailPipeline)(nil),       // 37: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),     // 38: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),     // 39: shardy.event.v1.ReopenPipeline
-	(*AddChunks)(nil),          // 40: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),        // 41: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),       // 42: shardy.event.v1.ChangeWindow
-	(*AdmitModule)(nil),        // 43: shardy.event.v1.AdmitModule
-	(*RefuseModule)(nil),       // 44: shardy.event.v1.RefuseModule
-	(*ChangePolicy)(nil),       // 45: shardy.event.v1.ChangePolicy
-	(*TakeShard)(nil),          // 46: shardy.event.v1.TakeShard
-	(*WatchMembers)(nil),       // 47: shardy.event.v1.WatchMembers
-	(*LeaveCluster)(nil),       // 48: shardy.event.v1.LeaveCluster
-	(*OpenDraws)(nil),          // 49: shardy.event.v1.OpenDraws
-	(*NoteAllowance)(nil),      // 50: shardy.event.v1.NoteAllowance
-	(*IdentifyDeployment)(nil), // 51: shardy.event.v1.IdentifyDeployment
-	(*ClaimContent)(nil),       // 52: shardy.event.v1.ClaimContent
+	(*ReuseVerdict)(nil),       // 13: shardy.event.v1.ReuseVerdict
+	(*DispatchSlot)(nil),       // 14: shardy.event.v1.DispatchSlot
+	(*AckTask)(nil),            // 15: shardy.event.v1.AckTask
+	(*ReturnResult)(nil),       // 16: shardy.event.v1.ReturnResult
+	(*ExpireAck)(nil),          // 17: shardy.event.v1.ExpireAck
+	(*ExpireExecution)(nil),    // 18: shardy.event.v1.ExpireExecution
+	(*StripSlot)(nil),          // 19: shardy.event.v1.StripSlot
+	(*CancelSlot)(nil),         // 20: shardy.event.v1.CancelSlot
+	(*OpenSlot)(nil),           // 21: shardy.event.v1.OpenSlot
+	(*AbandonSlot)(nil),        // 22: shardy.event.v1.AbandonSlot
+	(*TakeBackSlot)(nil),       // 23: shardy.event.v1.TakeBackSlot
+	(*ExtendDeadline)(nil),     // 24: shardy.event.v1.ExtendDeadline
+	(*ConnectWorker)(nil),      // 25: shardy.event.v1.ConnectWorker
+	(*ReportProfile)(nil),      // 26: shardy.event.v1.ReportProfile
+	(*RecordChallenge)(nil),    // 27: shardy.event.v1.RecordChallenge
+	(*AdmitWorker)(nil),        // 28: shardy.event.v1.AdmitWorker
+	(*DisconnectWorker)(nil),   // 29: shardy.event.v1.DisconnectWorker
+	(*RecordWork)(nil),         // 30: shardy.event.v1.RecordWork
+	(*DrainWorker)(nil),        // 31: shardy.event.v1.DrainWorker
+	(*BanWorker)(nil),          // 32: shardy.event.v1.BanWorker
+	(*ReinstateWorker)(nil),    // 33: shardy.event.v1.ReinstateWorker
+	(*CheckStanding)(nil),      // 34: shardy.event.v1.CheckStanding
+	(*SubmitPipeline)(nil),     // 35: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),         // 36: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),         // 37: shardy.event.v1.StartStage
+	(*FailPipeline)(nil),       // 38: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),     // 39: shardy.event.v1.CancelPipeline
+	(*ReopenPipeline)(nil),     // 40: shardy.event.v1.ReopenPipeline
+	(*AddChunks)(nil),          // 41: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),        // 42: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),       // 43: shardy.event.v1.ChangeWindow
+	(*ResumePipeline)(nil),     // 44: shardy.event.v1.ResumePipeline
+	(*AdmitModule)(nil),        // 45: shardy.event.v1.AdmitModule
+	(*RefuseModule)(nil),       // 46: shardy.event.v1.RefuseModule
+	(*ChangePolicy)(nil),       // 47: shardy.event.v1.ChangePolicy
+	(*TakeShard)(nil),          // 48: shardy.event.v1.TakeShard
+	(*WatchMembers)(nil),       // 49: shardy.event.v1.WatchMembers
+	(*LeaveCluster)(nil),       // 50: shardy.event.v1.LeaveCluster
+	(*OpenDraws)(nil),          // 51: shardy.event.v1.OpenDraws
+	(*NoteAllowance)(nil),      // 52: shardy.event.v1.NoteAllowance
+	(*IdentifyDeployment)(nil), // 53: shardy.event.v1.IdentifyDeployment
+	(*ClaimContent)(nil),       // 54: shardy.event.v1.ClaimContent
 }
 var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.Command.submit_job:type_name -> shardy.event.v1.SubmitJob
@@ -1170,52 +1206,54 @@ var file_shardy_event_v1_envelope_proto_depIdxs = []int32{
 	10, // 8: shardy.event.v1.Command.reopen_job:type_name -> shardy.event.v1.ReopenJob
 	11, // 9: shardy.event.v1.Command.review_job:type_name -> shardy.event.v1.ReviewJob
 	12, // 10: shardy.event.v1.Command.open_spare:type_name -> shardy.event.v1.OpenSpare
-	13, // 11: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
-	14, // 12: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
-	15, // 13: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
-	16, // 14: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
-	17, // 15: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
-	18, // 16: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
-	19, // 17: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
-	20, // 18: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
-	21, // 19: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
-	22, // 20: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
-	23, // 21: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
-	24, // 22: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
-	25, // 23: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
-	26, // 24: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
-	27, // 25: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
-	28, // 26: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
-	29, // 27: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
-	30, // 28: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
-	31, // 29: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
-	32, // 30: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
-	33, // 31: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
-	34, // 32: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
-	35, // 33: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
-	36, // 34: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
-	37, // 35: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
-	38, // 36: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
-	39, // 37: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
-	40, // 38: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
-	41, // 39: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
-	42, // 40: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
-	43, // 41: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
-	44, // 42: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
-	45, // 43: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
-	46, // 44: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
-	47, // 45: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
-	48, // 46: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
-	49, // 47: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
-	50, // 48: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
-	51, // 49: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
-	52, // 50: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
-	0,  // 51: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
-	52, // [52:52] is the sub-list for method output_type
-	52, // [52:52] is the sub-list for method input_type
-	52, // [52:52] is the sub-list for extension type_name
-	52, // [52:52] is the sub-list for extension extendee
-	0,  // [0:52] is the sub-list for field type_name
+	13, // 11: shardy.event.v1.Command.reuse_verdict:type_name -> shardy.event.v1.ReuseVerdict
+	14, // 12: shardy.event.v1.Command.dispatch_slot:type_name -> shardy.event.v1.DispatchSlot
+	15, // 13: shardy.event.v1.Command.ack_task:type_name -> shardy.event.v1.AckTask
+	16, // 14: shardy.event.v1.Command.return_result:type_name -> shardy.event.v1.ReturnResult
+	17, // 15: shardy.event.v1.Command.expire_ack:type_name -> shardy.event.v1.ExpireAck
+	18, // 16: shardy.event.v1.Command.expire_execution:type_name -> shardy.event.v1.ExpireExecution
+	19, // 17: shardy.event.v1.Command.strip_slot:type_name -> shardy.event.v1.StripSlot
+	20, // 18: shardy.event.v1.Command.cancel_slot:type_name -> shardy.event.v1.CancelSlot
+	21, // 19: shardy.event.v1.Command.open_slot:type_name -> shardy.event.v1.OpenSlot
+	22, // 20: shardy.event.v1.Command.abandon_slot:type_name -> shardy.event.v1.AbandonSlot
+	23, // 21: shardy.event.v1.Command.take_back_slot:type_name -> shardy.event.v1.TakeBackSlot
+	24, // 22: shardy.event.v1.Command.extend_deadline:type_name -> shardy.event.v1.ExtendDeadline
+	25, // 23: shardy.event.v1.Command.connect_worker:type_name -> shardy.event.v1.ConnectWorker
+	26, // 24: shardy.event.v1.Command.report_profile:type_name -> shardy.event.v1.ReportProfile
+	27, // 25: shardy.event.v1.Command.record_challenge:type_name -> shardy.event.v1.RecordChallenge
+	28, // 26: shardy.event.v1.Command.admit_worker:type_name -> shardy.event.v1.AdmitWorker
+	29, // 27: shardy.event.v1.Command.disconnect_worker:type_name -> shardy.event.v1.DisconnectWorker
+	30, // 28: shardy.event.v1.Command.record_work:type_name -> shardy.event.v1.RecordWork
+	31, // 29: shardy.event.v1.Command.drain_worker:type_name -> shardy.event.v1.DrainWorker
+	32, // 30: shardy.event.v1.Command.ban_worker:type_name -> shardy.event.v1.BanWorker
+	33, // 31: shardy.event.v1.Command.reinstate_worker:type_name -> shardy.event.v1.ReinstateWorker
+	34, // 32: shardy.event.v1.Command.check_standing:type_name -> shardy.event.v1.CheckStanding
+	35, // 33: shardy.event.v1.Command.submit_pipeline:type_name -> shardy.event.v1.SubmitPipeline
+	36, // 34: shardy.event.v1.Command.settle_jobs:type_name -> shardy.event.v1.SettleJobs
+	37, // 35: shardy.event.v1.Command.start_stage:type_name -> shardy.event.v1.StartStage
+	38, // 36: shardy.event.v1.Command.fail_pipeline:type_name -> shardy.event.v1.FailPipeline
+	39, // 37: shardy.event.v1.Command.cancel_pipeline:type_name -> shardy.event.v1.CancelPipeline
+	40, // 38: shardy.event.v1.Command.reopen_pipeline:type_name -> shardy.event.v1.ReopenPipeline
+	41, // 39: shardy.event.v1.Command.add_chunks:type_name -> shardy.event.v1.AddChunks
+	42, // 40: shardy.event.v1.Command.expire_input:type_name -> shardy.event.v1.ExpireInput
+	43, // 41: shardy.event.v1.Command.change_window:type_name -> shardy.event.v1.ChangeWindow
+	44, // 42: shardy.event.v1.Command.resume_pipeline:type_name -> shardy.event.v1.ResumePipeline
+	45, // 43: shardy.event.v1.Command.admit_module:type_name -> shardy.event.v1.AdmitModule
+	46, // 44: shardy.event.v1.Command.refuse_module:type_name -> shardy.event.v1.RefuseModule
+	47, // 45: shardy.event.v1.Command.change_policy:type_name -> shardy.event.v1.ChangePolicy
+	48, // 46: shardy.event.v1.Command.take_shard:type_name -> shardy.event.v1.TakeShard
+	49, // 47: shardy.event.v1.Command.watch_members:type_name -> shardy.event.v1.WatchMembers
+	50, // 48: shardy.event.v1.Command.leave_cluster:type_name -> shardy.event.v1.LeaveCluster
+	51, // 49: shardy.event.v1.Command.open_draws:type_name -> shardy.event.v1.OpenDraws
+	52, // 50: shardy.event.v1.Command.note_allowance:type_name -> shardy.event.v1.NoteAllowance
+	53, // 51: shardy.event.v1.Command.identify_deployment:type_name -> shardy.event.v1.IdentifyDeployment
+	54, // 52: shardy.event.v1.Command.claim_content:type_name -> shardy.event.v1.ClaimContent
+	0,  // 53: shardy.event.v1.Envelope.command:type_name -> shardy.event.v1.Command
+	54, // [54:54] is the sub-list for method output_type
+	54, // [54:54] is the sub-list for method input_type
+	54, // [54:54] is the sub-list for extension type_name
+	54, // [54:54] is the sub-list for extension extendee
+	0,  // [0:54] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_envelope_proto_init() }
@@ -1243,6 +1281,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_ReopenJob)(nil),
 		(*Command_ReviewJob)(nil),
 		(*Command_OpenSpare)(nil),
+		(*Command_ReuseVerdict)(nil),
 		(*Command_DispatchSlot)(nil),
 		(*Command_AckTask)(nil),
 		(*Command_ReturnResult)(nil),
@@ -1273,6 +1312,7 @@ func file_shardy_event_v1_envelope_proto_init() {
 		(*Command_AddChunks)(nil),
 		(*Command_ExpireInput)(nil),
 		(*Command_ChangeWindow)(nil),
+		(*Command_ResumePipeline)(nil),
 		(*Command_AdmitModule)(nil),
 		(*Command_RefuseModule)(nil),
 		(*Command_ChangePolicy)(nil),

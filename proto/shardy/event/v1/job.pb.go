@@ -868,6 +868,60 @@ func (x *Label) GetValue() string {
 	return ""
 }
 
+// Diagnosis describes a run that failed. It is the same on every honest machine, but no checksum or
+// signature covers it, so a worker can forge it.
+type Diagnosis struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Cause         string                 `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`   // For example "exit status 3". At most 256 bytes.
+	Stderr        string                 `protobuf:"bytes,2,opt,name=stderr,proto3" json:"stderr,omitempty"` // The beginning and the end of a program's standard error. At most 2,048 bytes.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Diagnosis) Reset() {
+	*x = Diagnosis{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Diagnosis) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Diagnosis) ProtoMessage() {}
+
+func (x *Diagnosis) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Diagnosis.ProtoReflect.Descriptor instead.
+func (*Diagnosis) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Diagnosis) GetCause() string {
+	if x != nil {
+		return x.Cause
+	}
+	return ""
+}
+
+func (x *Diagnosis) GetStderr() string {
+	if x != nil {
+		return x.Stderr
+	}
+	return ""
+}
+
 // Party is a worker and its identity group.
 type Party struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -879,7 +933,7 @@ type Party struct {
 
 func (x *Party) Reset() {
 	*x = Party{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -891,7 +945,7 @@ func (x *Party) String() string {
 func (*Party) ProtoMessage() {}
 
 func (x *Party) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[4]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -904,7 +958,7 @@ func (x *Party) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Party.ProtoReflect.Descriptor instead.
 func (*Party) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{4}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Party) GetWorker() []byte {
@@ -950,13 +1004,14 @@ type JobSpec struct {
 	// For JOB_KIND_CHECK only, the key of the worker that must run the job. If empty, a worker that
 	// the operator named as referee runs it.
 	Only          []byte `protobuf:"bytes,21,opt,name=only,proto3" json:"only,omitempty"`
+	Resumption    uint32 `protobuf:"varint,22,opt,name=resumption,proto3" json:"resumption,omitempty"` // The number of times that the job's pipeline had been resumed when it submitted the job.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *JobSpec) Reset() {
 	*x = JobSpec{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -968,7 +1023,7 @@ func (x *JobSpec) String() string {
 func (*JobSpec) ProtoMessage() {}
 
 func (x *JobSpec) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[5]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -981,7 +1036,7 @@ func (x *JobSpec) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSpec.ProtoReflect.Descriptor instead.
 func (*JobSpec) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{5}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *JobSpec) GetModule() []byte {
@@ -1131,6 +1186,13 @@ func (x *JobSpec) GetOnly() []byte {
 	return nil
 }
 
+func (x *JobSpec) GetResumption() uint32 {
+	if x != nil {
+		return x.Resumption
+	}
+	return 0
+}
+
 // JobPolicy is the deployment's policy as resolved for one job. The job stores it, so a later
 // policy change cannot alter a replay.
 type JobPolicy struct {
@@ -1166,7 +1228,7 @@ type JobPolicy struct {
 
 func (x *JobPolicy) Reset() {
 	*x = JobPolicy{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1178,7 +1240,7 @@ func (x *JobPolicy) String() string {
 func (*JobPolicy) ProtoMessage() {}
 
 func (x *JobPolicy) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[6]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1191,7 +1253,7 @@ func (x *JobPolicy) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobPolicy.ProtoReflect.Descriptor instead.
 func (*JobPolicy) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{6}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *JobPolicy) GetRedundancy() uint32 {
@@ -1329,7 +1391,7 @@ type Draw struct {
 
 func (x *Draw) Reset() {
 	*x = Draw{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1341,7 +1403,7 @@ func (x *Draw) String() string {
 func (*Draw) ProtoMessage() {}
 
 func (x *Draw) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[7]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1354,7 +1416,7 @@ func (x *Draw) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Draw.ProtoReflect.Descriptor instead.
 func (*Draw) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{7}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Draw) GetNumber() uint64 {
@@ -1412,7 +1474,7 @@ type JobSubmitted struct {
 
 func (x *JobSubmitted) Reset() {
 	*x = JobSubmitted{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1424,7 +1486,7 @@ func (x *JobSubmitted) String() string {
 func (*JobSubmitted) ProtoMessage() {}
 
 func (x *JobSubmitted) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[8]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1437,7 +1499,7 @@ func (x *JobSubmitted) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobSubmitted.ProtoReflect.Descriptor instead.
 func (*JobSubmitted) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{8}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *JobSubmitted) GetSpec() *JobSpec {
@@ -1486,13 +1548,14 @@ type ReplicaReturned struct {
 	Fuel          uint64                 `protobuf:"varint,7,opt,name=fuel,proto3" json:"fuel,omitempty"`
 	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`                        // Time from acknowledgement to result as measured by the orchestrator. 0 if not measured.
 	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
+	Diagnosis     *Diagnosis             `protobuf:"bytes,10,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`                             // Set only for a status other than OK, and only if the worker sent one.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *ReplicaReturned) Reset() {
 	*x = ReplicaReturned{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1504,7 +1567,7 @@ func (x *ReplicaReturned) String() string {
 func (*ReplicaReturned) ProtoMessage() {}
 
 func (x *ReplicaReturned) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[9]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1517,7 +1580,7 @@ func (x *ReplicaReturned) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaReturned.ProtoReflect.Descriptor instead.
 func (*ReplicaReturned) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{9}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *ReplicaReturned) GetSlot() uint32 {
@@ -1583,6 +1646,13 @@ func (x *ReplicaReturned) GetMisfit() OutputMisfit {
 	return OutputMisfit_OUTPUT_MISFIT_UNSPECIFIED
 }
 
+func (x *ReplicaReturned) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
 type ReplicaFailed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -1593,7 +1663,7 @@ type ReplicaFailed struct {
 
 func (x *ReplicaFailed) Reset() {
 	*x = ReplicaFailed{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1605,7 +1675,7 @@ func (x *ReplicaFailed) String() string {
 func (*ReplicaFailed) ProtoMessage() {}
 
 func (x *ReplicaFailed) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[10]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1618,7 +1688,7 @@ func (x *ReplicaFailed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaFailed.ProtoReflect.Descriptor instead.
 func (*ReplicaFailed) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{10}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *ReplicaFailed) GetSlot() uint32 {
@@ -1649,7 +1719,7 @@ type Vote struct {
 
 func (x *Vote) Reset() {
 	*x = Vote{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1661,7 +1731,7 @@ func (x *Vote) String() string {
 func (*Vote) ProtoMessage() {}
 
 func (x *Vote) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[11]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1674,7 +1744,7 @@ func (x *Vote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Vote.ProtoReflect.Descriptor instead.
 func (*Vote) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{11}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Vote) GetChecksum() []byte {
@@ -1723,7 +1793,7 @@ type ConsensusMismatch struct {
 
 func (x *ConsensusMismatch) Reset() {
 	*x = ConsensusMismatch{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1735,7 +1805,7 @@ func (x *ConsensusMismatch) String() string {
 func (*ConsensusMismatch) ProtoMessage() {}
 
 func (x *ConsensusMismatch) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[12]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1748,7 +1818,7 @@ func (x *ConsensusMismatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsensusMismatch.ProtoReflect.Descriptor instead.
 func (*ConsensusMismatch) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{12}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *ConsensusMismatch) GetWave() uint32 {
@@ -1778,7 +1848,7 @@ type WaveOpened struct {
 
 func (x *WaveOpened) Reset() {
 	*x = WaveOpened{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1790,7 +1860,7 @@ func (x *WaveOpened) String() string {
 func (*WaveOpened) ProtoMessage() {}
 
 func (x *WaveOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[13]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1803,7 +1873,7 @@ func (x *WaveOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaveOpened.ProtoReflect.Descriptor instead.
 func (*WaveOpened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{13}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *WaveOpened) GetWave() uint32 {
@@ -1846,7 +1916,7 @@ type SpareOpened struct {
 
 func (x *SpareOpened) Reset() {
 	*x = SpareOpened{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1858,7 +1928,7 @@ func (x *SpareOpened) String() string {
 func (*SpareOpened) ProtoMessage() {}
 
 func (x *SpareOpened) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[14]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1871,7 +1941,7 @@ func (x *SpareOpened) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SpareOpened.ProtoReflect.Descriptor instead.
 func (*SpareOpened) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{14}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *SpareOpened) GetSlot() uint32 {
@@ -1908,7 +1978,7 @@ type Lateness struct {
 
 func (x *Lateness) Reset() {
 	*x = Lateness{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1920,7 +1990,7 @@ func (x *Lateness) String() string {
 func (*Lateness) ProtoMessage() {}
 
 func (x *Lateness) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[15]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1933,7 +2003,7 @@ func (x *Lateness) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lateness.ProtoReflect.Descriptor instead.
 func (*Lateness) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{15}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Lateness) GetWorker() []byte {
@@ -1985,7 +2055,7 @@ type RefereeRequested struct {
 
 func (x *RefereeRequested) Reset() {
 	*x = RefereeRequested{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1997,7 +2067,7 @@ func (x *RefereeRequested) String() string {
 func (*RefereeRequested) ProtoMessage() {}
 
 func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2010,7 +2080,7 @@ func (x *RefereeRequested) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeRequested.ProtoReflect.Descriptor instead.
 func (*RefereeRequested) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *RefereeRequested) GetWhy() string {
@@ -2091,14 +2161,15 @@ type RefereeDecided struct {
 	RefutedSlots []uint32 `protobuf:"varint,10,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
 	// With the outcome REFUTED, the ids of the check jobs in which workers reported their
 	// intermediate state.
-	Evidence      []string `protobuf:"bytes,11,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	Evidence      []string   `protobuf:"bytes,11,rep,name=evidence,proto3" json:"evidence,omitempty"`
+	Diagnosis     *Diagnosis `protobuf:"bytes,12,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Set only for a status other than OK.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RefereeDecided) Reset() {
 	*x = RefereeDecided{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2110,7 +2181,7 @@ func (x *RefereeDecided) String() string {
 func (*RefereeDecided) ProtoMessage() {}
 
 func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2123,7 +2194,7 @@ func (x *RefereeDecided) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RefereeDecided.ProtoReflect.Descriptor instead.
 func (*RefereeDecided) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *RefereeDecided) GetOutcome() RefereeOutcome {
@@ -2203,6 +2274,13 @@ func (x *RefereeDecided) GetEvidence() []string {
 	return nil
 }
 
+func (x *RefereeDecided) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
 // TaskVerified records the verdict that accepts a job's result.
 type TaskVerified struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
@@ -2223,7 +2301,7 @@ type TaskVerified struct {
 
 func (x *TaskVerified) Reset() {
 	*x = TaskVerified{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2235,7 +2313,7 @@ func (x *TaskVerified) String() string {
 func (*TaskVerified) ProtoMessage() {}
 
 func (x *TaskVerified) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2248,7 +2326,7 @@ func (x *TaskVerified) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TaskVerified.ProtoReflect.Descriptor instead.
 func (*TaskVerified) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *TaskVerified) GetChecksum() []byte {
@@ -2338,7 +2416,7 @@ type JobDeadLettered struct {
 
 func (x *JobDeadLettered) Reset() {
 	*x = JobDeadLettered{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2350,7 +2428,7 @@ func (x *JobDeadLettered) String() string {
 func (*JobDeadLettered) ProtoMessage() {}
 
 func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2363,7 +2441,7 @@ func (x *JobDeadLettered) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDeadLettered.ProtoReflect.Descriptor instead.
 func (*JobDeadLettered) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *JobDeadLettered) GetReason() DeadLetterReason {
@@ -2438,7 +2516,7 @@ type JobRequeued struct {
 
 func (x *JobRequeued) Reset() {
 	*x = JobRequeued{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2450,7 +2528,7 @@ func (x *JobRequeued) String() string {
 func (*JobRequeued) ProtoMessage() {}
 
 func (x *JobRequeued) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2463,7 +2541,7 @@ func (x *JobRequeued) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobRequeued.ProtoReflect.Descriptor instead.
 func (*JobRequeued) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *JobRequeued) GetRound() uint32 {
@@ -2520,7 +2598,7 @@ type JobDiscarded struct {
 
 func (x *JobDiscarded) Reset() {
 	*x = JobDiscarded{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2532,7 +2610,7 @@ func (x *JobDiscarded) String() string {
 func (*JobDiscarded) ProtoMessage() {}
 
 func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2545,7 +2623,7 @@ func (x *JobDiscarded) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobDiscarded.ProtoReflect.Descriptor instead.
 func (*JobDiscarded) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *JobDiscarded) GetBy() string {
@@ -2587,7 +2665,7 @@ type JobCancelled struct {
 
 func (x *JobCancelled) Reset() {
 	*x = JobCancelled{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2599,7 +2677,7 @@ func (x *JobCancelled) String() string {
 func (*JobCancelled) ProtoMessage() {}
 
 func (x *JobCancelled) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2612,7 +2690,7 @@ func (x *JobCancelled) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JobCancelled.ProtoReflect.Descriptor instead.
 func (*JobCancelled) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *JobCancelled) GetBy() string {
@@ -2636,6 +2714,68 @@ func (x *JobCancelled) GetAtUs() int64 {
 	return 0
 }
 
+// VerdictReused records that a chunk of a pipeline takes this job's verdict instead of being
+// computed. The job reports any later correction of the verdict to that pipeline.
+type VerdictReused struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Pipeline      string                 `protobuf:"bytes,1,opt,name=pipeline,proto3" json:"pipeline,omitempty"`
+	Stage         uint32                 `protobuf:"varint,2,opt,name=stage,proto3" json:"stage,omitempty"`
+	Chunk         uint32                 `protobuf:"varint,3,opt,name=chunk,proto3" json:"chunk,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *VerdictReused) Reset() {
+	*x = VerdictReused{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *VerdictReused) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*VerdictReused) ProtoMessage() {}
+
+func (x *VerdictReused) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use VerdictReused.ProtoReflect.Descriptor instead.
+func (*VerdictReused) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
+}
+
+func (x *VerdictReused) GetPipeline() string {
+	if x != nil {
+		return x.Pipeline
+	}
+	return ""
+}
+
+func (x *VerdictReused) GetStage() uint32 {
+	if x != nil {
+		return x.Stage
+	}
+	return 0
+}
+
+func (x *VerdictReused) GetChunk() uint32 {
+	if x != nil {
+		return x.Chunk
+	}
+	return 0
+}
+
 type SubmitJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *JobSpec               `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -2647,7 +2787,7 @@ type SubmitJob struct {
 
 func (x *SubmitJob) Reset() {
 	*x = SubmitJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2659,7 +2799,7 @@ func (x *SubmitJob) String() string {
 func (*SubmitJob) ProtoMessage() {}
 
 func (x *SubmitJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2672,7 +2812,7 @@ func (x *SubmitJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitJob.ProtoReflect.Descriptor instead.
 func (*SubmitJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *SubmitJob) GetSpec() *JobSpec {
@@ -2708,13 +2848,14 @@ type RecordReplica struct {
 	RunMs         uint32                 `protobuf:"varint,8,opt,name=run_ms,json=runMs,proto3" json:"run_ms,omitempty"`
 	Misfit        OutputMisfit           `protobuf:"varint,9,opt,name=misfit,proto3,enum=shardy.event.v1.OutputMisfit" json:"misfit,omitempty"` // How the output violates the job's OutputSpec, if it does.
 	Draw          *Draw                  `protobuf:"bytes,10,opt,name=draw,proto3" json:"draw,omitempty"`                                       // Set if the job has an allowance and this is the last result of its wave.
+	Diagnosis     *Diagnosis             `protobuf:"bytes,11,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordReplica) Reset() {
 	*x = RecordReplica{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2726,7 +2867,7 @@ func (x *RecordReplica) String() string {
 func (*RecordReplica) ProtoMessage() {}
 
 func (x *RecordReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2739,7 +2880,7 @@ func (x *RecordReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReplica.ProtoReflect.Descriptor instead.
 func (*RecordReplica) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *RecordReplica) GetSlot() uint32 {
@@ -2812,6 +2953,13 @@ func (x *RecordReplica) GetDraw() *Draw {
 	return nil
 }
 
+func (x *RecordReplica) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
 type RecordFailure struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Slot          uint32                 `protobuf:"varint,1,opt,name=slot,proto3" json:"slot,omitempty"`
@@ -2823,7 +2971,7 @@ type RecordFailure struct {
 
 func (x *RecordFailure) Reset() {
 	*x = RecordFailure{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2835,7 +2983,7 @@ func (x *RecordFailure) String() string {
 func (*RecordFailure) ProtoMessage() {}
 
 func (x *RecordFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[25]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2848,7 +2996,7 @@ func (x *RecordFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordFailure.ProtoReflect.Descriptor instead.
 func (*RecordFailure) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{25}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *RecordFailure) GetSlot() uint32 {
@@ -2883,15 +3031,16 @@ type RecordReferee struct {
 	Balance int64                  `protobuf:"varint,7,opt,name=balance,proto3" json:"balance,omitempty"`                                 // With the outcome SPARED, the balance of the allowance account, in billionths of a wrong result.
 	// With the outcome REFUTED, the wrong slots in ascending order. The remaining results, if any,
 	// all agree.
-	RefutedSlots  []uint32 `protobuf:"varint,8,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
-	Evidence      []string `protobuf:"bytes,9,rep,name=evidence,proto3" json:"evidence,omitempty"` // See RefereeDecided.evidence.
+	RefutedSlots  []uint32   `protobuf:"varint,8,rep,packed,name=refuted_slots,json=refutedSlots,proto3" json:"refuted_slots,omitempty"`
+	Evidence      []string   `protobuf:"bytes,9,rep,name=evidence,proto3" json:"evidence,omitempty"` // See RefereeDecided.evidence.
+	Diagnosis     *Diagnosis `protobuf:"bytes,10,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *RecordReferee) Reset() {
 	*x = RecordReferee{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2903,7 +3052,7 @@ func (x *RecordReferee) String() string {
 func (*RecordReferee) ProtoMessage() {}
 
 func (x *RecordReferee) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[26]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +3065,7 @@ func (x *RecordReferee) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecordReferee.ProtoReflect.Descriptor instead.
 func (*RecordReferee) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{26}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *RecordReferee) GetOutcome() RefereeOutcome {
@@ -2982,6 +3131,13 @@ func (x *RecordReferee) GetEvidence() []string {
 	return nil
 }
 
+func (x *RecordReferee) GetDiagnosis() *Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
+}
+
 type CancelJob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"` // The caller that made the request.
@@ -2992,7 +3148,7 @@ type CancelJob struct {
 
 func (x *CancelJob) Reset() {
 	*x = CancelJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3004,7 +3160,7 @@ func (x *CancelJob) String() string {
 func (*CancelJob) ProtoMessage() {}
 
 func (x *CancelJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[27]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3017,7 +3173,7 @@ func (x *CancelJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelJob.ProtoReflect.Descriptor instead.
 func (*CancelJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{27}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CancelJob) GetBy() string {
@@ -3045,7 +3201,7 @@ type RequeueJob struct {
 
 func (x *RequeueJob) Reset() {
 	*x = RequeueJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3057,7 +3213,7 @@ func (x *RequeueJob) String() string {
 func (*RequeueJob) ProtoMessage() {}
 
 func (x *RequeueJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[28]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3070,7 +3226,7 @@ func (x *RequeueJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueJob.ProtoReflect.Descriptor instead.
 func (*RequeueJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{28}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *RequeueJob) GetBy() string {
@@ -3106,7 +3262,7 @@ type DiscardJob struct {
 
 func (x *DiscardJob) Reset() {
 	*x = DiscardJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3118,7 +3274,7 @@ func (x *DiscardJob) String() string {
 func (*DiscardJob) ProtoMessage() {}
 
 func (x *DiscardJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[29]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3131,7 +3287,7 @@ func (x *DiscardJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardJob.ProtoReflect.Descriptor instead.
 func (*DiscardJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{29}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DiscardJob) GetBy() string {
@@ -3173,7 +3329,7 @@ type ReseekSlot struct {
 
 func (x *ReseekSlot) Reset() {
 	*x = ReseekSlot{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3185,7 +3341,7 @@ func (x *ReseekSlot) String() string {
 func (*ReseekSlot) ProtoMessage() {}
 
 func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[30]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3198,7 +3354,7 @@ func (x *ReseekSlot) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReseekSlot.ProtoReflect.Descriptor instead.
 func (*ReseekSlot) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{30}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *ReseekSlot) GetSlot() uint32 {
@@ -3226,7 +3382,7 @@ type OpenSpare struct {
 
 func (x *OpenSpare) Reset() {
 	*x = OpenSpare{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3238,7 +3394,7 @@ func (x *OpenSpare) String() string {
 func (*OpenSpare) ProtoMessage() {}
 
 func (x *OpenSpare) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[31]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3251,7 +3407,7 @@ func (x *OpenSpare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use OpenSpare.ProtoReflect.Descriptor instead.
 func (*OpenSpare) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{31}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *OpenSpare) GetLateSlot() uint32 {
@@ -3278,7 +3434,7 @@ type ReopenJob struct {
 
 func (x *ReopenJob) Reset() {
 	*x = ReopenJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3290,7 +3446,7 @@ func (x *ReopenJob) String() string {
 func (*ReopenJob) ProtoMessage() {}
 
 func (x *ReopenJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[32]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3303,7 +3459,7 @@ func (x *ReopenJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenJob.ProtoReflect.Descriptor instead.
 func (*ReopenJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{32}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{34}
 }
 
 // ReviewJob asks the referee to recheck a verdict, either because an agreeing worker was caught
@@ -3323,7 +3479,7 @@ type ReviewJob struct {
 
 func (x *ReviewJob) Reset() {
 	*x = ReviewJob{}
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3335,7 +3491,7 @@ func (x *ReviewJob) String() string {
 func (*ReviewJob) ProtoMessage() {}
 
 func (x *ReviewJob) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_job_proto_msgTypes[33]
+	mi := &file_shardy_event_v1_job_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3348,7 +3504,7 @@ func (x *ReviewJob) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReviewJob.ProtoReflect.Descriptor instead.
 func (*ReviewJob) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{33}
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *ReviewJob) GetLie() string {
@@ -3372,6 +3528,59 @@ func (x *ReviewJob) GetOutvoted() bool {
 	return false
 }
 
+// ReuseVerdict asks a verified job to supply its output for a chunk of a pipeline.
+type ReuseVerdict struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Spec          *JobSpec               `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`     // The job that the pipeline would otherwise submit.
+	Policy        *JobPolicy             `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"` // The policy that this job would have.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReuseVerdict) Reset() {
+	*x = ReuseVerdict{}
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReuseVerdict) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReuseVerdict) ProtoMessage() {}
+
+func (x *ReuseVerdict) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_job_proto_msgTypes[36]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReuseVerdict.ProtoReflect.Descriptor instead.
+func (*ReuseVerdict) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_job_proto_rawDescGZIP(), []int{36}
+}
+
+func (x *ReuseVerdict) GetSpec() *JobSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *ReuseVerdict) GetPolicy() *JobPolicy {
+	if x != nil {
+		return x.Policy
+	}
+	return nil
+}
+
 var File_shardy_event_v1_job_proto protoreflect.FileDescriptor
 
 const file_shardy_event_v1_job_proto_rawDesc = "" +
@@ -3391,10 +3600,13 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x10verification_key\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x0fverificationKey\"/\n" +
 	"\x05Label\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
-	"\x05value\x18\x02 \x01(\tR\x05value\"5\n" +
+	"\x05value\x18\x02 \x01(\tR\x05value\"9\n" +
+	"\tDiagnosis\x12\x14\n" +
+	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x16\n" +
+	"\x06stderr\x18\x02 \x01(\tR\x06stderr\"5\n" +
 	"\x05Party\x12\x16\n" +
 	"\x06worker\x18\x01 \x01(\fR\x06worker\x12\x14\n" +
-	"\x05group\x18\x02 \x01(\tR\x05group\"\xf5\x05\n" +
+	"\x05group\x18\x02 \x01(\tR\x05group\"\x95\x06\n" +
 	"\aJobSpec\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12.\n" +
 	"\x05input\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x05input\x12\x1d\n" +
@@ -3419,7 +3631,10 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\breplaces\x18\x12 \x01(\tR\breplaces\x12%\n" +
 	"\x0ereplaced_round\x18\x13 \x01(\rR\rreplacedRound\x120\n" +
 	"\x06shared\x18\x14 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06shared\x12\x12\n" +
-	"\x04only\x18\x15 \x01(\fR\x04only\"\xa3\x05\n" +
+	"\x04only\x18\x15 \x01(\fR\x04only\x12\x1e\n" +
+	"\n" +
+	"resumption\x18\x16 \x01(\rR\n" +
+	"resumption\"\xa3\x05\n" +
 	"\tJobPolicy\x12\x1e\n" +
 	"\n" +
 	"redundancy\x18\x01 \x01(\rR\n" +
@@ -3455,7 +3670,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x05slots\x18\x03 \x01(\rR\x05slots\x12\x13\n" +
 	"\x05at_us\x18\x04 \x01(\x03R\x04atUs\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\x05 \x01(\rR\tfirstSlot\"\xb8\x02\n" +
+	"first_slot\x18\x05 \x01(\rR\tfirstSlot\"\xf2\x02\n" +
 	"\x0fReplicaReturned\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -3465,7 +3680,9 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06output\x18\x06 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x12\n" +
 	"\x04fuel\x18\a \x01(\x04R\x04fuel\x12\x15\n" +
 	"\x06run_ms\x18\b \x01(\rR\x05runMs\x125\n" +
-	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\"Y\n" +
+	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x128\n" +
+	"\tdiagnosis\x18\n" +
+	" \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"Y\n" +
 	"\rReplicaFailed\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\"\xbe\x01\n" +
@@ -3504,7 +3721,7 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x04draw\x18\x06 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x12\x14\n" +
 	"\x05whole\x18\a \x01(\bR\x05whole\x12\x14\n" +
 	"\x05spots\x18\b \x01(\fR\x05spots\x12\x1a\n" +
-	"\boutvoted\x18\t \x01(\bR\boutvoted\"\xa4\x03\n" +
+	"\boutvoted\x18\t \x01(\bR\boutvoted\"\xde\x03\n" +
 	"\x0eRefereeDecided\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -3517,7 +3734,8 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x05again\x18\t \x01(\bR\x05again\x12#\n" +
 	"\rrefuted_slots\x18\n" +
 	" \x03(\rR\frefutedSlots\x12\x1a\n" +
-	"\bevidence\x18\v \x03(\tR\bevidence\"\xfa\x02\n" +
+	"\bevidence\x18\v \x03(\tR\bevidence\x128\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\xfa\x02\n" +
 	"\fTaskVerified\x12\x1a\n" +
 	"\bchecksum\x18\x01 \x01(\fR\bchecksum\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x12\n" +
@@ -3556,12 +3774,16 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\fJobCancelled\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\x12\x13\n" +
-	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\"\x8c\x01\n" +
+	"\x05at_us\x18\x03 \x01(\x03R\x04atUs\"W\n" +
+	"\rVerdictReused\x12\x1a\n" +
+	"\bpipeline\x18\x01 \x01(\tR\bpipeline\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\rR\x05stage\x12\x14\n" +
+	"\x05chunk\x18\x03 \x01(\rR\x05chunk\"\x8c\x01\n" +
 	"\tSubmitJob\x12,\n" +
 	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
 	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\x12\x1d\n" +
 	"\n" +
-	"first_slot\x18\x03 \x01(\rR\tfirstSlot\"\xe1\x02\n" +
+	"first_slot\x18\x03 \x01(\rR\tfirstSlot\"\x9b\x03\n" +
 	"\rRecordReplica\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x12\x18\n" +
 	"\aattempt\x18\x02 \x01(\rR\aattempt\x12\x16\n" +
@@ -3573,11 +3795,12 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06run_ms\x18\b \x01(\rR\x05runMs\x125\n" +
 	"\x06misfit\x18\t \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12)\n" +
 	"\x04draw\x18\n" +
-	" \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\"\x84\x01\n" +
+	" \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\x128\n" +
+	"\tdiagnosis\x18\v \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"\x84\x01\n" +
 	"\rRecordFailure\x12\x12\n" +
 	"\x04slot\x18\x01 \x01(\rR\x04slot\x124\n" +
 	"\x06reason\x18\x02 \x01(\x0e2\x1c.shardy.event.v1.SlotFailureR\x06reason\x12)\n" +
-	"\x04draw\x18\x03 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\"\xf1\x02\n" +
+	"\x04draw\x18\x03 \x01(\v2\x15.shardy.event.v1.DrawR\x04draw\"\xab\x03\n" +
 	"\rRecordReferee\x129\n" +
 	"\aoutcome\x18\x01 \x01(\x0e2\x1f.shardy.event.v1.RefereeOutcomeR\aoutcome\x125\n" +
 	"\x06status\x18\x02 \x01(\x0e2\x1d.shardy.event.v1.ResultStatusR\x06status\x120\n" +
@@ -3587,7 +3810,9 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\x06misfit\x18\x06 \x01(\x0e2\x1d.shardy.event.v1.OutputMisfitR\x06misfit\x12\x18\n" +
 	"\abalance\x18\a \x01(\x03R\abalance\x12#\n" +
 	"\rrefuted_slots\x18\b \x03(\rR\frefutedSlots\x12\x1a\n" +
-	"\bevidence\x18\t \x03(\tR\bevidence\"3\n" +
+	"\bevidence\x18\t \x03(\tR\bevidence\x128\n" +
+	"\tdiagnosis\x18\n" +
+	" \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\"3\n" +
 	"\tCancelJob\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"J\n" +
@@ -3614,7 +3839,10 @@ const file_shardy_event_v1_job_proto_rawDesc = "" +
 	"\tReviewJob\x12\x10\n" +
 	"\x03lie\x18\x01 \x01(\tR\x03lie\x12\x14\n" +
 	"\x05spots\x18\x02 \x01(\fR\x05spots\x12\x1a\n" +
-	"\boutvoted\x18\x03 \x01(\bR\boutvoted*{\n" +
+	"\boutvoted\x18\x03 \x01(\bR\boutvoted\"p\n" +
+	"\fReuseVerdict\x12,\n" +
+	"\x04spec\x18\x01 \x01(\v2\x18.shardy.event.v1.JobSpecR\x04spec\x122\n" +
+	"\x06policy\x18\x02 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy*{\n" +
 	"\aJobKind\x12\x18\n" +
 	"\x14JOB_KIND_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11JOB_KIND_STANDARD\x10\x01\x12\x13\n" +
@@ -3696,7 +3924,7 @@ func file_shardy_event_v1_job_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_job_proto_enumTypes = make([]protoimpl.EnumInfo, 11)
-var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_shardy_event_v1_job_proto_msgTypes = make([]protoimpl.MessageInfo, 37)
 var file_shardy_event_v1_job_proto_goTypes = []any{
 	(JobKind)(0),              // 0: shardy.event.v1.JobKind
 	(ResultStatus)(0),         // 1: shardy.event.v1.ResultStatus
@@ -3713,36 +3941,39 @@ var file_shardy_event_v1_job_proto_goTypes = []any{
 	(*OutputSpec)(nil),        // 12: shardy.event.v1.OutputSpec
 	(*ProofSpec)(nil),         // 13: shardy.event.v1.ProofSpec
 	(*Label)(nil),             // 14: shardy.event.v1.Label
-	(*Party)(nil),             // 15: shardy.event.v1.Party
-	(*JobSpec)(nil),           // 16: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 17: shardy.event.v1.JobPolicy
-	(*Draw)(nil),              // 18: shardy.event.v1.Draw
-	(*JobSubmitted)(nil),      // 19: shardy.event.v1.JobSubmitted
-	(*ReplicaReturned)(nil),   // 20: shardy.event.v1.ReplicaReturned
-	(*ReplicaFailed)(nil),     // 21: shardy.event.v1.ReplicaFailed
-	(*Vote)(nil),              // 22: shardy.event.v1.Vote
-	(*ConsensusMismatch)(nil), // 23: shardy.event.v1.ConsensusMismatch
-	(*WaveOpened)(nil),        // 24: shardy.event.v1.WaveOpened
-	(*SpareOpened)(nil),       // 25: shardy.event.v1.SpareOpened
-	(*Lateness)(nil),          // 26: shardy.event.v1.Lateness
-	(*RefereeRequested)(nil),  // 27: shardy.event.v1.RefereeRequested
-	(*RefereeDecided)(nil),    // 28: shardy.event.v1.RefereeDecided
-	(*TaskVerified)(nil),      // 29: shardy.event.v1.TaskVerified
-	(*JobDeadLettered)(nil),   // 30: shardy.event.v1.JobDeadLettered
-	(*JobRequeued)(nil),       // 31: shardy.event.v1.JobRequeued
-	(*JobDiscarded)(nil),      // 32: shardy.event.v1.JobDiscarded
-	(*JobCancelled)(nil),      // 33: shardy.event.v1.JobCancelled
-	(*SubmitJob)(nil),         // 34: shardy.event.v1.SubmitJob
-	(*RecordReplica)(nil),     // 35: shardy.event.v1.RecordReplica
-	(*RecordFailure)(nil),     // 36: shardy.event.v1.RecordFailure
-	(*RecordReferee)(nil),     // 37: shardy.event.v1.RecordReferee
-	(*CancelJob)(nil),         // 38: shardy.event.v1.CancelJob
-	(*RequeueJob)(nil),        // 39: shardy.event.v1.RequeueJob
-	(*DiscardJob)(nil),        // 40: shardy.event.v1.DiscardJob
-	(*ReseekSlot)(nil),        // 41: shardy.event.v1.ReseekSlot
-	(*OpenSpare)(nil),         // 42: shardy.event.v1.OpenSpare
-	(*ReopenJob)(nil),         // 43: shardy.event.v1.ReopenJob
-	(*ReviewJob)(nil),         // 44: shardy.event.v1.ReviewJob
+	(*Diagnosis)(nil),         // 15: shardy.event.v1.Diagnosis
+	(*Party)(nil),             // 16: shardy.event.v1.Party
+	(*JobSpec)(nil),           // 17: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),         // 18: shardy.event.v1.JobPolicy
+	(*Draw)(nil),              // 19: shardy.event.v1.Draw
+	(*JobSubmitted)(nil),      // 20: shardy.event.v1.JobSubmitted
+	(*ReplicaReturned)(nil),   // 21: shardy.event.v1.ReplicaReturned
+	(*ReplicaFailed)(nil),     // 22: shardy.event.v1.ReplicaFailed
+	(*Vote)(nil),              // 23: shardy.event.v1.Vote
+	(*ConsensusMismatch)(nil), // 24: shardy.event.v1.ConsensusMismatch
+	(*WaveOpened)(nil),        // 25: shardy.event.v1.WaveOpened
+	(*SpareOpened)(nil),       // 26: shardy.event.v1.SpareOpened
+	(*Lateness)(nil),          // 27: shardy.event.v1.Lateness
+	(*RefereeRequested)(nil),  // 28: shardy.event.v1.RefereeRequested
+	(*RefereeDecided)(nil),    // 29: shardy.event.v1.RefereeDecided
+	(*TaskVerified)(nil),      // 30: shardy.event.v1.TaskVerified
+	(*JobDeadLettered)(nil),   // 31: shardy.event.v1.JobDeadLettered
+	(*JobRequeued)(nil),       // 32: shardy.event.v1.JobRequeued
+	(*JobDiscarded)(nil),      // 33: shardy.event.v1.JobDiscarded
+	(*JobCancelled)(nil),      // 34: shardy.event.v1.JobCancelled
+	(*VerdictReused)(nil),     // 35: shardy.event.v1.VerdictReused
+	(*SubmitJob)(nil),         // 36: shardy.event.v1.SubmitJob
+	(*RecordReplica)(nil),     // 37: shardy.event.v1.RecordReplica
+	(*RecordFailure)(nil),     // 38: shardy.event.v1.RecordFailure
+	(*RecordReferee)(nil),     // 39: shardy.event.v1.RecordReferee
+	(*CancelJob)(nil),         // 40: shardy.event.v1.CancelJob
+	(*RequeueJob)(nil),        // 41: shardy.event.v1.RequeueJob
+	(*DiscardJob)(nil),        // 42: shardy.event.v1.DiscardJob
+	(*ReseekSlot)(nil),        // 43: shardy.event.v1.ReseekSlot
+	(*OpenSpare)(nil),         // 44: shardy.event.v1.OpenSpare
+	(*ReopenJob)(nil),         // 45: shardy.event.v1.ReopenJob
+	(*ReviewJob)(nil),         // 46: shardy.event.v1.ReviewJob
+	(*ReuseVerdict)(nil),      // 47: shardy.event.v1.ReuseVerdict
 }
 var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	2,  // 0: shardy.event.v1.OutputSpec.dtype:type_name -> shardy.event.v1.ElementType
@@ -3753,50 +3984,56 @@ var file_shardy_event_v1_job_proto_depIdxs = []int32{
 	12, // 5: shardy.event.v1.JobSpec.output:type_name -> shardy.event.v1.OutputSpec
 	14, // 6: shardy.event.v1.JobSpec.labels:type_name -> shardy.event.v1.Label
 	13, // 7: shardy.event.v1.JobSpec.proof:type_name -> shardy.event.v1.ProofSpec
-	15, // 8: shardy.event.v1.JobSpec.barred:type_name -> shardy.event.v1.Party
+	16, // 8: shardy.event.v1.JobSpec.barred:type_name -> shardy.event.v1.Party
 	11, // 9: shardy.event.v1.JobSpec.shared:type_name -> shardy.event.v1.BlobRef
 	5,  // 10: shardy.event.v1.JobPolicy.referee:type_name -> shardy.event.v1.RefereeMode
 	6,  // 11: shardy.event.v1.Draw.backing:type_name -> shardy.event.v1.Backing
-	16, // 12: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
-	17, // 13: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
+	17, // 12: shardy.event.v1.JobSubmitted.spec:type_name -> shardy.event.v1.JobSpec
+	18, // 13: shardy.event.v1.JobSubmitted.policy:type_name -> shardy.event.v1.JobPolicy
 	1,  // 14: shardy.event.v1.ReplicaReturned.status:type_name -> shardy.event.v1.ResultStatus
 	11, // 15: shardy.event.v1.ReplicaReturned.output:type_name -> shardy.event.v1.BlobRef
 	3,  // 16: shardy.event.v1.ReplicaReturned.misfit:type_name -> shardy.event.v1.OutputMisfit
-	7,  // 17: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
-	1,  // 18: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 19: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
-	22, // 20: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
-	26, // 21: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
-	6,  // 22: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
-	18, // 23: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
-	8,  // 24: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 25: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 26: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 27: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
-	11, // 28: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
-	9,  // 29: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
-	6,  // 30: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
-	10, // 31: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
-	1,  // 32: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
-	3,  // 33: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
-	16, // 34: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
-	17, // 35: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
-	1,  // 36: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 37: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 38: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
-	18, // 39: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
-	7,  // 40: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
-	18, // 41: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
-	8,  // 42: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
-	1,  // 43: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
-	11, // 44: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
-	3,  // 45: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
-	26, // 46: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
-	47, // [47:47] is the sub-list for method output_type
-	47, // [47:47] is the sub-list for method input_type
-	47, // [47:47] is the sub-list for extension type_name
-	47, // [47:47] is the sub-list for extension extendee
-	0,  // [0:47] is the sub-list for field type_name
+	15, // 17: shardy.event.v1.ReplicaReturned.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	7,  // 18: shardy.event.v1.ReplicaFailed.reason:type_name -> shardy.event.v1.SlotFailure
+	1,  // 19: shardy.event.v1.Vote.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 20: shardy.event.v1.Vote.misfit:type_name -> shardy.event.v1.OutputMisfit
+	23, // 21: shardy.event.v1.ConsensusMismatch.votes:type_name -> shardy.event.v1.Vote
+	27, // 22: shardy.event.v1.SpareOpened.lateness:type_name -> shardy.event.v1.Lateness
+	6,  // 23: shardy.event.v1.RefereeRequested.backing:type_name -> shardy.event.v1.Backing
+	19, // 24: shardy.event.v1.RefereeRequested.draw:type_name -> shardy.event.v1.Draw
+	8,  // 25: shardy.event.v1.RefereeDecided.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 26: shardy.event.v1.RefereeDecided.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 27: shardy.event.v1.RefereeDecided.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 28: shardy.event.v1.RefereeDecided.misfit:type_name -> shardy.event.v1.OutputMisfit
+	15, // 29: shardy.event.v1.RefereeDecided.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	11, // 30: shardy.event.v1.TaskVerified.output:type_name -> shardy.event.v1.BlobRef
+	9,  // 31: shardy.event.v1.TaskVerified.basis:type_name -> shardy.event.v1.VerdictBasis
+	6,  // 32: shardy.event.v1.TaskVerified.backing:type_name -> shardy.event.v1.Backing
+	10, // 33: shardy.event.v1.JobDeadLettered.reason:type_name -> shardy.event.v1.DeadLetterReason
+	1,  // 34: shardy.event.v1.JobDeadLettered.status:type_name -> shardy.event.v1.ResultStatus
+	3,  // 35: shardy.event.v1.JobDeadLettered.misfit:type_name -> shardy.event.v1.OutputMisfit
+	17, // 36: shardy.event.v1.SubmitJob.spec:type_name -> shardy.event.v1.JobSpec
+	18, // 37: shardy.event.v1.SubmitJob.policy:type_name -> shardy.event.v1.JobPolicy
+	1,  // 38: shardy.event.v1.RecordReplica.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 39: shardy.event.v1.RecordReplica.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 40: shardy.event.v1.RecordReplica.misfit:type_name -> shardy.event.v1.OutputMisfit
+	19, // 41: shardy.event.v1.RecordReplica.draw:type_name -> shardy.event.v1.Draw
+	15, // 42: shardy.event.v1.RecordReplica.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	7,  // 43: shardy.event.v1.RecordFailure.reason:type_name -> shardy.event.v1.SlotFailure
+	19, // 44: shardy.event.v1.RecordFailure.draw:type_name -> shardy.event.v1.Draw
+	8,  // 45: shardy.event.v1.RecordReferee.outcome:type_name -> shardy.event.v1.RefereeOutcome
+	1,  // 46: shardy.event.v1.RecordReferee.status:type_name -> shardy.event.v1.ResultStatus
+	11, // 47: shardy.event.v1.RecordReferee.output:type_name -> shardy.event.v1.BlobRef
+	3,  // 48: shardy.event.v1.RecordReferee.misfit:type_name -> shardy.event.v1.OutputMisfit
+	15, // 49: shardy.event.v1.RecordReferee.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	27, // 50: shardy.event.v1.OpenSpare.lateness:type_name -> shardy.event.v1.Lateness
+	17, // 51: shardy.event.v1.ReuseVerdict.spec:type_name -> shardy.event.v1.JobSpec
+	18, // 52: shardy.event.v1.ReuseVerdict.policy:type_name -> shardy.event.v1.JobPolicy
+	53, // [53:53] is the sub-list for method output_type
+	53, // [53:53] is the sub-list for method input_type
+	53, // [53:53] is the sub-list for extension type_name
+	53, // [53:53] is the sub-list for extension extendee
+	0,  // [0:53] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_job_proto_init() }
@@ -3810,7 +4047,7 @@ func file_shardy_event_v1_job_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_job_proto_rawDesc), len(file_shardy_event_v1_job_proto_rawDesc)),
 			NumEnums:      11,
-			NumMessages:   34,
+			NumMessages:   37,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -229,6 +229,53 @@ func (m *Label) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	return len(dAtA) - i, nil
 }
 
+func (m *Diagnosis) MarshalVT() (dAtA []byte, err error) {
+	if m == nil {
+		return nil, nil
+	}
+	size := m.SizeVT()
+	dAtA = make([]byte, size)
+	n, err := m.MarshalToSizedBufferVT(dAtA[:size])
+	if err != nil {
+		return nil, err
+	}
+	return dAtA[:n], nil
+}
+
+func (m *Diagnosis) MarshalToVT(dAtA []byte) (int, error) {
+	size := m.SizeVT()
+	return m.MarshalToSizedBufferVT(dAtA[:size])
+}
+
+func (m *Diagnosis) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
+	if m == nil {
+		return 0, nil
+	}
+	i := len(dAtA)
+	_ = i
+	var l int
+	_ = l
+	if m.unknownFields != nil {
+		i -= len(m.unknownFields)
+		copy(dAtA[i:], m.unknownFields)
+	}
+	if len(m.Stderr) > 0 {
+		i -= len(m.Stderr)
+		copy(dAtA[i:], m.Stderr)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Stderr)))
+		i--
+		dAtA[i] = 0x12
+	}
+	if len(m.Cause) > 0 {
+		i -= len(m.Cause)
+		copy(dAtA[i:], m.Cause)
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(len(m.Cause)))
+		i--
+		dAtA[i] = 0xa
+	}
+	return len(dAtA) - i, nil
+}
+
 func (m *Party) MarshalVT() (dAtA []byte, err error) {
 	if m == nil {
 		return nil, nil
@@ -305,6 +352,13 @@ func (m *JobSpec) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 	if m.unknownFields != nil {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
+	}
+	if m.Resumption != 0 {
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Resumption))
+		i--
+		dAtA[i] = 0x1
+		i--
+		dAtA[i] = 0xb0
 	}
 	if len(m.Only) > 0 {
 		i -= len(m.Only)
@@ -784,6 +838,16 @@ func (m *ReplicaReturned) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Diagnosis != nil {
+		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x52
+	}
 	if m.Misfit != 0 {
 		i = protohelpers.EncodeVarint(dAtA, i, uint64(m.Misfit))
 		i--
@@ -1054,6 +1118,16 @@ func (m *RecordReplica) MarshalToSizedBufferVT(dAtA []byte) (int, error) {
 		i -= len(m.unknownFields)
 		copy(dAtA[i:], m.unknownFields)
 	}
+	if m.Diagnosis != nil {
+		size, err := m.Diagnosis.MarshalToSizedBufferVT(dAtA[:i])
+		if err != nil {
+			return 0, err
+		}
+		i -= size
+		i = protohelpers.EncodeVarint(dAtA, i, uint64(size))
+		i--
+		dAtA[i] = 0x5a
+	}
 	if m.Draw != nil {
 		size, err := m.Draw.MarshalToSizedBufferVT(dAtA[:i])
 		if err != nil {
@@ -1199,6 +1273,24 @@ func (m *Label) SizeVT() (n int) {
 	return n
 }
 
+func (m *Diagnosis) SizeVT() (n int) {
+	if m == nil {
+		return 0
+	}
+	var l int
+	_ = l
+	l = len(m.Cause)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	l = len(m.Stderr)
+	if l > 0 {
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	n += len(m.unknownFields)
+	return n
+}
+
 func (m *Party) SizeVT() (n int) {
 	if m == nil {
 		return 0
@@ -1304,6 +1396,9 @@ func (m *JobSpec) SizeVT() (n int) {
 	l = len(m.Only)
 	if l > 0 {
 		n += 2 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Resumption != 0 {
+		n += 2 + protohelpers.SizeOfVarint(uint64(m.Resumption))
 	}
 	n += len(m.unknownFields)
 	return n
@@ -1461,6 +1556,10 @@ func (m *ReplicaReturned) SizeVT() (n int) {
 	if m.Misfit != 0 {
 		n += 1 + protohelpers.SizeOfVarint(uint64(m.Misfit))
 	}
+	if m.Diagnosis != nil {
+		l = m.Diagnosis.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
 	n += len(m.unknownFields)
 	return n
 }
@@ -1574,6 +1673,10 @@ func (m *RecordReplica) SizeVT() (n int) {
 	}
 	if m.Draw != nil {
 		l = m.Draw.SizeVT()
+		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
+	}
+	if m.Diagnosis != nil {
+		l = m.Diagnosis.SizeVT()
 		n += 1 + l + protohelpers.SizeOfVarint(uint64(l))
 	}
 	n += len(m.unknownFields)

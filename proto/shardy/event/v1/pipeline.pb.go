@@ -28,6 +28,9 @@ const (
 	StageFeed_STAGE_FEED_UNSPECIFIED StageFeed = 0 // Treated as EACH.
 	StageFeed_STAGE_FEED_EACH        StageFeed = 1 // The output of chunk i of the previous stage is chunk i of this stage.
 	StageFeed_STAGE_FEED_GATHER      StageFeed = 2 // The previous stage's outputs are concatenated in order and split into chunks of chunk_bytes.
+	// Consecutive outputs of the previous stage are concatenated in groups, and each group is a chunk.
+	// The stage repeats on its own outputs until one remains, so its module must accept them as input.
+	StageFeed_STAGE_FEED_REDUCE StageFeed = 3
 )
 
 // Enum value maps for StageFeed.
@@ -36,11 +39,13 @@ var (
 		0: "STAGE_FEED_UNSPECIFIED",
 		1: "STAGE_FEED_EACH",
 		2: "STAGE_FEED_GATHER",
+		3: "STAGE_FEED_REDUCE",
 	}
 	StageFeed_value = map[string]int32{
 		"STAGE_FEED_UNSPECIFIED": 0,
 		"STAGE_FEED_EACH":        1,
 		"STAGE_FEED_GATHER":      2,
+		"STAGE_FEED_REDUCE":      3,
 	}
 )
 
@@ -76,7 +81,7 @@ type StageSpec struct {
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Template      *JobSpec               `protobuf:"bytes,2,opt,name=template,proto3" json:"template,omitempty"`                         // The spec of the stage's jobs, without input, pipeline, stage and chunk.
 	Feed          StageFeed              `protobuf:"varint,3,opt,name=feed,proto3,enum=shardy.event.v1.StageFeed" json:"feed,omitempty"` // Ignored for the first stage.
-	ChunkBytes    uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // Chunk size for GATHER. 0 produces a single chunk.
+	ChunkBytes    uint64                 `protobuf:"varint,4,opt,name=chunk_bytes,json=chunkBytes,proto3" json:"chunk_bytes,omitempty"`  // Chunk size for GATHER, where 0 produces a single chunk. For REDUCE, the size at which a group ends (default 1 MiB).
 	Policy        *JobPolicy             `protobuf:"bytes,5,opt,name=policy,proto3" json:"policy,omitempty"`                             // The resolved policy. In a SubmitPipeline request, its fields are treated as overrides.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -158,6 +163,7 @@ type PipelineSpec struct {
 	MaxFailures   uint32                 `protobuf:"varint,7,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`    // Number of dead-lettered jobs that the pipeline tolerates. One more makes it fail.
 	MoreChunks    bool                   `protobuf:"varint,8,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"`       // The manifest is only the beginning of the input. AddChunks supplies the rest.
 	PrefixedJobs  bool                   `protobuf:"varint,9,opt,name=prefixed_jobs,json=prefixedJobs,proto3" json:"prefixed_jobs,omitempty"` // The IDs of the pipeline's jobs have a common prefix. The orchestrator sets this.
+	NoReuse       bool                   `protobuf:"varint,10,opt,name=no_reuse,json=noReuse,proto3" json:"no_reuse,omitempty"`               // Every chunk is computed, even if the tenant has an earlier verdict for it.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -255,10 +261,18 @@ func (x *PipelineSpec) GetPrefixedJobs() bool {
 	return false
 }
 
+func (x *PipelineSpec) GetNoReuse() bool {
+	if x != nil {
+		return x.NoReuse
+	}
+	return false
+}
+
 // ChunkManifest lists consecutive inputs of a stage. It is stored as a blob.
 type ChunkManifest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunks        []*BlobRef             `protobuf:"bytes,1,rep,name=chunks,proto3" json:"chunks,omitempty"`
+	Origins       []string               `protobuf:"bytes,2,rep,name=origins,proto3" json:"origins,omitempty"` // Empty, or for each chunk the file or the lines that it was made from.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -296,6 +310,13 @@ func (*ChunkManifest) Descriptor() ([]byte, []int) {
 func (x *ChunkManifest) GetChunks() []*BlobRef {
 	if x != nil {
 		return x.Chunks
+	}
+	return nil
+}
+
+func (x *ChunkManifest) GetOrigins() []string {
+	if x != nil {
+		return x.Origins
 	}
 	return nil
 }
@@ -361,6 +382,7 @@ type SettledJob struct {
 	Output    *BlobRef               `protobuf:"bytes,3,opt,name=output,proto3" json:"output,omitempty"`                                        // Set only for a verified job.
 	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // Set only for a dead letter.
 	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // This outcome replaces an earlier, wrong one.
+	Reused    string                 `protobuf:"bytes,11,opt,name=reused,proto3" json:"reused,omitempty"`                                       // The id of the job whose verdict the chunk takes, if it has no job of its own.
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
 	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`                                           // The job's id. Empty means the job that the pipeline itself submitted for the chunk.
 	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`                                      // The job's round. 0 means 1.
@@ -434,6 +456,13 @@ func (x *SettledJob) GetCorrected() bool {
 		return x.Corrected
 	}
 	return false
+}
+
+func (x *SettledJob) GetReused() string {
+	if x != nil {
+		return x.Reused
+	}
+	return ""
 }
 
 func (x *SettledJob) GetJob() string {
@@ -590,8 +619,11 @@ type StageStarted struct {
 	Manifest        *BlobRef               `protobuf:"bytes,2,opt,name=manifest,proto3" json:"manifest,omitempty"`                                         // Refers to a ChunkManifest with the stage's inputs, or the first part of them.
 	Chunks          uint32                 `protobuf:"varint,3,opt,name=chunks,proto3" json:"chunks,omitempty"`                                            // Number of chunks in the manifest.
 	InputDeadlineUs int64                  `protobuf:"varint,4,opt,name=input_deadline_us,json=inputDeadlineUs,proto3" json:"input_deadline_us,omitempty"` // Set if the client will add chunks: the time by which it must do so.
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// The stage is a level of a reduction and has several chunks, so another level follows. Each
+	// level has its own stage number, and the pipeline has one more stage than before.
+	Repeats       bool `protobuf:"varint,5,opt,name=repeats,proto3" json:"repeats,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StageStarted) Reset() {
@@ -650,6 +682,13 @@ func (x *StageStarted) GetInputDeadlineUs() int64 {
 		return x.InputDeadlineUs
 	}
 	return 0
+}
+
+func (x *StageStarted) GetRepeats() bool {
+	if x != nil {
+		return x.Repeats
+	}
+	return false
 }
 
 // ChunksAdded extends the input of the current stage.
@@ -1056,6 +1095,76 @@ func (x *PipelineCancelled) GetReason() string {
 	return ""
 }
 
+// PipelineResumed continues a pipeline that had failed or was cancelled. The verified outputs of
+// its current stage are kept, and the chunks without an outcome get new jobs.
+type PipelineResumed struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`                                       // The caller that made the request. Empty if a dead letter was requeued or edited.
+	Retries       bool                   `protobuf:"varint,2,opt,name=retries,proto3" json:"retries,omitempty"`                            // The failed chunks of the stage get new jobs too.
+	Template      *JobSpec               `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`                           // If set, it replaces the template of the current stage.
+	MaxFailures   uint32                 `protobuf:"varint,4,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"` // The number of dead-lettered jobs that the pipeline tolerates from now on.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PipelineResumed) Reset() {
+	*x = PipelineResumed{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PipelineResumed) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PipelineResumed) ProtoMessage() {}
+
+func (x *PipelineResumed) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PipelineResumed.ProtoReflect.Descriptor instead.
+func (*PipelineResumed) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *PipelineResumed) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *PipelineResumed) GetRetries() bool {
+	if x != nil {
+		return x.Retries
+	}
+	return false
+}
+
+func (x *PipelineResumed) GetTemplate() *JobSpec {
+	if x != nil {
+		return x.Template
+	}
+	return nil
+}
+
+func (x *PipelineResumed) GetMaxFailures() uint32 {
+	if x != nil {
+		return x.MaxFailures
+	}
+	return 0
+}
+
 type SubmitPipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Spec          *PipelineSpec          `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
@@ -1065,7 +1174,7 @@ type SubmitPipeline struct {
 
 func (x *SubmitPipeline) Reset() {
 	*x = SubmitPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1077,7 +1186,7 @@ func (x *SubmitPipeline) String() string {
 func (*SubmitPipeline) ProtoMessage() {}
 
 func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[16]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1090,7 +1199,7 @@ func (x *SubmitPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SubmitPipeline.ProtoReflect.Descriptor instead.
 func (*SubmitPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{16}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SubmitPipeline) GetSpec() *PipelineSpec {
@@ -1110,7 +1219,7 @@ type SettleJobs struct {
 
 func (x *SettleJobs) Reset() {
 	*x = SettleJobs{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1122,7 +1231,7 @@ func (x *SettleJobs) String() string {
 func (*SettleJobs) ProtoMessage() {}
 
 func (x *SettleJobs) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[17]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1135,7 +1244,7 @@ func (x *SettleJobs) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SettleJobs.ProtoReflect.Descriptor instead.
 func (*SettleJobs) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{17}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SettleJobs) GetStage() uint32 {
@@ -1164,7 +1273,7 @@ type StartStage struct {
 
 func (x *StartStage) Reset() {
 	*x = StartStage{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1176,7 +1285,7 @@ func (x *StartStage) String() string {
 func (*StartStage) ProtoMessage() {}
 
 func (x *StartStage) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[18]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1189,7 +1298,7 @@ func (x *StartStage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StartStage.ProtoReflect.Descriptor instead.
 func (*StartStage) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{18}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *StartStage) GetStage() uint32 {
@@ -1232,7 +1341,7 @@ type AddChunks struct {
 
 func (x *AddChunks) Reset() {
 	*x = AddChunks{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1244,7 +1353,7 @@ func (x *AddChunks) String() string {
 func (*AddChunks) ProtoMessage() {}
 
 func (x *AddChunks) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[19]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1257,7 +1366,7 @@ func (x *AddChunks) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AddChunks.ProtoReflect.Descriptor instead.
 func (*AddChunks) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{19}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *AddChunks) GetFirst() uint32 {
@@ -1290,7 +1399,7 @@ type ExpireInput struct {
 
 func (x *ExpireInput) Reset() {
 	*x = ExpireInput{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1302,7 +1411,7 @@ func (x *ExpireInput) String() string {
 func (*ExpireInput) ProtoMessage() {}
 
 func (x *ExpireInput) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[20]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1315,7 +1424,7 @@ func (x *ExpireInput) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExpireInput.ProtoReflect.Descriptor instead.
 func (*ExpireInput) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{20}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
 }
 
 type ChangeWindow struct {
@@ -1327,7 +1436,7 @@ type ChangeWindow struct {
 
 func (x *ChangeWindow) Reset() {
 	*x = ChangeWindow{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1339,7 +1448,7 @@ func (x *ChangeWindow) String() string {
 func (*ChangeWindow) ProtoMessage() {}
 
 func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[21]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1352,7 +1461,7 @@ func (x *ChangeWindow) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeWindow.ProtoReflect.Descriptor instead.
 func (*ChangeWindow) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{21}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *ChangeWindow) GetWindow() uint32 {
@@ -1371,7 +1480,7 @@ type FailPipeline struct {
 
 func (x *FailPipeline) Reset() {
 	*x = FailPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1383,7 +1492,7 @@ func (x *FailPipeline) String() string {
 func (*FailPipeline) ProtoMessage() {}
 
 func (x *FailPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[22]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1396,7 +1505,7 @@ func (x *FailPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FailPipeline.ProtoReflect.Descriptor instead.
 func (*FailPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{22}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *FailPipeline) GetDetail() string {
@@ -1416,7 +1525,7 @@ type CancelPipeline struct {
 
 func (x *CancelPipeline) Reset() {
 	*x = CancelPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1428,7 +1537,7 @@ func (x *CancelPipeline) String() string {
 func (*CancelPipeline) ProtoMessage() {}
 
 func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[23]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1441,7 +1550,7 @@ func (x *CancelPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelPipeline.ProtoReflect.Descriptor instead.
 func (*CancelPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{23}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CancelPipeline) GetBy() string {
@@ -1458,6 +1567,75 @@ func (x *CancelPipeline) GetReason() string {
 	return ""
 }
 
+// ResumePipeline continues a pipeline that has failed or was cancelled, and retries its failed chunks.
+type ResumePipeline struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	By            string                 `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`                    // The caller that made the request.
+	Resumptions   uint32                 `protobuf:"varint,2,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // The number of earlier resumptions that the caller has seen.
+	Template      *JobSpec               `protobuf:"bytes,3,opt,name=template,proto3" json:"template,omitempty"`        // See PipelineResumed.template.
+	MaxFailures   uint32                 `protobuf:"varint,4,opt,name=max_failures,json=maxFailures,proto3" json:"max_failures,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumePipeline) Reset() {
+	*x = ResumePipeline{}
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumePipeline) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumePipeline) ProtoMessage() {}
+
+func (x *ResumePipeline) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumePipeline.ProtoReflect.Descriptor instead.
+func (*ResumePipeline) Descriptor() ([]byte, []int) {
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *ResumePipeline) GetBy() string {
+	if x != nil {
+		return x.By
+	}
+	return ""
+}
+
+func (x *ResumePipeline) GetResumptions() uint32 {
+	if x != nil {
+		return x.Resumptions
+	}
+	return 0
+}
+
+func (x *ResumePipeline) GetTemplate() *JobSpec {
+	if x != nil {
+		return x.Template
+	}
+	return nil
+}
+
+func (x *ResumePipeline) GetMaxFailures() uint32 {
+	if x != nil {
+		return x.MaxFailures
+	}
+	return 0
+}
+
 // ReopenPipeline makes a pipeline repeat its pending effects. It writes no fact.
 type ReopenPipeline struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -1467,7 +1645,7 @@ type ReopenPipeline struct {
 
 func (x *ReopenPipeline) Reset() {
 	*x = ReopenPipeline{}
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1479,7 +1657,7 @@ func (x *ReopenPipeline) String() string {
 func (*ReopenPipeline) ProtoMessage() {}
 
 func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[24]
+	mi := &file_shardy_event_v1_pipeline_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1492,7 +1670,7 @@ func (x *ReopenPipeline) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReopenPipeline.ProtoReflect.Descriptor instead.
 func (*ReopenPipeline) Descriptor() ([]byte, []int) {
-	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{24}
+	return file_shardy_event_v1_pipeline_proto_rawDescGZIP(), []int{26}
 }
 
 var File_shardy_event_v1_pipeline_proto protoreflect.FileDescriptor
@@ -1506,7 +1684,7 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x04feed\x18\x03 \x01(\x0e2\x1a.shardy.event.v1.StageFeedR\x04feed\x12\x1f\n" +
 	"\vchunk_bytes\x18\x04 \x01(\x04R\n" +
 	"chunkBytes\x122\n" +
-	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xc4\x02\n" +
+	"\x06policy\x18\x05 \x01(\v2\x1a.shardy.event.v1.JobPolicyR\x06policy\"\xdf\x02\n" +
 	"\fPipelineSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06tenant\x18\x02 \x01(\tR\x06tenant\x122\n" +
@@ -1518,12 +1696,15 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\fmax_failures\x18\a \x01(\rR\vmaxFailures\x12\x1f\n" +
 	"\vmore_chunks\x18\b \x01(\bR\n" +
 	"moreChunks\x12#\n" +
-	"\rprefixed_jobs\x18\t \x01(\bR\fprefixedJobs\"A\n" +
+	"\rprefixed_jobs\x18\t \x01(\bR\fprefixedJobs\x12\x19\n" +
+	"\bno_reuse\x18\n" +
+	" \x01(\bR\anoReuse\"[\n" +
 	"\rChunkManifest\x120\n" +
-	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\"Y\n" +
+	"\x06chunks\x18\x01 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x12\x18\n" +
+	"\aorigins\x18\x02 \x03(\tR\aorigins\"Y\n" +
 	"\tChunkPart\x124\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\xc8\x02\n" +
+	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\xe0\x02\n" +
 	"\n" +
 	"SettledJob\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -1531,7 +1712,8 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x06output\x18\x03 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x129\n" +
 	"\x06reason\x18\x04 \x01(\x0e2!.shardy.event.v1.DeadLetterReasonR\x06reason\x12\x1c\n" +
 	"\tcorrected\x18\n" +
-	" \x01(\bR\tcorrected\x12\x10\n" +
+	" \x01(\bR\tcorrected\x12\x16\n" +
+	"\x06reused\x18\v \x01(\tR\x06reused\x12\x10\n" +
 	"\x03job\x18\x05 \x01(\tR\x03job\x12\x14\n" +
 	"\x05round\x18\x06 \x01(\rR\x05round\x12\x1a\n" +
 	"\breplaces\x18\a \x01(\tR\breplaces\x12%\n" +
@@ -1543,12 +1725,13 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x05round\x18\x03 \x01(\rR\x05round\x12\x12\n" +
 	"\x04hole\x18\x04 \x01(\bR\x04hole\"F\n" +
 	"\x11PipelineSubmitted\x121\n" +
-	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"\x9e\x01\n" +
+	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"\xb8\x01\n" +
 	"\fStageStarted\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x124\n" +
 	"\bmanifest\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
 	"\x06chunks\x18\x03 \x01(\rR\x06chunks\x12*\n" +
-	"\x11input_deadline_us\x18\x04 \x01(\x03R\x0finputDeadlineUs\"\x7f\n" +
+	"\x11input_deadline_us\x18\x04 \x01(\x03R\x0finputDeadlineUs\x12\x18\n" +
+	"\arepeats\x18\x05 \x01(\bR\arepeats\"\x7f\n" +
 	"\vChunksAdded\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\x12.\n" +
 	"\x04part\x18\x02 \x01(\v2\x1a.shardy.event.v1.ChunkPartR\x04part\x12*\n" +
@@ -1570,7 +1753,12 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x06detail\x18\x01 \x01(\tR\x06detail\";\n" +
 	"\x11PipelineCancelled\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"C\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x94\x01\n" +
+	"\x0fPipelineResumed\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12\x18\n" +
+	"\aretries\x18\x02 \x01(\bR\aretries\x124\n" +
+	"\btemplate\x18\x03 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate\x12!\n" +
+	"\fmax_failures\x18\x04 \x01(\rR\vmaxFailures\"C\n" +
 	"\x0eSubmitPipeline\x121\n" +
 	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\"S\n" +
 	"\n" +
@@ -1594,12 +1782,18 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x06detail\x18\x01 \x01(\tR\x06detail\"8\n" +
 	"\x0eCancelPipeline\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
-	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x10\n" +
-	"\x0eReopenPipeline*S\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x9b\x01\n" +
+	"\x0eResumePipeline\x12\x0e\n" +
+	"\x02by\x18\x01 \x01(\tR\x02by\x12 \n" +
+	"\vresumptions\x18\x02 \x01(\rR\vresumptions\x124\n" +
+	"\btemplate\x18\x03 \x01(\v2\x18.shardy.event.v1.JobSpecR\btemplate\x12!\n" +
+	"\fmax_failures\x18\x04 \x01(\rR\vmaxFailures\"\x10\n" +
+	"\x0eReopenPipeline*j\n" +
 	"\tStageFeed\x12\x1a\n" +
 	"\x16STAGE_FEED_UNSPECIFIED\x10\x00\x12\x13\n" +
 	"\x0fSTAGE_FEED_EACH\x10\x01\x12\x15\n" +
-	"\x11STAGE_FEED_GATHER\x10\x02BFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
+	"\x11STAGE_FEED_GATHER\x10\x02\x12\x15\n" +
+	"\x11STAGE_FEED_REDUCE\x10\x03BFZDgithub.com/shardy-network/orchestrator/proto/shardy/event/v1;eventv1b\x06proto3"
 
 var (
 	file_shardy_event_v1_pipeline_proto_rawDescOnce sync.Once
@@ -1614,7 +1808,7 @@ func file_shardy_event_v1_pipeline_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_event_v1_pipeline_proto_enumTypes = make([]protoimpl.EnumInfo, 1)
-var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 25)
+var file_shardy_event_v1_pipeline_proto_msgTypes = make([]protoimpl.MessageInfo, 27)
 var file_shardy_event_v1_pipeline_proto_goTypes = []any{
 	(StageFeed)(0),            // 0: shardy.event.v1.StageFeed
 	(*StageSpec)(nil),         // 1: shardy.event.v1.StageSpec
@@ -1633,45 +1827,49 @@ var file_shardy_event_v1_pipeline_proto_goTypes = []any{
 	(*PipelineCompleted)(nil), // 14: shardy.event.v1.PipelineCompleted
 	(*PipelineFailed)(nil),    // 15: shardy.event.v1.PipelineFailed
 	(*PipelineCancelled)(nil), // 16: shardy.event.v1.PipelineCancelled
-	(*SubmitPipeline)(nil),    // 17: shardy.event.v1.SubmitPipeline
-	(*SettleJobs)(nil),        // 18: shardy.event.v1.SettleJobs
-	(*StartStage)(nil),        // 19: shardy.event.v1.StartStage
-	(*AddChunks)(nil),         // 20: shardy.event.v1.AddChunks
-	(*ExpireInput)(nil),       // 21: shardy.event.v1.ExpireInput
-	(*ChangeWindow)(nil),      // 22: shardy.event.v1.ChangeWindow
-	(*FailPipeline)(nil),      // 23: shardy.event.v1.FailPipeline
-	(*CancelPipeline)(nil),    // 24: shardy.event.v1.CancelPipeline
-	(*ReopenPipeline)(nil),    // 25: shardy.event.v1.ReopenPipeline
-	(*JobSpec)(nil),           // 26: shardy.event.v1.JobSpec
-	(*JobPolicy)(nil),         // 27: shardy.event.v1.JobPolicy
-	(*BlobRef)(nil),           // 28: shardy.event.v1.BlobRef
-	(DeadLetterReason)(0),     // 29: shardy.event.v1.DeadLetterReason
+	(*PipelineResumed)(nil),   // 17: shardy.event.v1.PipelineResumed
+	(*SubmitPipeline)(nil),    // 18: shardy.event.v1.SubmitPipeline
+	(*SettleJobs)(nil),        // 19: shardy.event.v1.SettleJobs
+	(*StartStage)(nil),        // 20: shardy.event.v1.StartStage
+	(*AddChunks)(nil),         // 21: shardy.event.v1.AddChunks
+	(*ExpireInput)(nil),       // 22: shardy.event.v1.ExpireInput
+	(*ChangeWindow)(nil),      // 23: shardy.event.v1.ChangeWindow
+	(*FailPipeline)(nil),      // 24: shardy.event.v1.FailPipeline
+	(*CancelPipeline)(nil),    // 25: shardy.event.v1.CancelPipeline
+	(*ResumePipeline)(nil),    // 26: shardy.event.v1.ResumePipeline
+	(*ReopenPipeline)(nil),    // 27: shardy.event.v1.ReopenPipeline
+	(*JobSpec)(nil),           // 28: shardy.event.v1.JobSpec
+	(*JobPolicy)(nil),         // 29: shardy.event.v1.JobPolicy
+	(*BlobRef)(nil),           // 30: shardy.event.v1.BlobRef
+	(DeadLetterReason)(0),     // 31: shardy.event.v1.DeadLetterReason
 }
 var file_shardy_event_v1_pipeline_proto_depIdxs = []int32{
-	26, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
+	28, // 0: shardy.event.v1.StageSpec.template:type_name -> shardy.event.v1.JobSpec
 	0,  // 1: shardy.event.v1.StageSpec.feed:type_name -> shardy.event.v1.StageFeed
-	27, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
+	29, // 2: shardy.event.v1.StageSpec.policy:type_name -> shardy.event.v1.JobPolicy
 	1,  // 3: shardy.event.v1.PipelineSpec.stages:type_name -> shardy.event.v1.StageSpec
-	28, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
-	28, // 5: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
-	28, // 6: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
-	28, // 7: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
-	29, // 8: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
+	30, // 4: shardy.event.v1.PipelineSpec.manifest:type_name -> shardy.event.v1.BlobRef
+	30, // 5: shardy.event.v1.ChunkManifest.chunks:type_name -> shardy.event.v1.BlobRef
+	30, // 6: shardy.event.v1.ChunkPart.manifest:type_name -> shardy.event.v1.BlobRef
+	30, // 7: shardy.event.v1.SettledJob.output:type_name -> shardy.event.v1.BlobRef
+	31, // 8: shardy.event.v1.SettledJob.reason:type_name -> shardy.event.v1.DeadLetterReason
 	2,  // 9: shardy.event.v1.PipelineSubmitted.spec:type_name -> shardy.event.v1.PipelineSpec
-	28, // 10: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
+	30, // 10: shardy.event.v1.StageStarted.manifest:type_name -> shardy.event.v1.BlobRef
 	4,  // 11: shardy.event.v1.ChunksAdded.part:type_name -> shardy.event.v1.ChunkPart
 	5,  // 12: shardy.event.v1.JobsSettled.jobs:type_name -> shardy.event.v1.SettledJob
 	6,  // 13: shardy.event.v1.ChunksReopened.chunks:type_name -> shardy.event.v1.ReopenedChunk
-	2,  // 14: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
-	5,  // 15: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
-	28, // 16: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
-	4,  // 17: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
-	4,  // 18: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	28, // 14: shardy.event.v1.PipelineResumed.template:type_name -> shardy.event.v1.JobSpec
+	2,  // 15: shardy.event.v1.SubmitPipeline.spec:type_name -> shardy.event.v1.PipelineSpec
+	5,  // 16: shardy.event.v1.SettleJobs.jobs:type_name -> shardy.event.v1.SettledJob
+	30, // 17: shardy.event.v1.StartStage.manifest:type_name -> shardy.event.v1.BlobRef
+	4,  // 18: shardy.event.v1.StartStage.further:type_name -> shardy.event.v1.ChunkPart
+	4,  // 19: shardy.event.v1.AddChunks.part:type_name -> shardy.event.v1.ChunkPart
+	28, // 20: shardy.event.v1.ResumePipeline.template:type_name -> shardy.event.v1.JobSpec
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_shardy_event_v1_pipeline_proto_init() }
@@ -1686,7 +1884,7 @@ func file_shardy_event_v1_pipeline_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_event_v1_pipeline_proto_rawDesc), len(file_shardy_event_v1_pipeline_proto_rawDesc)),
 			NumEnums:      1,
-			NumMessages:   25,
+			NumMessages:   27,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -1687,8 +1687,9 @@ func (x *SubmitPipelineRequest) GetInputs() []*ChunkInput {
 // ChunkInput is one chunk of a pipeline's input.
 type ChunkInput struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ref           *v1.BlobRef            `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`   // Refers to content that is already stored.
-	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"` // The content, if ref is unset.
+	Ref           *v1.BlobRef            `protobuf:"bytes,1,opt,name=ref,proto3" json:"ref,omitempty"`       // Refers to content that is already stored.
+	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`     // The content, if ref is unset.
+	Origin        string                 `protobuf:"bytes,3,opt,name=origin,proto3" json:"origin,omitempty"` // The file or the lines that the chunk was made from, for error reports. At most 512 bytes.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1735,6 +1736,13 @@ func (x *ChunkInput) GetData() []byte {
 		return x.Data
 	}
 	return nil
+}
+
+func (x *ChunkInput) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
 }
 
 type SubmitPipelineResponse struct {
@@ -1807,6 +1815,9 @@ type Pipeline struct {
 	Detail        string                 `protobuf:"bytes,12,opt,name=detail,proto3" json:"detail,omitempty"`
 	OutputBytes   uint64                 `protobuf:"varint,13,opt,name=output_bytes,json=outputBytes,proto3" json:"output_bytes,omitempty"`
 	MoreChunks    bool                   `protobuf:"varint,14,opt,name=more_chunks,json=moreChunks,proto3" json:"more_chunks,omitempty"` // The input is not complete yet. ListPipelines does not set this.
+	Reused        uint32                 `protobuf:"varint,15,opt,name=reused,proto3" json:"reused,omitempty"`                           // Number of chunks, in all stages, that took an earlier verdict instead of being computed.
+	Resumptions   uint32                 `protobuf:"varint,16,opt,name=resumptions,proto3" json:"resumptions,omitempty"`                 // Number of times that the pipeline was resumed. ListPipelines does not set this.
+	Resumable     bool                   `protobuf:"varint,17,opt,name=resumable,proto3" json:"resumable,omitempty"`                     // ResumePipeline would accept the pipeline. ListPipelines does not set this.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1935,6 +1946,27 @@ func (x *Pipeline) GetOutputBytes() uint64 {
 func (x *Pipeline) GetMoreChunks() bool {
 	if x != nil {
 		return x.MoreChunks
+	}
+	return false
+}
+
+func (x *Pipeline) GetReused() uint32 {
+	if x != nil {
+		return x.Reused
+	}
+	return 0
+}
+
+func (x *Pipeline) GetResumptions() uint32 {
+	if x != nil {
+		return x.Resumptions
+	}
+	return 0
+}
+
+func (x *Pipeline) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
 	}
 	return false
 }
@@ -2424,9 +2456,12 @@ type DownloadOutputRequest struct {
 	// Send the output while the pipeline runs, instead of requiring that it has completed. The call
 	// fails with UNENDED if the pipeline fails or is cancelled, and with OUTPUT_CORRECTED
 	// if an output that was already sent turns out to be wrong.
-	Follow        bool   `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
-	Corrections   uint32 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // With follow and from: the value in the last response that had data.
-	Join          bool   `protobuf:"varint,5,opt,name=join,proto3" json:"join,omitempty"`               // A response may hold the outputs of several chunks. Its chunk is the first of them.
+	Follow      bool   `protobuf:"varint,3,opt,name=follow,proto3" json:"follow,omitempty"`
+	Corrections uint32 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // With follow and from: the value in the last response that had data.
+	Join        bool   `protobuf:"varint,5,opt,name=join,proto3" json:"join,omitempty"`               // A response may hold the outputs of several chunks. Its chunk is the first of them.
+	// Accept a pipeline that has failed or was cancelled, and send the verified outputs of the stage that
+	// it had reached.
+	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2492,6 +2527,13 @@ func (x *DownloadOutputRequest) GetCorrections() uint32 {
 func (x *DownloadOutputRequest) GetJoin() bool {
 	if x != nil {
 		return x.Join
+	}
+	return false
+}
+
+func (x *DownloadOutputRequest) GetPartial() bool {
+	if x != nil {
+		return x.Partial
 	}
 	return false
 }
@@ -2668,7 +2710,11 @@ type AdmitModuleRequest struct {
 	Canary []byte                 `protobuf:"bytes,2,opt,name=canary,proto3" json:"canary,omitempty"` // The input for the trial run, at most 64 KiB.
 	// Skips NaN canonicalisation for all floating-point code, scalar and SIMD. Set it only if the bits
 	// of a NaN cannot affect the run, or honest workers may disagree. Requires the admin role.
-	Reviewed      bool `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"`
+	Reviewed bool     `protobuf:"varint,3,opt,name=reviewed,proto3" json:"reviewed,omitempty"`
+	Program  *Program `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"` // The settings of a WASI program. They become part of the module.
+	// Set instead of module to look up an earlier admission: the SHA-256 of the bytes that were sent
+	// then. If the caller has admitted no such module, the call fails with MODULE_UNKNOWN.
+	Sha256        []byte `protobuf:"bytes,5,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2724,6 +2770,178 @@ func (x *AdmitModuleRequest) GetReviewed() bool {
 	return false
 }
 
+func (x *AdmitModuleRequest) GetProgram() *Program {
+	if x != nil {
+		return x.Program
+	}
+	return nil
+}
+
+func (x *AdmitModuleRequest) GetSha256() []byte {
+	if x != nil {
+		return x.Sha256
+	}
+	return nil
+}
+
+// Program holds the settings with which a WASI program starts. See docs/modules.md.
+type Program struct {
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Args        []string               `protobuf:"bytes,1,rep,name=args,proto3" json:"args,omitempty"` // The arguments after the program's name.
+	Env         []string               `protobuf:"bytes,2,rep,name=env,proto3" json:"env,omitempty"`   // Environment variables as NAME=VALUE.
+	Data        []*DataFile            `protobuf:"bytes,3,rep,name=data,proto3" json:"data,omitempty"`
+	MemoryBytes uint64                 `protobuf:"varint,4,opt,name=memory_bytes,json=memoryBytes,proto3" json:"memory_bytes,omitempty"`     // The memory for the program, its chunk and its output. 0 selects the default.
+	OkStatuses  []uint32               `protobuf:"varint,5,rep,packed,name=ok_statuses,json=okStatuses,proto3" json:"ok_statuses,omitempty"` // Exit statuses from 1 to 255 that count as success, like 0.
+	// Each chunk begins with its own environment variables: zero or more NAME=VALUE strings, each
+	// followed by a zero byte, and then another zero byte. Standard input holds the rest.
+	ChunkEnv      bool `protobuf:"varint,6,opt,name=chunk_env,json=chunkEnv,proto3" json:"chunk_env,omitempty"`
+	OutputFiles   bool `protobuf:"varint,7,opt,name=output_files,json=outputFiles,proto3" json:"output_files,omitempty"` // The result is a tar archive of the files that the program writes below /out.
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Program) Reset() {
+	*x = Program{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Program) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Program) ProtoMessage() {}
+
+func (x *Program) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Program.ProtoReflect.Descriptor instead.
+func (*Program) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
+}
+
+func (x *Program) GetArgs() []string {
+	if x != nil {
+		return x.Args
+	}
+	return nil
+}
+
+func (x *Program) GetEnv() []string {
+	if x != nil {
+		return x.Env
+	}
+	return nil
+}
+
+func (x *Program) GetData() []*DataFile {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *Program) GetMemoryBytes() uint64 {
+	if x != nil {
+		return x.MemoryBytes
+	}
+	return 0
+}
+
+func (x *Program) GetOkStatuses() []uint32 {
+	if x != nil {
+		return x.OkStatuses
+	}
+	return nil
+}
+
+func (x *Program) GetChunkEnv() bool {
+	if x != nil {
+		return x.ChunkEnv
+	}
+	return false
+}
+
+func (x *Program) GetOutputFiles() bool {
+	if x != nil {
+		return x.OutputFiles
+	}
+	return false
+}
+
+// DataFile is a file that a program reads below /data.
+type DataFile struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // The path below /data, with slashes between directories.
+	Content []byte                 `protobuf:"bytes,2,opt,name=content,proto3" json:"content,omitempty"`
+	// Set instead of content for a large file: its size. The contents of such files follow each other
+	// in the shared data of every job (JobSpec.shared).
+	SharedBytes   uint32 `protobuf:"varint,3,opt,name=shared_bytes,json=sharedBytes,proto3" json:"shared_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DataFile) Reset() {
+	*x = DataFile{}
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DataFile) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DataFile) ProtoMessage() {}
+
+func (x *DataFile) ProtoReflect() protoreflect.Message {
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DataFile.ProtoReflect.Descriptor instead.
+func (*DataFile) Descriptor() ([]byte, []int) {
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
+}
+
+func (x *DataFile) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *DataFile) GetContent() []byte {
+	if x != nil {
+		return x.Content
+	}
+	return nil
+}
+
+func (x *DataFile) GetSharedBytes() uint32 {
+	if x != nil {
+		return x.SharedBytes
+	}
+	return 0
+}
+
 type AdmitModuleResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Module        *v1.ModuleAdmitted     `protobuf:"bytes,1,opt,name=module,proto3" json:"module,omitempty"`
@@ -2733,7 +2951,7 @@ type AdmitModuleResponse struct {
 
 func (x *AdmitModuleResponse) Reset() {
 	*x = AdmitModuleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2745,7 +2963,7 @@ func (x *AdmitModuleResponse) String() string {
 func (*AdmitModuleResponse) ProtoMessage() {}
 
 func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[40]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2758,7 +2976,7 @@ func (x *AdmitModuleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdmitModuleResponse.ProtoReflect.Descriptor instead.
 func (*AdmitModuleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{40}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *AdmitModuleResponse) GetModule() *v1.ModuleAdmitted {
@@ -2778,7 +2996,7 @@ type ListModulesRequest struct {
 
 func (x *ListModulesRequest) Reset() {
 	*x = ListModulesRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2790,7 +3008,7 @@ func (x *ListModulesRequest) String() string {
 func (*ListModulesRequest) ProtoMessage() {}
 
 func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[41]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2803,7 +3021,7 @@ func (x *ListModulesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesRequest.ProtoReflect.Descriptor instead.
 func (*ListModulesRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{41}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ListModulesRequest) GetPageSize() uint32 {
@@ -2830,7 +3048,7 @@ type ListModulesResponse struct {
 
 func (x *ListModulesResponse) Reset() {
 	*x = ListModulesResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2842,7 +3060,7 @@ func (x *ListModulesResponse) String() string {
 func (*ListModulesResponse) ProtoMessage() {}
 
 func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[42]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2855,7 +3073,7 @@ func (x *ListModulesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListModulesResponse.ProtoReflect.Descriptor instead.
 func (*ListModulesResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{42}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *ListModulesResponse) GetModules() []*v1.ModuleAdmitted {
@@ -2891,7 +3109,7 @@ type Worker struct {
 
 func (x *Worker) Reset() {
 	*x = Worker{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2903,7 +3121,7 @@ func (x *Worker) String() string {
 func (*Worker) ProtoMessage() {}
 
 func (x *Worker) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[43]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2916,7 +3134,7 @@ func (x *Worker) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Worker.ProtoReflect.Descriptor instead.
 func (*Worker) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{43}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *Worker) GetKey() []byte {
@@ -3010,7 +3228,7 @@ type ListWorkersRequest struct {
 
 func (x *ListWorkersRequest) Reset() {
 	*x = ListWorkersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3022,7 +3240,7 @@ func (x *ListWorkersRequest) String() string {
 func (*ListWorkersRequest) ProtoMessage() {}
 
 func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[44]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3035,7 +3253,7 @@ func (x *ListWorkersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersRequest.ProtoReflect.Descriptor instead.
 func (*ListWorkersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{44}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListWorkersRequest) GetTier() uint32 {
@@ -3091,7 +3309,7 @@ type ListWorkersResponse struct {
 
 func (x *ListWorkersResponse) Reset() {
 	*x = ListWorkersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3103,7 +3321,7 @@ func (x *ListWorkersResponse) String() string {
 func (*ListWorkersResponse) ProtoMessage() {}
 
 func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[45]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3116,7 +3334,7 @@ func (x *ListWorkersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListWorkersResponse.ProtoReflect.Descriptor instead.
 func (*ListWorkersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{45}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ListWorkersResponse) GetWorkers() []*Worker {
@@ -3153,7 +3371,7 @@ type WorkerCount struct {
 
 func (x *WorkerCount) Reset() {
 	*x = WorkerCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3165,7 +3383,7 @@ func (x *WorkerCount) String() string {
 func (*WorkerCount) ProtoMessage() {}
 
 func (x *WorkerCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[46]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3178,7 +3396,7 @@ func (x *WorkerCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WorkerCount.ProtoReflect.Descriptor instead.
 func (*WorkerCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{46}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *WorkerCount) GetTier() uint32 {
@@ -3211,7 +3429,7 @@ type GetWorkerRequest struct {
 
 func (x *GetWorkerRequest) Reset() {
 	*x = GetWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3223,7 +3441,7 @@ func (x *GetWorkerRequest) String() string {
 func (*GetWorkerRequest) ProtoMessage() {}
 
 func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[47]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3236,7 +3454,7 @@ func (x *GetWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerRequest.ProtoReflect.Descriptor instead.
 func (*GetWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{47}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GetWorkerRequest) GetKey() []byte {
@@ -3255,7 +3473,7 @@ type GetWorkerResponse struct {
 
 func (x *GetWorkerResponse) Reset() {
 	*x = GetWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3267,7 +3485,7 @@ func (x *GetWorkerResponse) String() string {
 func (*GetWorkerResponse) ProtoMessage() {}
 
 func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[48]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3280,7 +3498,7 @@ func (x *GetWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetWorkerResponse.ProtoReflect.Descriptor instead.
 func (*GetWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{48}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GetWorkerResponse) GetWorker() *Worker {
@@ -3300,7 +3518,7 @@ type DrainWorkerRequest struct {
 
 func (x *DrainWorkerRequest) Reset() {
 	*x = DrainWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3312,7 +3530,7 @@ func (x *DrainWorkerRequest) String() string {
 func (*DrainWorkerRequest) ProtoMessage() {}
 
 func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[49]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3325,7 +3543,7 @@ func (x *DrainWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerRequest.ProtoReflect.Descriptor instead.
 func (*DrainWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{49}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *DrainWorkerRequest) GetKey() []byte {
@@ -3350,7 +3568,7 @@ type DrainWorkerResponse struct {
 
 func (x *DrainWorkerResponse) Reset() {
 	*x = DrainWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3362,7 +3580,7 @@ func (x *DrainWorkerResponse) String() string {
 func (*DrainWorkerResponse) ProtoMessage() {}
 
 func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[50]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3375,7 +3593,7 @@ func (x *DrainWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainWorkerResponse.ProtoReflect.Descriptor instead.
 func (*DrainWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{50}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
 }
 
 type BanWorkerRequest struct {
@@ -3388,7 +3606,7 @@ type BanWorkerRequest struct {
 
 func (x *BanWorkerRequest) Reset() {
 	*x = BanWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3400,7 +3618,7 @@ func (x *BanWorkerRequest) String() string {
 func (*BanWorkerRequest) ProtoMessage() {}
 
 func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[51]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3413,7 +3631,7 @@ func (x *BanWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerRequest.ProtoReflect.Descriptor instead.
 func (*BanWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{51}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BanWorkerRequest) GetKey() []byte {
@@ -3438,7 +3656,7 @@ type BanWorkerResponse struct {
 
 func (x *BanWorkerResponse) Reset() {
 	*x = BanWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3450,7 +3668,7 @@ func (x *BanWorkerResponse) String() string {
 func (*BanWorkerResponse) ProtoMessage() {}
 
 func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[52]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3463,7 +3681,7 @@ func (x *BanWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BanWorkerResponse.ProtoReflect.Descriptor instead.
 func (*BanWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{52}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
 }
 
 type ReinstateWorkerRequest struct {
@@ -3476,7 +3694,7 @@ type ReinstateWorkerRequest struct {
 
 func (x *ReinstateWorkerRequest) Reset() {
 	*x = ReinstateWorkerRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3488,7 +3706,7 @@ func (x *ReinstateWorkerRequest) String() string {
 func (*ReinstateWorkerRequest) ProtoMessage() {}
 
 func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[53]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3501,7 +3719,7 @@ func (x *ReinstateWorkerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerRequest.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{53}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReinstateWorkerRequest) GetKey() []byte {
@@ -3526,7 +3744,7 @@ type ReinstateWorkerResponse struct {
 
 func (x *ReinstateWorkerResponse) Reset() {
 	*x = ReinstateWorkerResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3538,7 +3756,7 @@ func (x *ReinstateWorkerResponse) String() string {
 func (*ReinstateWorkerResponse) ProtoMessage() {}
 
 func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[54]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3551,7 +3769,7 @@ func (x *ReinstateWorkerResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReinstateWorkerResponse.ProtoReflect.Descriptor instead.
 func (*ReinstateWorkerResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{54}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
 }
 
 type DeadLetter struct {
@@ -3573,7 +3791,7 @@ type DeadLetter struct {
 
 func (x *DeadLetter) Reset() {
 	*x = DeadLetter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3585,7 +3803,7 @@ func (x *DeadLetter) String() string {
 func (*DeadLetter) ProtoMessage() {}
 
 func (x *DeadLetter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[55]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3598,7 +3816,7 @@ func (x *DeadLetter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetter.ProtoReflect.Descriptor instead.
 func (*DeadLetter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{55}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DeadLetter) GetId() string {
@@ -3694,7 +3912,7 @@ type DeadLetterFilter struct {
 
 func (x *DeadLetterFilter) Reset() {
 	*x = DeadLetterFilter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3706,7 +3924,7 @@ func (x *DeadLetterFilter) String() string {
 func (*DeadLetterFilter) ProtoMessage() {}
 
 func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[56]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3719,7 +3937,7 @@ func (x *DeadLetterFilter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterFilter.ProtoReflect.Descriptor instead.
 func (*DeadLetterFilter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{56}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *DeadLetterFilter) GetReasons() []v1.DeadLetterReason {
@@ -3783,7 +4001,7 @@ type ListDeadLettersRequest struct {
 
 func (x *ListDeadLettersRequest) Reset() {
 	*x = ListDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3795,7 +4013,7 @@ func (x *ListDeadLettersRequest) String() string {
 func (*ListDeadLettersRequest) ProtoMessage() {}
 
 func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[57]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3808,7 +4026,7 @@ func (x *ListDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{57}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ListDeadLettersRequest) GetFilter() *DeadLetterFilter {
@@ -3850,7 +4068,7 @@ type ListDeadLettersResponse struct {
 
 func (x *ListDeadLettersResponse) Reset() {
 	*x = ListDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3862,7 +4080,7 @@ func (x *ListDeadLettersResponse) String() string {
 func (*ListDeadLettersResponse) ProtoMessage() {}
 
 func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[58]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3875,7 +4093,7 @@ func (x *ListDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*ListDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{58}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ListDeadLettersResponse) GetDeadLetters() []*DeadLetter {
@@ -3911,7 +4129,7 @@ type DeadLetterCount struct {
 
 func (x *DeadLetterCount) Reset() {
 	*x = DeadLetterCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3923,7 +4141,7 @@ func (x *DeadLetterCount) String() string {
 func (*DeadLetterCount) ProtoMessage() {}
 
 func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[59]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3936,7 +4154,7 @@ func (x *DeadLetterCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterCount.ProtoReflect.Descriptor instead.
 func (*DeadLetterCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{59}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DeadLetterCount) GetReason() v1.DeadLetterReason {
@@ -3962,7 +4180,7 @@ type DescribeDeadLetterRequest struct {
 
 func (x *DescribeDeadLetterRequest) Reset() {
 	*x = DescribeDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3974,7 +4192,7 @@ func (x *DescribeDeadLetterRequest) String() string {
 func (*DescribeDeadLetterRequest) ProtoMessage() {}
 
 func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[60]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3987,7 +4205,7 @@ func (x *DescribeDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{60}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DescribeDeadLetterRequest) GetId() string {
@@ -4010,7 +4228,7 @@ type DescribeDeadLetterResponse struct {
 
 func (x *DescribeDeadLetterResponse) Reset() {
 	*x = DescribeDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4022,7 +4240,7 @@ func (x *DescribeDeadLetterResponse) String() string {
 func (*DescribeDeadLetterResponse) ProtoMessage() {}
 
 func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[61]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4035,7 +4253,7 @@ func (x *DescribeDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DescribeDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*DescribeDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{61}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *DescribeDeadLetterResponse) GetDeadLetter() *DeadLetter {
@@ -4091,7 +4309,7 @@ type DeadLetterRound struct {
 
 func (x *DeadLetterRound) Reset() {
 	*x = DeadLetterRound{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4103,7 +4321,7 @@ func (x *DeadLetterRound) String() string {
 func (*DeadLetterRound) ProtoMessage() {}
 
 func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[62]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4116,7 +4334,7 @@ func (x *DeadLetterRound) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterRound.ProtoReflect.Descriptor instead.
 func (*DeadLetterRound) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{62}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DeadLetterRound) GetRound() uint32 {
@@ -4188,7 +4406,7 @@ type DeadLetterPayload struct {
 
 func (x *DeadLetterPayload) Reset() {
 	*x = DeadLetterPayload{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4200,7 +4418,7 @@ func (x *DeadLetterPayload) String() string {
 func (*DeadLetterPayload) ProtoMessage() {}
 
 func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[63]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4213,7 +4431,7 @@ func (x *DeadLetterPayload) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterPayload.ProtoReflect.Descriptor instead.
 func (*DeadLetterPayload) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{63}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *DeadLetterPayload) GetInput() bool {
@@ -4254,7 +4472,7 @@ type DownloadPayloadRequest struct {
 
 func (x *DownloadPayloadRequest) Reset() {
 	*x = DownloadPayloadRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4266,7 +4484,7 @@ func (x *DownloadPayloadRequest) String() string {
 func (*DownloadPayloadRequest) ProtoMessage() {}
 
 func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[64]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4279,7 +4497,7 @@ func (x *DownloadPayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadRequest.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{64}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DownloadPayloadRequest) GetId() string {
@@ -4305,7 +4523,7 @@ type DownloadPayloadResponse struct {
 
 func (x *DownloadPayloadResponse) Reset() {
 	*x = DownloadPayloadResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4317,7 +4535,7 @@ func (x *DownloadPayloadResponse) String() string {
 func (*DownloadPayloadResponse) ProtoMessage() {}
 
 func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[65]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4330,7 +4548,7 @@ func (x *DownloadPayloadResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DownloadPayloadResponse.ProtoReflect.Descriptor instead.
 func (*DownloadPayloadResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{65}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *DownloadPayloadResponse) GetData() []byte {
@@ -4349,7 +4567,7 @@ type DeadLetterIds struct {
 
 func (x *DeadLetterIds) Reset() {
 	*x = DeadLetterIds{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4361,7 +4579,7 @@ func (x *DeadLetterIds) String() string {
 func (*DeadLetterIds) ProtoMessage() {}
 
 func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[66]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4374,7 +4592,7 @@ func (x *DeadLetterIds) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterIds.ProtoReflect.Descriptor instead.
 func (*DeadLetterIds) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{66}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *DeadLetterIds) GetIds() []string {
@@ -4403,7 +4621,7 @@ type RequeueDeadLettersRequest struct {
 
 func (x *RequeueDeadLettersRequest) Reset() {
 	*x = RequeueDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4415,7 +4633,7 @@ func (x *RequeueDeadLettersRequest) String() string {
 func (*RequeueDeadLettersRequest) ProtoMessage() {}
 
 func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[67]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4428,7 +4646,7 @@ func (x *RequeueDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{67}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *RequeueDeadLettersRequest) GetWhich() isRequeueDeadLettersRequest_Which {
@@ -4512,7 +4730,7 @@ type RequeueDeadLettersResponse struct {
 
 func (x *RequeueDeadLettersResponse) Reset() {
 	*x = RequeueDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4524,7 +4742,7 @@ func (x *RequeueDeadLettersResponse) String() string {
 func (*RequeueDeadLettersResponse) ProtoMessage() {}
 
 func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[68]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4537,7 +4755,7 @@ func (x *RequeueDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RequeueDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*RequeueDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{68}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *RequeueDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -4579,7 +4797,7 @@ type DiscardDeadLettersRequest struct {
 
 func (x *DiscardDeadLettersRequest) Reset() {
 	*x = DiscardDeadLettersRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4591,7 +4809,7 @@ func (x *DiscardDeadLettersRequest) String() string {
 func (*DiscardDeadLettersRequest) ProtoMessage() {}
 
 func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[69]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4604,7 +4822,7 @@ func (x *DiscardDeadLettersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersRequest.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{69}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *DiscardDeadLettersRequest) GetWhich() isDiscardDeadLettersRequest_Which {
@@ -4687,7 +4905,7 @@ type DiscardDeadLettersResponse struct {
 
 func (x *DiscardDeadLettersResponse) Reset() {
 	*x = DiscardDeadLettersResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4699,7 +4917,7 @@ func (x *DiscardDeadLettersResponse) String() string {
 func (*DiscardDeadLettersResponse) ProtoMessage() {}
 
 func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[70]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4712,7 +4930,7 @@ func (x *DiscardDeadLettersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DiscardDeadLettersResponse.ProtoReflect.Descriptor instead.
 func (*DiscardDeadLettersResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{70}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *DiscardDeadLettersResponse) GetOutcomes() []*DeadLetterOutcome {
@@ -4751,7 +4969,7 @@ type DeadLetterOutcome struct {
 
 func (x *DeadLetterOutcome) Reset() {
 	*x = DeadLetterOutcome{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4763,7 +4981,7 @@ func (x *DeadLetterOutcome) String() string {
 func (*DeadLetterOutcome) ProtoMessage() {}
 
 func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[71]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4776,7 +4994,7 @@ func (x *DeadLetterOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterOutcome.ProtoReflect.Descriptor instead.
 func (*DeadLetterOutcome) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{71}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *DeadLetterOutcome) GetId() string {
@@ -4823,7 +5041,7 @@ type LabelList struct {
 
 func (x *LabelList) Reset() {
 	*x = LabelList{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4835,7 +5053,7 @@ func (x *LabelList) String() string {
 func (*LabelList) ProtoMessage() {}
 
 func (x *LabelList) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[72]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4848,7 +5066,7 @@ func (x *LabelList) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LabelList.ProtoReflect.Descriptor instead.
 func (*LabelList) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{72}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *LabelList) GetLabels() []*v1.Label {
@@ -4879,7 +5097,7 @@ type DeadLetterEdit struct {
 
 func (x *DeadLetterEdit) Reset() {
 	*x = DeadLetterEdit{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4891,7 +5109,7 @@ func (x *DeadLetterEdit) String() string {
 func (*DeadLetterEdit) ProtoMessage() {}
 
 func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[73]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4904,7 +5122,7 @@ func (x *DeadLetterEdit) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeadLetterEdit.ProtoReflect.Descriptor instead.
 func (*DeadLetterEdit) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{73}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *DeadLetterEdit) GetModule() []byte {
@@ -4989,7 +5207,7 @@ type EditDeadLetterRequest struct {
 
 func (x *EditDeadLetterRequest) Reset() {
 	*x = EditDeadLetterRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5219,7 @@ func (x *EditDeadLetterRequest) String() string {
 func (*EditDeadLetterRequest) ProtoMessage() {}
 
 func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[74]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5232,7 @@ func (x *EditDeadLetterRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterRequest.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{74}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *EditDeadLetterRequest) GetId() string {
@@ -5057,7 +5275,7 @@ type EditDeadLetterResponse struct {
 
 func (x *EditDeadLetterResponse) Reset() {
 	*x = EditDeadLetterResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5069,7 +5287,7 @@ func (x *EditDeadLetterResponse) String() string {
 func (*EditDeadLetterResponse) ProtoMessage() {}
 
 func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[75]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5082,7 +5300,7 @@ func (x *EditDeadLetterResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EditDeadLetterResponse.ProtoReflect.Descriptor instead.
 func (*EditDeadLetterResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{75}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *EditDeadLetterResponse) GetId() string {
@@ -5124,7 +5342,7 @@ type FieldChange struct {
 
 func (x *FieldChange) Reset() {
 	*x = FieldChange{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5136,7 +5354,7 @@ func (x *FieldChange) String() string {
 func (*FieldChange) ProtoMessage() {}
 
 func (x *FieldChange) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[76]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5149,7 +5367,7 @@ func (x *FieldChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FieldChange.ProtoReflect.Descriptor instead.
 func (*FieldChange) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{76}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *FieldChange) GetField() string {
@@ -5189,7 +5407,7 @@ type Attempt struct {
 
 func (x *Attempt) Reset() {
 	*x = Attempt{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5201,7 +5419,7 @@ func (x *Attempt) String() string {
 func (*Attempt) ProtoMessage() {}
 
 func (x *Attempt) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[77]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5214,7 +5432,7 @@ func (x *Attempt) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
 func (*Attempt) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{77}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *Attempt) GetSlot() uint32 {
@@ -5280,7 +5498,7 @@ type ReadEventsRequest struct {
 
 func (x *ReadEventsRequest) Reset() {
 	*x = ReadEventsRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5292,7 +5510,7 @@ func (x *ReadEventsRequest) String() string {
 func (*ReadEventsRequest) ProtoMessage() {}
 
 func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[78]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5305,7 +5523,7 @@ func (x *ReadEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsRequest.ProtoReflect.Descriptor instead.
 func (*ReadEventsRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{78}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *ReadEventsRequest) GetStream() string {
@@ -5368,7 +5586,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5380,7 +5598,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[79]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5393,7 +5611,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{79}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *Event) GetPosition() uint64 {
@@ -5476,7 +5694,7 @@ type ReadEventsResponse struct {
 
 func (x *ReadEventsResponse) Reset() {
 	*x = ReadEventsResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5488,7 +5706,7 @@ func (x *ReadEventsResponse) String() string {
 func (*ReadEventsResponse) ProtoMessage() {}
 
 func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[80]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5501,7 +5719,7 @@ func (x *ReadEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadEventsResponse.ProtoReflect.Descriptor instead.
 func (*ReadEventsResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{80}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *ReadEventsResponse) GetEvents() []*Event {
@@ -5526,7 +5744,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5538,7 +5756,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[81]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5551,7 +5769,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{81}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
 }
 
 type GetStatusResponse struct {
@@ -5579,7 +5797,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5591,7 +5809,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[82]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5604,7 +5822,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{82}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *GetStatusResponse) GetVersion() string {
@@ -5727,7 +5945,7 @@ type TierCount struct {
 
 func (x *TierCount) Reset() {
 	*x = TierCount{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5739,7 +5957,7 @@ func (x *TierCount) String() string {
 func (*TierCount) ProtoMessage() {}
 
 func (x *TierCount) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[83]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5752,7 +5970,7 @@ func (x *TierCount) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TierCount.ProtoReflect.Descriptor instead.
 func (*TierCount) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{83}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TierCount) GetTier() uint32 {
@@ -5800,7 +6018,7 @@ type Counter struct {
 
 func (x *Counter) Reset() {
 	*x = Counter{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5812,7 +6030,7 @@ func (x *Counter) String() string {
 func (*Counter) ProtoMessage() {}
 
 func (x *Counter) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[84]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5825,7 +6043,7 @@ func (x *Counter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Counter.ProtoReflect.Descriptor instead.
 func (*Counter) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{84}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *Counter) GetName() string {
@@ -5850,7 +6068,7 @@ type GetPolicyRequest struct {
 
 func (x *GetPolicyRequest) Reset() {
 	*x = GetPolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5862,7 +6080,7 @@ func (x *GetPolicyRequest) String() string {
 func (*GetPolicyRequest) ProtoMessage() {}
 
 func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[85]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5875,7 +6093,7 @@ func (x *GetPolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyRequest.ProtoReflect.Descriptor instead.
 func (*GetPolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{85}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
 }
 
 type GetPolicyResponse struct {
@@ -5887,7 +6105,7 @@ type GetPolicyResponse struct {
 
 func (x *GetPolicyResponse) Reset() {
 	*x = GetPolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5899,7 +6117,7 @@ func (x *GetPolicyResponse) String() string {
 func (*GetPolicyResponse) ProtoMessage() {}
 
 func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[86]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5912,7 +6130,7 @@ func (x *GetPolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetPolicyResponse.ProtoReflect.Descriptor instead.
 func (*GetPolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{86}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *GetPolicyResponse) GetPolicy() *v1.Policy {
@@ -5932,7 +6150,7 @@ type ChangePolicyRequest struct {
 
 func (x *ChangePolicyRequest) Reset() {
 	*x = ChangePolicyRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5944,7 +6162,7 @@ func (x *ChangePolicyRequest) String() string {
 func (*ChangePolicyRequest) ProtoMessage() {}
 
 func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[87]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5957,7 +6175,7 @@ func (x *ChangePolicyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyRequest.ProtoReflect.Descriptor instead.
 func (*ChangePolicyRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{87}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *ChangePolicyRequest) GetPolicy() *v1.Policy {
@@ -5982,7 +6200,7 @@ type ChangePolicyResponse struct {
 
 func (x *ChangePolicyResponse) Reset() {
 	*x = ChangePolicyResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5994,7 +6212,7 @@ func (x *ChangePolicyResponse) String() string {
 func (*ChangePolicyResponse) ProtoMessage() {}
 
 func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[88]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6007,7 +6225,7 @@ func (x *ChangePolicyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangePolicyResponse.ProtoReflect.Descriptor instead.
 func (*ChangePolicyResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{88}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
 }
 
 type ExplainVerdictRequest struct {
@@ -6019,7 +6237,7 @@ type ExplainVerdictRequest struct {
 
 func (x *ExplainVerdictRequest) Reset() {
 	*x = ExplainVerdictRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6031,7 +6249,7 @@ func (x *ExplainVerdictRequest) String() string {
 func (*ExplainVerdictRequest) ProtoMessage() {}
 
 func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[89]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6044,7 +6262,7 @@ func (x *ExplainVerdictRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictRequest.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{89}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ExplainVerdictRequest) GetId() string {
@@ -6064,7 +6282,7 @@ type ExplainVerdictResponse struct {
 
 func (x *ExplainVerdictResponse) Reset() {
 	*x = ExplainVerdictResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6076,7 +6294,7 @@ func (x *ExplainVerdictResponse) String() string {
 func (*ExplainVerdictResponse) ProtoMessage() {}
 
 func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[90]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6089,7 +6307,7 @@ func (x *ExplainVerdictResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExplainVerdictResponse.ProtoReflect.Descriptor instead.
 func (*ExplainVerdictResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{90}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *ExplainVerdictResponse) GetStory() *v11.Story {
@@ -6116,7 +6334,7 @@ type GetBundleRequest struct {
 
 func (x *GetBundleRequest) Reset() {
 	*x = GetBundleRequest{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6128,7 +6346,7 @@ func (x *GetBundleRequest) String() string {
 func (*GetBundleRequest) ProtoMessage() {}
 
 func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[91]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6141,7 +6359,7 @@ func (x *GetBundleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleRequest.ProtoReflect.Descriptor instead.
 func (*GetBundleRequest) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{91}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *GetBundleRequest) GetId() string {
@@ -6167,7 +6385,7 @@ type GetBundleResponse struct {
 
 func (x *GetBundleResponse) Reset() {
 	*x = GetBundleResponse{}
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6179,7 +6397,7 @@ func (x *GetBundleResponse) String() string {
 func (*GetBundleResponse) ProtoMessage() {}
 
 func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_shardy_operator_v1_operator_proto_msgTypes[92]
+	mi := &file_shardy_operator_v1_operator_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6192,7 +6410,7 @@ func (x *GetBundleResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetBundleResponse.ProtoReflect.Descriptor instead.
 func (*GetBundleResponse) Descriptor() ([]byte, []int) {
-	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{92}
+	return file_shardy_operator_v1_operator_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *GetBundleResponse) GetData() []byte {
@@ -6330,14 +6548,15 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x15SubmitPipelineRequest\x121\n" +
 	"\x04spec\x18\x01 \x01(\v2\x1d.shardy.event.v1.PipelineSpecR\x04spec\x120\n" +
 	"\x06chunks\x18\x02 \x03(\v2\x18.shardy.event.v1.BlobRefR\x06chunks\x126\n" +
-	"\x06inputs\x18\x03 \x03(\v2\x1e.shardy.operator.v1.ChunkInputR\x06inputs\"L\n" +
+	"\x06inputs\x18\x03 \x03(\v2\x1e.shardy.operator.v1.ChunkInputR\x06inputs\"d\n" +
 	"\n" +
 	"ChunkInput\x12*\n" +
 	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\x12\x12\n" +
-	"\x04data\x18\x02 \x01(\fR\x04data\"Z\n" +
+	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
+	"\x06origin\x18\x03 \x01(\tR\x06origin\"Z\n" +
 	"\x16SubmitPipelineResponse\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x120\n" +
-	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\x91\x03\n" +
+	"\x05parts\x18\x02 \x03(\v2\x1a.shardy.event.v1.ChunkPartR\x05parts\"\xe9\x03\n" +
 	"\bPipeline\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x127\n" +
 	"\x05state\x18\x02 \x01(\x0e2!.shardy.operator.v1.PipelineStateR\x05state\x12\x12\n" +
@@ -6354,7 +6573,10 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x06detail\x18\f \x01(\tR\x06detail\x12!\n" +
 	"\foutput_bytes\x18\r \x01(\x04R\voutputBytes\x12\x1f\n" +
 	"\vmore_chunks\x18\x0e \x01(\bR\n" +
-	"moreChunks\"$\n" +
+	"moreChunks\x12\x16\n" +
+	"\x06reused\x18\x0f \x01(\rR\x06reused\x12 \n" +
+	"\vresumptions\x18\x10 \x01(\rR\vresumptions\x12\x1c\n" +
+	"\tresumable\x18\x11 \x01(\bR\tresumable\"$\n" +
 	"\x12GetPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\"O\n" +
 	"\x13GetPipelineResponse\x128\n" +
@@ -6383,13 +6605,14 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x15CancelPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x18\n" +
-	"\x16CancelPipelineResponse\"\x89\x01\n" +
+	"\x16CancelPipelineResponse\"\xa3\x01\n" +
 	"\x15DownloadOutputRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
 	"\x06follow\x18\x03 \x01(\bR\x06follow\x12 \n" +
 	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12\x12\n" +
-	"\x04join\x18\x05 \x01(\bR\x04join\"t\n" +
+	"\x04join\x18\x05 \x01(\bR\x04join\x12\x18\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\"t\n" +
 	"\x16DownloadOutputResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x0e\n" +
@@ -6399,11 +6622,26 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"=\n" +
 	"\x0fPutBlobResponse\x12*\n" +
-	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"`\n" +
+	"\x03ref\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\x03ref\"\xaf\x01\n" +
 	"\x12AdmitModuleRequest\x12\x16\n" +
 	"\x06module\x18\x01 \x01(\fR\x06module\x12\x16\n" +
 	"\x06canary\x18\x02 \x01(\fR\x06canary\x12\x1a\n" +
-	"\breviewed\x18\x03 \x01(\bR\breviewed\"N\n" +
+	"\breviewed\x18\x03 \x01(\bR\breviewed\x125\n" +
+	"\aprogram\x18\x04 \x01(\v2\x1b.shardy.operator.v1.ProgramR\aprogram\x12\x16\n" +
+	"\x06sha256\x18\x05 \x01(\fR\x06sha256\"\xe5\x01\n" +
+	"\aProgram\x12\x12\n" +
+	"\x04args\x18\x01 \x03(\tR\x04args\x12\x10\n" +
+	"\x03env\x18\x02 \x03(\tR\x03env\x120\n" +
+	"\x04data\x18\x03 \x03(\v2\x1c.shardy.operator.v1.DataFileR\x04data\x12!\n" +
+	"\fmemory_bytes\x18\x04 \x01(\x04R\vmemoryBytes\x12\x1f\n" +
+	"\vok_statuses\x18\x05 \x03(\rR\n" +
+	"okStatuses\x12\x1b\n" +
+	"\tchunk_env\x18\x06 \x01(\bR\bchunkEnv\x12!\n" +
+	"\foutput_files\x18\a \x01(\bR\voutputFiles\"[\n" +
+	"\bDataFile\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\acontent\x18\x02 \x01(\fR\acontent\x12!\n" +
+	"\fshared_bytes\x18\x03 \x01(\rR\vsharedBytes\"N\n" +
 	"\x13AdmitModuleResponse\x127\n" +
 	"\x06module\x18\x01 \x01(\v2\x1f.shardy.event.v1.ModuleAdmittedR\x06module\"P\n" +
 	"\x12ListModulesRequest\x12\x1b\n" +
@@ -6744,7 +6982,7 @@ func file_shardy_operator_v1_operator_proto_rawDescGZIP() []byte {
 }
 
 var file_shardy_operator_v1_operator_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 93)
+var file_shardy_operator_v1_operator_proto_msgTypes = make([]protoimpl.MessageInfo, 95)
 var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(JobState)(0),                      // 0: shardy.operator.v1.JobState
 	(PipelineState)(0),                 // 1: shardy.operator.v1.PipelineState
@@ -6788,112 +7026,114 @@ var file_shardy_operator_v1_operator_proto_goTypes = []any{
 	(*PutBlobRequest)(nil),             // 39: shardy.operator.v1.PutBlobRequest
 	(*PutBlobResponse)(nil),            // 40: shardy.operator.v1.PutBlobResponse
 	(*AdmitModuleRequest)(nil),         // 41: shardy.operator.v1.AdmitModuleRequest
-	(*AdmitModuleResponse)(nil),        // 42: shardy.operator.v1.AdmitModuleResponse
-	(*ListModulesRequest)(nil),         // 43: shardy.operator.v1.ListModulesRequest
-	(*ListModulesResponse)(nil),        // 44: shardy.operator.v1.ListModulesResponse
-	(*Worker)(nil),                     // 45: shardy.operator.v1.Worker
-	(*ListWorkersRequest)(nil),         // 46: shardy.operator.v1.ListWorkersRequest
-	(*ListWorkersResponse)(nil),        // 47: shardy.operator.v1.ListWorkersResponse
-	(*WorkerCount)(nil),                // 48: shardy.operator.v1.WorkerCount
-	(*GetWorkerRequest)(nil),           // 49: shardy.operator.v1.GetWorkerRequest
-	(*GetWorkerResponse)(nil),          // 50: shardy.operator.v1.GetWorkerResponse
-	(*DrainWorkerRequest)(nil),         // 51: shardy.operator.v1.DrainWorkerRequest
-	(*DrainWorkerResponse)(nil),        // 52: shardy.operator.v1.DrainWorkerResponse
-	(*BanWorkerRequest)(nil),           // 53: shardy.operator.v1.BanWorkerRequest
-	(*BanWorkerResponse)(nil),          // 54: shardy.operator.v1.BanWorkerResponse
-	(*ReinstateWorkerRequest)(nil),     // 55: shardy.operator.v1.ReinstateWorkerRequest
-	(*ReinstateWorkerResponse)(nil),    // 56: shardy.operator.v1.ReinstateWorkerResponse
-	(*DeadLetter)(nil),                 // 57: shardy.operator.v1.DeadLetter
-	(*DeadLetterFilter)(nil),           // 58: shardy.operator.v1.DeadLetterFilter
-	(*ListDeadLettersRequest)(nil),     // 59: shardy.operator.v1.ListDeadLettersRequest
-	(*ListDeadLettersResponse)(nil),    // 60: shardy.operator.v1.ListDeadLettersResponse
-	(*DeadLetterCount)(nil),            // 61: shardy.operator.v1.DeadLetterCount
-	(*DescribeDeadLetterRequest)(nil),  // 62: shardy.operator.v1.DescribeDeadLetterRequest
-	(*DescribeDeadLetterResponse)(nil), // 63: shardy.operator.v1.DescribeDeadLetterResponse
-	(*DeadLetterRound)(nil),            // 64: shardy.operator.v1.DeadLetterRound
-	(*DeadLetterPayload)(nil),          // 65: shardy.operator.v1.DeadLetterPayload
-	(*DownloadPayloadRequest)(nil),     // 66: shardy.operator.v1.DownloadPayloadRequest
-	(*DownloadPayloadResponse)(nil),    // 67: shardy.operator.v1.DownloadPayloadResponse
-	(*DeadLetterIds)(nil),              // 68: shardy.operator.v1.DeadLetterIds
-	(*RequeueDeadLettersRequest)(nil),  // 69: shardy.operator.v1.RequeueDeadLettersRequest
-	(*RequeueDeadLettersResponse)(nil), // 70: shardy.operator.v1.RequeueDeadLettersResponse
-	(*DiscardDeadLettersRequest)(nil),  // 71: shardy.operator.v1.DiscardDeadLettersRequest
-	(*DiscardDeadLettersResponse)(nil), // 72: shardy.operator.v1.DiscardDeadLettersResponse
-	(*DeadLetterOutcome)(nil),          // 73: shardy.operator.v1.DeadLetterOutcome
-	(*LabelList)(nil),                  // 74: shardy.operator.v1.LabelList
-	(*DeadLetterEdit)(nil),             // 75: shardy.operator.v1.DeadLetterEdit
-	(*EditDeadLetterRequest)(nil),      // 76: shardy.operator.v1.EditDeadLetterRequest
-	(*EditDeadLetterResponse)(nil),     // 77: shardy.operator.v1.EditDeadLetterResponse
-	(*FieldChange)(nil),                // 78: shardy.operator.v1.FieldChange
-	(*Attempt)(nil),                    // 79: shardy.operator.v1.Attempt
-	(*ReadEventsRequest)(nil),          // 80: shardy.operator.v1.ReadEventsRequest
-	(*Event)(nil),                      // 81: shardy.operator.v1.Event
-	(*ReadEventsResponse)(nil),         // 82: shardy.operator.v1.ReadEventsResponse
-	(*GetStatusRequest)(nil),           // 83: shardy.operator.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),          // 84: shardy.operator.v1.GetStatusResponse
-	(*TierCount)(nil),                  // 85: shardy.operator.v1.TierCount
-	(*Counter)(nil),                    // 86: shardy.operator.v1.Counter
-	(*GetPolicyRequest)(nil),           // 87: shardy.operator.v1.GetPolicyRequest
-	(*GetPolicyResponse)(nil),          // 88: shardy.operator.v1.GetPolicyResponse
-	(*ChangePolicyRequest)(nil),        // 89: shardy.operator.v1.ChangePolicyRequest
-	(*ChangePolicyResponse)(nil),       // 90: shardy.operator.v1.ChangePolicyResponse
-	(*ExplainVerdictRequest)(nil),      // 91: shardy.operator.v1.ExplainVerdictRequest
-	(*ExplainVerdictResponse)(nil),     // 92: shardy.operator.v1.ExplainVerdictResponse
-	(*GetBundleRequest)(nil),           // 93: shardy.operator.v1.GetBundleRequest
-	(*GetBundleResponse)(nil),          // 94: shardy.operator.v1.GetBundleResponse
-	(*v1.JobSpec)(nil),                 // 95: shardy.event.v1.JobSpec
-	(*v1.JobPolicy)(nil),               // 96: shardy.event.v1.JobPolicy
-	(*v1.TaskVerified)(nil),            // 97: shardy.event.v1.TaskVerified
-	(*v1.JobDeadLettered)(nil),         // 98: shardy.event.v1.JobDeadLettered
-	(*v1.ReplicaReturned)(nil),         // 99: shardy.event.v1.ReplicaReturned
-	(v1.JobKind)(0),                    // 100: shardy.event.v1.JobKind
-	(v1.DeadLetterReason)(0),           // 101: shardy.event.v1.DeadLetterReason
-	(v1.VerdictBasis)(0),               // 102: shardy.event.v1.VerdictBasis
-	(*v1.PipelineSpec)(nil),            // 103: shardy.event.v1.PipelineSpec
-	(*v1.BlobRef)(nil),                 // 104: shardy.event.v1.BlobRef
-	(*v1.ChunkPart)(nil),               // 105: shardy.event.v1.ChunkPart
-	(*v1.ModuleAdmitted)(nil),          // 106: shardy.event.v1.ModuleAdmitted
-	(*v1.Profile)(nil),                 // 107: shardy.event.v1.Profile
-	(*v1.Proven)(nil),                  // 108: shardy.event.v1.Proven
-	(*v1.Tally)(nil),                   // 109: shardy.event.v1.Tally
-	(*v1.Label)(nil),                   // 110: shardy.event.v1.Label
-	(*v1.OutputSpec)(nil),              // 111: shardy.event.v1.OutputSpec
-	(v1.RejectReason)(0),               // 112: shardy.event.v1.RejectReason
-	(*v1.Policy)(nil),                  // 113: shardy.event.v1.Policy
-	(*v11.Story)(nil),                  // 114: shardy.audit.v1.Story
+	(*Program)(nil),                    // 42: shardy.operator.v1.Program
+	(*DataFile)(nil),                   // 43: shardy.operator.v1.DataFile
+	(*AdmitModuleResponse)(nil),        // 44: shardy.operator.v1.AdmitModuleResponse
+	(*ListModulesRequest)(nil),         // 45: shardy.operator.v1.ListModulesRequest
+	(*ListModulesResponse)(nil),        // 46: shardy.operator.v1.ListModulesResponse
+	(*Worker)(nil),                     // 47: shardy.operator.v1.Worker
+	(*ListWorkersRequest)(nil),         // 48: shardy.operator.v1.ListWorkersRequest
+	(*ListWorkersResponse)(nil),        // 49: shardy.operator.v1.ListWorkersResponse
+	(*WorkerCount)(nil),                // 50: shardy.operator.v1.WorkerCount
+	(*GetWorkerRequest)(nil),           // 51: shardy.operator.v1.GetWorkerRequest
+	(*GetWorkerResponse)(nil),          // 52: shardy.operator.v1.GetWorkerResponse
+	(*DrainWorkerRequest)(nil),         // 53: shardy.operator.v1.DrainWorkerRequest
+	(*DrainWorkerResponse)(nil),        // 54: shardy.operator.v1.DrainWorkerResponse
+	(*BanWorkerRequest)(nil),           // 55: shardy.operator.v1.BanWorkerRequest
+	(*BanWorkerResponse)(nil),          // 56: shardy.operator.v1.BanWorkerResponse
+	(*ReinstateWorkerRequest)(nil),     // 57: shardy.operator.v1.ReinstateWorkerRequest
+	(*ReinstateWorkerResponse)(nil),    // 58: shardy.operator.v1.ReinstateWorkerResponse
+	(*DeadLetter)(nil),                 // 59: shardy.operator.v1.DeadLetter
+	(*DeadLetterFilter)(nil),           // 60: shardy.operator.v1.DeadLetterFilter
+	(*ListDeadLettersRequest)(nil),     // 61: shardy.operator.v1.ListDeadLettersRequest
+	(*ListDeadLettersResponse)(nil),    // 62: shardy.operator.v1.ListDeadLettersResponse
+	(*DeadLetterCount)(nil),            // 63: shardy.operator.v1.DeadLetterCount
+	(*DescribeDeadLetterRequest)(nil),  // 64: shardy.operator.v1.DescribeDeadLetterRequest
+	(*DescribeDeadLetterResponse)(nil), // 65: shardy.operator.v1.DescribeDeadLetterResponse
+	(*DeadLetterRound)(nil),            // 66: shardy.operator.v1.DeadLetterRound
+	(*DeadLetterPayload)(nil),          // 67: shardy.operator.v1.DeadLetterPayload
+	(*DownloadPayloadRequest)(nil),     // 68: shardy.operator.v1.DownloadPayloadRequest
+	(*DownloadPayloadResponse)(nil),    // 69: shardy.operator.v1.DownloadPayloadResponse
+	(*DeadLetterIds)(nil),              // 70: shardy.operator.v1.DeadLetterIds
+	(*RequeueDeadLettersRequest)(nil),  // 71: shardy.operator.v1.RequeueDeadLettersRequest
+	(*RequeueDeadLettersResponse)(nil), // 72: shardy.operator.v1.RequeueDeadLettersResponse
+	(*DiscardDeadLettersRequest)(nil),  // 73: shardy.operator.v1.DiscardDeadLettersRequest
+	(*DiscardDeadLettersResponse)(nil), // 74: shardy.operator.v1.DiscardDeadLettersResponse
+	(*DeadLetterOutcome)(nil),          // 75: shardy.operator.v1.DeadLetterOutcome
+	(*LabelList)(nil),                  // 76: shardy.operator.v1.LabelList
+	(*DeadLetterEdit)(nil),             // 77: shardy.operator.v1.DeadLetterEdit
+	(*EditDeadLetterRequest)(nil),      // 78: shardy.operator.v1.EditDeadLetterRequest
+	(*EditDeadLetterResponse)(nil),     // 79: shardy.operator.v1.EditDeadLetterResponse
+	(*FieldChange)(nil),                // 80: shardy.operator.v1.FieldChange
+	(*Attempt)(nil),                    // 81: shardy.operator.v1.Attempt
+	(*ReadEventsRequest)(nil),          // 82: shardy.operator.v1.ReadEventsRequest
+	(*Event)(nil),                      // 83: shardy.operator.v1.Event
+	(*ReadEventsResponse)(nil),         // 84: shardy.operator.v1.ReadEventsResponse
+	(*GetStatusRequest)(nil),           // 85: shardy.operator.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),          // 86: shardy.operator.v1.GetStatusResponse
+	(*TierCount)(nil),                  // 87: shardy.operator.v1.TierCount
+	(*Counter)(nil),                    // 88: shardy.operator.v1.Counter
+	(*GetPolicyRequest)(nil),           // 89: shardy.operator.v1.GetPolicyRequest
+	(*GetPolicyResponse)(nil),          // 90: shardy.operator.v1.GetPolicyResponse
+	(*ChangePolicyRequest)(nil),        // 91: shardy.operator.v1.ChangePolicyRequest
+	(*ChangePolicyResponse)(nil),       // 92: shardy.operator.v1.ChangePolicyResponse
+	(*ExplainVerdictRequest)(nil),      // 93: shardy.operator.v1.ExplainVerdictRequest
+	(*ExplainVerdictResponse)(nil),     // 94: shardy.operator.v1.ExplainVerdictResponse
+	(*GetBundleRequest)(nil),           // 95: shardy.operator.v1.GetBundleRequest
+	(*GetBundleResponse)(nil),          // 96: shardy.operator.v1.GetBundleResponse
+	(*v1.JobSpec)(nil),                 // 97: shardy.event.v1.JobSpec
+	(*v1.JobPolicy)(nil),               // 98: shardy.event.v1.JobPolicy
+	(*v1.TaskVerified)(nil),            // 99: shardy.event.v1.TaskVerified
+	(*v1.JobDeadLettered)(nil),         // 100: shardy.event.v1.JobDeadLettered
+	(*v1.ReplicaReturned)(nil),         // 101: shardy.event.v1.ReplicaReturned
+	(v1.JobKind)(0),                    // 102: shardy.event.v1.JobKind
+	(v1.DeadLetterReason)(0),           // 103: shardy.event.v1.DeadLetterReason
+	(v1.VerdictBasis)(0),               // 104: shardy.event.v1.VerdictBasis
+	(*v1.PipelineSpec)(nil),            // 105: shardy.event.v1.PipelineSpec
+	(*v1.BlobRef)(nil),                 // 106: shardy.event.v1.BlobRef
+	(*v1.ChunkPart)(nil),               // 107: shardy.event.v1.ChunkPart
+	(*v1.ModuleAdmitted)(nil),          // 108: shardy.event.v1.ModuleAdmitted
+	(*v1.Profile)(nil),                 // 109: shardy.event.v1.Profile
+	(*v1.Proven)(nil),                  // 110: shardy.event.v1.Proven
+	(*v1.Tally)(nil),                   // 111: shardy.event.v1.Tally
+	(*v1.Label)(nil),                   // 112: shardy.event.v1.Label
+	(*v1.OutputSpec)(nil),              // 113: shardy.event.v1.OutputSpec
+	(v1.RejectReason)(0),               // 114: shardy.event.v1.RejectReason
+	(*v1.Policy)(nil),                  // 115: shardy.event.v1.Policy
+	(*v11.Story)(nil),                  // 116: shardy.audit.v1.Story
 }
 var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
-	95,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
+	97,  // 0: shardy.operator.v1.NewJob.spec:type_name -> shardy.event.v1.JobSpec
 	2,   // 1: shardy.operator.v1.NewJob.overrides:type_name -> shardy.operator.v1.PolicyOverrides
 	3,   // 2: shardy.operator.v1.SubmitJobsRequest.jobs:type_name -> shardy.operator.v1.NewJob
 	6,   // 3: shardy.operator.v1.SubmitJobsResponse.jobs:type_name -> shardy.operator.v1.SubmittedJob
 	0,   // 4: shardy.operator.v1.Job.state:type_name -> shardy.operator.v1.JobState
-	95,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
-	96,  // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
-	97,  // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
-	98,  // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
-	99,  // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
+	97,  // 5: shardy.operator.v1.Job.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 6: shardy.operator.v1.Job.policy:type_name -> shardy.event.v1.JobPolicy
+	99,  // 7: shardy.operator.v1.Job.verdict:type_name -> shardy.event.v1.TaskVerified
+	100, // 8: shardy.operator.v1.Job.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	101, // 9: shardy.operator.v1.Job.replicas:type_name -> shardy.event.v1.ReplicaReturned
 	8,   // 10: shardy.operator.v1.Job.slots:type_name -> shardy.operator.v1.Slot
 	7,   // 11: shardy.operator.v1.GetJobResponse.job:type_name -> shardy.operator.v1.Job
 	0,   // 12: shardy.operator.v1.ListJobsRequest.state:type_name -> shardy.operator.v1.JobState
-	100, // 13: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
+	102, // 13: shardy.operator.v1.ListJobsRequest.kind:type_name -> shardy.event.v1.JobKind
 	0,   // 14: shardy.operator.v1.ListJobsRequest.states:type_name -> shardy.operator.v1.JobState
 	0,   // 15: shardy.operator.v1.JobRow.state:type_name -> shardy.operator.v1.JobState
-	100, // 16: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
-	101, // 17: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
-	102, // 18: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
+	102, // 16: shardy.operator.v1.JobRow.kind:type_name -> shardy.event.v1.JobKind
+	103, // 17: shardy.operator.v1.JobRow.dead_letter:type_name -> shardy.event.v1.DeadLetterReason
+	104, // 18: shardy.operator.v1.JobRow.basis:type_name -> shardy.event.v1.VerdictBasis
 	12,  // 19: shardy.operator.v1.ListJobsResponse.jobs:type_name -> shardy.operator.v1.JobRow
 	14,  // 20: shardy.operator.v1.ListJobsResponse.counts:type_name -> shardy.operator.v1.JobCount
 	0,   // 21: shardy.operator.v1.JobCount.state:type_name -> shardy.operator.v1.JobState
 	0,   // 22: shardy.operator.v1.JobUpdate.state:type_name -> shardy.operator.v1.JobState
-	97,  // 23: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
-	98,  // 24: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
+	99,  // 23: shardy.operator.v1.JobUpdate.verdict:type_name -> shardy.event.v1.TaskVerified
+	100, // 24: shardy.operator.v1.JobUpdate.dead_letter:type_name -> shardy.event.v1.JobDeadLettered
 	16,  // 25: shardy.operator.v1.WatchJobsResponse.updates:type_name -> shardy.operator.v1.JobUpdate
-	103, // 26: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
-	104, // 27: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
+	105, // 26: shardy.operator.v1.SubmitPipelineRequest.spec:type_name -> shardy.event.v1.PipelineSpec
+	106, // 27: shardy.operator.v1.SubmitPipelineRequest.chunks:type_name -> shardy.event.v1.BlobRef
 	25,  // 28: shardy.operator.v1.SubmitPipelineRequest.inputs:type_name -> shardy.operator.v1.ChunkInput
-	104, // 29: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
-	105, // 30: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
+	106, // 29: shardy.operator.v1.ChunkInput.ref:type_name -> shardy.event.v1.BlobRef
+	107, // 30: shardy.operator.v1.SubmitPipelineResponse.parts:type_name -> shardy.event.v1.ChunkPart
 	1,   // 31: shardy.operator.v1.Pipeline.state:type_name -> shardy.operator.v1.PipelineState
 	27,  // 32: shardy.operator.v1.GetPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
 	1,   // 33: shardy.operator.v1.ListPipelinesRequest.state:type_name -> shardy.operator.v1.PipelineState
@@ -6902,124 +7142,126 @@ var file_shardy_operator_v1_operator_proto_depIdxs = []int32{
 	32,  // 36: shardy.operator.v1.ListPipelinesResponse.counts:type_name -> shardy.operator.v1.PipelineCount
 	1,   // 37: shardy.operator.v1.PipelineCount.state:type_name -> shardy.operator.v1.PipelineState
 	27,  // 38: shardy.operator.v1.WatchPipelineResponse.pipeline:type_name -> shardy.operator.v1.Pipeline
-	104, // 39: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
-	106, // 40: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
-	106, // 41: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
-	107, // 42: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
-	108, // 43: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
-	109, // 44: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
-	45,  // 45: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
-	48,  // 46: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
-	45,  // 47: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
-	101, // 48: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
-	100, // 49: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
-	101, // 50: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
-	100, // 51: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
-	58,  // 52: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	57,  // 53: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
-	61,  // 54: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
-	101, // 55: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
-	57,  // 56: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	7,   // 57: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
-	79,  // 58: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
-	64,  // 59: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
-	65,  // 60: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
-	98,  // 61: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
-	104, // 62: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
-	68,  // 63: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	58,  // 64: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	73,  // 65: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	68,  // 66: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
-	58,  // 67: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
-	73,  // 68: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
-	57,  // 69: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
-	110, // 70: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
-	104, // 71: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
-	74,  // 72: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
-	111, // 73: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
-	2,   // 74: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
-	75,  // 75: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
-	95,  // 76: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
-	96,  // 77: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
-	78,  // 78: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
-	112, // 79: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
-	81,  // 80: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
-	85,  // 81: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
-	86,  // 82: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
-	113, // 83: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
-	113, // 84: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
-	114, // 85: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
-	4,   // 86: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
-	9,   // 87: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
-	11,  // 88: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
-	15,  // 89: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
-	18,  // 90: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
-	20,  // 91: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
-	22,  // 92: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
-	24,  // 93: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
-	28,  // 94: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
-	30,  // 95: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
-	33,  // 96: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
-	35,  // 97: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
-	37,  // 98: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
-	39,  // 99: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
-	41,  // 100: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
-	43,  // 101: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
-	46,  // 102: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
-	49,  // 103: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
-	51,  // 104: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
-	53,  // 105: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
-	55,  // 106: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
-	59,  // 107: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
-	62,  // 108: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
-	66,  // 109: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
-	69,  // 110: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
-	71,  // 111: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
-	76,  // 112: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
-	80,  // 113: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
-	91,  // 114: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
-	93,  // 115: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
-	83,  // 116: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
-	87,  // 117: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
-	89,  // 118: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
-	5,   // 119: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
-	10,  // 120: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
-	13,  // 121: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
-	17,  // 122: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
-	19,  // 123: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
-	21,  // 124: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
-	23,  // 125: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
-	26,  // 126: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
-	29,  // 127: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
-	31,  // 128: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
-	34,  // 129: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
-	36,  // 130: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
-	38,  // 131: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
-	40,  // 132: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
-	42,  // 133: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
-	44,  // 134: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
-	47,  // 135: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
-	50,  // 136: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
-	52,  // 137: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
-	54,  // 138: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
-	56,  // 139: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
-	60,  // 140: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
-	63,  // 141: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
-	67,  // 142: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
-	70,  // 143: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
-	72,  // 144: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
-	77,  // 145: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
-	82,  // 146: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
-	92,  // 147: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
-	94,  // 148: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
-	84,  // 149: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
-	88,  // 150: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
-	90,  // 151: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
-	119, // [119:152] is the sub-list for method output_type
-	86,  // [86:119] is the sub-list for method input_type
-	86,  // [86:86] is the sub-list for extension type_name
-	86,  // [86:86] is the sub-list for extension extendee
-	0,   // [0:86] is the sub-list for field type_name
+	106, // 39: shardy.operator.v1.PutBlobResponse.ref:type_name -> shardy.event.v1.BlobRef
+	42,  // 40: shardy.operator.v1.AdmitModuleRequest.program:type_name -> shardy.operator.v1.Program
+	43,  // 41: shardy.operator.v1.Program.data:type_name -> shardy.operator.v1.DataFile
+	108, // 42: shardy.operator.v1.AdmitModuleResponse.module:type_name -> shardy.event.v1.ModuleAdmitted
+	108, // 43: shardy.operator.v1.ListModulesResponse.modules:type_name -> shardy.event.v1.ModuleAdmitted
+	109, // 44: shardy.operator.v1.Worker.claim:type_name -> shardy.event.v1.Profile
+	110, // 45: shardy.operator.v1.Worker.proven:type_name -> shardy.event.v1.Proven
+	111, // 46: shardy.operator.v1.Worker.record:type_name -> shardy.event.v1.Tally
+	47,  // 47: shardy.operator.v1.ListWorkersResponse.workers:type_name -> shardy.operator.v1.Worker
+	50,  // 48: shardy.operator.v1.ListWorkersResponse.counts:type_name -> shardy.operator.v1.WorkerCount
+	47,  // 49: shardy.operator.v1.GetWorkerResponse.worker:type_name -> shardy.operator.v1.Worker
+	103, // 50: shardy.operator.v1.DeadLetter.reason:type_name -> shardy.event.v1.DeadLetterReason
+	102, // 51: shardy.operator.v1.DeadLetter.kind:type_name -> shardy.event.v1.JobKind
+	103, // 52: shardy.operator.v1.DeadLetterFilter.reasons:type_name -> shardy.event.v1.DeadLetterReason
+	102, // 53: shardy.operator.v1.DeadLetterFilter.kind:type_name -> shardy.event.v1.JobKind
+	60,  // 54: shardy.operator.v1.ListDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	59,  // 55: shardy.operator.v1.ListDeadLettersResponse.dead_letters:type_name -> shardy.operator.v1.DeadLetter
+	63,  // 56: shardy.operator.v1.ListDeadLettersResponse.counts:type_name -> shardy.operator.v1.DeadLetterCount
+	103, // 57: shardy.operator.v1.DeadLetterCount.reason:type_name -> shardy.event.v1.DeadLetterReason
+	59,  // 58: shardy.operator.v1.DescribeDeadLetterResponse.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	7,   // 59: shardy.operator.v1.DescribeDeadLetterResponse.job:type_name -> shardy.operator.v1.Job
+	81,  // 60: shardy.operator.v1.DescribeDeadLetterResponse.attempts:type_name -> shardy.operator.v1.Attempt
+	66,  // 61: shardy.operator.v1.DescribeDeadLetterResponse.rounds:type_name -> shardy.operator.v1.DeadLetterRound
+	67,  // 62: shardy.operator.v1.DescribeDeadLetterResponse.payloads:type_name -> shardy.operator.v1.DeadLetterPayload
+	100, // 63: shardy.operator.v1.DeadLetterRound.end:type_name -> shardy.event.v1.JobDeadLettered
+	106, // 64: shardy.operator.v1.DeadLetterPayload.ref:type_name -> shardy.event.v1.BlobRef
+	70,  // 65: shardy.operator.v1.RequeueDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 66: shardy.operator.v1.RequeueDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 67: shardy.operator.v1.RequeueDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	70,  // 68: shardy.operator.v1.DiscardDeadLettersRequest.ids:type_name -> shardy.operator.v1.DeadLetterIds
+	60,  // 69: shardy.operator.v1.DiscardDeadLettersRequest.filter:type_name -> shardy.operator.v1.DeadLetterFilter
+	75,  // 70: shardy.operator.v1.DiscardDeadLettersResponse.outcomes:type_name -> shardy.operator.v1.DeadLetterOutcome
+	59,  // 71: shardy.operator.v1.DeadLetterOutcome.dead_letter:type_name -> shardy.operator.v1.DeadLetter
+	112, // 72: shardy.operator.v1.LabelList.labels:type_name -> shardy.event.v1.Label
+	106, // 73: shardy.operator.v1.DeadLetterEdit.input:type_name -> shardy.event.v1.BlobRef
+	76,  // 74: shardy.operator.v1.DeadLetterEdit.labels:type_name -> shardy.operator.v1.LabelList
+	113, // 75: shardy.operator.v1.DeadLetterEdit.output:type_name -> shardy.event.v1.OutputSpec
+	2,   // 76: shardy.operator.v1.DeadLetterEdit.overrides:type_name -> shardy.operator.v1.PolicyOverrides
+	77,  // 77: shardy.operator.v1.EditDeadLetterRequest.edit:type_name -> shardy.operator.v1.DeadLetterEdit
+	97,  // 78: shardy.operator.v1.EditDeadLetterResponse.spec:type_name -> shardy.event.v1.JobSpec
+	98,  // 79: shardy.operator.v1.EditDeadLetterResponse.policy:type_name -> shardy.event.v1.JobPolicy
+	80,  // 80: shardy.operator.v1.EditDeadLetterResponse.changes:type_name -> shardy.operator.v1.FieldChange
+	114, // 81: shardy.operator.v1.Attempt.rejected:type_name -> shardy.event.v1.RejectReason
+	83,  // 82: shardy.operator.v1.ReadEventsResponse.events:type_name -> shardy.operator.v1.Event
+	87,  // 83: shardy.operator.v1.GetStatusResponse.workers:type_name -> shardy.operator.v1.TierCount
+	88,  // 84: shardy.operator.v1.GetStatusResponse.counters:type_name -> shardy.operator.v1.Counter
+	115, // 85: shardy.operator.v1.GetPolicyResponse.policy:type_name -> shardy.event.v1.Policy
+	115, // 86: shardy.operator.v1.ChangePolicyRequest.policy:type_name -> shardy.event.v1.Policy
+	116, // 87: shardy.operator.v1.ExplainVerdictResponse.story:type_name -> shardy.audit.v1.Story
+	4,   // 88: shardy.operator.v1.JobService.SubmitJobs:input_type -> shardy.operator.v1.SubmitJobsRequest
+	9,   // 89: shardy.operator.v1.JobService.GetJob:input_type -> shardy.operator.v1.GetJobRequest
+	11,  // 90: shardy.operator.v1.JobService.ListJobs:input_type -> shardy.operator.v1.ListJobsRequest
+	15,  // 91: shardy.operator.v1.JobService.WatchJobs:input_type -> shardy.operator.v1.WatchJobsRequest
+	18,  // 92: shardy.operator.v1.JobService.CancelJob:input_type -> shardy.operator.v1.CancelJobRequest
+	20,  // 93: shardy.operator.v1.JobService.ExplainJob:input_type -> shardy.operator.v1.ExplainJobRequest
+	22,  // 94: shardy.operator.v1.JobService.DownloadResult:input_type -> shardy.operator.v1.DownloadResultRequest
+	24,  // 95: shardy.operator.v1.PipelineService.SubmitPipeline:input_type -> shardy.operator.v1.SubmitPipelineRequest
+	28,  // 96: shardy.operator.v1.PipelineService.GetPipeline:input_type -> shardy.operator.v1.GetPipelineRequest
+	30,  // 97: shardy.operator.v1.PipelineService.ListPipelines:input_type -> shardy.operator.v1.ListPipelinesRequest
+	33,  // 98: shardy.operator.v1.PipelineService.WatchPipeline:input_type -> shardy.operator.v1.WatchPipelineRequest
+	35,  // 99: shardy.operator.v1.PipelineService.CancelPipeline:input_type -> shardy.operator.v1.CancelPipelineRequest
+	37,  // 100: shardy.operator.v1.PipelineService.DownloadOutput:input_type -> shardy.operator.v1.DownloadOutputRequest
+	39,  // 101: shardy.operator.v1.ModuleService.PutBlob:input_type -> shardy.operator.v1.PutBlobRequest
+	41,  // 102: shardy.operator.v1.ModuleService.AdmitModule:input_type -> shardy.operator.v1.AdmitModuleRequest
+	45,  // 103: shardy.operator.v1.ModuleService.ListModules:input_type -> shardy.operator.v1.ListModulesRequest
+	48,  // 104: shardy.operator.v1.WorkerService.ListWorkers:input_type -> shardy.operator.v1.ListWorkersRequest
+	51,  // 105: shardy.operator.v1.WorkerService.GetWorker:input_type -> shardy.operator.v1.GetWorkerRequest
+	53,  // 106: shardy.operator.v1.WorkerService.DrainWorker:input_type -> shardy.operator.v1.DrainWorkerRequest
+	55,  // 107: shardy.operator.v1.WorkerService.BanWorker:input_type -> shardy.operator.v1.BanWorkerRequest
+	57,  // 108: shardy.operator.v1.WorkerService.ReinstateWorker:input_type -> shardy.operator.v1.ReinstateWorkerRequest
+	61,  // 109: shardy.operator.v1.DeadLetterService.ListDeadLetters:input_type -> shardy.operator.v1.ListDeadLettersRequest
+	64,  // 110: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:input_type -> shardy.operator.v1.DescribeDeadLetterRequest
+	68,  // 111: shardy.operator.v1.DeadLetterService.DownloadPayload:input_type -> shardy.operator.v1.DownloadPayloadRequest
+	71,  // 112: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:input_type -> shardy.operator.v1.RequeueDeadLettersRequest
+	73,  // 113: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:input_type -> shardy.operator.v1.DiscardDeadLettersRequest
+	78,  // 114: shardy.operator.v1.DeadLetterService.EditDeadLetter:input_type -> shardy.operator.v1.EditDeadLetterRequest
+	82,  // 115: shardy.operator.v1.EventService.ReadEvents:input_type -> shardy.operator.v1.ReadEventsRequest
+	93,  // 116: shardy.operator.v1.AuditService.ExplainVerdict:input_type -> shardy.operator.v1.ExplainVerdictRequest
+	95,  // 117: shardy.operator.v1.AuditService.GetBundle:input_type -> shardy.operator.v1.GetBundleRequest
+	85,  // 118: shardy.operator.v1.SystemService.GetStatus:input_type -> shardy.operator.v1.GetStatusRequest
+	89,  // 119: shardy.operator.v1.SystemService.GetPolicy:input_type -> shardy.operator.v1.GetPolicyRequest
+	91,  // 120: shardy.operator.v1.SystemService.ChangePolicy:input_type -> shardy.operator.v1.ChangePolicyRequest
+	5,   // 121: shardy.operator.v1.JobService.SubmitJobs:output_type -> shardy.operator.v1.SubmitJobsResponse
+	10,  // 122: shardy.operator.v1.JobService.GetJob:output_type -> shardy.operator.v1.GetJobResponse
+	13,  // 123: shardy.operator.v1.JobService.ListJobs:output_type -> shardy.operator.v1.ListJobsResponse
+	17,  // 124: shardy.operator.v1.JobService.WatchJobs:output_type -> shardy.operator.v1.WatchJobsResponse
+	19,  // 125: shardy.operator.v1.JobService.CancelJob:output_type -> shardy.operator.v1.CancelJobResponse
+	21,  // 126: shardy.operator.v1.JobService.ExplainJob:output_type -> shardy.operator.v1.ExplainJobResponse
+	23,  // 127: shardy.operator.v1.JobService.DownloadResult:output_type -> shardy.operator.v1.DownloadResultResponse
+	26,  // 128: shardy.operator.v1.PipelineService.SubmitPipeline:output_type -> shardy.operator.v1.SubmitPipelineResponse
+	29,  // 129: shardy.operator.v1.PipelineService.GetPipeline:output_type -> shardy.operator.v1.GetPipelineResponse
+	31,  // 130: shardy.operator.v1.PipelineService.ListPipelines:output_type -> shardy.operator.v1.ListPipelinesResponse
+	34,  // 131: shardy.operator.v1.PipelineService.WatchPipeline:output_type -> shardy.operator.v1.WatchPipelineResponse
+	36,  // 132: shardy.operator.v1.PipelineService.CancelPipeline:output_type -> shardy.operator.v1.CancelPipelineResponse
+	38,  // 133: shardy.operator.v1.PipelineService.DownloadOutput:output_type -> shardy.operator.v1.DownloadOutputResponse
+	40,  // 134: shardy.operator.v1.ModuleService.PutBlob:output_type -> shardy.operator.v1.PutBlobResponse
+	44,  // 135: shardy.operator.v1.ModuleService.AdmitModule:output_type -> shardy.operator.v1.AdmitModuleResponse
+	46,  // 136: shardy.operator.v1.ModuleService.ListModules:output_type -> shardy.operator.v1.ListModulesResponse
+	49,  // 137: shardy.operator.v1.WorkerService.ListWorkers:output_type -> shardy.operator.v1.ListWorkersResponse
+	52,  // 138: shardy.operator.v1.WorkerService.GetWorker:output_type -> shardy.operator.v1.GetWorkerResponse
+	54,  // 139: shardy.operator.v1.WorkerService.DrainWorker:output_type -> shardy.operator.v1.DrainWorkerResponse
+	56,  // 140: shardy.operator.v1.WorkerService.BanWorker:output_type -> shardy.operator.v1.BanWorkerResponse
+	58,  // 141: shardy.operator.v1.WorkerService.ReinstateWorker:output_type -> shardy.operator.v1.ReinstateWorkerResponse
+	62,  // 142: shardy.operator.v1.DeadLetterService.ListDeadLetters:output_type -> shardy.operator.v1.ListDeadLettersResponse
+	65,  // 143: shardy.operator.v1.DeadLetterService.DescribeDeadLetter:output_type -> shardy.operator.v1.DescribeDeadLetterResponse
+	69,  // 144: shardy.operator.v1.DeadLetterService.DownloadPayload:output_type -> shardy.operator.v1.DownloadPayloadResponse
+	72,  // 145: shardy.operator.v1.DeadLetterService.RequeueDeadLetters:output_type -> shardy.operator.v1.RequeueDeadLettersResponse
+	74,  // 146: shardy.operator.v1.DeadLetterService.DiscardDeadLetters:output_type -> shardy.operator.v1.DiscardDeadLettersResponse
+	79,  // 147: shardy.operator.v1.DeadLetterService.EditDeadLetter:output_type -> shardy.operator.v1.EditDeadLetterResponse
+	84,  // 148: shardy.operator.v1.EventService.ReadEvents:output_type -> shardy.operator.v1.ReadEventsResponse
+	94,  // 149: shardy.operator.v1.AuditService.ExplainVerdict:output_type -> shardy.operator.v1.ExplainVerdictResponse
+	96,  // 150: shardy.operator.v1.AuditService.GetBundle:output_type -> shardy.operator.v1.GetBundleResponse
+	86,  // 151: shardy.operator.v1.SystemService.GetStatus:output_type -> shardy.operator.v1.GetStatusResponse
+	90,  // 152: shardy.operator.v1.SystemService.GetPolicy:output_type -> shardy.operator.v1.GetPolicyResponse
+	92,  // 153: shardy.operator.v1.SystemService.ChangePolicy:output_type -> shardy.operator.v1.ChangePolicyResponse
+	121, // [121:154] is the sub-list for method output_type
+	88,  // [88:121] is the sub-list for method input_type
+	88,  // [88:88] is the sub-list for extension type_name
+	88,  // [88:88] is the sub-list for extension extendee
+	0,   // [0:88] is the sub-list for field type_name
 }
 
 func init() { file_shardy_operator_v1_operator_proto_init() }
@@ -7028,23 +7270,23 @@ func file_shardy_operator_v1_operator_proto_init() {
 		return
 	}
 	file_shardy_operator_v1_operator_proto_msgTypes[13].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[64].OneofWrappers = []any{}
-	file_shardy_operator_v1_operator_proto_msgTypes[67].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[66].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[69].OneofWrappers = []any{
 		(*RequeueDeadLettersRequest_Ids)(nil),
 		(*RequeueDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[69].OneofWrappers = []any{
+	file_shardy_operator_v1_operator_proto_msgTypes[71].OneofWrappers = []any{
 		(*DiscardDeadLettersRequest_Ids)(nil),
 		(*DiscardDeadLettersRequest_Filter)(nil),
 	}
-	file_shardy_operator_v1_operator_proto_msgTypes[73].OneofWrappers = []any{}
+	file_shardy_operator_v1_operator_proto_msgTypes[75].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_shardy_operator_v1_operator_proto_rawDesc), len(file_shardy_operator_v1_operator_proto_rawDesc)),
 			NumEnums:      2,
-			NumMessages:   93,
+			NumMessages:   95,
 			NumExtensions: 0,
 			NumServices:   8,
 		},

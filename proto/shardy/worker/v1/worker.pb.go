@@ -1746,7 +1746,8 @@ type TaskResult struct {
 	QueuedMs     uint32                 `protobuf:"varint,10,opt,name=queued_ms,json=queuedMs,proto3" json:"queued_ms,omitempty"` // How long the task waited for earlier tasks. This time does not count as run time.
 	// The payload omits this many bytes at its start. It is 0 or, for at most one result of a session,
 	// the size of Welcome.partial_result. output_size and output_sha256 describe the whole output.
-	OutputOffset  uint64 `protobuf:"varint,11,opt,name=output_offset,json=outputOffset,proto3" json:"output_offset,omitempty"`
+	OutputOffset  uint64        `protobuf:"varint,11,opt,name=output_offset,json=outputOffset,proto3" json:"output_offset,omitempty"`
+	Diagnosis     *v1.Diagnosis `protobuf:"bytes,12,opt,name=diagnosis,proto3" json:"diagnosis,omitempty"` // Optional, and only for a status other than OK.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1856,6 +1857,13 @@ func (x *TaskResult) GetOutputOffset() uint64 {
 		return x.OutputOffset
 	}
 	return 0
+}
+
+func (x *TaskResult) GetDiagnosis() *v1.Diagnosis {
+	if x != nil {
+		return x.Diagnosis
+	}
+	return nil
 }
 
 // TaskFailed reports that this worker could not run the task, for example because it ran out of
@@ -2479,7 +2487,7 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x06tokens\x18\x01 \x03(\x04R\x06tokens\"@\n" +
 	"\fTaskProgress\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x1a\n" +
-	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xf7\x02\n" +
+	"\bpermille\x18\x02 \x01(\rR\bpermille\"\xb1\x03\n" +
 	"\n" +
 	"TaskResult\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x125\n" +
@@ -2494,7 +2502,8 @@ const file_shardy_worker_v1_worker_proto_rawDesc = "" +
 	"\x05proof\x18\t \x01(\fR\x05proof\x12\x1b\n" +
 	"\tqueued_ms\x18\n" +
 	" \x01(\rR\bqueuedMs\x12#\n" +
-	"\routput_offset\x18\v \x01(\x04R\foutputOffset\":\n" +
+	"\routput_offset\x18\v \x01(\x04R\foutputOffset\x128\n" +
+	"\tdiagnosis\x18\f \x01(\v2\x1a.shardy.event.v1.DiagnosisR\tdiagnosis\":\n" +
 	"\n" +
 	"TaskFailed\x12\x14\n" +
 	"\x05token\x18\x01 \x01(\x04R\x05token\x12\x16\n" +
@@ -2605,6 +2614,7 @@ var file_shardy_worker_v1_worker_proto_goTypes = []any{
 	(*v1.ProofSpec)(nil),       // 34: shardy.event.v1.ProofSpec
 	(v1.ResultStatus)(0),       // 35: shardy.event.v1.ResultStatus
 	(v1.ElementType)(0),        // 36: shardy.event.v1.ElementType
+	(*v1.Diagnosis)(nil),       // 37: shardy.event.v1.Diagnosis
 }
 var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	4,  // 0: shardy.worker.v1.FromWorker.hello:type_name -> shardy.worker.v1.Hello
@@ -2640,14 +2650,15 @@ var file_shardy_worker_v1_worker_proto_depIdxs = []int32{
 	17, // 30: shardy.worker.v1.TaskAssign.shared:type_name -> shardy.worker.v1.SharedData
 	35, // 31: shardy.worker.v1.TaskResult.status:type_name -> shardy.event.v1.ResultStatus
 	36, // 32: shardy.worker.v1.TaskResult.dtype:type_name -> shardy.event.v1.ElementType
-	0,  // 33: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
-	26, // 34: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
-	1,  // 35: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
-	36, // [36:36] is the sub-list for method output_type
-	36, // [36:36] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	37, // 33: shardy.worker.v1.TaskResult.diagnosis:type_name -> shardy.event.v1.Diagnosis
+	0,  // 34: shardy.worker.v1.TaskSettled.outcome:type_name -> shardy.worker.v1.TaskOutcome
+	26, // 35: shardy.worker.v1.ReceiptsBody.results:type_name -> shardy.worker.v1.RecordedResult
+	1,  // 36: shardy.worker.v1.Error.code:type_name -> shardy.worker.v1.ErrorCode
+	37, // [37:37] is the sub-list for method output_type
+	37, // [37:37] is the sub-list for method input_type
+	37, // [37:37] is the sub-list for extension type_name
+	37, // [37:37] is the sub-list for extension extendee
+	0,  // [0:37] is the sub-list for field type_name
 }
 
 func init() { file_shardy_worker_v1_worker_proto_init() }

@@ -95,7 +95,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
 	return &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: c.api.Addresses.RequestID(f.requestID), MaxFailures: f.failures,
+		Name: b.Title, Tenant: f.tenant, RequestId: c.api.Addresses.RequestID(f.requestID), MaxFailures: f.failures, NoReuse: f.NoReuse,
 		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
 	}, err
 }

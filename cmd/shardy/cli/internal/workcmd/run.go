@@ -59,6 +59,7 @@ type RunFlags struct {
 	failures              uint32
 	Name                  string
 	detach                bool
+	NoReuse               bool
 	Changed               func(flag string) bool // reports whether a flag was set on the command line
 }
 
@@ -88,6 +89,7 @@ func RunCommand(a *core.App) *cobra.Command {
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails and cannot be resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
+	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))

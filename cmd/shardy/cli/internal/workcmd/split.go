@@ -65,6 +65,15 @@ func (p *Chunks) Size(i int) int {
 	return p.extents[i].size
 }
 
+// origin returns the file or the lines that chunk i was made from, or "" if they are unknown. For a
+// pipe, i must be the chunk that all has yielded last.
+func (p *Chunks) origin(i int) string {
+	if i < len(p.Names) {
+		return p.Names[i]
+	}
+	return ""
+}
+
 // largest returns the size of the largest chunk. For a pipe it returns the size of the first chunk.
 func (p *Chunks) largest() (n int) {
 	if p.pipe != nil {
