@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"os"
+	"reflect"
 	"strings"
 	"testing"
 
@@ -84,16 +85,46 @@ func TestPrepareIsDeterministic(t *testing.T) {
 	}
 }
 
+func TestUnbindInvertsBind(t *testing.T) {
+	echo := program(t, "echo")
+	for _, want := range []Settings{
+		{},
+		{Args: []string{"-x"}, Env: []string{"A=b"}, Memory: 1 << 27, Lenient: true, Files: []File{{Name: "a/b", Data: []byte("c")}}},
+		{OKStatuses: []uint8{1, 255}},
+		{ChunkEnv: true},
+		{OutputFiles: true},
+	} {
+		bound, err := Bind(echo, want)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got, s, err := Unbind(bound); err != nil || !bytes.Equal(got, echo) || !reflect.DeepEqual(s, want) {
+			t.Errorf("got %d bytes, %+v and error %v, want %d bytes and %+v", len(got), s, err, len(echo), want)
+		}
+	}
+}
+
+// Orchestrators know a program by the hash of its bound bytes.
+func TestEncodingOfReleasedSettingsIsStable(t *testing.T) {
+	bound, err := Bind(nil, Settings{Args: []string{"x"}, Lenient: true, Files: []File{{Name: "a", Data: []byte("b")}}})
+	if want := "\x00\x1b\x0eshardy:program\x01\x01x\x00\x00\x01\x01\x01a\x01b\x00"; err != nil || string(bound) != want {
+		t.Errorf("got %q and error %v, want %q", bound, err, want)
+	}
+}
+
 func TestSettingsAreBounded(t *testing.T) {
 	for name, s := range map[string]Settings{
-		"too many":              {Args: make([]string, MaxArguments+1)},
-		"too long":              {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
-		"zero byte":             {Args: []string{"a\x00b"}},
-		"memory":                {Memory: MaxMemory + 1},
-		"directory in the name": {Files: []File{{Name: "a/b"}}},
-		"no name":               {Files: []File{{}}},
-		"twice":                 {Files: []File{{Name: "a"}, {Name: "a"}}},
-		"files":                 {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
+		"too many":           {Args: make([]string, MaxArguments+1)},
+		"too long":           {Env: []string{"A=" + strings.Repeat("x", MaxArgumentBytes)}},
+		"zero byte":          {Args: []string{"a\x00b"}},
+		"memory":             {Memory: MaxMemory + 1},
+		"absolute path":      {Files: []File{{Name: "/a"}}},
+		"parent directory":   {Files: []File{{Name: "a/../b"}}},
+		"file and directory": {Files: []File{{Name: "a/b/c"}, {Name: "a/b"}}},
+		"statuses":           {OKStatuses: make([]uint8, 257)},
+		"no name":            {Files: []File{{}}},
+		"twice":              {Files: []File{{Name: "a"}, {Name: "a"}}},
+		"files":              {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
 	} {
 		if _, err := Bind(program(t, "echo"), s); err == nil {
 			t.Errorf("%s: Bind succeeded, want an error", name)
@@ -135,6 +166,9 @@ func FuzzPrepare(f *testing.F) {
 	f.Add(bound)
 	f.Add(append(bytes.Clone(bound), 0, 11, 10, 'g', 'o', ':', 'b', 'u', 'i', 'l', 'd', 'i', 'd'))
 	f.Fuzz(func(t *testing.T, b []byte) {
+		if plain, _, err := Unbind(b); err == nil && len(plain) > len(b) {
+			t.Fatal("Unbind made the program larger")
+		}
 		form, err := Prepare(b, false)
 		if err != nil {
 			if _, typed := errors.AsType[*wasm.Error](err); !typed {

@@ -46,14 +46,18 @@ const (
 	component = "\x00asm\x0d\x00\x01\x00"
 )
 
-func parse(b []byte) *module {
-	m := &module{exports: map[string]export{}, raw: map[byte][]byte{}, tableIndex: map[uint32]uint32{}, byType: map[signature]uint32{}}
+func checkHeader(b []byte) {
 	if len(b) >= 8 && string(b[:8]) == component {
 		fail(wasm.ErrUnsupported, "the file is a WebAssembly component: build the program for WASI preview 1 (wasip1)")
 	}
 	if len(b) < 8 || string(b[:8]) != header {
 		fail(wasm.ErrMalformed, "no WebAssembly version 1 header")
 	}
+}
+
+func parse(b []byte) *module {
+	m := &module{exports: map[string]export{}, raw: map[byte][]byte{}, tableIndex: map[uint32]uint32{}, byType: map[signature]uint32{}}
+	checkHeader(b)
 	r := &reader{b: b, at: 8}
 	for !r.done() {
 		id := r.byte()

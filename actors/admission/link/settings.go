@@ -2,6 +2,7 @@ package link
 
 import (
 	"encoding/binary"
+	"slices"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
@@ -26,11 +27,18 @@ type Settings struct {
 	// Files are the files that the program can read in /data. Like the other settings, [Bind] makes
 	// them part of the program's bytes.
 	Files []File
+	// OKStatuses are the exit statuses that count as success in addition to 0.
+	OKStatuses []uint8
+	// ChunkEnv states that every chunk begins with environment variables, as [ChunkEnv] encodes them.
+	ChunkEnv bool
+	// OutputFiles gives the program the writable directory /out. The job's result is then a tar
+	// archive of the files in it, with standard output as the member "stdout" unless it is empty.
+	OutputFiles bool
 }
 
-// File is a file in the directory /data.
+// File is a file below the directory /data.
 type File struct {
-	Name string // 1 to 255 bytes, without a slash
+	Name string // a relative path of at most 1,024 bytes, whose elements have 1 to 255 bytes
 	Data []byte
 	// Shared, if not zero, is the size of a file whose content is not embedded in the program.
 	// Every job receives the content as shared data (JobSpec.shared), possibly split over several
@@ -40,7 +48,21 @@ type File struct {
 
 // Empty reports whether s has no settings.
 func (s Settings) Empty() bool {
-	return len(s.Args) == 0 && len(s.Env) == 0 && s.Memory == 0 && !s.Lenient && len(s.Files) == 0
+	return len(s.Args) == 0 && len(s.Env) == 0 && s.Memory == 0 && !s.Lenient && len(s.Files) == 0 && !s.extended()
+}
+
+// extended reports whether s has a setting that the linker ignored before wasm.RewriterVersion 6.
+func (s Settings) extended() bool { return len(s.OKStatuses) > 0 || s.ChunkEnv || s.OutputFiles }
+
+// ChunkEnv returns the bytes with which a chunk must begin if Settings.ChunkEnv is set: each
+// variable followed by a zero byte, and then one more zero byte. A variable must have the form
+// NAME=VALUE and contain no zero byte.
+func ChunkEnv(vars []string) []byte {
+	var prefix []byte
+	for _, v := range vars {
+		prefix = append(append(prefix, v...), 0)
+	}
+	return append(prefix, 0)
 }
 
 // Limits on settings.
@@ -51,6 +73,27 @@ const (
 	MaxFiles         = 1000
 	MaxProgram       = 32 << 20 // including its files
 )
+
+const (
+	maxName = 255  // bytes in one element of a path
+	maxPath = 1024 // bytes in File.Name
+)
+
+// Bits of the byte that follows the files in the encoding of extended settings.
+const (
+	flagChunkEnv    = 1
+	flagOutputFiles = 2
+)
+
+func (s Settings) flags() (flags byte) {
+	if s.ChunkEnv {
+		flags |= flagChunkEnv
+	}
+	if s.OutputFiles {
+		flags |= flagOutputFiles
+	}
+	return flags
+}
 
 // Bind returns the program with the settings appended as a custom section. If s is empty, it
 // returns the program unchanged.
@@ -79,11 +122,40 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 		}
 		data = u32(text(text(data, f.Name), string(f.Data)), f.Shared)
 	}
+	if s.extended() { // other settings keep the encoding, and so the hash, that they have always had
+		data = text(append(data, s.flags()), string(s.OKStatuses))
+	}
 	if _, err := catchRefusal(func() Settings { return readSettings(data[len(settingsSection)+1:]) }); err != nil {
 		return nil, err
 	}
 	out := append(make([]byte, 0, len(program)+len(data)+8), program...)
 	return append(u32(append(out, 0), uint32(len(data))), data...), nil
+}
+
+// Unbind is the inverse of [Bind]. A program without settings is returned unchanged, with empty
+// settings. The results may share memory with bound. Errors are of type *wasm.Error.
+func Unbind(bound []byte) (program []byte, s Settings, err error) {
+	program, err = catchRefusal(func() []byte {
+		checkHeader(bound)
+		var from, to int // the last settings section, which is the one that the linker uses
+		var settings []byte
+		for r := (&reader{b: bound, at: len(header)}); !r.done(); {
+			begin := r.at
+			id := r.byte()
+			if section := (&reader{b: r.readBytes(r.u32())}); id == 0 && section.text() == settingsSection {
+				from, to, settings = begin, r.at, section.b[section.at:]
+			}
+		}
+		s = readSettings(settings)
+		switch to {
+		case 0:
+			return bound
+		case len(bound):
+			return bound[:from:from]
+		}
+		return slices.Concat(bound[:from], bound[to:])
+	})
+	return program, s, err
 }
 
 func readSettings(data []byte) (s Settings) {
@@ -115,6 +187,19 @@ func readSettings(data []byte) (s Settings) {
 	}
 	s.Lenient = r.byte() != 0
 	s.Files = readFiles(r)
+	if r.done() {
+		return s
+	}
+	flags := r.byte()
+	s.ChunkEnv, s.OutputFiles = flags&flagChunkEnv != 0, flags&flagOutputFiles != 0
+	if n := r.u32(); n > 256 {
+		fail(wasm.ErrTooLarge, "%d accepted exit statuses exceed the limit of 256", n)
+	} else if n > 0 {
+		s.OKStatuses = r.readBytes(n)
+	}
+	if flags != s.flags() || !r.done() {
+		fail(wasm.ErrUnsupported, "the program has settings from a later release")
+	}
 	return s
 }
 
@@ -129,15 +214,32 @@ func readFiles(r *reader) (files []File) {
 		switch {
 		case f.Shared > MaxMemory || f.Shared > 0 && len(f.Data) > 0:
 			fail(wasm.ErrTooLarge, "file %q is both embedded and shared, or is larger than %d MiB", f.Name, MaxMemory>>20)
-		case f.Name == "" || f.Name == "." || f.Name == ".." || len(f.Name) > 255 || strings.ContainsAny(f.Name, "/\x00"):
-			fail(wasm.ErrMalformed, "invalid file name %.300q", f.Name)
+		case !validPath(f.Name):
+			fail(wasm.ErrMalformed, "invalid file name %.300q: want a relative path such as a/b, of at most %d bytes and without . or ..", f.Name, maxPath)
 		case names[f.Name]:
 			fail(wasm.ErrMalformed, "duplicate file name %q", f.Name)
 		}
 		names[f.Name] = true
 		files = append(files, f)
 	}
+	for _, f := range files {
+		for i := range len(f.Name) {
+			if f.Name[i] == '/' && names[f.Name[:i]] {
+				fail(wasm.ErrMalformed, "%q is both a file and a directory", f.Name[:i])
+			}
+		}
+	}
 	return files
+}
+
+// validPath differs from fs.ValidPath in that it accepts names that are not UTF-8.
+func validPath(path string) bool {
+	for name := range strings.SplitSeq(path, "/") {
+		if name == "" || name == "." || name == ".." || len(name) > maxName {
+			return false
+		}
+	}
+	return len(path) <= maxPath && !strings.Contains(path, "\x00")
 }
 
 // encode returns the settings in the layout that host/host.c reads. It starts with the count and
