@@ -36,6 +36,8 @@ type batch struct {
 	marks     []markChange
 	pipelines []*pipeline
 	holes     []holeChange
+	chunkJobs []chunkJob
+	unindexed []reusable // rows to delete
 	workers   []*worker
 	sessions  []sessionChange
 	modules   []module
@@ -63,7 +65,7 @@ const (
 
 func (b *batch) full() bool {
 	return b.err != nil || len(b.jobs) >= maxBatchJobs || b.newRows >= maxBatchRows || b.changedRows >= maxBatchChanged ||
-		b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
+		len(b.chunkJobs) >= maxBatchJobs || b.ordinal-b.s.checkpoint.ordinal >= maxBatchRecords || b.bytes >= maxBatchBytes
 }
 
 // data returns a copy of the current record's data. The original shares its memory with adjacent

@@ -13,7 +13,10 @@ import (
 
 // stream returns the records of verified jobs, interleaved as they are with inFlight jobs running
 // at a time.
-func stream(jobs, inFlight int) []events.Record {
+func stream(jobs, inFlight int) []events.Record { return streamOf(jobs, inFlight, "") }
+
+// streamOf is like stream for the jobs of a pipeline, if it is not empty.
+func streamOf(jobs, inFlight int, pipeline string) []events.Record {
 	n := uint64(1)
 	w := newWorld(func(k int) int { // This is a cheap, deterministic random number generator.
 		n = n*6364136223846793005 + 1442695040888963407
@@ -24,6 +27,9 @@ func stream(jobs, inFlight int) []events.Record {
 		for len(w.jobs)%inFlight != 0 || len(w.tasks)+len(w.waiting) == 0 {
 			spec := w.spec()
 			id := events.DeriveEntityID(fmt.Append(nil, len(w.jobs)))
+			if pipeline != "" {
+				spec.Pipeline, spec.Chunk, spec.Input = pipeline, uint32(len(w.jobs)), blob(id)
+			}
 			w.jobs = append(w.jobs, id)
 			w.submitJob(id, spec, 2)
 			if len(w.jobs)%inFlight == 0 {
@@ -51,9 +57,14 @@ func cpu() time.Duration {
 }
 
 // BenchmarkApply measures the rate at which verified jobs are applied, for several batch sizes.
-func BenchmarkApply(b *testing.B) {
-	const inFlight = 500
-	all := stream(40_000, inFlight)
+func BenchmarkApply(b *testing.B) { benchmarkApply(b, stream(40_000, 500)) }
+
+// BenchmarkApplyChunks is like BenchmarkApply for the jobs of a pipeline, which are indexed for reuse.
+func BenchmarkApplyChunks(b *testing.B) {
+	benchmarkApply(b, streamOf(40_000, 500, events.DeriveEntityID([]byte("pipeline"))))
+}
+
+func benchmarkApply(b *testing.B, all []events.Record) {
 	for _, size := range []int{1000, 5000, 25_000} {
 		b.Run(fmt.Sprintf("batch=%d", size), func(b *testing.B) {
 			var worked, wall time.Duration

@@ -20,6 +20,7 @@ type jobBody struct {
 	detail                       string
 	verdictPosition              int64
 	verdict                      []byte // encoded TaskVerified
+	reuseHash                    int64  // 0 if the job is not indexed for reuse, as in the shorter bodies of schema version 5
 }
 
 func (b *jobBody) fields(c *coder) {
@@ -31,6 +32,7 @@ func (b *jobBody) fields(c *coder) {
 	c.text(&b.detail)
 	c.int(&b.verdictPosition)
 	c.blob(&b.verdict)
+	c.int(&b.reuseHash)
 }
 
 // An attemptBody holds the fields of an attempt that no list filters or sorts by; see jobBody.

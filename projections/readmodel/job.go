@@ -3,6 +3,7 @@ package readmodel
 import (
 	"google.golang.org/protobuf/proto"
 
+	jobactor "github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -211,6 +212,15 @@ func (b *batch) submitted(id string, f *eventv1.JobSubmitted) {
 	}
 	if j.kind == eventv1.JobKind_JOB_KIND_UNSPECIFIED {
 		j.kind = eventv1.JobKind_JOB_KIND_STANDARD
+	}
+	if j.kind == eventv1.JobKind_JOB_KIND_STANDARD && j.pipeline != "" {
+		j.reuseHash = reuseHash(jobactor.ReuseKeyOf(spec))
+	}
+	// An edited copy is found through the job that it replaces.
+	if spec.GetResumption() > 0 && spec.GetReplaces() == "" {
+		if p := b.pipeline(j.pipeline); p != nil {
+			b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: j.stage, chunk: j.chunk, job: id})
+		}
 	}
 	if len(spec.GetKnownChecksum()) > 0 {
 		f = proto.CloneOf(f)

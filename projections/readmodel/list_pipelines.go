@@ -5,7 +5,6 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	pipelineactor "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -13,7 +12,8 @@ import (
 
 const (
 	pipelineColumns = `p.seq, p.id, p.position, p.state, p.name, p.tenant, p.stage, p.stages, p.submitted, p.ended, p.detail, p.by_whom,
-		p.output_bytes, coalesce(s.chunks, 0), coalesce(s.settled, 0), (SELECT coalesce(sum(failed), 0) FROM stages WHERE pipeline = p.seq), coalesce(s.failed, 0), coalesce(s.started, 0)`
+		p.output_bytes, coalesce(s.chunks, 0), coalesce(s.settled, 0), (SELECT coalesce(sum(failed), 0) FROM stages WHERE pipeline = p.seq), coalesce(s.failed, 0), coalesce(s.started, 0),
+		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq)`
 	pipelineFrom = ` FROM pipelines p LEFT JOIN stages s ON s.pipeline = p.seq AND s.stage = p.stage `
 	pipelineRest = ` AND submitted >= ?4 AND submitted < ?5 AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
 
@@ -22,8 +22,6 @@ const (
 	walkPipelinesTenant = `SELECT seq FROM pipelines INDEXED BY pipelines_tenant WHERE tenant = ?7 AND state = ?6` + pipelineRest
 	fetchPipeline       = `SELECT ` + pipelineColumns + pipelineFrom + `WHERE p.seq = ?`
 	pipelineByID        = `SELECT ` + pipelineColumns + `, p.begun` + pipelineFrom + `WHERE p.id = ?`
-	jobOfChunk          = `SELECT seq, state, body FROM jobs WHERE id = ?`
-	discardFact         = `SELECT data FROM turns WHERE job = ? AND type = 'JobDiscarded' ORDER BY seq DESC LIMIT 1`
 )
 
 var pipelineStates = []operatorv1.PipelineState{
@@ -36,6 +34,7 @@ func (r row) pipeline() PipelineRow {
 		ID: r.text(1), Position: events.Position(r.int(2)), State: operatorv1.PipelineState(r.int(3)), Name: r.text(4), Tenant: r.text(5),
 		Stage: r.u32(6), Stages: r.u32(7), Submitted: timeOf(r.int(8)), Ended: timeOf(r.int(9)), Detail: r.text(10), By: r.text(11),
 		OutputBytes: uint64(r.int(12)), Chunks: r.u32(13), Settled: r.u32(14), Failed: r.u32(15), StageFailed: r.u32(16), StageStarted: timeOf(r.int(17)),
+		Reused: r.u32(18),
 	}
 }
 
@@ -141,12 +140,13 @@ func countInto[K comparable](ctx context.Context, c *conn, counts map[K]int64, k
 // Pipeline returns the pipeline with the given ID, or ErrNotFound.
 func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 	p := &Pipeline{Spec: new(eventv1.PipelineSpec)}
+	started := map[uint32]Stage{}
 	err := m.read(ctx, func(c *conn) error {
 		var seq int64
 		found, err := c.one(ctx, pipelineByID, []any{id}, func(r row) {
 			seq, p.PipelineRow = r.int(0), r.pipeline()
 			var f eventv1.PipelineSubmitted
-			if proto.Unmarshal(r.blob(18), &f) == nil && f.GetSpec() != nil {
+			if proto.Unmarshal(r.blob(19), &f) == nil && f.GetSpec() != nil {
 				p.Spec = f.GetSpec()
 			}
 		})
@@ -156,99 +156,33 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 		if err != nil {
 			return err
 		}
-		for i, s := range p.Spec.GetStages() {
-			p.Progress = append(p.Progress, Stage{Stage: uint32(i), Name: s.GetName(), Module: s.GetTemplate().GetModule()})
-		}
 		return c.each(ctx, loadStages, []any{seq}, func(r row) error {
-			if n := int(r.int(0)); n < len(p.Progress) {
-				p.Progress[n].fill(r)
-			}
+			started[r.u32(0)] = r.stage()
 			return nil
 		})
 	})
 	if err != nil {
 		return nil, err
 	}
+	for specs := p.Spec.GetStages(); len(specs) > 0; {
+		n := uint32(len(p.Progress))
+		s := started[n]
+		s.Stage, s.Spec, s.Name, s.Module = n, specs[0], specs[0].GetName(), specs[0].GetTemplate().GetModule()
+		p.Progress = append(p.Progress, s)
+		if !s.Repeats {
+			specs = specs[1:]
+		}
+	}
 	return p, nil
 }
 
-// fill sets the stage's progress from a row of loadStages.
-func (s *Stage) fill(r row) {
+// stage returns the progress in a row of loadStages.
+func (r row) stage() (s Stage) {
+	s.Reused, s.Repeats = r.u32(8), r.int(9) != 0
 	s.Chunks, s.Settled, s.Failed = r.u32(1), r.u32(2), r.u32(3)
 	s.Started, s.Completed = timeOf(r.int(4)), timeOf(r.int(5))
 	if sum := r.blob(6); len(sum) > 0 {
 		s.Manifest = &eventv1.BlobRef{Sha256: sum, Size: uint64(r.int(7))}
 	}
-}
-
-// Chunks returns the chunks [from, from+limit) of a pipeline's stage in order, but at most MaxPage.
-// The result is empty if from is past the last chunk.
-func (m *Model) Chunks(ctx context.Context, pipeline string, stage, from uint32, limit int) (rows []Chunk, err error) {
-	p, err := m.Pipeline(ctx, pipeline)
-	if err != nil {
-		return nil, err
-	}
-	if int64(stage) >= int64(len(p.Progress)) {
-		return nil, ErrNotFound
-	}
-	end := min(uint64(from)+uint64(min(max(limit, 0), MaxPage)), uint64(p.Progress[stage].Chunks))
-	err = m.read(ctx, func(c *conn) error {
-		for n := uint64(from); n < end; n++ {
-			chunk := Chunk{Chunk: uint32(n), Job: pipelineactor.ChunkJobID(pipeline, p.Spec.PrefixedJobs, stage, uint32(n))}
-			if err := chunk.read(ctx, c); err != nil {
-				return err
-			}
-			rows = append(rows, chunk)
-		}
-		return nil
-	})
-	return rows, err
-}
-
-// maxEdits limits how many replacements are followed from a chunk's original job. Editing a job
-// discards it and submits a replacement.
-const maxEdits = 16
-
-// output sets x.Output from the verdict in an encoded jobBody.
-func (x *Chunk) output(body []byte) {
-	var b jobBody
-	decodeBody(&b, body)
-	var f eventv1.TaskVerified
-	if len(b.verdict) > 0 && proto.Unmarshal(b.verdict, &f) == nil {
-		x.Output = f.GetOutput()
-	}
-}
-
-// read finds the chunk's current job by following replacements, and sets the chunk's state and
-// output.
-func (x *Chunk) read(ctx context.Context, c *conn) error {
-	for range maxEdits {
-		seq := int64(0)
-		found, err := c.one(ctx, jobOfChunk, []any{x.Job}, func(r row) {
-			seq, x.State = r.int(0), operatorv1.JobState(r.int(1))
-			x.output(r.blob(2))
-		})
-		if err == nil && !found {
-			var j *packedJob
-			if j, err = c.findPackedJob(ctx, x.Job); j != nil {
-				x.State = verified
-				x.output(j.body)
-			}
-		}
-		if err != nil || x.State != discarded {
-			return err
-		}
-		replacement := ""
-		_, err = c.one(ctx, discardFact, []any{seq}, func(r row) {
-			var f eventv1.JobDiscarded
-			if proto.Unmarshal(r.blob(0), &f) == nil {
-				replacement = f.GetReplacedBy()
-			}
-		})
-		if err != nil || replacement == "" {
-			return err
-		}
-		x.Job, x.State = replacement, operatorv1.JobState_JOB_STATE_UNSPECIFIED
-	}
-	return nil
+	return s
 }

@@ -194,7 +194,7 @@ func TestUpgradeFromVersion3(t *testing.T) {
 	must(t, err)
 	apply(t, m, w.records[:half])
 	must(t, m.Close())
-	for _, text := range []string{"DROP TABLE shelf", "DROP TABLE shelf_marks", "PRAGMA user_version = 3"} {
+	for _, text := range []string{toVersion5, "DROP TABLE shelf", "DROP TABLE shelf_marks", "PRAGMA user_version = 3"} {
 		sql(t, path, text)
 	}
 	m = openFor(t, w.records, path, quiet)
@@ -203,7 +203,9 @@ func TestUpgradeFromVersion3(t *testing.T) {
 	}
 	apply(t, m, w.records[half:])
 	want := openFor(t, w.records, "", noPacking)
-	apply(t, want, w.records)
+	apply(t, want, w.records[:half])
+	must(t, want.current.w.run(t.Context(), "DELETE FROM reusable")) // An upgrade does not index earlier jobs.
+	apply(t, want, w.records[half:])
 	sameRows(t, want, m)
 	if len(checkedPackedJobs(t, m.current)) == 0 {
 		t.Fatal("no job was packed")
@@ -222,7 +224,7 @@ func TestUpgradeFromVersion4(t *testing.T) {
 	apply(t, m, w.records)
 	jobs := checkedPackedJobs(t, m.current)
 	must(t, m.Close())
-	script := fmt.Sprintf("BEGIN; %s DELETE FROM shelf_marks WHERE list = %d; PRAGMA user_version = 4;", schemaShelfIDs, markIDPrefix)
+	script := fmt.Sprintf("BEGIN; "+toVersion5+"%s DELETE FROM shelf_marks WHERE list = %d; PRAGMA user_version = 4;", schemaShelfIDs, markIDPrefix)
 	var ids []string
 	for _, j := range jobs {
 		ids = append(ids, fmt.Sprintf("('%s', %d)", j.id, j.seq))
@@ -230,6 +232,7 @@ func TestUpgradeFromVersion4(t *testing.T) {
 	sql(t, path, script+"INSERT INTO shelf_ids VALUES "+strings.Join(ids, ",")+"; COMMIT")
 	want := openFor(t, w.records, "", noPacking)
 	apply(t, want, w.records)
+	must(t, want.current.w.run(t.Context(), "DELETE FROM reusable")) // An upgrade does not index earlier jobs.
 	sameRows(t, want, openFor(t, w.records, path, quiet))
 }
 

@@ -3,6 +3,8 @@ package readmodel
 import (
 	"slices"
 
+	"google.golang.org/protobuf/proto"
+
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -32,6 +34,8 @@ type pipeline struct {
 
 type stage struct {
 	stage, chunks, settled, failed uint32
+	reused                         uint32
+	repeats                        bool
 	started, completed             int64
 	manifest                       []byte
 	size                           uint64
@@ -73,17 +77,20 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		}
 		return
 	}
-	if p == nil || p.state != running && !corrects(p, fact) {
+	if p == nil || p.state != running && !followsEnd(p, fact) {
 		return
 	}
 	switch f := fact.(type) {
 	case *eventv1.StageStarted:
 		p.stage = f.GetStage()
 		if s := p.at(f.GetStage()); s != nil {
+			if f.GetRepeats() && !s.repeats {
+				p.stages++
+			}
 			holes := map[uint32]bool{}
 			*s = stage{
 				stage: f.GetStage(), chunks: f.GetChunks(), started: b.at, touched: true, holes: holes,
-				manifest: f.GetManifest().GetSha256(), size: f.GetManifest().GetSize(),
+				manifest: f.GetManifest().GetSha256(), size: f.GetManifest().GetSize(), repeats: f.GetRepeats(),
 			}
 		}
 	case *eventv1.ChunksAdded:
@@ -105,23 +112,70 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		p.end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, b.at, f.GetDetail(), "")
 	case *eventv1.PipelineCancelled:
 		p.end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, b.at, f.GetReason(), f.GetBy())
+	case *eventv1.PipelineResumed:
+		b.resumed(p, f)
 	default:
 		return
 	}
 	b.touchPipeline(p)
 }
 
-// corrects reports whether fact may correct a completed pipeline, which happens when one of its
-// outputs turns out to be wrong.
-func corrects(p *pipeline, fact events.Fact) bool {
-	if p.state != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		return false
-	}
+// followsEnd reports whether fact applies to a pipeline that has ended. Such a pipeline can be
+// resumed, and it is corrected when one of its outputs turns out to be wrong.
+func followsEnd(p *pipeline, fact events.Fact) bool {
 	switch fact.(type) {
-	case *eventv1.JobsSettled, *eventv1.PipelineCompleted, *eventv1.PipelineFailed:
+	case *eventv1.JobsSettled, *eventv1.PipelineFailed, *eventv1.PipelineResumed:
 		return true
+	case *eventv1.PipelineCompleted:
+		return p.state == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED
 	}
 	return false
+}
+
+// resumed makes the pipeline run again in its current stage.
+func (b *batch) resumed(p *pipeline, f *eventv1.PipelineResumed) {
+	p.state, p.ended, p.detail, p.by, p.outputBytes = running, 0, "", "", 0
+	b.amendSpec(p, f)
+	s := p.at(p.stage)
+	if s == nil {
+		return
+	}
+	s.completed, s.touched = 0, true
+	if !f.GetRetries() {
+		return
+	}
+	for chunk := range b.holesOf(p, s) {
+		b.removeHole(p, s, chunk)
+		s.settled--
+	}
+}
+
+// amendSpec applies the new limits of a resumption to the stored spec.
+func (b *batch) amendSpec(p *pipeline, f *eventv1.PipelineResumed) {
+	data := p.submitFact
+	if data == nil {
+		if _, err := b.s.w.one(b.ctx, loadPipelineFact, []any{p.seq}, func(r row) { data = r.blob(0) }); err != nil {
+			b.fail(err)
+		}
+	}
+	submitted := readMessage[eventv1.PipelineSubmitted](data)
+	spec := submitted.GetSpec()
+	if spec == nil {
+		return
+	}
+	spec.MaxFailures = f.GetMaxFailures()
+	index := p.stage
+	for _, s := range p.progress {
+		if s.repeats && s.stage < p.stage {
+			index--
+		}
+	}
+	if f.GetTemplate() != nil && int64(index) < int64(len(spec.Stages)) {
+		spec.Stages[index].Template = f.GetTemplate()
+	}
+	if data, err := proto.Marshal(submitted); err == nil {
+		p.submitFact = data
+	}
 }
 
 func (b *batch) touchPipeline(p *pipeline) {
@@ -185,10 +239,11 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 	s.touched = true
 	for _, j := range f.GetJobs() {
 		hole := holes[j.GetChunk()]
+		b.noteReuse(p, s, j)
 		switch {
 		case hole && j.GetVerified():
 			b.removeHole(p, s, j.GetChunk())
-		case j.GetCorrected() && !j.GetVerified():
+		case j.GetCorrected() && !j.GetVerified() && !hole:
 			holes[j.GetChunk()] = true
 			s.failed++
 			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
@@ -202,6 +257,20 @@ func (b *batch) settled(p *pipeline, f *eventv1.JobsSettled) {
 			b.holes = append(b.holes, holeChange{p.seq, s.stage, j.GetChunk(), true})
 		}
 	}
+}
+
+// noteReuse records that a chunk took an earlier verdict, or that such a verdict was corrected.
+func (b *batch) noteReuse(p *pipeline, s *stage, j *eventv1.SettledJob) {
+	c := chunkJob{pipeline: p.seq, stage: s.stage, chunk: j.GetChunk(), output: j.GetOutput()}
+	switch {
+	case j.GetCorrected():
+	case j.GetReused() != "":
+		c.job, c.reused = j.GetReused(), true
+		s.reused++
+	default:
+		return
+	}
+	b.chunkJobs = append(b.chunkJobs, c)
 }
 
 func (b *batch) removeHole(p *pipeline, s *stage, chunk uint32) {
@@ -223,6 +292,7 @@ func (b *batch) reopened(p *pipeline, f *eventv1.ChunksReopened) {
 	}
 	s.touched = true
 	for _, c := range f.GetChunks() {
+		b.chunkJobs = append(b.chunkJobs, chunkJob{pipeline: p.seq, stage: s.stage, chunk: c.GetChunk(), job: c.GetJob()})
 		if holes[c.GetChunk()] {
 			b.removeHole(p, s, c.GetChunk())
 			s.settled--

@@ -73,7 +73,7 @@ func TestPlans(t *testing.T) {
 	if len(all) < 70 {
 		t.Fatalf("only %d statements found", len(all))
 	}
-	grows := regexp.MustCompile(`^SCAN (jobs|attempts|turns|pipelines|stages|holes|workers|sessions|modules|a|b|j|t|p|s)\b`)
+	grows := regexp.MustCompile(`^SCAN (jobs|attempts|turns|pipelines|stages|holes|reusable|chunk_jobs|r|c|workers|sessions|modules|a|b|j|t|p|s)\b`)
 	// These scan only the first and last row, and the bounded set of rejected modules.
 	reads := map[string]bool{"jobEnds": true, "trimModules": true}
 	sorts := map[string]bool{}

@@ -21,7 +21,7 @@ const (
 	sumEnded          = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = '' AND a > 1`
 	sumKnown          = `SELECT coalesce(sum(n), 0) FROM counters WHERE what = ? AND scope = ''`
 	listKinds         = `SELECT DISTINCT a FROM counters WHERE what = ? AND scope = ''`
-	oldClosed         = `SELECT seq, id, tenant, pipeline FROM jobs WHERE kind = ? AND state = ? AND seq < ? ORDER BY seq LIMIT ?`
+	oldClosed         = `SELECT seq, id, tenant, pipeline, body FROM jobs WHERE kind = ? AND state = ? AND seq < ? ORDER BY seq LIMIT ?`
 	deleteJob         = `DELETE FROM jobs WHERE seq = ?`
 	dropFacts         = `DELETE FROM turns WHERE job = ?`
 	dropAttempts      = `DELETE FROM attempts WHERE job = ?`
@@ -29,6 +29,7 @@ const (
 	deletePipeline    = `DELETE FROM pipelines WHERE seq = ?`
 	dropStages        = `DELETE FROM stages WHERE pipeline = ?`
 	dropHoles         = `DELETE FROM holes WHERE pipeline = ?`
+	dropChunkJobs     = `DELETE FROM chunk_jobs WHERE pipeline = ?`
 	oldWorkers        = `SELECT seq, key FROM workers WHERE tier = ? AND state = ? ORDER BY seq LIMIT ?`
 	listTiers         = `SELECT a, b FROM counters WHERE what = ? AND scope = '' AND b IN (1, 2)`
 	deleteWorker      = `DELETE FROM workers WHERE seq = ?`
@@ -78,6 +79,7 @@ type pruneCandidate struct {
 	tenant, pipeline string
 	kind, state      int64
 	packed           bool
+	body             []byte // encoded jobBody
 }
 
 // oldest sorts the candidates in order of creation and returns the first n.
@@ -116,7 +118,7 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 		for _, state := range closedStates {
 			if err == nil {
 				err = b.s.w.each(ctx, oldClosed, []any{kind, int64(state), before, n}, func(r row) error {
-					all = append(all, pruneCandidate{r.int(0), r.text(1), r.text(2), r.text(3), kind, int64(state), false})
+					all = append(all, pruneCandidate{r.int(0), r.text(1), r.text(2), r.text(3), kind, int64(state), false, r.blob(4)})
 					return nil
 				})
 			}
@@ -145,6 +147,11 @@ func (b *batch) pruneOldestJobs(ctx context.Context, n int) error {
 			return err
 		}
 		b.countJob(&job{kind: eventv1.JobKind(o.kind), tenant: o.tenant, pipeline: o.pipeline}, o.state, 0)
+		if o.pipeline != "" && o.state == int64(verified) {
+			var body jobBody
+			decodeBody(&body, o.body)
+			b.unindexed = append(b.unindexed, reusable{body.reuseHash, o.seq})
+		}
 		b.s.jobs.drop(o.id)
 		b.s.closedJobs--
 	}
@@ -168,7 +175,7 @@ func (b *batch) oldestPacked(ctx context.Context, n int) (all []pruneCandidate, 
 		rows = append(rows, packedRow{r.int(0), jobs})
 		for i := range jobs {
 			j := &jobs[i]
-			all = append(all, pruneCandidate{j.seq, j.id, j.tenant, j.pipeline, int64(j.kind), int64(verified), true})
+			all = append(all, pruneCandidate{j.seq, j.id, j.tenant, j.pipeline, int64(j.kind), int64(verified), true, j.body})
 		}
 		return err
 	})
@@ -195,7 +202,7 @@ func (b *batch) prunePipelines(ctx context.Context) error {
 		}
 	}
 	for _, o := range oldest(all, n) {
-		for _, text := range []string{deletePipeline, dropStages, dropHoles} {
+		for _, text := range []string{deletePipeline, dropStages, dropHoles, dropChunkJobs} {
 			if err := b.s.w.run(ctx, text, o.seq); err != nil {
 				return err
 			}

@@ -14,9 +14,10 @@ const (
 	loadLastAttempt = `SELECT max(attempt) FROM attempts WHERE job = ? AND slot = ?`
 	loadPipeline    = `SELECT seq, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom, output_bytes
 		FROM pipelines WHERE id = ?`
-	loadStages = `SELECT stage, chunks, settled, failed, started, completed, manifest, size FROM stages WHERE pipeline = ? ORDER BY stage`
-	loadHoles  = `SELECT chunk FROM holes WHERE pipeline = ? AND stage = ?`
-	loadWorker = `SELECT seq, position, tier, state, flags, owner, party, node, session, claim, proven, record, chunk_bytes, rejection,
+	loadStages       = `SELECT stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats FROM stages WHERE pipeline = ? ORDER BY stage`
+	loadPipelineFact = `SELECT begun FROM pipelines WHERE seq = ?`
+	loadHoles        = `SELECT chunk FROM holes WHERE pipeline = ? AND stage = ?`
+	loadWorker       = `SELECT seq, position, tier, state, flags, owner, party, node, session, claim, proven, record, chunk_bytes, rejection,
 		detail, registered, seen, sessions FROM workers WHERE key = ?`
 )
 
@@ -63,7 +64,7 @@ func (s *store) readPipeline(ctx context.Context, id string) (p *pipeline, err e
 	err = s.w.each(ctx, loadStages, []any{p.seq}, func(r row) error {
 		p.progress = append(p.progress, stage{
 			stage: r.u32(0), chunks: r.u32(1), settled: r.u32(2), failed: r.u32(3), started: r.int(4), completed: r.int(5),
-			manifest: r.blob(6), size: uint64(r.int(7)),
+			manifest: r.blob(6), size: uint64(r.int(7)), reused: r.u32(8), repeats: r.int(9) != 0,
 		})
 		return nil
 	})

@@ -146,6 +146,7 @@ type PipelineRow struct {
 	StageFailed  uint32 // number of those ended chunks that failed
 	StageStarted time.Time
 	Failed       uint32 // number of dead-lettered jobs in all stages
+	Reused       uint32 // number of chunks in all stages that took an earlier verdict
 	Submitted    time.Time
 	Ended        time.Time
 	Detail       string // reason why the pipeline failed or was cancelled
@@ -157,19 +158,22 @@ type PipelineRow struct {
 // Pipeline is a pipeline with its stages.
 type Pipeline struct {
 	PipelineRow
-	Spec     *eventv1.PipelineSpec
-	Progress []Stage // one element per stage of Spec
+	Spec     *eventv1.PipelineSpec // with the changes that resumptions made
+	Progress []Stage               // one element per stage of Spec, and per further level of a reduction
 }
 
 // Stage is the progress of one stage of a pipeline.
 type Stage struct {
 	Stage     uint32
+	Spec      *eventv1.StageSpec
+	Repeats   bool // whether the stage is a level of a reduction and another level follows
 	Name      string
 	Module    []byte
 	Manifest  *eventv1.BlobRef // nil until the stage's input is split into chunks
 	Chunks    uint32           // 0 until the stage's input is split into chunks
 	Settled   uint32
 	Failed    uint32 // number of chunks whose job is dead-lettered
+	Reused    uint32 // number of settled chunks that took an earlier verdict
 	Started   time.Time
 	Completed time.Time
 }
@@ -178,6 +182,7 @@ type Stage struct {
 type Chunk struct {
 	Chunk  uint32
 	Job    string // ID of the chunk's job, which may not have been submitted yet
+	Reused bool   // whether Job is an earlier job whose verdict the chunk took
 	State  operatorv1.JobState
 	Output *eventv1.BlobRef // set only if verified
 }

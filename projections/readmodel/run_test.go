@@ -9,8 +9,10 @@ import (
 	"os"
 	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/memlog"
 	"github.com/shardy-network/orchestrator/events/soaktest"
@@ -217,4 +219,47 @@ func TestNewDatabaseIsPartialUntilCaughtUp(t *testing.T) {
 	if _, err := m.Job(t.Context(), "old"); err != nil || m.Partial() {
 		t.Fatalf("after all was read: %v, partial %v", err, m.Partial())
 	}
+}
+
+// TestFindVerdictsCatchesUp checks that a verdict is found as soon as it is in the log.
+func TestFindVerdictsCatchesUp(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := newFixture(t)
+		index := readmodel.NewVerdictIndex(h.model, h.runner)
+		for i := range 20 {
+			spec := &eventv1.JobSpec{Pipeline: "p", Tenant: fmt.Sprint(i)}
+			h.write(fmt.Sprint("job-", i), &eventv1.JobSubmitted{Spec: spec}, &eventv1.TaskVerified{})
+			ids, err := index.FindVerdicts(t.Context(), []job.ReuseKey{job.ReuseKeyOf(spec)}, true)
+			if err != nil || ids[0] != fmt.Sprint(i) {
+				t.Fatalf("verdict %d: %q, %v", i, ids, err)
+			}
+		}
+	})
+}
+
+func TestFindVerdictsWaitsOnceForStalledModel(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := newFixture(t)
+		model, err := readmodel.Open(t.Context(), "", h.log, readmodel.Options{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer model.Close()
+		stalled, err := projections.NewRunner(h.log, projections.Options{}, model) // It never runs.
+		if err != nil {
+			t.Fatal(err)
+		}
+		h.submit(0)
+		index, begin := readmodel.NewVerdictIndex(model, stalled), time.Now()
+		for range 3 {
+			if _, err := index.FindVerdicts(t.Context(), nil, true); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if waited := time.Since(begin); waited != time.Second {
+			t.Errorf("three calls waited %v, want one second", waited)
+		}
+	})
 }

@@ -2,7 +2,7 @@ package readmodel
 
 // version identifies the schema and the encoding of its contents. It is stored in the file. A file
 // with another version is upgraded or rebuilt.
-const version = 5
+const version = 6
 
 // application is the SQLite application ID that marks the file as a read model ("shrd" in ASCII).
 const application = 0x73687264
@@ -28,6 +28,9 @@ const application = 0x73687264
 //	shelf_marks      inverted index of shelf: maps an attribute (list) and a value to the rows that contain it
 //	turns            the less common facts of a job, verbatim; see jobFact
 //	holes            chunks whose job is dead-lettered
+//	reusable         index of the verified jobs of pipelines by their reuse key; see reuse.go
+//	chunk_jobs       chunks whose job is not the first that the pipeline would submit: after a resumption
+//	                 or a requeue, or because the chunk reuses a verdict, whose output is then stored too
 //	begun            the encoded JobSubmitted or PipelineSubmitted fact, without a ringer's expected checksum
 //	verdict_seq      ordinal of the record with the job's verdict
 //	dead_seq         ordinal of the record that dead-lettered the job
@@ -38,7 +41,17 @@ const application = 0x73687264
 //	workers_caught   index of the workers that have returned a wrong result
 //	counters.what    the counter family; see counters.go
 const (
-	schema      = schemaRows + schemaShelf
+	schema      = schemaRows + schemaShelf + schemaReuse
+	schemaReuse = `
+CREATE TABLE reusable (hash INTEGER PRIMARY KEY, job INTEGER NOT NULL);
+CREATE TABLE chunk_jobs (
+	pipeline INTEGER NOT NULL, stage INTEGER NOT NULL, chunk INTEGER NOT NULL,
+	job TEXT NOT NULL, reused INTEGER NOT NULL, output BLOB NOT NULL, size INTEGER NOT NULL,
+	PRIMARY KEY (pipeline, stage, chunk)
+) WITHOUT ROWID;
+ALTER TABLE stages ADD COLUMN reused INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE stages ADD COLUMN repeats INTEGER NOT NULL DEFAULT 0;
+`
 	schemaShelf = `
 CREATE TABLE shelf ( -- jobs that began and were verified within one batch
 	first INTEGER PRIMARY KEY, -- not above the number of any of them, and above those of the row before

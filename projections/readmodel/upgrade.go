@@ -14,11 +14,12 @@ const schemaShelfIDs = `CREATE TABLE shelf_ids (id TEXT PRIMARY KEY, seq INTEGER
 
 // upgrades maps an old version to its upgrade.
 var upgrades = map[int64]upgrade{
-	3: {schemaRows, schemaShelf},
-	4: {schema + schemaShelfIDs, fmt.Sprintf(`
+	3: {schemaRows, schemaShelf + schemaReuse},
+	4: {schemaRows + schemaShelf + schemaShelfIDs, fmt.Sprintf(`
 		INSERT OR IGNORE INTO shelf_marks (list, value, first)
 			SELECT %d, substr(CAST(id AS BLOB), 1, %d), (SELECT max(first) FROM shelf WHERE first <= seq) FROM shelf_ids;
-		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen)},
+		DROP TABLE shelf_ids;`, markIDPrefix, idPrefixLen) + schemaReuse},
+	5: {schemaRows + schemaShelf, schemaReuse},
 }
 
 // upgrade applies u and returns the resulting schema text. The argument found is the database's

@@ -18,9 +18,10 @@ const (
 
 	insertPipeline = `INSERT INTO pipelines (seq, id, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom,
 		output_bytes, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
-	updatePipeline = `UPDATE pipelines SET state = ?, stage = ?, ended = ?, detail = ?, by_whom = ?, output_bytes = ? WHERE seq = ?`
-	putStage       = `INSERT OR REPLACE INTO stages (pipeline, stage, chunks, settled, failed, started, completed, manifest, size)
-		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?)`
+	updatePipeline = `UPDATE pipelines SET state = ?, stage = ?, stages = ?, ended = ?, detail = ?, by_whom = ?, output_bytes = ?,
+		begun = coalesce(nullif(?, x''), begun) WHERE seq = ?`
+	putStage = `INSERT OR REPLACE INTO stages (pipeline, stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats)
+		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	insertHole = `INSERT OR IGNORE INTO holes (pipeline, stage, chunk) VALUES (?, ?, ?)`
 	deleteHole = `DELETE FROM holes WHERE pipeline = ? AND stage = ? AND chunk = ?`
 
@@ -45,8 +46,8 @@ const keptRefusals = 10_000
 // write writes the batch's changes within the open transaction.
 func (b *batch) write(ctx context.Context) error {
 	for _, part := range []func(context.Context) error{
-		b.writeJobs, b.writeAttempts, b.writePipelines, b.writeWorkers, b.writeSessions, b.writeModules,
-		b.prune, b.writeMarks, b.writeSeries, b.writeLatencies,
+		b.indexVerdicts, b.writeJobs, b.writeAttempts, b.writePipelines, b.writeChunkJobs, b.writeWorkers, b.writeSessions, b.writeModules,
+		b.prune, b.unindexVerdicts, b.writeMarks, b.writeSeries, b.writeLatencies,
 	} {
 		if err := part(ctx); err != nil {
 			return err
@@ -143,7 +144,7 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 	w := b.s.w
 	for _, p := range b.pipelines {
 		if p.stored {
-			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.ended, p.detail, p.by, p.outputBytes, p.seq)
+			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.stages, p.ended, p.detail, p.by, p.outputBytes, p.submitFact, p.seq)
 		} else {
 			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages, p.submitted,
 				p.ended, p.detail, p.by, p.outputBytes, p.submitFact)
@@ -178,7 +179,8 @@ func (b *batch) writeStages(ctx context.Context, p *pipeline) error {
 		if !s.touched {
 			continue
 		}
-		err := b.s.w.run(ctx, putStage, p.seq, s.stage, s.chunks, s.settled, s.failed, s.started, s.completed, s.manifest, s.size)
+		err := b.s.w.run(ctx, putStage, p.seq, s.stage, s.chunks, s.settled, s.failed, s.started, s.completed, s.manifest, s.size,
+			s.reused, s.repeats)
 		if err != nil {
 			return err
 		}
