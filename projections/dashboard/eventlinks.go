@@ -183,14 +183,16 @@ func openedSlots(f events.Fact) (first, n uint32) {
 	return 0, 0
 }
 
-// submitsChunk reports whether cause is the pipeline's fact that started the stage of the job
-// submitted in effect.
+// submitsChunk reports whether cause is the pipeline's fact that started or resumed the stage of the
+// job submitted in effect.
 func submitsChunk(cause, effect decodedRecord) bool {
 	s, ok := effect.Fact.(*eventv1.JobSubmitted)
 	if !ok || s.GetSpec().GetPipeline() == "" || cause.Stream != actors.PipelineAddress(s.Spec.Pipeline).Stream() {
 		return false
 	}
 	switch f := cause.Fact.(type) {
+	case *eventv1.PipelineResumed:
+		return s.Spec.Resumption > 0
 	case *eventv1.PipelineSubmitted:
 		return s.Spec.Stage == 0
 	case *eventv1.StageStarted:
@@ -202,7 +204,7 @@ func submitsChunk(cause, effect decodedRecord) bool {
 // settlesChunk reports whether effect is a pipeline's record of the job outcome in cause.
 func settlesChunk(cause, effect decodedRecord) bool {
 	settled, ok := effect.Fact.(*eventv1.JobsSettled)
-	if !ok || !endsJob(cause.Fact) {
+	if !ok {
 		return false
 	}
 	pipeline, ok := idOfStream(effect.Stream, actors.PipelineType)
@@ -210,12 +212,15 @@ func settlesChunk(cause, effect decodedRecord) bool {
 		return false
 	}
 	job, _ := idOfStream(cause.Stream, actors.JobType)
-	for _, j := range settled.Jobs {
-		if slices.Contains(chunkJobs(pipeline, settled.Stage, j.GetChunk()), job) {
-			return true
+	return slices.ContainsFunc(settled.Jobs, func(j *eventv1.SettledJob) bool {
+		if f, ok := cause.Fact.(*eventv1.VerdictReused); ok {
+			return j.GetReused() == job && f.Pipeline == pipeline && f.Stage == settled.Stage && f.Chunk == j.GetChunk()
 		}
-	}
-	return false
+		if j.GetReused() != "" {
+			return j.Corrected && j.Reused == job && events.Corrects(cause.Fact)
+		}
+		return endsJob(cause.Fact) && slices.Contains(chunkJobs(pipeline, settled.Stage, j.GetChunk()), job)
+	})
 }
 
 func endsJob(f events.Fact) bool {
@@ -255,6 +260,9 @@ func relatedStreams(of decodedRecord, pipeline string) []string {
 	if job, ok := idOfStream(of.Stream, actors.JobType); ok {
 		for _, slot := range slotsOf(of.Fact) {
 			streams = append(streams, actors.SlotAddress(job, slot).Stream())
+		}
+		if f, ok := of.Fact.(*eventv1.VerdictReused); ok {
+			pipeline = f.Pipeline
 		}
 		if pipeline != "" {
 			streams = append(streams, actors.PipelineAddress(pipeline).Stream())
@@ -307,7 +315,11 @@ func jobsOf(pipeline string, f events.Fact) []string {
 		}
 	case *eventv1.JobsSettled:
 		for _, j := range f.Jobs[:min(len(f.Jobs), maxRelatedJobs)] {
-			add(f.Stage, j.GetChunk())
+			if j.GetReused() != "" {
+				jobs = append(jobs, j.Reused)
+			} else {
+				add(f.Stage, j.GetChunk())
+			}
 		}
 	}
 	return jobs
@@ -372,6 +384,10 @@ func commandOrigin(c *eventv1.Command) string {
 		return "the pipeline could not continue"
 	case *eventv1.Command_CancelPipeline:
 		return attributed(k.CancelPipeline.GetBy(), "cancelled the pipeline")
+	case *eventv1.Command_ResumePipeline:
+		return attributed(k.ResumePipeline.GetBy(), "resumed the pipeline")
+	case *eventv1.Command_ReuseVerdict:
+		return "a pipeline asked for the verdict, because one of its chunks is the same computation"
 	case *eventv1.Command_AdmitModule, *eventv1.Command_RefuseModule:
 		return "the module was validated"
 	case *eventv1.Command_ClaimContent:

@@ -83,11 +83,13 @@ func (m *Metrics) countType(r *events.Record) {
 	case "JobCancelled", "JobDiscarded":
 		m.open.remove(r.Stream)
 		s.decided.WithLabelValues(strings.ToLower(r.Type[len("Job"):]), "").Inc()
+	case "VerdictReused":
+		s.reused.Inc()
 	case "WorkerQuarantined":
 		s.quarantined.Inc()
 	case "WorkerBanned":
 		s.banned.Inc()
-	case "PipelineSubmitted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled":
+	case "PipelineSubmitted", "PipelineCompleted", "PipelineFailed", "PipelineCancelled", "PipelineResumed":
 		s.pipelines.WithLabelValues(strings.ToLower(r.Type[len("Pipeline"):])).Inc()
 	}
 }

@@ -75,6 +75,8 @@ func TestFactsBecomeSeries(t *testing.T) {
 		{"worker-aa", &eventv1.WorkerAdmitted{Tier: 3}},
 		{"worker-bb", &eventv1.AdmissionRejected{Reason: eventv1.RejectionReason_REJECTION_REASON_TOO_SLOW}},
 		{"worker-bb", &eventv1.ChallengeFailed{Kind: eventv1.ChallengeKind_CHALLENGE_KIND_MEMORY}},
+		{"job-a", &eventv1.VerdictReused{}},
+		{"pipeline-p", &eventv1.PipelineResumed{}},
 		{"pipeline-p", &eventv1.PipelineCompleted{}},
 	}
 	var batch []events.Record
@@ -107,6 +109,8 @@ func TestFactsBecomeSeries(t *testing.T) {
 		`shardy_workers_admitted_total{tier="3"}`:                      "1",
 		`shardy_workers_refused_total{reason="too_slow"}`:              "1",
 		`shardy_challenges_total{kind="memory",outcome="failed"}`:      "1",
+		`shardy_chunks_reused_total`:                                   "1",
+		`shardy_pipelines_total{event="resumed"}`:                      "1",
 		`shardy_pipelines_total{event="completed"}`:                    "1",
 		`shardy_log_events_total{type="AssignmentDispatched"}`:         "2",
 	}

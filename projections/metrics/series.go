@@ -19,6 +19,7 @@ type series struct {
 	mismatches  prometheus.Counter
 	refuted     prometheus.Counter
 	corrected   prometheus.Counter
+	reused      prometheus.Counter
 	waves       prometheus.Counter
 	spares      prometheus.Counter
 	referees    *prometheus.CounterVec // by outcome
@@ -83,6 +84,7 @@ func newSeries() *series {
 		mismatches:  counter("consensus_mismatches_total", "Waves that ended with conflicting results."),
 		refuted:     counter("votes_refuted_total", "Jobs in which a check by the referee found that the workers had agreed on a wrong result."),
 		corrected:   counter("verdicts_corrected_total", "Verdicts that were found to be wrong after they had taken effect."),
+		reused:      counter("chunks_reused_total", "Chunks of pipelines that took an earlier verdict instead of being computed."),
 		waves:       counter("waves_opened_total", "Waves opened after the first wave of a round."),
 		spares:      counter("spares_opened_total", "Spare replicas opened for tasks that ran far longer than similar ones."),
 		referees:    vector("referee_runs_total", "Referee runs by outcome. The referee recomputes jobs that are disputed or randomly selected for a check.", "outcome"),
@@ -97,7 +99,7 @@ func newSeries() *series {
 		challenges:  vector("challenges_total", "Benchmark challenges of workers, by kind and outcome.", "kind", "outcome"),
 		banned:      counter("workers_banned_total", "Workers that were banned."),
 		quarantined: counter("workers_quarantined_total", "Times that a worker was quarantined for wrong results or failed tasks."),
-		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed or cancelled.", "event"),
+		pipelines:   vector("pipelines_total", "Pipelines that were submitted, completed, failed, cancelled or resumed.", "event"),
 		latency:     histogram("job_duration_seconds", "Time from submission to verification in seconds, for jobs submitted since the process started."),
 		run:         histogram("run_duration_seconds", "Time from a worker's acknowledgement of a task to its result, in seconds."),
 	}
@@ -105,7 +107,7 @@ func newSeries() *series {
 
 func (s *series) all() []prometheus.Collector {
 	return []prometheus.Collector{
-		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.waves, s.spares, s.referees, s.replicas, s.fuel,
+		s.events, s.submitted, s.decided, s.deadLetters, s.requeued, s.mismatches, s.refuted, s.corrected, s.reused, s.waves, s.spares, s.referees, s.replicas, s.fuel,
 		s.attempts, s.returned, s.rejected, s.stripped, s.admitted, s.refused, s.challenges, s.banned, s.quarantined, s.pipelines,
 		s.latency, s.run,
 	}

@@ -48,8 +48,15 @@ func (w *Work) applyJob(id string, r *events.Record, fact events.Fact) {
 }
 
 func (w *Work) applyPipeline(id string, r *events.Record, fact events.Fact) {
-	switch fact.(type) {
-	case *eventv1.PipelineSubmitted:
+	switch f := fact.(type) {
+	case *eventv1.ChunksReopened: // JobRequeued does not name the job's pipeline.
+		for _, c := range f.Chunks {
+			_, open := w.jobs.get(c.GetJob())
+			if _, linked := w.chunks.get(c.GetJob()); open && !linked {
+				w.chunks.add(c.GetJob(), uint64(r.Pos), strings.Clone(id))
+			}
+		}
+	case *eventv1.PipelineSubmitted, *eventv1.PipelineResumed:
 		if _, known := w.pipelines.get(id); !known {
 			w.pipelines.add(strings.Clone(id), uint64(r.Pos), struct{}{})
 		}

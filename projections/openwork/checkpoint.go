@@ -248,7 +248,8 @@ func (w *Work) decode(data []byte) error {
 		if _, err := r.Seek(int64(n), io.SeekCurrent); err != nil {
 			return fmt.Errorf("%w: %w", ErrCheckpoint, err)
 		}
-		if at != 0 && at <= last[kind] {
+		// One fact can reopen several chunks, so their entries may share a position.
+		if at != 0 && (at < last[kind] || at == last[kind] && kind != 'c') {
 			return fmt.Errorf("%w: entries out of order", ErrCheckpoint)
 		}
 		last[kind] = at

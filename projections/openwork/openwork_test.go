@@ -411,3 +411,21 @@ func TestEndedPipelineIsReopenedWhileItHasOpenJobs(t *testing.T) {
 		t.Errorf("after its jobs were cancelled: %v", got)
 	}
 }
+
+func TestResumedPipelineAndRequeuedJobsSurviveCheckpoint(t *testing.T) {
+	l, path := memlog.New(), filepath.Join(t.TempDir(), "openwork")
+	write(t, l, "pipeline-resumed", &eventv1.PipelineSubmitted{}, &eventv1.PipelineFailed{}, &eventv1.PipelineResumed{})
+	for _, job := range []string{"job-a", "job-b"} {
+		write(t, l, job, submitted("", "cancelled"), &eventv1.JobDeadLettered{}, &eventv1.JobRequeued{})
+	}
+	reopened := &eventv1.ChunksReopened{Chunks: []*eventv1.ReopenedChunk{{Job: "a"}, {Job: "b", Chunk: 1}}}
+	write(t, l, "pipeline-cancelled", &eventv1.PipelineSubmitted{}, reopened, &eventv1.PipelineCancelled{})
+	w := openWork(t, path, l, Options{})
+	catchUp(t, w, l)
+	if err := w.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if got := openWork(t, path, l, Options{}).PipelinesToReopen(); !slices.Equal(got, []string{"resumed", "cancelled"}) {
+		t.Errorf("from the checkpoint: %v", got)
+	}
+}

@@ -23,8 +23,15 @@ type job struct {
 	kind     string
 	tenant   string
 	pipeline string
+	parent   string // the name of the pipeline's span
 	waves    int
 	attempts map[string]attempt // open attempts, by the slot suffix of the stream name
+}
+
+// pipeline is an open pipeline that is being traced. Each resumption has a span of its own.
+type pipeline struct {
+	begin time.Time
+	span  string
 }
 
 // attempt is a dispatched attempt that has not ended.
@@ -81,9 +88,13 @@ func (t *Traces) beginJob(id string, at time.Time, spec *eventv1.JobSpec) {
 		t.missed.Add(1)
 		return
 	}
+	parent := t.pipelines[spec.GetPipeline()].span
+	if parent == "" && spec.GetPipeline() != "" {
+		parent = "pipeline-" + spec.GetPipeline()
+	}
 	t.jobs[strings.Clone(id)] = &job{
 		begin: at, kind: enumName(spec.GetKind(), "JOB_KIND_"), tenant: spec.GetTenant(), pipeline: spec.GetPipeline(),
-		waves: 1, attempts: make(map[string]attempt),
+		parent: parent, waves: 1, attempts: make(map[string]attempt),
 	}
 }
 
@@ -96,7 +107,7 @@ func (t *Traces) endJob(id string, j *job, at time.Time, state string, more ...a
 	}
 	parent := trace.SpanContext{}
 	if j.pipeline != "" {
-		parent = spanContext(j.trace(id), "pipeline-"+j.pipeline)
+		parent = spanContext(j.trace(id), j.parent)
 	}
 	more = append(more, attribute.String("shardy.job", id), attribute.String("shardy.kind", j.kind),
 		attribute.String("shardy.tenant", j.tenant), attribute.String("shardy.state", state), attribute.Int("shardy.waves", j.waves))
@@ -148,11 +159,10 @@ func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact
 	state := ""
 	switch fact.(type) {
 	case *eventv1.PipelineSubmitted:
-		if len(t.pipelines) >= t.max {
-			t.missed.Add(1)
-			return
-		}
-		t.pipelines[strings.Clone(id)] = r.Time
+		t.beginPipeline(id, pipeline{r.Time, "pipeline-" + id})
+		return
+	case *eventv1.PipelineResumed:
+		t.beginPipeline(id, pipeline{r.Time, fmt.Sprintf("pipeline-%s/%d", id, r.Rev)})
 		return
 	case *eventv1.PipelineCompleted:
 		state = "completed"
@@ -163,13 +173,21 @@ func (t *Traces) applyPipelineFact(id string, r *events.Record, fact events.Fact
 	default:
 		return
 	}
-	begin, ok := t.pipelines[id]
+	p, ok := t.pipelines[id]
 	if !ok {
 		return
 	}
 	delete(t.pipelines, id)
-	t.send(trace.SpanContext{}, TraceID(id), "pipeline-"+id, "pipeline", begin, r.Time, state == "failed", state,
+	t.send(trace.SpanContext{}, TraceID(id), p.span, "pipeline", p.begin, r.Time, state == "failed", state,
 		[]attribute.KeyValue{attribute.String("shardy.pipeline", id), attribute.String("shardy.state", state)})
+}
+
+func (t *Traces) beginPipeline(id string, p pipeline) {
+	if len(t.pipelines) >= t.max {
+		t.missed.Add(1)
+		return
+	}
+	t.pipelines[strings.Clone(id)] = p
 }
 
 // spanContext returns the context of the named span, which need not have been sent yet.

@@ -95,8 +95,8 @@ type Traces struct {
 
 	mu        sync.Mutex // guards the fields below
 	at        events.Position
-	jobs      map[string]*job      // open jobs, by ID
-	pipelines map[string]time.Time // submission times of open pipelines, by ID
+	jobs      map[string]*job     // open jobs, by ID
+	pipelines map[string]pipeline // open pipelines, by ID
 }
 
 var _ projections.Projection = (*Traces)(nil)
@@ -122,7 +122,7 @@ func Open(ctx context.Context, cfg Config, start events.Position) (*Traces, erro
 
 func open(cfg Config, start events.Position, exporter sdktrace.SpanExporter) *Traces {
 	cfg = cfg.withDefaults()
-	t := &Traces{max: cfg.MaxJobs, at: start, jobs: make(map[string]*job), pipelines: make(map[string]time.Time)}
+	t := &Traces{max: cfg.MaxJobs, at: start, jobs: make(map[string]*job), pipelines: make(map[string]pipeline)}
 	t.provider = sdktrace.NewTracerProvider(
 		sdktrace.WithBatcher(exporter, sdktrace.WithMaxQueueSize(16_384), sdktrace.WithMaxExportBatchSize(2048)),
 		sdktrace.WithSampler(sdktrace.TraceIDRatioBased(cfg.Ratio)), // samples by trace ID, so traces are complete

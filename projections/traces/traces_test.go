@@ -8,6 +8,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"slices"
 	"sync"
 	"testing"
 	"time"
@@ -194,5 +195,24 @@ func TestExportToCollector(t *testing.T) {
 	defer mu.Unlock()
 	if len(received) != 5 || received[spanID("job-a").String()] != "job" {
 		t.Fatalf("the collector received %v", received)
+	}
+}
+
+func TestResumptionHasItsOwnSpan(t *testing.T) {
+	batch := exampleRecords(t)
+	again := exampleRecords(t)
+	again[0].Type, again[0].Data, again[0].Rev = "PipelineResumed", nil, 2
+	spans := spansOf(t, Config{}, append(batch, again...))
+	var pipelines, parents []string
+	for _, s := range spans {
+		switch s.Name {
+		case "pipeline":
+			pipelines = append(pipelines, s.SpanContext.SpanID().String())
+		case "job":
+			parents = append(parents, s.Parent.SpanID().String())
+		}
+	}
+	if len(pipelines) != 2 || pipelines[0] == pipelines[1] || !slices.Equal(parents, pipelines) {
+		t.Errorf("pipeline spans %v and parents of jobs %v, want the same two spans", pipelines, parents)
 	}
 }

@@ -71,6 +71,9 @@ func pipelineFact(f events.Fact) Sentence {
 	case *eventv1.PipelineSubmitted:
 		return sentence("submitted: %q, %s, %s", f.GetSpec().GetName(), phrase.Count(len(f.GetSpec().GetStages()), "stage"), phrase.Count(int(f.GetSpec().GetChunks()), "chunk"))
 	case *eventv1.StageStarted:
+		if f.Repeats {
+			return sentence("stage %d started: %s; another level of the reduction follows", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
+		}
 		return sentence("stage %d started: %s", f.Stage, phrase.Count(int(f.Chunks), "chunk"))
 	case *eventv1.ChunksAdded:
 		if f.Part == nil {
@@ -80,13 +83,20 @@ func pipelineFact(f events.Fact) Sentence {
 	case *eventv1.WindowChanged:
 		return sentence("up to %s may be open", phrase.Count(int(f.Window), "job"))
 	case *eventv1.JobsSettled:
-		verified := 0
+		verified, reused := 0, 0
 		for _, j := range f.Jobs {
 			if j.GetVerified() {
 				verified++
+				if j.Reused != "" {
+					reused++
+				}
 			}
 		}
-		return sentence("stage %d: %s verified, %d failed", f.Stage, phrase.Count(verified, "chunk"), len(f.Jobs)-verified)
+		s := sentence("stage %d: %s verified", f.Stage, phrase.Count(verified, "chunk"))
+		if reused > 0 {
+			s = append(s, text(" (%d reused)", reused))
+		}
+		return append(s, text(", %d failed", len(f.Jobs)-verified))
 	case *eventv1.ChunksReopened:
 		return sentence("stage %d is waiting again for %s", f.Stage, phrase.Count(len(f.Chunks), "chunk"))
 	case *eventv1.StageCompleted:
@@ -97,6 +107,15 @@ func pipelineFact(f events.Fact) Sentence {
 		return sentence("failed: %s", f.Detail)
 	case *eventv1.PipelineCancelled:
 		return sentence("%s", Action("cancelled", f.By, f.Reason))
+	case *eventv1.PipelineResumed:
+		s := sentence("%s", Action("resumed", f.By, ""))
+		if f.Retries {
+			s = append(s, text("; the failed chunks are retried"))
+		}
+		if f.Template != nil {
+			s = append(s, text("; the stage has new limits"))
+		}
+		return s
 	}
 	return nil
 }

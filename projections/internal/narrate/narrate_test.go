@@ -52,6 +52,11 @@ func TestFact(t *testing.T) {
 			"dead-lettered: no quorum (five results, no two alike)",
 		},
 		{&eventv1.AssignmentStripped{Attempt: 2, Reason: 99}, "attempt 2 was revoked: unknown (99); this does not count towards the attempt limit"},
+		{
+			&eventv1.JobsSettled{Stage: 1, Jobs: []*eventv1.SettledJob{{Verified: true}, {Verified: true, Reused: "j"}, {}}},
+			"stage 1: 2 chunks verified (1 reused), 1 failed",
+		},
+		{&eventv1.PipelineResumed{By: "ann", Retries: true}, "resumed by ann; the failed chunks are retried"},
 		{&eventv1.WaveOpened{Wave: 2, FirstSlot: 2, Slots: 2, Why: "results differ"}, "wave 2 opened slots 2 to 3 (results differ)"},
 	} {
 		if got := Fact(c.fact).String(); got != c.want {
