@@ -4,6 +4,7 @@ import (
 	"context"
 	"crypto/ed25519"
 	"crypto/sha256"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -143,4 +144,29 @@ func eventually(t *testing.T, what string, ok func() bool) {
 		}
 	}
 	t.Fatalf("%s: timed out after %s", what, testTimeout)
+}
+
+// trappingRunner fails every task after writing too much to standard error.
+type trappingRunner struct{ reverseRunner }
+
+func (m *trappingRunner) Run(ctx context.Context, t agent.Task) (agent.Result, error) {
+	if t.Job == "" {
+		return m.reverseRunner.Run(ctx, t)
+	}
+	return agent.Result{
+		Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Cause: "exit status 3", Stderr: strings.Repeat("\xff.", 1<<20) + "bad record",
+	}, nil
+}
+
+func TestAgentSendsDiagnosis(t *testing.T) {
+	t.Parallel()
+	r := newRig(t, nil)
+	key, _, _ := startAgent(t, r, func(c *agent.Config) { c.Runner = &trappingRunner{} })
+	r.host.waitReady(t, key)
+	r.host.submit("job", r.spec(t, []byte("input")))
+	r.host.dispatch(t, "job", 0, key)
+	d := factOf[*eventv1.ResultReturned](t, r.host, actors.SlotAddress("job", 0), nil).Diagnosis
+	if d.GetCause() != "exit status 3" || !strings.HasSuffix(d.GetStderr(), "?.bad record") {
+		t.Errorf("the diagnosis is %v", d)
+	}
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/assignment"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/gateway/wire"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -179,6 +180,9 @@ func (p *pendingResult) Run() {
 		// false.
 		r.Output = &eventv1.BlobRef{Sha256: p.meta.GetOutputSha256(), Size: p.meta.GetOutputSize()}
 		g.count.rejected.Add(1)
+	} else {
+		d := p.meta.GetDiagnosis()
+		r.Diagnosis = quorum.NewDiagnosis(r.Status, d.GetCause(), d.GetStderr())
 	}
 	r.TransferMs = uint32(min((p.upload + p.queued + time.Since(p.receivedAt)).Milliseconds(), 1<<31))
 	if p.sinceAck > 0 {

@@ -34,6 +34,9 @@ func checkReturn(c *eventv1.ReturnResult) error {
 	if err := quorum.Check(c.Status, c.Output); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
+	if err := quorum.CheckDiagnosis(c.Status, c.Diagnosis); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
 	if err := quorum.CheckMisfit(c.Status, c.Misfit); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}

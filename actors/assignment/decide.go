@@ -159,7 +159,7 @@ func (s State) returnResult(c *eventv1.ReturnResult, atUs int64) (actors.Decisio
 	}
 	d := decideFact(&eventv1.ResultReturned{
 		Attempt: s.Attempt, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Attestation: c.Attestation,
-		Proof: c.Proof, ProofSeed: c.ProofSeed, Misfit: c.Misfit, RunMs: s.runMs(c, atUs),
+		Proof: c.Proof, ProofSeed: c.ProofSeed, Misfit: c.Misfit, RunMs: s.runMs(c, atUs), Diagnosis: c.Diagnosis,
 	})
 	d.Reply = ReturnReply{Accepted: true}
 	return d, nil

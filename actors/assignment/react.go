@@ -168,7 +168,7 @@ func (s *State) notifyJob() actors.Effect {
 		r := s.Result
 		cmd.Kind = &eventv1.Command_RecordReplica{RecordReplica: &eventv1.RecordReplica{
 			Slot: s.Slot, Attempt: s.Attempt, Worker: s.Worker, Group: s.Group,
-			Status: r.Status, Output: r.Output, Fuel: r.Fuel, RunMs: r.RunMs, Misfit: r.Misfit,
+			Status: r.Status, Output: r.Output, Fuel: r.Fuel, RunMs: r.RunMs, Misfit: r.Misfit, Diagnosis: r.Diagnosis,
 		}}
 	case DeadLettered:
 		cmd.Kind = &eventv1.Command_RecordFailure{RecordFailure: &eventv1.RecordFailure{

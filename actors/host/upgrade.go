@@ -94,6 +94,14 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		} else if spec != nil {
 			spec.PrefixedJobs = false
 		}
+	case *eventv1.Command_ReturnResult:
+		if k.ReturnResult.GetDiagnosis() != nil {
+			k.ReturnResult.Diagnosis = nil
+		}
+	case *eventv1.Command_RecordReferee:
+		if k.RecordReferee.GetDiagnosis() != nil {
+			k.RecordReferee.Diagnosis = nil
+		}
 	case *eventv1.Command_RecordWork:
 		w := k.RecordWork
 		w.OutvotedIn, w.FailedAtUs, w.Policy = nil, 0, nil

@@ -265,10 +265,13 @@ func checkReplica(c *eventv1.RecordReplica) error {
 	case !isText(c.Group, MaxGroup):
 		return malformed("group: want at most %d bytes of UTF-8", MaxGroup)
 	}
-	return checkResult(c.Status, c.Output, c.Misfit)
+	return checkResult(c.Status, c.Output, c.Misfit, c.Diagnosis)
 }
 
-func checkResult(status eventv1.ResultStatus, output *eventv1.BlobRef, misfit eventv1.OutputMisfit) error {
+func checkResult(status eventv1.ResultStatus, output *eventv1.BlobRef, misfit eventv1.OutputMisfit, d *eventv1.Diagnosis) error {
+	if err := quorum.CheckDiagnosis(status, d); err != nil {
+		return fmt.Errorf("%w: %w", ErrInvalid, err)
+	}
 	if err := quorum.Check(status, output); err != nil {
 		return fmt.Errorf("%w: %w", ErrInvalid, err)
 	}
@@ -287,7 +290,9 @@ func checkReferee(c *eventv1.RecordReferee) error {
 	case len(c.Evidence) > MaxEvidence || slices.ContainsFunc(c.Evidence, func(id string) bool { return events.CheckEntityID(id) != nil }):
 		return malformed("evidence: want at most %d ids of jobs", MaxEvidence)
 	case c.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:
-		return checkResult(c.Status, c.Output, c.Misfit)
+		return checkResult(c.Status, c.Output, c.Misfit, c.Diagnosis)
+	case c.Diagnosis != nil:
+		return malformed("diagnosis: the referee has no result")
 	}
 	return nil
 }

@@ -104,7 +104,7 @@ func (s State) recordReplica(c *eventv1.RecordReplica, atUs int64) (actors.Decis
 	}
 	fact := &eventv1.ReplicaReturned{
 		Slot: c.Slot, Attempt: c.Attempt, Worker: c.Worker, Group: c.Group, Status: c.Status, Output: c.Output,
-		Fuel: c.Fuel, RunMs: c.RunMs, Misfit: c.Misfit,
+		Fuel: c.Fuel, RunMs: c.RunMs, Misfit: c.Misfit, Diagnosis: c.Diagnosis,
 	}
 	return s.closeSlot(fact, c.Draw, atUs)
 }

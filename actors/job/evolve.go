@@ -33,6 +33,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		return s.withSlotClosed(f.Slot, Slot{Phase: SlotReturned, Result: quorum.Result{
 			Slot: f.Slot, Attempt: f.Attempt, Worker: f.Worker, Group: f.Group, Status: f.Status, Fuel: f.Fuel,
 			Output: f.Output, Checksum: quorum.Checksum(f.Status, f.Fuel, f.Output), RunMs: f.RunMs, Misfit: f.Misfit,
+			Diagnosis: f.Diagnosis,
 		}})
 	case *eventv1.ReplicaFailed:
 		return s.withSlotClosed(f.Slot, Slot{Phase: SlotFailed, Failure: f.Reason})
@@ -53,7 +54,7 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		if s.outvoted && f.Outcome != eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED {
 			s.Again = false // The review is not retried, so the verdict is still unchecked.
 		}
-		s.Refereeing, s.outvoted = false, false
+		s.Refereeing, s.outvoted, s.refereeDiagnosis = false, false, f.Diagnosis
 		if f.Outcome == eventv1.RefereeOutcome_REFEREE_OUTCOME_REFUTED {
 			s.Refuted = f.RefutedSlots
 		}
@@ -99,7 +100,7 @@ func (s State) openRound(round, first, slots uint32) (State, error) {
 		return s, fmt.Errorf("job %s: round of %d slots from %d: %w", s.ID, slots, first, ErrInvalid)
 	}
 	s.Round, s.Wave, s.First, s.WaveFirst, s.Pending = round, 1, first, first, slots
-	s.Slots, s.Spares = make([]Slot, slots), nil
+	s.Slots, s.Spares, s.refereeDiagnosis = make([]Slot, slots), nil, nil
 	s.Asked, s.Again, s.Refuted, s.Whole, s.Spots = 0, false, nil, false, nil
 	return s, nil
 }

@@ -115,6 +115,8 @@ type State struct {
 	Whole   bool // a partial run was not enough, so the referee computes or has computed the whole chunk
 	// outvoted is set while a review is pending only because the votes contradicted a worker.
 	outvoted bool
+	// refereeDiagnosis is the diagnosis of the referee's latest run in this round, if any.
+	refereeDiagnosis *eventv1.Diagnosis
 
 	SubmittedUs int64
 	DecidedUs   int64 // time of the last terminal fact; 0 while the job is open

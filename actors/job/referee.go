@@ -41,6 +41,7 @@ func (s State) recordReferee(c *eventv1.RecordReferee, atUs int64) (actors.Decis
 	confirms, refutes := s.checkOutcome(c)
 	facts := []events.Fact{&eventv1.RefereeDecided{
 		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit, Confirms: confirms, Refutes: refutes,
+		Diagnosis: c.Diagnosis,
 	}}
 	switch c.Outcome {
 	case eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED:

@@ -119,7 +119,7 @@ func (s State) recordReview(c *eventv1.RecordReferee, atUs int64) actors.Decisio
 	right := quorum.Checksum(c.Status, c.Fuel, c.Output) == [32]byte(s.Verdict.Checksum)
 	facts := []events.Fact{&eventv1.RefereeDecided{
 		Outcome: c.Outcome, Status: c.Status, Output: c.Output, Fuel: c.Fuel, Detail: c.Detail, Misfit: c.Misfit,
-		Confirms: right, Refutes: !right && len(s.Refuted) == 0, Again: true,
+		Confirms: right, Refutes: !right && len(s.Refuted) == 0, Again: true, Diagnosis: c.Diagnosis,
 	}}
 	if right {
 		return actors.Decision{Facts: facts}

@@ -27,6 +27,7 @@ type Result struct {
 	Checksum      [32]byte // see Checksum
 	RunMs         uint32   // run time; 0 if not measured
 	Misfit        eventv1.OutputMisfit
+	Diagnosis     *eventv1.Diagnosis // may be nil; it has no effect on the vote
 }
 
 // emptyOutput is the SHA-256 of the empty string. A module that trapped has no output, and its

@@ -47,6 +47,8 @@ func factHasSecret(f events.Fact) bool {
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		return len(f.GetSpec().GetKnownChecksum()) > 0
+	case *eventv1.PipelineResumed:
+		return len(f.GetTemplate().GetKnownChecksum()) > 0
 	case *eventv1.ReplicaReturned, *eventv1.ResultReturned, *eventv1.ResultRejected, *eventv1.RefereeDecided:
 		return true
 	}
@@ -57,18 +59,38 @@ func commandHasSecret(c *eventv1.Command) bool {
 	switch k := c.GetKind().(type) {
 	case *eventv1.Command_SubmitJob:
 		return len(k.SubmitJob.GetSpec().GetKnownChecksum()) > 0
+	case *eventv1.Command_ReuseVerdict:
+		return len(k.ReuseVerdict.GetSpec().GetKnownChecksum()) > 0
+	case *eventv1.Command_ResumePipeline:
+		return len(k.ResumePipeline.GetTemplate().GetKnownChecksum()) > 0
 	case *eventv1.Command_RecordReplica, *eventv1.Command_RecordReferee, *eventv1.Command_ReturnResult:
 		return true
 	}
 	return false
 }
 
-// Cut redacts results and ringer answers from a fact and its command in place. Both MUST be private
-// copies that were decoded for a single client.
+// CutStderr redacts a program's standard error from a fact and its command in place, and reports
+// whether there was any. Standard error is the tenant's content, so it stays hidden from callers who
+// may not read content even after the job is decided. Either argument may be nil, and both MUST be
+// private copies.
+func CutStderr(f events.Fact, c *eventv1.Command) (cut bool) {
+	for _, m := range []any{f, c.GetReturnResult(), c.GetRecordReplica(), c.GetRecordReferee()} {
+		if m, ok := m.(interface{ GetDiagnosis() *eventv1.Diagnosis }); ok && m.GetDiagnosis().GetStderr() != "" {
+			m.GetDiagnosis().Stderr, cut = "", true
+		}
+	}
+	return cut
+}
+
+// Cut redacts results, standard error and ringer answers from a fact and its command in place. Both
+// MUST be private copies that were decoded for a single client.
 func Cut(f events.Fact, c *eventv1.Command) {
+	CutStderr(f, c)
 	switch f := f.(type) {
 	case *eventv1.JobSubmitted:
 		f.Spec = WithoutAnswer(f.Spec)
+	case *eventv1.PipelineResumed:
+		f.Template = WithoutAnswer(f.Template)
 	case *eventv1.ReplicaReturned:
 		f.Output = nil
 	case *eventv1.ResultReturned:
@@ -82,6 +104,14 @@ func Cut(f events.Fact, c *eventv1.Command) {
 	case *eventv1.Command_SubmitJob:
 		if k.SubmitJob != nil {
 			k.SubmitJob.Spec = WithoutAnswer(k.SubmitJob.Spec)
+		}
+	case *eventv1.Command_ReuseVerdict:
+		if k.ReuseVerdict != nil {
+			k.ReuseVerdict.Spec = WithoutAnswer(k.ReuseVerdict.Spec)
+		}
+	case *eventv1.Command_ResumePipeline:
+		if k.ResumePipeline != nil {
+			k.ResumePipeline.Template = WithoutAnswer(k.ResumePipeline.Template)
 		}
 	case *eventv1.Command_RecordReplica:
 		if k.RecordReplica != nil {

@@ -13,7 +13,7 @@ import (
 )
 
 // secrets holds the names of the fields that reveal a replica's actual or expected result.
-var secrets = map[protoreflect.Name]bool{"output": true, "proof": true, "known_checksum": true}
+var secrets = map[protoreflect.Name]bool{"output": true, "proof": true, "known_checksum": true, "stderr": true}
 
 // isSecret reports whether a field reveals a result. It is false for fields of the same name that
 // describe a job's requirements.
@@ -21,7 +21,7 @@ func isSecret(f protoreflect.FieldDescriptor) bool {
 	if !secrets[f.Name()] {
 		return false
 	}
-	return f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind && f.Message().Name() == "BlobRef"
+	return f.Name() == "stderr" || f.Kind() == protoreflect.BytesKind || f.Kind() == protoreflect.MessageKind && f.Message().Name() == "BlobRef"
 }
 
 // setSecrets sets every secret field of a message, recursively, and returns their number.
@@ -33,6 +33,9 @@ func setSecrets(m protoreflect.Message) (n int) {
 		case f.IsList() || f.IsMap():
 		case isSecret(f) && f.Kind() == protoreflect.BytesKind:
 			m.Set(f, protoreflect.ValueOfBytes([]byte("secret")))
+			n++
+		case isSecret(f) && f.Kind() == protoreflect.StringKind:
+			m.Set(f, protoreflect.ValueOfString("secret"))
 			n++
 		case isSecret(f):
 			m.Set(f, m.NewField(f))

@@ -31,6 +31,8 @@ type Result struct {
 	Fuel   uint64
 	Output []byte // set only if Status is OK
 	Proof  []byte // optional evidence for an additional proof system; at most 64 KiB
+	// Cause and Stderr optionally explain a Status other than OK. They are clipped before they are sent.
+	Cause, Stderr string
 }
 
 // Runner runs modules. Its methods MUST be safe for concurrent use: up to Config.Runners tasks run
@@ -122,7 +124,7 @@ func (p *SandboxPool) Run(ctx context.Context, t Task) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return Result{Status: statusOf(r.Status), Fuel: r.FuelUsed, Output: r.Output}, nil
+	return Result{Status: statusOf(r.Status), Fuel: r.FuelUsed, Output: r.Output, Cause: r.Detail, Stderr: r.Errors}, nil
 }
 
 func statusOf(s sandbox.Status) eventv1.ResultStatus {

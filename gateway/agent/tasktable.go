@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	"github.com/shardy-network/orchestrator/gateway/wire"
@@ -214,6 +215,7 @@ func (tt *taskTable) signResult(it *heldTask, r Result) (*workerv1.TaskResult, s
 	result := &workerv1.TaskResult{
 		Token: m.GetToken(), Status: r.Status, Fuel: r.Fuel, OutputSha256: statement.Output[:],
 		OutputSize: uint64(len(r.Output)), Proof: r.Proof, QueuedMs: uint32(it.started.Sub(it.arrived).Milliseconds()),
+		Diagnosis: quorum.NewDiagnosis(r.Status, r.Cause, r.Stderr),
 	}
 	if r.Status == eventv1.ResultStatus_RESULT_STATUS_OK {
 		result.Dtype, result.Shape = m.GetOutput().GetDtype(), m.GetOutput().GetShape()

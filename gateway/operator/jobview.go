@@ -68,7 +68,7 @@ func (v *jobView) apply(f events.Fact, atUs int64) {
 
 // hideOutputs removes the outputs that the caller must not see. The replicas' outputs are hidden
 // while the job may still be computed, and all outputs are hidden from roles that may not read
-// content.
+// content. Standard error is hidden from the same roles, and while the job is open.
 func (v *jobView) hideOutputs(c *caller) {
 	if secrecy.Ends(v.job.State) && c.hasRole(submitters) {
 		return
@@ -76,6 +76,9 @@ func (v *jobView) hideOutputs(c *caller) {
 	for i, r := range v.job.Replicas {
 		r = proto.CloneOf(r)
 		r.Output = nil
+		if v.job.DeadLetter == nil || !c.hasRole(submitters) {
+			secrecy.CutStderr(r, nil)
+		}
 		v.job.Replicas[i] = r
 	}
 	if v.job.Verdict != nil && !c.hasRole(submitters) {

@@ -20,7 +20,8 @@ const maxDecided = 4096
 
 // redactor converts log records to events that the caller may see. Admins get the original bytes.
 // For all other callers, the results of an undecided job and the answer of an open ringer are
-// removed from the fact and the envelope, which are then encoded again.
+// removed from the fact and the envelope, which are then encoded again. Viewers never get a
+// program's standard error.
 type redactor struct {
 	api     *API
 	caller  *caller
@@ -57,6 +58,8 @@ func (x *redactor) event(ctx context.Context, r events.Record) (*operatorv1.Even
 	}
 	if hidden {
 		secrecy.Cut(fact, env.Command)
+	}
+	if hidden || !x.caller.hasRole(submitters) && secrecy.CutStderr(fact, env.Command) {
 		if e.Data, err = proto.Marshal(fact); err != nil {
 			return nil, err
 		}

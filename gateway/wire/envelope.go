@@ -16,6 +16,7 @@ const (
 	fieldTaskResult  = 8
 	fieldTaskAssign  = 6
 	fieldTaskSettled = 8
+	fieldDiagnosis   = 12 // of TaskResult
 )
 
 // appendEnvelope appends an envelope that holds m in field num.
@@ -39,6 +40,22 @@ func parseEnvelope(b []byte) (num protowire.Number, content []byte, ok bool) {
 	return num, content, true
 }
 
+// withoutField returns a copy of an encoded message without the field num. Malformed input stays
+// malformed, unless the fault lies within that field's value.
+func withoutField(b []byte, num protowire.Number) (rest []byte) {
+	for len(b) > 0 {
+		field, _, n := protowire.ConsumeField(b)
+		if n < 0 {
+			return append(rest, b...)
+		}
+		if field != num {
+			rest = append(rest, b[:n]...)
+		}
+		b = b[n:]
+	}
+	return rest
+}
+
 var unmarshalOptions = proto.UnmarshalOptions{DiscardUnknown: true, RecursionLimit: 16}
 
 // fastFromWorker decodes the most frequent kinds of message. ok is false for other kinds and for
@@ -56,7 +73,9 @@ func fastFromWorker(b []byte) (m *workerv1.FromWorker, ok bool) {
 			r workerv1.TaskResult
 		}{}
 		v.k.TaskResult, v.m.Kind = &v.r, &v.k
-		return &v.m, unmarshalOptions.Unmarshal(content, &v.r) == nil
+		// A diagnosis is optional, so a malformed one, such as invalid UTF-8, must not cost the result.
+		return &v.m, unmarshalOptions.Unmarshal(content, &v.r) == nil ||
+			unmarshalOptions.Unmarshal(withoutField(content, fieldDiagnosis), &v.r) == nil
 	case fieldTaskAck:
 		v := &struct {
 			m workerv1.FromWorker

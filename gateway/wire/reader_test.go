@@ -261,7 +261,11 @@ func checkEnvelope(t *testing.T, b []byte) {
 	t.Helper()
 	var slowW workerv1.FromWorker
 	if m, ok := fastFromWorker(b); ok {
-		if err := unmarshalOptions.Unmarshal(b, &slowW); err != nil || !proto.Equal(m, &slowW) {
+		err := unmarshalOptions.Unmarshal(b, &slowW)
+		if num, content, _ := parseEnvelope(b); err != nil && num == fieldTaskResult { // Only the diagnosis may be malformed.
+			err = unmarshalOptions.Unmarshal(withoutField(content, fieldDiagnosis), slowW.GetTaskResult())
+		}
+		if err != nil || !proto.Equal(m, &slowW) {
 			t.Fatalf("worker: fast %v, library %v (%v)", m, &slowW, err)
 		}
 	}
@@ -326,4 +330,13 @@ func FuzzFromOrchestrator(f *testing.F) {
 			}
 		}
 	})
+}
+
+func TestMalformedDiagnosisIsDropped(t *testing.T) {
+	_, result, _ := parseEnvelope(resultMeta(t, 7, nil))
+	result = append(result, fieldDiagnosis<<3|2, 3, 1<<3|2, 1, 0xff) // The cause is not UTF-8.
+	m, err := DecodeFromWorker(append([]byte{fieldTaskResult<<3 | 2, byte(len(result))}, result...))
+	if r := m.GetTaskResult(); err != nil || r.GetToken() != 7 || r.GetDiagnosis() != nil {
+		t.Errorf("got %v, %v; want the result without its diagnosis", m, err)
+	}
 }

@@ -25,7 +25,7 @@ func (v Viewer) seesJob(tenant string, kind eventv1.JobKind) bool {
 
 // redactor removes from records the data that the viewer must not see, following the API's rules.
 // Admins without a tenant restriction see everything. Other viewers see neither the results of an
-// undecided job nor the known answer of an open ringer.
+// undecided job nor the known answer of an open ringer. Standard error is hidden like other content.
 type redactor struct {
 	viewer  Viewer
 	decided func(job string) bool
@@ -60,11 +60,12 @@ func (x *redactor) redact(d *decodedRecord) bool {
 		d.Data, d.Meta = nil, nil
 		return true
 	}
-	if !secrecy.Holds(d.Fact, d.Env.GetCommand()) || x.isDecided(secrecy.JobOf(d.Stream)) {
+	if command := d.Env.GetCommand(); secrecy.Holds(d.Fact, command) && !x.isDecided(secrecy.JobOf(d.Stream)) {
+		secrecy.Cut(d.Fact, command)
+	} else if x.viewer.seesContent() || !secrecy.CutStderr(d.Fact, command) {
 		return false
 	}
 	d.Data, d.Meta = nil, nil // the raw bytes contain the hidden data too
-	secrecy.Cut(d.Fact, d.Env.GetCommand())
 	return true
 }
 

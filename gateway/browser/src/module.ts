@@ -1,5 +1,6 @@
 // Runs a module as described in docs/worker-protocol.md#run-a-module. Every engine gives the same
 // status, output and fuel.
+import { diagnose, readEnd, stateBytes } from "./diagnosis";
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
 
@@ -17,6 +18,7 @@ interface Exports {
   shardy_alloc(size: number): number;
   shardy_run(at: number, size: number): bigint;
   __shardy_fuel: WebAssembly.Global<"i64">;
+  __shardy_host?: WebAssembly.Global<"i32">; // the address of a WASI program's host state
 }
 
 /**
@@ -34,11 +36,12 @@ export async function run(t: Run): Promise<Result> {
   const { memory, __shardy_fuel: counter } = module;
   const result = (status: Status, output: Bytes = new Uint8Array()): Result =>
     ({ status, output, fuel: counter.value < 0n ? t.fuel : t.fuel - counter.value });
+  const failure = (status: Status, cause: string, stderr = ""): Result => ({ ...result(status), diagnosis: diagnose(cause, stderr) });
   const size = t.shared.reduce((n, b) => n + b.size, t.input.length);
   counter.value = t.fuel;
   try {
     const at = module.shardy_alloc(size) >>> 0;
-    if (at + size > memory.buffer.byteLength) return result(Status.BadOutput);
+    if (at + size > memory.buffer.byteLength) return failure(Status.BadOutput, `shardy_alloc(${size}) returned ${at}, outside the memory`);
     let to = at;
     for (const b of t.shared) {
       for (let from = 0; from < b.size; from += readSize) {
@@ -50,10 +53,20 @@ export async function run(t: Run): Promise<Result> {
     new Uint8Array(memory.buffer).set(t.input, to);
     const packed = BigInt.asUintN(64, module.shardy_run(at, size));
     const start = Number(packed >> 32n), length = Number(packed & 0xffffffffn);
-    if (length > t.maxOutput || start + length > memory.buffer.byteLength) return result(Status.BadOutput);
+    if (length > t.maxOutput) return failure(Status.BadOutput, `output of ${length} bytes, limit ${t.maxOutput}`);
+    if (start + length > memory.buffer.byteLength) return failure(Status.BadOutput, `output [${start}, +${length}) lies outside the memory`);
     return result(Status.OK, new Uint8Array(memory.buffer as ArrayBuffer, start, length).slice());
   } catch (e) {
     if (!(e instanceof WebAssembly.RuntimeError)) throw e;
-    return result(counter.value < 0n ? Status.OutOfFuel : Status.Trap);
+    const end = programEnd(module);
+    if (counter.value < 0n) return failure(Status.OutOfFuel, `fuel limit ${t.fuel} used up`, end?.stderr);
+    return failure(Status.Trap, end?.cause || e.message, end?.stderr);
   }
+}
+
+/** programEnd reads how a WASI program ended. It returns undefined for other modules. */
+function programEnd({ memory, __shardy_host: state }: Exports) {
+  if (typeof state?.value !== "number") return undefined;
+  const at = state.value >>> 0;
+  return at + stateBytes <= memory.buffer.byteLength ? readEnd(new Uint8Array(memory.buffer, at, stateBytes)) : undefined;
 }

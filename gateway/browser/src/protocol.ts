@@ -123,7 +123,10 @@ function assign(m: Message): Assign {
 const packVarints = (tokens: bigint[]): Bytes => join(...tokens.map(varint));
 
 /** Result is the outcome of running a task's module. */
-export interface Result { status: Status; fuel: bigint; output: Bytes }
+export interface Result { status: Status; fuel: bigint; output: Bytes; diagnosis?: Diagnosis }
+
+/** Diagnosis explains a status other than OK. */
+export interface Diagnosis { cause: string; stderr: string }
 
 /** GPUInfo is the browser's description of a GPU. */
 export interface GPUInfo { vendor: string; architecture: string; description: string }
@@ -143,6 +146,7 @@ export const outgoing = {
     [1, a.token], [2, r.status], [3, r.fuel], [4, sum], [5, r.output.length],
     [6, r.status === Status.OK && a.dtype ? a.dtype : undefined],
     [7, r.status === Status.OK && a.shape.length ? packVarints(a.shape) : undefined], [8, attestation], [10, queued || undefined], [11, offset || undefined],
+    [12, r.diagnosis && encode([1, r.diagnosis.cause], [2, r.diagnosis.stderr])],
   )]),
   failed: (token: bigint, detail: string) => encode([9, encode([1, token], [2, detail.slice(0, 256)])]),
   drain: (reason: string) => encode([10, encode([1, reason])]),

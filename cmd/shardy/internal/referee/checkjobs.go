@@ -188,7 +188,7 @@ func (j *checkJobs) result(ctx context.Context, of actors.Address) (ruling *even
 		if r := &s.Slots[i].Result; s.Slots[i].Phase == job.SlotReturned {
 			return &eventv1.RecordReferee{
 				Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED, Status: r.Status, Misfit: r.Misfit, Output: r.Output, Fuel: r.Fuel,
-				Detail: fmt.Sprintf("computed by the operator's machine %.8x, job %s", r.Worker, of.ID),
+				Detail: fmt.Sprintf("computed by the operator's machine %.8x, job %s", r.Worker, of.ID), Diagnosis: r.Diagnosis,
 			}, true
 		}
 	}

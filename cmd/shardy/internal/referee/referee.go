@@ -16,6 +16,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/proof"
+	"github.com/shardy-network/orchestrator/actors/quorum"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -125,12 +126,13 @@ func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 		misfit = job.Misfit(spec.GetOutput(), res.Output)
 	}
 	return &eventv1.RecordReferee{
-		Misfit:  misfit,
-		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
-		Status:  eventv1.ResultStatus(res.Status),
-		Output:  &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(res.Output))},
-		Fuel:    res.FuelUsed,
-		Detail:  res.Detail,
+		Misfit:    misfit,
+		Outcome:   eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED,
+		Status:    eventv1.ResultStatus(res.Status),
+		Output:    &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(res.Output))},
+		Fuel:      res.FuelUsed,
+		Detail:    res.Detail,
+		Diagnosis: quorum.NewDiagnosis(eventv1.ResultStatus(res.Status), res.Detail, res.Errors),
 	}
 }
 
