@@ -15,6 +15,7 @@ import (
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
+	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -205,7 +206,7 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 }
 
 func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {
-	data, err := proto.Marshal(&eventv1.ChunkManifest{Chunks: chunks})
+	data, err := manifest.Encode(chunks, nil)
 	if err != nil {
 		return nil, err
 	}

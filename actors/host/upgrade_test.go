@@ -3,6 +3,7 @@ package host
 import (
 	"context"
 	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"sync"
 	"testing"
@@ -129,6 +130,27 @@ func TestPipelineFeaturesWaitForUpgrade(t *testing.T) {
 		}
 		if err := p.submitPipeline("streamed", 1, true); err != nil || !lastFact(u, &eventv1.PipelineSubmitted{}).Spec.PrefixedJobs {
 			t.Errorf("after the upgrade: %v, %v", lastFact(u, &eventv1.PipelineSubmitted{}), err)
+		}
+	})
+}
+
+func TestModuleSourceWaitsForUpgrade(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		u := newUpgradingCluster(t, 1)
+		defer u.close()
+		for _, rules := range []uint32{3, actors.Rules} {
+			u.setRules(rules)
+			synctest.Wait()
+			sum := sha256.Sum256([]byte{byte(rules)})
+			u.members[0].mustDo(actors.Address{Room: actors.ModuleType, ID: hex.EncodeToString(sum[:])}, &eventv1.Command{
+				Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
+					Original: sum[:], Name: sum[:], Rewriter: 1, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, Size: 1, Source: &eventv1.BlobRef{Sha256: sum[:]},
+				}},
+			})
+			if m := lastFact(u, &eventv1.ModuleAdmitted{}); (m.Source != nil) != (rules == actors.Rules) {
+				t.Errorf("rules version %d: %v", rules, m)
+			}
 		}
 	})
 }

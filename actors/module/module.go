@@ -58,7 +58,7 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		}
 		return s.recordVerdict(c.Rewriter, &eventv1.ModuleAdmitted{
 			Original: c.Original, Name: c.Name, Rewriter: c.Rewriter, Class: c.Class, MemoryBytes: c.MemoryBytes,
-			CanaryFuel: c.CanaryFuel, Size: c.Size, CanonicalNan: c.CanonicalNan,
+			CanaryFuel: c.CanaryFuel, Size: c.Size, CanonicalNan: c.CanonicalNan, Source: c.Source,
 		}), nil
 	case *eventv1.Command_RefuseModule:
 		c := k.RefuseModule
@@ -112,6 +112,8 @@ func (s *State) checkAdmit(c *eventv1.AdmitModule) error {
 		return malformed("memory_bytes %d: want at most %d", c.MemoryBytes, MaxMemory)
 	case c.Size == 0 || c.Size > MaxSize:
 		return malformed("size %d: want 1 to %d", c.Size, MaxSize)
+	case c.Source != nil && !s.isOriginal(c.Source.Sha256):
+		return malformed("source: not the SHA-256 of this module")
 	}
 	return nil
 }

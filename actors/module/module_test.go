@@ -72,6 +72,7 @@ func TestMalformedCommandsAreRefused(t *testing.T) {
 		return c
 	}
 	for name, cmd := range map[string]proto.Message{
+		"another source":  change(func(c *eventv1.AdmitModule) { c.Source = &eventv1.BlobRef{Sha256: c.Name} }),
 		"another module":  change(func(c *eventv1.AdmitModule) { c.Original = bytes.Repeat([]byte{8}, 32) }),
 		"no name":         change(func(c *eventv1.AdmitModule) { c.Name = nil }),
 		"no version":      change(func(c *eventv1.AdmitModule) { c.Rewriter = 0 }),

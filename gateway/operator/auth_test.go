@@ -36,7 +36,7 @@ var allowed = map[string]string{
 	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
 	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
 	"CancelPipeline": "roa", "DownloadOutput": "roa", "AddChunks": "roa",
-	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae",
+	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",
 	"EditDeadLetter": "roa", "DownloadPayload": "roa",
@@ -99,7 +99,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 	for _, file := range []protoreflect.FileDescriptor{
 		operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
-		operatorv1.File_shardy_operator_v1_stream_proto,
+		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 		operatorv1.File_shardy_operator_v1_input_proto,
 	} {
 		all := file.Services()

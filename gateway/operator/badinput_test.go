@@ -46,7 +46,6 @@ func TestInvalidJobsAreRefused(t *testing.T) {
 		"no spec":         {&operatorv1.NewJob{}, connect.CodeInvalidArgument, alice},
 		"no module":       {edit(func(j *operatorv1.NewJob) { j.Spec.Module = nil }), connect.CodeInvalidArgument, alice},
 		"unknown module":  {edit(func(j *operatorv1.NewJob) { j.Spec.Module = unknown }), connect.CodeFailedPrecondition, alice},
-		"no fuel":         {edit(func(j *operatorv1.NewJob) { j.Spec.FuelLimit = 0 }), connect.CodeInvalidArgument, alice},
 		"too much fuel":   {edit(func(j *operatorv1.NewJob) { j.Spec.FuelLimit = 1 << 63 }), connect.CodeInvalidArgument, alice},
 		"no input":        {edit(func(j *operatorv1.NewJob) { j.Payload = nil }), connect.CodeInvalidArgument, alice},
 		"two inputs":      {edit(func(j *operatorv1.NewJob) { j.Spec.Input = &eventv1.BlobRef{Sha256: unknown} }), connect.CodeInvalidArgument, alice},

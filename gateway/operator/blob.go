@@ -59,27 +59,17 @@ func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*ope
 	case len(req.Sha256) > 0 && len(req.Data) > 0:
 		return nil, invalidField("sha256", "set either data or sha256, not both")
 	case len(req.Sha256) > 0:
-		return a.findBlob(ctx, req.Sha256)
+		ref, err := a.findBlob(ctx, req.Sha256)
+		return &operatorv1.PutBlobResponse{Ref: ref}, err
 	}
-	ref, err := a.storeBlob(ctx, req.Data)
-	if err == nil && a.deps.SyncStaged != nil && ref.Size <= events.MaxStagedBytes {
-		err = a.deps.SyncStaged(ctx)
-	}
-	if err != nil {
-		return nil, err
-	}
-	if c := callerOf(ctx); c.role == Client {
-		if err := a.owners.Claim(ctx, c.owner, [32]byte(ref.Sha256)); err != nil {
-			return nil, err
-		}
-	}
-	return &operatorv1.PutBlobResponse{Ref: ref}, nil
+	refs, err := a.putBlobs(ctx, req.Data)
+	return &operatorv1.PutBlobResponse{Ref: refs[0]}, err
 }
 
 // findBlob looks up a blob by its hash, so that the caller can skip uploading it again. A client
 // finds only blobs that were uploaded with its own set of tenants. The request names no tenant, and
 // only those blobs are certain to be usable by each of them.
-func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobResponse, error) {
+func (a *API) findBlob(ctx context.Context, name []byte) (*eventv1.BlobRef, error) {
 	if len(name) != 32 {
 		return nil, invalidField("sha256", "must be 32 bytes long")
 	}
@@ -99,7 +89,7 @@ func (a *API) findBlob(ctx context.Context, name []byte) (*operatorv1.PutBlobRes
 	if err != nil {
 		return nil, err
 	}
-	return &operatorv1.PutBlobResponse{Ref: &eventv1.BlobRef{Sha256: name, Size: uint64(size)}}, nil
+	return &eventv1.BlobRef{Sha256: name, Size: uint64(size)}, nil
 }
 
 // sendContent streams a blob in parts. The log refers to the blob, so a missing blob is reported as

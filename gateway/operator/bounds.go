@@ -7,6 +7,8 @@ import (
 	"google.golang.org/protobuf/encoding/protowire"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
 // repeatedLimits is the maximum number of elements of each repeated field in a request. The limits
@@ -34,6 +36,13 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.event.v1.JobSpec.shared":                  maxParts,
 	"shardy.event.v1.AdmissionPolicy.tiers":           maxParts,
 	"shardy.event.v1.ChunkManifest.chunks":            MaxChunks,
+	"shardy.event.v1.ChunkManifest.origins":           MaxChunks,
+	"shardy.operator.v1.FindBlobsRequest.sha256":      MaxInputs,
+	"shardy.operator.v1.PutBlobsRequest.data":         MaxInputs,
+	"shardy.operator.v1.Program.args":                 link.MaxArguments,
+	"shardy.operator.v1.Program.env":                  link.MaxArguments,
+	"shardy.operator.v1.Program.data":                 link.MaxFiles,
+	"shardy.operator.v1.Program.ok_statuses":          255,
 }
 
 const (

@@ -19,7 +19,7 @@ import (
 
 // TestEveryRepeatedFieldHasABound visits every field that a request can contain.
 func TestEveryRepeatedFieldHasABound(t *testing.T) {
-	unused := map[protoreflect.FullName]bool{"shardy.event.v1.ChunkManifest.chunks": false}
+	unused := map[protoreflect.FullName]bool{"shardy.event.v1.ChunkManifest.chunks": false, "shardy.event.v1.ChunkManifest.origins": false}
 	for name := range repeatedLimits {
 		if _, ok := unused[name]; !ok {
 			unused[name] = true

@@ -48,7 +48,7 @@ func (a *API) observe(to actors.Address, facts []events.Fact) {
 	case actors.ModuleType:
 		for _, f := range facts {
 			if m, ok := f.(*eventv1.ModuleAdmitted); ok {
-				a.modules.add(m.Name)
+				a.modules.add(m)
 			}
 		}
 	}

@@ -130,10 +130,10 @@ func (a *API) prepareJob(ctx context.Context, c *caller, current versionedPolicy
 		return nil, err
 	}
 	spec.Tenant = tenant
-	if err := c.checkSpec(spec, current.policy); err != nil {
+	if err := a.repeatJobFuel(ctx, spec); err != nil {
 		return nil, err
 	}
-	if err := a.checkModule(ctx, tenant, spec.Module); err != nil {
+	if err := a.completeSpec(ctx, c, spec, current.policy); err != nil {
 		return nil, err
 	}
 	policy, err := current.resolve(spec.Kind, job.Overrides)

@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -19,31 +20,38 @@ import (
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// moduleIndex holds the 32-byte names of all admitted modules. Entries are never removed.
+// moduleIndex holds the records of all admitted modules, by name. Entries are never removed or modified.
 type moduleIndex struct {
-	mu    sync.RWMutex
-	names map[[32]byte]struct{}
+	mu     sync.RWMutex
+	byName map[[32]byte]*eventv1.ModuleAdmitted
 }
 
-func newModuleIndex() *moduleIndex { return &moduleIndex{names: map[[32]byte]struct{}{}} }
+func newModuleIndex() *moduleIndex {
+	return &moduleIndex{byName: map[[32]byte]*eventv1.ModuleAdmitted{}}
+}
 
-func (x *moduleIndex) admitted(name []byte) bool {
+func (x *moduleIndex) admitted(name []byte) bool { return x.find(name) != nil }
+
+// find returns the record of a module, or nil.
+func (x *moduleIndex) find(name []byte) *eventv1.ModuleAdmitted {
 	if len(name) != 32 {
-		return false
+		return nil
 	}
 	x.mu.RLock()
 	defer x.mu.RUnlock()
-	_, ok := x.names[[32]byte(name)]
-	return ok
+	return x.byName[[32]byte(name)]
 }
 
-func (x *moduleIndex) add(name []byte) {
-	if len(name) != 32 {
+// add adds a record. Different originals can have the same rewritten form, and then one with a source is kept.
+func (x *moduleIndex) add(m *eventv1.ModuleAdmitted) {
+	if len(m.Name) != 32 {
 		return
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	x.names[[32]byte(name)] = struct{}{}
+	if x.byName[[32]byte(m.Name)].GetSource() == nil {
+		x.byName[[32]byte(m.Name)] = m
+	}
 }
 
 // load adds all modules that the catalogue lists.
@@ -55,7 +63,7 @@ func (x *moduleIndex) load(ctx context.Context, list Catalogue) error {
 			return err
 		}
 		for _, m := range rows {
-			x.add(m.Name)
+			x.add(m)
 		}
 		if next == "" {
 			return nil
@@ -64,29 +72,72 @@ func (x *moduleIndex) load(ctx context.Context, list Catalogue) error {
 	}
 }
 
-func moduleAddress(original []byte) actors.Address {
-	sum := sha256.Sum256(original)
-	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", sum)}
+func moduleAddress(original [32]byte) actors.Address {
+	return actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}
 }
 
-// AdmitModule lints, rewrites and test-runs a module, and records the outcome. Failures that are
-// not the module's fault are not recorded.
+// AdmitModule admits a module, or finds one that the caller has admitted before.
 func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*operatorv1.AdmitModuleResponse, error) {
 	switch {
-	case len(req.Module) == 0 || len(req.Module) > MaxModuleBytes:
+	case len(req.Sha256) > 0 && len(req.Module) > 0:
+		return nil, invalidField("sha256", "set either module or sha256, not both")
+	case len(req.Sha256) > 0 && len(req.Sha256) != sha256.Size:
+		return nil, invalidField("sha256", "must be 32 bytes long")
+	case len(req.Module) == 0 && len(req.Sha256) == 0 || len(req.Module) > MaxModuleBytes:
 		return nil, invalidField("module", "must be 1 byte to 32 MiB long")
 	case len(req.Canary) > MaxCanaryBytes:
 		return nil, invalidField("canary", "must be at most 64 KiB")
 	case req.Reviewed && !callerOf(ctx).hasRole(byAdmin):
 		return nil, errRole
 	}
+	var admitted *eventv1.ModuleAdmitted
+	var err error
+	switch {
+	case req.Program != nil:
+		admitted, err = a.admitProgram(ctx, req)
+	case len(req.Sha256) > 0:
+		admitted, err = a.findModule(ctx, [32]byte(req.Sha256))
+	default:
+		admitted, err = a.admit(ctx, req)
+	}
+	if err == nil {
+		err = a.claimModule(ctx, admitted.Name)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return &operatorv1.AdmitModuleResponse{Module: admitted}, nil
+}
+
+// findModule returns an admitted module by the hash of its original. The record's name gives access to the module's
+// code, so a client finds only a module that it has sent itself. Every other case has the same error.
+func (a *API) findModule(ctx context.Context, original [32]byte) (*eventv1.ModuleAdmitted, error) {
+	known, err := a.knownModule(ctx, moduleAddress(original))
+	if _, refused := errors.AsType[*ModuleRefusal](err); refused || known == nil && err == nil {
+		return nil, errModule
+	}
+	if err != nil {
+		return nil, err
+	}
+	if c := callerOf(ctx); c.role == Client {
+		if claimed, err := a.owners.Claimed(ctx, c.owner, [32]byte(known.Name)); !claimed {
+			return nil, cmp.Or(err, errModule)
+		}
+	}
+	a.modules.add(known)
+	return known, nil
+}
+
+// admit lints, rewrites and test-runs the request's module, and records the outcome. Failures that are
+// not the module's fault are not recorded.
+func (a *API) admit(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
 	select {
 	case a.trials <- struct{}{}:
 		defer func() { <-a.trials }()
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
 	}
-	at := moduleAddress(req.Module)
+	at := moduleAddress(sha256.Sum256(req.Module))
 	known, err := a.knownModule(ctx, at)
 	if known == nil && err == nil {
 		known, err = a.validateModule(ctx, at, req)
@@ -94,11 +145,8 @@ func (a *API) AdmitModule(ctx context.Context, req *operatorv1.AdmitModuleReques
 	if err != nil {
 		return nil, err
 	}
-	a.modules.add(known.Name)
-	if err := a.claimModule(ctx, known.Name); err != nil {
-		return nil, err
-	}
-	return &operatorv1.AdmitModuleResponse{Module: known}, nil
+	a.modules.add(known)
+	return known, nil
 }
 
 // knownModule returns the recorded outcome of a module's validation, with a refusal as an error, or
@@ -163,7 +211,8 @@ var moduleClasses = map[wasm.Class]eventv1.ModuleClass{
 	wasm.FloatVector: eventv1.ModuleClass_MODULE_CLASS_VECTOR,
 }
 
-// tryModule links, lints, rewrites and test-runs a module, and stores the rewritten binary.
+// tryModule links, lints, rewrites and test-runs a module, and stores the rewritten binary. It also stores
+// a program's source, so that its settings can be changed later.
 func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.AdmitModule, error) {
 	form, err := link.Prepare(req.Module, req.Reviewed)
 	if err != nil {
@@ -172,7 +221,8 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 	// Exceeding this orchestrator's memory limit is not the module's fault, so no refusal is
 	// recorded.
 	if needs := uint64(form.Info.MemoryPages) << 16; needs > a.cfg.MaxModuleMemory {
-		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; raise the limit with --module-memory",
+		return nil, invalidField("module", fmt.Sprintf("needs %d MiB of memory, but this orchestrator allows %d MiB; ask for less, or have its operator "+
+			"raise the limit (shardy serve --module-memory)",
 			needs>>20, a.cfg.MaxModuleMemory>>20))
 	}
 	trial, err := a.deps.Trial.Trial(ctx, form.Plain, form.Metered, req.Canary)
@@ -183,8 +233,14 @@ func (a *API) tryModule(ctx context.Context, req *operatorv1.AdmitModuleRequest)
 	if err != nil {
 		return nil, err
 	}
+	var source *eventv1.BlobRef
+	if link.IsProgram(req.Module) {
+		if source, err = a.storeBlob(ctx, req.Module); err != nil {
+			return nil, err
+		}
+	}
 	return &eventv1.AdmitModule{
-		Name: ref.Sha256, Rewriter: wasm.RewriterVersion, Class: moduleClasses[form.Info.Class],
+		Name: ref.Sha256, Rewriter: wasm.RewriterVersion, Class: moduleClasses[form.Info.Class], Source: source,
 		MemoryBytes: uint64(form.Info.MemoryPages) << 16, CanaryFuel: trial.Fuel, Size: ref.Size, CanonicalNan: form.Canonical,
 	}, nil
 }

@@ -67,7 +67,7 @@ type API struct {
 var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
-	operatorv1.File_shardy_operator_v1_stream_proto,
+	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
 	operatorv1.File_shardy_operator_v1_input_proto,
 }
 
@@ -179,6 +179,7 @@ func (a *API) routes() http.Handler {
 	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
 	// larger.
 	mux.Handle(op.NewModuleServiceHandler(a, append(opts, connect.WithReadMaxBytes(max(a.cfg.MaxRequestBytes, MaxModuleBytes/2*3)))...))
+	mux.Handle(op.NewContentServiceHandler(a, opts...))
 	mux.Handle(op.NewWorkerServiceHandler(a, opts...))
 	mux.Handle(op.NewDeadLetterServiceHandler(a, opts...))
 	mux.Handle(op.NewEventServiceHandler(a, opts...))

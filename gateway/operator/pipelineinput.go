@@ -2,24 +2,23 @@ package operator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"slices"
 
-	"golang.org/x/sync/errgroup"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // maxManifestBytes is large enough for a manifest with MaxChunks references.
 const maxManifestBytes = 8 << 20
-
-// parallelInputs is the number of a request's inputs that are stored at once. It hides the latency of an object store.
-const parallelInputs = 16
 
 // AddChunks appends chunks to the input of a running pipeline, or ends its input.
 func (a *API) AddChunks(ctx context.Context, req *operatorv1.AddChunksRequest) (*operatorv1.AddChunksResponse, error) {
@@ -58,7 +57,7 @@ func (a *API) prepareManifest(ctx context.Context, req *operatorv1.SubmitPipelin
 		part, err = a.storeInputs(ctx, spec.Tenant, req.Inputs, limit)
 	case len(req.Chunks) > 0:
 		if err = a.checkChunks(ctx, spec.Tenant, req.Chunks, limit); err == nil {
-			part, err = a.storeManifest(ctx, req.Chunks)
+			part, err = a.storeManifest(ctx, req.Chunks, nil)
 		}
 	default:
 		return a.checkManifest(ctx, spec, limit)
@@ -67,54 +66,103 @@ func (a *API) prepareManifest(ctx context.Context, req *operatorv1.SubmitPipelin
 	return err
 }
 
-// matchWholeInput handles a request that has the first part of an input and repeats a request that
-// had all of it, as clients and servers of earlier releases send it. It returns the stored input as
-// two parts, the request's and the rest, so that the client can compare the rest with its own.
-func (a *API) matchWholeInput(ctx context.Context, c *caller, id string, spec *eventv1.PipelineSpec) ([]*eventv1.ChunkPart, error) {
+// submitOrContinue submits a pipeline. If the client has more chunks and can repeat its request, the result identifies
+// the parts of the input so far, of which the first is the request's. The client compares the others with its own.
+func (a *API) submitOrContinue(ctx context.Context, c *caller, id string, spec *eventv1.PipelineSpec) ([]*eventv1.ChunkPart, error) {
+	err := a.submitPipeline(ctx, id, spec)
+	conflict := errors.Is(err, pipeline.ErrRequestConflict)
+	if !conflict && (err != nil || !spec.MoreChunks || spec.RequestId == "") {
+		return nil, err
+	}
 	v, err := a.readPipeline(ctx, c, id)
+	if err == nil && conflict {
+		err = a.matchContent(ctx, id, spec, v.input)
+	}
+	if err != nil || !spec.MoreChunks {
+		return nil, err
+	}
+	return a.identifyParts(ctx, v.input, int(spec.Chunks))
+}
+
+// matchContent returns ErrRequestConflict unless a request repeats the stored one in all but its manifest, and has the same
+// chunks. Their origins may differ. The request may also have only the first part of an input that was stored whole, as
+// clients and servers of earlier releases do.
+func (a *API) matchContent(ctx context.Context, id string, spec *eventv1.PipelineSpec, input []*eventv1.ChunkPart) error {
+	if len(input) == 0 {
+		return pipeline.ErrRequestConflict
+	}
+	whole := spec.MoreChunks && len(input) == 1 && input[0].Chunks > spec.Chunks
+	if !whole && input[0].Chunks != spec.Chunks {
+		return pipeline.ErrRequestConflict
+	}
+	stored, err := a.readManifest(ctx, input[0].Manifest)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	if len(v.input) != 1 || v.input[0].Chunks <= spec.Chunks {
-		return nil, pipeline.ErrRequestConflict
-	}
-	whole := proto.CloneOf(spec)
-	whole.Manifest, whole.Chunks, whole.MoreChunks = v.input[0].Manifest, v.input[0].Chunks, false
-	if err := a.submitPipeline(ctx, id, whole); err != nil { // The pipeline compares the other fields.
-		return nil, err
-	}
-	manifest, err := a.readManifest(ctx, whole.Manifest)
+	given, err := a.readManifest(ctx, spec.Manifest)
 	if err != nil {
-		return nil, err
+		return err
 	}
-	first, err := a.storeManifest(ctx, manifest.Chunks[:spec.Chunks])
-	if err != nil {
-		return nil, err
+	same := func(x, y *eventv1.BlobRef) bool { return proto.Equal(x, y) }
+	if !slices.EqualFunc(stored.Chunks[:min(len(stored.Chunks), len(given.Chunks))], given.Chunks, same) {
+		return pipeline.ErrRequestConflict
 	}
-	if !proto.Equal(first.Manifest, spec.Manifest) {
-		return nil, pipeline.ErrRequestConflict
+	again := proto.CloneOf(spec)
+	again.Manifest, again.Chunks, again.MoreChunks = input[0].Manifest, input[0].Chunks, spec.MoreChunks && !whole
+	return a.submitPipeline(ctx, id, again) // The pipeline compares the other fields.
+}
+
+// identifyParts applies [manifest.Identify] to the parts of an input. It divides the first part if that has more than the
+// given number of chunks.
+func (a *API) identifyParts(ctx context.Context, input []*eventv1.ChunkPart, firstChunks int) (parts []*eventv1.ChunkPart, err error) {
+	for i, stored := range input {
+		m, err := a.readManifest(ctx, stored.Manifest)
+		if err != nil {
+			return nil, err
+		}
+		runs := [][]*eventv1.BlobRef{m.Chunks}
+		if i == 0 && len(m.Chunks) > firstChunks {
+			runs = [][]*eventv1.BlobRef{m.Chunks[:firstChunks], m.Chunks[firstChunks:]}
+		}
+		for _, chunks := range runs {
+			part, err := manifest.Identify(chunks)
+			if err != nil {
+				return nil, err
+			}
+			parts = append(parts, part)
+		}
 	}
-	rest, err := a.storeManifest(ctx, manifest.Chunks[spec.Chunks:])
-	return []*eventv1.ChunkPart{first, rest}, err
+	return parts, nil
 }
 
 // storeInputs stores the inputs that carry their content, checks that the others exist, and stores
 // the manifest that lists them all.
 func (a *API) storeInputs(ctx context.Context, tenant string, inputs []*operatorv1.ChunkInput, limit uint64) (*eventv1.ChunkPart, error) {
-	refs := make([]*eventv1.BlobRef, len(inputs))
-	group, groupCtx := errgroup.WithContext(ctx)
-	for first := range min(len(inputs), parallelInputs) {
-		group.Go(func() (err error) {
-			for i := first; i < len(inputs) && err == nil; i += parallelInputs {
-				refs[i], err = a.storeInput(groupCtx, tenant, i, inputs[i], limit)
-			}
-			return err
-		})
+	refs, origins := make([]*eventv1.BlobRef, len(inputs)), make([]string, len(inputs))
+	for i, in := range inputs {
+		origins[i] = in.Origin
 	}
-	if err := group.Wait(); err != nil {
+	if err := checkOrigins("inputs[%d].origin", origins); err != nil {
 		return nil, err
 	}
-	return a.storeManifest(ctx, refs)
+	err := eachBlob(ctx, len(inputs), func(ctx context.Context, i int) (err error) {
+		refs[i], err = a.storeInput(ctx, tenant, i, inputs[i], limit)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	return a.storeManifest(ctx, refs, origins)
+}
+
+// checkOrigins validates the origins of chunks. field is a format for an origin's index.
+func checkOrigins(field string, origins []string) error {
+	for i, origin := range origins {
+		if checkText(field, origin, manifest.MaxOrigin) != nil {
+			return checkText(fmt.Sprintf(field, i), origin, manifest.MaxOrigin)
+		}
+	}
+	return nil
 }
 
 func (a *API) storeInput(ctx context.Context, tenant string, i int, in *operatorv1.ChunkInput, limit uint64) (*eventv1.BlobRef, error) {
@@ -131,10 +179,10 @@ func (a *API) storeInput(ctx context.Context, tenant string, i int, in *operator
 	}
 }
 
-func (a *API) storeManifest(ctx context.Context, chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {
-	data, err := proto.Marshal(&eventv1.ChunkManifest{Chunks: chunks})
+func (a *API) storeManifest(ctx context.Context, chunks []*eventv1.BlobRef, origins []string) (*eventv1.ChunkPart, error) {
+	data, err := manifest.Encode(chunks, origins)
 	if err != nil {
-		return nil, fmt.Errorf("encode manifest: %w", err)
+		return nil, err
 	}
 	ref, err := a.storeBlob(ctx, data)
 	return &eventv1.ChunkPart{Manifest: ref, Chunks: uint32(len(chunks))}, err
@@ -145,14 +193,20 @@ func (a *API) checkManifest(ctx context.Context, spec *eventv1.PipelineSpec, lim
 	if err := a.checkContent(ctx, spec.Tenant, "manifest", spec.Manifest, maxManifestBytes); err != nil {
 		return err
 	}
-	manifest, err := a.readManifest(ctx, spec.Manifest)
+	m, err := a.readManifest(ctx, spec.Manifest)
 	if err != nil {
 		return err
 	}
-	if len(manifest.Chunks) == 0 || spec.Chunks != uint32(len(manifest.Chunks)) {
+	if len(m.Chunks) == 0 || spec.Chunks != uint32(len(m.Chunks)) {
 		return invalidField("chunks", "must equal the number of chunks in the manifest, which must be at least 1")
 	}
-	return a.checkChunks(ctx, spec.Tenant, manifest.Chunks, limit)
+	if len(m.Origins) > 0 && len(m.Origins) != len(m.Chunks) {
+		return invalidField("manifest.origins", "must be empty or have an entry for each chunk")
+	}
+	if err := checkOrigins("manifest.origins[%d]", m.Origins); err != nil {
+		return err
+	}
+	return a.checkChunks(ctx, spec.Tenant, m.Chunks, limit)
 }
 
 func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.ChunkManifest, error) {
@@ -168,11 +222,11 @@ func (a *API) readManifest(ctx context.Context, ref *eventv1.BlobRef) (*eventv1.
 	if err := countWire(data, manifestType); err != nil {
 		return nil, fmt.Errorf("manifest: %w", err)
 	}
-	manifest := new(eventv1.ChunkManifest)
-	if err := proto.Unmarshal(data, manifest); err != nil {
+	m := new(eventv1.ChunkManifest)
+	if err := proto.Unmarshal(data, m); err != nil {
 		return nil, invalidField("manifest", "is not a ChunkManifest")
 	}
-	return manifest, nil
+	return m, nil
 }
 
 // checkChunks checks that every chunk exists. It looks up each distinct chunk once.

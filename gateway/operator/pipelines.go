@@ -2,11 +2,9 @@ package operator
 
 import (
 	"context"
-	"errors"
 	"fmt"
 
 	"github.com/shardy-network/orchestrator/actors"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -36,6 +34,9 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 	if len(spec.Stages) == 0 || len(spec.Stages) > MaxStages {
 		return nil, invalidField("stages", "must have 1 to 16 entries")
 	}
+	if err := a.repeatStageFuel(ctx, spec); err != nil {
+		return nil, err
+	}
 	for i, stage := range spec.Stages {
 		if err := a.prepareStage(ctx, c, current, tenant, stage); err != nil {
 			return nil, fmt.Errorf("stage %d: %w", i, err)
@@ -48,20 +49,11 @@ func (a *API) SubmitPipeline(ctx context.Context, req *operatorv1.SubmitPipeline
 		return nil, invalidField("max_failures", "must not exceed the number of chunks")
 	}
 	id := a.idFor("pipeline", tenant, spec.RequestId, actors.PipelineAddress)
-	res := &operatorv1.SubmitPipelineResponse{Id: id}
-	switch err = a.submitPipeline(ctx, id, spec); {
-	case spec.MoreChunks && errors.Is(err, pipeline.ErrRequestConflict):
-		res.Parts, err = a.matchWholeInput(ctx, c, id, spec)
-	case spec.MoreChunks && spec.RequestId != "" && err == nil:
-		var v *pipelineView
-		if v, err = a.readPipeline(ctx, c, id); err == nil {
-			res.Parts = v.input
-		}
-	}
+	parts, err := a.submitOrContinue(ctx, c, id, spec)
 	if err != nil {
 		return nil, err
 	}
-	return res, nil
+	return &operatorv1.SubmitPipelineResponse{Id: id, Parts: parts}, nil
 }
 
 func (a *API) submitPipeline(ctx context.Context, id string, spec *eventv1.PipelineSpec) error {
@@ -94,10 +86,7 @@ func (a *API) prepareStage(ctx context.Context, c *caller, current versionedPoli
 		return err
 	}
 	work.Tenant = tenant
-	if err := c.checkSpec(work, current.policy); err != nil {
-		return err
-	}
-	if err := a.checkModule(ctx, tenant, work.Module); err != nil {
+	if err := a.completeSpec(ctx, c, work, current.policy); err != nil {
 		return err
 	}
 	if err := a.checkVerificationKey(ctx, tenant, work.Proof); err != nil {

@@ -45,6 +45,9 @@ var procedures = map[string]roles{
 	op.ModuleServiceAdmitModuleProcedure: submitters,
 	op.ModuleServiceListModulesProcedure: everyone,
 
+	op.ContentServiceFindBlobsProcedure: submitters,
+	op.ContentServicePutBlobsProcedure:  submitters,
+
 	op.WorkerServiceListWorkersProcedure:     readers,
 	op.WorkerServiceGetWorkerProcedure:       readers,
 	op.WorkerServiceDrainWorkerProcedure:     staff,

@@ -14,7 +14,7 @@ const (
 	MaxBatch       = 256      // jobs per SubmitJobs request
 	MaxWatched     = 10_000   // job ids per WatchJobs request
 	MaxChunks      = 100_000  // chunks in one manifest
-	MaxInputs      = 4096     // inputs per SubmitPipeline or AddChunks request
+	MaxInputs      = 4096     // inputs per SubmitPipeline or AddChunks request, and blobs per ContentService request
 	MaxStages      = 16       // stages per pipeline
 	MaxBlobBytes   = 16 << 20 // size of the data in a PutBlob request
 	MaxModuleBytes = 32 << 20 // size of a module

@@ -64,7 +64,6 @@ func specChanges(blob, verificationKey *eventv1.BlobRef) []specChange {
 		{"", output(&eventv1.OutputSpec{Dtype: f32, Shape: []uint64{2, 2}, MaxBytes: 16})},
 		{"", func(s *spec) { s.Kind = eventv1.JobKind_JOB_KIND_STRESS }},
 		{"module", func(s *spec) { s.Module = key[1:] }},
-		{"fuel_limit", func(s *spec) { s.FuelLimit = 0 }},
 		{"fuel_limit", func(s *spec) { s.FuelLimit = policy.MaxFuel }},
 		{"fuel_limit", func(s *spec) { s.FuelLimit = policy.MaxFuel + 1 }},
 		{"min_tier", func(s *spec) { s.MinTier = job.MaxTier + 1 }},

@@ -1,0 +1,92 @@
+package operator
+
+import (
+	"context"
+	"errors"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+const (
+	// These are the fuel limits of work that sets none. The policy's max_fuel caps them.
+	defaultModuleFuel  = 1_000_000_000
+	defaultProgramFuel = 100_000_000_000
+	// baseWorkerMemory is the memory that every worker has, in bytes.
+	baseWorkerMemory = 64 << 20
+)
+
+// completeSpec validates a job's spec or a stage's template, except for its content, and fills in the limits that depend
+// on its module. The spec's tenant must be resolved.
+func (a *API) completeSpec(ctx context.Context, c *caller, spec *eventv1.JobSpec, p *eventv1.Policy) error {
+	noFuel := spec.FuelLimit == 0
+	if noFuel {
+		spec.FuelLimit = min(defaultModuleFuel, p.GetMaxFuel())
+	}
+	if err := c.checkSpec(spec, p); err != nil {
+		return err
+	}
+	if err := a.checkModule(ctx, spec.Tenant, spec.Module); err != nil {
+		return err
+	}
+	// A program that an earlier release admitted has no source. Its specs stay as they are, so that they still match those
+	// that the release has stored under a request ID.
+	m := a.modules.find(spec.Module)
+	if m.GetSource() == nil {
+		return nil
+	}
+	if noFuel {
+		spec.FuelLimit = min(defaultProgramFuel, p.GetMaxFuel())
+	}
+	if spec.MinMemoryBytes == 0 {
+		spec.MinMemoryBytes = workerMemory(m)
+	}
+	return nil
+}
+
+// workerMemory returns the min_memory_bytes for a program's jobs, which is 0 if every worker has enough.
+func workerMemory(m *eventv1.ModuleAdmitted) uint64 {
+	if m.MemoryBytes <= baseWorkerMemory {
+		return 0
+	}
+	return m.MemoryBytes
+}
+
+// repeatJobFuel gives a job without a fuel limit that of the job with its request ID, if there is one. The default may
+// have changed with the policy since then, and the request must still match.
+func (a *API) repeatJobFuel(ctx context.Context, spec *eventv1.JobSpec) error {
+	if spec.FuelLimit != 0 || spec.RequestId == "" {
+		return nil
+	}
+	earlier, err := firstFact[*eventv1.JobSubmitted](ctx, a, actors.JobAddress(a.idFor("job", spec.Tenant, spec.RequestId, actors.JobAddress)))
+	spec.FuelLimit = earlier.GetSpec().GetFuelLimit()
+	return err
+}
+
+// repeatStageFuel is like repeatJobFuel for the stages of a pipeline.
+func (a *API) repeatStageFuel(ctx context.Context, spec *eventv1.PipelineSpec) error {
+	if spec.RequestId == "" {
+		return nil
+	}
+	id := a.idFor("pipeline", spec.Tenant, spec.RequestId, actors.PipelineAddress)
+	earlier, err := firstFact[*eventv1.PipelineSubmitted](ctx, a, actors.PipelineAddress(id))
+	for i, stage := range earlier.GetSpec().GetStages() {
+		if i < len(spec.Stages) && spec.Stages[i].GetTemplate() != nil && spec.Stages[i].Template.FuelLimit == 0 {
+			spec.Stages[i].Template.FuelLimit = stage.GetTemplate().GetFuelLimit()
+		}
+	}
+	return err
+}
+
+// firstFact returns the first fact of an entity, or nil if it has none of that type.
+func firstFact[T events.Fact](ctx context.Context, a *API, at actors.Address) (first T, err error) {
+	err = a.readFacts(ctx, at.Stream(), events.Span{Limit: 1}, func(f events.Fact, _ events.Record) bool {
+		first, _ = f.(T)
+		return false
+	})
+	if errors.Is(err, errNotFound) {
+		err = nil
+	}
+	return first, err
+}

@@ -1,0 +1,121 @@
+package operator
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// admitProgram admits the program that the request carries or names by its hash, with the request's settings.
+func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleRequest) (*eventv1.ModuleAdmitted, error) {
+	settings, err := settingsOf(req.Program)
+	if err != nil {
+		return nil, err
+	}
+	program := req.Module
+	if len(program) == 0 {
+		if program, err = a.readUpload(ctx, req.Sha256); err != nil {
+			return nil, err
+		}
+	}
+	if !link.IsProgram(program) {
+		return nil, invalidField("program", "must not be set, because the module is not a WASI program")
+	}
+	plain, _, err := link.Unbind(program)
+	if err != nil {
+		return nil, moduleRefusal(err)
+	}
+	if len(plain) != len(program) {
+		return nil, invalidField("program", "must not be set, because the module already has settings: send the compiler's output instead")
+	}
+	bound, err := link.Bind(program, settings)
+	if err != nil {
+		return nil, invalidField("program", err.Error())
+	}
+	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Reviewed: req.Reviewed})
+	if err == nil && len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
+		_, err = a.putBlobs(ctx, program)
+	}
+	return admitted, err
+}
+
+// settingsOf converts a request's settings. The linker checks their sizes.
+func settingsOf(p *operatorv1.Program) (link.Settings, error) {
+	s := link.Settings{Args: p.Args, Env: p.Env, Memory: p.MemoryBytes, ChunkEnv: p.ChunkEnv, OutputFiles: p.OutputFiles}
+	for i, v := range p.Env {
+		if name, _, ok := strings.Cut(v, "="); !ok || name == "" {
+			return s, invalidField(fmt.Sprintf("program.env[%d]", i), "must have the form NAME=VALUE")
+		}
+	}
+	for i, status := range p.OkStatuses {
+		if status < 1 || status > 255 {
+			return s, invalidField(fmt.Sprintf("program.ok_statuses[%d]", i), fmt.Sprintf("must be 1 to 255, got %d", status))
+		}
+		s.OKStatuses = append(s.OKStatuses, uint8(status))
+	}
+	for _, f := range p.Data {
+		s.Files = append(s.Files, link.File{Name: f.GetName(), Data: f.GetContent(), Shared: f.GetSharedBytes()})
+	}
+	return s, nil
+}
+
+// readUpload returns the bytes of a program that the caller has sent before.
+func (a *API) readUpload(ctx context.Context, sum []byte) ([]byte, error) {
+	ref, err := a.findBlob(ctx, sum)
+	if errors.Is(err, errBlob) {
+		return nil, errModule
+	}
+	if err != nil {
+		return nil, err
+	}
+	if ref.Size > MaxModuleBytes {
+		return nil, invalidField("sha256", "names content of more than 32 MiB")
+	}
+	return a.readProgram(ctx, ref)
+}
+
+func (a *API) readProgram(ctx context.Context, ref *eventv1.BlobRef) ([]byte, error) {
+	program := bytes.NewBuffer(make([]byte, 0, min(ref.Size, MaxModuleBytes)))
+	err := a.sendContent(ctx, ref, func(part []byte) error {
+		_, err := program.Write(part)
+		return err
+	})
+	return program.Bytes(), err
+}
+
+// withMemory admits a program that the tenant may use again, with another memory setting in bytes. The caller may use
+// the result in the tenant's work. The result's MemoryBytes is what its jobs need as min_memory_bytes (see workerMemory).
+func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memory uint64) (*eventv1.ModuleAdmitted, error) {
+	if err := a.checkModule(ctx, tenant, module); err != nil {
+		return nil, err
+	}
+	source := a.modules.find(module).GetSource()
+	if source == nil {
+		return nil, invalidField("memory_bytes", "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
+			"admit it with more memory and submit the work again")
+	}
+	bound, err := a.readProgram(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	program, settings, err := link.Unbind(bound)
+	if err != nil {
+		return nil, moduleRefusal(err)
+	}
+	settings.Memory = memory
+	if bound, err = link.Bind(program, settings); err != nil {
+		return nil, invalidField("memory_bytes", err.Error())
+	}
+	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound})
+	// Only the tenant gains the new module, even if an operator asks for it.
+	if err == nil && a.auth.localAdmin == nil {
+		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name))
+	}
+	return admitted, err
+}
