@@ -47,7 +47,16 @@ func TestResumedOutputNoticesACorrection(t *testing.T) {
 				return connect.NewError(connect.CodeUnavailable, err)
 			}
 			stream, err := api.DownloadOutput(ctx, req)
-			return core.Receive(stream, err, func(m *operatorv1.DownloadOutputResponse) (bool, error) { return false, out.Send(m) })
+			if err != nil {
+				return err
+			}
+			defer stream.Close()
+			for stream.Receive() {
+				if err := out.Send(stream.Msg()); err != nil {
+					return err
+				}
+			}
+			return stream.Err()
 		})
 	address, _ := s.proxyThatAnswers("DownloadOutput", download.ServeHTTP)
 	if code := s.shardy([]string{"pipeline", "output", id, "-o", s.path("out"), "--address", address}); code != 0 || s.read("out") != "corrected\nlast\n" {

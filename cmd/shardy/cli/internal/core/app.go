@@ -4,7 +4,6 @@ import (
 	"context"
 	"io"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -24,8 +23,7 @@ type App struct {
 	Files FileGuard
 	Notes []string // messages about input that was skipped or changed
 
-	logMu   sync.Mutex   // serialises the lines that LogLine writes
-	outages atomic.Int32 // the number of reported outages that have not ended
+	logMu sync.Mutex // serialises the lines that LogLine writes
 }
 
 // RunE adapts do to cobra's RunE and applies --timeout to its context. It returns an error without

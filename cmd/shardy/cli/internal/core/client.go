@@ -3,41 +3,18 @@ package core
 import (
 	"context"
 	"errors"
-	"net/http"
+	"net"
+	"net/url"
 	"strings"
-	"sync/atomic"
-	"time"
 
 	"connectrpc.com/connect"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
+	"github.com/shardy-network/orchestrator/gateway/client"
 	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
-
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// Client is a client for all services of the operator API.
-type Client struct {
-	op.JobServiceClient
-	op.PipelineServiceClient
-	op.PipelineInputServiceClient
-	op.ModuleServiceClient
-	op.WorkerServiceClient
-	op.DeadLetterServiceClient
-	op.EventServiceClient
-	op.AuditServiceClient
-	op.SystemServiceClient
-	op.LedgerServiceClient
-	op.MeshServiceClient
-	op.ClusterServiceClient
-
-	Addresses *AddressList
-	*callHistory
-}
-
-// callHistory records whether any orchestrator has responded to this command, and whether one has
-// accepted work from it.
-type callHistory struct{ answered, submitted atomic.Bool }
+// Client is a client for all services of the operator API. It adds the resolution of abbreviated IDs.
+type Client struct{ *client.Client }
 
 // Dial returns a client for the address and token in effect. The client connects on its first call.
 func (a *App) Dial() (*Client, error) {
@@ -49,113 +26,48 @@ func (a *App) Dial() (*Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return DialAt(r.Token.Value, all...), nil
+	return dial(client.Config{Addresses: all, Token: r.Token.Value, Notify: func(message string) { a.Logf("%s", message) }}), nil
 }
 
-// DialAt returns a client that fails over between the given addresses, of which there must be at
-// least one.
+// DialAt returns a client that fails over between the given addresses and does not report outages.
+// There must be at least one address, and each must have passed [CleanAddress].
 func DialAt(token string, all ...string) *Client {
-	addresses, history := &AddressList{all: all}, new(callHistory)
-	h, at := routingClient{&http.Client{Transport: bearerTransport{token, sharedTransport}}, addresses}, all[0]
-	opts := connect.WithInterceptors(failover{addresses, h.Transport, history}, retryLedgerReads)
-	return &Client{
-		op.NewJobServiceClient(h, at, opts), op.NewPipelineServiceClient(h, at, opts), op.NewPipelineInputServiceClient(h, at, opts),
-		op.NewModuleServiceClient(h, at, opts),
-		op.NewWorkerServiceClient(h, at, opts), op.NewDeadLetterServiceClient(h, at, opts),
-		op.NewEventServiceClient(h, at, opts), op.NewAuditServiceClient(h, at, opts), op.NewSystemServiceClient(h, at, opts),
-		op.NewLedgerServiceClient(h, at, opts), op.NewMeshServiceClient(h, at, opts), op.NewClusterServiceClient(h, at, opts),
-		addresses, history,
-	}
+	return dial(client.Config{Addresses: all, Token: token})
 }
 
-// ParallelUploads is the number of chunks that are uploaded concurrently.
-const ParallelUploads = 8
-
-// sharedTransport keeps enough idle connections for all concurrent uploads to reuse theirs.
-var sharedTransport = func() *http.Transport {
-	t := http.DefaultTransport.(*http.Transport).Clone()
-	t.MaxIdleConnsPerHost = ParallelUploads
-	return t
-}()
-
-// bearerTransport adds the token, if there is one, to every request.
-type bearerTransport struct {
-	token string
-	next  http.RoundTripper
-}
-
-func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	if b.token != "" {
-		r = r.Clone(r.Context())
-		r.Header.Set("Authorization", "Bearer "+b.token)
-	}
-	return b.next.RoundTrip(r)
-}
-
-// retryLedgerReads retries, with backoff, ledger reads that exceeded the server's rate limit.
-// Verifying a ledger reads every block, so it can reach that limit in normal use.
-var retryLedgerReads = connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
-	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
-		for wait := 100 * time.Millisecond; ; wait = min(2*wait, 2*time.Second) {
+func dial(cfg client.Config) *Client {
+	api := new(Client)
+	cfg.Interceptors = []connect.Interceptor{connect.UnaryInterceptorFunc(func(next connect.UnaryFunc) connect.UnaryFunc {
+		return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 			res, err := next(ctx, req)
-			if connect.CodeOf(err) != connect.CodeResourceExhausted || req.Spec().IdempotencyLevel != connect.IdempotencyNoSideEffects ||
-				!isLedgerProcedure(req.Spec().Procedure) || isRefusal(err) {
-				return res, err
-			}
-			if ctxtime.Sleep(ctx, max(wait, min(retryDelay(err), 30*time.Second))) != nil {
-				return nil, context.Cause(ctx)
-			}
+			return res, addHint(api.Address(), len(cfg.Addresses) == 1, req.Spec().Procedure, err)
 		}
+	})}
+	var err error
+	if api.Client, err = client.New(cfg); err != nil {
+		panic(err) // CleanAddress accepts only valid addresses.
 	}
-})
+	return api
+}
 
-// retryDelay returns the retry delay that the server attached to err, or 0 if there is none.
-func retryDelay(err error) time.Duration {
+// addHint names the command that helps if the only orchestrator is unreachable, or if the call needs a
+// ledger or a cluster that the orchestrator does not have.
+func addHint(address string, only bool, procedure string, err error) error {
+	service, _, _ := strings.Cut(strings.TrimPrefix(procedure, "/"), "/")
 	e, ok := errors.AsType[*connect.Error](err)
-	if !ok {
-		return 0
-	}
-	for _, d := range e.Details() {
-		if v, err := d.Value(); err == nil {
-			if info, ok := v.(*errdetails.RetryInfo); ok {
-				return info.GetRetryDelay().AsDuration()
-			}
-		}
-	}
-	return 0
-}
-
-// Receive calls do for each message of a stream until the stream ends or do returns true or an
-// error. If err, the error from opening the stream, is not nil, Receive returns it.
-func Receive[T any](stream *connect.ServerStreamForClient[T], err error, do func(*T) (stop bool, err error)) error {
-	if err != nil {
-		return err
-	}
-	defer stream.Close()
-	for stream.Receive() {
-		stop, err := do(stream.Msg())
-		if err != nil || stop {
-			return err
-		}
-	}
-	return explainStreamError(stream.Err())
-}
-
-// mapClosedConnection returns an Unavailable error if the connection was closed during a request.
-// Connect reports that case as a cancellation, so ctx is needed to distinguish it from a request
-// that the caller cancelled.
-func mapClosedConnection(ctx context.Context, err error) error {
-	if e, ok := errors.AsType[*connect.Error](err); ok && e.Code() == connect.CodeCanceled && len(e.Details()) == 0 && ctx.Err() == nil {
-		return connect.NewError(connect.CodeUnavailable, errors.New("the connection was closed"))
+	switch {
+	case !ok:
+	case only && errors.Is(err, client.ErrUnavailable) && isLoopback(address):
+		return Exitf(ExitUnavailable, "cannot reach an orchestrator at %s (run \"shardy dev\" to start one with workers): %w", address, e)
+	case e.Code() == connect.CodeUnimplemented && (service == op.LedgerServiceName || service == op.MeshServiceName):
+		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)
+	case e.Code() == connect.CodeUnimplemented && service == op.ClusterServiceName:
+		return Exitf(ExitRefused, "the orchestrator at %s is not part of a cluster (see serve --cluster): %w", address, err)
 	}
 	return err
 }
 
-// explainStreamError replaces a bare EOF error in the middle of a stream with a message that names
-// the lost connection.
-func explainStreamError(err error) error {
-	if e, ok := errors.AsType[*connect.Error](err); ok && len(e.Details()) == 0 && strings.Contains(e.Message(), "EOF") {
-		return Exitf(ExitUnavailable, "lost the connection to the orchestrator: %w", err)
-	}
-	return err
+func isLoopback(address string) bool {
+	u, err := url.Parse(address)
+	return err == nil && (u.Hostname() == "localhost" || net.ParseIP(u.Hostname()).IsLoopback())
 }

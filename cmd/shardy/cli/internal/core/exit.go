@@ -9,13 +9,13 @@ import (
 	"strings"
 
 	"connectrpc.com/connect"
-	"google.golang.org/genproto/googleapis/rpc/errdetails"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/dataset"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/ledgerverify"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
 	"github.com/shardy-network/orchestrator/events/blobs"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -83,6 +83,9 @@ func ExitCode(err error) int {
 	if e, ok := errors.AsType[*exitError](err); ok {
 		return e.code
 	}
+	if errors.Is(err, client.ErrUnavailable) {
+		return ExitUnavailable
+	}
 	if _, ok := errors.AsType[*dataset.InputError](err); ok {
 		return ExitUsage
 	}
@@ -131,7 +134,7 @@ func (a *App) ReportError(err error) int {
 		f.Error = "interrupted"
 	}
 	if e, ok := errors.AsType[*connect.Error](err); ok {
-		f.Code, f.Reason = e.Code().String(), reasonOf(e)
+		f.Code, f.Reason = e.Code().String(), Reason(e)
 	}
 	if e, ok := errors.AsType[reasoner](err); ok {
 		f.Reason = e.FailureReason()
@@ -178,23 +181,7 @@ func errorLines(err error) []string {
 }
 
 // Reason returns the typed reason that the orchestrator gave for err, such as JOB_DECIDED, or "".
-func Reason(err error) string {
-	if e, ok := errors.AsType[*connect.Error](err); ok {
-		return reasonOf(e)
-	}
-	return ""
-}
-
-func reasonOf(e *connect.Error) string {
-	for _, d := range e.Details() {
-		if v, err := d.Value(); err == nil {
-			if info, ok := v.(*errdetails.ErrorInfo); ok {
-				return info.Reason
-			}
-		}
-	}
-	return ""
-}
+func Reason(err error) string { return client.Reason(err) }
 
 // RejectedJobError converts the rejection of one job in a batch to a Connect error.
 func RejectedJobError(j *operatorv1.SubmittedJob) error {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
@@ -12,12 +11,10 @@ import (
 	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// cancelTimeout limits the attempt to cancel a pipeline whose input will not be completed.
-const cancelTimeout = 3 * time.Second
 
 // A computation is one pipeline that a command submits, feeds and waits for.
 type computation struct {
@@ -30,9 +27,9 @@ type computation struct {
 	download func(context.Context, outputSource) (uint64, error)
 
 	result    RunResult
-	streaming bool                 // the orchestrator accepts chunks and sends output while a pipeline runs
-	feed      *feed                // nil once the input is complete
-	known     []*eventv1.ChunkPart // the parts after the first that an earlier run has added
+	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
+	input     *client.Submission
+	upload    *uploadProgress
 }
 
 // Compute admits the module and submits the chunks as a pipeline, which starts on the first chunks
@@ -45,16 +42,16 @@ func Compute(ctx context.Context, a *core.App, api *core.Client, b Batch, f *Run
 
 func (c *computation) run(ctx context.Context) error {
 	a, b := c.app, &c.batch
-	admitted, err := c.api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
+	admitted, err := c.api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: b.Module, Canary: b.Canary})
 	if err != nil {
 		return err
 	}
-	c.result = RunResult{Module: core.Hex(admitted.Module.Name), Output: c.flags.Output, Notes: a.Notes}
-	if b.program && admitted.Module.Rewriter < wasm.RewriterVersion {
+	c.result = RunResult{Module: core.Hex(admitted.Name), Output: c.flags.Output, Notes: a.Notes}
+	if b.program && admitted.Rewriter < wasm.RewriterVersion {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
 	}
-	spec, err := c.prepare(ctx, admitted.Module.Name)
+	spec, err := c.prepare(ctx, admitted.Name)
 	if err != nil {
 		return err
 	}
@@ -71,7 +68,7 @@ func (c *computation) run(ctx context.Context) error {
 	} else {
 		err = c.await(ctx)
 	}
-	if err != nil && c.feed != nil {
+	if err != nil && !c.input.Complete() {
 		c.abandonInput(ctx, err)
 	}
 	return err
@@ -95,7 +92,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
 	return &eventv1.PipelineSpec{
-		Name: b.Title, Tenant: f.tenant, RequestId: c.api.Addresses.RequestID(f.requestID), MaxFailures: f.failures, NoReuse: f.NoReuse,
+		Name: b.Title, Tenant: f.tenant, RequestId: f.requestID, MaxFailures: f.failures, NoReuse: f.NoReuse,
 		Stages: append([]*eventv1.StageSpec{{Name: "run", Template: work, Policy: f.stagePolicy()}}, later...),
 	}, err
 }
@@ -103,55 +100,32 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 // submit submits the pipeline with the first part of its input, or with all of it if the
 // orchestrator cannot add chunks later.
 func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (err error) {
-	req, chunks, probe := &operatorv1.SubmitPipelineRequest{Spec: spec}, &c.batch.Chunks, c.flags.requestID != ""
-	if c.streaming {
-		c.feed = newFeed(newUploader(c.app, c.api, chunks, probe), chunks)
-		first := c.feed.nextPart(ctx)
-		err = first.wait()
-		c.feed.uploader.progress.add(first.inlineBytes(), false)
-		c.feed.uploader.progress.finish()
-		req.Inputs, spec.MoreChunks = first.request.Inputs, first.request.More
-	} else if chunks.Count() > pipeline.MaxChunks {
+	chunks := &c.batch.Chunks
+	if !c.streaming && chunks.Count() > pipeline.MaxChunks {
 		return core.Usagef("the input has %d chunks, but this orchestrator's release accepts 100,000: set a larger --chunk-size", chunks.Count())
-	} else {
-		req.Chunks, err = Upload(ctx, c.app, c.api, chunks, probe)
 	}
-	var res *operatorv1.SubmitPipelineResponse
-	if err == nil {
-		res, err = c.api.SubmitPipeline(ctx, req)
+	c.upload = chunks.newProgress(c.app)
+	defer c.upload.finish()
+	if c.input, err = c.api.Submit(ctx, spec, chunks.forClient(), c.upload.add); err != nil {
+		return err
 	}
-	if c.feed != nil && (err != nil || !spec.MoreChunks) {
-		c.feed.stop()
-		c.noteInputComplete()
-	}
-	for _, ref := range req.Chunks {
-		c.result.Chunks, c.result.InputBytes = c.result.Chunks+1, c.result.InputBytes+int(ref.Size)
-	}
-	c.result.ID, c.known = res.GetId(), res.GetParts()[min(1, len(res.GetParts())):]
-	return err
+	c.result.ID, c.result.Chunks, c.result.InputBytes = c.input.ID, int(c.input.Chunks), int(c.input.Bytes)
+	return nil
 }
 
 // finishInput adds the rest of the input to the pipeline.
 func (c *computation) finishInput(ctx context.Context) error {
-	if c.feed == nil {
-		return nil
-	}
-	err := c.feed.addRest(ctx, c.result.ID, c.known)
-	if err == nil {
-		c.noteInputComplete()
-	}
+	defer c.upload.finish()
+	err := c.input.Finish(ctx)
+	c.result.Chunks, c.result.InputBytes = int(c.input.Chunks), int(c.input.Bytes)
 	return err
-}
-
-func (c *computation) noteInputComplete() {
-	c.result.Chunks, c.result.InputBytes, c.feed = int(c.feed.chunks), c.feed.bytes, nil
 }
 
 // abandonInput deals with a pipeline whose input this command will not complete. With a request ID,
 // a later run can complete it. Otherwise nobody can, so the pipeline is cancelled.
 func (c *computation) abandonInput(ctx context.Context, cause error) {
 	a, id := c.app, c.result.ID
-	if _, ended := errors.AsType[*endedError](cause); ended || core.Reason(cause) == "PIPELINE_ENDED" {
+	if _, ended := errors.AsType[*client.EndedError](cause); ended || core.Reason(cause) == "PIPELINE_ENDED" {
 		return
 	}
 	if c.flags.requestID != "" {
@@ -160,10 +134,7 @@ func (c *computation) abandonInput(ctx context.Context, cause error) {
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
-	defer cancel()
-	_, err := c.api.CancelPipeline(ctx, &operatorv1.CancelPipelineRequest{Id: id, Reason: "the client could not complete the input"})
-	if err != nil {
+	if c.input.Abandon(ctx) != nil {
 		a.Logf("the input is incomplete; to cancel the pipeline: %s", CommandLine(a, "pipeline cancel %s", id))
 		return
 	}
@@ -179,12 +150,10 @@ func (c *computation) await(ctx context.Context) error {
 	// The output of an earlier run must wait until its input has been compared with this one. A terminal
 	// shows the progress instead, and gets the output at the end.
 	terminal := (c.flags.Output == "-" || c.flags.Output == "") && core.IsTerminal(a.Out)
-	source := outputSource{app: a, api: c.api, id: id, follow: c.streaming && len(c.known) == 0 && !terminal}
+	source := outputSource{app: a, api: c.api, id: id, follow: c.input.CanFollow && !terminal}
 	group, groupCtx := errgroup.WithContext(ctx)
 	inputDone := make(chan struct{})
-	if c.feed != nil {
-		c.feed.uploader.progress.mute()
-	}
+	c.upload.mute()
 	group.Go(func() error {
 		err := c.finishInput(groupCtx)
 		if err == nil {
@@ -214,7 +183,7 @@ func (c *computation) await(ctx context.Context) error {
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
 	}
 	if err == nil && core.Reason(downloadErr) == "UNENDED" { // A correction has failed the pipeline after it completed.
-		err = followPipeline(ctx, a, c.api, id, func(*operatorv1.Pipeline) error { return nil })
+		_, err = c.api.Wait(ctx, id, nil)
 	}
 	if err == nil {
 		err = downloadErr
@@ -248,25 +217,26 @@ func (c *computation) watch(ctx context.Context, bar *progress) error {
 	defer startExplainingWaits(ctx, c.app, c.api, waitTarget{
 		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, c.api, id) },
 	})()
-	return followPipeline(ctx, c.app, c.api, id, func(p *operatorv1.Pipeline) error {
+	_, err := c.api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
 		c.result.Failed = p.Failed
 		return bar.update(p)
 	})
+	return err
 }
 
 // explain tells the user what has become of the pipeline after an error.
 func (c *computation) explain(ctx context.Context, err error, completed bool) {
 	a, id := c.app, c.result.ID
-	ended, hasEnded := errors.AsType[*endedError](err)
+	ended, hasEnded := errors.AsType[*client.EndedError](err)
 	switch {
 	case err == nil || a.JSON:
 	case hasEnded:
-		if ended.pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
+		if ended.Pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
 			reportFailure(ctx, a, c.api, id, c.batch)
 		}
 	case completed:
 		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
-	case c.feed == nil:
+	case c.input.Complete():
 		reportStillRunning(a, id)
 	}
 }

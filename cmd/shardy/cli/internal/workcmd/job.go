@@ -124,7 +124,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			spec.RequestId = api.Addresses.RequestID(w.requestID)
+			spec.RequestId = api.RequestID(w.requestID)
 			id, err := submitOne(ctx, api, &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: w.overrides()})
 			if err != nil {
 				return err

@@ -51,14 +51,13 @@ func moduleAdmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			res, err := api.AdmitModule(ctx, req)
+			m, err := api.Admit(ctx, req)
 			if err != nil {
 				return err
 			}
 			if a.JSON {
-				return a.PrintMessage(res.Module)
+				return a.PrintMessage(m)
 			}
-			m := res.Module
 			return a.PrintFields("module", core.Hex(m.Name), "original", core.Hex(m.Original), "class", core.EnumName(m.Class),
 				"memory", core.FormatBytes(m.MemoryBytes), "size", core.FormatBytes(m.Size), "canary fuel", m.CanaryFuel, "canonical NaN", m.CanonicalNan)
 		}),

@@ -8,10 +8,8 @@ import (
 	"runtime"
 	"syscall"
 
-	"connectrpc.com/connect"
-
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+	"github.com/shardy-network/orchestrator/gateway/client"
 )
 
 // reasonCorrected is the orchestrator's reason for ending a download because it has sent an output
@@ -31,25 +29,10 @@ func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string,
 	return outputSource{app: a, api: api, id: id}.stream(ctx, to, nil)
 }
 
-// stream writes the outputs in chunk order and returns their total size. After a reconnection it
-// requests only the remaining bytes. If onChunk is not nil, each write belongs to one chunk, and
-// onChunk receives its number first.
+// stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
+// write belongs to one chunk, and onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
-	counter, corrections := &countingWriter{Writer: to}, uint32(0)
-	return core.Download(ctx, s.app, s.api, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
-		// The orchestrator checks a resumed download for corrections only if it has Follow.
-		return s.api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
-			Id: s.id, From: counter.n, Follow: s.follow || counter.n > 0, Corrections: corrections, Join: onChunk == nil,
-		})
-	}, func(m *operatorv1.DownloadOutputResponse) []byte {
-		if len(m.Data) > 0 {
-			corrections = m.Corrections
-		}
-		if onChunk != nil {
-			onChunk(m.Chunk)
-		}
-		return m.Data
-	})
+	return s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, OnChunk: onChunk})
 }
 
 // readerHasLeft reports whether err comes from writing to a pipe that its reader has closed, as head does.
@@ -60,18 +43,6 @@ func readerHasLeft(err error) bool {
 		return errors.Is(e, brokenPipe) || errors.Is(e, pipeClosing)
 	}
 	return ok && errors.Is(e, syscall.EPIPE)
-}
-
-// countingWriter counts the bytes written through it.
-type countingWriter struct {
-	io.Writer
-	n uint64
-}
-
-func (c *countingWriter) Write(data []byte) (int, error) {
-	n, err := c.Writer.Write(data)
-	c.n += uint64(n)
-	return n, err
 }
 
 // toFile writes the output to the named file, or to stdout for "-", and returns its size. If an

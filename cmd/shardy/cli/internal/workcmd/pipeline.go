@@ -4,9 +4,7 @@ import (
 	"context"
 	"fmt"
 
-	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/written"
@@ -43,7 +41,7 @@ func pipelineSubmit(a *core.App) *cobra.Command {
 				return err
 			}
 			if req.Spec != nil {
-				req.Spec.RequestId = api.Addresses.RequestID(req.Spec.RequestId)
+				req.Spec.RequestId = api.RequestID(req.Spec.RequestId)
 			}
 			res, err := api.SubmitPipeline(ctx, req)
 			if err != nil {
@@ -116,43 +114,15 @@ func pipelineWatch(a *core.App) *cobra.Command {
 		Use: "watch PIPELINE", Short: "Follow a pipeline until it ends", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline watch 01k9x2 --timeout 10m",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-			return followPipeline(ctx, a, api, id, func(p *operatorv1.Pipeline) error {
+			_, err := api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
 				if a.JSON {
 					return a.PrintMessage(p)
 				}
 				return a.PrintLine("%s  stage %d/%d  chunk %d/%s  %d failed", core.EnumName(p.State), p.Stage+1, p.Stages, p.Settled, chunkTotal(p), p.Failed)
 			})
+			return err
 		}),
 	}
-}
-
-// followPipeline calls show with each new state of a pipeline until the pipeline ends. It returns
-// an error unless the pipeline completed.
-func followPipeline(ctx context.Context, a *core.App, api *core.Client, id string, show func(*operatorv1.Pipeline) error) error {
-	var last *operatorv1.Pipeline
-	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
-		return api.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
-	}, func(res *operatorv1.WatchPipelineResponse) (bool, error) {
-		if last != nil && proto.Equal(last, res.Pipeline) {
-			return false, nil // An unchanged state is only a heartbeat.
-		}
-		last = res.Pipeline
-		return last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING, show(last)
-	})
-	if err == nil && last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		err = &endedError{id, last}
-	}
-	return err
-}
-
-// An endedError reports a pipeline that has failed or was cancelled.
-type endedError struct {
-	id       string
-	pipeline *operatorv1.Pipeline
-}
-
-func (e *endedError) Error() string {
-	return fmt.Sprintf("pipeline %s did not complete (%s): %s", e.id, core.EnumName(e.pipeline.GetState()), e.pipeline.GetDetail())
 }
 
 func pipelineCancel(a *core.App) *cobra.Command {

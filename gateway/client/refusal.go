@@ -1,4 +1,4 @@
-package core
+package client
 
 import (
 	"bytes"
@@ -62,20 +62,20 @@ func refusalRemedy(req *http.Request, res *http.Response) (connect.Code, string)
 	switch to := res.Request.URL; {
 	case res.StatusCode == http.StatusRequestEntityTooLarge:
 		return connect.CodeResourceExhausted, "a proxy limits the size of requests. Raise its limit to 40 MB " +
-			"(nginx: client_max_body_size 40m), or, if a chunk was too large, lower --chunk-size"
+			"(nginx: client_max_body_size 40m), or, if a chunk was too large, use smaller chunks"
 	case to.String() != req.URL.String():
 		return connect.CodeFailedPrecondition, fmt.Sprintf("the request was redirected to %s://%s; if the orchestrator is there, "+
-			"use that as --address", to.Scheme, to.Host)
+			"use that address", to.Scheme, to.Host)
 	case res.StatusCode == http.StatusUnauthorized:
-		return connect.CodeUnauthenticated, "check --token, and that any proxy passes the Authorization header on"
+		return connect.CodeUnauthenticated, "check the token, and that any proxy passes the Authorization header on"
 	case res.StatusCode == http.StatusForbidden:
-		return connect.CodePermissionDenied, "check --address, and the access rules of any proxy in front of the orchestrator"
+		return connect.CodePermissionDenied, "check the address, and the access rules of any proxy in front of the orchestrator"
 	case res.StatusCode == http.StatusNotFound:
-		return connect.CodeUnimplemented, "check --address, and that any proxy passes all paths on"
+		return connect.CodeUnimplemented, "check the address, and that any proxy passes all paths on"
 	case res.StatusCode == http.StatusOK:
-		return connect.CodeFailedPrecondition, "it sent a web page instead of an API response; check --address, and whether a proxy requires a login"
+		return connect.CodeFailedPrecondition, "it sent a web page instead of an API response; check the address, and whether a proxy requires a login"
 	}
-	return connect.CodeFailedPrecondition, "check --address, and that any proxy passes POST requests on unchanged"
+	return connect.CodeFailedPrecondition, "check the address, and that any proxy passes POST requests on unchanged"
 }
 
 func isRefusal(err error) bool {

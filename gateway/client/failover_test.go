@@ -1,4 +1,4 @@
-package core
+package client
 
 import (
 	"context"
@@ -28,24 +28,30 @@ func (l pipeListener) Addr() net.Addr { return &net.UnixAddr{} }
 
 // dialHandler returns a client whose requests to all addresses reach h, without using the network.
 func dialHandler(t *testing.T, h http.HandlerFunc, addresses ...string) *Client {
-	listener, server, before := make(pipeListener), &http.Server{Handler: h}, sharedTransport
+	listener, server := make(pipeListener), &http.Server{Handler: h}
 	go func() { _ = server.Serve(listener) }()
-	sharedTransport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
-		near, far := net.Pipe()
-		listener <- far
-		return near, nil
-	}}
 	t.Cleanup(func() {
-		sharedTransport = before
 		synctest.Wait()
 		server.Close()
 	})
-	return DialAt("", addresses...)
+	c, err := New(Config{Addresses: addresses, Transport: &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
+		near, far := net.Pipe()
+		listener <- far
+		return near, nil
+	}}})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return c
 }
 
 var uploadCalls = map[string]func(context.Context, *Client) error{
 	"PutBlob": func(ctx context.Context, api *Client) error {
 		_, err := api.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: []byte("x")})
+		return err
+	},
+	"FindBlobs": func(ctx context.Context, api *Client) error {
+		_, err := api.FindBlobs(ctx, &operatorv1.FindBlobsRequest{})
 		return err
 	},
 	"AddChunks": func(ctx context.Context, api *Client) error {

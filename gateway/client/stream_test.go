@@ -1,4 +1,4 @@
-package core
+package client
 
 import (
 	"context"
@@ -28,7 +28,8 @@ func downloadFrom(t *testing.T, addresses []string, serve func(call int, out *ou
 			return serve(calls, out)
 		}).ServeHTTP, addresses...)
 	var messages strings.Builder
-	_, err := Download(t.Context(), &App{Err: &messages}, api, io.Discard, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+	api.notify = func(message string) { messages.WriteString(message) }
+	_, err := Download(t.Context(), api, io.Discard, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
 		return api.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{})
 	}, (*operatorv1.DownloadOutputResponse).GetData)
 	return messages.String(), err
@@ -45,7 +46,7 @@ func TestDownloadWithoutProgressBacksOffAndGivesUp(t *testing.T) {
 					_ = out.Send(&operatorv1.DownloadOutputResponse{Data: []byte(data)})
 					return errStoreDown
 				})
-				if ExitCode(err) != ExitUnavailable || strings.Count(messages, "the blob store is down") != len(addresses) {
+				if connect.CodeOf(err) != connect.CodeUnavailable || strings.Count(messages, "the blob store is down") != len(addresses) {
 					t.Errorf("%v, data %q: %v after the messages %q", addresses, data, err, messages)
 				}
 			})
@@ -66,6 +67,50 @@ func TestHeartbeatEndsTheOutageOfAnIdleDownload(t *testing.T) {
 		})
 		if err != nil {
 			t.Error(err)
+		}
+	})
+}
+
+func TestResultsResumeAtTheLastCursor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := dialHandler(t, connect.NewServerStreamHandlerSimple(op.PipelineOutcomeServiceWatchResultsProcedure,
+			func(_ context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+				if req.Cursor == 3 {
+					return nil
+				}
+				_ = out.Send(&operatorv1.WatchResultsResponse{Results: []*operatorv1.ChunkResult{{Chunk: uint32(req.Cursor)}}, Cursor: req.Cursor + 1})
+				_ = out.Send(&operatorv1.WatchResultsResponse{}) // a keep-alive message
+				return errStoreDown
+			}).ServeHTTP, "http://anna.invalid")
+		next := uint32(0)
+		for result, err := range api.Results(t.Context(), "id") {
+			if err != nil || result.Chunk != next {
+				t.Fatalf("got %v, %v, want chunk %d", result, err, next)
+			}
+			next++
+		}
+		if next != 3 {
+			t.Errorf("got %d results, want 3", next)
+		}
+	})
+}
+
+func TestFailedChunksReadsEveryPage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		api := dialHandler(t, connect.NewUnaryHandlerSimple(op.PipelineOutcomeServiceListFailedChunksProcedure,
+			func(_ context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+				next := map[string]string{"": "b", "b": "c"}[req.PageToken]
+				return &operatorv1.ListFailedChunksResponse{Chunks: []*operatorv1.FailedChunk{{Origin: req.PageToken + "."}}, NextPageToken: next}, nil
+			}).ServeHTTP, "http://anna.invalid")
+		got := ""
+		for chunk, err := range api.FailedChunks(t.Context(), "id") {
+			if err != nil {
+				t.Fatal(err)
+			}
+			got += chunk.Origin
+		}
+		if got != ".b.c." {
+			t.Errorf("got the origins %q", got)
 		}
 	})
 }

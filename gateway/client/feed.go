@@ -1,20 +1,22 @@
-package workcmd
+package client
 
 import (
-	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
+	"fmt"
 	"iter"
 
+	"connectrpc.com/connect"
 	"google.golang.org/protobuf/proto"
 
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // These constants divide an input into parts, each of which is added to the pipeline in one call.
-// The division depends only on the input, so that a repeated run submits the same first part.
+// The division depends only on the sizes of the chunks, so that a repeated run submits the same parts.
 const (
 	maxPartChunks  = 4096
 	maxInlineChunk = 16 << 10  // a larger chunk is uploaded on its own, and the part refers to it
@@ -30,15 +32,13 @@ const (
 type feed struct {
 	uploader *uploader
 
-	pull func() (size int, read func() ([]byte, error), ok bool)
+	pull func() (Chunk, bool)
 	stop func()
-	// These fields describe the next chunk. It is pulled ahead, to tell whether a part is the last.
-	size int
-	read func() ([]byte, error)
-	more bool
+	next Chunk // pulled ahead, to tell whether a part is the last
+	more bool  // next is valid
 
 	chunks uint32 // the number of chunks that were taken
-	bytes  int    // their total size
+	bytes  uint64 // their total size
 }
 
 // A part is a run of consecutive chunks. Its inputs are complete when the uploads have ended.
@@ -48,50 +48,44 @@ type part struct {
 	err     error // why the part is incomplete
 }
 
-func newFeed(u *uploader, chunks *Chunks) *feed {
+func newFeed(u *uploader, chunks iter.Seq[Chunk]) *feed {
 	f := &feed{uploader: u}
-	f.pull, f.stop = iter.Pull2(chunks.all())
-	f.size, f.read, f.more = f.pull()
+	f.pull, f.stop = iter.Pull(chunks)
+	f.next, f.more = f.pull()
 	return f
 }
 
 // advance counts the next chunk as taken, and pulls the one after it.
 func (f *feed) advance() {
-	f.chunks, f.bytes = f.chunks+1, f.bytes+f.size
-	f.size, f.read, f.more = f.pull()
+	f.chunks, f.bytes = f.chunks+1, f.bytes+uint64(f.next.Size)
+	f.next, f.more = f.pull()
 }
 
-// nextPart reads the next part and starts the uploads of its large chunks. The feed must have more.
+// nextPart takes the chunks of the next part and starts their uploads. The feed must have more.
 func (f *feed) nextPart(ctx context.Context) part {
 	p := part{request: &operatorv1.AddChunksRequest{First: f.chunks}, uploads: f.uploader.begin(ctx)}
-	firstByte, inline := f.bytes, 0
+	firstByte, inlineBytes := f.bytes, 0
 	for full := false; f.more && !full; {
-		in := new(operatorv1.ChunkInput)
-		if f.size <= maxInlineChunk {
-			in.Data, p.err = f.read()
-			inline += f.size
-		} else {
-			in.Ref, p.err = p.uploads.start(f.size, f.read)
+		inline := f.next.Size <= maxInlineChunk
+		if inline {
+			inlineBytes += f.next.Size
 		}
-		if p.err != nil {
-			break
+		in, err := p.uploads.add(f.next, inline)
+		if err != nil {
+			p.err = err
+			return p
 		}
 		p.request.Inputs = append(p.request.Inputs, in)
 		f.advance()
 		n := len(p.request.Inputs)
-		full = n == maxPartChunks || inline >= maxInlineBytes || f.bytes-firstByte >= minPartBytes && n >= int(p.request.First)/partGrowth
+		full = n == maxPartChunks || inlineBytes >= maxInlineBytes || f.bytes-firstByte >= minPartBytes && n >= int(p.request.First)/partGrowth
 	}
-	p.request.More = f.more
+	p.request.More, p.err = f.more, p.uploads.flush()
 	return p
 }
 
 // wait waits for the part's uploads, and returns an error unless the part is complete.
-func (p part) wait() error {
-	if err := p.uploads.wait(); err != nil {
-		return err
-	}
-	return p.err
-}
+func (p part) wait() error { return cmp.Or(p.uploads.wait(), p.err) }
 
 // inlineBytes returns the size of the chunks that travel in the part's request.
 func (p part) inlineBytes() (n uint64) {
@@ -103,25 +97,27 @@ func (p part) inlineBytes() (n uint64) {
 
 // skip takes the chunks of a part that an earlier run has added, and checks that they are the same.
 func (f *feed) skip(known *eventv1.ChunkPart) error {
-	manifest, firstChunk, firstByte := new(eventv1.ChunkManifest), f.chunks, f.bytes
+	var refs []*eventv1.BlobRef
+	firstChunk, firstByte := f.chunks, f.bytes
 	for f.more && f.chunks-firstChunk < known.Chunks {
-		data, err := f.read()
+		data, err := f.next.Read()
 		if err != nil {
 			return err
 		}
 		sum := sha256.Sum256(data)
-		manifest.Chunks = append(manifest.Chunks, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))})
+		refs = append(refs, &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(data))})
 		f.advance()
 	}
-	encoded, err := proto.Marshal(manifest)
+	own, err := manifest.Identify(refs)
 	if err != nil {
 		return err
 	}
-	if sum := sha256.Sum256(encoded); !bytes.Equal(sum[:], known.Manifest.GetSha256()) {
-		return core.Exitf(core.ExitRefused, "this --request-id was already used with an input that differs in the chunks %d to %d: use another one",
-			firstChunk, firstChunk+known.Chunks-1)
+	if !proto.Equal(own, known) {
+		return connect.NewError(connect.CodeAlreadyExists, fmt.Errorf(
+			"this request ID was already used with an input that differs in the chunks %d to %d: use another one", firstChunk, firstChunk+known.Chunks-1,
+		))
 	}
-	f.uploader.progress.add(uint64(f.bytes-firstByte), true)
+	f.uploader.progress(f.bytes-firstByte, true)
 	return nil
 }
 
@@ -148,8 +144,8 @@ func (f *feed) produce(ctx context.Context, known []*eventv1.ChunkPart, parts ch
 }
 
 // addRest adds the remaining parts to a pipeline, and ends its input. known lists the parts after
-// the first that the pipeline already has. The uploads of a part overlap with the call that adds the
-// previous one.
+// the first that the pipeline already has. The uploads of several parts overlap with each other, and
+// with the call that adds the previous one.
 //
 // After an error, the goroutine that reads the input may outlive the call, because a read of a pipe
 // cannot be interrupted.
@@ -157,7 +153,7 @@ func (f *feed) addRest(ctx context.Context, id string, known []*eventv1.ChunkPar
 	ctx, cancel := context.WithCancel(ctx)
 	defer f.uploader.close()
 	defer cancel()
-	parts := make(chan part, 1)
+	parts := make(chan part, parallelUploads)
 	go f.produce(ctx, known, parts)
 	for {
 		var p part
@@ -171,12 +167,12 @@ func (f *feed) addRest(ctx context.Context, id string, known []*eventv1.ChunkPar
 		}
 		p.request.Id = id
 		err := f.uploader.retry(ctx, func() error {
-			_, err := f.uploader.api.AddChunks(ctx, p.request)
+			_, err := f.uploader.client.AddChunks(ctx, p.request)
 			return err
 		})
 		if err != nil || !p.request.More {
 			return err
 		}
-		f.uploader.progress.add(p.inlineBytes(), false)
+		f.uploader.progress(p.inlineBytes(), false)
 	}
 }

@@ -1,0 +1,166 @@
+// Package client is a Go client for the API of a Shardy orchestrator. [Client.Admit] and [Client.Run]
+// take a WebAssembly program and its inputs to verified outputs. A [Client] also has a method for
+// each call of the API, which docs/api.md describes.
+//
+// The package guarantees that:
+//
+//   - A call moves on to the next address if an orchestrator is unavailable. A call that is not safe
+//     to repeat moves on only if it was certainly not delivered.
+//   - Uploads and streams survive an outage of up to ten minutes. A download continues where it
+//     stopped, and writes every byte once and in order.
+//   - An input of any length is read once, and at most about 32 MiB of it are in memory. Chunks that
+//     the orchestrator reports as stored are not sent again.
+//   - An error from the orchestrator has a Connect code (connect.CodeOf) and a [Reason].
+//
+// It has these limits:
+//
+//   - Other calls try each address once, and do not wait for the end of an outage.
+//   - The client trusts the orchestrator's verdicts. It does not check their evidence.
+//   - JobStreamService is not included, because its calls cannot fail over.
+//   - Orchestrators of earlier releases have no program settings, default fuel, [Client.Results] or
+//     [Client.FailedChunks], and start computing only when they have the whole input.
+package client
+
+import (
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"connectrpc.com/connect"
+
+	op "github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
+)
+
+// Config configures a [Client]. Only Addresses is required.
+type Config struct {
+	// Addresses are the URLs of an orchestrator, or of the members of one cluster. The client uses one
+	// until it fails, and then moves on to the next.
+	Addresses []string
+	// Token is the bearer token. An orchestrator without tokens needs none.
+	Token string
+	// Transport sends the requests. The default is a copy of http.DefaultTransport.
+	Transport http.RoundTripper
+	// Interceptors wrap each call, including its failover.
+	Interceptors []connect.Interceptor
+	// Notify receives a message for the user when an outage has lasted for two seconds, and when it has
+	// ended. It may be called from any goroutine. The message may contain text from the server.
+	Notify func(message string)
+}
+
+// Validate returns an error if the configuration has no address or an invalid one.
+func (c Config) Validate() error {
+	if len(c.Addresses) == 0 {
+		return errors.New("the client has no address: set Config.Addresses")
+	}
+	for i, address := range c.Addresses {
+		// The error omits the address, which may contain a password.
+		if u, err := url.Parse(address); err != nil || u.Host == "" || u.Scheme != "http" && u.Scheme != "https" {
+			return fmt.Errorf("address %d of %d is invalid: want http://host:port or https://host:port", i+1, len(c.Addresses))
+		}
+	}
+	return nil
+}
+
+// A Client calls the API of an orchestrator or a cluster. It is safe for concurrent use.
+type Client struct {
+	op.JobServiceClient
+	op.PipelineServiceClient
+	op.PipelineInputServiceClient
+	op.PipelineOutcomeServiceClient
+	op.ModuleServiceClient
+	op.ContentServiceClient
+	op.WorkerServiceClient
+	op.DeadLetterServiceClient
+	op.EventServiceClient
+	op.AuditServiceClient
+	op.SystemServiceClient
+	op.LedgerServiceClient
+	op.MeshServiceClient
+	op.ClusterServiceClient
+
+	addresses addressList
+	notify    func(message string)
+	answered  atomic.Bool  // an orchestrator has responded to this client
+	submitted atomic.Bool  // an orchestrator has accepted work from this client
+	outages   atomic.Int32 // the number of reported outages that have not ended
+}
+
+// New returns a client. It connects on its first call, and need not be closed.
+func New(cfg Config) (*Client, error) {
+	if err := cfg.Validate(); err != nil {
+		return nil, err
+	}
+	c := &Client{notify: cfg.Notify}
+	if c.notify == nil {
+		c.notify = func(string) {}
+	}
+	for _, address := range cfg.Addresses {
+		c.addresses.all = append(c.addresses.all, strings.TrimSuffix(address, "/"))
+	}
+	transport := bearerTransport{cfg.Token, cfg.Transport}
+	if cfg.Transport == nil {
+		transport.next = defaultTransport
+	}
+	h, at := routingClient{&http.Client{Transport: transport}, &c.addresses}, c.addresses.all[0]
+	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
+		connect.UnaryInterceptorFunc(failover{c, transport}.wrap), retryLedgerReads)...)
+	c.JobServiceClient = op.NewJobServiceClient(h, at, opts)
+	c.PipelineServiceClient = op.NewPipelineServiceClient(h, at, opts)
+	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
+	c.PipelineOutcomeServiceClient = op.NewPipelineOutcomeServiceClient(h, at, opts)
+	c.ModuleServiceClient = op.NewModuleServiceClient(h, at, opts)
+	c.ContentServiceClient = op.NewContentServiceClient(h, at, opts)
+	c.WorkerServiceClient = op.NewWorkerServiceClient(h, at, opts)
+	c.DeadLetterServiceClient = op.NewDeadLetterServiceClient(h, at, opts)
+	c.EventServiceClient = op.NewEventServiceClient(h, at, opts)
+	c.AuditServiceClient = op.NewAuditServiceClient(h, at, opts)
+	c.SystemServiceClient = op.NewSystemServiceClient(h, at, opts)
+	c.LedgerServiceClient = op.NewLedgerServiceClient(h, at, opts)
+	c.MeshServiceClient = op.NewMeshServiceClient(h, at, opts)
+	c.ClusterServiceClient = op.NewClusterServiceClient(h, at, opts)
+	return c, nil
+}
+
+// Address returns the address that the next call tries first.
+func (c *Client) Address() string { return c.addresses.all[c.addresses.current()] }
+
+// RequestID returns the idempotency key for a submission. It is the given key if there is one.
+// Otherwise it is a random key if there are several addresses, because failover may repeat the
+// submission. With a single address it is empty, and the orchestrator generates the ID of the job
+// or pipeline instead of deriving it from the key.
+func (c *Client) RequestID(given string) string {
+	if given != "" || len(c.addresses.all) == 1 {
+		return given
+	}
+	return rand.Text()
+}
+
+// defaultTransport keeps enough idle connections for all concurrent uploads and lookups to reuse theirs.
+var defaultTransport = func() http.RoundTripper {
+	t, ok := http.DefaultTransport.(*http.Transport)
+	if !ok {
+		return http.DefaultTransport
+	}
+	t = t.Clone()
+	t.MaxIdleConnsPerHost = 2 * parallelUploads
+	return t
+}()
+
+// bearerTransport adds the token, if there is one, to every request.
+type bearerTransport struct {
+	token string
+	next  http.RoundTripper
+}
+
+func (b bearerTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	if b.token != "" {
+		r = r.Clone(r.Context())
+		r.Header.Set("Authorization", "Bearer "+b.token)
+	}
+	return b.next.RoundTrip(r)
+}

@@ -1,0 +1,139 @@
+package client
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"iter"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// An EndedError reports a pipeline that has failed or was cancelled.
+type EndedError struct {
+	ID       string
+	Pipeline *operatorv1.Pipeline
+}
+
+func (e *EndedError) Error() string {
+	state := strings.ToLower(strings.TrimPrefix(e.Pipeline.GetState().String(), "PIPELINE_STATE_"))
+	return fmt.Sprintf("pipeline %s did not complete (%s): %s", e.ID, state, e.Pipeline.GetDetail())
+}
+
+// Wait waits for a pipeline to end and returns its last state. The error is an [*EndedError] if the
+// pipeline did not complete. If update is not nil, it receives each new state, and its error ends the wait.
+func (c *Client) Wait(ctx context.Context, id string, update func(*operatorv1.Pipeline) error) (last *operatorv1.Pipeline, err error) {
+	for res, err := range Stream(ctx, c, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchPipelineResponse], error) {
+		return c.WatchPipeline(ctx, &operatorv1.WatchPipelineRequest{Id: id})
+	}) {
+		if err != nil {
+			return last, err
+		}
+		if last != nil && proto.Equal(last, res.Pipeline) {
+			continue // An unchanged state is only a heartbeat.
+		}
+		if last = res.Pipeline; update != nil {
+			if err := update(last); err != nil {
+				return last, err
+			}
+		}
+		if last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+			break
+		}
+	}
+	if last.GetState() != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		return last, &EndedError{id, last}
+	}
+	return last, nil
+}
+
+// OutputOptions are the options of [Client.WriteOutput]. The zero value requires a completed pipeline.
+type OutputOptions struct {
+	// Follow writes the outputs while the pipeline runs. The reason is UNENDED if it then fails.
+	Follow bool
+	// Partial accepts a pipeline that has failed or was cancelled, and writes its verified outputs.
+	Partial bool
+	// If OnChunk is set, each write belongs to one chunk, and OnChunk receives its number first.
+	OnChunk func(chunk uint32)
+}
+
+// WriteOutput writes the outputs of a pipeline's last stage in chunk order, and returns their total
+// size. If an output that it has written is later found to be wrong, it fails with the reason
+// OUTPUT_CORRECTED, and the caller must discard what was written and start again.
+func (c *Client) WriteOutput(ctx context.Context, id string, to io.Writer, o OutputOptions) (uint64, error) {
+	counter, corrections := &countingWriter{Writer: to}, uint32(0)
+	return Download(ctx, c, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
+		// The orchestrator checks a resumed download for corrections only if it has Follow.
+		return c.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
+			Id: id, From: counter.n, Follow: o.Follow || counter.n > 0, Partial: o.Partial, Corrections: corrections, Join: o.OnChunk == nil,
+		})
+	}, func(m *operatorv1.DownloadOutputResponse) []byte {
+		if len(m.Data) > 0 {
+			corrections = m.Corrections
+		}
+		if o.OnChunk != nil {
+			o.OnChunk(m.Chunk)
+		}
+		return m.Data
+	})
+}
+
+// countingWriter counts the bytes written through it.
+type countingWriter struct {
+	io.Writer
+	n uint64
+}
+
+func (c *countingWriter) Write(data []byte) (int, error) {
+	n, err := c.Writer.Write(data)
+	c.n += uint64(n)
+	return n, err
+}
+
+// Results yields the outcome of each chunk of a pipeline's last stage in the order of completion, until
+// the pipeline has ended, or an error as the last element. A later result for a chunk replaces an earlier
+// one. DownloadResult returns the output of a result's job.
+func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.ChunkResult, error] {
+	return func(yield func(*operatorv1.ChunkResult, error) bool) {
+		var cursor uint64
+		for res, err := range Stream(ctx, c, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
+			return c.WatchResults(ctx, &operatorv1.WatchResultsRequest{Id: id, Cursor: cursor})
+		}) {
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, result := range res.Results {
+				if cursor = res.Cursor; !yield(result, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// FailedChunks yields the chunks of a pipeline that have no output because their job failed, by stage and
+// chunk, or an error as the last element.
+func (c *Client) FailedChunks(ctx context.Context, id string) iter.Seq2[*operatorv1.FailedChunk, error] {
+	return func(yield func(*operatorv1.FailedChunk, error) bool) {
+		for token := ""; ; {
+			res, err := c.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: id, PageToken: token})
+			if err != nil {
+				yield(nil, err)
+				return
+			}
+			for _, chunk := range res.Chunks {
+				if !yield(chunk, nil) {
+					return
+				}
+			}
+			if token = res.NextPageToken; token == "" {
+				return
+			}
+		}
+	}
+}

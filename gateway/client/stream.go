@@ -1,0 +1,133 @@
+package client
+
+import (
+	"context"
+	"errors"
+	"io"
+	"iter"
+	"time"
+
+	"connectrpc.com/connect"
+)
+
+// An Opener makes a streaming call. It is called again after a lost connection, and must then request
+// the data that is still missing.
+type Opener[T any] = func(context.Context) (*connect.ServerStreamForClient[T], error)
+
+// Stream yields the messages of a streaming call until it ends, or an error as the last element. It
+// reopens the stream when its connection fails, at the next address if there are several. If no
+// orchestrator has responded to the client yet, it tries each address once and does not wait.
+func Stream[T any](ctx context.Context, c *Client, open Opener[T]) iter.Seq2[*T, error] {
+	return func(yield func(*T, error) bool) {
+		s := &resumedStream[T]{client: c, open: open}
+		err := s.receive(ctx, func(m *T) bool {
+			s.endOutage()
+			return yield(m, nil)
+		})
+		if err != nil {
+			yield(nil, err)
+		}
+	}
+}
+
+// Download writes the content that a streaming call carries and returns its size. data extracts the
+// bytes from a message. It reopens the stream as [Stream] does. A reopened stream may repeat bytes that
+// were already written, and Download skips those, which is correct because the content is immutable. A
+// reopened stream starts at offset 0 unless its messages declare an offset with GetAt.
+func Download[T any](ctx context.Context, c *Client, to io.Writer, open Opener[T], data func(*T) []byte) (size uint64, err error) {
+	var offset uint64 // position of the current stream in the content
+	s := &resumedStream[T]{client: c, open: func(ctx context.Context) (*connect.ServerStreamForClient[T], error) {
+		offset = 0
+		return open(ctx)
+	}}
+	var writeErr error
+	err = s.receive(ctx, func(m *T) bool {
+		part := data(m)
+		if x, ok := any(m).(interface{ GetAt() uint64 }); ok {
+			offset = max(offset, x.GetAt())
+		}
+		fresh := part[min(size-offset, uint64(len(part))):]
+		offset += uint64(len(part))
+		if len(fresh) > 0 {
+			s.endOutage()
+			size += uint64(len(fresh))
+			_, writeErr = to.Write(fresh)
+		}
+		return writeErr == nil
+	})
+	if writeErr != nil {
+		return size, writeErr
+	}
+	return size, err
+}
+
+// A resumedStream is a streaming call that outlasts its connections.
+type resumedStream[T any] struct {
+	client   *Client
+	open     Opener[T]
+	outage   outage
+	failures allFailedError // of the addresses that were tried since the last backoff
+}
+
+// endOutage records that the stream has made progress. Not every message is progress, because a stream
+// may send the same ones and then fail at every attempt.
+func (s *resumedStream[T]) endOutage() {
+	s.outage.reset(s.client)
+	s.failures = allFailedError{}
+}
+
+// receive calls do for each message, until the stream ends or do returns false.
+func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error {
+	c := s.client
+	for {
+		at := c.addresses.current()
+		err := s.receiveOnce(ctx, do)
+		if err == nil || Reason(err) != "" && !isConnectionError(err) { // The orchestrator has answered.
+			s.endOutage()
+		}
+		if err == nil || ctx.Err() != nil || !isConnectionError(err) {
+			return err
+		}
+		c.addresses.advance(at)
+		s.failures.add(c.addresses.all[at], err)
+		_, allTried := errors.AsType[*allFailedError](err) // A unary call inside open has already tried every address.
+		if !allTried && len(s.failures.errs) < len(c.addresses.all) {
+			continue
+		}
+		if !allTried && len(c.addresses.all) > 1 {
+			err = &allFailedError{s.failures.addresses, s.failures.errs}
+		}
+		s.failures = allFailedError{}
+		workStatus := ""
+		if c.submitted.Load() {
+			workStatus = "the submitted work continues, "
+		}
+		if !c.answered.Load() || !s.outage.wait(ctx, c, workStatus, err) {
+			return err
+		}
+	}
+}
+
+// receiveOnce is like receive for a single connection.
+func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (err error) {
+	streamCtx, watchdog := withIdleWatchdog(ctx, len(s.client.addresses.all) > 1)
+	defer func() { err = mapClosedConnection(ctx, watchdog.end(err)) }()
+	opened := time.Now()
+	stream, err := s.open(streamCtx)
+	if err != nil {
+		return err
+	}
+	defer stream.Close()
+	for stream.Receive() {
+		watchdog.Stop() // The time spent in do does not count as silence.
+		s.client.answered.Store(true)
+		if time.Since(opened) > maxBackoff { // A stream that lasts until a heartbeat is healthy.
+			s.endOutage()
+		}
+		if !do(stream.Msg()) {
+			return nil
+		}
+		watchdog.start()
+	}
+	return explainStreamError(stream.Err())
+}
