@@ -19,7 +19,7 @@ var runnable = regexp.MustCompile("(?s)<!-- run -->\n```sh\n(.*?)```")
 
 // wantOutput lists, for each page, strings that its snippets print when they succeed.
 var wantOutput = map[string][]string{
-	"docs/api.md":             {"serverKey"},
+	"docs/api.md":             {"serverKey", "found blueberry\nfound cranberry"},
 	"docs/cluster.md":         {"664,579 primes", "late writes:"},
 	"docs/event-log.md":       {"ModuleAdmitted: 1", "verdict:   clean"},
 	"docs/ledger.md":          {"against genesis", "verdict:       good"},
