@@ -24,7 +24,7 @@ type segment struct {
 
 func (s segment) end() int64 { return s.at + int64(len(s.data)) }
 
-// data returns the program's data section with one segment added for the arguments, and the number of segments in it.
+// data returns the program's data section with one segment added for the image, and the number of segments in it.
 //
 // Go starts a new segment after every run of zeros, and engines are slow to instantiate tens of thousands of them. Neighbouring
 // segments are therefore joined where that cannot change the program's behaviour, which also makes room for the added one.
@@ -38,7 +38,7 @@ func (l *linker) data() (out []byte, count uint32) {
 	if segments, ok := readSegments(section, count); ok && !l.usesSegmentIndices() {
 		out, count = join(segments, maxSegments-1)
 	}
-	return appendSegment(append(u32(nil, count+1), out...), segment{int64(l.argsAddress()), l.args}), count + 1
+	return appendSegment(append(u32(nil, count+1), out...), segment{int64(l.imageAddress()), l.image.bytes}), count + 1
 }
 
 func appendSegment(b []byte, s segment) []byte {

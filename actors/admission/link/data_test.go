@@ -111,7 +111,7 @@ func TestProgramHashIsTiedToRewriterVersion(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	const want = "5 c0352f374e21391eea4665f9af2e5239f5482cfdb8fa9d96a4464f7478c4e5f3"
+	const want = "6 895e93900100e08ea2081279441327e10bd0699703935ca65d21ec07a6bbaf5d"
 	if got := fmt.Sprintf("%d %x", wasm.RewriterVersion, wasm.Name(form.Metered)); got != want {
 		t.Errorf("version and name are %s, want %s: a new name needs a new RewriterVersion", got, want)
 	}

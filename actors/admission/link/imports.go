@@ -4,25 +4,34 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/shardy-network/orchestrator/actors/admission/internal/feature"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 )
 
-// fileWrites is the set of WASI preview 1 functions that modify files.
-var fileWrites = map[string]bool{
-	"fd_allocate": true, "fd_filestat_set_size": true, "fd_filestat_set_times": true, "fd_pwrite": true,
-	"path_create_directory": true, "path_filestat_set_times": true, "path_link": true, "path_remove_directory": true,
-	"path_rename": true, "path_symlink": true, "path_unlink_file": true,
+// maxUnsupported bounds the number of distinct imports that fail at run time, each of which adds a
+// text to the image.
+const maxUnsupported = 1000
+
+// explainUnsupported returns the text that a failure report shows after a call to an import that
+// the WASI host does not implement.
+func explainUnsupported(name string) string {
+	reason := "a job does not support this call"
+	switch {
+	case strings.HasPrefix(name, "sock_"):
+		reason = "a job has no network access"
+	case name == "path_link", name == "path_symlink":
+		reason = "a job's file system has no links"
+	}
+	return fmt.Sprintf("%.40s failed: %s", name, reason)
 }
 
-const lenientHint = " (with --lenient, the program is accepted and such calls fail at run time)"
-
-// refuseImports fails on the first import that is unavailable to jobs, and names the function that
-// calls it.
+// refuseImports fails on the first import that is not from WASI preview 1, and names the function
+// that calls it.
 func (l *linker) refuseImports() {
 	for i, im := range l.imports {
 		switch {
 		case im.module == "wasi" && im.name == "thread-spawn":
-			fail(wasm.ErrThreads, "%s: build the program without threads", l.describeImport(uint32(i)))
+			fail(wasm.ErrThreads, "%s: %s", l.describeImport(uint32(i)), feature.Threads)
 		case im.module == "gojs" || im.module == "go":
 			fail(ErrImport, "the program is built for a browser (it imports %s %s): build it with GOOS=wasip1", im.module, im.name)
 		case im.module == "wasi_unstable":
@@ -31,28 +40,12 @@ func (l *linker) refuseImports() {
 			fail(ErrImport, "%s: only WASI preview 1 imports are available", l.describeImport(uint32(i)))
 		}
 	}
-	if l.settings.Lenient {
-		return
-	}
-	for i, im := range l.imports {
-		if strings.HasPrefix(im.name, "sock_") {
-			fail(ErrImport, "%s: a job has no network access%s", l.describeImport(uint32(i)), lenientHint)
-		}
-	}
-	for i, im := range l.imports {
-		if fileWrites[im.name] {
-			fail(ErrImport, "%s: a job cannot modify files and must write its result to standard output%s", l.describeImport(uint32(i)), lenientHint)
-		}
-	}
 }
 
 // describeImport describes the use of an import for an error message. It names the nearest caller
 // that belongs to the program itself and not to a library.
 func (l *linker) describeImport(imported uint32) string {
-	importName := l.imports[imported].name
-	if l.imports[imported].module != "wasi_snapshot_preview1" {
-		importName = l.imports[imported].module + " " + importName
-	}
+	importName := l.imports[imported].module + " " + l.imports[imported].name
 	callers := make([][]uint32, l.functionCount())
 	for f := range l.functions {
 		l.instructions(l.functions[f], func(i instruction, _ *reader) {
@@ -86,7 +79,7 @@ func (l *linker) describeImport(imported uint32) string {
 			}
 			switch own := isProgramFunction(names[c]); {
 			// Outside Go, the name may be that of a C library function, so name its caller too, as
-			// in "serve calls accept (sock_accept)".
+			// in "serve calls pthread_create (wasi thread-spawn)".
 			case own && l.compiler != "go" && len(callers[c]) > 0 && names[callers[c][0]] != "":
 				return fmt.Sprintf("%s calls %s (%s)", name(callers[c][0]), name(c), importName)
 			case own:

@@ -1,6 +1,9 @@
 package link
 
-import "github.com/shardy-network/orchestrator/actors/admission/wasm"
+import (
+	"github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
 
 // Opcodes.
 const (
@@ -78,9 +81,9 @@ func (r *reader) instruction() instruction {
 	case op == 0xfd:
 		r.vector()
 	case op == 0xfe:
-		fail(wasm.ErrThreads, "the program uses an atomic instruction: build it without threads")
+		fail(wasm.ErrThreads, "the program uses an atomic instruction: %s", feature.Threads)
 	default:
-		fail(wasm.ErrUnsupported, "unknown opcode %#x", op)
+		fail(wasm.ErrUnsupported, "%s", feature.Opcode(op))
 	}
 	i.next = r.at
 	return i
@@ -96,7 +99,7 @@ func (r *reader) misc() uint32 {
 		r.u32()
 		r.u32()
 	default:
-		fail(wasm.ErrUnsupported, "unknown opcode 0xfc %#x", sub)
+		fail(wasm.ErrUnsupported, "%s", feature.Misc(sub))
 	}
 	return sub
 }
@@ -114,7 +117,9 @@ func (r *reader) vector() {
 		r.u32()
 		r.u32()
 		r.byte()
+	case feature.IsRelaxed(sub):
+		fail(wasm.ErrRelaxedSIMD, "%s", feature.RelaxedSIMD)
 	case sub > 255:
-		fail(wasm.ErrRelaxedSIMD, "opcode 0xfd %#x", sub)
+		fail(wasm.ErrUnsupported, "%s", feature.Vector(sub))
 	}
 }

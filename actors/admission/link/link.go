@@ -1,5 +1,5 @@
 // Package link converts an ordinary program, a WASI preview 1 command, into a job module. It links
-// a deterministic WASI host (host/host.c) into the module, gives it a fixed-size memory within
+// a deterministic WASI host (host/host.h) into the module, gives it a fixed-size memory within
 // which the program's own memory can grow, limits the call depth, and makes proc_exit(0) unwind to
 // shardy_run. The result has no imports and exports the job interface. It is then linted, metered
 // and test-run like any other module.
@@ -95,7 +95,8 @@ func Link(program []byte, turn uint32) ([]byte, error) {
 		if len(program) > MaxProgram {
 			fail(wasm.ErrTooLarge, "program size of %d bytes exceeds the limit of %d", len(program), MaxProgram)
 		}
-		l := &linker{module: parse(program), host: parse(host), unwindDepth: turn}
+		l := newLinker(program)
+		l.unwindDepth = turn
 		return l.link()
 	})
 }
@@ -107,8 +108,10 @@ type linker struct {
 	host        *module
 	settings    Settings
 	unwindDepth uint32
-	size        uint32 // memory size in pages
-	args        []byte // encoded arguments, environment and files, stored below the host's state
+	size        uint32            // memory size in pages
+	image       *image            // stored below the host's state
+	texts       uint32            // offset in the image of the host's address 0, which locates its strings
+	notes       map[string]uint32 // offset in the image of the explanation of each unsupported import
 
 	stubs         []importedFunction // imports that the WASI host does not implement
 	target        []uint32           // new index of each imported function
@@ -120,10 +123,15 @@ type linker struct {
 	codeBytes             int    // bytes of code generated so far
 }
 
+func newLinker(program []byte) *linker {
+	l := &linker{module: parse(program), host: parse(host)}
+	l.settings = readSettings(l.module.settings)
+	return l
+}
+
 func (l *linker) defined(i int) uint32 { return uint32(len(l.functions) + i) }
 
 func (l *linker) link() []byte {
-	l.settings = readSettings(l.module.settings)
 	l.refuseImports()
 	start, ok := l.exports["_start"]
 	if !ok || start.kind != 0 || l.signatureOf(start.index) != (signature{}) {
@@ -132,8 +140,9 @@ func (l *linker) link() []byte {
 	if _, defined := l.raw[5]; !defined || l.pages == 0 {
 		fail(wasm.ErrMemory, "the program does not define a memory")
 	}
-	l.args = l.settings.encode()
+	l.buildImage()
 	l.sizeMemory()
+	l.image.relocate(l.imageAddress())
 	l.depth, l.exited, l.pinned = l.globals, l.globals+1, l.globals+2
 	for _, i := range l.imports {
 		l.target = append(l.target, l.resolveImport(i))
@@ -160,7 +169,7 @@ func (l *linker) link() []byte {
 		add(l.typeIndex(l.host.types[f.signature], false), l.hostFunction(f))
 	}
 	for _, i := range l.stubs {
-		add(i.signature, stub(l.types[i.signature], fileWrites[i.name]))
+		add(i.signature, l.stub(i))
 	}
 	add(l.typeIndex(signature{"\x7e\x7f", "\x7f"}, false), l.unwindFunction())
 	return l.assemble(types, bodies, elements)
@@ -170,20 +179,35 @@ func (l *linker) link() []byte {
 // like those of Link.
 func Memory(program []byte) (uint64, error) {
 	return catchRefusal(func() uint64 {
-		l := &linker{module: parse(program)}
-		l.settings = readSettings(l.module.settings)
-		l.args = l.settings.encode()
+		l := newLinker(program)
+		l.buildImage()
 		l.sizeMemory()
 		return uint64(l.size) << 16
 	})
 }
 
+// buildImage sets l.image, l.texts and l.notes.
+func (l *linker) buildImage() {
+	l.image = newImage(l.settings)
+	data := reader{b: l.host.raw[11]}
+	count := data.u32()
+	texts, _ := readSegments(data, count) // a test checks that there is exactly one
+	l.texts = l.image.add(texts[0].data) - uint32(texts[0].at)
+	l.notes = map[string]uint32{}
+	for _, i := range l.imports {
+		if _, implemented := l.host.exports[i.name]; implemented || l.notes[i.name] != 0 {
+			continue
+		}
+		if len(l.notes) == maxUnsupported {
+			fail(ErrImport, "the program imports more than %d functions that WASI preview 1 does not define", maxUnsupported)
+		}
+		l.notes[i.name] = l.image.add([]byte(explainUnsupported(i.name) + "\x00"))
+	}
+}
+
 // sizeMemory sets l.size, the size of the linked module's memory.
 func (l *linker) sizeMemory() {
-	size := uint64(len(l.args))
-	for _, f := range l.settings.Files {
-		size += uint64(f.Shared)
-	}
+	size := uint64(len(l.image.bytes)) + l.image.shared
 	given := uint32(min(size, 2*MaxMemory) >> 16)
 	begin := l.pages + given
 	l.size = max(defaultPages, begin+headroomPages)
@@ -223,14 +247,14 @@ func (l *linker) hostExport(name string) uint32 {
 	return l.defined(int(l.host.exports[name].index) - len(l.host.imports))
 }
 
-// stub returns the body of a function that fails with ENOSYS, or with EROFS if write is set.
-func stub(s signature, write bool) []byte {
-	code, errno := []byte{0}, int64(52) // ENOSYS
-	if write {
-		errno = 69 // EROFS
-	}
-	for _, t := range []byte(s.results) {
-		code = appendPlaceholder(code, t, errno)
+// stub returns the body of a function that records why an import is unsupported, and fails with
+// ENOSYS.
+func (l *linker) stub(i importedFunction) []byte {
+	const enosys = 52
+	code := signed([]byte{0, i32Const}, int64(int32(l.imageAddress()+l.notes[i.name])))
+	code = u32(append(code, call), l.hostExport("note"))
+	for _, t := range []byte(l.types[i.signature].results) {
+		code = appendPlaceholder(code, t, enosys)
 	}
 	return append(code, end)
 }
@@ -272,8 +296,10 @@ func (l *linker) hostFunction(f function) []byte {
 		switch name := l.host.imports[i.arg].name; name {
 		case "base":
 			out = signed(append(out, i32Const), int64(int32(l.stateAddress())))
-		case "args":
-			out = signed(append(out, i32Const), int64(int32(l.argsAddress())))
+		case "image":
+			out = signed(append(out, i32Const), int64(int32(l.imageAddress())))
+		case "texts":
+			out = signed(append(out, i32Const), int64(int32(l.imageAddress()+l.texts)))
 		case "pages":
 			out = signed(append(out, i32Const), int64(l.pages))
 		case "most":
@@ -286,7 +312,7 @@ func (l *linker) hostFunction(f function) []byte {
 			}
 			out = u32(append(out, call), l.index(l.exports["_start"].index))
 		default:
-			panic("link: unknown host import " + name) // this switch must cover every import in host.c
+			panic("link: unknown host import " + name) // this switch must cover every import in host.h
 		}
 	})
 	return out
@@ -295,5 +321,5 @@ func (l *linker) hostFunction(f function) []byte {
 // stateAddress returns the address of the WASI host's state, which is at the end of the memory.
 func (l *linker) stateAddress() uint32 { return l.size<<16 - StateBytes }
 
-// argsAddress returns the address of the encoded arguments. The input chunk is placed below it.
-func (l *linker) argsAddress() uint32 { return l.stateAddress() - (uint32(len(l.args))+15)&^15 }
+// imageAddress returns the address of the image. The input chunk is placed below it.
+func (l *linker) imageAddress() uint32 { return l.stateAddress() - (uint32(len(l.image.bytes))+15)&^15 }

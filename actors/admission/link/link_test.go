@@ -5,6 +5,7 @@ import (
 	"errors"
 	"os"
 	"reflect"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -30,8 +31,7 @@ func TestRefusals(t *testing.T) {
 		kind    error
 		text    string
 	}{
-		{"network", program(t, "listen"), ErrImport, "serve calls accept (sock_accept): a job has no network access"},
-		{"files", program(t, "remove"), ErrImport, "path_unlink_file): a job cannot modify files"},
+		{"caller", bytes.Replace(program(t, "listen"), []byte("1\x0bsock_accept"), []byte("2\x0bsock_accept"), 1), ErrImport, "serve calls accept (wasi_snapshot_preview2 sock_accept)"},
 		{"foreign import", bytes.Replace(echo, []byte("_snapshot_preview1"), []byte("_snapshot_preview3"), 1), ErrImport, "only WASI preview 1"},
 		{"library", bytes.Replace(echo, []byte("_start"), []byte("_Start"), 1), wasm.ErrExports, "build a command"},
 		{"component", []byte(component), wasm.ErrUnsupported, "build the program for WASI preview 1"},
@@ -42,6 +42,39 @@ func TestRefusals(t *testing.T) {
 		_, err := Link(c.program, DefaultTurn)
 		if !errors.Is(err, c.kind) || !strings.Contains(err.Error(), c.text) {
 			t.Errorf("%s: %v", c.name, err)
+		}
+	}
+}
+
+// A program and a module get the same advice on how to build without an extension of WebAssembly.
+func TestUnsupportedFeaturesAreNamed(t *testing.T) {
+	const none, memory = "\x01\x60\x00\x00", "\x01\x01\x01\x01"
+	for _, c := range []struct{ types, memory, code, want string }{
+		{none, memory, "\x06\x40\x0b", "exception handling: build with -fno-exceptions"},
+		{none, memory, "\x1f\x40\x00\x0b", "exception handling"},
+		{none, memory, "\x12\x00", "tail calls: build with -mno-tail-call"},
+		{none, memory, "\xfe\x03\x00", "-mno-atomics"},
+		{none, "\x01\x03\x01\x01", "", "-pthread"},
+		{none, memory, "\xfd\x80\x02", "-mno-relaxed-simd"},
+		{none, memory, "\xfd\xa0\x02", "-mno-fp16"},
+		{none, memory, "\xfc\x13", "-mno-wide-arithmetic"},
+		{none, "\x01\x05\x01\x01", "", "memory64"},
+		{none, "\x02\x01\x01\x01\x01\x01\x01", "", "-mno-multimemory"},
+		{none, memory, "\xfb\x00\x00", "WasmGC"},
+		{"\x01\x5f\x00", memory, "", "WasmGC"},
+		{"\x01\x60\x01\x63\x00\x00", memory, "", "WasmGC"},
+	} {
+		for _, exports := range []string{"\x01\x06_start\x00\x00", "\x03\x06memory\x02\x00\x0cshardy_alloc\x00\x01\x0ashardy_run\x00\x02"} {
+			module := []byte(header)
+			section := func(id byte, data string) { module = text(append(module, id), data) }
+			section(1, "\x03"+c.types[1:]+"\x60\x01\x7f\x01\x7f\x60\x02\x7f\x7f\x01\x7e")
+			section(3, "\x03\x00\x01\x02")
+			section(5, c.memory)
+			section(7, exports)
+			section(10, string(text([]byte{3}, "\x00"+c.code+"\x0b"))+"\x03\x00\x00\x0b\x03\x00\x00\x0b")
+			if _, err := Prepare(module, false); err == nil || !strings.Contains(err.Error(), c.want) {
+				t.Errorf("program %v: got %v, want %q", IsProgram(module), err, c.want)
+			}
 		}
 	}
 }
@@ -112,6 +145,14 @@ func TestEncodingOfReleasedSettingsIsStable(t *testing.T) {
 	}
 }
 
+// deepFiles returns n files, each at the end of its own chain of 500 directories.
+func deepFiles(n int) (files []File) {
+	for i := range n {
+		files = append(files, File{Name: strconv.Itoa(i) + strings.Repeat("/a", 500)})
+	}
+	return files
+}
+
 func TestSettingsAreBounded(t *testing.T) {
 	for name, s := range map[string]Settings{
 		"too many":           {Args: make([]string, MaxArguments+1)},
@@ -122,6 +163,8 @@ func TestSettingsAreBounded(t *testing.T) {
 		"parent directory":   {Files: []File{{Name: "a/../b"}}},
 		"file and directory": {Files: []File{{Name: "a/b/c"}, {Name: "a/b"}}},
 		"statuses":           {OKStatuses: make([]uint8, 257)},
+		"directory and file": {Files: []File{{Name: "a"}, {Name: "a/b"}}},
+		"directories":        {Files: deepFiles(MaxDataEntries/500 + 1)},
 		"no name":            {Files: []File{{}}},
 		"twice":              {Files: []File{{Name: "a"}, {Name: "a"}}},
 		"files":              {Files: []File{{Name: "a", Data: make([]byte, MaxProgram)}}},
@@ -159,7 +202,7 @@ func FuzzPrepare(f *testing.F) {
 	for _, name := range []string{"echo", "listen", "remove"} {
 		f.Add(program(f, name))
 	}
-	bound, err := Bind(program(f, "echo"), Settings{Args: []string{"a"}, Env: []string{"B=c"}, Memory: 1 << 27, Files: []File{{Name: "d", Data: []byte("e")}}})
+	bound, err := Bind(program(f, "echo"), Settings{Args: []string{"a"}, Env: []string{"B=c"}, Memory: 1 << 27, Files: []File{{Name: "d/f", Data: []byte("e")}}, OKStatuses: []uint8{1}, OutputFiles: true})
 	if err != nil {
 		f.Fatal(err)
 	}
@@ -187,8 +230,8 @@ func FuzzReadEnd(f *testing.F) {
 	f.Add(make([]byte, StateBytes))
 	f.Add(bytes.Repeat([]byte{0xff}, StateBytes))
 	f.Fuzz(func(t *testing.T, b []byte) {
-		if e := ReadEnd(b); len(e.Errors) > 3*StateBytes {
-			t.Fatalf("got %d bytes of standard error", len(e.Errors))
+		if e := ReadEnd(b); len(e.Errors) > 3*StateBytes || len(e.Why) > 256 {
+			t.Fatalf("got %d bytes of standard error and a reason of %d", len(e.Errors), len(e.Why))
 		}
 	})
 }
@@ -206,12 +249,12 @@ func TestMemory(t *testing.T) {
 	}
 }
 
-// The host must keep everything in its state struct, because the linker does not copy its globals,
-// data or table.
-func TestHostHasNoGlobalsDataOrTable(t *testing.T) {
+// The linker does not copy the host's globals or table, and it moves the one data segment, which
+// holds the strings of the macro TEXT. Any other data would form a second segment.
+func TestHostHasNoGlobalsOrTable(t *testing.T) {
 	h := parse(host)
-	if h.raw[9] != nil || h.raw[11] != nil {
-		t.Error("the host has a table or data")
+	if h.raw[9] != nil || h.raw[11][0] != 1 {
+		t.Error("the host has a table, or data other than its strings")
 	}
 	for f := range h.functions {
 		h.instructions(h.functions[f], func(i instruction, _ *reader) {

@@ -1,6 +1,9 @@
 package link
 
-import "github.com/shardy-network/orchestrator/actors/admission/wasm"
+import (
+	"github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+)
 
 // signature is a function type. Each byte of params and results is a value type.
 type signature struct{ params, results string }
@@ -48,7 +51,7 @@ const (
 
 func checkHeader(b []byte) {
 	if len(b) >= 8 && string(b[:8]) == component {
-		fail(wasm.ErrUnsupported, "the file is a WebAssembly component: build the program for WASI preview 1 (wasip1)")
+		fail(wasm.ErrUnsupported, "%s", feature.Component)
 	}
 	if len(b) < 8 || string(b[:8]) != header {
 		fail(wasm.ErrMalformed, "no WebAssembly version 1 header")
@@ -112,10 +115,33 @@ func (m *module) custom(s *reader) {
 func (m *module) readTypes(s *reader) {
 	for range s.u32() {
 		if form := s.byte(); form != 0x60 {
-			fail(wasm.ErrUnsupported, "unknown type form %#x", form)
+			fail(wasm.ErrUnsupported, "%s", feature.Type(form))
 		}
-		m.typeIndex(signature{s.text(), s.text()}, true)
+		m.typeIndex(signature{readValueTypes(s), readValueTypes(s)}, true)
 	}
+}
+
+// readValueTypes refuses the types that WebAssembly 2.0 lacks, some of which have several bytes.
+func readValueTypes(s *reader) string {
+	types := s.text()
+	for _, t := range []byte(types) {
+		if (t < 0x7b || t > 0x7f) && t != 0x70 && t != 0x6f {
+			fail(wasm.ErrUnsupported, "%s", feature.Type(t))
+		}
+	}
+	return types
+}
+
+// readMemoryFlags reads the flags of a memory, and reports whether it has a maximum size.
+func readMemoryFlags(s *reader) (bounded bool) {
+	flags := s.byte()
+	switch {
+	case flags&2 != 0:
+		fail(wasm.ErrThreads, "the program uses shared memory: %s", feature.Threads)
+	case flags > 1:
+		fail(wasm.ErrUnsupported, "%s", feature.Limits(flags))
+	}
+	return flags == 1
 }
 
 // typeIndex returns the index of a signature, adding it if it is new. If always is set, it is added
@@ -141,14 +167,13 @@ func (m *module) readImports(s *reader) {
 			i.signature = s.index(len(m.types), "type")
 			m.imports = append(m.imports, i)
 		case kind == 2:
-			flags := s.byte()
-			if s.u32(); flags&1 != 0 {
+			bounded := readMemoryFlags(s)
+			if s.u32(); bounded {
 				s.u32()
 			}
-			if flags&2 != 0 {
-				fail(wasm.ErrThreads, "the program uses shared memory: build it without threads")
-			}
 			m.raw[5] = nil
+		case kind == 4: // a tag
+			fail(wasm.ErrUnsupported, "%s", feature.Exceptions)
 		default:
 			fail(ErrImport, "%s %s is not a function or a memory: build the program for WASI preview 1 (wasip1) and link it statically", i.module, i.name)
 		}
@@ -165,14 +190,13 @@ func (m *module) readMemory(s *reader) {
 	if s.b == nil { // the memory is imported, as it is in the host module
 		return
 	}
-	if n := s.u32(); n != 1 {
-		fail(wasm.ErrUnsupported, "the program declares %d memories, want 1", n)
+	if n := s.u32(); n > 1 {
+		fail(wasm.ErrUnsupported, "%s", feature.MultiMemory)
+	} else if n == 0 {
+		return // link reports that there is no memory
 	}
-	flags := s.byte()
-	if flags&2 != 0 {
-		fail(wasm.ErrThreads, "the program uses shared memory: build it without threads")
-	}
-	if m.pages = s.u32(); flags&1 != 0 {
+	bounded := readMemoryFlags(s)
+	if m.pages = s.u32(); bounded {
 		m.maxPages = s.u32()
 	}
 }

@@ -1,7 +1,6 @@
 package link
 
 import (
-	"encoding/binary"
 	"slices"
 	"strings"
 
@@ -21,8 +20,8 @@ type Settings struct {
 	// to 64 KiB. Zero selects 64 MiB, or the program's initial memory and files plus 32 MiB if that
 	// is more.
 	Memory uint64
-	// Lenient accepts a program that imports functions for networking or for modifying files. Calls
-	// to them fail at run time.
+	// Lenient has no effect since wasm.RewriterVersion 6. Earlier versions refuse a program that
+	// imports functions for networking or for modifying files unless it is set.
 	Lenient bool
 	// Files are the files that the program can read in /data. Like the other settings, [Bind] makes
 	// them part of the program's bytes.
@@ -70,7 +69,8 @@ const (
 	MaxArguments     = 1000
 	MaxArgumentBytes = 64 << 10 // arguments and environment variables together, each with a terminating zero byte
 	MaxMemory        = 2 << 30  // orchestrators and workers may allow less
-	MaxFiles         = 1000
+	MaxFiles         = 1000     // the limit before wasm.RewriterVersion 6; see MaxDataEntries
+	MaxDataEntries   = 50_000   // files and directories below /data
 	MaxProgram       = 32 << 20 // including its files
 )
 
@@ -79,7 +79,8 @@ const (
 	maxPath = 1024 // bytes in File.Name
 )
 
-// Bits of the byte that follows the files in the encoding of extended settings.
+// Bits of the byte that follows the files in the encoding of extended settings. The WASI host
+// receives the same bits.
 const (
 	flagChunkEnv    = 1
 	flagOutputFiles = 2
@@ -125,7 +126,7 @@ func Bind(program []byte, s Settings) ([]byte, error) {
 	if s.extended() { // other settings keep the encoding, and so the hash, that they have always had
 		data = text(append(data, s.flags()), string(s.OKStatuses))
 	}
-	if _, err := catchRefusal(func() Settings { return readSettings(data[len(settingsSection)+1:]) }); err != nil {
+	if _, err := catchRefusal(func() *fileTree { return newFileTree(readSettings(data[len(settingsSection)+1:])) }); err != nil {
 		return nil, err
 	}
 	out := append(make([]byte, 0, len(program)+len(data)+8), program...)
@@ -205,10 +206,9 @@ func readSettings(data []byte) (s Settings) {
 
 func readFiles(r *reader) (files []File) {
 	n := r.u32()
-	if n > MaxFiles {
-		fail(wasm.ErrTooLarge, "%d files exceed the limit of %d", n, MaxFiles)
+	if n > MaxDataEntries {
+		fail(wasm.ErrTooLarge, "%d files exceed the limit of %d", n, MaxDataEntries)
 	}
-	names := map[string]bool{}
 	for range n {
 		f := File{Name: r.text(), Data: r.readBytes(r.u32()), Shared: r.u32()}
 		switch {
@@ -216,18 +216,8 @@ func readFiles(r *reader) (files []File) {
 			fail(wasm.ErrTooLarge, "file %q is both embedded and shared, or is larger than %d MiB", f.Name, MaxMemory>>20)
 		case !validPath(f.Name):
 			fail(wasm.ErrMalformed, "invalid file name %.300q: want a relative path such as a/b, of at most %d bytes and without . or ..", f.Name, maxPath)
-		case names[f.Name]:
-			fail(wasm.ErrMalformed, "duplicate file name %q", f.Name)
 		}
-		names[f.Name] = true
 		files = append(files, f)
-	}
-	for _, f := range files {
-		for i := range len(f.Name) {
-			if f.Name[i] == '/' && names[f.Name[:i]] {
-				fail(wasm.ErrMalformed, "%q is both a file and a directory", f.Name[:i])
-			}
-		}
 	}
 	return files
 }
@@ -240,46 +230,4 @@ func validPath(path string) bool {
 		}
 	}
 	return len(path) <= maxPath && !strings.Contains(path, "\x00")
-}
-
-// encode returns the settings in the layout that host/host.c reads. It starts with the count and
-// total size of the arguments and of the environment variables. The zero-terminated strings follow.
-// The files start at the next multiple of 16 bytes.
-func (s Settings) encode() []byte {
-	counts, all := []byte(nil), []byte(nil)
-	for _, list := range [][]string{append([]string{"program"}, s.Args...), s.Env} {
-		size := len(all)
-		for _, v := range list {
-			all = append(append(all, v...), 0)
-		}
-		for _, n := range []int{len(list), len(all) - size} {
-			counts = append(counts, byte(n), byte(n>>8), byte(n>>16), 0)
-		}
-	}
-	out := append(counts, all...)
-	return append(append(out, make([]byte, -len(out)&15)...), encodeFiles(s.Files)...)
-}
-
-// encodeFiles returns a table of the files followed by their names and contents. Offsets are
-// relative to the start of the table. The content offset of a shared file is 0 until the host fills
-// it in.
-func encodeFiles(files []File) []byte {
-	size := 16 * (len(files) + 1)
-	for _, f := range files {
-		size += len(f.Name) + len(f.Data)
-	}
-	out := make([]byte, 16*(len(files)+1), size)
-	binary.LittleEndian.PutUint32(out, uint32(len(files)))
-	for i, f := range files {
-		entry := out[16*(i+1):]
-		offset, length := len(out)+len(f.Name), len(f.Data)
-		if f.Shared > 0 {
-			offset, length = 0, int(f.Shared)
-		}
-		for j, v := range []int{len(out), len(f.Name), offset, length} {
-			binary.LittleEndian.PutUint32(entry[4*j:], uint32(v))
-		}
-		out = append(append(out, f.Name...), f.Data...)
-	}
-	return out
 }

@@ -8,7 +8,7 @@ import (
 
 const (
 	// StateGlobal is the name of an exported constant global that holds the address of struct state
-	// in host/host.c. After a failed run, the caller passes the memory at that address to
+	// in host/host.h. After a run, the caller passes the memory at that address to
 	// [ReadEnd].
 	StateGlobal = "__shardy_host"
 	// StateBytes is the size of the memory reserved for that state.
@@ -16,14 +16,17 @@ const (
 
 	stderrKeep = 2048 // bytes kept from the start of standard error, and again from its end
 	stateHead  = 64
+	maxCause   = 256 // the state ends with the length of the cause, in 4 bytes, and this much space for its text
 )
 
 // End describes how a program failed.
 type End struct {
-	Why    string // the reason, or empty if the program itself trapped
+	Why    string // the reason, or empty if the program trapped and no call had been denied
 	Errors string // the start and the end of standard error
 }
 
+// hostFailures explains the failures of modules from before wasm.RewriterVersion 6, which record
+// only a number.
 var hostFailures = map[uint32]string{
 	1: "standard output exceeds the limit for a job: the chunk size plus 4 MiB, and at most 16 MiB",
 	2: "the chunk and the program do not fit in memory: use smaller chunks or raise --memory",
@@ -31,8 +34,9 @@ var hostFailures = map[uint32]string{
 	3: "call depth exceeds 1,200, the recursion limit for programs that are not compiled by Go",
 }
 
-// ReadEnd decodes the WASI host's state (see [StateGlobal]) after a job has trapped. It accepts any
-// bytes, because the program may have overwritten the state.
+// ReadEnd decodes the WASI host's state (see [StateGlobal]) after a job has ended. Why is
+// meaningful only after a trap. ReadEnd accepts any bytes, because the program may have
+// overwritten the state.
 func ReadEnd(state []byte) End {
 	if len(state) < stateHead+2*stderrKeep {
 		return End{}
@@ -43,6 +47,11 @@ func ReadEnd(state []byte) End {
 		e.Why = hostFailures[refused]
 	} else if exited == 1 && code != 0 {
 		e.Why = fmt.Sprintf("exit status %d", int32(code))
+	}
+	if len(state) >= StateBytes {
+		if n := word((StateBytes - maxCause - 4) / 4); n > 0 && n <= maxCause {
+			e.Why = strings.ToValidUTF8(string(state[StateBytes-maxCause:][:n]), "?")
+		}
 	}
 	head, tail, n := state[stateHead:stateHead+stderrKeep], state[stateHead+stderrKeep:stateHead+2*stderrKeep], word(2)
 	text := string(head) + string(tail)

@@ -1,5 +1,7 @@
 package wasm
 
+import "github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+
 // instruction is a decoded instruction of a function body.
 type instruction struct {
 	op  byte
@@ -36,7 +38,7 @@ func (m *module) decode(c *cursor, locals int) instruction {
 	case op == opSelectTyped:
 		for _, t := range c.readBytes(uint32(c.count(1, ErrMalformed, "types"))) {
 			if !isValueType(t) {
-				c.fail(ErrUnsupported, "unknown value type %#x", t)
+				c.fail(ErrUnsupported, "%s", feature.Type(t))
 			}
 		}
 	case op >= opLocalGet && op <= opLocalTee:
@@ -60,7 +62,7 @@ func (m *module) decode(c *cursor, locals int) instruction {
 	case op >= 0x45 && op <= 0xc4:
 	case op == opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "ref.null has unknown type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 	case op == opMisc:
 		i.sub = c.u32()
@@ -69,9 +71,9 @@ func (m *module) decode(c *cursor, locals int) instruction {
 		i.sub = c.u32()
 		vector(c, i.sub)
 	case op == opAtomic:
-		c.fail(ErrThreads, "the module uses an atomic instruction")
+		c.fail(ErrThreads, "the module uses an atomic instruction: %s", feature.Threads)
 	default:
-		c.fail(ErrUnsupported, "unknown opcode %#x", op)
+		c.fail(ErrUnsupported, "%s", feature.Opcode(op))
 	}
 	i.end = c.at
 	return i
@@ -139,21 +141,17 @@ func (m *module) misc(c *cursor, sub uint32) {
 	case sub >= miscTableGrow && sub <= miscTableFill:
 		c.index(len(m.tables), "table")
 	default:
-		c.fail(ErrUnsupported, "opcode 0xfc %#x", sub)
+		c.fail(ErrUnsupported, "%s", feature.Misc(sub))
 	}
 }
 
 func vector(c *cursor, sub uint32) {
 	switch {
 	case !c.ok():
-	case sub > vecLast:
-		if sub <= 0x12f {
-			c.fail(ErrRelaxedSIMD, "opcode 0xfd %#x", sub)
-		} else {
-			c.fail(ErrUnsupported, "opcode 0xfd %#x", sub)
-		}
-	case unusedVector[sub]:
-		c.fail(ErrUnsupported, "opcode 0xfd %#x", sub)
+	case feature.IsRelaxed(sub):
+		c.fail(ErrRelaxedSIMD, "%s", feature.RelaxedSIMD)
+	case sub > vecLast, unusedVector[sub]:
+		c.fail(ErrUnsupported, "%s", feature.Vector(sub))
 	case sub <= vecStore, sub == 0x5c, sub == 0x5d:
 		memoryArgument(c)
 	case sub == vecConst:

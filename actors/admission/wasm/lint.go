@@ -1,5 +1,7 @@
 package wasm
 
+import "github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+
 // Lint checks that a module follows the rules for jobs and returns a description of it. Errors are
 // of type *Error. Lint does not panic on any input.
 func Lint(b []byte, limits Limits) (Info, error) {
@@ -116,7 +118,7 @@ func (m *module) openBody(f int, limits Limits) (c *cursor, locals int, err erro
 	for range c.count(limits.Locals, ErrComplex, "local declarations") {
 		total += uint64(c.u32())
 		if t := c.byte(); c.ok() && !isValueType(t) {
-			c.fail(ErrUnsupported, "local has unknown type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 		if total > uint64(limits.Locals) {
 			c.fail(ErrComplex, "%d locals exceed the limit of %d", total, limits.Locals)

@@ -1,6 +1,10 @@
 package wasm
 
-import "unicode/utf8"
+import (
+	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+)
 
 // Value types.
 const (
@@ -32,6 +36,7 @@ const (
 	sectionCode      = 10
 	sectionData      = 11
 	sectionDataCount = 12
+	sectionTag       = 13 // part of exception handling, which is refused
 )
 
 // rank gives the required order of sections in a module. It differs from the order of their
@@ -149,6 +154,9 @@ func (m *module) split(b []byte) error {
 			continue
 		}
 		order, known := rank[id]
+		if id == sectionTag {
+			return refuse(ErrUnsupported, at, "%s", feature.Exceptions)
+		}
 		if !known {
 			return refuse(ErrUnsupported, at, "unknown section %d", id)
 		}
@@ -205,7 +213,7 @@ func (m *module) section(c *cursor, id byte, limits Limits) {
 func (m *module) readTypes(c *cursor, limits Limits) {
 	for range c.count(limits.Types, ErrComplex, "types") {
 		if form := c.byte(); c.ok() && form != 0x60 {
-			c.fail(ErrUnsupported, "unknown type form %#x", form)
+			c.fail(ErrUnsupported, "%s", feature.Type(form))
 		}
 		params := valueTypes(c, limits)
 		results := valueTypes(c, limits)
@@ -220,7 +228,7 @@ func valueTypes(c *cursor, limits Limits) string {
 	types := c.readBytes(uint32(c.count(limits.Locals, ErrComplex, "values")))
 	for _, t := range types {
 		if !isValueType(t) {
-			c.fail(ErrUnsupported, "unknown value type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 	}
 	return string(types)
@@ -229,11 +237,11 @@ func valueTypes(c *cursor, limits Limits) string {
 func (m *module) readTables(c *cursor, limits Limits) {
 	for range c.count(limits.Tables, ErrTable, "tables") {
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "table has unknown element type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 		flags := c.byte()
 		if c.ok() && flags > 1 {
-			c.fail(ErrUnsupported, "unknown table flags %#x", flags)
+			c.fail(ErrUnsupported, "%s", feature.Limits(flags))
 		}
 		minSize := c.u32()
 		if flags == 0 || c.u32() != minSize {
@@ -247,19 +255,20 @@ func (m *module) readTables(c *cursor, limits Limits) {
 }
 
 func (m *module) readMemory(c *cursor, limits Limits) {
-	if n := c.u32(); c.ok() && n != 1 {
-		c.fail(ErrMemory, "the module declares %d memories", n)
-		return
+	if n := c.u32(); n > 1 {
+		c.fail(ErrMemory, "the module declares %s", feature.MultiMemory)
+	} else if n == 0 {
+		c.fail(ErrMemory, "the module declares no memory")
 	}
 	flags := c.byte()
 	switch {
 	case !c.ok():
 		return
 	case flags&^3 != 0:
-		c.fail(ErrUnsupported, "unknown memory flags %#x", flags)
+		c.fail(ErrUnsupported, "%s", feature.Limits(flags))
 		return
 	case flags&2 != 0:
-		c.fail(ErrThreads, "the module declares shared memory")
+		c.fail(ErrThreads, "the module declares shared memory: %s", feature.Threads)
 		return
 	case flags == 0:
 		c.fail(ErrMemory, "the memory has no maximum size")
@@ -279,7 +288,7 @@ func (m *module) readGlobals(c *cursor, limits Limits) {
 	m.globals = c.count(limits.Globals, ErrComplex, "globals")
 	for i := range m.globals {
 		if t := c.byte(); c.ok() && !isValueType(t) {
-			c.fail(ErrUnsupported, "global has unknown type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 		mutable := c.byte()
 		if c.ok() && mutable > 1 {

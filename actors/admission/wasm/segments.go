@@ -1,5 +1,7 @@
 package wasm
 
+import "github.com/shardy-network/orchestrator/actors/admission/internal/feature"
+
 // The bounds of active segments are checked here so that a validated module can always be
 // instantiated.
 
@@ -17,7 +19,7 @@ func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 		c.readBytes(8)
 	case opRefNull:
 		if t := c.byte(); c.ok() && !isRefType(t) {
-			c.fail(ErrUnsupported, "ref.null has unknown type %#x", t)
+			c.fail(ErrUnsupported, "%s", feature.Type(t))
 		}
 	case opRefFunc:
 		m.readFuncRef(c)
@@ -30,7 +32,7 @@ func (m *module) constant(c *cursor) (value uint32, isI32 bool) {
 		c.fail(ErrUnsupported, "constant expression uses opcode %#x", op)
 	}
 	if end := c.byte(); c.ok() && end != opEnd {
-		c.fail(ErrUnsupported, "constant expression has more than one instruction")
+		c.fail(ErrUnsupported, "%s", feature.Constants)
 	}
 	return value, isI32
 }

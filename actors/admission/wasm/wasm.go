@@ -21,7 +21,9 @@ import (
 //   - Version 4 added GPU kernels.
 //   - Version 5 has a WASI host that follows POSIX more closely, and joins data segments that
 //     appear in any order.
-const RewriterVersion = 5
+//   - Version 6 has a WASI host with a writable file system, accepts programs that import
+//     unsupported WASI calls, and adds the settings OKStatuses, ChunkEnv and OutputFiles.
+const RewriterVersion = 6
 
 // FuelGlobal is the name of the exported mutable i64 that Rewrite adds. The host sets it to the
 // fuel limit after instantiation, and the amount by which it decreases is the fuel used. The module

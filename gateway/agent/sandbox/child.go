@@ -201,7 +201,7 @@ func (s *childServer) handle(kind byte, payload []byte) error {
 			return err
 		}
 		err = s.engine.run(r, func(v Result) error {
-			return s.send(frameVerdict, encodeVerdict(v), v.Output, []byte(v.Errors))
+			return s.send(frameVerdict, encodeVerdict(v), v.Output)
 		})
 		if errors.Is(err, errPipe) || err == nil {
 			return err

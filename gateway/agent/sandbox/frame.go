@@ -19,8 +19,8 @@ const (
 	frameRun    byte = 'R' // Task.header, input
 
 	frameDone byte = 'K' // the response to C, L, D, S and P
-	// the response to R: status, fuel, detail, and the output or, after a failure, the standard
-	// error
+	// the response to R: status, fuel, the sizes of the detail and of the standard error, those two
+	// texts, and the output
 	frameVerdict byte = 'V'
 	frameError   byte = 'E' // code, text
 )
@@ -28,13 +28,14 @@ const (
 const (
 	frameHeaderSize   = 5
 	runHeaderSize     = 32 + 1 + 8 + 8 + 4
-	verdictHeaderSize = 1 + 8 + 2
+	verdictHeaderSize = 1 + 8 + 2 + 2
 	maxDetail         = 1024
 	maxErrorText      = 4096
 
 	flagInterpreter = 1
 	flagUnmetered   = 2
 	flagShared      = 4
+	flagKeepErrors  = 8
 )
 
 func writeFrame(w io.Writer, kind byte, parts ...[]byte) error {
@@ -96,6 +97,9 @@ func (t Task) header() []byte {
 	if t.Shared != nil {
 		flags |= flagShared
 	}
+	if t.KeepErrors {
+		flags |= flagKeepErrors
+	}
 	b = append(b, flags)
 	b = binary.LittleEndian.AppendUint64(b, t.FuelLimit)
 	b = binary.LittleEndian.AppendUint64(b, t.MaxOutput)
@@ -108,6 +112,7 @@ type runRequest struct {
 	interpreter bool
 	unmetered   bool
 	withShared  bool
+	keepErrors  bool
 	fuel        uint64
 	maxOutput   uint64
 	seconds     uint32
@@ -123,6 +128,7 @@ func decodeRun(b []byte) (runRequest, error) {
 		interpreter: b[32]&flagInterpreter != 0,
 		unmetered:   b[32]&flagUnmetered != 0,
 		withShared:  b[32]&flagShared != 0,
+		keepErrors:  b[32]&flagKeepErrors != 0,
 		fuel:        binary.LittleEndian.Uint64(b[33:]),
 		maxOutput:   binary.LittleEndian.Uint64(b[41:]),
 		seconds:     binary.LittleEndian.Uint32(b[49:]),
@@ -135,13 +141,15 @@ func decodeRun(b []byte) (runRequest, error) {
 	return r, nil
 }
 
+// encodeVerdict returns the part of a verdict frame that precedes the output.
 func encodeVerdict(r Result) []byte {
 	detail := r.Detail[:min(len(r.Detail), maxDetail)]
-	b := make([]byte, 0, verdictHeaderSize+len(detail))
+	b := make([]byte, 0, verdictHeaderSize+len(detail)+len(r.Errors))
 	b = append(b, byte(r.Status))
 	b = binary.LittleEndian.AppendUint64(b, r.FuelUsed)
 	b = binary.LittleEndian.AppendUint16(b, uint16(len(detail)))
-	return append(b, detail...)
+	b = binary.LittleEndian.AppendUint16(b, uint16(len(r.Errors)))
+	return append(append(b, detail...), r.Errors...)
 }
 
 func decodeVerdict(b []byte) (Result, error) {
@@ -149,16 +157,15 @@ func decodeVerdict(b []byte) (Result, error) {
 		return Result{}, fmt.Errorf("%w: verdict of %d bytes", ErrProtocol, len(b))
 	}
 	r := Result{Status: Status(b[0]), FuelUsed: binary.LittleEndian.Uint64(b[1:])}
-	n := int(binary.LittleEndian.Uint16(b[9:]))
+	detail, stderr := int(binary.LittleEndian.Uint16(b[9:])), int(binary.LittleEndian.Uint16(b[11:]))
 	rest := b[verdictHeaderSize:]
-	if r.Status < OK || r.Status > BadOutput || n > maxDetail || n > len(rest) || r.Status != OK && len(rest)-n > link.StateBytes {
+	output := len(rest) - detail - stderr
+	if r.Status < OK || r.Status > BadOutput || detail > maxDetail || stderr > link.StateBytes || output < 0 || r.Status != OK && output > 0 {
 		return Result{}, fmt.Errorf("%w: malformed verdict", ErrProtocol)
 	}
-	r.Detail = string(rest[:n])
+	r.Detail, r.Errors = string(rest[:detail]), string(rest[detail:][:stderr])
 	if r.Status == OK {
-		r.Output = rest[n:]
-	} else {
-		r.Errors = string(rest[n:])
+		r.Output = rest[detail+stderr:]
 	}
 	return r, nil
 }

@@ -19,6 +19,7 @@ func TestFramesRoundTrip(t *testing.T) {
 			Status:   Status(rapid.IntRange(int(OK), int(BadOutput)).Draw(t, "status")),
 			FuelUsed: rapid.Uint64().Draw(t, "fuel"),
 			Detail:   rapid.StringN(0, 100, maxDetail).Draw(t, "detail"),
+			Errors:   rapid.StringN(0, 100, 4096).Draw(t, "errors"),
 		}
 		if want.Status == OK {
 			want.Output = append([]byte{}, rapid.SliceOf(rapid.Byte()).Draw(t, "output")...)

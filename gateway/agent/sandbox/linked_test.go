@@ -122,7 +122,7 @@ func TestLinkedGo(t *testing.T) {
 			{input: "50000 0", output: "50000\n50999\n"},
 			{input: "10 3", detail: "exit status 3"},
 			{input: "10 77", detail: "exit status 2", errors: "panic: assignment to entry in nil map"},
-			{input: "2000000 0", detail: "exit status 2", errors: "runtime: out of memory"},
+			{input: "2000000 0", detail: "exit status 2, after memory.grow failed: the program is out of memory; raise --memory", errors: "runtime: out of memory"},
 		})
 	}
 }
@@ -144,11 +144,11 @@ func TestLinkedC(t *testing.T) {
 	})
 }
 
-// A program can read its files in /data, and nothing else.
+// A program can read its files in /data, and write only in /tmp.
 func TestLinkedFiles(t *testing.T) {
 	soaktest.SkipShort(t)
 	t.Parallel()
-	files := []link.File{{Name: "words.txt", Data: []byte("hello world")}, {Name: "Ä b", Data: bytes.Repeat([]byte("0123456789"), 2<<20)}, {Name: "none"}}
+	files := []link.File{{Name: "words.txt", Data: []byte("hello world")}, {Name: "Ä b", Data: bytes.Repeat([]byte("0123456789"), 2<<20)}, {Name: "none"}, {Name: "deep/er", Data: []byte("x")}}
 	long := make([]link.File, 300)
 	for i := range long {
 		long[i] = link.File{Name: fmt.Sprintf("%03d%s", i, strings.Repeat("x", 200)), Data: []byte{byte(i)}}
@@ -169,9 +169,17 @@ func TestLinkedFiles(t *testing.T) {
 			link.Settings{Files: files, Args: []string{"/data/words.txt", "data/Ä b", "/data/../data/./words.txt", "/data/Words.txt", "/etc/passwd", "/data/none/x"}},
 			linkedRun{output: `. true 0
 data true 0
+data/deep true 0
+data/deep/er false 1
 data/none false 0
 data/words.txt false 11
 data/Ä b false 20971520
+dev true 0
+dev/null false 0
+dev/stderr false 0
+dev/stdin false 0
+dev/stdout false 0
+tmp true 0
 /data/words.txt: "hello", "world" at 6 <nil>
 data/Ä b: "01234", "56789" at 20971515 <nil>
 /data/../data/./words.txt: "hello", "world" at 6 <nil>
@@ -180,6 +188,8 @@ open /etc/passwd: No such file or directory true
 open /data/none/x: Not a directory false
 open /data/words.txt: Read-only file system
 open /data/new.txt: Read-only file system
+"one two" <nil>
+0 <nil>
 `},
 		},
 		{

@@ -11,6 +11,8 @@ import (
 	"runtime"
 	"sync"
 	"time"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 )
 
 // child is a child process and the pipes to it. Only the goroutine that holds Sandbox.token may
@@ -48,7 +50,7 @@ func startChild(cfg Config) (*child, error) {
 		writer: bufio.NewWriter(requestWriter(inWrite)),
 		reader: bufio.NewReaderSize(outRead, 64<<10),
 		stderr: &prefixBuffer{},
-		limit:  cfg.MaxPayload + verdictHeaderSize + maxDetail + maxErrorText,
+		limit:  cfg.MaxPayload + verdictHeaderSize + maxDetail + max(maxErrorText, link.StateBytes),
 		loaded: map[[32]byte]bool{},
 		exited: make(chan struct{}),
 	}

@@ -74,6 +74,8 @@ type Task struct {
 	Timeout time.Duration
 	// Interpreter runs the module in wazero's interpreter, which is about 300 times slower.
 	Interpreter bool
+	// KeepErrors sets Result.Errors for a run that succeeds, too.
+	KeepErrors bool
 }
 
 // MaxShared is the maximum size of shared data, in bytes. The module's memory must be larger than
@@ -95,7 +97,7 @@ type Result struct {
 	FuelUsed uint64 // equals the limit if Status is OutOfFuel
 	Output   []byte // set when Status is OK; owned by the caller
 	Detail   string // human-readable; the same on every machine, but not part of any checksum
-	Errors   string // for a WASI program that failed, the beginning and end of its standard error
+	Errors   string // the beginning and end of a WASI program's standard error, if it failed or Task.KeepErrors is set
 }
 
 // Sandbox runs tasks in one child process, which is started on first use and replaced after a

@@ -123,7 +123,7 @@ var likeWazero = map[string][]wasiCall{
 	},
 	"changes to directories": {
 		do("path_create_directory", rootFD, "new"), do("path_remove_directory", rootFD, "data"), do("path_unlink_file", rootFD, "data/a"),
-		do("path_rename", rootFD, "data/a", rootFD, "b"), do("path_link", rootFD, 0, "data/a", rootFD, "b"), do("path_symlink", "data/a", rootFD, "b"),
+		do("path_rename", rootFD, "data/a", rootFD, "b"),
 		do("path_filestat_set_times", rootFD, 1, "data/a", 0, 0, 1),
 	},
 	"sleep":        {poll(subscription{id: 1, timeout: 1000})},
@@ -163,11 +163,29 @@ var deliberate = map[string]struct {
 	calls []wasiCall
 	want  string
 }{
-	"every change to a file fails as on a read-only file system": {
+	"every change outside /tmp fails as on a read-only file system": {
 		calls(openAt(rootFD, "data/a", 0, rightWrite), openAt(rootFD, "data/b", oCreate, rightWrite), openAt(rootFD, "data/a", oTruncate, 0),
 			openFile("data/a"), do("fd_allocate", firstFD, 0, 99), do("fd_filestat_set_size", firstFD, 0),
 			do("fd_filestat_set_times", firstFD, 0, 0, 1), do("fd_pwrite", firstFD, written("x"), 0, outAt)),
-		"EROFS; EROFS; EROFS; ok 4; EROFS; EROFS; EROFS; EROFS",
+		"EROFS; EROFS; EROFS; ok 4; EBADF; EBADF; EROFS; EBADF",
+	},
+	"nothing moves into or out of /tmp, which cannot be removed": {
+		calls(create("tmp/a"), rename("tmp/a", "a"), rename("tmp/a", "data/a"), rename("data/a", "tmp/b"), rename("tmp", "tmp/d"), rmdir("tmp"), unlink("dev/null")),
+		"ok 4; EROFS; EROFS; EROFS; EROFS; EROFS; EROFS",
+	},
+	"there are no links": {
+		calls(create("tmp/a"), do("path_link", rootFD, 0, "tmp/a", rootFD, "tmp/b"), do("path_symlink", "a", rootFD, "tmp/b")),
+		"ok 4; ENOSYS; ENOSYS",
+	},
+	"/dev has the standard streams, which truncation does not affect": {
+		calls(write(1, "a"), openAt(rootFD, "dev/stdout", oCreate|oTruncate, rightWrite), write(firstFD, "b"), write(1, "c"), pwrite(firstFD, "x", 0),
+			truncate(firstFD, 0), openAt(rootFD, "dev/stderr", oCreate|oTruncate, readWrite), write(firstFD+1, "d"), read(firstFD+1, 1),
+			openAt(rootFD, "dev/stdin", oCreate|oTruncate, readWrite), write(firstFD+2, "x"), read(firstFD+2, 99)),
+		`ok 1; ok 4; ok 1; ok 1; ESPIPE; EINVAL; ok 5; ok 1; EBADF; ok 6; EBADF; ok 9 "the chunk"; stdout "abc" stderr "d" status 0`,
+	},
+	"/dev/null discards everything": {
+		calls(openAt(rootFD, "dev/null", oCreate|oTruncate, readWrite), write(firstFD, "abc"), pread(firstFD, 9, 0), statPath("dev/null")),
+		"ok 4; ok 3; ok 0; ok type 2 size 0",
 	},
 	"a job has no network": {
 		calls(do("sock_accept", 0, 0, outAt), do("sock_recv", 0, words(bufAt, 1), 1, 0, outAt, outAt+4), do("sock_send", 1, written("x"), 0, outAt),
@@ -229,7 +247,7 @@ func TestWASIDeliberateDifferences(t *testing.T) {
 }
 
 func TestWASIScenariosCoverEveryFunction(t *testing.T) {
-	all := slices.Concat(slices.Collect(maps.Values(likeWazero)), slices.Collect(maps.Values(likeNode)))
+	all := slices.Concat(slices.Collect(maps.Values(likeWazero)), slices.Collect(maps.Values(likeNode)), slices.Collect(maps.Values(likeRealDirectory)))
 	for _, d := range deliberate {
 		all = append(all, d.calls)
 	}

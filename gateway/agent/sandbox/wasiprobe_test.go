@@ -152,12 +152,11 @@ type probeRun struct {
 
 var errnoNames = map[int]string{
 	8: "EBADF", 20: "EEXIST", 28: "EINVAL", 31: "EISDIR", 33: "EMFILE", 37: "ENAMETOOLONG", 44: "ENOENT", 52: "ENOSYS", 54: "ENOTDIR",
-	69: "EROFS", 70: "ESPIPE",
+	55: "ENOTEMPTY", 69: "EROFS", 70: "ESPIPE",
 }
 
-// transcript describes the result of each call, and the output.
-func (r probeRun) transcript(calls []wasiCall) string {
-	var parts []string
+// results describes the result of each call.
+func (r probeRun) results(calls []wasiCall) (parts []string) {
 	for i, c := range calls {
 		record := r.memory[recordsAt+i*recordBytes:][:recordBytes]
 		switch errno := int(record[outBytes+1]); {
@@ -171,6 +170,12 @@ func (r probeRun) transcript(calls []wasiCall) string {
 			parts = append(parts, fmt.Sprint("errno ", errno))
 		}
 	}
+	return parts
+}
+
+// transcript describes the result of each call, and the output.
+func (r probeRun) transcript(calls []wasiCall) string {
+	parts := r.results(calls)
 	if r.stdout != "" || r.stderr != "" || r.status != 0 {
 		parts = append(parts, fmt.Sprintf("stdout %q stderr %q status %d", r.stdout, r.stderr, r.status))
 	}
@@ -178,7 +183,7 @@ func (r probeRun) transcript(calls []wasiCall) string {
 }
 
 // portable describes the results of a call that succeeded. It leaves out what differs between any two machines: times, random
-// numbers, inode numbers, rights, the sizes of directories and the order of their entries.
+// numbers, inode numbers, rights, the sizes of directories, the order of their entries and whether those include . and ..
 func portable(name string, out []byte) string {
 	n, buf := binary.LittleEndian.Uint64(out), out[bufAt-outAt:]
 	switch name {
@@ -194,7 +199,11 @@ func portable(name string, out []byte) string {
 	case "fd_readdir":
 		var entries []string
 		for rest := buf[:n]; len(rest) >= 24 && len(rest) >= 24+int(rest[16]); rest = rest[24+rest[16]:] {
-			entries = append(entries, fmt.Sprintf("%s:%d", rest[24:24+rest[16]], rest[20]))
+			if name := string(rest[24 : 24+rest[16]]); name != "." && name != ".." {
+				entries = append(entries, fmt.Sprintf("%s:%d", name, rest[20]))
+			} else {
+				n -= uint64(24 + len(name))
+			}
 		}
 		slices.Sort(entries)
 		return fmt.Sprint(n, entries)
@@ -214,7 +223,7 @@ func portable(name string, out []byte) string {
 // underLinkedHost runs a probe as a job.
 func underLinkedHost(t *testing.T, probe []byte, chunk string) (r probeRun) {
 	t.Helper()
-	probe, err := link.Bind(probe, link.Settings{Args: []string{"-x", ""}, Env: []string{"A=b c"}, Files: probeFiles, Memory: 6 << 20, Lenient: true})
+	probe, err := link.Bind(probe, link.Settings{Args: []string{"-x", ""}, Env: []string{"A=b c"}, Files: probeFiles, Memory: 6 << 20})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -248,7 +257,10 @@ func underLinkedHost(t *testing.T, probe []byte, chunk string) (r probeRun) {
 func probeRoot(t *testing.T) (root string, stdin *os.File) {
 	t.Helper()
 	root, input := t.TempDir(), filepath.Join(t.TempDir(), "stdin")
-	err := errors.Join(os.Mkdir(filepath.Join(root, "data"), 0o700), os.WriteFile(input, []byte(probeInput), 0o600))
+	err := os.WriteFile(input, []byte(probeInput), 0o600)
+	for _, name := range []string{"data", "dev", "tmp"} {
+		err = errors.Join(err, os.Mkdir(filepath.Join(root, name), 0o700))
+	}
 	for _, f := range probeFiles {
 		err = errors.Join(err, os.WriteFile(filepath.Join(root, "data", f.Name), f.Data, 0o600))
 	}
@@ -262,7 +274,17 @@ func probeRoot(t *testing.T) (root string, stdin *os.File) {
 	return root, stdin
 }
 
-func underWazero(t *testing.T, probe []byte) (r probeRun) {
+func underWazero(t *testing.T, probe []byte) probeRun {
+	t.Helper()
+	return underWazeroWith(t, probe, wazero.NewFSConfig().WithReadOnlyDirMount)
+}
+
+func underWritableWazero(t *testing.T, probe []byte) probeRun {
+	t.Helper()
+	return underWazeroWith(t, probe, wazero.NewFSConfig().WithDirMount)
+}
+
+func underWazeroWith(t *testing.T, probe []byte, mount func(dir, guestPath string) wazero.FSConfig) (r probeRun) {
 	t.Helper()
 	root, stdin := probeRoot(t)
 	runtime := interpreter(t)
@@ -270,7 +292,7 @@ func underWazero(t *testing.T, probe []byte) (r probeRun) {
 	var stdout, stderr strings.Builder
 	module, err := runtime.InstantiateWithConfig(t.Context(), probe, wazero.NewModuleConfig().WithStartFunctions().
 		WithArgs("program", "-x", "").WithEnv("A", "b c").WithStdin(stdin).WithStdout(&stdout).WithStderr(&stderr).
-		WithFSConfig(wazero.NewFSConfig().WithReadOnlyDirMount(root, "/")))
+		WithFSConfig(mount(root, "/")))
 	if err != nil {
 		t.Fatal(err)
 	}

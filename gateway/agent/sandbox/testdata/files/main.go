@@ -44,4 +44,21 @@ func main() {
 	}
 	fmt.Println(os.WriteFile("/data/words.txt", nil, 0o600))
 	fmt.Println(os.WriteFile("/data/new.txt", nil, 0o600))
+	useTmp()
+}
+
+func useTmp() {
+	dir, err := os.MkdirTemp("", "")
+	err = errors.Join(err, os.MkdirAll(dir+"/a/b", 0o700))
+	for range 1500 { // os.RemoveAll lists a large directory in several batches
+		f, wrong := os.CreateTemp(dir+"/a/b", "")
+		err = errors.Join(err, wrong, f.Close())
+	}
+	err = errors.Join(err, os.WriteFile(dir+"/old", []byte("one"), 0o600), os.Rename(dir+"/old", dir+"/a/new"))
+	f, wrong := os.OpenFile(dir+"/a/new", os.O_WRONLY|os.O_APPEND, 0)
+	_, failed := f.WriteString(" two")
+	text, unread := os.ReadFile(dir + "/a/new")
+	fmt.Printf("%q %v\n", text, errors.Join(err, wrong, failed, unread, os.RemoveAll(dir)))
+	left, err := os.ReadDir("/tmp")
+	fmt.Println(len(left), err)
 }

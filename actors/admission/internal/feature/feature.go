@@ -1,0 +1,75 @@
+// Package feature recognises the extensions of WebAssembly that admission refuses, and explains how
+// to build without each. The linker and the linter share it, so that programs and modules get the
+// same advice.
+package feature
+
+import "fmt"
+
+// The explanations name an extension and the flags that turn it off.
+const (
+	Exceptions  = "exception handling: build with -fno-exceptions and without -fwasm-exceptions or -wasm-enable-sjlj (clang), or with -C panic=abort (rustc)"
+	TailCalls   = "tail calls: build with -mno-tail-call (clang) or -C target-feature=-tail-call (rustc)"
+	Threads     = "build for wasm32-wasi or wasm32-wasip1, with -mno-atomics and without -pthread (clang), or with -C target-feature=-atomics (rustc)"
+	RelaxedSIMD = "build with -mno-relaxed-simd (clang) or -C target-feature=-relaxed-simd (rustc); -msimd128 is supported"
+	Memory64    = "64-bit memory (memory64): build with --target=wasm32-wasi (clang) or --target wasm32-wasip1 (rustc) instead of wasm64"
+	MultiMemory = "multiple memories: build with -mno-multimemory (clang), or merge them with wasm-opt --multi-memory-lowering"
+	GC          = "garbage collection or typed references (WasmGC): use a compiler that keeps objects in linear memory, such as clang, rustc or go, and run wasm-opt with --disable-gc"
+	Constants   = "extended constant expressions: build with -mno-extended-const (clang) or -C target-feature=-extended-const (rustc)"
+	Wide        = "wide arithmetic: build with -mno-wide-arithmetic (clang) or -C target-feature=-wide-arithmetic (rustc)"
+	Half        = "half-precision floating point: build with -mno-fp16 (clang; -mno-half-precision in version 19)"
+	Component   = "the component model (WASI 0.2 or later): build the program for WASI preview 1, with --target=wasm32-wasi (clang) or --target wasm32-wasip1 (rustc)"
+)
+
+// Opcode explains a first opcode byte that is not part of WebAssembly 2.0.
+func Opcode(op byte) string {
+	switch op {
+	case 0x06, 0x07, 0x08, 0x09, 0x0a, 0x18, 0x19, 0x1f:
+		return Exceptions
+	case 0x12, 0x13, 0x15:
+		return TailCalls
+	case 0x14, 0xd3, 0xd4, 0xd5, 0xd6, 0xfb:
+		return GC
+	}
+	return fmt.Sprintf("unknown opcode %#x", op)
+}
+
+// Misc explains an opcode after the prefix 0xfc that is not part of WebAssembly 2.0.
+func Misc(op uint32) string {
+	switch {
+	case op >= 0x13 && op <= 0x16:
+		return Wide
+	case op == 0x30, op == 0x31:
+		return Half
+	}
+	return fmt.Sprintf("unknown opcode 0xfc %#x", op)
+}
+
+// IsRelaxed reports whether an opcode after the prefix 0xfd belongs to relaxed SIMD.
+func IsRelaxed(op uint32) bool { return op >= 0x100 && op < 0x120 }
+
+// Vector explains any other opcode after the prefix 0xfd that is not part of WebAssembly 2.0.
+func Vector(op uint32) string {
+	if op >= 0x120 && op < 0x150 {
+		return Half
+	}
+	return fmt.Sprintf("unknown opcode 0xfd %#x", op)
+}
+
+// Type explains a value type or type form that is not part of WebAssembly 2.0.
+func Type(t byte) string {
+	switch {
+	case t == 0x69, t == 0x74:
+		return Exceptions
+	case t >= 0x4e && t <= 0x50, t == 0x5e, t == 0x5f, t == 0x63, t == 0x64, t >= 0x6a && t <= 0x6e, t >= 0x71 && t <= 0x73:
+		return GC
+	}
+	return fmt.Sprintf("unknown type %#x", t)
+}
+
+// Limits explains the flags of a memory or table that are not part of WebAssembly 2.0.
+func Limits(flags byte) string {
+	if flags&^3 == 4 {
+		return Memory64
+	}
+	return fmt.Sprintf("unknown flags %#x of a memory or table", flags)
+}

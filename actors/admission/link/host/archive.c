@@ -1,0 +1,108 @@
+// This file packs the files below /out into a tar archive in GNU format. The program has ended by then, so the archive overwrites
+// its memory from address 0. Members are in the order of their directories' slots, and have no times or owners.
+#include "host.h"
+
+enum { BLOCK = 512, NAME_FIELD = 100, PATH_MAX = 1024 };
+
+// claim returns the end of size bytes at an address, after padding them with zeros to a whole block.
+static u32 claim(u32 at, u32 size) {
+  u32 end = at + ((size + BLOCK - 1) & -BLOCK);
+  if (end < at || !vacate(end))
+    refuse(OUTPUT, TEXT("the output files and their archive do not fit in memory: write less, or raise --memory; --max-output also limits the output"));
+  zero(at + size, end - at - size);
+  return end;
+}
+
+static void put_octal(u32 at, u32 digits, u32 value) {
+  for (; digits; value >>= 3) AT(u8, at + --digits) = '0' + (value & 7);
+}
+
+// put_header writes a header whose name is still blank, and returns its end.
+static u32 put_header(u32 at, u32 type, u32 size) {
+  u32 end = claim(at, BLOCK);
+  zero(at, BLOCK);
+  put_octal(at + 100, 7, 0644);
+  put_octal(at + 108, 7, 0);
+  put_octal(at + 116, 7, 0);
+  put_octal(at + 124, 11, size);
+  put_octal(at + 136, 11, 0);
+  AT(u8, at + 156) = type;
+  move(at + 257, TEXT("ustar  "), 8);
+  return end;
+}
+
+static void put_checksum(u32 header) {
+  u32 sum = 8 * ' '; // the checksum itself counts as spaces
+  for (u32 i = 0; i < BLOCK; i++) sum += AT(u8, header + i);
+  put_octal(header + 148, 6, sum);
+  AT(u8, header + 155) = ' ';
+}
+
+// Standard output is named as if it were in /out.
+static u32 parent_of(u32 node) { return node == STDOUT ? OUT : N(node)->parent; }
+
+static u32 path_size(u32 node) {
+  u32 size = 0;
+  for (; node != OUT; node = parent_of(node))
+    if ((size += N(node)->name.size + 1) > PATH_MAX + 1) refuse(OTHER, TEXT("the path of a file below /out is longer than 1,024 bytes"));
+  return size - 1;
+}
+
+static void put_path(u32 at, u32 size, u32 node) {
+  for (u32 end = at + size;; node = parent_of(node)) {
+    end -= N(node)->name.size;
+    move(end, N(node)->name.at, N(node)->name.size);
+    if (end == at) return;
+    AT(u8, --end) = '/';
+  }
+}
+
+static u32 put_file(u32 at, u32 node) {
+  u32 length = path_size(node), size = N(node)->content.size, long_name = at + BLOCK;
+  if (length > NAME_FIELD) { // a pseudo-member holds the name of the next one
+    put_header(at, 'L', length + 1);
+    move(at, TEXT("././@LongLink"), 13);
+    put_checksum(at);
+    at = claim(long_name, length + 1);
+    put_path(long_name, length, node);
+    AT(u8, long_name + length) = 0;
+  }
+  u32 content = put_header(at, '0', size);
+  if (length > NAME_FIELD)
+    move(at, long_name, NAME_FIELD);
+  else
+    put_path(at, length, node);
+  put_checksum(at);
+  u32 end = claim(content, size);
+  move(content, N(node)->content.at, size);
+  release(content_of(node));
+  return end;
+}
+
+// write_archive returns the size of the archive.
+u32 write_archive(void) {
+  u32 at = 0;
+  if (N(STDOUT)->content.size) {
+    if (child(OUT, N(STDOUT)->name.at, N(STDOUT)->name.size))
+      refuse(OTHER, TEXT("the program wrote both /out/stdout and standard output, which --output-files stores under that name: rename the file"));
+    at = put_file(at, STDOUT);
+  }
+  for (u32 directory = OUT, slot = 0;;) {
+    if (slot < N(directory)->content.size / 4) {
+      u32 node = SLOT(directory, slot++);
+      if (node & VACANT) continue;
+      if (is_directory(node))
+        directory = node, slot = 0;
+      else
+        at = put_file(at, node);
+    } else if (directory != OUT) {
+      slot = N(directory)->slot + 1;
+      directory = N(directory)->parent;
+    } else {
+      break;
+    }
+  }
+  u32 end = claim(at, 2 * BLOCK);
+  zero(at, 2 * BLOCK);
+  return end;
+}

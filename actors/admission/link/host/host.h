@@ -1,0 +1,159 @@
+// The deterministic WASI preview 1 host that is linked into a program. The clock is a counter, random numbers are seeded from
+// the chunk, standard input is the chunk and standard output is the result. The host must not need a stack, a table or any
+// data other than that of TEXT.
+//
+// From address 0 upwards, the memory holds the program's own memory, free space, the heap of the host (heap.c), the input,
+// the image that the linker has prepared (image.go) and `struct state`. The program and the heap grow towards each other.
+//
+// Any change to the compiled host changes the names of newly admitted programs and requires a new wasm.RewriterVersion.
+// gateway/agent/sandbox/wasi_test.go compares every call with other hosts and lists the deliberate differences.
+typedef unsigned char u8;
+typedef unsigned short u16;
+typedef unsigned int u32;
+typedef unsigned long long u64;
+typedef long long i64;
+
+#define IMPORT(name) __attribute__((import_module("link"), import_name(name)))
+#define CONSTANT(name) IMPORT(name) __attribute__((const))
+#define EXPORT(name) __attribute__((export_name(name)))
+#define INLINE static inline __attribute__((always_inline))
+#define NORETURN __attribute__((noreturn))
+
+// The linker replaces calls to these imports with constants or inline code, such as a call to the program's _start.
+CONSTANT("base") u32 base(void);         // address of the state, at the top of the memory
+CONSTANT("image") u32 image(void);       // address of the image, below the state
+CONSTANT("texts") u32 texts(void);       // distance by which the linker has moved the host's strings
+CONSTANT("pages") u32 first_pages(void); // the program's initial memory size
+CONSTANT("most") u32 most_pages(void);   // the program's maximum memory size, or 0 if it has none
+IMPORT("start") void start(void);
+IMPORT("exited") void set_exited(void); // sets the global that makes every function return
+
+// TEXT yields the address of a zero-terminated string.
+#define TEXT(s) ({ static const char text[] __attribute__((section("texts"), aligned(1))) = s; (u32)text + texts(); })
+
+enum {
+  SUCCESS = 0, BADF = 8, EXIST = 20, INVAL = 28, ISDIR = 31, MFILE = 33, NAMETOOLONG = 37, NOENT = 44, NOTDIR = 54, NOTEMPTY = 55,
+  ROFS = 69, SPIPE = 70,
+};
+enum { DEVICE = 2, DIRECTORY = 3, FILE = 4 }; // file types
+enum { KEEP = 2048, FDS = 256, NAME_MAX = 255, CAUSE_MAX = 256, NOTE_MAX = 220 };
+
+// A buffer is a range of bytes. It is a region of the heap if its capacity is not 0, and any allocation may then move it.
+struct buffer {
+  u32 at, size, capacity;
+};
+
+// A node is a file or a directory. Nodes are known by their numbers, because their addresses may change with any allocation.
+struct node {
+  struct buffer content; // for a directory, an array of slots: each is a child's number, or VACANT and the next vacancy
+  struct buffer name;
+  u32 parent;    // NOTHING once the node has been removed
+  u32 slot;      // index in the parent's slots; for an unused node, the next unused one
+  u32 branch[2]; // children in the search tree of all names; see find in tree.c
+  u32 children;  // number of slots that are in use
+  u32 vacancy;   // 1 + the index of a vacant slot, or 0
+  u16 opened;    // number of descriptors that refer to the node
+  u8 type, flags;
+};
+_Static_assert(sizeof(struct node) == 52, "image.go encodes nodes");
+#define VACANT 0x80000000u
+
+// Flags of a node. The content of a SHARED file is at an offset in the shared data. A STREAM cannot be read or rewound.
+enum { MUTABLE = 1, SHARED = 2, STREAM = 4 };
+
+// The nodes that every image begins with. Without the setting for output files, OUT has no parent.
+enum { NOTHING, ROOT, STDIN, STDOUT, STDERR, NUL, OUT };
+
+// image.go writes this header, which is followed by the nodes that exist at the start.
+struct image {
+  struct strings { u32 count, size, at; } args, env; // zero-terminated strings
+  u32 flags;
+  u32 shared; // size of the shared data, which precedes the chunk in the input
+  u32 count;  // number of nodes
+  u32 names;  // root of the search tree of all names
+  u8 ok[32];  // a bit for each exit status that counts as success
+  struct node nodes[];
+};
+_Static_assert(sizeof(struct image) == 72, "image.go encodes the header");
+enum { CHUNK_ENV = 1, OUTPUT_FILES = 2 };
+
+struct __attribute__((packed, aligned(4))) descriptor {
+  u64 at; // the file offset, which may lie past the end
+  u32 node : 26, append : 1, nonblock : 1, readable : 1, writable : 1, preopened : 1; // 2 GiB hold fewer than 2^26 nodes
+};
+
+// Workers of every release read exited, code, errors, refused, head, tail and cause (state.go), so those must stay where they are.
+struct state {
+  u32 exited, code;   // whether proc_exit was called with a failing status, and the status
+  u32 errors;         // bytes written to standard error: the first KEEP are in head, the last KEEP of the others in tail
+  u32 shared;         // address of the shared data
+  u32 input, size;    // address and size of the chunk, including its environment variables
+  u32 floor, ceiling; // bounds of the heap
+  u32 dirty;          // the lowest floor so far; free space below it is still zero
+  u32 pages, most;    // current and maximum memory size as the program sees it
+  u32 refused;        // failure reason if the host itself trapped, or 0
+  u64 now, seed;
+  u8 head[KEEP], tail[KEEP];
+  struct descriptor fds[FDS];
+  u32 seeded;          // whether seed has been derived from the chunk
+  struct strings env;  // the chunk's environment variables
+  u32 tightness;       // a region that grows gets its size >> (1 + tightness) as spare capacity
+  struct buffer nodes; // the nodes that the program has created
+  u32 unused;          // the first of those that can be used again, or NOTHING
+  // walk leaves the last element of a path here, with the directory in which it was sought and whether a slash follows it.
+  u32 directory, name, name_size, slash;
+  u8 note[NOTE_MAX + 1]; // describes the last call that was denied; zero-terminated
+  u8 padding[427];
+  u32 cause_size;
+  u8 cause[CAUSE_MAX];
+};
+_Static_assert(sizeof(struct state) == 8192, "the state must have StateBytes");
+_Static_assert(__builtin_offsetof(struct state, refused) == 44 && __builtin_offsetof(struct state, head) == 64 &&
+                   __builtin_offsetof(struct state, cause) == 8192 - CAUSE_MAX, "workers rely on these offsets");
+
+#define S ((volatile struct state *)base())
+#define IMAGE ((volatile struct image *)image())
+#define AT(type, p) (*(volatile type *)(p))
+
+INLINE volatile struct node *N(u32 node) {
+  u32 fixed = IMAGE->count;
+  return node < fixed ? &IMAGE->nodes[node] : (volatile struct node *)S->nodes.at + (node - fixed);
+}
+#define SLOT(directory, i) AT(u32, N(directory)->content.at + 4 * (i))
+
+INLINE u32 min(u32 a, u32 b) { return a < b ? a : b; }
+INLINE void move(u32 to, u32 from, u32 n) { __builtin_memmove((void *)to, (void *)from, n); }
+INLINE void zero(u32 at, u32 n) { __builtin_memset((void *)at, 0, n); }
+INLINE u32 node_of(u32 fd) { return fd < FDS ? S->fds[fd].node : NOTHING; }
+INLINE u32 is_directory(u32 node) { return N(node)->type == DIRECTORY; }
+
+// failure.c
+enum { OUTPUT = 1, MEMORY = 2, DEPTH = 3, NO_SHARED_DATA = 4, OTHER = 5 }; // reasons; see hostFailures in state.go
+NORETURN void refuse(u32 reason, u32 text);
+NORETURN void fail_with_status(u32 status);
+void note(u32 text);
+void note_path(u32 absolute, u32 path, u32 size, u32 reason);
+
+// heap.c. An owner identifies a buffer.
+enum { HOLE, NODES };
+INLINE u32 content_of(u32 node) { return 2 * node; }
+INLINE u32 name_of(u32 node) { return 2 * node + 1; }
+void allocate(u32 owner, u32 capacity);
+void resize(u32 owner, u64 size);
+void release(u32 owner);
+u32 vacate(u32 limit);
+
+// tree.c
+u32 child(u32 directory, u32 name, u32 size);
+u32 create(u32 directory, u32 name, u32 size, u32 type);
+void attach(u32 node, u32 directory, u32 name, u32 size);
+void detach(u32 node);
+void collect(u32 node);
+
+// descriptor.c
+void open_as(u32 fd, u32 node, u32 readable, u32 writable);
+u32 fd_fdstat_set_flags(u32 fd, u32 flags);
+u32 stat(u32 node, u32 p);
+
+// archive.c
+u32 write_archive(void);

@@ -1,0 +1,197 @@
+package sandbox
+
+import (
+	"archive/tar"
+	"bytes"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
+	"github.com/shardy-network/orchestrator/events/soaktest"
+)
+
+// scratch loads testdata/scratch/scratch.c with the given settings, and returns a function that
+// runs commands in it.
+func scratch(t *testing.T, settings link.Settings) func(commands string) Result {
+	t.Helper()
+	soaktest.SkipShort(t)
+	t.Parallel()
+	program, err := link.Bind(cProgram(t, "scratch/scratch.c"), settings)
+	if err != nil {
+		t.Fatal(err)
+	}
+	form, err := link.Prepare(program, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, name := open(t, Config{}), wasm.Name(form.Metered)
+	if err := s.Load(t.Context(), name, form.Metered); err != nil {
+		t.Fatal(err)
+	}
+	return func(commands string) Result {
+		t.Helper()
+		r, err := s.Run(t.Context(), Task{Module: name, Input: []byte(commands + "\n"), FuelLimit: 1e11, MaxOutput: 64 * mebibyte, KeepErrors: true})
+		if err != nil {
+			t.Fatalf("%.60q: %v", commands, err)
+		}
+		return r
+	}
+}
+
+func checkRuns(t *testing.T, run func(string) Result, runs []linkedRun) {
+	t.Helper()
+	for _, want := range runs {
+		if got := run(want.input); string(got.Output) != want.output || got.Detail != want.detail || !strings.HasPrefix(got.Errors, want.errors) {
+			t.Errorf("%.60q: %s, %.100q, %q, standard error %.200q", want.input, got.Status, got.Output, got.Detail, got.Errors)
+		}
+	}
+}
+
+// printed returns the output of the command "print".
+func printed(size int) string {
+	out := make([]byte, 0, size)
+	for at := uint32(0); len(out) < size; at += 4 {
+		out = binary.LittleEndian.AppendUint32(out, at*2654435761)
+	}
+	return string(out)
+}
+
+func TestFailureNamesTheLastDeniedCall(t *testing.T) {
+	checkRuns(t, scratch(t, link.Settings{Files: []link.File{{Name: "d/a"}}}), []linkedRun{
+		{input: "accept"},
+		{input: "accept\nexit 1", detail: "exit status 1, after sock_accept failed: a job has no network access"},
+		{input: "accept\nabort", detail: "the program crashed, after sock_accept failed: a job has no network access"},
+		{input: "abort", detail: "unreachable"},
+		{input: "exit 2147483648", detail: "exit status -2147483648"},
+		{input: "accept\nwrite a.txt x", detail: "exit status 9, after writing to /a.txt failed: only /tmp is writable"},
+		{input: "write /data/d/a x", detail: "exit status 9, after writing to /data/d/a failed: only /tmp is writable"},
+		{input: "write /out/a x", detail: "exit status 9, after writing to /out/a failed: /out exists only with --output-files"},
+		{input: "mkdir /out", detail: "exit status 9, after writing to /out failed: /out exists only with --output-files"},
+		{input: "write /tmp/missing/a x", detail: "exit status 9"},
+		{
+			input:  "write /\x1b" + strings.Repeat("x", 200) + " x",
+			detail: "exit status 9, after writing to /?" + strings.Repeat("x", 99) + "... failed: only /tmp is writable",
+		},
+		{input: "claim 99", detail: "exit status 9, after memory.grow failed: the program is out of memory; raise --memory"},
+	})
+}
+
+func TestOutputAndFilesShareTheMemory(t *testing.T) {
+	const full = "the files that the program writes do not fit in memory: write less, or raise --memory"
+	checkRuns(t, scratch(t, link.Settings{}), []linkedRun{
+		{input: "print 58720256", output: printed(56 * mebibyte)},
+		{input: "fill 50 10240\nprint 16777216\nfill 0 0", output: printed(16 * mebibyte)},
+		{input: "print 4294967295", detail: "standard output does not fit in memory: write less, or raise --memory; --max-output also limits the output"},
+		{input: "size /tmp/a 70000000", detail: full},
+		{input: "claim 40\nsize /tmp/a 30000000", detail: full},
+		{input: "size /tmp/a 30000000\nclaim 40", detail: "exit status 9, after memory.grow failed: the program is out of memory; raise --memory"},
+		{input: "fill 100 307200\nclean\nclaim 56", output: "100\n"},
+		// The program can take all but 4 MiB, and still print afterwards.
+		{input: "hoard\nprint 4063232", output: printed(4063232), errors: "960 pages"},
+		// A reused instance starts with an empty /tmp.
+		{input: "write /tmp/a x\ncat /tmp/a", output: "x"},
+		{input: "write /tmp/b x\nclean", output: "1\n"},
+		{input: "write /tmp/a x"},
+		{input: "clean", output: "0\n"},
+	})
+}
+
+// Files keep their content while the heap is compacted again and again.
+func TestFilesInTightMemory(t *testing.T) {
+	checkRuns(t, scratch(t, link.Settings{Memory: 5 * mebibyte}), []linkedRun{
+		{input: "churn 1 4400000"},
+		{input: "churn 3 4400000"},
+		{input: "print 65536\nchurn 40 4400000\nprint 65536", output: printed(65536) + printed(65536)},
+		{input: "churn 2000 4200000"},
+		{input: "fill 2 2201600"},
+	})
+}
+
+func TestFileOperationsTakeLinearFuel(t *testing.T) {
+	run := scratch(t, link.Settings{})
+	for _, c := range []struct{ small, large string }{
+		{"fill 1000 256\nclean", "fill 20000 256\nclean"},
+		{"fill 2 1280000", "fill 2 25600000"},
+		{"fill 1000 2560", "fill 1000 51200"},
+	} {
+		small, large := run(c.small), run(c.large)
+		if small.Status != OK || large.Status != OK || large.FuelUsed > 26*small.FuelUsed {
+			t.Errorf("%q: %s after %d units; 20 times the work: %s %s after %d", c.small, small.Status, small.FuelUsed, large.Status, large.Detail, large.FuelUsed)
+		}
+	}
+}
+
+// members lists an archive as NAME=CONTENT.
+func members(t *testing.T, archive []byte) (all []string) {
+	t.Helper()
+	for r := tar.NewReader(bytes.NewReader(archive)); ; {
+		h, err := r.Next()
+		if errors.Is(err, io.EOF) {
+			return all
+		}
+		content, readErr := io.ReadAll(r)
+		if err != nil || readErr != nil || h.Typeflag != tar.TypeReg {
+			t.Fatalf("member %d: %+v, %v, %v", len(all), h, err, readErr)
+		}
+		all = append(all, fmt.Sprintf("%s=%s", h.Name, content))
+	}
+}
+
+func TestOutputFiles(t *testing.T) {
+	run := scratch(t, link.Settings{OutputFiles: true})
+	deep, mkdirs := "", ""
+	for range 4 {
+		deep += strings.Repeat("d", 254) + "/"
+		mkdirs += "mkdir /out/" + deep + "\n"
+	}
+	hundred := strings.Repeat("x", 100)
+	for commands, want := range map[string][]string{
+		"mkdir /out/empty": nil,
+		"mkdir /out/d\nwrite /out/d/Ä one\nwrite /out/b two\nsize /out/c 0\nwrite /tmp/t no\nenv X":  {"stdout=unset\n", "d/Ä=one", "b=two", "c="},
+		"mkdir /tmp/d\nwrite /tmp/d/a x\nwrite /out/b y\nrename /tmp/d /out/e\nrename /out/b /tmp/b": {"e/a=x"},
+		"write /out/stdout x\nexit 0":                                 {"stdout=x"},
+		"write /out/" + hundred + " a\nwrite /out/" + hundred + "y b": {hundred + "=a", hundred + "y=b"},
+		mkdirs + "write /out/" + deep + "last x":                      {deep + "last=x"},
+		"claim 40\nsize /out/a 16000000":                              {"a=" + strings.Repeat("\x00", 16000000)},
+	} {
+		r := run(commands)
+		if got := members(t, r.Output); r.Status != OK || !slices.Equal(got, want) {
+			t.Errorf("%.60q: %s %s, %.200q, want %.200q", commands, r.Status, r.Detail, got, want)
+		}
+	}
+	checkRuns(t, run, []linkedRun{
+		{input: "write /out/stdout x\nenv X", detail: "the program wrote both /out/stdout and standard output, which --output-files stores under that name: rename the file"},
+		{input: mkdirs + "write /out/" + deep + "later x", detail: "the path of a file below /out is longer than 1,024 bytes"},
+		{input: "size /out/a 40000000", detail: "the output files and their archive do not fit in memory: write less, or raise --memory; --max-output also limits the output"},
+		{input: "write /a x", detail: "exit status 9, after writing to /a failed: only /tmp and /out are writable"},
+	})
+}
+
+func TestChunkEnv(t *testing.T) {
+	const malformed = "with --chunk-env, the input must begin with NAME=VALUE strings, each followed by a zero byte, and then one more zero byte"
+	checkRuns(t, scratch(t, link.Settings{ChunkEnv: true, Env: []string{"A=fixed"}}), []linkedRun{
+		{input: string(link.ChunkEnv([]string{"B=x=y", "C="})) + "env A\nenv B\nenv C", output: "fixed\nx=y\n\n"},
+		{input: string(link.ChunkEnv(nil)) + "env B", output: "unset\n"},
+		{input: "B=x\x00\x00cat /dev/stdin", output: "cat /dev/stdin\n"},
+		{input: "env B", detail: malformed},
+		{input: "B=x", detail: malformed},
+		{input: "B\x00\x00", detail: malformed},
+		{input: "=x\x00\x00", detail: malformed},
+	})
+}
+
+func TestOKStatuses(t *testing.T) {
+	checkRuns(t, scratch(t, link.Settings{OKStatuses: []uint8{1, 255}}), []linkedRun{
+		{input: "write /dev/stderr warning\nwrite /dev/stdout a\nexit 1\nabort", output: "a", errors: "warning"},
+		{input: "exit 255"},
+		{input: "exit 0"},
+		{input: "exit 2", detail: "exit status 2"},
+		{input: "exit 257", detail: "exit status 257"},
+	})
+}
