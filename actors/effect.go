@@ -148,31 +148,37 @@ type Check struct {
 
 // SubmitChunks submits the jobs [From, To) of a pipeline's stage. Manifest lists their inputs.
 type SubmitChunks struct {
-	Pipeline string
-	Spec     *eventv1.PipelineSpec
-	Stage    uint32
-	Manifest *eventv1.BlobRef
-	First    uint32 // the number of the manifest's first chunk
-	From, To uint32
+	Pipeline   string
+	Spec       *eventv1.PipelineSpec
+	Stage      uint32
+	Work       *eventv1.StageSpec // the stage's spec, which a resumption may have changed
+	Resumption uint32             // the number of times that the pipeline has been resumed
+	Reuse      bool               // a chunk takes an earlier verdict instead, if there is one
+	Manifest   *eventv1.BlobRef
+	First      uint32 // the number of the manifest's first chunk
+	From, To   uint32
 }
 
 // CancelChunks cancels the open jobs [From, To) of a pipeline's stage.
 type CancelChunks struct {
-	Pipeline string
-	Stage    uint32
-	From, To uint32
-	Reason   string
-	Prefixed bool // the pipeline's spec has prefixed_jobs
+	Pipeline   string
+	Stage      uint32
+	Resumption uint32 // as in the SubmitChunks that submitted the jobs
+	From, To   uint32
+	Reason     string
+	Prefixed   bool // the pipeline's spec has prefixed_jobs
 }
 
-// GatherStage collects the outputs of a stage as the input of the next one, splitting them into new
-// chunks if Recut is set. The host then sends StartStage for the next stage.
+// GatherStage collects the outputs of a stage as the input of the next one. It splits them into new
+// chunks if Recut is set, and joins them in groups if Reduce is set. The host then sends StartStage
+// for the next stage.
 type GatherStage struct {
 	Pipeline   string
 	Stage      uint32 // the stage to start
 	Outputs    []*eventv1.BlobRef
-	ChunkBytes uint64 // size of the new chunks if Recut is set; 0 means a single chunk
+	ChunkBytes uint64 // see StageSpec.chunk_bytes
 	Recut      bool
+	Reduce     bool
 }
 
 // SettleChunk reports a job's outcome to its pipeline. The host coalesces these effects into

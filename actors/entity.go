@@ -20,9 +20,10 @@ import (
 // the vote may select the job for a check by the referee. Jobs of older versions have no such
 // budget.
 //
-// Version 4 adds pipelines that accept chunks while they run, spare replicas and the quarantine of
-// workers. Each needs a command or a policy field that older versions lack. It also changes the
-// worker's decisions on chunk sizes and slow tasks, for which that entity keeps the old function.
+// Version 4 adds pipelines that accept chunks while they run, reuse verdicts, reduce and resume. It
+// also adds spare replicas and the quarantine of workers. Each needs a command or a field that older
+// versions lack. It also changes the worker's decisions on chunk sizes and slow tasks, for which
+// that entity keeps the old function.
 const Rules = 4
 
 // ErrUnknownFact is returned by Evolve for a fact that the entity type does not know, such as one

@@ -1,7 +1,6 @@
 package host
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -12,10 +11,10 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
 	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
-	"github.com/shardy-network/orchestrator/events/manifest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -30,15 +29,6 @@ type chunkRunner struct {
 	lastSum      string                     // the SHA-256 of lastManifest
 	lastManifest []byte                     // the manifest that was read most recently
 }
-
-// Limits on the input of a stage that joins and cuts the outputs of the previous one.
-const (
-	maxGatherBytes = 256 << 20 // the total size of the joined outputs
-	maxGatherCuts  = 100_000
-)
-
-// gatheredPartChunks is the number of chunks in each manifest that the host writes.
-const gatheredPartChunks = 4096
 
 // maxJobCommands is the number of commands to its jobs that a pipeline may have in flight. It keeps
 // a large window from flooding the log's queue, which other work shares.
@@ -126,124 +116,109 @@ func (c *chunkRunner) submit(x actors.SubmitChunks) error {
 	if err != nil {
 		return fmt.Errorf("stage %d: %w", x.Stage, err)
 	}
-	if int(x.Stage) >= len(x.Spec.Stages) {
+	if x.Work == nil {
 		return fmt.Errorf("the pipeline has no stage %d", x.Stage)
 	}
-	stage := x.Spec.Stages[x.Stage]
-	return c.commandJobs(x.From, x.To, func(chunk uint32) (string, *eventv1.Command) {
-		spec := proto.CloneOf(stage.Template)
-		spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = chunks[chunk-x.From], x.Pipeline, x.Stage, chunk, x.Spec.Tenant
-		return pipelines.ChunkJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Stage, chunk),
-			&eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: spec, Policy: stage.Policy}}}
+	next := x.From
+	for inputs := range slices.Chunk(chunks, maxJobCommands) {
+		specs := make([]*eventv1.JobSpec, len(inputs))
+		for i, input := range inputs {
+			spec := proto.CloneOf(x.Work.Template)
+			spec.Input, spec.Pipeline, spec.Stage, spec.Chunk, spec.Tenant = input, x.Pipeline, x.Stage, next, x.Spec.Tenant
+			specs[i], spec.Resumption, next = spec, x.Resumption, next+1
+		}
+		if err := c.submitJobs(x, c.reuseVerdicts(x, specs)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (c *chunkRunner) submitJobs(x actors.SubmitChunks, specs []*eventv1.JobSpec) error {
+	refusals, err := c.commandJobs(len(specs), func(i int) (string, *eventv1.Command) {
+		return ownJobID(x, specs[i].Chunk),
+			&eventv1.Command{Kind: &eventv1.Command_SubmitJob{SubmitJob: &eventv1.SubmitJob{Spec: specs[i], Policy: x.Work.Policy}}}
 	})
+	for i, refusal := range refusals {
+		if refusal != nil {
+			return fmt.Errorf("chunk %d: %w", specs[i].Chunk, refusal)
+		}
+	}
+	return err
+}
+
+func ownJobID(x actors.SubmitChunks, chunk uint32) string {
+	return pipelines.ResumedJobID(x.Pipeline, x.Spec.PrefixedJobs, x.Resumption, x.Stage, chunk)
+}
+
+// reuseVerdicts asks earlier jobs to supply their verdicts for the chunks, and returns the specs of
+// the chunks that must be computed.
+func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobSpec) (rest []*eventv1.JobSpec) {
+	h := c.host
+	if !x.Reuse || h.cfg.FindVerdicts == nil {
+		return specs
+	}
+	keys := make([]job.ReuseKey, len(specs))
+	for i, spec := range specs {
+		keys[i] = job.ReuseKeyOf(spec)
+	}
+	// Only a pipeline's first chunks wait for the index. The verdicts of earlier pipelines are in it afterwards.
+	found, err := h.cfg.FindVerdicts(h.ctx, keys, x.Stage == 0 && specs[0].Chunk == 0)
+	if err != nil {
+		h.cfg.Logger.Debug("cannot look up earlier verdicts", "pipeline", x.Pipeline, "error", err)
+		return specs
+	}
+	var asked []int
+	for i, id := range found {
+		if id != "" && id != ownJobID(x, specs[i].Chunk) {
+			asked = append(asked, i)
+		}
+	}
+	refusals, _ := c.commandJobs(len(asked), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
+		reuse := &eventv1.ReuseVerdict{Spec: specs[asked[n]], Policy: x.Work.Policy}
+		return found[asked[n]], &eventv1.Command{Kind: &eventv1.Command_ReuseVerdict{ReuseVerdict: reuse}}
+	})
+	for n, refusal := range refusals {
+		if refusal == nil {
+			specs[asked[n]] = nil
+		}
+	}
+	return slices.DeleteFunc(specs, func(spec *eventv1.JobSpec) bool { return spec == nil })
 }
 
 // cancel cancels the jobs for a range of a pipeline's chunks.
 func (c *chunkRunner) cancel(x actors.CancelChunks) {
-	// The error is dropped, because a job that is decided, or was never submitted, refuses the command.
-	_ = c.commandJobs(x.From, x.To, func(chunk uint32) (string, *eventv1.Command) {
-		return pipelines.ChunkJobID(x.Pipeline, x.Prefixed, x.Stage, chunk),
+	// Refusals are dropped, because a job that is decided, or was never submitted, refuses the command.
+	_, _ = c.commandJobs(int(x.To-x.From), func(i int) (string, *eventv1.Command) {
+		return pipelines.ResumedJobID(x.Pipeline, x.Prefixed, x.Resumption, x.Stage, x.From+uint32(i)),
 			&eventv1.Command{Kind: &eventv1.Command_CancelJob{CancelJob: &eventv1.CancelJob{By: "pipeline", Reason: x.Reason}}}
 	})
 }
 
-// commandJobs sends a command to the job of each chunk in [from, to), and returns the first refusal. It
-// waits for all replies even then, so that the pipeline's next effect cannot overtake a command.
-func (c *chunkRunner) commandJobs(from, to uint32, command func(chunk uint32) (job string, cmd *eventv1.Command)) (first error) {
-	replies := make(chan error, min(to-from, maxJobCommands))
-	for next, pending := from, 0; next < to || pending > 0; pending-- {
-		for ; next < to && pending < cap(replies); next, pending = next+1, pending+1 {
-			chunk := next
-			job, cmd := command(chunk)
+// commandJobs sends n commands to jobs, and returns the refusal of each, or nil. It waits for all replies,
+// so that the pipeline's next effect cannot overtake a command. It fails only if the host is closed.
+func (c *chunkRunner) commandJobs(n int, command func(i int) (job string, cmd *eventv1.Command)) (refusals []error, err error) {
+	refusals = make([]error, n)
+	replies := make(chan struct{}, min(n, maxJobCommands))
+	for next, pending := 0, 0; next < n || pending > 0; pending-- {
+		for ; next < n && pending < cap(replies); next, pending = next+1, pending+1 {
+			refusal := &refusals[next]
+			job, cmd := command(next)
 			c.host.route(&request{
 				to: actors.JobAddress(job), id: randomCommandID(), cmd: cmd, kind: kindInternal, load: hintFor(cmd),
 				onReply: func(_ any, err error) {
-					if err != nil {
-						err = fmt.Errorf("chunk %d: %w", chunk, err)
-					}
-					replies <- err
+					*refusal = err
+					replies <- struct{}{}
 				},
 			})
 		}
 		select {
-		case err := <-replies:
-			first = cmp.Or(first, err)
+		case <-replies:
 		case <-c.host.ctx.Done():
-			return ErrStopped
+			return nil, ErrStopped
 		}
 	}
-	return first
-}
-
-func (c *chunkRunner) gather(x actors.GatherStage) error {
-	chunks := x.Outputs
-	if x.Recut {
-		var err error
-		if chunks, err = c.recut(x.Outputs, x.ChunkBytes); err != nil {
-			return fmt.Errorf("gather for stage %d: %w", x.Stage, err)
-		}
-	}
-	start := &eventv1.StartStage{Stage: x.Stage}
-	partChunks := gatheredPartChunks
-	if c.host.upgrading() { // The previous release knows only one manifest for each stage.
-		partChunks = pipelines.MaxChunks
-	}
-	// The first manifest is written even if it is empty, so that the pipeline records why it fails.
-	first := chunks[:min(len(chunks), partChunks)]
-	part, err := c.putManifest(first)
-	if err != nil {
-		return err
-	}
-	start.Manifest, start.Chunks = part.Manifest, part.Chunks
-	for further := range slices.Chunk(chunks[len(first):], partChunks) {
-		if part, err = c.putManifest(further); err != nil {
-			return err
-		}
-		start.Further = append(start.Further, part)
-	}
-	c.commandPipeline(x.Pipeline, &eventv1.Command{Kind: &eventv1.Command_StartStage{StartStage: start}})
-	return nil
-}
-
-func (c *chunkRunner) putManifest(chunks []*eventv1.BlobRef) (*eventv1.ChunkPart, error) {
-	data, err := manifest.Encode(chunks, nil)
-	if err != nil {
-		return nil, err
-	}
-	ref, err := c.put(data)
-	return &eventv1.ChunkPart{Manifest: ref, Chunks: uint32(len(chunks))}, err
-}
-
-// recut concatenates the outputs and cuts the result into chunks of size bytes. If size is 0, the
-// result is one chunk.
-func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
-	var joined []byte
-	for _, ref := range outputs {
-		if uint64(len(joined))+ref.Size > maxGatherBytes {
-			return nil, fmt.Errorf("the joined outputs exceed the limit of %d bytes", maxGatherBytes)
-		}
-		data, err := c.get(ref)
-		if err != nil {
-			return nil, err
-		}
-		joined = append(joined, data...)
-	}
-	if size == 0 {
-		size = uint64(len(joined))
-	}
-	if size > 0 && uint64(len(joined))/size >= maxGatherCuts {
-		return nil, fmt.Errorf("the joined outputs make %d or more chunks; use a larger chunk size", maxGatherCuts)
-	}
-	var chunks []*eventv1.BlobRef
-	for len(joined) > 0 {
-		n := min(size, uint64(len(joined)))
-		ref, err := c.put(joined[:n])
-		if err != nil {
-			return nil, err
-		}
-		chunks, joined = append(chunks, ref), joined[n:]
-	}
-	return chunks, nil
+	return refusals, nil
 }
 
 // manifest returns the content of a manifest. It caches the latest one, because a large manifest is

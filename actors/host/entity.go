@@ -221,13 +221,15 @@ func (e *entityActor) repeatEffects() {
 // A finished entity leaves memory after every request, and reports its outcome to its parent (slot
 // to job, job to pipeline) whenever it is loaded. If it also cancelled its children at every load,
 // parent and child would load each other for ever. It therefore repeats its cancellations only when
-// it is reopened explicitly.
+// it is reopened explicitly. A job whose verdict is reused repeats nothing, because its report would
+// load its own pipeline again for every batch of the pipeline that reuses it.
 func (e *entityActor) repeatEffectsFor(req *request) {
-	if !e.entity.Done() || reopens(req.cmd) {
+	switch {
+	case !e.entity.Done() || reopens(req.cmd):
 		e.repeatEffects()
-		return
+	case req.cmd.GetReuseVerdict() == nil:
+		e.repeatEffectsExcept(cancels)
 	}
-	e.repeatEffectsExcept(cancels)
 }
 
 func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {

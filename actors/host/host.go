@@ -19,6 +19,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/host/internal/ahead"
 	"github.com/shardy-network/orchestrator/actors/host/internal/checks"
 	"github.com/shardy-network/orchestrator/actors/host/internal/hosterr"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/policy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -83,6 +84,11 @@ type Config struct {
 	// verdict. most limits their number. The referee checks those verdicts again when it has found
 	// a wrong result of that worker. If Agreed is nil, there are no such reviews.
 	Agreed func(ctx context.Context, worker []byte, most int) ([]string, error)
+
+	// FindVerdicts returns for each key the ID of a job that was verified with it, or "". If current is
+	// set, the answer should include the latest verdicts. The job checks a proposal itself, so a wrong or
+	// missing one only costs time. If FindVerdicts is nil, no verdict is reused.
+	FindVerdicts func(ctx context.Context, keys []job.ReuseKey, current bool) ([]string, error)
 
 	// Written, if set, is called with each appended fact and its position, possibly before the fact
 	// is durable. It is used only in the modes that run ahead (see the package comment). The facts of

@@ -2,6 +2,7 @@ package host
 
 import (
 	"cmp"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -88,7 +89,7 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		h.pool.Go(func() { req.reply(h.readStanding(req)) })
 		return false
 	case *eventv1.Command_SubmitPipeline:
-		if spec := k.SubmitPipeline.GetSpec(); spec.GetMoreChunks() {
+		if spec := k.SubmitPipeline.GetSpec(); spec.GetMoreChunks() || slices.ContainsFunc(spec.GetStages(), reduces) {
 			req.reply(nil, ErrUpgrading)
 			return false
 		} else if spec != nil {
@@ -102,6 +103,9 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 		if k.RecordReferee.GetDiagnosis() != nil {
 			k.RecordReferee.Diagnosis = nil
 		}
+	case *eventv1.Command_ResumePipeline, *eventv1.Command_ReuseVerdict:
+		req.reply(nil, ErrUpgrading)
+		return false
 	case *eventv1.Command_RecordWork:
 		w := k.RecordWork
 		w.OutvotedIn, w.FailedAtUs, w.Policy = nil, 0, nil
@@ -119,6 +123,8 @@ func (h *Host) restrictToOldRules(req *request) (send bool) {
 	}
 	return true
 }
+
+func reduces(s *eventv1.StageSpec) bool { return s.GetFeed() == eventv1.StageFeed_STAGE_FEED_REDUCE }
 
 // readStanding answers CheckStanding from the log, because gateways also learn of drains in this way. The worker is not on
 // trial, since the old rules would never end that.

@@ -55,9 +55,9 @@ func (w *windowSizer) observe(s *pipeline.State) {
 		}
 		return
 	}
-	stage := s.Spec.Stages[s.Stage]
-	state := windowState{window: s.Window, replicas: stage.Policy.GetRedundancy(), minTier: stage.Template.GetMinTier()}
-	if stage.Policy.GetInTurn() {
+	stage := s.Work
+	state := windowState{window: s.Window, replicas: stage.GetPolicy().GetRedundancy(), minTier: stage.GetTemplate().GetMinTier()}
+	if stage.GetPolicy().GetInTurn() {
 		state.replicas = 1
 	}
 	w.limited[s.ID] = state

@@ -40,6 +40,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.reopenDecision(), nil
 	case *eventv1.Command_ReviewJob:
 		return s.review(k.ReviewJob)
+	case *eventv1.Command_ReuseVerdict:
+		return s.reuse(k.ReuseVerdict)
 	default:
 		return actors.Decision{}, fmt.Errorf("job: %w: %T", actors.ErrUnknownCommand, cmd.Kind)
 	}

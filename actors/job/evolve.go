@@ -3,6 +3,7 @@ package job
 import (
 	"fmt"
 	"math"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/policy"
@@ -60,10 +61,15 @@ func Evolve(s State, fact events.Fact) (State, error) {
 		}
 	case *eventv1.TaskVerified:
 		s.Phase, s.DecidedUs, s.Verdict = Verified, f.AtUs, f
+	case *eventv1.VerdictReused:
+		if s.Phase != Verified || len(s.Reuses) >= MaxReuses {
+			return s, fmt.Errorf("job %s: a verdict is reused that it lacks, or too often: %w", s.ID, ErrInvalid)
+		}
+		s.Reuses = append(slices.Clip(s.Reuses), f)
 	case *eventv1.JobDeadLettered:
 		s.Phase, s.DecidedUs, s.DeadLetter, s.Verdict = DeadLettered, f.AtUs, f, nil
 	case *eventv1.JobRequeued:
-		s.Phase, s.DecidedUs, s.DeadLetter = Open, 0, nil
+		s.Phase, s.DecidedUs, s.DeadLetter, s.Reuses = Open, 0, nil, nil
 		return s.openRound(f.Round, f.FirstSlot, f.Slots)
 	case *eventv1.JobDiscarded:
 		s.Phase, s.DecidedUs, s.By, s.Reason, s.ReplacedBy = Discarded, f.AtUs, f.By, f.Reason, f.ReplacedBy
@@ -81,7 +87,7 @@ func isJobFact(fact events.Fact) bool {
 	switch fact.(type) {
 	case *eventv1.ReplicaReturned, *eventv1.ReplicaFailed, *eventv1.ConsensusMismatch, *eventv1.WaveOpened,
 		*eventv1.RefereeRequested, *eventv1.RefereeDecided, *eventv1.TaskVerified, *eventv1.JobDeadLettered,
-		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened:
+		*eventv1.JobRequeued, *eventv1.JobDiscarded, *eventv1.JobCancelled, *eventv1.SpareOpened, *eventv1.VerdictReused:
 		return true
 	}
 	return false

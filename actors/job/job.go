@@ -7,6 +7,9 @@
 // discards it in favour of a new job, whose spec names the job that it replaces. A requeued or
 // replacement job notifies its pipeline, so that the pipeline waits for it.
 //
+// A verified job can supply its verdict to an equal chunk of any pipeline of its tenant. It records
+// each such chunk, in order to report a correction to it; see reuse.go.
+//
 // A job does not assign work; its slots and the dispatcher do. It also does not inspect outputs,
 // but compares the checksums that the worker gateway computed. After a requeue, the results of
 // earlier rounds no longer count.
@@ -37,6 +40,7 @@ var (
 	ErrNoSpare         = errors.New("the slot cannot have another spare")
 	ErrTooManyRounds   = errors.New("job was requeued too often")
 	ErrAnotherRound    = errors.New("the dead letter is from an earlier round: the job has been requeued since")
+	ErrNotReusable     = errors.New("the job's verdict cannot be reused")
 )
 
 // MaxRounds is the maximum number of rounds of a job, which limits how often it can be requeued.
@@ -126,6 +130,8 @@ type State struct {
 	Reason     string                   // why the job was cancelled or discarded
 	By         string                   // the caller that cancelled or discarded the job
 	ReplacedBy string                   // id of the edited job that replaces this discarded one, if any
+
+	Reuses []*eventv1.VerdictReused // the chunks of pipelines that have taken the round's verdict
 }
 
 // SubmitReply is the reply to SubmitJob. Existing is true if the job had been submitted before.

@@ -50,6 +50,8 @@ func React(s State, facts []events.Fact) []actors.Effect {
 			effects = append(slices.Grow(effects, 2+len(s.Slots)), actors.Forget{Job: s.ID})
 			effects = s.countWork(effects, f.Agreeing, f.Contradicted, f.Basis)
 			effects = s.settleChunk(effects)
+		case *eventv1.VerdictReused:
+			effects = append(effects, s.settleReuse(f, false))
 		case *eventv1.JobDeadLettered:
 			effects = append(effects, actors.Forget{Job: s.ID})
 			effects = s.countWork(effects, f.Agreeing, f.Contradicted, deadLetterBasis(f, s.hasSeveralResults()))
@@ -227,8 +229,10 @@ func fuelRate(r *quorum.Result, input uint64) uint64 {
 }
 
 // settleChunk appends the effect that reports the job's outcome to its pipeline, if it has one. A
-// cancelled job is reported as unverified, with no dead-letter reason.
+// cancelled job is reported as unverified, with no dead-letter reason. A corrected outcome also goes
+// to the pipelines that have reused the verdict.
 func (s *State) settleChunk(effects []actors.Effect) []actors.Effect {
+	effects = s.correctReuses(effects)
 	if s.Spec.Pipeline == "" {
 		return effects
 	}
@@ -254,14 +258,14 @@ func (s *State) reopenChunk(effects []actors.Effect) []actors.Effect {
 	return append(effects, actors.SettleChunk{Pipeline: s.Spec.Pipeline, Stage: s.Spec.Stage, Job: open})
 }
 
-// settledJob returns the part of a report to the pipeline that identifies the job's chunk. For a
-// requeued or replacement job, it includes the round or the replaced job.
+// settledJob returns the part of a report to the pipeline that identifies the job's chunk. It
+// identifies the job too, unless that is the chunk's first job in its first round.
 func (s *State) settledJob() *eventv1.SettledJob {
 	c := &eventv1.SettledJob{Chunk: s.Spec.Chunk}
 	if s.Round > 1 {
 		c.Round = s.Round
 	}
-	if s.Spec.Replaces != "" {
+	if s.Spec.Replaces != "" || s.Spec.Resumption > 0 {
 		c.Job, c.Replaces, c.ReplacedRound = s.ID, s.Spec.Replaces, s.Spec.ReplacedRound
 	}
 	return c

@@ -18,6 +18,8 @@ func malformed(format string, args ...any) error {
 
 func isBlob(b *eventv1.BlobRef) bool { return len(b.GetSha256()) == sha256.Size }
 
+func isOptionalID(id string) bool { return id == "" || events.CheckEntityID(id) == nil }
+
 func isText(s string, limit int) bool { return len(s) <= limit && utf8.ValidString(s) }
 
 // Check returns an error if a pipeline spec is malformed or out of bounds. It does not check that
@@ -56,8 +58,8 @@ func checkStage(s *eventv1.StageSpec, anyBlob *eventv1.BlobRef) error {
 		return malformed("name: want at most %d bytes of UTF-8", MaxName)
 	case eventv1.StageFeed_name[int32(s.Feed)] == "":
 		return malformed("feed %d is unknown", s.Feed)
-	case t.Input != nil || t.Pipeline != "" || t.Stage != 0 || t.Chunk != 0:
-		return malformed("template: input, pipeline, stage and chunk must be unset, because they are filled in for each job")
+	case t.Input != nil || t.Pipeline != "" || t.Stage != 0 || t.Chunk != 0 || t.Resumption != 0:
+		return malformed("template: input, pipeline, stage, chunk and resumption must be unset, because they are filled in for each job")
 	case t.Replaces != "":
 		return malformed("template: replaces must be unset; it is only for edited jobs")
 	case t.RequestId != "":
@@ -98,7 +100,7 @@ func checkSettled(j *eventv1.SettledJob) error {
 		return malformed("settled job is missing")
 	case j.Open && j.Verified:
 		return malformed("chunk %d: a job cannot be both verified and open", j.Chunk)
-	case j.Job != "" && events.CheckEntityID(j.Job) != nil || j.Replaces != "" && events.CheckEntityID(j.Replaces) != nil:
+	case !isOptionalID(j.Job) || !isOptionalID(j.Replaces) || !isOptionalID(j.Reused):
 		return malformed("chunk %d: invalid job ID", j.Chunk)
 	case j.Verified && !isBlob(j.Output):
 		return malformed("chunk %d: a verified job must have an output", j.Chunk)

@@ -35,6 +35,8 @@ func Decide(s State, cmd *eventv1.Command) (actors.Decision, error) {
 		return s.fail(k.FailPipeline)
 	case *eventv1.Command_CancelPipeline:
 		return s.cancel(k.CancelPipeline)
+	case *eventv1.Command_ResumePipeline:
+		return s.resume(k.ResumePipeline)
 	case *eventv1.Command_ReopenPipeline:
 		return actors.Decision{}, nil // Loading the pipeline has already repeated its effects.
 	default:
@@ -67,12 +69,15 @@ func (s State) submit(c *eventv1.SubmitPipeline, atUs int64) (actors.Decision, e
 // settle records the outcomes of jobs, and the jobs that were requeued or replaced. It ignores a
 // report that concerns another stage, a pipeline that has ended or a chunk that already has its
 // outcome, or that comes from a job which is not responsible for its chunk (see Claim). Corrections
-// are an exception; see newOutcomes and applyLateCorrection.
+// are an exception; see newOutcomes and applyLateCorrection. So is a pipeline that has stopped.
 func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	for _, j := range c.Jobs {
 		if err := checkSettled(j); err != nil {
 			return actors.Decision{}, err
 		}
+	}
+	if s.keepsOutputs() && c.Stage == s.Stage {
+		return s.settleStopped(c)
 	}
 	if s.Phase != Running || c.Stage != s.Stage {
 		if d, ok, err := s.applyLateCorrection(c); ok || err != nil {
@@ -101,7 +106,7 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 	if after, err = Evolve(after, fact); err != nil {
 		return actors.Decision{}, err
 	}
-	return actors.Decision{Facts: append(append(facts, fact), after.conclude()...)}, nil
+	return actors.Decision{Facts: append(append(facts, fact), after.conclude(anyFailed(fresh))...)}, nil
 }
 
 // newOutcomes returns those of the reported job outcomes that change the state of a chunk. A
@@ -111,10 +116,13 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 	seen := make(map[uint32]int, len(jobs)) // index in fresh, by chunk
 	for _, j := range jobs {
 		at, again := seen[j.Chunk]
-		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || s.claim(j.Chunk) != claimOf(j) {
+		if j.Open || j.Chunk >= s.Submitted || again && !j.Corrected || s.alreadyRecorded(j) || !s.isResponsible(j) {
 			continue
 		}
-		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk)}
+		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
+		if s.Spec.GetPrefixedJobs() {
+			outcome.Job = j.Job
+		}
 		if j.Verified {
 			outcome.Verified, outcome.Output, outcome.Reason = true, j.Output, 0
 		}
@@ -126,6 +134,10 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 		fresh = append(fresh, outcome)
 	}
 	return fresh
+}
+
+func anyFailed(jobs []*eventv1.SettledJob) bool {
+	return slices.ContainsFunc(jobs, func(j *eventv1.SettledJob) bool { return !j.Verified })
 }
 
 // alreadyRecorded reports whether a job's outcome would leave its chunk unchanged.
@@ -146,11 +158,11 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 // nothing to correct.
 func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
 	wrong := slices.IndexFunc(c.Jobs, func(j *eventv1.SettledJob) bool { return j.Corrected })
-	if wrong < 0 || s.Phase == Failed || s.Phase == Cancelled || c.Stage > s.Stage {
+	if wrong < 0 || s.stopped() && !s.keepsOutputs() || c.Stage > s.Stage {
 		return d, false, nil
 	}
 	if s.Phase != Completed || c.Stage != s.Stage {
-		return decideFact(&eventv1.PipelineFailed{Detail: fmt.Sprintf(
+		return decideFact(&eventv1.PipelineFailed{Tainted: s.Spec.GetPrefixedJobs(), Detail: fmt.Sprintf(
 			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
 			c.Jobs[wrong].Chunk, c.Stage,
 		)}), true, nil
@@ -163,25 +175,31 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 	if err != nil {
 		return d, false, err
 	}
-	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude()...)}, true, nil
+	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude(false)...)}, true, nil
 }
 
 // conclude returns the facts that end the stage or the pipeline, if the job outcomes recorded so
-// far call for any.
-func (s *State) conclude() []events.Fact {
-	if s.Failures > s.Spec.GetMaxFailures() {
+// far call for any. newFailure says that the latest outcomes include a failure. Without one, a
+// pipeline that was resumed with too many holes computes the rest of its stage before it fails again.
+func (s *State) conclude(newFailure bool) []events.Fact {
+	complete := s.Settled >= s.Chunks && s.InputDeadlineUs == 0
+	switch {
+	case !complete && !newFailure:
+		return nil
+	case s.Failures > s.MaxFailures:
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf(
-			"%d jobs dead-lettered, %d tolerated: the last in stage %d", s.Failures, s.Spec.GetMaxFailures(), s.Stage,
+			"%d jobs dead-lettered, %d tolerated: the last in stage %d", s.Failures, s.MaxFailures, s.Stage,
 		)}}
-	}
-	if s.Settled < s.Chunks || s.InputDeadlineUs != 0 {
+	case s.reduces() && s.Results.failures > 0:
+		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf("a job of stage %d failed, and a reduction tolerates no failure", s.Stage)}}
+	case !complete:
 		return nil
 	}
 	if s.Results.verified() == 0 {
 		return []events.Fact{&eventv1.PipelineFailed{Detail: fmt.Sprintf("no chunk of stage %d was verified", s.Stage)}}
 	}
 	facts := []events.Fact{&eventv1.StageCompleted{Stage: s.Stage}}
-	if int(s.Stage)+1 == len(s.Spec.GetStages()) {
+	if s.nextWork() == nil {
 		facts = append(facts, &eventv1.PipelineCompleted{OutputBytes: s.Results.bytes})
 	}
 	return facts
@@ -195,10 +213,14 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 	if s.Phase == Running && c.Stage == s.Stage {
 		return actors.Decision{}, nil
 	}
-	if s.Phase != Gathering || c.Stage != s.Stage+1 || int(c.Stage) >= len(s.Spec.GetStages()) {
+	work := s.nextWork()
+	if s.Phase != Gathering || c.Stage != s.Stage+1 || work == nil {
 		return actors.Decision{}, ErrNotGathering
 	}
-	facts := []events.Fact{&eventv1.StageStarted{Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks}}
+	reduce := work.Feed == eventv1.StageFeed_STAGE_FEED_REDUCE
+	facts := []events.Fact{&eventv1.StageStarted{
+		Stage: c.Stage, Manifest: c.Manifest, Chunks: c.Chunks, Repeats: reduce && (c.Chunks > 1 || len(c.Further) > 0),
+	}}
 	total := uint64(c.Chunks)
 	for _, part := range c.Further {
 		if err := checkPart(part); err != nil {
@@ -206,12 +228,14 @@ func (s State) start(c *eventv1.StartStage) (actors.Decision, error) {
 		}
 		facts, total = append(facts, &eventv1.ChunksAdded{Stage: c.Stage, Part: part}), total+uint64(part.Chunks)
 	}
-	each := s.Spec.Stages[c.Stage].Feed != eventv1.StageFeed_STAGE_FEED_GATHER
+	each := !reduce && work.Feed != eventv1.StageFeed_STAGE_FEED_GATHER
 	switch {
 	case !isBlob(c.Manifest):
 		return actors.Decision{}, malformed("stage %d: the manifest is missing or has no valid SHA-256", c.Stage)
 	case each && total != uint64(s.Results.verified()):
 		return actors.Decision{}, malformed("stage %d: %d chunks, want %d", c.Stage, total, s.Results.verified())
+	case reduce && total > uint64(s.Results.verified()+1)/2:
+		return actors.Decision{}, malformed("stage %d: %d chunks do not halve %d outputs", c.Stage, total, s.Results.verified())
 	case len(c.Further) > 0 && (total > MaxStageChunks || len(c.Further) >= MaxParts):
 		return actors.Decision{}, malformed("stage %d: %d chunks in %d parts is too many", c.Stage, total, len(facts))
 	case c.Chunks == 0 || c.Chunks > MaxChunks:

@@ -13,8 +13,9 @@ import (
 func Evolve(s State, fact events.Fact) (State, error) {
 	switch f := fact.(type) {
 	case *eventv1.PipelineSubmitted:
-		s.Spec, s.Window = f.Spec, Window
+		s.Spec, s.Window, s.MaxFailures = f.Spec, Window, f.Spec.GetMaxFailures()
 	case *eventv1.StageStarted:
+		s.selectWork(f)
 		s.Phase, s.Stage, s.Manifest, s.InputDeadlineUs = Running, f.Stage, f.Manifest, f.InputDeadlineUs
 		s.Results, s.Reopened, s.Settled = Results{}, nil, 0
 		s.Parts, s.Chunks, s.Submitted = nil, 0, 0
@@ -34,13 +35,28 @@ func Evolve(s State, fact events.Fact) (State, error) {
 	case *eventv1.PipelineCompleted:
 		s.Phase, s.OutputBytes = Completed, f.OutputBytes
 	case *eventv1.PipelineFailed:
-		s.Phase, s.Detail = Failed, f.Detail
+		s.Phase, s.Detail, s.Tainted = Failed, f.Detail, f.Tainted
+	case *eventv1.PipelineResumed:
+		return s.applyResumed(f), nil
 	case *eventv1.PipelineCancelled:
 		s.Phase, s.By, s.Detail = Cancelled, f.By, f.Reason
 	default:
 		return s, fmt.Errorf("pipeline %s: %w: %s", s.ID, actors.ErrUnknownFact, events.TypeOf(fact))
 	}
 	return s, nil
+}
+
+// selectWork sets the spec of a stage that starts.
+func (s *State) selectWork(f *eventv1.StageStarted) {
+	if !s.repeats {
+		if f.Stage > 0 {
+			s.specIndex++
+		}
+		if s.Work = nil; s.specIndex < len(s.Spec.GetStages()) {
+			s.Work = s.Spec.Stages[s.specIndex]
+		}
+	}
+	s.repeats = f.Repeats
 }
 
 // applySettled records a batch of job outcomes.
@@ -50,7 +66,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
-	s.setResults(s.Results.with(f.Jobs))
+	s.setResults(s.Results.with(f.Jobs, s.Resumptions))
 	s.fillWindow()
 	return s, nil
 }

@@ -55,7 +55,7 @@ func (s State) addChunks(c *eventv1.AddChunks, atUs int64) (actors.Decision, err
 	switch {
 	case s.Phase > Completed:
 		return actors.Decision{}, ErrEnded
-	case s.repeats(c):
+	case s.hasPart(c):
 		return actors.Decision{}, nil
 	case s.InputDeadlineUs == 0:
 		return actors.Decision{}, fmt.Errorf("%w: it is complete with %d chunks", ErrInputConflict, have)
@@ -71,12 +71,12 @@ func (s State) addChunks(c *eventv1.AddChunks, atUs int64) (actors.Decision, err
 	if err != nil {
 		return actors.Decision{}, err
 	}
-	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude()...)}, nil
+	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude(false)...)}, nil
 }
 
-// repeats reports whether the input already has the command's part and, if the command ends the
+// hasPart reports whether the input already has the command's part and, if the command ends the
 // input, has ended there.
-func (s *State) repeats(c *eventv1.AddChunks) bool {
+func (s *State) hasPart(c *eventv1.AddChunks) bool {
 	end := c.First + c.Part.GetChunks()
 	if !c.More && (s.InputDeadlineUs != 0 || end != s.Input[len(s.Input)-1].To) {
 		return false

@@ -32,12 +32,12 @@ func inputTimer(atUs int64) actors.Arm {
 
 func TestStageWaitsForTheEndOfItsInput(t *testing.T) {
 	s, p := streamed(t, 2)
-	s.Effects(inputTimer(1+dayUs), actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), To: 2})
+	s.Effects(inputTimer(1+dayUs), actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), To: 2})
 	s.When(settle(0, verified(0), verified(1))).ThenTypes("JobsSettled").IsDone(false)
 
 	s.At(5).When(&eventv1.AddChunks{First: 2, Part: part(7, 1), More: true})
 	s.Then(&eventv1.ChunksAdded{Part: part(7, 1), InputDeadlineUs: story.Start + 5 + dayUs})
-	third := actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(7), First: 2, From: 2, To: 3}
+	third := actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(7), First: 2, From: 2, To: 3}
 	s.Effects(inputTimer(5+dayUs), third).Reloaded(third, inputTimer(5+dayUs))
 	s.When(settle(0, verified(2))).ThenTypes("JobsSettled")
 
@@ -88,12 +88,12 @@ func TestLargerWindowSubmitsChunksOfSeveralParts(t *testing.T) {
 	s, p := streamed(t, 300)
 	s.When(&eventv1.AddChunks{First: 300, Part: part(7, 2000)}).Effects(actors.Disarm{})
 	s.When(&eventv1.ChangeWindow{Window: 1000}).Then(&eventv1.WindowChanged{Window: 1000}).Effects(
-		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 256, To: 300},
-		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(7), First: 300, From: 300, To: 1000},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 256, To: 300},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(7), First: 300, From: 300, To: 1000},
 	)
 	s.When(&eventv1.ChangeWindow{Window: 1000}).Nothing()
 	s.When(settle(0, verifiedRange(0, 127)...)).Effects()
-	s.When(settle(0, verified(127))).Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(7), First: 300, From: 1000, To: 1128})
+	s.When(settle(0, verified(127))).Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(7), First: 300, From: 1000, To: 1128})
 
 	s.When(&eventv1.ChangeWindow{Window: pipeline.Window}).Effects()
 	s.When(settle(0, verifiedRange(128, 900)...)).Effects()
@@ -107,8 +107,8 @@ func TestLaterStageStartsWithAllItsParts(t *testing.T) {
 	s.When(&eventv1.StartStage{Stage: 1, Manifest: ref(7), Chunks: 2, Further: []*eventv1.ChunkPart{part(8, 2)}}).Refuses(pipeline.ErrInvalid)
 	s.When(&eventv1.StartStage{Stage: 1, Manifest: ref(7), Chunks: 2, Further: []*eventv1.ChunkPart{part(8, 1)}})
 	s.ThenTypes("StageStarted", "ChunksAdded").Effects(
-		actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Manifest: ref(7), To: 2},
-		actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Manifest: ref(8), First: 2, From: 2, To: 3},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Work: p.Stages[1], Manifest: ref(7), To: 2},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Work: p.Stages[1], Manifest: ref(8), First: 2, From: 2, To: 3},
 	)
 }
 
@@ -152,6 +152,6 @@ func TestPrefixedJobIDsShareOnlyTheirPrefix(t *testing.T) {
 // The host may have set the timer from a state that it then found to be outdated.
 func TestReloadCancelsTheTimerOfACompleteInput(t *testing.T) {
 	s, p := streamed(t, 1)
-	s.When(&eventv1.AddChunks{First: 1}).Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), To: 1}, actors.Disarm{})
+	s.When(&eventv1.AddChunks{First: 1}).Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), To: 1}, actors.Disarm{})
 	s.When(settle(0, verified(0))).IsDone(true).Reloaded(actors.Disarm{})
 }

@@ -26,9 +26,23 @@ func ChunkJobID(pipeline string, prefixed bool, stage, chunk uint32) string {
 	if !prefixed {
 		return id
 	}
+	return withPipelinePrefix(pipeline, id)
+}
+
+// ResumedJobID is like [ChunkJobID] for a pipeline that has been resumed the given number of times.
+func ResumedJobID(pipeline string, prefixed bool, resumptions, stage, chunk uint32) string {
+	if resumptions == 0 {
+		return ChunkJobID(pipeline, prefixed, stage, chunk)
+	}
+	id := events.DeriveEntityID([]byte("resumed"), []byte(JobID(pipeline, stage, chunk)), binary.BigEndian.AppendUint32(nil, resumptions))
+	return withPipelinePrefix(pipeline, id)
+}
+
+func withPipelinePrefix(pipeline, id string) string {
 	return events.WithPrefixOf(events.DeriveEntityID([]byte("prefix"), []byte(pipeline)), id)
 }
 
+// ownJob returns the ID of the job that the pipeline submits for a chunk before any resumption.
 func (s *State) ownJob(stage, chunk uint32) string {
 	return ChunkJobID(s.ID, s.Spec.GetPrefixedJobs(), stage, chunk)
 }

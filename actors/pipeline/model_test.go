@@ -35,6 +35,17 @@ type replayed struct {
 	state job.State
 }
 
+func newSimulation(t *rapid.T, p *eventv1.PipelineSpec) *simulation {
+	g := &simulation{
+		t: t, scene: story.NewScene(t, &job.EntityType, &assignment.EntityType, &pipeline.EntityType),
+		pending: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{},
+	}
+	if err := g.do(actors.PipelineAddress(id), &eventv1.SubmitPipeline{Spec: p}); err != nil {
+		t.Fatal(err)
+	}
+	return g
+}
+
 func (g *simulation) do(to actors.Address, cmd proto.Message) error {
 	_, err := g.scene.Do(to, cmd)
 	g.applyEffects()
@@ -48,13 +59,16 @@ func (g *simulation) applyEffects() {
 		switch x := e.(type) {
 		case actors.SubmitChunks:
 			for i := x.From; i < x.To; i++ {
-				s := proto.CloneOf(x.Spec.Stages[x.Stage].Template)
-				s.Input, s.Pipeline, s.Stage, s.Chunk = ref(i), x.Pipeline, x.Stage, i
-				g.submit(pipeline.JobID(id, x.Stage, i), &eventv1.SubmitJob{Spec: s, Policy: x.Spec.Stages[x.Stage].Policy})
+				s := proto.CloneOf(x.Work.Template)
+				s.Input, s.Pipeline, s.Stage, s.Chunk, s.Resumption = ref(i), x.Pipeline, x.Stage, i, x.Resumption
+				own := pipeline.ResumedJobID(id, x.Spec.PrefixedJobs, x.Resumption, x.Stage, i)
+				if !x.Reuse || !g.reuse(own, &eventv1.ReuseVerdict{Spec: s, Policy: x.Work.Policy}) {
+					g.submit(own, &eventv1.SubmitJob{Spec: s, Policy: x.Work.Policy})
+				}
 			}
 		case actors.CancelChunks:
 			for i := x.From; i < x.To; i++ {
-				_, _ = g.scene.Do(actors.JobAddress(pipeline.JobID(id, x.Stage, i)), &eventv1.CancelJob{By: "pipeline"})
+				_, _ = g.scene.Do(actors.JobAddress(pipeline.ResumedJobID(id, x.Prefixed, x.Resumption, x.Stage, i)), &eventv1.CancelJob{By: "pipeline"})
 			}
 		case actors.GatherStage:
 			_, _ = g.scene.Do(actors.PipelineAddress(id), &eventv1.StartStage{
@@ -64,6 +78,17 @@ func (g *simulation) applyEffects() {
 			g.pending[x.Stage] = append(g.pending[x.Stage], x.Job)
 		}
 	}
+}
+
+// reuse asks every other job for its verdict, as if the index had proposed it, until one agrees.
+func (g *simulation) reuse(own string, cmd *eventv1.ReuseVerdict) bool {
+	return slices.ContainsFunc(g.jobs, func(other string) bool {
+		if other == own {
+			return false
+		}
+		_, err := g.scene.Do(actors.JobAddress(other), cmd)
+		return err == nil
+	})
 }
 
 func (g *simulation) submit(jobID string, cmd *eventv1.SubmitJob) {
@@ -120,7 +145,7 @@ func (g *simulation) endJob(jobID string, succeed bool) {
 
 func outputOf(jobID string, round uint32) *eventv1.BlobRef {
 	sum := make([]byte, 32)
-	copy(sum, fmt.Sprint(jobID[:20], "-", round))
+	copy(sum, fmt.Sprint(jobID, "-", round))
 	return &eventv1.BlobRef{Sha256: sum, Size: 1}
 }
 
@@ -202,10 +227,7 @@ func TestRequeuedAndEditedJobsSettleTheirChunks(t *testing.T) {
 			p.Stages = append(p.Stages, s)
 		}
 		p.MaxFailures = rapid.Uint32Range(0, 10).Draw(rt, "tolerated")
-		g := &simulation{t: rt, scene: story.NewScene(rt, &job.EntityType, &assignment.EntityType, &pipeline.EntityType), pending: map[uint32][]*eventv1.SettledJob{}, known: map[string]replayed{}}
-		if err := g.do(actors.PipelineAddress(id), &eventv1.SubmitPipeline{Spec: p}); err != nil {
-			rt.Fatal(err)
-		}
+		g := newSimulation(rt, p)
 		for range rapid.IntRange(0, 30).Draw(rt, "steps") {
 			g.step()
 		}

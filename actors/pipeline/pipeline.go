@@ -18,6 +18,12 @@
 // reopened. The stage then waits for that job, which can fill the hole. Only one job at a time
 // holds the claim to a chunk. A competing job is cancelled, as is a job that is reopened after its
 // stage has ended. Reopened chunks do not count towards the window.
+//
+// A chunk can take the verdict of an earlier job instead of having its own. A stage that reduces is
+// repeated, under a new stage number each time, until it has one chunk. It tolerates no holes.
+//
+// A pipeline that has failed or was cancelled keeps the outputs of its stage, and can be resumed. The
+// chunks without an outcome then get new jobs, because their old ones were cancelled.
 package pipeline
 
 import (
@@ -35,6 +41,7 @@ var (
 	ErrEnded           = errors.New("pipeline has ended")
 	ErrNotGathering    = errors.New("pipeline is not waiting to start this stage")
 	ErrInputConflict   = errors.New("the chunks do not continue the pipeline's input")
+	ErrNotResumable    = errors.New("pipeline cannot be resumed")
 )
 
 // These are the limits of a pipeline. Lengths are in bytes.
@@ -52,7 +59,7 @@ const (
 // A Phase is a step in the life cycle of a pipeline.
 type Phase uint8
 
-// These are the phases of a pipeline. Completed, Failed and Cancelled are final.
+// These are the phases of a pipeline. Completed, Failed and Cancelled end it, but the last two allow a resumption.
 const (
 	Absent    Phase = iota
 	Running         // waiting for the jobs of the current stage
@@ -79,7 +86,9 @@ type State struct {
 	Phase Phase
 	Spec  *eventv1.PipelineSpec
 
-	Window uint32 // the limit on open jobs
+	Window      uint32 // the limit on open jobs
+	MaxFailures uint32 // the spec's value, unless a resumption has changed it
+	Resumptions uint32
 	// Input lists the parts of the first stage. It is kept after that stage, to recognise a repeated
 	// AddChunks.
 	Input []Part
@@ -88,7 +97,10 @@ type State struct {
 
 	// These fields describe the current stage, or the last one that ran.
 	Stage     uint32
-	Manifest  *eventv1.BlobRef // of the first part
+	Work      *eventv1.StageSpec // the stage's spec, which a resumption may have changed
+	specIndex int                // the index of that spec in Spec.Stages; less than Stage once a reduction has repeated
+	repeats   bool               // the stage is a level of a reduction, and another level follows
+	Manifest  *eventv1.BlobRef   // of the first part
 	Parts     []Part
 	Chunks    uint32
 	Submitted uint32 // jobs were submitted for the chunks [0, Submitted)
@@ -96,11 +108,13 @@ type State struct {
 	Latest    Range  // the chunks that the latest fact added to the submitted ones
 	Results   Results
 	Reopened  Reopened
+	retried   []string // the dead letters whose chunks the latest resumption retries
 
 	Failures    uint32 // dead-lettered jobs of all stages
 	OutputBytes uint64 // total output size, once completed
 	Detail      string // the reason, if failed or cancelled
 	By          string // the user who cancelled it
+	Tainted     bool   // see PipelineFailed.tainted
 }
 
 // SubmitReply is the reply to SubmitPipeline. Existing is true if the pipeline had already been
@@ -132,4 +146,6 @@ func (s *State) Unsubmitted() bool { return s.Phase == Running && s.Submitted < 
 
 // Open returns the ranges of the current stage's chunks that are submitted but have no recorded
 // outcome.
-func (s *State) Open() []Range { return s.Results.open(s.Submitted) }
+func (s *State) Open() []Range {
+	return s.Results.open(s.Submitted, func(uint32) bool { return false })
+}

@@ -75,11 +75,11 @@ func TestOneStage(t *testing.T) {
 	p := spec(3, stage(each))
 	s := submitted(t, p)
 	s.Then(&eventv1.PipelineSubmitted{Spec: p}, &eventv1.StageStarted{Manifest: ref(999), Chunks: 3})
-	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 0, To: 3})
+	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 0, To: 3})
 	s.Replies(pipeline.SubmitReply{ID: id}).IsDone(false)
 
 	s.When(settle(0, verified(2), verified(0))).Then(&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{verified(2), verified(0)}}).Effects()
-	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 1, To: 2})
+	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 1, To: 2})
 	s.When(settle(0, verified(2), verified(0))).Nothing() // duplicates
 	s.When(settle(1, verified(1))).Nothing()              // another stage
 	s.When(settle(0, verified(3))).Nothing()              // no such chunk
@@ -112,7 +112,7 @@ func TestStagesFeedEachOther(t *testing.T) {
 	s.When(&eventv1.StartStage{Stage: 1, Chunks: 2}).Refuses(pipeline.ErrInvalid)
 	start := &eventv1.StartStage{Stage: 1, Manifest: ref(50), Chunks: 2}
 	s.When(start).Then(&eventv1.StageStarted{Stage: 1, Manifest: ref(50), Chunks: 2})
-	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Manifest: ref(50), To: 2})
+	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Stage: 1, Work: p.Stages[1], Manifest: ref(50), To: 2})
 	s.When(start).Nothing()
 
 	s.When(settle(1, verified(0), verified(1))).ThenTypes("JobsSettled", "StageCompleted")
@@ -126,14 +126,14 @@ func TestStagesFeedEachOther(t *testing.T) {
 func TestWindowMovesOnInLargeSteps(t *testing.T) {
 	p := spec(1000, stage(each))
 	s := submitted(t, p)
-	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), To: pipeline.Window})
+	s.Effects(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), To: pipeline.Window})
 	s.When(settle(0, verified(300))).Nothing() // not submitted yet
 	s.When(settle(0, verifiedRange(0, 127)...)).Effects()
 	s.When(settle(0, verified(200))).Effects(
-		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 256, To: 384},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 256, To: 384},
 	)
 	// includes the settled chunk 200
-	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 127, To: 384})
+	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 127, To: 384})
 }
 
 func TestToleratedFailuresAreSkippedByNextStage(t *testing.T) {

@@ -1,6 +1,8 @@
 package pipeline
 
 import (
+	"slices"
+
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -28,6 +30,11 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	if _, added := facts[0].(*eventv1.ChunksAdded); added || s.InputDeadlineUs != 0 {
 		effects = append(effects, s.inputTimer())
 	}
+	for _, fact := range facts {
+		if f, ok := fact.(*eventv1.PipelineResumed); ok {
+			return slices.Concat(effects, s.discardRetried(f.By), s.pendingEffects())
+		}
+	}
 	switch facts[len(facts)-1].(type) {
 	case *eventv1.StageStarted, *eventv1.JobsSettled, *eventv1.ChunksAdded, *eventv1.WindowChanged:
 		effects = s.submitChunks(effects, latest)
@@ -43,10 +50,14 @@ func (s *State) pendingEffects() []actors.Effect {
 	switch s.Phase {
 	case Running:
 		var effects []actors.Effect
-		for _, r := range mergeRanges(s.Open()) {
+		ranges := s.unclaimed()
+		if s.Resumptions == 0 && !s.reuses() { // Otherwise a finished chunk would get a second job.
+			ranges = mergeRanges(ranges)
+		}
+		for _, r := range ranges {
 			effects = s.submitChunks(effects, r)
 		}
-		return append(effects, s.reopenEditedJobs()...)
+		return append(effects, s.reopenClaimedJobs()...)
 	case Gathering:
 		return []actors.Effect{s.gather()}
 	case Failed, Cancelled:
@@ -63,34 +74,46 @@ func (s *State) submitChunks(effects []actors.Effect, r Range) []actors.Effect {
 			break
 		}
 		effects = append(effects, actors.SubmitChunks{
-			Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Manifest: part.Manifest, First: part.From, From: from, To: to,
+			Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Work: s.Work, Resumption: s.Resumptions, Reuse: s.reuses(),
+			Manifest: part.Manifest, First: part.From, From: from, To: to,
 		})
 	}
 	return effects
 }
 
+// reuses reports whether the pipeline's chunks may take earlier verdicts. Only pipelines of rules
+// version 4, which have prefixed jobs, do so.
+func (s *State) reuses() bool { return s.Spec.GetPrefixedJobs() && !s.Spec.GetNoReuse() }
+
 func (s *State) gather() actors.Effect {
-	next := s.Stage + 1
-	g := actors.GatherStage{Pipeline: s.ID, Stage: next, Outputs: s.Outputs()}
-	if stages := s.Spec.GetStages(); int(next) < len(stages) && stages[next].GetFeed() == eventv1.StageFeed_STAGE_FEED_GATHER {
-		g.Recut, g.ChunkBytes = true, stages[next].GetChunkBytes()
+	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs()}
+	switch next := s.nextWork(); next.GetFeed() {
+	case eventv1.StageFeed_STAGE_FEED_GATHER:
+		g.Recut, g.ChunkBytes = true, next.ChunkBytes
+	case eventv1.StageFeed_STAGE_FEED_REDUCE:
+		g.Reduce, g.ChunkBytes = true, next.ChunkBytes
 	}
 	return g
 }
 
-// cancelOpenJobs returns the effects that cancel all jobs that are still open.
+// cancelOpenJobs returns the effects that cancel the jobs that are still open. A failed pipeline that
+// can be resumed lets requeued and edited jobs finish, because a resumption could not repeat an edit.
 func (s *State) cancelOpenJobs() []actors.Effect {
 	reason := "the pipeline failed"
 	if s.Phase == Cancelled {
 		reason = "the pipeline was cancelled"
 	}
 	var effects []actors.Effect
-	for _, r := range s.Open() {
+	for _, r := range s.unclaimed() {
 		effects = append(effects, actors.CancelChunks{
-			Pipeline: s.ID, Stage: s.Stage, From: r.From, To: r.To, Reason: reason, Prefixed: s.Spec.GetPrefixedJobs(),
+			Pipeline: s.ID, Stage: s.Stage, Resumption: s.Resumptions, From: r.From, To: r.To, Reason: reason,
+			Prefixed: s.Spec.GetPrefixedJobs(),
 		})
 	}
-	for _, job := range s.editedJobs() {
+	if s.Phase == Failed && s.CheckResumable() == nil {
+		return effects
+	}
+	for _, job := range s.claimedJobs() {
 		effects = append(effects, cancel(job, reason))
 	}
 	return effects

@@ -11,7 +11,7 @@ import (
 // A Claim identifies the job, and the round of that job, that is responsible for a chunk. Only that
 // job's outcome is recorded for the chunk.
 type Claim struct {
-	Job   string // ID of a job that replaces a dead letter; empty for the job that the pipeline submitted
+	Job   string // the job's ID; empty for the job that the pipeline submitted before any resumption
 	Round uint32
 }
 
@@ -39,7 +39,28 @@ func (s *State) claim(chunk uint32) Claim {
 	if c, ok := s.Reopened[chunk]; ok {
 		return c
 	}
-	return Claim{Round: 1}
+	resumptions := s.Resumptions
+	if s.Results.Settled(chunk) && !s.Results.reused(chunk) {
+		resumptions = uint32(s.Results.source(chunk))
+	}
+	if resumptions == 0 {
+		return Claim{Round: 1}
+	}
+	return Claim{ResumedJobID(s.ID, true, resumptions, s.Stage, chunk), 1}
+}
+
+// isResponsible reports whether a report comes from the job that may set its chunk's outcome. A
+// chunk takes a reused verdict only while it waits for a job that no user has touched. Afterwards
+// it accepts only the correction of a reused verdict.
+func (s *State) isResponsible(j *eventv1.SettledJob) bool {
+	if s.Results.reused(j.Chunk) {
+		return j.Reused != "" && j.Corrected
+	}
+	if j.Reused != "" {
+		_, claimed := s.Reopened[j.Chunk]
+		return !claimed && !s.Results.Settled(j.Chunk)
+	}
+	return s.claim(j.Chunk) == claimOf(j)
 }
 
 // claimOf returns the job and round that a report comes from.
@@ -71,7 +92,7 @@ func (s *State) transferClaims(jobs []*eventv1.SettledJob) *eventv1.ChunksReopen
 	next := Reopened{}
 	fact := &eventv1.ChunksReopened{Stage: s.Stage}
 	for _, j := range jobs {
-		if j.Chunk >= s.Submitted {
+		if j.Chunk >= s.Submitted || j.Reused != "" {
 			continue
 		}
 		claim, ok := next[j.Chunk]
@@ -122,24 +143,31 @@ func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 	return effects
 }
 
-// editedJobs returns the IDs of the jobs that replace dead letters and are responsible for a chunk
-// without an outcome. The pipeline did not submit these jobs itself.
-func (s *State) editedJobs() []string {
+// claimedJobs returns the IDs of the requeued and edited jobs that are responsible for a chunk without
+// an outcome, except those that the effects for ranges of chunks reach.
+func (s *State) claimedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(s.Reopened)) {
-		if c := s.Reopened[chunk]; c.Job != "" && !s.Results.Settled(chunk) {
-			jobs = append(jobs, c.Job)
+		if c := s.Reopened[chunk]; (c.Job != "" || s.Spec.GetPrefixedJobs()) && !s.Results.Settled(chunk) {
+			jobs = append(jobs, s.jobOf(c, s.Stage, chunk))
 		}
 	}
 	return jobs
 }
 
-// reopenEditedJobs returns the effects that make the jobs which replace dead letters report their
-// outcome again. SubmitChunks cannot do that, because it addresses only the jobs that the pipeline
-// submitted.
-func (s *State) reopenEditedJobs() []actors.Effect {
+// unclaimed returns the ranges of submitted chunks without an outcome. For a pipeline that can be
+// resumed, it leaves out the chunks of requeued and edited jobs, which may be from before a resumption.
+func (s *State) unclaimed() []Range {
+	return s.Results.open(s.Submitted, func(chunk uint32) bool {
+		_, claimed := s.Reopened[chunk]
+		return claimed && s.Spec.GetPrefixedJobs()
+	})
+}
+
+// reopenClaimedJobs returns the effects that make the claimed jobs report their outcome again.
+func (s *State) reopenClaimedJobs() []actors.Effect {
 	var effects []actors.Effect
-	for _, job := range s.editedJobs() {
+	for _, job := range s.claimedJobs() {
 		effects = append(effects, actors.Tell{To: actors.JobAddress(job), Command: &eventv1.Command{
 			Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}},
 		}})

@@ -61,7 +61,7 @@ func TestStageWaitsForARequeuedJob(t *testing.T) {
 	if st := s.State().(pipeline.State); st.Settled != 2 || st.Failures != 0 || st.Phase != pipeline.Running {
 		t.Errorf("%d settled, %d failures, %s", st.Settled, st.Failures, st.Phase)
 	}
-	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: s.State().(pipeline.State).Spec, Manifest: ref(999), From: 1, To: 2})
+	s.Reloaded(actors.SubmitChunks{Pipeline: id, Spec: s.State().(pipeline.State).Spec, Work: stage(each), Manifest: ref(999), From: 1, To: 2})
 	s.When(settle(0, inRound(2, verified(1)))).ThenTypes("JobsSettled", "StageCompleted", "PipelineCompleted")
 	if n := len(s.State().(pipeline.State).Results.Output(1).GetSha256()); n != 32 {
 		t.Error("the hole is not filled")
@@ -101,7 +101,7 @@ func TestEditedJobTakesTheChunk(t *testing.T) {
 		Then(reopened(&eventv1.ReopenedChunk{Chunk: 1, Job: first, Round: 1, Hole: true})).Effects()
 	p := s.State().(pipeline.State).Spec
 	s.Reloaded(
-		actors.SubmitChunks{Pipeline: id, Spec: p, Manifest: ref(999), From: 1, To: 3},
+		actors.SubmitChunks{Pipeline: id, Spec: p, Work: p.Stages[0], Manifest: ref(999), From: 1, To: 3},
 		actors.Tell{To: actors.JobAddress(first), Command: &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}},
 	)
 	// The discarded job responds to the repeated submission.

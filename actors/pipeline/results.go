@@ -2,6 +2,7 @@ package pipeline
 
 import (
 	"crypto/sha256"
+	"math"
 	"slices"
 
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -24,7 +25,11 @@ type page struct {
 	states [pageSize]chunkState
 	sums   [pageSize][sha256.Size]byte
 	sizes  [pageSize]uint64
+	// sources holds the number of resumptions before each settled chunk's job was submitted, or reusedSource.
+	sources [pageSize]uint16
 }
+
+const reusedSource = math.MaxUint16
 
 type chunkState uint8
 
@@ -59,16 +64,41 @@ func (r Results) Settled(chunk uint32) bool { return r.state(chunk) != chunkUnse
 // Failed reports whether the chunk's job ended without a verified output.
 func (r Results) Failed(chunk uint32) bool { return r.state(chunk) == chunkFailed }
 
+// source returns the entry of page.sources for a settled chunk.
+func (r Results) source(chunk uint32) uint16 { return r.pages[chunk/pageSize].sources[chunk%pageSize] }
+
+// reused reports whether the chunk's outcome comes from the job of another chunk.
+func (r Results) reused(chunk uint32) bool {
+	return r.Settled(chunk) && r.source(chunk) == reusedSource
+}
+
+// failed returns the failed chunks below submitted.
+func (r Results) failed(submitted uint32) (chunks []uint32) {
+	for i := uint32(0); i < submitted && uint32(len(chunks)) < r.failures; i++ {
+		if r.Failed(i) {
+			chunks = append(chunks, i)
+		}
+	}
+	return chunks
+}
+
 // verified returns the number of chunks that have an output.
 func (r Results) verified() uint32 { return r.settled - r.failures }
 
 // with returns a copy of r with the outcomes of the jobs added. Chunk numbers must be below
-// MaxStageChunks, and verified jobs must have a valid output.
-func (r Results) with(jobs []*eventv1.SettledJob) Results {
+// MaxStageChunks, and verified jobs must have a valid output. resumptions is the pipeline's count.
+func (r Results) with(jobs []*eventv1.SettledJob, resumptions uint32) Results {
 	next := r
 	next.pages = slices.Clone(r.pages)
 	for _, j := range jobs {
+		source := uint16(resumptions)
+		if j.GetReused() != "" {
+			source = reusedSource
+		} else if next.Settled(j.GetChunk()) {
+			source = next.source(j.GetChunk())
+		}
 		p, i := next.unsettle(r, j.GetChunk())
+		p.sources[i] = source
 		next.settled++
 		if !j.GetVerified() {
 			p.states[i] = chunkFailed
@@ -112,7 +142,7 @@ func (r *Results) unsettle(original Results, chunk uint32) (*page, uint32) {
 		r.failures--
 	}
 	r.bytes -= p.sizes[i]
-	p.states[i], p.sums[i], p.sizes[i] = chunkUnsettled, [sha256.Size]byte{}, 0
+	p.states[i], p.sums[i], p.sizes[i], p.sources[i] = chunkUnsettled, [sha256.Size]byte{}, 0, 0
 	return p, i
 }
 
@@ -142,19 +172,16 @@ func (r Results) outputs(chunks uint32) []*eventv1.BlobRef {
 	return list
 }
 
-// open returns the ranges of unsettled chunks below submitted.
-func (r Results) open(submitted uint32) []Range {
-	var ranges []Range
-	for i := uint32(0); i < submitted; {
-		if r.Settled(i) {
-			i++
-			continue
+// open returns the ranges of unsettled chunks below submitted, without those that skip selects.
+func (r Results) open(submitted uint32, skip func(chunk uint32) bool) (ranges []Range) {
+	for i := range submitted {
+		switch n := len(ranges); {
+		case r.Settled(i) || skip(i):
+		case n > 0 && ranges[n-1].To == i:
+			ranges[n-1].To++
+		default:
+			ranges = append(ranges, Range{i, i + 1})
 		}
-		from := i
-		for i < submitted && !r.Settled(i) {
-			i++
-		}
-		ranges = append(ranges, Range{from, i})
 	}
 	return ranges
 }

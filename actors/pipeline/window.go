@@ -12,7 +12,7 @@ const refillBatch = Window / 2
 // fillWindow marks further chunks as submitted if the window has space for them, and sets Latest.
 func (s *State) fillWindow() {
 	from := s.Submitted
-	if open := s.Submitted - min(s.Settled, s.Submitted); open+refillBatch <= s.Window {
+	if open := s.Submitted - min(s.Settled, s.Submitted); s.Phase == Running && open+refillBatch <= s.Window {
 		s.Submitted = max(s.Submitted, min(s.Chunks, s.Settled+s.Window))
 	}
 	s.Latest = Range{from, s.Submitted}

@@ -30,6 +30,7 @@ var namedErrors = map[string]error{
 	"job.ErrDecided": job.ErrDecided, "job.ErrDeadLettered": job.ErrDeadLettered, "job.ErrNotDeadLettered": job.ErrNotDeadLettered,
 	"job.ErrNoSlot": job.ErrNoSlot, "job.ErrSlotClosed": job.ErrSlotClosed, "job.ErrNotRefereed": job.ErrNotRefereed,
 	"job.ErrTooManyRounds": job.ErrTooManyRounds, "job.ErrAnotherRound": job.ErrAnotherRound, "job.ErrNoSpare": job.ErrNoSpare,
+	"job.ErrNotReusable": job.ErrNotReusable,
 
 	"assignment.ErrInvalid": assignment.ErrInvalid, "assignment.ErrNotWaiting": assignment.ErrNotWaiting,
 	"assignment.ErrStaleToken": assignment.ErrStaleToken, "assignment.ErrStaleTimer": assignment.ErrStaleTimer,
@@ -42,6 +43,7 @@ var namedErrors = map[string]error{
 	"pipeline.ErrNotFound": pipeline.ErrNotFound, "pipeline.ErrInvalid": pipeline.ErrInvalid,
 	"pipeline.ErrRequestConflict": pipeline.ErrRequestConflict, "pipeline.ErrEnded": pipeline.ErrEnded,
 	"pipeline.ErrNotGathering": pipeline.ErrNotGathering, "pipeline.ErrInputConflict": pipeline.ErrInputConflict,
+	"pipeline.ErrNotResumable": pipeline.ErrNotResumable,
 
 	"allowance.ErrInvalid": allowance.ErrInvalid, "allowance.ErrWrongKey": allowance.ErrWrongKey,
 

@@ -383,8 +383,10 @@ type SettledJob struct {
 	Reason    DeadLetterReason       `protobuf:"varint,4,opt,name=reason,proto3,enum=shardy.event.v1.DeadLetterReason" json:"reason,omitempty"` // Set only for a dead letter.
 	Corrected bool                   `protobuf:"varint,10,opt,name=corrected,proto3" json:"corrected,omitempty"`                                // This outcome replaces an earlier, wrong one.
 	Reused    string                 `protobuf:"bytes,11,opt,name=reused,proto3" json:"reused,omitempty"`                                       // The id of the job whose verdict the chunk takes, if it has no job of its own.
+	// The job's id. Empty means the job that the pipeline submitted for the chunk before any resumption.
+	// Facts have it only if the pipeline has prefixed_jobs.
+	Job string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
-	Job           string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`                                           // The job's id. Empty means the job that the pipeline itself submitted for the chunk.
 	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`                                      // The job's round. 0 means 1.
 	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the job that it replaces.
 	ReplacedRound uint32 `protobuf:"varint,8,opt,name=replaced_round,json=replacedRound,proto3" json:"replaced_round,omitempty"` // The round in which the replaced job ended.
@@ -1002,6 +1004,7 @@ func (x *PipelineCompleted) GetOutputBytes() uint64 {
 type PipelineFailed struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Detail        string                 `protobuf:"bytes,1,opt,name=detail,proto3" json:"detail,omitempty"`
+	Tainted       bool                   `protobuf:"varint,2,opt,name=tainted,proto3" json:"tainted,omitempty"` // A stage has consumed an output that was later found to be wrong, so nothing can be kept.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1041,6 +1044,13 @@ func (x *PipelineFailed) GetDetail() string {
 		return x.Detail
 	}
 	return ""
+}
+
+func (x *PipelineFailed) GetTainted() bool {
+	if x != nil {
+		return x.Tainted
+	}
+	return false
 }
 
 type PipelineCancelled struct {
@@ -1748,9 +1758,10 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\x0eStageCompleted\x12\x14\n" +
 	"\x05stage\x18\x01 \x01(\rR\x05stage\"6\n" +
 	"\x11PipelineCompleted\x12!\n" +
-	"\foutput_bytes\x18\x01 \x01(\x04R\voutputBytes\"(\n" +
+	"\foutput_bytes\x18\x01 \x01(\x04R\voutputBytes\"B\n" +
 	"\x0ePipelineFailed\x12\x16\n" +
-	"\x06detail\x18\x01 \x01(\tR\x06detail\";\n" +
+	"\x06detail\x18\x01 \x01(\tR\x06detail\x12\x18\n" +
+	"\atainted\x18\x02 \x01(\bR\atainted\";\n" +
 	"\x11PipelineCancelled\x12\x0e\n" +
 	"\x02by\x18\x01 \x01(\tR\x02by\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x94\x01\n" +

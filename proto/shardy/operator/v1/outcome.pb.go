@@ -25,7 +25,7 @@ const (
 type WatchResultsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // The pipeline's ID.
-	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response.
+	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"` // To resume an interrupted call, the cursor of the last response. Some results may be sent again.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -77,7 +77,7 @@ func (x *WatchResultsRequest) GetCursor() uint64 {
 type WatchResultsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Results       []*ChunkResult         `protobuf:"bytes,1,rep,name=results,proto3" json:"results,omitempty"` // Empty in the first response and in keep-alive responses.
-	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`  // Never lower than in the previous response that had results.
+	Cursor        uint64                 `protobuf:"varint,2,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -129,10 +129,13 @@ func (x *WatchResultsResponse) GetCursor() uint64 {
 type ChunkResult struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
-	Output        *v1.BlobRef            `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`        // Unset if the chunk failed. The content is at /blob/{sha256}.
-	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`              // The job whose verdict or dead letter this is.
-	Reused        bool                   `protobuf:"varint,4,opt,name=reused,proto3" json:"reused,omitempty"`       // The job computed an equal chunk earlier.
-	Corrected     bool                   `protobuf:"varint,5,opt,name=corrected,proto3" json:"corrected,omitempty"` // The result replaces a wrong one.
+	Output        *v1.BlobRef            `protobuf:"bytes,2,opt,name=output,proto3" json:"output,omitempty"`                                  // Unset if the chunk failed.
+	Job           string                 `protobuf:"bytes,3,opt,name=job,proto3" json:"job,omitempty"`                                        // The job whose verdict or dead letter this is.
+	Reused        bool                   `protobuf:"varint,4,opt,name=reused,proto3" json:"reused,omitempty"`                                 // The job computed an equal chunk earlier.
+	Corrected     bool                   `protobuf:"varint,5,opt,name=corrected,proto3" json:"corrected,omitempty"`                           // The result replaces a wrong one.
+	Data          []byte                 `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`                                      // The output, if it has at most 256 KiB. DownloadResult sends a larger one for the job.
+	InputChunk    *uint32                `protobuf:"varint,7,opt,name=input_chunk,json=inputChunk,proto3,oneof" json:"input_chunk,omitempty"` // See FailedChunk.input_chunk.
+	Origin        string                 `protobuf:"bytes,8,opt,name=origin,proto3" json:"origin,omitempty"`                                  // The ChunkInput.origin of that chunk.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -200,6 +203,27 @@ func (x *ChunkResult) GetCorrected() bool {
 		return x.Corrected
 	}
 	return false
+}
+
+func (x *ChunkResult) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *ChunkResult) GetInputChunk() uint32 {
+	if x != nil && x.InputChunk != nil {
+		return *x.InputChunk
+	}
+	return 0
+}
+
+func (x *ChunkResult) GetOrigin() string {
+	if x != nil {
+		return x.Origin
+	}
+	return ""
 }
 
 type ListFailedChunksRequest struct {
@@ -562,13 +586,18 @@ const file_shardy_operator_v1_outcome_proto_rawDesc = "" +
 	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"i\n" +
 	"\x14WatchResultsResponse\x129\n" +
 	"\aresults\x18\x01 \x03(\v2\x1f.shardy.operator.v1.ChunkResultR\aresults\x12\x16\n" +
-	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"\x9d\x01\n" +
+	"\x06cursor\x18\x02 \x01(\x04R\x06cursor\"\xff\x01\n" +
 	"\vChunkResult\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x120\n" +
 	"\x06output\x18\x02 \x01(\v2\x18.shardy.event.v1.BlobRefR\x06output\x12\x10\n" +
 	"\x03job\x18\x03 \x01(\tR\x03job\x12\x16\n" +
 	"\x06reused\x18\x04 \x01(\bR\x06reused\x12\x1c\n" +
-	"\tcorrected\x18\x05 \x01(\bR\tcorrected\"e\n" +
+	"\tcorrected\x18\x05 \x01(\bR\tcorrected\x12\x12\n" +
+	"\x04data\x18\x06 \x01(\fR\x04data\x12$\n" +
+	"\vinput_chunk\x18\a \x01(\rH\x00R\n" +
+	"inputChunk\x88\x01\x01\x12\x16\n" +
+	"\x06origin\x18\b \x01(\tR\x06originB\x0e\n" +
+	"\f_input_chunk\"e\n" +
 	"\x17ListFailedChunksRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1b\n" +
 	"\tpage_size\x18\x02 \x01(\rR\bpageSize\x12\x1d\n" +
@@ -660,6 +689,7 @@ func file_shardy_operator_v1_outcome_proto_init() {
 		return
 	}
 	file_shardy_operator_v1_operator_proto_init()
+	file_shardy_operator_v1_outcome_proto_msgTypes[2].OneofWrappers = []any{}
 	file_shardy_operator_v1_outcome_proto_msgTypes[5].OneofWrappers = []any{}
 	file_shardy_operator_v1_outcome_proto_msgTypes[6].OneofWrappers = []any{}
 	type x struct{}

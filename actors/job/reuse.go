@@ -1,0 +1,123 @@
+package job
+
+import (
+	"cmp"
+	"crypto/sha256"
+	"encoding/binary"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/allowance"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// MaxReuses is the number of chunks that can take one job's verdict. It bounds the job's stream. A
+// further chunk is computed, and its own verdict is reused from then on.
+const MaxReuses = 256
+
+// A ReuseKey identifies a computation of one tenant by its module, shared data and input. Jobs with
+// the same key have the same result, unless one of them exceeds its limits.
+type ReuseKey [16]byte
+
+// ReuseKeyOf returns the key of a job. An index of keys only proposes a verdict for reuse. The job
+// that holds the verdict compares the specs in full, so a collision cannot cause a wrong result.
+func ReuseKeyOf(spec *eventv1.JobSpec) ReuseKey {
+	b := make([]byte, 0, 256)
+	b = append(binary.AppendUvarint(b, uint64(len(spec.GetTenant()))), spec.GetTenant()...)
+	b = append(append(b, spec.GetModule()...), spec.GetInput().GetSha256()...)
+	for _, ref := range spec.GetShared() {
+		b = append(b, ref.GetSha256()...)
+	}
+	sum := sha256.Sum256(b)
+	return ReuseKey(sum[:])
+}
+
+// reuse supplies the job's verdict for a chunk of a pipeline. A repeated command reports it again.
+func (s State) reuse(c *eventv1.ReuseVerdict) (actors.Decision, error) {
+	if err := Check(c.Spec, c.Policy); err != nil {
+		return actors.Decision{}, err
+	}
+	if c.Spec.Pipeline == "" {
+		return actors.Decision{}, malformed("pipeline: only a chunk of a pipeline can reuse a verdict")
+	}
+	if why := s.whyNotReusable(withOutputLimit(c.Spec, c.Policy), c.Policy); why != "" {
+		return actors.Decision{}, fmt.Errorf("%w: %s", ErrNotReusable, why)
+	}
+	fact := &eventv1.VerdictReused{Pipeline: c.Spec.Pipeline, Stage: c.Spec.Stage, Chunk: c.Spec.Chunk}
+	switch {
+	case slices.ContainsFunc(s.Reuses, func(r *eventv1.VerdictReused) bool { return proto.Equal(r, fact) }):
+		return actors.Decision{Effects: []actors.Effect{s.settleReuse(fact, s.Verdict.Corrects)}}, nil
+	case len(s.Reuses) >= MaxReuses:
+		return actors.Decision{}, fmt.Errorf("%w: %d chunks have taken it", ErrNotReusable, MaxReuses)
+	}
+	return actors.Decision{Facts: []events.Fact{fact}}, nil
+}
+
+// whyNotReusable returns the reason why the verdict cannot stand for a job with this spec and
+// policy, or "" if it can.
+func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) string {
+	const standard = eventv1.JobKind_JOB_KIND_STANDARD
+	switch {
+	case s.Phase != Verified || s.Refereeing:
+		return "the job is not verified, or the referee is checking it"
+	case s.kind() != standard || cmp.Or(spec.Kind, standard) != standard:
+		return "only standard jobs share verdicts"
+	case !sameComputation(s.Spec, spec):
+		return "the tenant, the module, the shared data or the input differs"
+	case spec.FuelLimit < s.Spec.FuelLimit && spec.FuelLimit <= s.Verdict.Fuel:
+		return "the run needed more fuel than the new job allows"
+	case !allowsOutput(spec.Output, s.Spec.Output, s.Verdict.Output):
+		return "the new job has other requirements for its output"
+	case spec.Proof.GetSystem() != 0 && !proto.Equal(spec.Proof, s.Spec.Proof):
+		return "the new job requires another proof"
+	case s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.Spec.MinTier < spec.MinTier || !atLeastAsStrict(s.Policy, p)):
+		return "the new job has stricter rules"
+	}
+	return ""
+}
+
+func sameComputation(a, b *eventv1.JobSpec) bool {
+	sameBlob := func(a, b *eventv1.BlobRef) bool { return proto.Equal(a, b) }
+	return a.Tenant == b.Tenant && slices.Equal(a.Module, b.Module) && sameBlob(a.Input, b.Input) && slices.EqualFunc(a.Shared, b.Shared, sameBlob)
+}
+
+// allowsOutput reports whether an output that has passed the requirements had also passes want.
+func allowsOutput(want, had *eventv1.OutputSpec, output *eventv1.BlobRef) bool {
+	return want.GetDtype() == had.GetDtype() && slices.Equal(want.GetShape(), had.GetShape()) &&
+		(want.GetAllowNonFinite() || !had.GetAllowNonFinite()) && output.GetSize() <= cmp.Or(want.GetMaxBytes(), defaultOutputLimit)
+}
+
+// atLeastAsStrict reports whether votes under the policy had give as much certainty as under want.
+func atLeastAsStrict(had, want *eventv1.JobPolicy) bool {
+	const never = eventv1.RefereeMode_REFEREE_MODE_NEVER
+	bounded := want.MaxWrongPerMillion == 0 ||
+		had.MaxWrongPerMillion > 0 && had.MaxWrongPerMillion <= want.MaxWrongPerMillion && allowance.Value(had) >= allowance.Value(want)
+	return bounded && had.Margin >= want.Margin && max(firstWave(had), had.Margin) >= firstWave(want) &&
+		(had.RequireAttestation || !want.RequireAttestation) && (!had.KnownAlone || want.KnownAlone) &&
+		(had.Referee != never || want.Referee == never)
+}
+
+// settleReuse returns the effect that reports the job's outcome to a pipeline that reuses it.
+func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Effect {
+	end := &eventv1.SettledJob{Chunk: r.Chunk, Reused: s.ID, Corrected: corrected, Reason: s.DeadLetter.GetReason()}
+	if s.Phase == Verified {
+		end.Verified, end.Output = true, s.Verdict.Output
+	}
+	return actors.SettleChunk{Pipeline: r.Pipeline, Stage: r.Stage, Job: end}
+}
+
+// correctReuses appends the effects that report a corrected outcome to the pipelines that have
+// reused the verdict.
+func (s *State) correctReuses(effects []actors.Effect) []actors.Effect {
+	if !s.Verdict.GetCorrects() && !s.DeadLetter.GetCorrects() {
+		return effects
+	}
+	for _, r := range s.Reuses {
+		effects = append(effects, s.settleReuse(r, true))
+	}
+	return effects
+}

@@ -1,0 +1,91 @@
+package job_test
+
+import (
+	"testing"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/story"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+var laterPipeline = events.DeriveEntityID([]byte("a later pipeline"))
+
+// reuseFor returns the request of a chunk that equals the job in every respect.
+func reuseFor(s *story.Story, chunk uint32) *eventv1.ReuseVerdict {
+	state := s.State().(job.State)
+	c := &eventv1.ReuseVerdict{Spec: proto.CloneOf(state.Spec), Policy: proto.CloneOf(state.Policy)}
+	c.Spec.Pipeline, c.Spec.Chunk = laterPipeline, chunk
+	return c
+}
+
+func reuseReport(output string, corrected bool) actors.Effect {
+	return actors.SettleChunk{Pipeline: laterPipeline, Job: &eventv1.SettledJob{
+		Chunk: 7, Reused: id, Verified: true, Output: blob(output), Corrected: corrected,
+	}}
+}
+
+func TestCorrectionReachesPipelineThatReusedVerdict(t *testing.T) {
+	s := verifiedUnchecked(t)
+	s.When(reuseFor(s, 7)).Then(&eventv1.VerdictReused{Pipeline: laterPipeline, Chunk: 7}).Effects(reuseReport("x", false))
+	s.When(reuseFor(s, 7)).Then().Effects(reuseReport("x", false))
+	s.Reloaded(actors.Forget{Job: id})
+
+	s.When(&eventv1.ReviewJob{Lie: dishonestJob})
+	s.When(reuseFor(s, 8)).Refuses(job.ErrNotReusable)
+	s.When(referee("right")).Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
+}
+
+func TestVerdictIsReusedOnlyUnderRulesAtLeastAsStrict(t *testing.T) {
+	for name, tc := range map[string]struct {
+		change func(*eventv1.JobSpec, *eventv1.JobPolicy)
+		reused bool
+	}{
+		"more fuel":         {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit *= 2 }, true},
+		"enough fuel":       {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = 6 }, true},
+		"fewer replicas":    {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Redundancy, p.Margin = 1, 1 }, true},
+		"a wider allowance": {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.MaxWrongPerMillion++ }, true},
+		"too little fuel":   {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.FuelLimit = 4 }, false},
+		"another tenant":    {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Tenant = "other" }, false},
+		"another module":    {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Module[0]++ }, false},
+		"another input":     {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Input = blob("other") }, false},
+		"shared data":       {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Shared = append(s.Shared, blob("data")) }, false},
+		"a stress job":      {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.Kind = eventv1.JobKind_JOB_KIND_STRESS }, false},
+		"a higher tier":     {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) { s.MinTier = 3 }, false},
+		"a typed output": {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+			s.Output = &eventv1.OutputSpec{Dtype: eventv1.ElementType_ELEMENT_TYPE_F32}
+		}, false},
+		"a proof": {func(s *eventv1.JobSpec, _ *eventv1.JobPolicy) {
+			s.Proof = &eventv1.ProofSpec{System: eventv1.ProofSystem_PROOF_SYSTEM_GROTH16_BN254, VerificationKey: blob("key")}
+		}, false},
+		"more replicas":       {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Redundancy++ }, false},
+		"a wider margin":      {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Margin, p.Redundancy = 3, 3 }, false},
+		"a smaller allowance": {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.MaxWrongPerMillion-- }, false},
+		"a higher value":      {func(_ *eventv1.JobSpec, p *eventv1.JobPolicy) { p.Value = 9 }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := verifiedUnchecked(t)
+			c := reuseFor(s, 7)
+			tc.change(c.Spec, c.Policy)
+			if s.When(c); tc.reused {
+				s.ThenTypes("VerdictReused")
+			} else {
+				s.Refuses(job.ErrNotReusable)
+			}
+		})
+	}
+}
+
+func TestReuseNeedsAVerdictAndIsBounded(t *testing.T) {
+	open := jobWithAllowance(t)
+	open.When(reuseFor(open, 0)).Refuses(job.ErrNotReusable)
+	s := verifiedUnchecked(t)
+	for chunk := range uint32(job.MaxReuses) {
+		s.Given(&eventv1.VerdictReused{Pipeline: laterPipeline, Chunk: chunk})
+	}
+	s.When(reuseFor(s, job.MaxReuses)).Refuses(job.ErrNotReusable)
+	s.When(reuseFor(s, 7)).Then().Effects(reuseReport("x", false))
+}

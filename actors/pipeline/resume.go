@@ -1,0 +1,161 @@
+package pipeline
+
+import (
+	"fmt"
+	"maps"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// MaxResumptions is the number of times that a pipeline can be resumed.
+const MaxResumptions = 10_000
+
+// maxDiscards is the number of dead letters that a resumption discards because it retries their
+// chunks. Any others stay until a user discards them.
+const maxDiscards = 1024
+
+// stopped reports whether the pipeline has failed or was cancelled.
+func (s *State) stopped() bool { return s.Phase == Failed || s.Phase == Cancelled }
+
+// keepsOutputs reports whether the pipeline has stopped and still keeps the outputs of its stage up
+// to date. Only pipelines of rules version 4, which have prefixed jobs, do so.
+func (s *State) keepsOutputs() bool { return s.stopped() && s.Spec.GetPrefixedJobs() && !s.Tainted }
+
+// CheckResumable returns nil if the pipeline can be resumed, and otherwise the reason.
+func (s *State) CheckResumable() error {
+	why := ""
+	switch {
+	case !s.stopped():
+		why = "it has neither failed nor been cancelled"
+	case s.Tainted:
+		why = "it has used an output that was later found to be wrong; submit it again"
+	case !s.keepsOutputs():
+		why = "an earlier release accepted it; submit it again"
+	case s.InputDeadlineUs != 0:
+		why = "its input is incomplete; submit it again, which reuses its verified chunks"
+	case s.Resumptions >= MaxResumptions:
+		why = fmt.Sprintf("it has been resumed %d times; submit it again", MaxResumptions)
+	default:
+		return nil
+	}
+	return fmt.Errorf("%w: %s", ErrNotResumable, why)
+}
+
+// resume continues the pipeline and retries the failed chunks of its stage. If the pipeline has
+// been resumed since the caller read it, the command is a repetition and does nothing.
+func (s State) resume(c *eventv1.ResumePipeline) (actors.Decision, error) {
+	if c.Resumptions < s.Resumptions {
+		return actors.Decision{}, nil
+	}
+	if err := s.CheckResumable(); err != nil {
+		return actors.Decision{}, err
+	}
+	if !isText(c.By, MaxText) {
+		return actors.Decision{}, malformed("by: want at most %d bytes of UTF-8", MaxText)
+	}
+	if earlier := s.Failures - s.Results.failures; c.MaxFailures < earlier {
+		return actors.Decision{}, malformed("max_failures %d: %d chunks of earlier stages have failed, and cannot be retried", c.MaxFailures, earlier)
+	}
+	if c.Template != nil {
+		if err := checkStage(withTemplate(s.Work, c.Template), s.Manifest); err != nil {
+			return actors.Decision{}, err
+		}
+	}
+	return s.resumeWith(nil, &eventv1.PipelineResumed{By: c.By, Retries: true, Template: c.Template, MaxFailures: c.MaxFailures})
+}
+
+// resumeWith appends a resumption to facts. If the stage has nothing left to compute, it ends at once.
+func (s State) resumeWith(facts []events.Fact, resumed *eventv1.PipelineResumed) (actors.Decision, error) {
+	s = s.applyResumed(resumed)
+	return actors.Decision{Facts: append(append(facts, resumed), s.conclude(false)...)}, nil
+}
+
+// settleStopped handles reports that arrive after the pipeline has stopped. It records their
+// outcomes, so that no verified work is lost. A failed pipeline resumes when one of its dead letters
+// is requeued or edited.
+func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err error) {
+	reopened := &eventv1.ChunksReopened{}
+	if s.Phase == Failed && s.CheckResumable() == nil {
+		reopened = s.transferClaims(c.Jobs)
+		d.Effects = cancelSuperseded(reopened.Unneeded)
+	} else {
+		d.Effects = s.cancelLateJobs(c)
+	}
+	if len(reopened.Chunks) > 0 {
+		d.Facts = append(d.Facts, reopened)
+		if s, err = s.applyReopened(reopened); err != nil {
+			return actors.Decision{}, err
+		}
+	}
+	outcomes := &eventv1.JobsSettled{Stage: s.Stage}
+	for _, j := range s.newOutcomes(c.Jobs) {
+		if j.Verified || j.Reason != 0 { // The pipeline has cancelled the other jobs itself.
+			outcomes.Jobs = append(outcomes.Jobs, j)
+		}
+	}
+	if len(outcomes.Jobs) > 0 {
+		d.Facts = append(d.Facts, outcomes)
+		if s, err = s.applySettled(outcomes); err != nil {
+			return actors.Decision{}, err
+		}
+	}
+	switch {
+	case len(reopened.Chunks) > 0:
+		return s.resumeWith(d.Facts, &eventv1.PipelineResumed{MaxFailures: s.MaxFailures})
+	case len(d.Facts) == 0:
+		return d, nil
+	case len(reopened.Unneeded) > 0:
+		d.Facts = append([]events.Fact{reopened}, d.Facts...)
+	}
+	return actors.Decision{Facts: d.Facts}, nil
+}
+
+// applyResumed returns the state after a resumption. The jobs that a user has requeued or edited keep
+// their chunks, unless they were cancelled with the pipeline or are retried.
+func (s State) applyResumed(f *eventv1.PipelineResumed) State {
+	claims := maps.Clone(s.Reopened)
+	if s.Phase == Cancelled {
+		maps.DeleteFunc(claims, func(chunk uint32, _ Claim) bool { return !s.Results.Settled(chunk) })
+	}
+	s.retried = nil
+	if f.Retries {
+		failed := s.Results.failed(s.Submitted)
+		for _, chunk := range failed {
+			if !s.Results.reused(chunk) && len(s.retried) < maxDiscards {
+				s.retried = append(s.retried, s.jobOf(s.claim(chunk), s.Stage, chunk))
+			}
+			delete(claims, chunk)
+		}
+		s.setResults(s.Results.without(failed))
+	}
+	if f.Template != nil {
+		s.Work = withTemplate(s.Work, f.Template)
+	}
+	s.Phase, s.Detail, s.By, s.Reopened, s.MaxFailures = Running, "", "", claims, f.MaxFailures
+	s.Resumptions++
+	s.fillWindow()
+	return s
+}
+
+func withTemplate(stage *eventv1.StageSpec, template *eventv1.JobSpec) *eventv1.StageSpec {
+	changed := new(eventv1.StageSpec)
+	proto.Merge(changed, stage)
+	changed.Template = template
+	return changed
+}
+
+// discardRetried returns the effects that discard the dead letters whose chunks the latest
+// resumption retries.
+func (s *State) discardRetried(by string) []actors.Effect {
+	var effects []actors.Effect
+	for _, job := range s.retried {
+		effects = append(effects, actors.Tell{To: actors.JobAddress(job), Command: &eventv1.Command{
+			Kind: &eventv1.Command_DiscardJob{DiscardJob: &eventv1.DiscardJob{By: by, Reason: "the pipeline was resumed, and retries the chunk"}},
+		}})
+	}
+	return effects
+}
