@@ -36,6 +36,7 @@ var allowed = map[string]string{
 	"ExplainJob": "roae", "DownloadResult": "roa", "RunJobs": "roa",
 	"SubmitPipeline": "roa", "GetPipeline": "roae", "ListPipelines": "roae", "WatchPipeline": "roae",
 	"CancelPipeline": "roa", "DownloadOutput": "roa", "AddChunks": "roa",
+	"WatchResults": "roa", "ListFailedChunks": "roae", "ResumePipeline": "roa",
 	"PutBlob": "roa", "AdmitModule": "roa", "ListModules": "roae", "FindBlobs": "roa", "PutBlobs": "roa",
 	"ListWorkers": "roe", "GetWorker": "roe", "DrainWorker": "ro", "BanWorker": "ro", "ReinstateWorker": "ro",
 	"ListDeadLetters": "roae", "DescribeDeadLetter": "roae", "RequeueDeadLetters": "roa", "DiscardDeadLetters": "roa",

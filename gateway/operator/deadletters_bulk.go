@@ -3,8 +3,6 @@ package operator
 import (
 	"context"
 	"errors"
-	"fmt"
-	"sync"
 	"time"
 
 	"connectrpc.com/connect"
@@ -13,7 +11,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/job"
-	"github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -35,7 +32,7 @@ type bulkAction struct {
 }
 
 // RequeueDeadLetters opens a new round for each selected dead letter. A pipeline's chunk is
-// requeued only if the pipeline still waits for it.
+// requeued only if its stage has not ended. That resumes the pipeline if it has failed.
 func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDeadLettersRequest) (*operatorv1.RequeueDeadLettersResponse, error) {
 	by := callerOf(ctx).name
 	pipelines := pipelineCache{api: a}
@@ -55,6 +52,9 @@ func (a *API) RequeueDeadLetters(ctx context.Context, req *operatorv1.RequeueDea
 	})
 	if err != nil {
 		return nil, err
+	}
+	if !req.DryRun {
+		pipelines.awaitResumptions(ctx)
 	}
 	return &operatorv1.RequeueDeadLettersResponse{Outcomes: outcomes, Matched: uint32(len(outcomes)), NextPageToken: next}, nil
 }
@@ -217,64 +217,4 @@ func Refusal(err error) (code connect.Code, reason, detail string) {
 		return e.Code(), reason, e.Message()
 	}
 	return connect.CodeOf(err), reason, err.Error()
-}
-
-// maxCachedPipelines is the maximum size of a pipelineCache.
-const maxCachedPipelines = 64
-
-// pipelineCache holds the pipelines that one call reads, in the state in which they were first
-// read. It is emptied when it is full.
-type pipelineCache struct {
-	api *API
-
-	mu      sync.Mutex
-	entries map[string]*pipelineEntry
-}
-
-type pipelineEntry struct {
-	once sync.Once
-	view *pipelineView
-	err  error
-}
-
-func (b *pipelineCache) read(ctx context.Context, id string) (*pipelineView, error) {
-	b.mu.Lock()
-	p := b.entries[id]
-	if p == nil {
-		if b.entries == nil || len(b.entries) >= maxCachedPipelines {
-			b.entries = map[string]*pipelineEntry{}
-		}
-		p = &pipelineEntry{}
-		b.entries[id] = p
-	}
-	b.mu.Unlock()
-	p.once.Do(func() { p.view, p.err = b.api.readPipeline(ctx, &caller{role: Admin}, id) })
-	return p.view, p.err
-}
-
-// checkChunkOpen returns an error if the dead letter's pipeline no longer accepts successor as the
-// job for that chunk. The check is advisory: the pipeline makes the final decision and cancels a
-// job that comes too late.
-func (b *pipelineCache) checkChunkOpen(ctx context.Context, v *jobView, successor string) error {
-	spec := v.job.Spec
-	if spec.Pipeline == "" {
-		return nil
-	}
-	p, err := b.read(ctx, spec.Pipeline)
-	if err != nil {
-		return fmt.Errorf("pipeline: %w", err)
-	}
-	if p.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-		return fmt.Errorf("%w: %s is %s", pipeline.ErrEnded, spec.Pipeline, enumName(p.p.State.String(), "PIPELINE_STATE_"))
-	}
-	if spec.Stage != p.p.Stage || p.idle {
-		return fmt.Errorf("%w: %s has continued without chunk %d of stage %d", errStageOver, spec.Pipeline, spec.Chunk, spec.Stage)
-	}
-	if p.irregular[spec.Chunk] != nil {
-		return fmt.Errorf("%w: chunk %d already has an output", errChunk, spec.Chunk)
-	}
-	if c, ok := p.claims[spec.Chunk]; ok && c.Job != v.job.Id && c.Job != successor {
-		return fmt.Errorf("%w: job %s now computes chunk %d", errChunk, c.Job, spec.Chunk)
-	}
-	return nil
 }

@@ -75,7 +75,11 @@ func (a *API) EditDeadLetter(ctx context.Context, req *operatorv1.EditDeadLetter
 	if req.DryRun {
 		return res, nil
 	}
-	return res, a.replace(ctx, e, c.name, req.Reason)
+	if err := a.replace(ctx, e, c.name, req.Reason); err != nil {
+		return nil, err
+	}
+	pipelines.awaitResumptions(ctx)
+	return res, nil
 }
 
 // prepareEdit builds the replacement job and validates it like a new submission. A dry run stores
@@ -90,7 +94,7 @@ func (a *API) prepareEdit(ctx context.Context, c *caller, v *jobView, edit *oper
 	}
 	e := &editedJob{old: v, spec: applyEdit(v.job.Spec, edit), policy: v.job.Policy}
 	standalone := proto.CloneOf(e.spec)
-	standalone.Pipeline, standalone.Stage, standalone.Chunk = "", 0, 0
+	standalone.Pipeline, standalone.Stage, standalone.Chunk, standalone.Resumption = "", 0, 0, 0
 	if err := c.checkSpec(standalone, current.policy); err != nil {
 		return nil, err
 	}

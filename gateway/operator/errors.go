@@ -148,6 +148,7 @@ var mappings = []mapping{
 	{pipeline.ErrRequestConflict, connect.CodeAlreadyExists, "REQUEST_CONFLICT"},
 	{pipeline.ErrInputConflict, connect.CodeAlreadyExists, "INPUT_CONFLICT"},
 	{pipeline.ErrEnded, connect.CodeFailedPrecondition, "PIPELINE_ENDED"},
+	{pipeline.ErrNotResumable, connect.CodeFailedPrecondition, "PIPELINE_NOT_RESUMABLE"},
 	{policy.ErrInvalid, connect.CodeInvalidArgument, "POLICY_INVALID"},
 	{module.ErrInvalid, connect.CodeInvalidArgument, "MODULE_INVALID"},
 	{worker.ErrInvalid, connect.CodeInvalidArgument, "WORKER_INVALID"},

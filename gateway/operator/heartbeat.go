@@ -26,19 +26,28 @@ func constantHeartbeat(message proto.Message) heartbeatFunc {
 
 // heartbeats has an entry for every streaming procedure, which a test verifies.
 var heartbeats = map[string]heartbeatFunc{
-	op.JobServiceWatchJobsProcedure:              jobsHeartbeat,
-	op.JobStreamServiceRunJobsProcedure:          constantHeartbeat(&operatorv1.RunJobsResponse{}),
-	op.JobServiceDownloadResultProcedure:         constantHeartbeat(&operatorv1.DownloadResultResponse{}),
-	op.PipelineServiceWatchPipelineProcedure:     repeatLast,
-	op.PipelineServiceDownloadOutputProcedure:    outputHeartbeat,
-	op.DeadLetterServiceDownloadPayloadProcedure: constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
-	op.EventServiceReadEventsProcedure:           eventsHeartbeat,
-	op.AuditServiceGetBundleProcedure:            constantHeartbeat(&operatorv1.GetBundleResponse{}),
+	op.JobServiceWatchJobsProcedure:                jobsHeartbeat,
+	op.JobStreamServiceRunJobsProcedure:            constantHeartbeat(&operatorv1.RunJobsResponse{}),
+	op.JobServiceDownloadResultProcedure:           constantHeartbeat(&operatorv1.DownloadResultResponse{}),
+	op.PipelineServiceWatchPipelineProcedure:       repeatLast,
+	op.PipelineServiceDownloadOutputProcedure:      outputHeartbeat,
+	op.PipelineOutcomeServiceWatchResultsProcedure: resultsHeartbeat,
+	op.DeadLetterServiceDownloadPayloadProcedure:   constantHeartbeat(&operatorv1.DownloadPayloadResponse{}),
+	op.EventServiceReadEventsProcedure:             eventsHeartbeat,
+	op.AuditServiceGetBundleProcedure:              constantHeartbeat(&operatorv1.GetBundleResponse{}),
 }
 
 func jobsHeartbeat(last proto.Message) proto.Message {
 	m, _ := last.(*operatorv1.WatchJobsResponse)
 	return &operatorv1.WatchJobsResponse{Position: m.GetPosition()}
+}
+
+func resultsHeartbeat(last proto.Message) proto.Message {
+	m, ok := last.(*operatorv1.WatchResultsResponse)
+	if !ok {
+		return nil
+	}
+	return &operatorv1.WatchResultsResponse{Cursor: m.Cursor}
 }
 
 func eventsHeartbeat(last proto.Message) proto.Message {

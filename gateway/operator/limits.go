@@ -51,7 +51,7 @@ func limitConcurrency(cfg Config, anonymous, next http.Handler) http.Handler {
 		case isPublicPath(r.URL.Path):
 			anonymous.ServeHTTP(w, r)
 			return
-		case streaming[r.URL.Path]:
+		case streaming[r.URL.Path] || isOutputPath(r.URL.Path):
 			slots, full = streams, errStreams
 		}
 		if !slots.acquire() {

@@ -68,7 +68,7 @@ var schemaFiles = []protoreflect.FileDescriptor{
 	operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 	operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 	operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
-	operatorv1.File_shardy_operator_v1_input_proto,
+	operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 }
 
 // services lists the names of all services, and streaming is the set of procedures that stream
@@ -142,7 +142,7 @@ func (a *API) load(ctx context.Context) error {
 
 // Paths returns the patterns of all routes that the API serves, for mounting it on a larger mux.
 func Paths() []string {
-	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", "GET /healthz", "GET /readyz"}
+	paths := []string{"/grpc.health.v1.Health/", "GET /blob/{sha256}", outputRoute, "GET /healthz", "GET /readyz"}
 	for _, s := range services {
 		paths = append(paths, "/"+s+"/")
 	}
@@ -175,6 +175,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewJobServiceHandler(a, opts...))
 	mux.Handle(op.NewJobStreamServiceHandler(a, append(opts, connect.WithReadMaxBytes(min(a.cfg.MaxRequestBytes, maxStreamedBytes)))...))
 	mux.Handle(op.NewPipelineServiceHandler(a, opts...))
+	mux.Handle(op.NewPipelineOutcomeServiceHandler(a, opts...))
 	mux.Handle(op.NewPipelineInputServiceHandler(a, opts...))
 	// The limit leaves space for a module of MaxModuleBytes in JSON, where Base64 makes it a third
 	// larger.
@@ -190,6 +191,7 @@ func (a *API) routes() http.Handler {
 	mux.Handle(op.NewLedgerServiceHandler(a, append(opts, connect.WithReadMaxBytes(maxLedgerRequestBytes))...))
 	mux.Handle(grpchealth.NewHandler(healthChecker{a}, strictDecoding, connect.WithReadMaxBytes(4096)))
 	mux.HandleFunc("GET /blob/{sha256}", a.serveBlob)
+	mux.HandleFunc(outputRoute, a.serveOutput)
 	mux.HandleFunc("GET /healthz", func(w http.ResponseWriter, _ *http.Request) { fmt.Fprintln(w, "ok") })
 	mux.HandleFunc("GET /readyz", a.serveReady)
 	h := limitConcurrency(a.cfg, a.limitAnonymous(mux), mux)
@@ -226,22 +228,29 @@ func (d apiInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) co
 
 func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		c := callerOf(ctx)
-		if !c.streams.acquire() {
-			return toConnect(errStreams)
-		}
-		defer c.streams.release()
-		ctx, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		defer context.AfterFunc(d.api.ctx, func() { cancel(errClosing) })()
-		out := newHeartbeatConn(conn, heartbeats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
-		defer out.stop()
-		err := next(ctx, out)
-		if err != nil && errors.Is(context.Cause(ctx), errClosing) {
-			err = errClosing
-		}
-		return toConnect(err)
+		return toConnect(d.api.runStream(ctx, func(ctx context.Context) error {
+			out := newHeartbeatConn(conn, heartbeats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
+			defer out.stop()
+			return next(ctx, out)
+		}))
 	}
+}
+
+// runStream runs a streaming call within its token's limit of streams, and ends it when the API is closed.
+func (a *API) runStream(ctx context.Context, run func(context.Context) error) error {
+	c := callerOf(ctx)
+	if !c.streams.acquire() {
+		return errStreams
+	}
+	defer c.streams.release()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	defer context.AfterFunc(a.ctx, func() { cancel(errClosing) })()
+	err := run(ctx)
+	if err != nil && errors.Is(context.Cause(ctx), errClosing) {
+		return errClosing
+	}
+	return err
 }
 
 // ready returns an error if the process cannot serve requests.

@@ -27,8 +27,12 @@ const maxEarlyOutputs = 1 << 16
 //
 // With follow, the call sends each output once all earlier ones are verified. It stops at a failed
 // chunk until the pipeline has completed, because requeueing that chunk's job can still supply the
-// output.
+// output. With partial, a pipeline that has failed or was cancelled sends the outputs that it has.
 func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, out *connect.ServerStream[operatorv1.DownloadOutputResponse]) error {
+	return a.sendOutput(ctx, req, out.Send)
+}
+
+func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequest, send func(*operatorv1.DownloadOutputResponse) error) error {
 	changed, end := a.hub.watchPipeline(req.Id)
 	defer end()
 	c := callerOf(ctx)
@@ -37,17 +41,17 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 		return err
 	}
 	cursor := newOutputCursor(a, v)
-	sender := &outputSender{api: a, req: req, view: v, out: out, unseen: math.MaxUint32}
-	if req.Follow && req.From > 0 && int(req.Corrections) < len(v.corrected) {
+	sender := &outputSender{api: a, req: req, view: v, send: send, unseen: math.MaxUint32}
+	if (req.Follow || req.Partial) && req.From > 0 && int(req.Corrections) < len(v.corrected) {
 		sender.unseen = slices.Min(v.corrected[req.Corrections:])
 	}
 	for first := true; ; first = false {
 		running := v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING
-		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !(running && req.Follow) {
-			return fmt.Errorf("%w: it is %s", errNotCompleted, enumName(v.p.State.String(), "PIPELINE_STATE_"))
+		if err := checkDownloadable(v, req); err != nil {
+			return err
 		}
 		if first && running { // This confirms the call, and starts its heartbeats.
-			if err := out.Send(&operatorv1.DownloadOutputResponse{}); err != nil {
+			if err := send(&operatorv1.DownloadOutputResponse{}); err != nil {
 				return err
 			}
 		}
@@ -62,7 +66,7 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 			}
 		}
 		// A correction can change or fail even a completed pipeline while its output is being sent.
-		known := len(v.corrected)
+		known, state := len(v.corrected), v.p.State
 		if err := a.foldPipeline(ctx, c, v); err != nil {
 			return err
 		}
@@ -71,10 +75,24 @@ func (a *API) DownloadOutput(ctx context.Context, req *operatorv1.DownloadOutput
 				return fmt.Errorf("%w: chunk %d", errCorrected, chunk)
 			}
 		}
-		if !running && v.p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-			return nil
+		if !running && v.p.State == state {
+			return checkDownloadable(v, req)
 		}
 	}
+}
+
+// checkDownloadable returns an error if the request does not accept a pipeline in this state.
+func checkDownloadable(v *pipelineView, req *operatorv1.DownloadOutputRequest) error {
+	state := enumName(v.p.State.String(), "PIPELINE_STATE_")
+	switch {
+	case v.stopped() && v.tainted:
+		return fmt.Errorf("%w: it is %s, and has used a wrong output", errNotCompleted, state)
+	case v.stopped() && !req.Partial:
+		return fmt.Errorf("%w: it is %s; a partial download has its verified outputs", errNotCompleted, state)
+	case v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Follow:
+		return fmt.Errorf("%w: it is %s", errNotCompleted, state)
+	}
+	return nil
 }
 
 // An outputCursor yields the outputs of a pipeline's last stage in chunk order. It reads the
@@ -99,7 +117,7 @@ func newOutputCursor(a *API, v *pipelineView) *outputCursor {
 // next returns the next chunk that has an output. The output is nil if the view has no further one.
 func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.BlobRef, err error) {
 	p := c.view.p
-	for p.Stage+1 == p.Stages && c.chunk < p.Chunks {
+	for (c.view.inLastStage() || c.view.stopped()) && c.chunk < p.Chunks {
 		if c.chunk == c.horizon {
 			c.horizon, c.rev, c.dropped = c.horizon+maxEarlyOutputs, min(c.rev, c.dropped), math.MaxUint64
 		}
@@ -113,7 +131,7 @@ func (c *outputCursor) next(ctx context.Context) (chunk uint32, output *eventv1.
 				return 0, nil, err
 			}
 			continue
-		case !known || output == nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+		case !known && !c.view.stopped() || output == nil && p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
 			return 0, nil, nil
 		}
 		delete(c.early, c.chunk)
@@ -152,7 +170,7 @@ type outputSender struct {
 	api  *API
 	req  *operatorv1.DownloadOutputRequest
 	view *pipelineView
-	out  *connect.ServerStream[operatorv1.DownloadOutputResponse]
+	send func(*operatorv1.DownloadOutputResponse) error
 
 	// unseen is the first chunk that was corrected while a resumed download was interrupted, or MaxUint32.
 	unseen  uint32
@@ -206,5 +224,5 @@ func (s *outputSender) flush() error {
 	if s.pending = nil; m == nil {
 		return nil
 	}
-	return s.out.Send(m)
+	return s.send(m)
 }

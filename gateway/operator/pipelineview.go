@@ -1,6 +1,7 @@
 package operator
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -15,17 +16,21 @@ import (
 
 // pipelineView is a pipeline's state, folded from the facts read so far.
 type pipelineView struct {
-	p     *operatorv1.Pipeline
-	next  uint64               // next revision to read
-	input []*eventv1.ChunkPart // the parts of the first stage
+	p      *operatorv1.Pipeline
+	next   uint64                // next revision to read
+	spec   *eventv1.PipelineSpec // nil until the submission has been read
+	input  []*eventv1.ChunkPart  // the parts of the first stage
+	failed []map[uint32]string   // for each stage so far, the jobs of its failed chunks
 	// irregular holds the present output, or nil, of each chunk of the current stage that has failed, or was reopened or
 	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
 	irregular map[uint32]*eventv1.BlobRef
-	corrected []uint32 // the chunks of the last stage that were corrected, in the order of the corrections
+	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
+	// those corrected in the last stage, those settled after the pipeline stopped, and chunk 0 for each resumption.
+	corrected []uint32
 	// the job responsible for each chunk of the current stage that was reopened
-	claims map[uint32]pipeline.Claim
-	idle   bool // a stage has completed and the next one has not started
-	known  bool
+	claims  map[uint32]pipeline.Claim
+	idle    bool // a stage has completed and the next one has not started
+	tainted bool // see PipelineFailed.tainted
 }
 
 func newPipelineView(id string) *pipelineView {
@@ -39,15 +44,19 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 	p := v.p
 	end := func(state operatorv1.PipelineState, detail string) {
 		p.State, p.EndedUs, p.Detail = state, atUs, detail
+		p.Resumable = v.checkResumable() == nil
 	}
 	switch f := f.(type) {
 	case *eventv1.PipelineSubmitted:
-		v.known = true
+		v.spec = f.Spec
 		p.State, p.SubmittedUs = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, atUs
 		p.Name, p.Tenant = f.Spec.GetName(), f.Spec.GetTenant()
 		p.Stages, p.Chunks = uint32(len(f.Spec.GetStages())), f.Spec.GetChunks()
 	case *eventv1.StageStarted:
 		p.Chunks = 0
+		if f.Repeats {
+			p.Stages++
+		}
 		v.startStage(f.Stage)
 		v.addPart(&eventv1.ChunkPart{Manifest: f.Manifest, Chunks: f.Chunks}, f.InputDeadlineUs)
 	case *eventv1.ChunksAdded:
@@ -63,17 +72,17 @@ func (v *pipelineView) apply(f events.Fact, atUs int64) {
 		for _, c := range f.Chunks {
 			v.claims[c.Chunk] = pipeline.Claim{Job: c.Job, Round: c.Round}
 			v.irregular[c.Chunk] = nil
-			if c.Hole {
-				p.Settled--
-				p.Failed--
-			}
+			v.removeHole(c.Chunk)
 		}
+	case *eventv1.PipelineResumed:
+		v.resume(f)
 	case *eventv1.StageCompleted:
 		v.idle = true
 	case *eventv1.PipelineCompleted:
 		p.OutputBytes = f.OutputBytes
 		end(operatorv1.PipelineState_PIPELINE_STATE_COMPLETED, "")
 	case *eventv1.PipelineFailed:
+		v.tainted = f.Tainted
 		end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, f.Detail)
 	case *eventv1.PipelineCancelled:
 		end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, f.Reason)
@@ -88,17 +97,95 @@ func (v *pipelineView) addPart(part *eventv1.ChunkPart, deadlineUs int64) {
 }
 
 func (v *pipelineView) settle(j *eventv1.SettledJob) {
-	if !j.Corrected {
+	if wasHole := v.removeHole(j.Chunk); wasHole || !j.Corrected {
 		v.p.Settled++
-	} else if v.p.Stage+1 == v.p.Stages {
+	}
+	if j.Corrected && v.inLastStage() || v.stopped() {
 		v.corrected = append(v.corrected, j.Chunk)
+	}
+	if j.Reused != "" && !j.Corrected {
+		v.p.Reused++
 	}
 	if !j.Verified {
 		v.p.Failed++
+		v.holes()[j.Chunk] = v.jobOf(j)
 		v.irregular[j.Chunk] = nil
 	} else if _, ok := v.irregular[j.Chunk]; ok || j.Corrected {
 		v.irregular[j.Chunk] = j.Output
 	}
+}
+
+// holes returns the jobs of the current stage's failed chunks.
+func (v *pipelineView) holes() map[uint32]string {
+	for len(v.failed) <= int(v.p.Stage) {
+		v.failed = append(v.failed, map[uint32]string{})
+	}
+	return v.failed[v.p.Stage]
+}
+
+// removeHole makes a failed chunk unsettled. It reports false if the chunk has not failed.
+func (v *pipelineView) removeHole(chunk uint32) bool {
+	if _, ok := v.holes()[chunk]; !ok {
+		return false
+	}
+	delete(v.holes(), chunk)
+	v.p.Settled--
+	v.p.Failed--
+	return true
+}
+
+func (v *pipelineView) resume(f *eventv1.PipelineResumed) {
+	p := v.p
+	if f.Retries {
+		for chunk := range v.holes() {
+			v.removeHole(chunk)
+			delete(v.claims, chunk)
+		}
+	}
+	if p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED {
+		clear(v.claims)
+	}
+	p.State, p.EndedUs, p.Detail, p.Resumable = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, 0, "", false
+	p.Resumptions++
+	v.idle, v.corrected = false, append(v.corrected, 0)
+}
+
+// jobOf returns the ID of the job that an outcome of the current stage comes from.
+func (v *pipelineView) jobOf(j *eventv1.SettledJob) string {
+	if id := cmp.Or(j.Reused, j.Job, v.claims[j.Chunk].Job); id != "" {
+		return id
+	}
+	return pipeline.ChunkJobID(v.p.Id, v.spec.GetPrefixedJobs(), v.p.Stage, j.Chunk)
+}
+
+// currentJob returns the ID of the job that has, or last had, the task of computing a chunk of the current stage.
+func (v *pipelineView) currentJob(chunk uint32) string {
+	if id := v.claims[chunk].Job; id != "" {
+		return id
+	}
+	if stage := int(v.p.Stage); stage < len(v.failed) && v.failed[stage][chunk] != "" {
+		return v.failed[stage][chunk]
+	}
+	return pipeline.ResumedJobID(v.p.Id, v.spec.GetPrefixedJobs(), v.p.Resumptions, v.p.Stage, chunk)
+}
+
+func (v *pipelineView) inLastStage() bool { return v.p.Stage+1 == v.p.Stages }
+
+// stopped reports whether the pipeline has failed or was cancelled.
+func (v *pipelineView) stopped() bool {
+	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED
+}
+
+// checkResumable applies the pipeline entity's rule to the view.
+func (v *pipelineView) checkResumable() error {
+	s := pipeline.State{Spec: v.spec, Tainted: v.tainted, Resumptions: v.p.Resumptions}
+	if v.stopped() {
+		s.Phase = pipeline.Failed
+	}
+	if v.p.MoreChunks {
+		s.InputDeadlineUs = 1
+	}
+	return s.CheckResumable()
 }
 
 // startStage resets the progress for a new stage.
@@ -123,7 +210,7 @@ func (a *API) foldSpan(ctx context.Context, c *caller, v *pipelineView, span eve
 	if err != nil {
 		return err
 	}
-	if !v.known || !c.canAccess(v.p.Tenant) {
+	if v.spec == nil || !c.canAccess(v.p.Tenant) {
 		return fmt.Errorf("%w: %s", errNotFound, stream)
 	}
 	return nil

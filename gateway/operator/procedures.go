@@ -41,6 +41,10 @@ var procedures = map[string]roles{
 	op.PipelineServiceCancelPipelineProcedure: submitters,
 	op.PipelineServiceDownloadOutputProcedure: submitters,
 
+	op.PipelineOutcomeServiceWatchResultsProcedure:     submitters,
+	op.PipelineOutcomeServiceListFailedChunksProcedure: everyone,
+	op.PipelineOutcomeServiceResumePipelineProcedure:   submitters,
+
 	op.ModuleServicePutBlobProcedure:     submitters,
 	op.ModuleServiceAdmitModuleProcedure: submitters,
 	op.ModuleServiceListModulesProcedure: everyone,

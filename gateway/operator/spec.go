@@ -102,8 +102,8 @@ func (c *caller) resolveTenant(asked string) (string, error) {
 // [job.CheckTemplate]. The API adds the caller's rights, the deployment's limits and restrictions on text.
 func (c *caller) checkSpec(spec *eventv1.JobSpec, p *eventv1.Policy) error {
 	switch {
-	case spec.Pipeline != "" || spec.Stage != 0 || spec.Chunk != 0:
-		return invalidField("pipeline", "must not be set: the orchestrator sets pipeline, stage and chunk")
+	case spec.Pipeline != "" || spec.Stage != 0 || spec.Chunk != 0 || spec.Resumption != 0:
+		return invalidField("pipeline", "must not be set: the orchestrator sets pipeline, stage, chunk and resumption")
 	case spec.Replaces != "" || spec.ReplacedRound != 0:
 		return invalidField("replaces", "must not be set: the orchestrator sets replaces and replaced_round")
 	}

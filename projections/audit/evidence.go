@@ -21,6 +21,7 @@ var evidenceTypes = []string{
 	events.TypeOf(&eventv1.ResultReturned{}), events.TypeOf(&eventv1.ResultRejected{}),
 	events.TypeOf(&eventv1.ReplicaReturned{}), events.TypeOf(&eventv1.TaskVerified{}),
 	events.TypeOf(&eventv1.JobDeadLettered{}), events.TypeOf(&eventv1.JobCancelled{}),
+	events.TypeOf(&eventv1.JobsSettled{}),
 }
 
 // verifyEvidence is the second pass of [Replay]. It verifies the values that decisions took on
@@ -92,6 +93,9 @@ func (x *evidenceVerifier) process(ctx context.Context, r *events.Record) error 
 	f, err := events.Decode(*r)
 	if err != nil {
 		return nil // the first pass of the audit has reported the malformed record
+	}
+	if settled, ok := f.(*eventv1.JobsSettled); ok {
+		return x.verifyReuses(ctx, r, settled)
 	}
 	job := partitionKey(r.Stream)
 	switch {

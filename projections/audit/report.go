@@ -32,6 +32,7 @@ const (
 	Placement   Kind = "placement"   // the worker is not the one that the seed selects
 	Draw        Kind = "draw"        // a random number does not derive from the revealed key
 	Replica     Kind = "replica"     // a job counted a result that its slot did not return
+	Reuse       Kind = "reuse"       // a pipeline took a verdict that the job did not supply
 	Blob        Kind = "blob"        // content is missing or does not match its hash
 	Signature   Kind = "signature"   // a checkpoint is not signed by the key
 	Inclusion   Kind = "inclusion"   // a record is not in the signed log

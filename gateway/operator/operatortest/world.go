@@ -14,6 +14,7 @@ import (
 	"net/http"
 	"net/http/httptest"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -41,6 +42,8 @@ type World struct {
 	API   *operator.API
 	URL   string
 
+	reuses atomic.Bool
+
 	mu     sync.Mutex
 	answer Answer
 	tasks  []actors.Task // tasks kept by Hold
@@ -61,7 +64,7 @@ func StartWith(t testing.TB, cfg operator.Config, more func(*operator.Deps)) *Wo
 		t.Fatal(err)
 	}
 	w.Host, err = host.New(host.Config{
-		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4,
+		Log: w.Log, Rooms: rooms.Of, Courier: w, Blobs: hostBlobs{w.Blobs}, Node: "test", Shards: 4, FindVerdicts: w.findVerdicts,
 		Logger: slog.New(slog.DiscardHandler), FlushEvery: time.Millisecond, CountEvery: time.Millisecond,
 	})
 	if err != nil {

@@ -1,0 +1,108 @@
+package operator
+
+import (
+	"context"
+
+	"connectrpc.com/connect"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/events"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// resultsBytes is the size of the outputs at which a response of WatchResults is sent.
+const resultsBytes = 1 << 20
+
+// WatchResults sends the outcomes of the last stage's chunks in the order in which the pipeline has
+// recorded them. The cursor is the revision of the pipeline's stream at which to continue.
+func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+	changed, end := a.hub.watchPipeline(req.Id)
+	defer end()
+	if _, err := a.pipelineTenant(ctx, callerOf(ctx), req.Id); err != nil {
+		return err
+	}
+	if err := out.Send(&operatorv1.WatchResultsResponse{Cursor: req.Cursor}); err != nil {
+		return err
+	}
+	v := newPipelineView(req.Id)
+	origins := newOriginReader(a, v)
+	for {
+		batches, more, err := a.readResults(ctx, v, req.Cursor)
+		if err != nil {
+			return err
+		}
+		for _, b := range batches {
+			if err := a.sendResults(ctx, b, origins, out); err != nil {
+				return err
+			}
+		}
+		if more {
+			continue
+		}
+		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
+			return nil
+		}
+		select {
+		case <-changed.ch:
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// A resultBatch holds the results of the fact at one revision, without their content.
+type resultBatch struct {
+	rev     uint64
+	results []*operatorv1.ChunkResult
+}
+
+// readResults applies some further facts to the view, and returns the results in those from revision
+// from on. more is true if the stream may have still more facts.
+func (a *API) readResults(ctx context.Context, v *pipelineView, from uint64) (batches []resultBatch, more bool, err error) {
+	span := events.Span{From: v.next, Limit: outputFacts}
+	err = a.readFacts(ctx, actors.PipelineAddress(v.p.Id).Stream(), span, func(f events.Fact, r events.Record) bool {
+		v.apply(f, r.Time.UnixMicro())
+		v.next = r.Rev + 1
+		if settled, ok := f.(*eventv1.JobsSettled); ok && r.Rev >= from && v.inLastStage() {
+			b := resultBatch{rev: r.Rev}
+			for _, j := range settled.Jobs {
+				b.results = append(b.results, &operatorv1.ChunkResult{
+					Chunk: j.Chunk, Output: j.Output, Job: v.jobOf(j), Reused: j.Reused != "", Corrected: j.Corrected,
+				})
+			}
+			batches = append(batches, b)
+		}
+		return true
+	})
+	return batches, v.next-span.From == outputFacts, err
+}
+
+// sendResults sends a batch with its origins and its small outputs. Only the last response moves the cursor past it.
+func (a *API) sendResults(ctx context.Context, b resultBatch, origins *originReader, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
+	res, size := &operatorv1.WatchResultsResponse{Cursor: b.rev}, 0
+	for i, r := range b.results {
+		if size >= resultsBytes {
+			if err := out.Send(res); err != nil {
+				return err
+			}
+			res, size = &operatorv1.WatchResultsResponse{Cursor: b.rev}, 0
+		}
+		var err error
+		if r.InputChunk, r.Origin, err = origins.of(ctx, origins.view.p.Stage, r.Chunk); err != nil {
+			return err
+		}
+		if r.Output != nil && r.Output.Size <= partBytes {
+			err := a.sendContent(ctx, r.Output, func(part []byte) error {
+				r.Data = append(r.Data, part...)
+				return nil
+			})
+			if err != nil {
+				return err
+			}
+		}
+		res.Results, size, b.results[i] = append(res.Results, r), size+len(r.Data)+len(r.Origin), nil
+	}
+	res.Cursor++
+	return out.Send(res)
+}

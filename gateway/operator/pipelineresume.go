@@ -1,0 +1,69 @@
+package operator
+
+import (
+	"cmp"
+	"context"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// ResumePipeline continues a pipeline that has failed or was cancelled, with the limits of its
+// current stage changed as the request says.
+func (a *API) ResumePipeline(ctx context.Context, req *operatorv1.ResumePipelineRequest) (*operatorv1.ResumePipelineResponse, error) {
+	c, at := callerOf(ctx), actors.PipelineAddress(req.Id)
+	if _, err := a.pipelineTenant(ctx, c, req.Id); err != nil {
+		return nil, err
+	}
+	s, err := foldEntity(ctx, a, at, &pipeline.EntityType)
+	if err != nil {
+		return nil, err
+	}
+	if err := s.CheckResumable(); err != nil {
+		return nil, err
+	}
+	resume := &eventv1.ResumePipeline{By: c.name, Resumptions: s.Resumptions, MaxFailures: *cmp.Or(req.MaxFailures, &s.MaxFailures)}
+	if resume.Template, err = a.changeTemplate(ctx, c, s.Work.GetTemplate(), req); err != nil {
+		return nil, err
+	}
+	if _, err := a.deps.Orchestrator.Do(ctx, at, &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: resume}}); err != nil {
+		return nil, err
+	}
+	v, err := a.readPipeline(ctx, c, req.Id)
+	if err != nil {
+		return nil, err
+	}
+	return &operatorv1.ResumePipelineResponse{Pipeline: v.p}, nil
+}
+
+// changeTemplate returns a stage's template with the request's limits, or nil if it sets none.
+func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpec, req *operatorv1.ResumePipelineRequest) (*eventv1.JobSpec, error) {
+	if req.FuelLimit == 0 && req.MemoryBytes == 0 && req.MaxOutputBytes == 0 {
+		return nil, nil
+	}
+	current, err := a.policies.current(ctx, a.deps.Log)
+	if err != nil {
+		return nil, err
+	}
+	work := proto.CloneOf(old)
+	work.FuelLimit = cmp.Or(req.FuelLimit, work.FuelLimit)
+	if req.MaxOutputBytes > 0 {
+		work.Output = cmp.Or(work.Output, new(eventv1.OutputSpec))
+		work.Output.MaxBytes = req.MaxOutputBytes
+	}
+	if err := c.checkSpec(work, current.policy); err != nil {
+		return nil, err
+	}
+	if req.MemoryBytes > 0 {
+		admitted, err := a.withMemory(ctx, work.Tenant, work.Module, req.MemoryBytes)
+		if err != nil {
+			return nil, err
+		}
+		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, admitted.MemoryBytes)
+	}
+	return work, nil
+}
