@@ -103,7 +103,7 @@ func (w workload) part(first int) (inputs []*operatorv1.ChunkInput, more bool) {
 func (c *pipelineClient) submit(ctx context.Context) (string, error) {
 	inputs, more := c.part(0)
 	res, err := c.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{Inputs: inputs, Spec: &eventv1.PipelineSpec{
-		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: c.template}}, MoreChunks: more,
+		Name: "fleet", Stages: []*eventv1.StageSpec{{Template: c.template}}, MoreChunks: more, NoReuse: true,
 	}})
 	if err != nil {
 		return "", fmt.Errorf("submit the pipeline: %w", err)

@@ -58,7 +58,7 @@ func (d *session) submit(ctx context.Context, p *workload) error {
 	res, err := d.client.pipelines.SubmitPipeline(ctx, &operatorv1.SubmitPipelineRequest{
 		Chunks: refs,
 		Spec: &eventv1.PipelineSpec{
-			Name: p.title,
+			Name: p.title, NoReuse: true,
 			Stages: []*eventv1.StageSpec{{
 				Name: p.program.Module(),
 				Template: &eventv1.JobSpec{

@@ -237,6 +237,9 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		RefereeRuns:    ref.Concurrency(),
 		Paid:           o.node != nil || o.cluster != nil, // in a cluster, another member may run the ledger node
 	}
+	if o.model != nil {
+		cfg.FindVerdicts = readmodel.NewVerdictIndex(o.model, o.runner).FindVerdicts
+	}
 	if o.cluster != nil {
 		cfg.Cluster = &host.Cluster{
 			System: o.cluster.transport.System(), Open: o.openWorkAt, Door: clusterGateway{o}, Held: clusterGateway{o}.held, From: begin,

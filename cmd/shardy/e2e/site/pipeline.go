@@ -16,7 +16,7 @@ func (s *Site) SubmitProgram(p examples.Program) string {
 	}
 	module := s.AdmitModule(p.Module(), canary)
 	req := &operatorv1.SubmitPipelineRequest{Spec: &eventv1.PipelineSpec{
-		Name: p.Module(),
+		Name: p.Module(), NoReuse: true,
 		Stages: []*eventv1.StageSpec{{Name: "only", Template: &eventv1.JobSpec{
 			Module: module, FuelLimit: p.Fuel(), MinTier: 1, Output: &eventv1.OutputSpec{MaxBytes: 1 << 20},
 		}}},

@@ -41,7 +41,7 @@ func (s *simulation) idleViolations() []string {
 // openWork lists the jobs and pipelines in the log that have not ended, and the accepted ones that are not in the log.
 func (s *simulation) openWork() (problems []string) {
 	open := map[string]bool{}
-	begins, ends := []string{"JobSubmitted", "PipelineSubmitted"},
+	begins, ends := []string{"JobSubmitted", "PipelineSubmitted", "PipelineResumed"},
 		[]string{"TaskVerified", "JobDeadLettered", "JobCancelled", "PipelineCompleted", "PipelineFailed", "PipelineCancelled"}
 	for _, r := range s.records(events.Filter{Types: slices.Concat(begins, ends)}) {
 		open[r.Stream] = slices.Contains(begins, r.Type)

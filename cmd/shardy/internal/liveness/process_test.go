@@ -15,12 +15,14 @@ import (
 	"github.com/shardy-network/orchestrator/actors/cluster"
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/actors/host/membership"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/rooms"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/member"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/gateway"
+	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections"
 	"github.com/shardy-network/orchestrator/projections/openwork"
 	clusterv1 "github.com/shardy-network/orchestrator/proto/shardy/cluster/v1"
@@ -178,6 +180,9 @@ func (p *process) build(head events.Position) (err error) {
 		Log: p.log, Rooms: rooms.Of, Courier: p, Blobs: blobs, Referee: referee{&s.blobs}, Node: p.node.name, Logger: p.logger,
 		Policy: func() *eventv1.Policy { return s.policy }, RingerKey: []byte("the key of ringers"), EntityMailbox: mailbox,
 		WorkingIdleAfter: time.Minute,
+		FindVerdicts: func(ctx context.Context, keys []job.ReuseKey, _ bool) ([]string, error) {
+			return operatortest.FindVerdicts(ctx, s.log.Load(), keys)
+		},
 	}
 	if s.topology == remote || s.topology == fencedCluster {
 		cfg.Fence = p.client

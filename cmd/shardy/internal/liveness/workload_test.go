@@ -66,7 +66,7 @@ func (s *simulation) submitJobs(random *rand.Rand) {
 }
 
 // submitPipeline submits a pipeline of one or two stages, with its input in one or more parts. A quarter of them have a chunk that traps, and a quarter are
-// cancelled.
+// cancelled. Some are then resumed, and some are followed by a pipeline with the same first part.
 func (s *simulation) submitPipeline(random *rand.Rand) {
 	n, outcome := 2+random.IntN(12), random.IntN(4)
 	bad := random.IntN(n)
@@ -103,6 +103,20 @@ func (s *simulation) submitPipeline(random *rand.Rand) {
 		time.Sleep(between(random, 0, 20*time.Millisecond<<random.IntN(8)))
 		cancel := &eventv1.Command{Kind: &eventv1.Command_CancelPipeline{CancelPipeline: &eventv1.CancelPipeline{By: "test", Reason: "test"}}}
 		_ = s.call(random, to, cancel) // the pipeline may have ended
+	}
+	time.Sleep(between(random, 0, 20*time.Millisecond<<random.IntN(9)))
+	switch random.IntN(3) {
+	case 0:
+		resume := &eventv1.Command{Kind: &eventv1.Command_ResumePipeline{ResumePipeline: &eventv1.ResumePipeline{By: "test", MaxFailures: 1}}}
+		if err := s.call(random, to, resume); err != nil && !errors.Is(err, pipeline.ErrNotResumable) && !errors.Is(err, host.ErrUpgrading) {
+			s.t.Errorf("resume %s: %v", to.Stream(), err)
+		}
+	case 1:
+		again := proto.CloneOf(spec)
+		again.MoreChunks = false
+		s.submit(random, actors.PipelineAddress(newID(random)), &eventv1.Command{Kind: &eventv1.Command_SubmitPipeline{
+			SubmitPipeline: &eventv1.SubmitPipeline{Spec: again},
+		}})
 	}
 }
 

@@ -187,7 +187,7 @@ func exampleRun(a *core.App) *cobra.Command {
 
 func runExample(ctx context.Context, a *core.App, api *core.Client, p examples.Program, full bool, to string) error {
 	name, chunks := p.Module(), p.Chunks()
-	f := workcmd.RunFlags{Name: "example " + name}
+	f := workcmd.RunFlags{Name: "example " + name, NoReuse: true}
 	f.Fuel, f.Tier = p.Fuel(), 1 // tier 1 is the lowest, so any benchmarked worker qualifies
 	b := workcmd.Batch{Title: f.Name, File: examples.File(name), Module: examples.Module(name), Canary: chunks[0][:min(len(chunks[0]), workcmd.MaxCanary)], Chunks: workcmd.Chunks{InMemory: chunks}}
 	done, err := workcmd.Compute(ctx, a, api, b, &f)

@@ -29,7 +29,7 @@ func runSource(ctx context.Context, a *core.App, api *core.Client, s examples.So
 		return core.Exitf(core.ExitFailed, "%w", err)
 	}
 	input, output := s.InOut()
-	f := workcmd.RunFlags{Name: "example " + s.Name}
+	f := workcmd.RunFlags{Name: "example " + s.Name, NoReuse: true}
 	f.Fuel, f.Tier = workcmd.ProgramFuel, 1
 	b := workcmd.Batch{Title: f.Name, File: s.Name + ".wasm", Module: module}
 	if b.Chunks, err = splitSourceInput(s, files[input]); err != nil {

@@ -133,7 +133,7 @@ func ComputeNetwork(ctx context.Context, a *core.App, api *core.Client, n *Netwo
 	if n.makePlan(pixels); n.planErr != nil {
 		return done, n.planError()
 	}
-	f := workcmd.RunFlags{Name: name}
+	f := workcmd.RunFlags{Name: name, NoReuse: true}
 	f.Tier = 1 // tier 1 is the lowest, so any benchmarked worker qualifies
 	b, err := n.batch(s, &f)
 	if err != nil {
