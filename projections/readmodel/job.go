@@ -110,6 +110,9 @@ func (b *batch) foldJob(id string, fact events.Fact, p *Point) {
 		}
 		return
 	}
+	if _, ok := fact.(*eventv1.VerdictReused); ok {
+		return // The fact changes no row, so the job need not be read back.
+	}
 	j := b.job(id)
 	if j == nil {
 		return
