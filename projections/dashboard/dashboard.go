@@ -37,6 +37,8 @@ type Deps struct {
 	// Explain returns the reasons why a job is waiting. It is normally (*host.Host).Explain and is
 	// optional.
 	Explain func(ctx context.Context, job string) ([]string, error)
+	// FailedChunks lists the failed chunks of a pipeline. If it is nil, they are only counted.
+	FailedChunks FailedChunks
 	// Ledger is the ledger that this orchestrator shares with others. If it is nil, the ledger
 	// pages are left out of the navigation.
 	Ledger Ledger
@@ -163,7 +165,10 @@ func pageGroups(deps Deps, rt *router) []pageGroup {
 	)
 	return []pageGroup{
 		&overviewPages{model: model, runner: deps.Runner, log: deps.Log, ledger: deps.Ledger, figures: deps.Figures, actions: actions},
-		&pipelinePages{model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions},
+		&pipelinePages{
+			model: model, modules: modules, content: content, tiles: newTileRenderer(model, content), actions: actions,
+			listFailed: deps.FailedChunks, logger: deps.Logger,
+		},
 		&jobPages{model: model, log: log, modules: modules, content: content, ledger: ledger, explainJob: deps.Explain, actions: actions},
 		&deadLetterPages{model: model, log: log, modules: modules, content: content, actions: actions},
 		&modulePages{modules: modules},

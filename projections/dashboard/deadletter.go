@@ -23,6 +23,7 @@ type deadLetterView struct {
 	Summary           richText
 	Tone              tone
 	Properties        []property
+	Diagnosis         *diagnosis
 	Requeue           *form
 	Edit              *form
 	Discard           *form
@@ -63,6 +64,9 @@ func (pg *deadLetterPages) show(ctx context.Context, q *pageRequest) (any, error
 		v.Input = &p
 	} else {
 		v.UnavailableReason = "Your role does not allow viewing inputs and outputs."
+	}
+	if v.Diagnosis, err = pg.log.diagnosis(ctx, q.Viewer, j); err != nil {
+		return nil, err
 	}
 	v.History, err = pg.log.jobHistory(ctx, q, j)
 	return v, err

@@ -33,7 +33,8 @@ type pipelineView struct {
 	Output            string // link to the download
 	Stages            []stageRow
 	Grid              chunkGrid
-	Failed            table
+	Failed            failedChunkList
+	Resumable         bool // whether the pipeline has failed or was cancelled
 	Jobs              string
 	Stream            string
 }
@@ -96,6 +97,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	v := &pipelineView{
 		ID: p.ID, Name: pipelineName(&p.PipelineRow), State: pipelineBadge(&p.PipelineRow), Summary: pipelineSummary(p),
 		Properties: pipelineProperties(p, q.Now), Jobs: withQuery(linkJobs(), "pipeline", p.ID),
+		Resumable: p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
 	}
 	if q.Viewer.Staff() {
 		v.Stream = linkStream(actors.PipelineAddress(p.ID).Stream())
@@ -103,7 +105,7 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	if p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
 		v.Cancel = &form{
 			Action: linkPipeline(p.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkPipeline(p.ID),
-			Confirm: "The pipeline and its open jobs are cancelled permanently.",
+			Confirm: "The pipeline and its open jobs are cancelled. Its verified outputs are kept, and it can be resumed.",
 		}
 	}
 	stage := selectedStage(q, p)
@@ -116,8 +118,8 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	if v.Grid, err = pg.grid(ctx, q, p, stage); err != nil {
 		return nil, err
 	}
-	v.Failed, err = pg.failedChunks(ctx, q, p)
-	return v, err
+	v.Failed = pg.failedChunks(ctx, q, p)
+	return v, nil
 }
 
 func pipelineSummary(p *readmodel.Pipeline) string {
@@ -149,6 +151,9 @@ func pipelineProperties(p *readmodel.Pipeline, now time.Time) []property {
 	if p.Ended.IsZero() {
 		props[1] = property{"Running for", durationCell(max(0, now.Sub(p.Submitted)).Truncate(time.Second)).withDetail(timeRemaining(&p.PipelineRow, now))}
 	}
+	if p.Reused > 0 {
+		props = append(props, property{"Reused chunks", countCell(p.Reused).withDetail("took an earlier verdict")})
+	}
 	if p.OutputBytes > 0 {
 		props = append(props, property{"Output", bytesCell(p.OutputBytes)})
 	}
@@ -174,11 +179,21 @@ func newStageRow(q *pageRequest, p *readmodel.Pipeline, i int, shown uint32) sta
 	if l.Name == "" {
 		l.Name = fmt.Sprintf("stage %d", s.Stage)
 	}
-	if i > 0 && i < len(p.Spec.GetStages()) {
+	level := 1
+	for level <= i && p.Progress[i-level].Repeats {
+		level++
+	}
+	if s.Name != "" && (s.Repeats || level > 1) {
+		l.Name += fmt.Sprintf(", level %d", level)
+	}
+	switch feed := s.Spec.GetFeed(); {
+	case i == 0:
+	case feed == eventv1.StageFeed_STAGE_FEED_GATHER:
+		l.Feed = "the outputs of the previous stage, concatenated and split again"
+	case feed == eventv1.StageFeed_STAGE_FEED_REDUCE:
+		l.Feed = "the outputs of the previous stage, concatenated in groups"
+	default:
 		l.Feed = "each chunk of the previous stage"
-		if p.Spec.Stages[i].GetFeed() == eventv1.StageFeed_STAGE_FEED_GATHER {
-			l.Feed = "the outputs of the previous stage, concatenated and split again"
-		}
 	}
 	if !s.Started.IsZero() && !s.Completed.IsZero() {
 		l.Took = formatDuration(s.Completed.Sub(s.Started))
@@ -246,42 +261,20 @@ func (pg *pipelinePages) grid(ctx context.Context, q *pageRequest, p *readmodel.
 	counts := map[badge]int{}
 	for _, c := range chunks {
 		b := badge{toneWaiting, "Waiting"}
-		if c.State != operatorv1.JobState_JOB_STATE_UNSPECIFIED {
+		if c.Reused && c.Output != nil {
+			b = badge{toneVerified, "Reused"}
+		} else if c.State != operatorv1.JobState_JOB_STATE_UNSPECIFIED {
 			b = jobBadge(c.State)
 		}
 		counts[b]++
 		g.Chunks = append(g.Chunks, chunkSquare{c.Chunk, linkJob(c.Job), b.Tone, fmt.Sprintf("chunk %d: %s", c.Chunk, b.Text)})
 	}
-	for _, s := range append(allJobStates(), jobStateRow{text: "Waiting", tone: toneWaiting}) {
+	for _, s := range append(allJobStates(), jobStateRow{text: "Reused", tone: toneVerified}, jobStateRow{text: "Waiting", tone: toneWaiting}) {
 		if n := counts[badge{s.tone, s.text}]; n > 0 {
 			g.Counts = append(g.Counts, badge{s.tone, fmt.Sprintf("%s %s", s.text, formatCount(n))})
 		}
 	}
 	return g, nil
-}
-
-// failedChunks lists the pipeline's jobs that were dead-lettered or discarded.
-func (pg *pipelinePages) failedChunks(ctx context.Context, q *pageRequest, p *readmodel.Pipeline) (table, error) {
-	t := table{Caption: "Failed chunks", Columns: columns("Job", "Chunk#", "Reason", "Attempts#", "When")}
-	if p.Failed == 0 {
-		return t, nil
-	}
-	rows, _, err := pg.model.Jobs(ctx, readmodel.JobQuery{
-		Pipeline: p.ID, Tenants: q.Viewer.Tenants, States: []operatorv1.JobState{operatorv1.JobState_JOB_STATE_DEAD_LETTERED, operatorv1.JobState_JOB_STATE_DISCARDED},
-		Page: readmodel.Page{Limit: 50},
-	})
-	if err != nil {
-		return t, err
-	}
-	for i := range rows {
-		j := &rows[i]
-		link := linkDeadLetter(j.ID)
-		if j.State != operatorv1.JobState_JOB_STATE_DEAD_LETTERED {
-			link = linkJob(j.ID)
-		}
-		t.add(j.ID, idCell(j.ID, link), countCell(j.Chunk), badgeCell(toneDead, phrase.Of(j.Reason)).withDetail(j.Detail), countCell(j.Attempts), timeCell(j.Decided))
-	}
-	return t, nil
 }
 
 // pipelineWithContent returns the requested pipeline if the viewer may see its inputs and outputs.

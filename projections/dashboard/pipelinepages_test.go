@@ -214,8 +214,7 @@ func TestPipelineImageFollowsCorrectedVerdict(t *testing.T) {
 	}
 }
 
-// The page lists the failed chunk and links to its dead letter.
-func TestPipelinePageListsFailedChunks(t *testing.T) {
+func TestPipelinePageCountsToleratedFailure(t *testing.T) {
 	t.Parallel()
 	s := newFixture(t, nil)
 	w := s.sim
@@ -230,9 +229,9 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 		i = 0
 	}
 	w.runAllTasks()
-	page := s.expectText(linkPipeline(id), "Completed except for 1 failed chunk", "Failed chunks", "delivery exhausted", "Dead letter 1", "Verified 2")
-	if !strings.Contains(page, linkDeadLetter(lost)) {
-		t.Error("the page does not link to the dead letter")
+	page := s.expectText(linkPipeline(id), "Completed except for 1 failed chunk", "Failed chunks", "Dead letter 1", "Verified 2")
+	if !strings.Contains(page, linkJob(lost)) {
+		t.Error("the page does not link to the failed job")
 	}
 	expectAbsent(t, page, "<b>")
 	s.expectText("/pipelines", "numbers", "Completed", "3 of 3", "All 1")

@@ -3,6 +3,7 @@ package dashboard
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/shardy-network/orchestrator/events/phrase"
@@ -12,11 +13,13 @@ import (
 
 // pipelinePages serves the pipeline list, the page of one pipeline, and its downloads.
 type pipelinePages struct {
-	model   *readmodel.Model
-	modules *moduleCatalog
-	content blobReader
-	tiles   *tileRenderer
-	actions Actions // nil if the dashboard is read-only
+	model      *readmodel.Model
+	modules    *moduleCatalog
+	content    blobReader
+	tiles      *tileRenderer
+	actions    Actions      // nil if the dashboard is read-only
+	listFailed FailedChunks // may be nil
+	logger     *slog.Logger
 }
 
 func (pg *pipelinePages) routes() routeSet {

@@ -135,8 +135,8 @@ func (tr *tileRenderer) cached(key string) *stageImage {
 
 // lastTiledStage returns the last started stage of p that produces tiles.
 func lastTiledStage(p *readmodel.Pipeline) (stage readmodel.Stage, ok bool) {
-	for i, s := range p.Progress {
-		if i < len(p.Spec.GetStages()) && s.Manifest != nil && s.Chunks > 0 && s.Chunks <= maxTiles && isTiled(p.Spec.Stages[i].GetTemplate()) {
+	for _, s := range p.Progress {
+		if s.Manifest != nil && s.Chunks > 0 && s.Chunks <= maxTiles && isTiled(s.Spec.GetTemplate()) {
 			stage, ok = s, true
 		}
 	}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // Runner keeps the projections up to date. *projections.Runner implements it.
@@ -30,6 +31,11 @@ type Log interface {
 type Blobs interface {
 	Open(ctx context.Context, sum [32]byte) (content io.ReadCloser, size int64, err error)
 }
+
+// FailedChunks lists a pipeline's failed chunks like the API's ListFailedChunks, but for no particular
+// caller, because viewers share the rendering of a live page. The dashboard checks that the viewer
+// may see the pipeline, and hides standard error from those who may not see content.
+type FailedChunks func(context.Context, *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error)
 
 // Access authenticates tokens.
 type Access interface {
