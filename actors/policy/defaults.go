@@ -33,7 +33,7 @@ import (
 // The other settings are:
 //
 //	reconnect_grace             15 s                           after an orchestrator restarts
-//	max_fuel                    10^12                          per job
+//	max_fuel                    10^14                          per job; an hour on a fast core
 //	max_input, max_output       16 MiB
 //	ringer_per_million          10,000                         1 % of a worker's standard jobs
 //	referee_cpu_ms_per_minute   15,000
@@ -57,7 +57,7 @@ func Default() *eventv1.Policy {
 			MaxChunkBytes: 16 << 20,
 		},
 		ReconnectGraceMs:      15_000,
-		MaxFuel:               1_000_000_000_000,
+		MaxFuel:               100_000_000_000_000,
 		MaxInputBytes:         16 << 20,
 		MaxOutputBytes:        16 << 20,
 		RingerPerMillion:      10_000,

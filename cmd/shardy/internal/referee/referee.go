@@ -28,7 +28,8 @@ type Config struct {
 	Sandbox *sandbox.Sandbox
 	// Blobs holds modules, inputs and outputs.
 	Blobs host.Blobs
-	// CPUPerMinute is how long the sandbox may run per minute.
+	// CPUPerMinute is how long the sandbox may run per minute. Runs of more than a minute have a
+	// second budget of the same size for their remaining time.
 	CPUPerMinute time.Duration
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
@@ -56,6 +57,7 @@ type Referee struct {
 	box       *sandbox.Sandbox
 	blobs     host.Blobs
 	budget    *cpuBudget
+	overtime  *cpuBudget // pays for the part of a run that exceeds shortRun
 	sandboxMu sync.Mutex // held while the sandbox runs
 	public    moduleSet  // modules that Referee.trace has generated and is asking workers to run; see IsPublic
 
@@ -72,7 +74,8 @@ var (
 func New(cfg Config) *Referee {
 	divisible, _ := lru.New[[32]byte, bool](divisibleCacheSize) // fails only for a size below 1
 	return &Referee{
-		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
+		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
+		overtime: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
 	}
 }
 
@@ -115,8 +118,8 @@ func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 		return budgetExhausted()
 	}
 	begin := time.Now()
-	res, err := r.runInSandbox(ctx, spec)
-	r.budget.spend(time.Since(begin))
+	res, err := r.runInSandbox(ctx, spec, r.runTimeout(check))
+	r.charge(time.Since(begin))
 	if err != nil {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
 	}
@@ -136,6 +139,24 @@ func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 	}
 }
 
+// shortRun is the time of a run that the ordinary budget pays for. If it paid for a run of ten
+// minutes, all disputes of the next half hour would become dead letters.
+const shortRun = time.Minute
+
+// runTimeout returns the time limit of a run, or 0 for the sandbox's default. A dispute may take as
+// long as a worker may, unless earlier long runs have used up the budget for that.
+func (r *Referee) runTimeout(check bool) time.Duration {
+	if check || r.overtime.delay(time.Now(), 0) > 0 {
+		return 0
+	}
+	return max(shortRun, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
+}
+
+func (r *Referee) charge(run time.Duration) {
+	r.budget.spend(min(run, shortRun))
+	r.overtime.spend(max(run-shortRun, 0))
+}
+
 func budgetExhausted() *eventv1.RecordReferee {
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
@@ -145,7 +166,7 @@ func budgetExhausted() *eventv1.RecordReferee {
 
 // runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
 // can be downloaded.
-func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sandbox.Result, error) {
+func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return sandbox.Result{}, errors.New("job names no module or input")
 	}
@@ -165,6 +186,7 @@ func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec) (sand
 	}
 	res, err := r.box.Run(ctx, sandbox.Task{
 		Module: name, Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit, MaxOutput: spec.GetOutput().GetMaxBytes(),
+		Timeout: timeout,
 	})
 	if err != nil {
 		return sandbox.Result{}, err

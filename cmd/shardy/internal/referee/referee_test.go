@@ -1,0 +1,31 @@
+package referee
+
+import (
+	"fmt"
+	"testing"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors/admission/kernel"
+	"github.com/shardy-network/orchestrator/actors/policy"
+	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+func TestRefereeDiagnosesFailure(t *testing.T) {
+	box, err := sandbox.New(sandbox.Config{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer box.Close()
+	k, err := kernel.Parse(fmt.Appendf(nil, doubled, 2))
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, module, _ := k.Twin()
+	blobs := memoryStore{}
+	r := New(Config{Sandbox: box, Blobs: blobs, CPUPerMinute: time.Minute, Policy: policy.Default})
+	spec := &eventv1.JobSpec{Module: blobs.mustPut(module).Sha256, Input: blobs.mustPut(make([]byte, 4*65536)), FuelLimit: 7}
+	if got := r.Run(t.Context(), spec, false); got.GetDiagnosis().GetCause() != "fuel limit 7 used up" {
+		t.Errorf("got %v", got)
+	}
+}
