@@ -175,7 +175,10 @@ func (p *uploadProgress) add(n uint64, skipped bool) {
 	}
 	p.printedAt = now
 	done := p.skipped + p.sent
-	text := fmt.Sprintf("sent %s of %s%s", core.FormatBytes(done), core.FormatBytes(p.total), estimateText(took, p.sent, p.total-min(done, p.total)))
+	text := fmt.Sprintf("sent %s of %s", core.FormatBytes(done), core.FormatBytes(p.total))
+	if !skipped && n > 0 { // While chunks are skipped, the rate of sending says nothing about the rest.
+		text += estimateText(took, p.sent, p.total-min(done, p.total))
+	}
 	if p.total == 0 {
 		text = fmt.Sprintf("sent %s, %s/s", core.FormatBytes(done), core.FormatBytes(uint64(float64(done)/took.Seconds())))
 	}
