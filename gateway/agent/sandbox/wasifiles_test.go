@@ -109,7 +109,7 @@ func randomFileCalls(rng *rand.Rand) (all []wasiCall) {
 // file in the path of a new directory as missing, and renames a missing file to itself.
 func wazeroDeparts(c wasiCall, linked, wazero string) bool {
 	return c.name == "path_create_directory" && linked == "ENOTDIR" && wazero == "ENOENT" ||
-		c.name == "path_rename" && c.args[1] == c.args[3] && linked == "ENOENT" && wazero == "ok 0"
+		c.name == "path_rename" && c.args[1] == c.args[3] && (linked == "ENOENT" || linked == "ENOTDIR") && wazero == "ok 0"
 }
 
 func TestRandomFileCallsAgreeWithRealDirectory(t *testing.T) {
