@@ -4,7 +4,9 @@ import (
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"os"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -65,11 +67,12 @@ func prepareModule(a *core.App, file string, p *workcmd.ProgramFlags) (original,
 var classNames = map[wasm.Class]string{wasm.Integer: "integer", wasm.Float: "float", wasm.FloatVector: "vector"}
 
 func wasmLint(a *core.App) *cobra.Command {
-	return &cobra.Command{
+	var program workcmd.ProgramFlags
+	c := &cobra.Command{
 		Use: "lint FILE", Short: "Validate a module and show its resource needs and whether it uses floating point", Args: cobra.ExactArgs(1),
 		Example: "  shardy wasm lint primes.wasm",
 		RunE: a.RunE(func(_ context.Context, args []string) error {
-			_, _, l, err := prepareModule(a, args[0], &workcmd.ProgramFlags{})
+			_, _, l, err := prepareModule(a, args[0], &program)
 			if err != nil {
 				return err
 			}
@@ -81,17 +84,19 @@ func wasmLint(a *core.App) *cobra.Command {
 				"size", fmt.Sprintf("%s, rewritten %s", core.FormatBytes(uint64(l.Size)), core.FormatBytes(uint64(l.Rewritten))))
 		}),
 	}
+	program.AddLenientFlag(c)
+	return c
 }
 
 // sandboxFlags holds the arguments of the commands that run a module in a local sandbox process.
 type sandboxFlags struct {
 	workcmd.ProgramFlags
-	file, input string
-	fuel        uint64
-	timeout     time.Duration
-	interpreter bool
-	engine      string
-	cacheDir    string
+	file, input     string
+	fuel, maxOutput uint64
+	timeout         time.Duration
+	interpreter     bool
+	engine          string
+	cacheDir        string
 }
 
 // EngineFlag adds the --engine flag, which selects the WebAssembly runtime.
@@ -102,8 +107,10 @@ func EngineFlag(c *cobra.Command, engine *string) {
 
 func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	r.ProgramFlags.AddFlags(c)
+	workcmd.AddHiddenFlag(c)
 	c.Flags().StringVar(&r.input, "input", "-", "input file, or - for stdin")
 	c.Flags().Uint64Var(&r.fuel, "fuel", 1_000_000_000_000, "maximum fuel per run; one unit is about one instruction")
+	c.Flags().Uint64Var(&r.maxOutput, "max-output", sandbox.DefaultMaxOutput, "maximum size of the output, in bytes")
 	c.Flags().DurationVar(&r.timeout, "run-timeout", time.Minute, "kill the sandbox if a run takes longer than this")
 	EngineFlag(c, &r.engine)
 	c.Flags().StringVar(&r.cacheDir, "cache-dir", "",
@@ -111,19 +118,33 @@ func (r *sandboxFlags) addFlags(c *cobra.Command) {
 	c.Flags().BoolVar(&r.interpreter, "interpreter", false, "use the interpreter, which is about 300 times slower")
 }
 
+// The limits of a local sandbox, in bytes.
+const (
+	maxInput  = 64 << 20
+	maxOutput = 1 << 30
+)
+
 // openSandbox starts a sandbox, loads the module into it, and returns the task to run.
 func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sandbox, sandbox.Task, error) {
+	if r.maxOutput > maxOutput {
+		return nil, sandbox.Task{}, core.Usagef("--max-output %d exceeds the maximum of %d", r.maxOutput, maxOutput)
+	}
+	if info, err := os.Stat(r.input); r.input != "-" && err == nil && info.IsDir() {
+		return nil, sandbox.Task{}, core.Usagef("--input %s is a directory: name one file in it, or process all of them with `shardy run --split files`", r.input)
+	}
 	_, rewritten, l, err := prepareModule(a, r.file, &r.ProgramFlags)
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}
-	input, err := a.ReadInput(r.input, 64<<20)
+	input, err := a.ReadInput(r.input, maxInput)
 	if err != nil {
 		return nil, sandbox.Task{}, err
 	}
+	input = r.WithChunkEnv(input, workcmd.InputName(r.input), 0)
 	box, err := sandbox.New(sandbox.Config{
 		Engine: r.engine, RunTimeout: r.timeout, MaxModuleMemory: max(l.MemoryBytes, 1<<26),
-		CacheDir: cachedir.Resolve(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
+		MaxPayload: max(uint64(len(input)), r.maxOutput, sandbox.DefaultMaxOutput),
+		CacheDir:   cachedir.Resolve(r.cacheDir, "compiled"), // not a worker's cache, whose size limit may be higher
 	})
 	if err != nil {
 		return nil, sandbox.Task{}, core.Usage(err)
@@ -133,7 +154,10 @@ func openSandbox(ctx context.Context, a *core.App, r *sandboxFlags) (*sandbox.Sa
 		box.Close()
 		return nil, sandbox.Task{}, core.Exitf(core.ExitRefused, "%s: %w", r.file, err)
 	}
-	return box, sandbox.Task{Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, Timeout: r.timeout, Interpreter: r.interpreter}, nil
+	return box, sandbox.Task{
+		Module: name, Shared: workcmd.SharedData(&r.SharedData), Input: input, FuelLimit: r.fuel, MaxOutput: r.maxOutput,
+		Timeout: r.timeout, Interpreter: r.interpreter,
+	}, nil
 }
 
 // runResult is the --json output of "wasm run".
@@ -163,6 +187,7 @@ func wasmRun(a *core.App) *cobra.Command {
 				return err
 			}
 			defer box.Close()
+			task.KeepErrors = true
 			begin := time.Now()
 			res, err := box.Run(ctx, task)
 			if err != nil {
@@ -199,9 +224,21 @@ func reportRun(ctx context.Context, a *core.App, o runResult, res sandbox.Result
 	a.Logf("%s: %d fuel, %.3f s, %d bytes, sha256 %s", o.Status, o.Fuel, o.Seconds, o.OutputBytes, o.Output)
 	workcmd.PrintStderr(a, res.Errors)
 	if res.Status != sandbox.OK {
-		return core.Exitf(core.ExitFailed, "the module ended with %s: %s", o.Status, o.Detail)
+		return runFailure(res)
 	}
 	return nil
+}
+
+// runFailure returns the error for a run that did not succeed.
+func runFailure(res sandbox.Result) error {
+	remedy := ""
+	switch {
+	case res.Status == sandbox.OutOfFuel:
+		remedy = "; raise --fuel"
+	case res.Status == sandbox.BadOutput && strings.HasPrefix(res.Detail, "output of "):
+		remedy = "; raise --max-output"
+	}
+	return core.Exitf(core.ExitFailed, "the module ended with %s: %s%s", res.Status, res.Detail, remedy)
 }
 
 // benchResult is the --json output of "wasm bench".
@@ -258,7 +295,7 @@ func bench(ctx context.Context, box *sandbox.Sandbox, task sandbox.Task, runs in
 			return m, err
 		}
 		if res.Status != sandbox.OK {
-			return m, core.Exitf(core.ExitFailed, "the module ended with %s: %s", res.Status, res.Detail)
+			return m, runFailure(res)
 		}
 		if i > 0 {
 			took = append(took, float64(time.Since(begin).Microseconds())/1000)

@@ -47,12 +47,17 @@ func moduleAdmit(a *core.App) *cobra.Command {
 					return err
 				}
 			}
+			req.Canary = program.WithChunkEnv(req.Canary, InputName(canary), 0)
+			req.Canary = req.Canary[:min(len(req.Canary), MaxCanary)]
 			api, err := a.Dial()
 			if err != nil {
 				return err
 			}
 			m, err := api.Admit(ctx, req)
 			if err != nil {
+				return err
+			}
+			if err := CheckRewriter(args[0], req.Module, res.Module.Rewriter); err != nil {
 				return err
 			}
 			if a.JSON {
@@ -65,6 +70,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 	c.Flags().StringVar(&canary, "canary", "", "input file for the trial run, at most 64 KiB")
 	c.Flags().BoolVar(&reviewed, "reviewed", false, "skip NaN canonicalisation; use it only if you have checked that NaN bits cannot affect the run, because honest workers may otherwise disagree (requires the admin role)")
 	program.AddFlags(c)
+	AddHiddenFlag(c)
 	return c
 }
 

@@ -3,16 +3,17 @@ package workcmd
 import (
 	"bytes"
 	"context"
-	"fmt"
 	"iter"
 	"math"
+	"path/filepath"
+	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/actors/admission/wasm"
-	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -25,46 +26,98 @@ const ProgramFuel = 100_000_000_000
 
 // ProgramFlags are the flags that configure a WASI program. Their values become part of the module.
 type ProgramFlags struct {
-	args, env, data []string
-	memory          uint64
-	lenient         bool
+	args, env, data                []string
+	memory                         uint64
+	okStatuses                     []uint
+	chunkEnv, outputFiles, lenient bool
 
+	// hidden reports whether a --data directory includes names that begin with a dot.
+	hidden   func() bool
 	embedAll bool // embed all --data files in the module, even large ones
 	// SharedData holds the parts of the large --data files, which all chunks share. It is complete
 	// when BindProgram returns.
 	SharedData Chunks
 }
 
-// AddFlags adds the flags to c.
+// AddFlags adds the flags to c. The caller adds --hidden, which may apply to its input too.
 func (p *ProgramFlags) AddFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringArrayVar(&p.args, "arg", nil, "command-line argument for a WASI program (repeatable)")
 	f.StringArrayVar(&p.env, "env", nil, "environment variable for a WASI program, as NAME=VALUE (repeatable)")
-	f.StringArrayVar(&p.data, "data", nil, "file for all chunks, as NAME=FILE: a program reads it at /data/NAME, and a kernel in its buffer NAME (repeatable)")
-	f.BoolVar(&p.lenient, "lenient", false, "accept a program that contains network or file-modifying calls; such calls fail at run time")
-	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
+	f.StringArrayVar(&p.data, "data", nil, "file or directory for all chunks, as NAME=PATH: a program reads it at /data/NAME, and a kernel reads a file in its buffer NAME (repeatable)")
+	f.UintSliceVar(&p.okStatuses, "ok-status", nil, "exit statuses of a WASI program that count as success besides 0, for example 1 for a program like grep")
+	f.BoolVar(&p.chunkEnv, "chunk-env", false, "give a WASI program the name of its input file in SHARDY_FILE and its chunk's number in SHARDY_CHUNK")
+	f.BoolVar(&p.outputFiles, "output-files", false, "make the files that a WASI program writes below /out its result")
+	p.AddLenientFlag(c)
+	p.hidden = func() bool {
+		hidden, err := f.GetBool("hidden")
+		return hidden && err == nil
+	}
+	f.Uint64Var(&p.memory, "memory", 0, "memory of a WASI program, including its chunk, files and output, in MiB (default: 64, or its initial memory and files plus 32 if that is more)")
 }
 
-// BindProgram embeds the values of the flags in a WASI program and returns the result. It returns
-// module unchanged if no flag is set, and an error if one is set but module is not a program.
-func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]byte, error) {
+// AddHiddenFlag adds --hidden to a command whose input cannot be a directory.
+func AddHiddenFlag(c *cobra.Command) {
+	c.Flags().Bool("hidden", false, "in a --data directory, include files and directories whose names begin with a dot")
+}
+
+// AddLenientFlag adds only the obsolete flag --lenient to c. It still reaches the module, because
+// orchestrators of earlier releases need it.
+func (p *ProgramFlags) AddLenientFlag(c *cobra.Command) {
+	c.Flags().BoolVar(&p.lenient, "lenient", false, "has no effect: unsupported calls always fail at run time")
+	c.Flags().Lookup("lenient").Hidden = true
+}
+
+// settings returns the settings that the flags describe, without the files and Lenient.
+func (p *ProgramFlags) settings() (link.Settings, error) {
+	s := link.Settings{Args: p.args, Env: p.env, Memory: p.memory << 20, ChunkEnv: p.chunkEnv, OutputFiles: p.outputFiles}
 	for _, e := range p.env {
-		if name, _, ok := strings.Cut(e, "="); !ok || name == "" {
-			return nil, core.Usagef("--env %q: want NAME=VALUE", e)
+		name, _, ok := strings.Cut(e, "=")
+		if !ok || name == "" {
+			return s, core.Usagef("--env %q: want NAME=VALUE", e)
+		}
+		if p.chunkEnv && (name == "SHARDY_FILE" || name == "SHARDY_CHUNK") {
+			return s, core.Usagef("--env and --chunk-env both set %s: omit one of them", name)
 		}
 	}
 	if p.memory > link.MaxMemory>>20 {
-		return nil, core.Usagef("--memory %d exceeds the maximum of %d MiB", p.memory, link.MaxMemory>>20)
+		return s, core.Usagef("--memory %d exceeds the maximum of %d MiB", p.memory, link.MaxMemory>>20)
 	}
-	s := link.Settings{Args: p.args, Env: p.env, Memory: p.memory << 20, Lenient: p.lenient}
-	if s.Empty() && len(p.data) == 0 {
-		return module, nil
+	for _, status := range p.okStatuses {
+		if status > math.MaxUint8 {
+			return s, core.Usagef("--ok-status %d: want 0 to 255", status)
+		}
+		if status != 0 {
+			s.OKStatuses = append(s.OKStatuses, uint8(status))
+		}
+	}
+	slices.Sort(s.OKStatuses) // the same set must give the same module
+	s.OKStatuses = slices.Compact(s.OKStatuses)
+	return s, nil
+}
+
+// BindProgram embeds the values of the flags in a WASI program and returns the result. It returns
+// module unchanged if no flag is set, and an error if one is set but module is not a program. It
+// also refuses a file that has yet to be compiled to WebAssembly.
+func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]byte, error) {
+	if err := refuseUncompiled(file, module); err != nil {
+		return nil, err
+	}
+	s, err := p.settings()
+	if err != nil {
+		return nil, err
 	}
 	if !link.IsProgram(module) {
-		return nil, core.Usagef("%s is not a WASI program: --arg, --env, --data, --memory and --lenient apply only to WASI programs", file)
+		if s.Empty() && len(p.data) == 0 {
+			return module, nil
+		}
+		return nil, core.Usagef("%s is not a WASI program: --arg, --env, --data, --memory, --ok-status, --chunk-env and --output-files apply only to WASI programs", file)
 	}
-	if err := readDataFiles(a, p, &s, len(module)); err != nil {
-		return nil, err
+	s.Lenient = p.lenient
+	if len(p.data) > 0 {
+		if s.Files, err = readDataFiles(a, p, len(module)); err != nil {
+			return nil, err
+		}
 	}
 	bound, err := link.Bind(module, s)
 	if err != nil {
@@ -73,67 +126,47 @@ func BindProgram(a *core.App, file string, module []byte, p *ProgramFlags) ([]by
 	return bound, nil
 }
 
-// A --data file larger than maxEmbeddedFile is not embedded in the program. It is uploaded as blobs
-// of up to PartBytes, which each worker fetches once.
-const (
-	maxEmbeddedFile = 1 << 20
-	PartBytes       = 16 << 20
-)
-
-func readDataFiles(a *core.App, p *ProgramFlags, s *link.Settings, program int) error {
-	embedded, shared := uint64(program), uint64(0)
-	for _, d := range p.data {
-		name, path, _ := strings.Cut(d, "=")
-		if name == "" || path == "" || path == "-" {
-			return core.Usagef("--data %q: want NAME=FILE", d)
-		}
-		f, parts, size, err := readDataFile(a, name, path, p.embedAll)
-		if err != nil {
-			return fmt.Errorf("--data %s: %w", d, err)
-		}
-		if f.Shared > 0 {
-			shared += size
-			p.SharedData.extents = append(p.SharedData.extents, parts...)
-		} else {
-			embedded += size
-		}
-		switch {
-		case embedded > link.MaxProgram:
-			return core.Usagef("--data %s: the program and its embedded files exceed %s in total", d, core.FormatBytes(link.MaxProgram))
-		case shared > job.MaxSharedBytes:
-			return core.Usagef("--data %s: the large files total %s, but at most %s is supported",
-				d, core.FormatBytes(shared), core.FormatBytes(job.MaxSharedBytes))
-		case p.SharedData.Count() > job.MaxShared:
-			return core.Usagef("--data %s: the large files have more than %d parts", d, job.MaxShared)
-		}
-		s.Files = append(s.Files, f)
+// WithChunkEnv returns a chunk as a program with these flags expects it. With --chunk-env, it begins
+// with the name of the file that it was made from and with its number.
+func (p *ProgramFlags) WithChunkEnv(chunk []byte, file string, number int) []byte {
+	if !p.chunkEnv {
+		return chunk
 	}
-	return nil
+	return append(link.ChunkEnv([]string{"SHARDY_FILE=" + file, "SHARDY_CHUNK=" + strconv.Itoa(number)}), chunk...)
 }
 
-// readDataFile reads a --data file that is to be embedded. For a large file that is to be shared,
-// it returns the extents of its parts instead.
-func readDataFile(a *core.App, name, path string, embedAll bool) (f link.File, parts []extent, size uint64, err error) {
-	f.Name = name
-	in, err := openInput(a, path)
-	if err != nil {
-		return f, nil, 0, err
+// InputName returns the value of SHARDY_FILE for an input that is one file: its name without the
+// directory, or "" for standard input.
+func InputName(path string) string {
+	if path == "" || path == "-" {
+		return ""
 	}
-	size = uint64(in.Size)
+	return filepath.Base(path)
+}
+
+// CheckRewriter returns an error if a module, as [BindProgram] returned it, has a setting that was
+// ignored when it was admitted under the given wasm.RewriterVersion.
+func CheckRewriter(file string, module []byte, rewriter uint32) error {
+	const first = 6 // the version that added these settings
+	if rewriter >= first || !link.IsProgram(module) {
+		return nil
+	}
+	_, s, err := link.Unbind(module)
+	var flag string
 	switch {
-	case in.rest != nil:
-		return f, nil, 0, core.Usagef("%s is not a regular file and exceeds %s: save it to a file first", path, core.FormatBytes(MaxInput))
-	case in.file == "":
-		f.Data = in.Data
-	case size <= maxEmbeddedFile || embedAll:
-		f.Data, err = a.ReadInput(path, link.MaxProgram)
+	case err != nil:
+		return err
+	case len(s.OKStatuses) > 0:
+		flag = "--ok-status"
+	case s.ChunkEnv:
+		flag = "--chunk-env"
+	case s.OutputFiles:
+		flag = "--output-files"
 	default:
-		f.Shared = uint32(min(size, math.MaxUint32))
-		for at := int64(0); at < in.Size && len(parts) <= job.MaxShared; at += PartBytes {
-			parts = append(parts, extent{in.file, at, int(min(in.Size-at, PartBytes)), in.modTime})
-		}
+		return nil
 	}
-	return f, parts, size, err
+	return core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator, "+
+		"and then change the program so that it is admitted again, for example with --env REVISION=2", file, flag)
 }
 
 // SharedData converts the parts of the shared data to the form that a local sandbox takes. It
