@@ -58,6 +58,8 @@ func TestReleasedPolicyFileStillParses(t *testing.T) {
 func TestNumberFlags(t *testing.T) {
 	for text, want := range map[string]string{
 		"--n=0512": "512", "--n=0x10": "16", "--n=1_000": "1000", "--n=-7": "-7", "--u=010": "10",
+		"--n=2e9": "2000000000", "--n=1.5E+9": "1500000000", "--n=010e1": "100", "--n=0x1e3": "483", "--n=9.007199254740993e15": "9007199254740993",
+		"--n=1.55e1": "want a whole number", "--n=1e-1": "want a whole number", "--n=1e999999999": "want a whole number", "--u=1e10": "out of range",
 		"--f=0.5": "0.5", "--f=1e3": "1000", "--d=90s": "1m30s", "--d=0": "0s",
 		"--n=100,000": `invalid argument "100,000" for "--n" flag: cannot be read: 100,000: thousands separators are not allowed; write 100000`,
 		"--n=1.000":   "write 1000", "--n=many": "want a whole number", "--n=": "want a whole number", "--u=-1": "want a whole number",

@@ -3,7 +3,10 @@ package core
 import (
 	"errors"
 	"fmt"
+	"math/big"
+	"regexp"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -13,12 +16,12 @@ import (
 )
 
 // numberValue wraps a numeric flag so that it parses numbers as people write them: leading zeros do
-// not mean octal, and ambiguous separators are rejected. Values from a configuration file are set
-// through it too.
+// not mean octal, a whole number may have an exponent, and ambiguous separators are rejected. Values
+// from a configuration file are set through it too.
 type numberValue struct{ pflag.Value }
 
 func (n numberValue) Set(text string) (err error) {
-	want := "a whole number, for example 100000"
+	want := "a whole number, for example 100000 or 2e9"
 	plain := text
 	switch n.Type() {
 	case "duration":
@@ -29,7 +32,7 @@ func (n numberValue) Set(text string) (err error) {
 		plain, err = written.Fraction(text)
 		want = "a number, for example 0.5"
 	default:
-		plain, err = written.Whole(text)
+		plain, err = PlainWhole(text)
 	}
 	if err != nil {
 		return err
@@ -37,8 +40,23 @@ func (n numberValue) Set(text string) (err error) {
 	err = n.Value.Set(plain)
 	if numError, ok := errors.AsType[*strconv.NumError](err); ok && numError.Err == strconv.ErrSyntax {
 		return fmt.Errorf("%q: want %s", text, want)
+	} else if ok && numError.Err == strconv.ErrRange {
+		return fmt.Errorf("%q: %w", text, numError.Err)
 	}
 	return err
+}
+
+// scientific matches a number with an exponent. The exponent is short, so that the expansion is too.
+var scientific = regexp.MustCompile(`^[+-]?\d+(\.\d+)?[eE][+-]?\d{1,2}$`)
+
+// PlainWhole is like [written.Whole], but also expands a whole number such as 2e11 or 1.5e9 exactly.
+func PlainWhole(text string) (string, error) {
+	if text := strings.TrimSpace(text); scientific.MatchString(text) {
+		if n, ok := new(big.Rat).SetString(text); ok && n.IsInt() {
+			return n.Num().String(), nil
+		}
+	}
+	return written.Whole(text)
 }
 
 // ReadNumbers wraps the numeric flags of c and of its subcommands in [numberValue].

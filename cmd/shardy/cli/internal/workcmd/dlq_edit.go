@@ -3,15 +3,13 @@ package workcmd
 import (
 	"context"
 	"fmt"
-	"math"
-	"strconv"
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/written"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -19,22 +17,29 @@ import (
 // editFlags are the flags of "dlq edit". Only flags that are set on the command line change the
 // job.
 type editFlags struct {
-	module, input, fuel string
-	tier                uint32
-	memory, maxOutput   uint64
-	priority            int32
-	labels              []string
-	noLabels            bool
-	overrides           operatorv1.PolicyOverrides
-	reason              string
-	dryRun, wait        bool
+	module, input     string
+	fuel              uint64
+	tier              uint32
+	memory, maxOutput uint64
+	priority          int32
+	labels            []string
+	noLabels          bool
+	overrides         operatorv1.PolicyOverrides
+	reason            string
+	dryRun, wait      bool
 }
 
 func (e *editFlags) addFlags(c *cobra.Command) {
 	f := c.Flags()
 	f.StringVar(&e.module, "module", "", "replace the module with this admitted module")
 	f.StringVar(&e.input, "input", "", "replace the input with the content of this file, - for stdin")
-	f.StringVar(&e.fuel, "fuel-limit", "", "maximum fuel for the job, for example 2e9; one unit is about one instruction")
+	f.Uint64Var(&e.fuel, "fuel-limit", 0, "maximum fuel for the job, for example 2e9; one unit is about one instruction (alias: --fuel)")
+	f.SetNormalizeFunc(func(_ *pflag.FlagSet, name string) pflag.NormalizedName {
+		if name == "fuel" { // This is the flag's name in the other commands.
+			name = "fuel-limit"
+		}
+		return pflag.NormalizedName(name)
+	})
 	f.Uint32Var(&e.tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (0 for any tier)")
 	f.Uint64Var(&e.memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&e.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
@@ -102,11 +107,7 @@ func (e *editFlags) buildEdit(ctx context.Context, a *core.App, api *core.Client
 		}
 	}
 	if changed("fuel-limit") {
-		fuel, err := parseFuel(e.fuel)
-		if err != nil {
-			return nil, err
-		}
-		edit.FuelLimit = &fuel
+		edit.FuelLimit = &e.fuel
 	}
 	if changed("min-tier") {
 		edit.MinTier = &e.tier
@@ -152,21 +153,6 @@ func (e *editFlags) labelList() (*operatorv1.LabelList, error) {
 		list.Labels = append(list.Labels, &eventv1.Label{Key: key, Value: value})
 	}
 	return list, nil
-}
-
-// parseFuel parses a whole number, which may be in scientific notation such as 2e9.
-func parseFuel(text string) (uint64, error) {
-	if _, err := written.Whole(text); err != nil {
-		return 0, core.Usagef("--fuel-limit %w", err)
-	}
-	if n, err := strconv.ParseUint(text, 10, 64); err == nil {
-		return n, nil
-	}
-	f, err := strconv.ParseFloat(text, 64)
-	if err != nil || f < 1 || f >= 1<<53 || f != math.Trunc(f) {
-		return 0, core.Usagef("--fuel-limit %q: want a whole number, for example 2e9", text)
-	}
-	return uint64(f), nil
 }
 
 func describeEdit(a *core.App, old string, res *operatorv1.EditDeadLetterResponse, dryRun bool) error {

@@ -44,7 +44,7 @@ type WorkFlags struct {
 // AddFlags adds the flags to c.
 func (w *WorkFlags) AddFlags(c *cobra.Command) {
 	f := c.Flags()
-	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk; one unit is about one instruction")
+	f.Uint64Var(&w.Fuel, "fuel", 1_000_000_000, "maximum fuel per chunk, for example 2e9; one unit is about one instruction")
 	f.Uint32Var(&w.Tier, "min-tier", 0, "minimum worker tier, by measured speed and memory: 1 (lowest) to 3 (default: any tier)")
 	f.Uint64Var(&w.Memory, "min-memory", 0, "minimum worker memory, in bytes")
 	f.Int32Var(&w.priority, "priority", 0, "scheduling priority, -100 to 100; higher runs first")
