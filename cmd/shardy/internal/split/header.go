@@ -53,7 +53,7 @@ func (s *Scanner) readHeader() error {
 	} else if len(fitting) == 0 {
 		s.dialect.delimiters = punctuation()
 	}
-	r, err := s.record(0)
+	r, err := s.record(record{})
 	if err != nil {
 		return err
 	}
@@ -76,7 +76,7 @@ func punctuation() (set [256]bool) {
 // returns the delimiter that a sep= line declares, or 0.
 func (s *Scanner) skipToHeader() (delimiter byte, err error) {
 	for ; ; s.line++ {
-		r, err := s.record(0)
+		r, err := s.record(record{})
 		line := s.buf[:r.size]
 		switch {
 		case err != nil:

@@ -12,11 +12,13 @@ type dialect struct {
 	delimiters [256]bool // the bytes after which a field starts
 }
 
-// record is the extent of one record, including its line end.
+// record is the extent of a record or of consecutive records, including the last line end.
 type record struct {
 	size  int // bytes; after an error, the bytes that were examined
 	lines int
 }
+
+func (r record) plus(next record) record { return record{r.size + next.size, r.lines + next.lines} }
 
 // These errors are returned by dialect.scan. The texts of the last two are appended to a phrase
 // such as "the record on line 7".
@@ -63,18 +65,17 @@ func (d *dialect) lineEnd(text []byte, atEOF bool) int {
 	return i + 1
 }
 
-// plainLines returns the extent of the lines at the start of text that need no parsing: each is a whole record, and has
+// plainLines returns the lines at the start of text that need no parsing: each is a whole record, and has
 // neither a quote nor a NUL byte. Finding them together is much faster than one by one.
-func (d *dialect) plainLines(text []byte) record {
+func (d *dialect) plainLines(text []byte) []byte {
 	if d.cr {
-		return record{}
+		return nil
 	}
 	if d.quotes {
 		text, _, _ = bytes.Cut(text, []byte{'"'})
 	}
 	text, _, _ = bytes.Cut(text, []byte{0})
-	text = text[:bytes.LastIndexByte(text, '\n')+1]
-	return record{size: len(text), lines: bytes.Count(text, []byte{'\n'})}
+	return text[:bytes.LastIndexByte(text, '\n')+1]
 }
 
 // scan finds the first record of text. If delimiter is not nil, it is called with the index of each delimiter outside of quotes.
@@ -107,6 +108,28 @@ func (d *dialect) scan(text []byte, atEOF bool, delimiter func(at int)) (r recor
 		}
 		q.multiline = true
 	}
+}
+
+// A RecordEnd finds the end of the first CSV record of a text that arrives in pieces. The record
+// ends with LF, and may have any of the usual delimiters. The zero value is ready to use.
+type RecordEnd struct{ q quoting }
+
+var usualDialect = func() *dialect {
+	d := &dialect{quotes: true}
+	for _, c := range []byte(usualDelimiters) {
+		d.delimiters[c] = true
+	}
+	return d
+}()
+
+// Find returns the number of bytes of the next piece that belong to the record, and whether they end it.
+func (e *RecordEnd) Find(piece []byte) (n int, ended bool) {
+	for i, c := range piece {
+		if e.q.step(usualDialect, c); c == '\n' && e.q.state != quoted {
+			return i + 1, true
+		}
+	}
+	return len(piece), false
 }
 
 // replaceCR changes each CR that ends a record into LF. The text must consist of whole records.

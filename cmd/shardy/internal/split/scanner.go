@@ -4,7 +4,8 @@
 // them, and [Scanner.Notes] reports the latter. Input that is not text, or whose records could be read in two ways, is refused
 // with an [Error]. Time is linear in the input, and memory is a small multiple of [Options.MaxChunk].
 //
-// The line ends, the delimiter and the header are inferred from the first MiB.
+// The line ends, the delimiter and the header are inferred from the first MiB. The boundaries of the chunks depend on the
+// records near them, so that changing, inserting or deleting a record leaves almost all chunks of a large input as they were.
 package split
 
 import (
@@ -32,8 +33,15 @@ const ErrEmpty = Error("the input is empty")
 
 // Options control how the input is cut. The last three fields apply to CSV only.
 type Options struct {
-	MaxChunk int  // maximum size in bytes of a line, or of a record together with the header
-	CSV      bool // cut between records instead of lines
+	MaxChunk int // maximum size in bytes of any chunk, including the header
+	// Size is the size in bytes that a chunk with its header exceeds only if it has a single record.
+	// Chunks average almost half of it. If it is 0, it is chosen from Length.
+	Size int
+	// Length is the size of the input in bytes. It may be 0 if the input exceeds both 12 MiB and Size,
+	// because it then has no effect.
+	Length  int64
+	Records int  // if positive, the number of records in each chunk but the last; Size is then ignored
+	CSV     bool // cut between records instead of lines
 	// HeaderLine is the header's line number, counted from 1. If it is 0, the first non-blank line is
 	// used and must look like a header.
 	HeaderLine int
@@ -50,12 +58,11 @@ type Scanner struct {
 
 	r       io.Reader
 	readErr error  // why r has ended; it is reported once buf has been used up
+	store   []byte // the memory of buf
 	buf     []byte // the bytes that were read and are in no chunk yet
 	offset  int64  // offset of buf[0] in the input
-	line    int    // the number of the line that the next record starts on
-
-	skipping bool   // Skip was called more recently than Next
-	spare    []byte // a buffer that fill may overwrite, because no caller has seen it
+	line    int    // the number of the line that starts at buf[0]
+	search  search
 }
 
 // NewScanner reads the beginning of the input, including the header of a CSV file.
@@ -79,8 +86,27 @@ func NewScanner(r io.Reader, o Options) (*Scanner, error) {
 			return nil, err
 		}
 	}
+	s.search = s.newSearch()
 	return s, nil
 }
+
+func (s *Scanner) newSearch() search {
+	length, limit := max(s.opts.Length-s.offset, 0), s.opts.Size-len(s.header)
+	if s.atEOF() {
+		length = int64(len(s.buf))
+	}
+	if s.opts.Size == 0 {
+		limit = automaticLimit(length, s.buf, &s.dialect)
+	}
+	limit = max(min(limit, s.room()), 0)
+	if length > 0 && length <= int64(limit) {
+		return search{limit: limit, radius: limit} // Without candidates, the input is a single chunk.
+	}
+	return search{limit: limit, radius: limit / radiiPerChunk}
+}
+
+// room returns the maximum size of the records of a chunk.
+func (s *Scanner) room() int { return s.opts.MaxChunk - len(s.header) }
 
 // Header returns the CSV header with its line end, or nil if the input is not split as CSV.
 func (s *Scanner) Header() []byte { return s.header }
@@ -91,42 +117,25 @@ func (s *Scanner) Notes() []string { return s.notes }
 // Offset returns the position in the input at which the next chunk starts.
 func (s *Scanner) Offset() int64 { return s.offset }
 
-// Next returns the next records, or lines if the input is not CSV. It returns as many as fit into
-// size bytes together with the header, and at least one. The caller may keep the returned slice.
-// After the last record it returns io.EOF.
-func (s *Scanner) Next(size int) ([]byte, error) {
-	s.skipping, s.spare = false, nil
-	return s.next(size)
-}
+// Line returns the number of the line on which the next chunk starts, counted from 1.
+func (s *Scanner) Line() int { return s.line }
 
-// Skip is like Next, but only advances Offset. It reuses its buffer, which makes it several times faster.
-func (s *Scanner) Skip(size int) error {
-	s.skipping = true
-	_, err := s.next(size)
-	return err
-}
-
-func (s *Scanner) next(size int) ([]byte, error) {
-	size = min(size, s.opts.MaxChunk) - len(s.header)
-	used := 0
-	for used == 0 || used < size {
-		r := s.dialect.plainLines(s.buf[used:min(max(size, used), len(s.buf))])
-		if r.size == 0 {
-			var err error
-			if r, err = s.record(used); err != nil {
-				return nil, err
-			}
-		}
-		if r.size == 0 || used > 0 && used+r.size > size {
-			break
-		}
-		used += r.size
-		s.line += r.lines
+// Next returns the records of the next chunk, or its lines if the input is not CSV. They are valid
+// until the next call. After the last record it returns io.EOF.
+func (s *Scanner) Next() ([]byte, error) {
+	cut := s.cutByContent
+	if s.opts.Records > 0 {
+		cut = s.cutByCount
 	}
-	if used == 0 {
+	chunk, err := cut()
+	if err != nil {
+		return nil, err
+	}
+	if chunk.size == 0 {
 		return nil, io.EOF
 	}
-	return s.consume(used), nil
+	s.line += chunk.lines
+	return s.consume(chunk.size), nil
 }
 
 // Chunk builds a program's input from records that Next returned: the header and the records, with
@@ -152,14 +161,11 @@ func (s *Scanner) consume(n int) []byte {
 
 // fill at least doubles the buffer, so that rescanning an incomplete record takes linear time overall.
 func (s *Scanner) fill() {
-	size, buf := 2*len(s.buf)+sampleBytes, s.spare
-	if cap(buf) < size {
-		buf = make([]byte, 0, size)
+	size := 2*len(s.buf) + sampleBytes
+	if cap(s.store) < size {
+		s.store = make([]byte, 0, size+size/2)
 	}
-	if s.skipping {
-		s.spare = buf
-	}
-	buf = append(buf[:0:size], s.buf...)
+	buf := append(s.store[:0:size], s.buf...)
 	for len(buf) < cap(buf) && s.readErr == nil {
 		var n int
 		n, s.readErr = s.r.Read(buf[len(buf):cap(buf)])
@@ -168,20 +174,21 @@ func (s *Scanner) fill() {
 	s.buf = buf
 }
 
-// record finds the record that starts at buf[at], reading more input as necessary. Its size is 0 at the end of the input.
-func (s *Scanner) record(at int) (record, error) {
+// record finds the record that follows the given ones in buf, reading more input as necessary. Its size is 0 at the end of the input.
+func (s *Scanner) record(before record) (record, error) {
+	at, line := before.size, s.line+before.lines
 	for {
 		r, err := s.dialect.scan(s.buf[at:], s.atEOF(), nil)
 		switch {
 		case bytes.IndexByte(s.buf[at:at+r.size], 0) >= 0:
-			return r, refuseNUL(s.line)
-		case len(s.header)+r.size > s.opts.MaxChunk:
-			return r, s.refuseLong()
+			return r, refuseNUL(line)
+		case r.size > s.room():
+			return r, s.refuseLong(line)
 		case err == nil:
 			return r, nil
 		case !errors.Is(err, errIncomplete):
 			return r, refuse("the record on line %d %v: double each quote inside a quoted field, or add --no-quotes if fields "+
-				"are never quoted, or name the delimiter with --delimiter", s.line, err)
+				"are never quoted, or name the delimiter with --delimiter", line, err)
 		case s.readErr != nil:
 			return r, s.readErr
 		}
@@ -189,10 +196,10 @@ func (s *Scanner) record(at int) (record, error) {
 	}
 }
 
-func (s *Scanner) refuseLong() error {
+func (s *Scanner) refuseLong(line int) error {
 	remedy := ": use --split bytes=N to split inside lines"
 	if s.dialect.quotes {
 		remedy = ": is a quote left open? If fields are never quoted, add --no-quotes"
 	}
-	return refuse("line %d exceeds the maximum chunk size of %.1f MiB%s", s.line, float64(s.opts.MaxChunk)/(1<<20), remedy)
+	return refuse("line %d exceeds the maximum chunk size of %.1f MiB%s", line, float64(s.opts.MaxChunk)/(1<<20), remedy)
 }

@@ -7,7 +7,6 @@ import (
 	"encoding/csv"
 	"encoding/hex"
 	"errors"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -30,11 +29,12 @@ func cut(text string, size int, o Options) (chunks []string, s *Scanner, err err
 	if o.MaxChunk == 0 {
 		o.MaxChunk = 16 << 20
 	}
+	o.Size, o.Length = size, int64(len(text))
 	if s, err = NewScanner(iotest.HalfReader(strings.NewReader(text)), o); err != nil {
 		return nil, nil, err
 	}
 	for {
-		records, err := s.Next(size)
+		records, err := s.Next()
 		if errors.Is(err, io.EOF) {
 			return chunks, s, nil
 		}
@@ -205,47 +205,6 @@ func TestRecordsSpanReads(t *testing.T) {
 		}
 		if size != len(body) {
 			t.Fatalf("%d of %d bytes", size, len(body))
-		}
-	}
-}
-
-// Skip finds the same boundaries as Next across many reads, and does not overwrite what Next has returned.
-func TestSkipMatchesNext(t *testing.T) {
-	var text strings.Builder
-	text.WriteString("id,text\n")
-	for i := 0; text.Len() < 6*sampleBytes; i++ {
-		fmt.Fprintf(&text, "%d,%s\n", i, strings.Repeat("x", i%300))
-		if i%1000 == 0 {
-			fmt.Fprintf(&text, "%d,\"two\nlines\"\n", i)
-		}
-	}
-	const size = 100_000
-	want, _, err := cut(text.String(), size, asCSV)
-	if err != nil {
-		t.Fatal(err)
-	}
-	s, err := NewScanner(strings.NewReader(text.String()), Options{CSV: true, MaxChunk: size})
-	if err != nil {
-		t.Fatal(err)
-	}
-	kept := map[int][]byte{}
-	for i, chunk := range want {
-		start := s.Offset()
-		if i%25 == 24 {
-			kept[i], err = s.Next(size)
-		} else {
-			err = s.Skip(size)
-		}
-		if got := int(s.Offset()-start) + len(s.Header()); err != nil || got != len(chunk) {
-			t.Fatalf("chunk %d has %d bytes, want %d (error: %v)", i, got, len(chunk), err)
-		}
-	}
-	if err := s.Skip(size); !errors.Is(err, io.EOF) {
-		t.Fatalf("after the last chunk: got %v, want EOF", err)
-	}
-	for i, records := range kept {
-		if string(s.Chunk(records)) != want[i] {
-			t.Errorf("chunk %d was overwritten", i)
 		}
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"io"
 	"iter"
 	"os"
+	"slices"
 	"strconv"
 	"strings"
 
@@ -12,13 +13,8 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
 
-const (
-	MaxChunks       = pipeline.MaxStageChunks // per pipeline
-	minDefaultChunk = 64 << 10                // lower bound of the automatic size of text chunks, in bytes
-	// maxDefaultChunk is the upper bound of the automatic size of text chunks. A worker on a slow link
-	// receives it within seconds.
-	maxDefaultChunk = 512 << 10
-)
+// MaxChunks is the maximum number of chunks in a pipeline's input.
+const MaxChunks = pipeline.MaxStageChunks
 
 // Chunks is an input that has been split. The chunks come from exactly one source: a pipe,
 // InMemory, a cut input, extents of files, or Load.
@@ -28,6 +24,7 @@ type Chunks struct {
 	Names    []string // file of each chunk, relative to the input directory; nil unless a directory was split
 	extents  []extent
 	cut      *cutInput
+	source   string   // base name of the file that pipe or cut reads, if it has one
 	notes    []string // messages about input that was skipped or changed
 	Sizes    []int    // sizes of the chunks that Load produces on demand
 	Load     func(i int) ([]byte, error)
@@ -63,15 +60,6 @@ func (p *Chunks) Size(i int) int {
 		return p.cut.size(i)
 	}
 	return p.extents[i].size
-}
-
-// origin returns the file or the lines that chunk i was made from, or "" if they are unknown. For a
-// pipe, i must be the chunk that all has yielded last.
-func (p *Chunks) origin(i int) string {
-	if i < len(p.Names) {
-		return p.Names[i]
-	}
-	return ""
 }
 
 // largest returns the size of the largest chunk. For a pipe it returns the size of the first chunk.
@@ -164,7 +152,7 @@ func openInput(a *core.App, name string) (in Input, err error) {
 			return in, errors.Join(err, f.Close())
 		}
 		if info.IsDir() {
-			return in, errors.Join(core.Usagef("%s is a directory: specify a file, or use --input with --split files", name), f.Close())
+			return in, errors.Join(core.Usagef("%s is a directory: specify a file", name), f.Close())
 		}
 		if info.Mode().IsRegular() {
 			return Input{file: name, Size: info.Size(), modTime: info.ModTime().UnixNano()}, f.Close()
@@ -184,25 +172,42 @@ func readStream(r io.Reader) (in Input, err error) {
 	return in, err
 }
 
+// parseSplit returns the mode of --split, which is empty for bytes, the chunk size, and the number
+// of records per chunk. The numbers are 0 if they are not given.
+func (f *RunFlags) parseSplit() (mode string, size uint64, records int, err error) {
+	mode, number, counted := strings.Cut(f.split, "=")
+	switch {
+	case !counted && slices.Contains([]string{"", "lines", "csv", "files"}, mode):
+		return mode, f.chunk, 0, nil
+	case !counted || !slices.Contains([]string{"bytes", "lines", "csv"}, mode):
+		return "", 0, 0, core.Usagef("--split %s: want lines, lines=N, csv, csv=N, bytes=N or files", f.split)
+	}
+	number, err = core.PlainWhole(number)
+	if err != nil {
+		return "", 0, 0, core.Usagef("--split %s: %w", f.split, err)
+	}
+	n, err := strconv.ParseUint(number, 0, 64)
+	switch {
+	case err != nil || n == 0 || f.chunk != 0:
+		return "", 0, 0, core.Usagef("--split %s: want a positive number, and no --chunk-size", f.split)
+	case mode == "bytes":
+		return "", n, 0, nil
+	}
+	return mode, 0, int(min(n, MaxInput+1)), nil // No chunk can hold more records.
+}
+
 // splitInput splits the input into chunks as the flags specify.
 func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
-	mode, size := f.split, f.chunk
-	if n, ok := strings.CutPrefix(mode, "bytes="); ok {
-		if size, err = strconv.ParseUint(n, 10, 64); err != nil || size == 0 || f.chunk != 0 {
-			return p, core.Usagef("--split %s: want a positive number of bytes, and no --chunk-size", mode)
-		}
-		mode = ""
+	mode, size, records, err := f.parseSplit()
+	if err != nil {
+		return p, err
 	}
 	text, err := f.csv.options(mode)
 	if err != nil {
 		return p, err
 	}
-	switch mode {
-	case "", "lines", "csv":
-	case "files":
+	if text.Records = records; mode == "files" {
 		return splitDir(a, f.Input, f.Hidden)
-	default:
-		return p, core.Usagef("--split %s: want lines, csv, bytes=N or files", mode)
 	}
 	in, err := openInput(a, f.Input)
 	if err == nil && mode != "" {
@@ -210,15 +215,17 @@ func splitInput(a *core.App, f *RunFlags) (p Chunks, err error) {
 	}
 	switch {
 	case err != nil:
-		return p, err
 	case mode == "" && in.rest != nil:
-		return in.splitPipeBytes(size)
+		p, err = in.splitPipeBytes(size)
 	case mode == "":
-		return in.splitBytes(size)
+		p, err = in.splitBytes(size)
 	case in.rest != nil:
-		return in.splitPipeText(size, text)
+		p, err = in.splitPipeText(size, text)
+	default:
+		p, err = in.CutText(size, text)
 	}
-	return in.CutText(size, text)
+	p.source = sourceName(f.Input)
+	return p, err
 }
 
 // splitBytes splits the input into chunks of size bytes; the last one may be shorter. A size of 0

@@ -9,11 +9,12 @@ import (
 // readAhead is the number of bytes of small consecutive chunks that are read at once.
 const readAhead = 1 << 20
 
-// A cutInput is a file or a buffer that is divided into consecutive chunks. It keeps eight bytes
-// per chunk, and reads the chunks on demand.
+// A cutInput is a file or a buffer that is divided into consecutive chunks. It keeps up to 16
+// bytes per chunk, and reads the chunks on demand.
 type cutInput struct {
 	in     Input
 	bounds []int64 // the offset of each chunk, followed by the end of the last
+	lines  []int64 // for text, the number of the line at each of the bounds
 	// scanner is the text scanner that found the bounds. It prepends the CSV header to each chunk and
 	// converts line ends. If it is nil, the bytes are used unchanged.
 	scanner *split.Scanner
@@ -27,6 +28,13 @@ func (c *cutInput) size(i int) int {
 		n += len(c.scanner.Header())
 	}
 	return n
+}
+
+func (c *cutInput) span(i int) span {
+	if c.lines != nil {
+		return span{"line", c.lines[i], c.lines[i+1]}
+	}
+	return span{"byte", c.bounds[i], c.bounds[i+1]}
 }
 
 // read returns the input's bytes from the start of chunk i to the start of chunk j.

@@ -1,7 +1,7 @@
 package workcmd
 
 import (
-	"cmp"
+	"bytes"
 	"errors"
 	"io"
 	"iter"
@@ -10,13 +10,14 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/split"
 )
 
-// A pipe yields the chunks of an input of unknown size that can be read only once. For the first 122
-// GiB, it produces the same chunks as a file with the same content. Beyond that, automatically
-// sized chunks grow, so that a very long input fits in [MaxChunks].
+// A pipe yields the chunks of an input of unknown size that can be read only once. It produces the
+// same chunks as a file with the same content.
 type pipe struct {
-	read  func() ([]byte, error) // returns the next chunk, or io.EOF
-	count int
-	first []byte // first chunk, read ahead for the module's trial run
+	read    func() ([]byte, span, error) // returns the next chunk, or io.EOF
+	records int                          // per chunk, if --split gives a number
+	count   int
+	span    span   // of the chunk that was read last
+	first   []byte // first chunk, read ahead for the module's trial run
 }
 
 // splitPipeBytes splits a pipe into chunks of size bytes and reads the first one.
@@ -28,43 +29,48 @@ func (in Input) splitPipeBytes(size uint64) (Chunks, error) {
 	if err != nil {
 		return Chunks{}, err
 	}
-	return startPipe(func() ([]byte, error) {
+	var offset int64
+	return startPipe(0, func() ([]byte, span, error) {
 		data := make([]byte, size)
 		n, err := io.ReadFull(r, data)
 		if errors.Is(err, io.ErrUnexpectedEOF) {
 			err = nil
 		}
-		return data[:n], err
+		offset += int64(n)
+		return data[:n], span{"byte", offset - int64(n), offset}, err
 	})
 }
 
-// splitPipeText splits a pipe between lines or records and reads the first chunk. If size is 0, the
-// chunks grow with the input.
+// splitPipeText splits a pipe between lines or records and reads the first chunk. If size is 0, it
+// chooses a size automatically.
 func (in Input) splitPipeText(size uint64, o split.Options) (Chunks, error) {
 	r, err := in.open()
 	if err != nil {
 		return Chunks{}, err
 	}
+	o.Size = int(min(size, MaxInput))
 	s, err := split.NewScanner(r, o)
 	if err != nil {
 		return Chunks{}, textError(err)
 	}
-	p, err := startPipe(func() ([]byte, error) {
-		records, err := s.Next(int(min(cmp.Or(size, max(maxDefaultChunk, uint64(s.Offset())/(MaxChunks/4))), MaxInput)))
+	p, err := startPipe(o.Records, func() ([]byte, span, error) {
+		start := s.Line()
+		records, err := s.Next()
 		if err != nil {
-			return nil, textError(err)
+			return nil, span{}, textError(err)
 		}
-		return s.Chunk(records), nil
+		return s.Chunk(bytes.Clone(records)), span{"line", int64(start), int64(s.Line())}, nil
 	})
 	if errors.Is(err, io.EOF) { // A header without records is a chunk too.
-		p, err = Chunks{InMemory: [][]byte{s.Chunk(nil)}}, nil
+		line := int64(s.Line())
+		p, err = Chunks{cut: &cutInput{bounds: []int64{0, 0}, lines: []int64{line, line}, scanner: s}}, nil
 	}
 	p.notes = s.Notes()
 	return p, err
 }
 
-func startPipe(read func() ([]byte, error)) (p Chunks, err error) {
-	p.pipe = &pipe{read: read}
+func startPipe(records int, read func() ([]byte, span, error)) (p Chunks, err error) {
+	p.pipe = &pipe{read: read, records: records}
 	p.pipe.first, err = p.pipe.next()
 	return p, err
 }
@@ -75,11 +81,13 @@ func (p *pipe) next() (data []byte, err error) {
 		p.first = nil
 		return data, nil
 	}
-	if data, err = p.read(); err != nil {
+	data, span, err := p.read()
+	if err != nil {
 		return nil, err
 	}
+	p.span = span
 	if p.count++; p.count > MaxChunks {
-		return nil, core.Usagef("the input has more than 1,000,000 chunks: set a larger --chunk-size")
+		return nil, tooManyChunks(p.records)
 	}
 	return data, nil
 }

@@ -89,7 +89,8 @@ func TestSplitText(t *testing.T) {
 		table       bool
 		want        []string
 	}{
-		{"lines", "one\ntwo\nthree\n", 8, false, []string{"one\ntwo\n", "three\n"}},
+		{"lines", "one\ntwo\nthree\n", 7, false, []string{"one\n", "two\n", "three\n"}},
+		{"an input that fits is one chunk", "one\ntwo\nthree\n", 14, false, []string{"one\ntwo\nthree\n"}},
 		{"no last newline", "one\ntwo", 4, false, []string{"one\n", "two"}},
 		{"byte order mark and CRLF", "\ufeffone\r\ntwo\r\n", 5, false, []string{"one\r\n", "two\r\n"}},
 		{"a long line is a chunk", "one\ntwenty-three\n\nfour\n", 6, false, []string{"one\n", "twenty-three\n", "\nfour\n"}},

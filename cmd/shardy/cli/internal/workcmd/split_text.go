@@ -76,18 +76,14 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 		return p, err
 	}
 	defer text.Close()
+	o.Size, o.Length = int(min(size, MaxInput)), in.Size
 	s, err := split.NewScanner(text, o)
 	if err != nil {
 		return p, textError(err)
 	}
-	if size == 0 {
-		rest := uint64(in.Size-s.Offset()) + uint64(len(s.Header()))
-		size = max(min(max(rest/32, minDefaultChunk), maxDefaultChunk), uint64(in.Size)/(MaxChunks*9/10))
-	}
-	size = min(size, MaxInput)
-	p = Chunks{cut: &cutInput{in: in, bounds: []int64{s.Offset()}, scanner: s}, notes: s.Notes()}
+	p = Chunks{cut: &cutInput{in: in, bounds: []int64{s.Offset()}, lines: []int64{int64(s.Line())}, scanner: s}, notes: s.Notes()}
 	for {
-		err := s.Skip(int(size))
+		_, err := s.Next()
 		switch {
 		case errors.Is(err, io.EOF) && p.Count() > 0:
 			return p, nil
@@ -95,10 +91,20 @@ func (in Input) CutText(size uint64, o split.Options) (p Chunks, err error) {
 		case err != nil && !errors.Is(err, io.EOF):
 			return p, textError(err)
 		case p.Count() == MaxChunks:
-			return p, core.Usagef("a chunk size of %s would produce more than 1,000,000 chunks: set a larger --chunk-size", core.FormatBytes(size))
+			return p, tooManyChunks(o.Records)
 		}
-		p.cut.bounds = append(p.cut.bounds, s.Offset())
+		p.cut.bounds, p.cut.lines = append(p.cut.bounds, s.Offset()), append(p.cut.lines, int64(s.Line()))
 	}
+}
+
+// tooManyChunks returns the error for an input with more than MaxChunks chunks. records is the
+// number of records per chunk, if --split gives one.
+func tooManyChunks(records int) error {
+	remedy := "set a larger --chunk-size"
+	if records > 0 {
+		remedy = "give --split a higher number"
+	}
+	return core.Usagef("the input has more than 1,000,000 chunks: %s", remedy)
 }
 
 // open returns a reader for the input from its start. A file is read only up to the size that
