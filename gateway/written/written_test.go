@@ -209,6 +209,9 @@ func FuzzText(f *testing.F) {
 		if again := json.Unmarshal(text, &plain); err == nil && (again != nil || len(plain) != len(fields)) {
 			t.Errorf("%d fields, want %d, %v", len(fields), len(plain), again)
 		}
+		if v, parseErr := written.Parse(data); (err == nil) != (parseErr == nil && v.Kind == written.Object) || err == nil && len(v.Items) != len(fields) {
+			t.Errorf("Parse returns %+v, %v, but Fields %d fields, %v", v, parseErr, len(fields), err)
+		}
 		p := new(eventv1.Policy)
 		if err := written.Message(data, p); err != nil {
 			if !errors.Is(err, written.ErrText) {
