@@ -22,6 +22,8 @@ type outputSource struct {
 	api    *core.Client
 	id     string
 	follow bool // receive the output while the pipeline runs
+
+	headerOnce bool // toFile writes the first record of only the first output
 }
 
 // WriteOutputs writes the outputs of a completed pipeline in chunk order and returns their total size.
@@ -54,7 +56,7 @@ func (s outputSource) toFile(ctx context.Context, name string) (size uint64, err
 		if err != nil {
 			return 0, err
 		}
-		size, err = s.stream(ctx, out, nil)
+		size, err = s.writeTo(ctx, out)
 		if err = out.Finish(err); out.Atomic && core.Reason(err) == reasonCorrected {
 			continue
 		}

@@ -7,7 +7,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	"github.com/shardy-network/orchestrator/gateway/written"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -20,39 +19,6 @@ func PipelineCommand(a *core.App) *cobra.Command {
 	}
 	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a))
 	return c
-}
-
-func pipelineSubmit(a *core.App) *cobra.Command {
-	return &cobra.Command{
-		Use: "submit FILE", Short: "Submit a pipeline that is defined in a JSON file", Args: cobra.ExactArgs(1),
-		Long:    "Submit a pipeline. FILE contains a SubmitPipelineRequest in protobuf JSON format (bytes are base64).\n" + "To run one module over one input, use \"shardy run\" instead.",
-		Example: "  shardy pipeline submit pipeline.json",
-		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			data, err := a.ReadInput(args[0], MaxInput)
-			if err != nil {
-				return err
-			}
-			req := new(operatorv1.SubmitPipelineRequest)
-			if err := written.Message(data, req); err != nil {
-				return core.Usagef("%s: %w", args[0], err)
-			}
-			api, err := a.Dial()
-			if err != nil {
-				return err
-			}
-			if req.Spec != nil {
-				req.Spec.RequestId = api.RequestID(req.Spec.RequestId)
-			}
-			res, err := api.SubmitPipeline(ctx, req)
-			if err != nil {
-				return err
-			}
-			if a.JSON {
-				return a.PrintMessage(res)
-			}
-			return a.PrintLine("%s", res.Id)
-		}),
-	}
 }
 
 func pipelineList(a *core.App) *cobra.Command {
@@ -144,16 +110,17 @@ func pipelineCancel(a *core.App) *cobra.Command {
 
 func pipelineOutput(a *core.App) *cobra.Command {
 	var to string
-	var follow bool
+	var follow, headerOnce bool
 	c := &cobra.Command{
 		Use: "output PIPELINE", Short: "Download the concatenated outputs of the last stage", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline output 01k9x2 --output image.raw",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-			_, err := outputSource{app: a, api: api, id: id, follow: follow}.toFile(ctx, to)
+			_, err := outputSource{app: a, api: api, id: id, follow: follow, headerOnce: headerOnce}.toFile(ctx, to)
 			return err
 		}),
 	}
 	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
 	c.Flags().BoolVar(&follow, "follow", false, "if the pipeline is still running, write its output as it is verified")
+	addHeaderOnceFlag(c, &headerOnce)
 	return c
 }

@@ -14,38 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
-
-// StageWork describes the module and the resources of one pipeline stage.
-type StageWork struct {
-	Module       []byte
-	Shared       [][]byte // data that all chunks of the stage share
-	Fuel, Memory uint64
-}
-
-// prepareLaterStages admits the modules and uploads the shared data of all stages after the first,
-// and returns their specs.
-func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
-	for i, w := range b.LaterStages {
-		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
-		if err != nil {
-			return nil, err
-		}
-		flags := f.WorkFlags
-		flags.Fuel, flags.Memory = w.Fuel, w.Memory
-		work, err := flags.spec(admitted.Module.Name)
-		if err != nil {
-			return nil, err
-		}
-		if work.Shared, err = Upload(ctx, a, api, &Chunks{InMemory: w.Shared}, f.requestID != ""); err != nil {
-			return nil, err
-		}
-		all = append(all, &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2), Template: work, Policy: f.stagePolicy()})
-	}
-	return all, nil
-}
 
 // RunFlags are the flags of "shardy run".
 type RunFlags struct {
@@ -59,31 +28,66 @@ type RunFlags struct {
 	failures              uint32
 	Name                  string
 	detach                bool
+	headerOnce            bool
+	stages                stageFlags
+	later                 []*localStage // the stages after the first
 	NoReuse               bool
 	Changed               func(flag string) bool // reports whether a flag was set on the command line
 }
 
+const runHelp = `Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the
+outputs in order. Computing starts during the upload, and each output is written once those before it are verified.
+Progress is printed to stderr.
+
+An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and
+writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.
+
+With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.
+
+The flags --then and --reduce add stages. A program's settings (--arg, --env, --data, --memory and others) and
+--max-output apply to the first stage only, and --fuel to all. To set more, give a pipeline file instead of MODULE.
+Its keys are the names of flags, its paths are relative to the file, and flags on the command line override it.
+
+  {"input": "corpus.gz", "split": "lines", "stages": [
+    {"program": "map.wasm", "args": ["-i"], "fuel": 2e11},
+    {"program": "sum.wasm", "feed": "reduce", "memory": 128},
+    {"program": "top.wasm", "env": {"TOP": "10"}}]}`
+
 // RunCommand returns "shardy run".
 func RunCommand(a *core.App) *cobra.Command {
-	var f RunFlags
+	f := new(RunFlags)
+	c := f.command()
+	c.RunE = func(c *cobra.Command, args []string) error {
+		data, err := a.ReadInput(args[0], MaxModule)
+		if err != nil { // Usage errors, which App.RunE finds, take precedence.
+			return a.RunE(func(context.Context, []string) error { return err })(c, args)
+		}
+		// A pipeline file sets flags, so it is read before App.RunE checks the files that they name.
+		file, module, err := f.readStages(a, c, args[0], data)
+		if err != nil {
+			return err
+		}
+		return a.RunE(func(ctx context.Context, _ []string) error { return run(ctx, a, file, module, f) })(c, args)
+	}
+	return c
+}
+
+// command returns "shardy run" with flags that set f, and without an action.
+func (f *RunFlags) command() *cobra.Command {
 	c := &cobra.Command{
-		Use: "run MODULE", Short: "Run a program, module or GPU kernel over an input split into chunks", Args: cobra.ExactArgs(1),
-		Long: "Admit the module, split the input into chunks, have workers compute and verify each chunk, and write the\n" + "outputs in order. Computing starts during the upload, and each output is written once those before it are verified.\n" + "Progress is printed to stderr.\n\n" + "An ordinary program built for WASI (GOOS=wasip1 GOARCH=wasm go build) reads its chunk from standard input and\n" + "writes its result to standard output. For a WGSL kernel, the size of its buffers determines the chunk size.\n\n" + "With --split lines or csv, input that is compressed with gzip, zstd or bzip2 is decompressed.",
+		Use: "run MODULE", Short: "Run a program, module or GPU kernel over an input split into chunks", Long: runHelp, Args: cobra.ExactArgs(1),
 		Example: "  shardy run count.wasm --input corpus.txt --split lines --arg -v\n" +
-			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin",
-		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			api, err := a.Dial()
-			if err != nil {
-				return err
-			}
-			return run(ctx, a, api, args[0], &f)
-		}),
+			"  shardy run primes.wasm --input ranges.bin --chunk-size 16 --output counts.bin\n" +
+			"  shardy run map.wasm --then filter.wasm --reduce sum.wasm --input corpus.gz --split lines\n" +
+			"  shardy run pipeline.json --output counts.txt",
 	}
 	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
 	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
-	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "chunk size in bytes (0 for a single chunk, or for an automatic size with --split)")
-	c.Flags().StringVar(&f.split, "split", "", "how to split the input: lines; csv (repeats the header in each chunk); bytes=N; or files (one chunk per file in a directory)")
+	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
+	c.Flags().StringVar(&f.split, "split", "", "how to split the input: lines; csv (repeats the header in each chunk); lines=N or csv=N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
 	f.csv.addFlags(c)
+	addHeaderOnceFlag(c, &f.headerOnce)
+	f.stages.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails and cannot be resumed")
@@ -92,11 +96,46 @@ func RunCommand(a *core.App) *cobra.Command {
 	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
-	fuel.Usage = fmt.Sprintf("maximum fuel per chunk; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
+	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
 	fuel.DefValue = "0" // pflag leaves a default of "0" out of the help.
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
 	return c
+}
+
+// readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
+// name and data are the command's argument and its content. It returns the file and the module of
+// the first stage.
+func (f *RunFlags) readStages(a *core.App, c *cobra.Command, name string, data []byte) (file string, module []byte, err error) {
+	typed := typedArguments(c)
+	if file, module = name, data; isPipelineFile(name, data) {
+		file, module, err = f.readPipelineFile(a, c, name, data)
+	} else {
+		err = f.addFlagStages()
+	}
+	if err != nil {
+		return "", nil, err
+	}
+	return file, module, f.checkInputIsFile(a, name, typed)
+}
+
+func (f *RunFlags) readPipelineFile(a *core.App, c *cobra.Command, name string, data []byte) (file string, module []byte, err error) {
+	if len(f.stages.then)+len(f.stages.reduce) > 0 {
+		return "", nil, core.Usagef("--then and --reduce cannot extend a pipeline file: add the stage to %s", name)
+	}
+	dir, base := filepath.Split(name)
+	p, err := parsePipelineFile(data, dir)
+	if err == nil {
+		file, err = p.apply(f, c.Flags())
+	}
+	if err != nil {
+		return "", nil, core.Usagef("%s: %w", name, err)
+	}
+	if f.Name == "" && name != "-" {
+		f.Name = base
+	}
+	module, err = a.ReadInput(file, MaxModule)
+	return file, module, err
 }
 
 // RunResult is the output of "shardy run --json".
@@ -132,25 +171,33 @@ func (b Batch) chunkName(i uint32) string {
 	return fmt.Sprint(i)
 }
 
-func run(ctx context.Context, a *core.App, api *core.Client, file string, f *RunFlags) error {
-	if a.JSON && !f.detach && (f.Output == "-" || f.Output == "") {
+// run runs the module, which was read from file, and the later stages of f.
+func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFlags) error {
+	toDir := f.split == "files" && !f.joinsOutputs()
+	switch {
+	case a.JSON && !f.detach && (f.Output == "-" || f.Output == ""):
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
-	}
-	if f.Input == "-" && f.canary == "-" {
+	case f.Input == "-" && f.canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
+	case f.headerOnce && toDir:
+		return core.Usagef("--header-once applies to a single output, but --split files writes one for each file: omit it")
 	}
-	b, err := readBatch(a, file, f)
+	api, err := a.Dial()
+	if err != nil {
+		return err
+	}
+	b, err := readBatch(a, file, module, f)
 	if err != nil {
 		return err
 	}
 	a.AddNotes(b.notes...)
-	if !f.detach && b.Names != nil && f.Output != "-" && f.Output != "" {
+	if !f.detach && toDir && f.Output != "-" && f.Output != "" {
 		if err := a.DeclareOutputFiles(f.Output, b.Names, f.Input); err != nil {
 			return err
 		}
 	}
 	if !f.detach {
-		if err := checkOutputSpace(f.Output, b.Names != nil); err != nil {
+		if err := checkOutputSpace(f.Output, toDir); err != nil {
 			return err
 		}
 	}
@@ -160,19 +207,25 @@ func run(ctx context.Context, a *core.App, api *core.Client, file string, f *Run
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
 	c := &computation{app: a, api: api, batch: b, flags: f}
-	c.download = func(ctx context.Context, s outputSource) (uint64, error) { return s.toFile(ctx, f.Output) }
+	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
+		s.headerOnce = f.headerOnce
+		return s.toFile(ctx, f.Output)
+	}
 	files := &dirWriter{dir: f.Output, names: b.Names}
-	if b.Names != nil {
+	if toDir {
 		c.download = files.download
 	}
 	if err := c.run(ctx); err != nil {
 		return err
 	}
-	if b.Names != nil && !f.detach {
+	if toDir && !f.detach {
 		if err := files.finishEmpty(ctx, a, c.result.Failed > 0); err != nil {
 			return err
 		}
 		c.result.Notes = a.Notes
+	}
+	if f.detach && f.headerOnce {
+		a.Logf("--header-once applies to the download: %s", CommandLine(a, "pipeline output %s --follow --header-once", c.result.ID))
 	}
 	if a.JSON || f.detach {
 		return printRun(a, c.result)
@@ -206,26 +259,22 @@ func checkOutputSpace(name string, isDir bool) error {
 	return errors.Join(err, f.Close(), os.Remove(f.Name()))
 }
 
-func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
+func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, err error) {
 	b.File, b.Title = file, f.Name
 	if b.Title == "" {
 		b.Title = filepath.Base(file)
 	}
-	if b.Module, err = a.ReadInput(file, MaxModule); err != nil {
+	var chunk int
+	if b.Module, chunk, err = f.configure(a, file, module); err != nil {
 		return b, err
 	}
-	chunk := 0 // size that a kernel requires; 0 for other modules
-	if kernel.Is(b.Module) {
-		if chunk, err = applyKernelDefaults(a, file, b.Module, f); err != nil {
+	b.SharedData, b.program = f.SharedData, link.IsProgram(b.Module)
+	for _, s := range f.later {
+		w, err := s.read(a)
+		if err != nil {
 			return b, err
 		}
-	}
-	if b.Module, err = BindProgram(a, file, b.Module, &f.ProgramFlags); err != nil {
-		return b, err
-	}
-	b.SharedData = f.SharedData
-	if b.program = link.IsProgram(b.Module); b.program {
-		f.applyProgramDefaults(b.Module)
+		b.LaterStages = append(b.LaterStages, w)
 	}
 	if b.Chunks, err = splitInput(a, f); err != nil {
 		return b, err
@@ -247,6 +296,20 @@ func readBatch(a *core.App, file string, f *RunFlags) (b Batch, err error) {
 	}
 	b.Canary = first[:min(len(first), MaxCanary)]
 	return b, nil
+}
+
+// configure returns the module with a program's settings, and gives the flags that are not set the
+// defaults for this module. chunk is the size in bytes that a kernel requires, and otherwise 0.
+func (f *RunFlags) configure(a *core.App, file string, module []byte) (bound []byte, chunk int, err error) {
+	if kernel.Is(module) {
+		if chunk, err = applyKernelDefaults(a, file, module, f); err != nil {
+			return nil, 0, err
+		}
+	}
+	if bound, err = BindProgram(a, file, module, &f.ProgramFlags); err == nil && link.IsProgram(bound) {
+		f.applyProgramDefaults(bound)
+	}
+	return bound, chunk, err
 }
 
 // applyProgramDefaults sets the fuel and minimum memory that a WASI program needs, unless flags set

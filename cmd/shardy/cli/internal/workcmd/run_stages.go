@@ -1,0 +1,154 @@
+package workcmd
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/pipeline"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+// maxStageName is the maximum size of a stage's name in the API, in bytes.
+const maxStageName = 128
+
+// inheritedFlags apply to all stages, unless a stage of a pipeline file has its own value.
+var inheritedFlags = []string{"fuel", "min-memory", "min-tier"}
+
+// StageWork describes the module and the resources of a pipeline stage after the first.
+type StageWork struct {
+	Module       []byte
+	Shared       [][]byte // data that all chunks of the stage share
+	Fuel, Memory uint64
+
+	local *localStage // set if the stage runs a file of the user's; it then has the shared data
+}
+
+// A localStage is a stage after the first that --then, --reduce or a pipeline file describes.
+type localStage struct {
+	file       string
+	feed       eventv1.StageFeed
+	chunkBytes uint64 // see StageSpec.chunk_bytes
+	flags      *RunFlags
+}
+
+// stageFlags are the flags that add stages.
+type stageFlags struct {
+	then, reduce []string
+	beforeReduce int // the number of times that --then was given before --reduce
+}
+
+func (s *stageFlags) addFlags(c *cobra.Command) {
+	c.Flags().StringArrayVar(&s.then, "then", nil, "add a stage that runs this `MODULE` on each output of the previous stage (repeatable)")
+	c.Flags().Func("reduce", "add a last stage that runs this `MODULE` on groups of concatenated outputs, and then on its own outputs until one remains",
+		func(file string) error {
+			s.reduce, s.beforeReduce = append(s.reduce, file), len(s.then)
+			return nil
+		})
+}
+
+// addFlagStages adds the stages of --then and --reduce to f.later.
+func (f *RunFlags) addFlagStages() error {
+	s := f.stages
+	switch n := 1 + len(s.then) + len(s.reduce); {
+	case len(s.reduce) > 1 || len(s.reduce) == 1 && len(s.then) > s.beforeReduce:
+		return core.Usagef("--reduce must be the last stage: for stages after a reduction, use a pipeline file (see shardy run --help)")
+	case n > pipeline.MaxStages:
+		return core.Usagef("--then and --reduce make %d stages, but a pipeline has at most %d", n, pipeline.MaxStages)
+	}
+	for _, file := range s.then {
+		f.addStage(file, eventv1.StageFeed_STAGE_FEED_EACH)
+	}
+	for _, file := range s.reduce {
+		f.addStage(file, eventv1.StageFeed_STAGE_FEED_REDUCE)
+	}
+	return nil
+}
+
+// addStage appends a stage to f.later and returns a command with the stage's own flags. The stage
+// inherits the flags that concern neither the first program nor its output, so addStage must be
+// called before that program's defaults are applied.
+func (f *RunFlags) addStage(file string, feed eventv1.StageFeed) (*localStage, *cobra.Command) {
+	s := &localStage{file: file, feed: feed, flags: new(RunFlags)}
+	c := s.flags.stageCommand()
+	core.HiddenFlag(c, &s.flags.Hidden) // It applies to the directories of --data.
+	s.flags.WorkFlags, s.flags.Hidden = f.WorkFlags, f.Hidden
+	s.flags.maxOutput = 0
+	inherited := slices.DeleteFunc(slices.Clone(inheritedFlags), func(flag string) bool { return !f.Changed(flag) })
+	s.flags.Changed = func(flag string) bool { return c.Flags().Changed(flag) || slices.Contains(inherited, flag) }
+	f.later = append(f.later, s)
+	return s, c
+}
+
+// stageCommand returns a command whose flags are those that one stage can set in f.
+func (f *RunFlags) stageCommand() *cobra.Command {
+	c, work := new(cobra.Command), new(cobra.Command)
+	f.ProgramFlags.AddFlags(c)
+	f.WorkFlags.AddFlags(work)
+	for _, name := range append([]string{"max-output"}, inheritedFlags...) {
+		if c.Flags().Lookup(name) == nil {
+			c.Flags().AddFlag(work.Flags().Lookup(name))
+		}
+	}
+	core.ReadNumbers(c)
+	return c
+}
+
+// joinsOutputs reports whether a stage concatenates outputs, so that the last outputs do not
+// correspond to the chunks of the input.
+func (f *RunFlags) joinsOutputs() bool {
+	return slices.ContainsFunc(f.later, func(s *localStage) bool { return s.feed != eventv1.StageFeed_STAGE_FEED_EACH })
+}
+
+// read reads the stage's module and applies its settings and defaults.
+func (s *localStage) read(a *core.App) (w StageWork, err error) {
+	if s.file == "-" || s.file == "" {
+		return w, core.Usagef("a later stage cannot read its module from %q: specify a file", s.file)
+	}
+	if w.Module, err = a.ReadInput(s.file, MaxModule); err != nil {
+		return w, err
+	}
+	var chunk int
+	if w.Module, chunk, err = s.flags.configure(a, s.file, w.Module); err != nil {
+		return w, err
+	}
+	if s.feed == eventv1.StageFeed_STAGE_FEED_GATHER {
+		s.chunkBytes = cmp.Or(s.chunkBytes, uint64(chunk))
+	}
+	w.Fuel, w.Memory, w.local = s.flags.Fuel, s.flags.WorkFlags.Memory, s
+	return w, nil
+}
+
+// prepareLaterStages admits the modules and uploads the shared data of all stages after the first,
+// and returns their specs. Their trial runs have an empty input, on which a module may fail.
+func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Batch, f *RunFlags) (all []*eventv1.StageSpec, err error) {
+	for i, w := range b.LaterStages {
+		stage := &eventv1.StageSpec{Name: fmt.Sprint("part ", i+2), Policy: f.stagePolicy()}
+		flags, shared := f.WorkFlags, &Chunks{InMemory: w.Shared}
+		if s := w.local; s != nil {
+			name := core.OneLine(filepath.Base(s.file))
+			stage.Name, stage.Feed, stage.ChunkBytes = strings.ToValidUTF8(name[:min(len(name), maxStageName)], ""), s.feed, s.chunkBytes
+			flags, shared = s.flags.WorkFlags, &s.flags.SharedData
+		}
+		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
+		if err != nil {
+			return nil, fmt.Errorf("%s: %w", stage.Name, err)
+		}
+		flags.Fuel, flags.Memory = w.Fuel, w.Memory
+		if stage.Template, err = flags.spec(admitted.Module.Name); err != nil {
+			return nil, err
+		}
+		if stage.Template.Shared, err = Upload(ctx, a, api, shared, f.requestID != ""); err != nil {
+			return nil, fmt.Errorf("shared data of %s: %w", stage.Name, err)
+		}
+		all = append(all, stage)
+	}
+	return all, nil
+}
