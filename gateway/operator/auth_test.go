@@ -101,7 +101,7 @@ func TestEveryProcedureEnforcesItsRoles(t *testing.T) {
 		operatorv1.File_shardy_operator_v1_operator_proto, operatorv1.File_shardy_operator_v1_ledger_proto,
 		operatorv1.File_shardy_operator_v1_mesh_proto, operatorv1.File_shardy_operator_v1_cluster_proto,
 		operatorv1.File_shardy_operator_v1_stream_proto, operatorv1.File_shardy_operator_v1_content_proto,
-		operatorv1.File_shardy_operator_v1_input_proto,
+		operatorv1.File_shardy_operator_v1_input_proto, operatorv1.File_shardy_operator_v1_outcome_proto,
 	} {
 		all := file.Services()
 		for i := range all.Len() {

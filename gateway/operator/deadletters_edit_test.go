@@ -433,8 +433,8 @@ func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
 	w := operatortest.Start(t, configWithTokens())
 	module, alice := w.Module(t), dial(w, "alice")
 	w.Do(trapOn(&eventv1.BlobRef{Sha256: sum("bad;")}))
-	failed, _ := submitChunks(t, alice, module, 1, 0, "good;", "bad;")
-	awaitPipelineEnd(t, alice, failed)
+	completed, _ := submitChunks(t, alice, module, 1, 1, "good;", "bad;")
+	awaitPipelineEnd(t, alice, completed)
 	hold := make(chan actors.Task, 8)
 	w.Do(func(w *operatortest.World, task actors.Task) {
 		if task.Spec.Stage == 1 {
@@ -445,7 +445,7 @@ func TestRequeueAndEditFailAfterPipelineMovedOn(t *testing.T) {
 	})
 	gone, _ := submitChunks(t, alice, module, 2, 1, "fine;", "bad;")
 	<-hold // The second stage is running.
-	for pipeline, reason := range map[string]string{failed: "PIPELINE_ENDED", gone: "PIPELINE_STAGE_OVER"} {
+	for pipeline, reason := range map[string]string{completed: "PIPELINE_ENDED", gone: "PIPELINE_STAGE_OVER"} {
 		rows, err := alice.ListDeadLetters(t.Context(), &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Pipeline: pipeline}})
 		if err != nil || len(rows.DeadLetters) != 1 {
 			t.Fatal(rows, err)

@@ -53,6 +53,12 @@ func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedCh
 	return res, nil
 }
 
+// ListFailedChunksForDashboard is ListFailedChunks with an admin's rights, for a caller in this process
+// that decides itself what its viewers may see.
+func (a *API) ListFailedChunksForDashboard(ctx context.Context, req *operatorv1.ListFailedChunksRequest) (*operatorv1.ListFailedChunksResponse, error) {
+	return a.ListFailedChunks(withCaller(ctx, &caller{role: Admin}), req)
+}
+
 // describeFailure fills in what the stream of a failed chunk's job says.
 func (a *API) describeFailure(ctx context.Context, c *caller, failed *operatorv1.FailedChunk) error {
 	s, err := foldEntity(ctx, a, actors.JobAddress(failed.Job), &job.EntityType)

@@ -85,14 +85,12 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 func checkDownloadable(v *pipelineView, req *operatorv1.DownloadOutputRequest) error {
 	state := enumName(v.p.State.String(), "PIPELINE_STATE_")
 	switch {
-	case v.stopped() && v.tainted:
-		return fmt.Errorf("%w: it is %s, and has used a wrong output", errNotCompleted, state)
 	case v.stopped() && !req.Partial:
 		return fmt.Errorf("%w: it is %s; a partial download has its verified outputs", errNotCompleted, state)
 	case v.p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && !req.Follow:
 		return fmt.Errorf("%w: it is %s", errNotCompleted, state)
 	}
-	return nil
+	return v.checkUntainted()
 }
 
 // An outputCursor yields the outputs of a pipeline's last stage in chunk order. It reads the

@@ -41,7 +41,7 @@ func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequ
 			continue
 		}
 		if v.p.State != operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-			return nil
+			return v.checkUntainted()
 		}
 		select {
 		case <-changed.ch:

@@ -176,6 +176,14 @@ func (v *pipelineView) stopped() bool {
 	return v.p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || v.p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED
 }
 
+// checkUntainted returns an error if the pipeline's outputs derive from a wrong one.
+func (v *pipelineView) checkUntainted() error {
+	if v.tainted {
+		return fmt.Errorf("%w: %s", errNotCompleted, v.p.Detail)
+	}
+	return nil
+}
+
 // checkResumable applies the pipeline entity's rule to the view.
 func (v *pipelineView) checkResumable() error {
 	s := pipeline.State{Spec: v.spec, Tainted: v.tainted, Resumptions: v.p.Resumptions}

@@ -29,7 +29,7 @@ func TestUploadReconnects(t *testing.T) {
 	for i := range 60 {
 		chunks.InMemory = append(chunks.InMemory, bytes.Repeat([]byte{byte(i)}, 1000))
 	}
-	refs, err := workcmd.Upload(t.Context(), a, api, &chunks, false)
+	refs, err := workcmd.Upload(t.Context(), a, api, &chunks)
 	if err != nil || len(refs) != 60 {
 		t.Fatalf("%d chunks, %v", len(refs), err)
 	}

@@ -31,6 +31,7 @@ func (o *Orchestrator) buildDashboard(context.Context) (err error) {
 		},
 		Address:       func(r *http.Request) string { return o.gateway.AddressOf(r).String() },
 		TenantModules: o.api.TenantModules,
+		FailedChunks:  o.api.ListFailedChunksForDashboard,
 		ModuleNames:   exampleNames(), Secure: o.cfg.SecureCookies, Version: o.cfg.Version, Node: o.cfg.Node, Logger: o.cfg.Logger,
 	}
 	if !o.cfg.NoBrowsers {

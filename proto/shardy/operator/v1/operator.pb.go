@@ -1749,7 +1749,8 @@ type SubmitPipelineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	// For a submission with more_chunks and a request_id: the parts of the input that the pipeline
-	// has so far, including the submitted one. An interrupted client continues after them.
+	// has so far, including the submitted one. An interrupted client continues after them. Their
+	// manifests are given as they would be without origins, so they need not be stored.
 	Parts         []*v1.ChunkPart `protobuf:"bytes,2,rep,name=parts,proto3" json:"parts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

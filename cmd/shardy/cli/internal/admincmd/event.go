@@ -92,7 +92,7 @@ type jsonEvent struct {
 func printEvents(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.ReadEventsRequest) error {
 	req = proto.CloneOf(req)
 	limited := req.Limit > 0
-	return core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.ReadEventsResponse], error) {
+	return core.ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.ReadEventsResponse], error) {
 		return api.ReadEvents(ctx, req)
 	}, func(res *operatorv1.ReadEventsResponse) (bool, error) {
 		for _, e := range res.Events {

@@ -122,7 +122,7 @@ func fetchBundle(ctx context.Context, a *core.App, f *bundleFlags, text string) 
 		return "", b, err
 	}
 	var file bytes.Buffer
-	err = core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
+	err = core.ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.GetBundleResponse], error) {
 		file.Reset() // a retry receives a newly built bundle from its first byte
 		return api.GetBundle(ctx, &operatorv1.GetBundleRequest{Id: id, NoContent: f.noContent})
 	}, func(res *operatorv1.GetBundleResponse) (bool, error) {

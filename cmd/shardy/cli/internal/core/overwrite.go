@@ -59,9 +59,16 @@ func (g *FileGuard) addInput(name string, info fs.FileInfo) error {
 	return nil
 }
 
-func (g *FileGuard) addOutput(name string, info fs.FileInfo) error {
+func (g *FileGuard) checkNotInput(name string, info fs.FileInfo) error {
 	if input, ok := g.inputs.find(info); ok {
 		return overwriteError(name, input)
+	}
+	return nil
+}
+
+func (g *FileGuard) addOutput(name string, info fs.FileInfo) error {
+	if err := g.checkNotInput(name, info); err != nil {
+		return err
 	}
 	g.outputs.add(name, info)
 	return nil
@@ -96,6 +103,11 @@ func (a *App) DeclareInput(name string) error {
 // input.
 func (a *App) DeclareOutput(name string) error {
 	return declare(a.Files.addOutput, name, a.Out, "stdout")
+}
+
+// CheckNotInput returns an error if the named file is an input of the command.
+func (a *App) CheckNotInput(name string) error {
+	return declare(a.Files.checkNotInput, name, nil, "")
 }
 
 // DeclareOutputFiles declares the named files in dir as outputs. It returns an error if dir is the

@@ -2,7 +2,6 @@ package core
 
 import (
 	"context"
-	"io"
 
 	"connectrpc.com/connect"
 
@@ -12,7 +11,7 @@ import (
 
 // ReceiveWithRetry calls do for each message of a [client.Stream], until the stream ends or do returns
 // true or an error.
-func ReceiveWithRetry[T any](ctx context.Context, _ *App, api *Client, open client.Opener[T], do func(*T) (stop bool, err error)) error {
+func ReceiveWithRetry[T any](ctx context.Context, api *Client, open client.Opener[T], do func(*T) (stop bool, err error)) error {
 	for m, err := range client.Stream(ctx, api.Client, open) {
 		if err != nil {
 			return err
@@ -24,17 +23,12 @@ func ReceiveWithRetry[T any](ctx context.Context, _ *App, api *Client, open clie
 	return nil
 }
 
-// Download is [client.Download].
-func Download[T any](ctx context.Context, _ *App, api *Client, to io.Writer, open client.Opener[T], data func(*T) []byte) (size uint64, err error) {
-	return client.Download(ctx, api.Client, to, open, data)
-}
-
 // WatchAll calls do with the updates of all jobs from now on. After a reconnection it resumes from
 // the last log position that it received. An older orchestrator does not report positions, in which
 // case the watch restarts.
 func (a *App) WatchAll(ctx context.Context, api *Client, do func(*operatorv1.WatchJobsResponse) (stop bool, err error)) error {
 	var after *uint64
-	return ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
+	return ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
 		if after == nil {
 			status, err := api.GetStatus(ctx, &operatorv1.GetStatusRequest{})
 			if err != nil {

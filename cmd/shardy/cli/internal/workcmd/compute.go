@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
+	"slices"
 
 	"golang.org/x/sync/errgroup"
 
@@ -26,8 +28,11 @@ type computation struct {
 	// unless the orchestrator cannot send the output before the end.
 	download func(context.Context, outputSource) (uint64, error)
 
+	output outputFlags // the flags with which another command would download the same output
+
 	result    RunResult
-	streaming bool // the orchestrator accepts chunks and sends output while a pipeline runs
+	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended
+	streaming bool                 // the orchestrator accepts chunks and sends output while a pipeline runs
 	input     *client.Submission
 	upload    *uploadProgress
 }
@@ -47,6 +52,9 @@ func (c *computation) run(ctx context.Context) error {
 		return err
 	}
 	c.result = RunResult{Module: core.Hex(admitted.Name), Output: c.flags.Output, Notes: a.Notes}
+	if err := CheckRewriter(b.File, b.Module, admitted.Rewriter); err != nil {
+		return err
+	}
 	if b.program && admitted.Rewriter < wasm.RewriterVersion {
 		a.Logf("%s was admitted by an earlier release and keeps the WASI host of that release. An upgraded orchestrator admits it "+
 			"again if it changes, for example with --env REVISION=2", b.File)
@@ -87,7 +95,7 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 	}
 	c.streaming = status.MaxPipelineChunks > 0
 	warnIfNoWorkerFits(a, status, work, b.largest())
-	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData, f.requestID != ""); err != nil {
+	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData); err != nil {
 		return nil, fmt.Errorf("shared data: %w", err)
 	}
 	later, err := prepareLaterStages(ctx, a, c.api, *b, f)
@@ -106,11 +114,32 @@ func (c *computation) submit(ctx context.Context, spec *eventv1.PipelineSpec) (e
 	}
 	c.upload = chunks.newProgress(c.app)
 	defer c.upload.finish()
-	if c.input, err = c.api.Submit(ctx, spec, chunks.forClient(), c.upload.add); err != nil {
+	if c.input, err = c.api.Submit(ctx, spec, c.withChunkEnv(chunks.forClient()), c.upload.add); err != nil {
 		return err
 	}
 	c.result.ID, c.result.Chunks, c.result.InputBytes = c.input.ID, int(c.input.Chunks), int(c.input.Bytes)
 	return nil
+}
+
+// withChunkEnv puts the variables of --chunk-env before each chunk.
+func (c *computation) withChunkEnv(chunks iter.Seq[client.Chunk]) iter.Seq[client.Chunk] {
+	if !c.flags.chunkEnv {
+		return chunks
+	}
+	return func(yield func(client.Chunk) bool) {
+		i := 0
+		for chunk := range chunks {
+			env, read := c.flags.WithChunkEnv(nil, c.batch.fileOf(i, c.flags), i), chunk.Read
+			chunk.Size, i = chunk.Size+len(env), i+1
+			chunk.Read = func() ([]byte, error) {
+				data, err := read()
+				return slices.Concat(env, data), err
+			}
+			if !yield(chunk) {
+				return
+			}
+		}
+	}
 }
 
 // finishInput adds the rest of the input to the pipeline.
@@ -172,23 +201,26 @@ func (c *computation) await(ctx context.Context) error {
 			return err
 		})
 	}
-	completed := false
-	group.Go(func() error {
-		err := c.watch(groupCtx, bar)
-		completed = err == nil
-		return err
-	})
+	group.Go(func() error { return c.noteEnd(watchPipeline(groupCtx, a, c.api, id, bar)) })
 	err := group.Wait()
 	if err == nil && c.download != nil && !source.follow {
 		c.result.OutputBytes, downloadErr = c.download(ctx, source)
 	}
 	if err == nil && core.Reason(downloadErr) == "UNENDED" { // A correction has failed the pipeline after it completed.
-		_, err = c.api.Wait(ctx, id, nil)
+		err = c.noteEnd(c.api.Wait(ctx, id, nil))
 	}
 	if err == nil {
 		err = downloadErr
 	}
-	c.explain(ctx, err, completed)
+	c.explain(ctx, err)
+	return err
+}
+
+// noteEnd records the state that a wait for the pipeline has returned, if that is its end, and returns err.
+func (c *computation) noteEnd(p *operatorv1.Pipeline, err error) error {
+	if _, stopped := errors.AsType[*client.EndedError](err); stopped || err == nil {
+		c.ended, c.result.Failed, c.result.Reused = p, p.Failed, p.Reused
+	}
 	return err
 }
 
@@ -210,33 +242,30 @@ func awaitInput(ctx context.Context, inputDone <-chan struct{}, notify func()) {
 	}
 }
 
-// watch waits for the pipeline to end. It displays the progress and explains long waits.
-func (c *computation) watch(ctx context.Context, bar *progress) error {
-	id := c.result.ID
+// watchPipeline waits for a pipeline to end and returns its last state. It displays the progress and
+// explains long waits.
+func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string, bar *progress) (*operatorv1.Pipeline, error) {
 	defer bar.finish()
-	defer startExplainingWaits(ctx, c.app, c.api, waitTarget{
-		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, c.api, id) },
+	defer startExplainingWaits(ctx, a, api, waitTarget{
+		idle: bar.idle, note: bar.note, job: func(ctx context.Context) string { return findOpenJob(ctx, api, id) },
 	})()
-	_, err := c.api.Wait(ctx, id, func(p *operatorv1.Pipeline) error {
-		c.result.Failed = p.Failed
-		return bar.update(p)
-	})
-	return err
+	return api.Wait(ctx, id, bar.update)
 }
 
-// explain tells the user what has become of the pipeline after an error.
-func (c *computation) explain(ctx context.Context, err error, completed bool) {
+// explain tells the user which chunks have failed and, after an error, what has become of the pipeline.
+func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
-	ended, hasEnded := errors.AsType[*client.EndedError](err)
+	if a.JSON {
+		return
+	}
+	if c.ended != nil {
+		failureReport{a, c.api, c.ended, c.output}.print(ctx)
+	}
 	switch {
-	case err == nil || a.JSON:
-	case hasEnded:
-		if ended.Pipeline.GetState() == operatorv1.PipelineState_PIPELINE_STATE_FAILED {
-			reportFailure(ctx, a, c.api, id, c.batch)
-		}
-	case completed:
+	case err == nil:
+	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
 		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
-	case c.input.Complete():
+	case c.ended == nil && c.input.Complete():
 		reportStillRunning(a, id)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -181,7 +182,7 @@ func describeDeadLetter(a *core.App, res *operatorv1.DescribeDeadLetterResponse)
 // downloadPayload downloads the input of a dead letter, or the output of one of its slots, to a
 // writer.
 func downloadPayload(ctx context.Context, a *core.App, api *core.Client, req *operatorv1.DownloadPayloadRequest, to io.Writer) error {
-	_, err := core.Download(ctx, a, api, to, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
+	_, err := client.Download(ctx, api.Client, to, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadPayloadResponse], error) {
 		return api.DownloadPayload(ctx, req)
 	}, (*operatorv1.DownloadPayloadResponse).GetData)
 	return err

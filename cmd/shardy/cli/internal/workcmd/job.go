@@ -13,6 +13,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -301,7 +302,7 @@ func watchJobs(ctx context.Context, a *core.App, api *core.Client, ids []string)
 	for _, id := range ids {
 		pending[id] = false
 	}
-	err := core.ReceiveWithRetry(ctx, a, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
+	err := core.ReceiveWithRetry(ctx, api, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchJobsResponse], error) {
 		return api.WatchJobs(ctx, &operatorv1.WatchJobsRequest{Ids: slices.Sorted(maps.Keys(pending))})
 	}, func(res *operatorv1.WatchJobsResponse) (bool, error) {
 		for _, u := range res.Updates {
@@ -399,7 +400,7 @@ func jobResult(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			_, err = core.Download(ctx, a, api, out, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
+			_, err = client.Download(ctx, api.Client, out, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
 				return api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: id})
 			}, (*operatorv1.DownloadResultResponse).GetData)
 			return out.Finish(err)

@@ -2,6 +2,7 @@ package workcmd
 
 import (
 	"errors"
+	"fmt"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
@@ -87,8 +88,12 @@ func fillBuffers(a *core.App, k *kernel.Kernel, p *ProgramFlags) (bytes int, err
 func (b *Batch) checkKernel(want int) error {
 	for i := range b.Count() {
 		if n := b.Size(i); n != want {
+			name := fmt.Sprint(i)
+			if b.Names != nil {
+				name = b.Names[i]
+			}
 			return core.Usagef("chunk %s has %d bytes, but %s requires %d per chunk: pad the input, or change the size of the kernel's buffers",
-				b.chunkName(uint32(i)), n, b.File, want)
+				name, n, b.File, want)
 		}
 	}
 	return nil

@@ -57,7 +57,7 @@ func moduleAdmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if err := CheckRewriter(args[0], req.Module, res.Module.Rewriter); err != nil {
+			if err := CheckRewriter(args[0], req.Module, m.Rewriter); err != nil {
 				return err
 			}
 			if a.JSON {

@@ -23,6 +23,7 @@ type outputSource struct {
 	id     string
 	follow bool // receive the output while the pipeline runs
 
+	partial    bool // accept a pipeline that has failed or was cancelled
 	headerOnce bool // toFile writes the first record of only the first output
 }
 
@@ -34,7 +35,7 @@ func WriteOutputs(ctx context.Context, a *core.App, api *core.Client, id string,
 // stream writes the outputs in chunk order and returns their total size. If onChunk is not nil, each
 // write belongs to one chunk, and onChunk receives its number first.
 func (s outputSource) stream(ctx context.Context, to io.Writer, onChunk func(uint32)) (uint64, error) {
-	return s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, OnChunk: onChunk})
+	return s.api.WriteOutput(ctx, s.id, to, client.OutputOptions{Follow: s.follow, Partial: s.partial, OnChunk: onChunk})
 }
 
 // readerHasLeft reports whether err comes from writing to a pipe that its reader has closed, as head does.

@@ -1,102 +1,197 @@
 package workcmd
 
 import (
+	"bytes"
 	"context"
 	"errors"
+	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
 
+	"connectrpc.com/connect"
+
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
-// dirWriter writes the output of each chunk to a file in a directory, under the name of the chunk's
-// input file.
+// A dirWriter writes the output of each chunk of a pipeline's last stage into a directory.
 type dirWriter struct {
-	dir   string
-	names []string
+	app *core.App
+	api *core.Client
+	dir string
+	// name returns the path below dir for an output. input is the number of the input's chunk from which
+	// it derives, or nil if it derives from several, and origin is that chunk's origin.
+	name func(input *uint32, origin string, chunk uint32) (string, error)
+	// archives says that each output is a tar archive, which is unpacked into a directory of that name.
+	archives bool
 
-	create    func(name string) (*core.Output, error)
-	chunk     uint32 // chunk that the next Write belongs to
-	file      *core.Output
-	fileChunk uint32 // chunk that file belongs to
-	written   []bool // by chunk
+	sizes map[uint32]uint64 // of the outputs that were written, by chunk
 }
 
-// download writes the outputs that are not empty, and returns their total size. It writes them all
-// again if one is corrected after it was written.
-func (w *dirWriter) download(ctx context.Context, s outputSource) (size uint64, err error) {
-	w.create = func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) }
-	for {
-		w.written = make([]bool, len(w.names))
-		size, err = s.stream(ctx, w, func(chunk uint32) { w.chunk = chunk })
-		if err = w.finishFile(err); core.Reason(err) != reasonCorrected {
-			return size, err
-		}
-		for i, written := range w.written { // The corrected chunk may now have no output to replace its file.
-			if written {
-				if err := os.Remove(filepath.Join(w.dir, w.names[i])); err != nil && !errors.Is(err, fs.ErrNotExist) {
-					return size, err
-				}
-			}
-		}
+// download writes the outputs as they are verified, until the pipeline has ended, and returns their
+// total size. A later call writes only the outputs that are new.
+func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err error) {
+	if w.sizes == nil {
+		w.sizes = map[uint32]uint64{}
 	}
-}
-
-// finishEmpty creates the files of the empty outputs. If some chunks have failed, it cannot tell
-// them from those, and adds a note for each file instead.
-func (w *dirWriter) finishEmpty(ctx context.Context, a *core.App, failures bool) error {
-	w.create = func(name string) (*core.Output, error) { return core.OpenFile(ctx, name) }
-	for i, name := range w.names {
-		switch w.chunk = uint32(i); {
-		case w.written[i]:
-		case failures:
-			a.AddNotes(name + " has no new output: it failed, or its output is empty")
-		default:
-			if _, err := w.Write(nil); err != nil {
-				return err
-			}
-		}
-	}
-	return w.finishFile(nil)
-}
-
-func (w *dirWriter) Write(data []byte) (int, error) {
-	if w.file == nil || w.fileChunk != w.chunk {
-		if err := w.finishFile(nil); err != nil {
-			return 0, err
-		}
-		if int(w.chunk) >= len(w.names) {
-			return 0, core.Exitf(core.ExitFailed, "the pipeline has an output for chunk %d, but the input has only %d files", w.chunk, len(w.names))
-		}
-		name := filepath.Join(w.dir, w.names[w.chunk])
-		if err := os.MkdirAll(filepath.Dir(name), 0o755); err != nil {
-			return 0, err
-		}
-		out, err := w.create(name)
+	for r, err := range w.api.Results(ctx, id) {
 		if err != nil {
 			return 0, err
 		}
-		w.file, w.fileChunk, w.written[w.chunk] = out, w.chunk, true
+		if _, written := w.sizes[r.Chunk]; written && !r.Corrected || !written && r.Output == nil {
+			continue
+		}
+		name, err := w.name(r.InputChunk, r.Origin, r.Chunk)
+		if err != nil {
+			return 0, err
+		}
+		if delete(w.sizes, r.Chunk); r.Output == nil {
+			err = w.remove(name)
+		} else if err = w.writeResult(ctx, name, r); err == nil {
+			w.sizes[r.Chunk] = r.Output.Size
+		}
+		if err != nil {
+			return 0, err
+		}
 	}
-	return w.file.Write(data)
+	for _, n := range w.sizes {
+		size += n
+	}
+	return size, nil
 }
 
-// finishFile finishes the current file, if any. If err is not nil, the file is discarded.
-func (w *dirWriter) finishFile(err error) error {
-	if w.file == nil {
+func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.ChunkResult) error {
+	if uint64(len(r.Data)) == r.Output.Size {
+		return w.write(ctx, name, r.Data)
+	}
+	var data bytes.Buffer
+	_, err := client.Download(ctx, w.api.Client, &data, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadResultResponse], error) {
+		return w.api.DownloadResult(ctx, &operatorv1.DownloadResultRequest{Id: r.Job})
+	}, (*operatorv1.DownloadResultResponse).GetData)
+	if core.Reason(err) == "UNDECIDED" { // The verdict was withdrawn, which a later result reports.
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("%s: %w", name, err)
+	}
+	return w.write(ctx, name, data.Bytes())
+}
+
+// downloadInOrder is download for an orchestrator of an earlier release, which sends only the joined
+// outputs of a completed pipeline with one stage. It cannot say which of the chunks without data have
+// failed, so their files are created only if none has.
+func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, names []string, failures bool) (uint64, error) {
+	var data bytes.Buffer
+	var flushErr error
+	current := uint32(0)
+	flushUntil := func(chunk uint32) {
+		for ; current < min(chunk, uint32(len(names))) && flushErr == nil; current++ {
+			if data.Len() > 0 || !failures {
+				flushErr = w.write(ctx, names[current], data.Bytes())
+			} else if flushErr = w.remove(names[current]); flushErr == nil {
+				w.app.AddNotes(names[current] + " has no output: it failed, or its output is empty")
+			}
+			data.Reset()
+		}
+	}
+	size, err := s.stream(ctx, &data, flushUntil)
+	if err == nil {
+		flushUntil(uint32(len(names)))
+	}
+	return size, errors.Join(err, flushErr)
+}
+
+// write replaces the named output.
+func (w *dirWriter) write(ctx context.Context, name string, data []byte) error {
+	path := filepath.Join(w.dir, name)
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		return err
 	}
-	file := w.file
-	w.file = nil
-	return file.Finish(err)
+	if w.archives {
+		return replaceWithArchive(path, data, func() error { return w.remove(name) })
+	}
+	out, err := core.OpenFile(ctx, path)
+	if err != nil {
+		return err
+	}
+	_, err = io.Copy(out, bytes.NewReader(data))
+	return out.Finish(err)
+}
+
+// remove deletes the named output, if it exists. It refuses to delete an input of the command.
+func (w *dirWriter) remove(name string) error {
+	path := filepath.Join(w.dir, name)
+	err := filepath.WalkDir(path, func(file string, entry fs.DirEntry, err error) error {
+		switch {
+		case err != nil:
+			return err
+		case entry.IsDir() && !w.archives:
+			return fmt.Errorf("%s is a directory, where an output file belongs", file)
+		case entry.Type().IsRegular():
+			return w.app.CheckNotInput(file)
+		}
+		return nil
+	})
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return os.RemoveAll(path)
+}
+
+// removeFailed deletes what an earlier run has written for the chunks that have now failed.
+func (w *dirWriter) removeFailed(ctx context.Context, id string) error {
+	for c, err := range w.api.FailedChunks(ctx, id) {
+		if err != nil {
+			return err
+		}
+		if c.InputChunk == nil {
+			continue // Its number need not be that of a chunk in the last stage.
+		}
+		name, err := w.name(c.InputChunk, c.Origin, c.Chunk)
+		if err != nil {
+			return err
+		}
+		if err := w.remove(name); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// nameByInput names an output after its input file, or after its chunk's number if there are no names.
+func nameByInput(names []string) func(*uint32, string, uint32) (string, error) {
+	return func(input *uint32, _ string, chunk uint32) (string, error) {
+		switch {
+		case input == nil:
+			return fmt.Sprint(chunk), nil
+		case names == nil:
+			return fmt.Sprint(*input), nil
+		case int64(*input) >= int64(len(names)):
+			return "", core.Exitf(core.ExitFailed, "the pipeline has an output for chunk %d, but the input has only %d files", *input, len(names))
+		}
+		return names[*input], nil
+	}
+}
+
+// nameByOrigin names an output after the origin of its input, which a pipeline's submitter has chosen.
+func nameByOrigin(_ *uint32, origin string, chunk uint32) (string, error) {
+	if !filepath.IsLocal(origin) || filepath.Clean(origin) == "." {
+		return "", core.Exitf(core.ExitFailed, "--files: the origin of chunk %d, %q, is not a relative file name: omit --files", chunk, origin)
+	}
+	return origin, nil
 }
 
 // CheckOutputDir creates the output directory if necessary and checks that it is writable. Commands
 // call it before they submit any work.
 func CheckOutputDir(name string) error {
 	if name == "-" || name == "" {
-		return core.Usagef("--split files writes one output file per input file: specify a directory with --output")
+		return core.Usagef("each chunk has its own output files: specify a directory with --output")
 	}
 	if err := os.MkdirAll(name, 0o755); err != nil {
 		return err

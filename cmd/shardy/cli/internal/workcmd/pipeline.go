@@ -7,6 +7,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/phrase"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -17,7 +18,8 @@ func PipelineCommand(a *core.App) *cobra.Command {
 		Long: "A pipeline processes many chunks in one or more stages. Each stage runs a module, with one job per chunk, and later\n" +
 			"stages read the outputs of the previous one. The commands run and infer also submit pipelines.",
 	}
-	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a))
+	c.AddCommand(pipelineSubmit(a), pipelineList(a), pipelineDescribe(a), pipelineWatch(a), pipelineCancel(a), pipelineOutput(a),
+		pipelineFailures(a), pipelineResume(a))
 	return c
 }
 
@@ -70,7 +72,7 @@ func pipelineDescribe(a *core.App) *cobra.Command {
 			}
 			return a.PrintFields("pipeline", p.Id, "name", p.Name, "state", core.EnumName(p.State), "tenant", p.Tenant,
 				"stage", fmt.Sprintf("%d of %d", p.Stage+1, p.Stages), "chunks", fmt.Sprintf("%d of %s settled, %d failed", p.Settled, chunkTotal(p), p.Failed),
-				"submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
+				"reused", phrase.Count(int(p.Reused), "chunk"), "submitted", core.FormatTime(p.SubmittedUs), "ended", core.FormatTime(p.EndedUs), "output", core.FormatBytes(p.OutputBytes), "detail", p.Detail)
 		}),
 	}
 }
@@ -94,7 +96,7 @@ func pipelineWatch(a *core.App) *cobra.Command {
 func pipelineCancel(a *core.App) *cobra.Command {
 	var reason string
 	c := &cobra.Command{
-		Use: "cancel PIPELINE", Short: "Cancel a pipeline and its open jobs permanently", Args: cobra.ExactArgs(1),
+		Use: "cancel PIPELINE", Short: "Cancel a pipeline and its open jobs", Args: cobra.ExactArgs(1),
 		Example: "  shardy pipeline cancel 01k9x2 --reason 'wrong model' --yes",
 		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
 			if err := a.Confirm("cancel pipeline %s and its open jobs", id); err != nil {
@@ -105,22 +107,5 @@ func pipelineCancel(a *core.App) *cobra.Command {
 		}),
 	}
 	c.Flags().StringVar(&reason, "reason", "", "reason to record in the event log")
-	return c
-}
-
-func pipelineOutput(a *core.App) *cobra.Command {
-	var to string
-	var follow, headerOnce bool
-	c := &cobra.Command{
-		Use: "output PIPELINE", Short: "Download the concatenated outputs of the last stage", Args: cobra.ExactArgs(1),
-		Example: "  shardy pipeline output 01k9x2 --output image.raw",
-		RunE: core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
-			_, err := outputSource{app: a, api: api, id: id, follow: follow, headerOnce: headerOnce}.toFile(ctx, to)
-			return err
-		}),
-	}
-	core.OutputFlag(c, &to, "output", "o", "-", "file to write, - for stdout")
-	c.Flags().BoolVar(&follow, "follow", false, "if the pipeline is still running, write its output as it is verified")
-	addHeaderOnceFlag(c, &headerOnce)
 	return c
 }

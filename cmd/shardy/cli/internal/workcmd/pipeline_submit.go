@@ -61,7 +61,7 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte) e
 		return err
 	}
 	if req.Spec != nil {
-		req.Spec.RequestId = api.Addresses.RequestID(req.Spec.RequestId)
+		req.Spec.RequestId = api.RequestID(req.Spec.RequestId)
 	}
 	res, err := api.SubmitPipeline(ctx, req)
 	if err != nil {

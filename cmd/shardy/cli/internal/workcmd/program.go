@@ -1,7 +1,6 @@
 package workcmd
 
 import (
-	"bytes"
 	"context"
 	"iter"
 	"math"
@@ -13,11 +12,8 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
-	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
-	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // ProgramFuel is the default fuel limit per chunk for WASI programs. It corresponds to roughly ten
@@ -64,8 +60,7 @@ func AddHiddenFlag(c *cobra.Command) {
 // AddLenientFlag adds only the obsolete flag --lenient to c. It still reaches the module, because
 // orchestrators of earlier releases need it.
 func (p *ProgramFlags) AddLenientFlag(c *cobra.Command) {
-	c.Flags().BoolVar(&p.lenient, "lenient", false, "has no effect: unsupported calls always fail at run time")
-	c.Flags().Lookup("lenient").Hidden = true
+	c.Flags().BoolVar(&p.lenient, "lenient", false, "only for orchestrators of earlier releases: admit a program that contains unsupported calls, as is now the default")
 }
 
 // settings returns the settings that the flags describe, without the files and Lenient.
@@ -190,40 +185,6 @@ func SharedData(p *Chunks) *sandbox.Shared {
 		}
 	}
 	return shared
-}
-
-// reportProgramStderr reruns a chunk that trapped in a local sandbox and prints the program's
-// stderr, which workers do not return. Execution is deterministic, so the local run fails in the
-// same way. It reports whether it printed anything.
-func reportProgramStderr(ctx context.Context, a *core.App, api *core.Client, b Batch, d *operatorv1.DeadLetter, dead *operatorv1.Job) bool {
-	if dead.GetDeadLetter().GetStatus() != eventv1.ResultStatus_RESULT_STATUS_TRAP || !link.IsProgram(b.Module) {
-		return false
-	}
-	var chunk bytes.Buffer
-	if err := downloadPayload(ctx, a, api, &operatorv1.DownloadPayloadRequest{Id: d.Id}, &chunk); err != nil {
-		return false
-	}
-	prepared, err := link.Prepare(b.Module, false)
-	if err != nil {
-		return false
-	}
-	box, err := sandbox.New(sandbox.Config{})
-	if err != nil {
-		return false
-	}
-	defer box.Close()
-	name := wasm.Name(prepared.Metered)
-	if err := box.Load(ctx, name, prepared.Metered); err != nil {
-		return false
-	}
-	res, err := box.Run(ctx, sandbox.Task{Module: name, Shared: SharedData(&b.SharedData), Input: chunk.Bytes(), FuelLimit: dead.GetSpec().GetFuelLimit()})
-	if err != nil || res.Status != sandbox.Trap {
-		return false
-	}
-	chunkLabel := "chunk " + b.chunkName(d.Chunk)
-	a.Logf("the program failed on %s: %s", chunkLabel, res.Detail)
-	PrintStderr(a, res.Errors)
-	return true
 }
 
 // maxErrorLines is the maximum number of lines of a program's stderr to show. If there are more,

@@ -76,8 +76,12 @@ func (p *progress) text() string {
 	if s.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING && s.Settled > p.first.Settled && !s.MoreChunks {
 		estimate = estimateText(time.Since(p.firstAt), uint64(s.Settled-p.first.Settled), uint64(s.Chunks-min(s.Settled, s.Chunks)))
 	}
-	return fmt.Sprintf("stage %d/%d [%-*s] %d/%s verified, %d failed, %s%s", s.Stage+1, s.Stages, width,
-		barFill[:min(full, width)], s.Settled-min(s.Failed, s.Settled), chunkTotal(s), s.Failed, time.Since(p.begin).Round(100*time.Millisecond), estimate)
+	reused := ""
+	if s.Reused > 0 {
+		reused = fmt.Sprintf("%d reused, ", s.Reused)
+	}
+	return fmt.Sprintf("stage %d/%d [%-*s] %d/%s verified, %d failed, %s%s%s", s.Stage+1, s.Stages, width,
+		barFill[:min(full, width)], s.Settled-min(s.Failed, s.Settled), chunkTotal(s), s.Failed, reused, time.Since(p.begin).Round(100*time.Millisecond), estimate)
 }
 
 // chunkTotal returns the number of chunks in the current stage, with a plus sign if more will follow.

@@ -14,6 +14,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // RunFlags are the flags of "shardy run".
@@ -90,7 +91,7 @@ func (f *RunFlags) command() *cobra.Command {
 	f.stages.addFlags(c)
 	core.HiddenFlag(c, &f.Hidden)
 	c.Flags().StringVar(&f.canary, "canary", "", "input file for the module's trial run (default: the first chunk, up to 64 KiB)")
-	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails and cannot be resumed")
+	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
 	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
@@ -144,6 +145,7 @@ type RunResult struct {
 	Module      string   `json:"module"`
 	Chunks      int      `json:"chunks"`
 	Failed      uint32   `json:"failed"`
+	Reused      uint32   `json:"reused"` // chunks of all stages that took an earlier verdict
 	InputBytes  int      `json:"input_bytes"`
 	OutputBytes uint64   `json:"output_bytes"`
 	Output      string   `json:"output"`
@@ -162,25 +164,31 @@ type Batch struct {
 	Chunks
 }
 
-// chunkName identifies chunk i in messages, by its file name if it has one and otherwise by its
-// index.
-func (b Batch) chunkName(i uint32) string {
-	if int64(i) < int64(len(b.Names)) {
+// fileOf returns the name of the file that chunk i was made from, or "" for standard input.
+func (b *Batch) fileOf(i int, f *RunFlags) string {
+	if b.Names != nil {
 		return b.Names[i]
 	}
-	return fmt.Sprint(i)
+	return InputName(f.Input)
+}
+
+// outputFlags returns the form of the output. The last stage decides whether its outputs are archives.
+func (f *RunFlags) outputFlags() outputFlags {
+	last := f
+	if n := len(f.later); n > 0 {
+		last = f.later[n-1].flags
+	}
+	return outputFlags{to: f.Output, headerOnce: f.headerOnce, files: f.split == "files" && !f.joinsOutputs(), archives: last.outputFiles}
 }
 
 // run runs the module, which was read from file, and the later stages of f.
 func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFlags) error {
-	toDir := f.split == "files" && !f.joinsOutputs()
+	output := f.outputFlags()
 	switch {
 	case a.JSON && !f.detach && (f.Output == "-" || f.Output == ""):
 		return core.Usagef("--json uses stdout: specify a file for the output with --output")
 	case f.Input == "-" && f.canary == "-":
 		return core.Usagef("--input and --canary cannot both read stdin: specify a file for one of them")
-	case f.headerOnce && toDir:
-		return core.Usagef("--header-once applies to a single output, but --split files writes one for each file: omit it")
 	}
 	api, err := a.Dial()
 	if err != nil {
@@ -191,13 +199,13 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 		return err
 	}
 	a.AddNotes(b.notes...)
-	if !f.detach && toDir && f.Output != "-" && f.Output != "" {
+	if !f.detach && output.files && f.Output != "-" && f.Output != "" {
 		if err := a.DeclareOutputFiles(f.Output, b.Names, f.Input); err != nil {
 			return err
 		}
 	}
 	if !f.detach {
-		if err := checkOutputSpace(f.Output, toDir); err != nil {
+		if err := output.check(); err != nil {
 			return err
 		}
 	}
@@ -206,31 +214,50 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
-	c := &computation{app: a, api: api, batch: b, flags: f}
-	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
-		s.headerOnce = f.headerOnce
-		return s.toFile(ctx, f.Output)
+	c := &computation{app: a, api: api, batch: b, flags: f, output: output}
+	if output.toDir() && !f.detach {
+		err = c.runToDir(ctx)
+	} else {
+		c.download = func(ctx context.Context, s outputSource) (uint64, error) {
+			s.headerOnce = f.headerOnce
+			return s.toFile(ctx, f.Output)
+		}
+		err = c.run(ctx)
 	}
-	files := &dirWriter{dir: f.Output, names: b.Names}
-	if toDir {
-		c.download = files.download
-	}
-	if err := c.run(ctx); err != nil {
+	if err != nil {
 		return err
 	}
-	if toDir && !f.detach {
-		if err := files.finishEmpty(ctx, a, c.result.Failed > 0); err != nil {
-			return err
-		}
-		c.result.Notes = a.Notes
-	}
-	if f.detach && f.headerOnce {
-		a.Logf("--header-once applies to the download: %s", CommandLine(a, "pipeline output %s --follow --header-once", c.result.ID))
+	if f.detach && (f.headerOnce || output.toDir()) {
+		a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s --follow%s", c.result.ID, output.arguments()))
 	}
 	if a.JSON || f.detach {
 		return printRun(a, c.result)
 	}
 	return nil
+}
+
+// runToDir is run for an output that is a directory. If the pipeline fails, the verified outputs are
+// written all the same.
+func (c *computation) runToDir(ctx context.Context) error {
+	w := &dirWriter{app: c.app, api: c.api, dir: c.output.to, name: nameByInput(c.batch.Names), archives: c.output.archives}
+	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
+		if !c.streaming && c.batch.Names != nil && len(c.batch.LaterStages) == 0 && !w.archives {
+			return w.downloadInOrder(ctx, s, c.batch.Names, c.result.Failed > 0)
+		}
+		return w.download(ctx, s.id)
+	}
+	err := c.run(ctx)
+	if c.result.Notes = c.app.Notes; c.ended == nil || !c.streaming {
+		return err
+	}
+	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		_, rest := w.download(ctx, c.result.ID)
+		err = errors.Join(err, unlessReason(rest, "UNENDED"))
+	}
+	if c.ended.Failed > 0 {
+		err = errors.Join(err, w.removeFailed(ctx, c.result.ID))
+	}
+	return err
 }
 
 // checkOutputSpace writes and removes a 64 KiB file where the output will go, so that a full or
@@ -284,18 +311,21 @@ func readBatch(a *core.App, file string, module []byte, f *RunFlags) (b Batch, e
 			return b, err
 		}
 	}
-	if f.canary != "" {
-		b.Canary, err = a.ReadInput(f.canary, MaxCanary)
-		return b, err
+	b.Canary, err = b.readCanary(a, f)
+	b.Canary = f.WithChunkEnv(b.Canary, b.fileOf(0, f), 0)
+	b.Canary = b.Canary[:min(len(b.Canary), MaxCanary)]
+	return b, err
+}
+
+// readCanary returns the file of --canary, or else the first chunk.
+func (b *Batch) readCanary(a *core.App, f *RunFlags) ([]byte, error) {
+	switch {
+	case f.canary != "":
+		return a.ReadInput(f.canary, MaxCanary)
+	case b.pipe != nil:
+		return b.pipe.first, nil
 	}
-	first := []byte(nil)
-	if b.pipe != nil {
-		first = b.pipe.first
-	} else if first, err = b.Chunk(0); err != nil {
-		return b, err
-	}
-	b.Canary = first[:min(len(first), MaxCanary)]
-	return b, nil
+	return b.Chunk(0)
 }
 
 // configure returns the module with a program's settings, and gives the flags that are not set the

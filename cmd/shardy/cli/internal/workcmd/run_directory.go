@@ -3,7 +3,6 @@ package workcmd
 import (
 	"os"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -66,17 +65,7 @@ func (f *RunFlags) checkInputIsFile(a *core.App, file string, typed []string) er
 		args = append(args, "--output", output)
 	}
 	for i, arg := range args {
-		args[i] = shellQuote(arg)
+		args[i] = shellWord(arg)
 	}
 	return core.Usagef("%s is a directory; to process each of its files: %s", f.Input, CommandLine(a, "run %s", strings.Join(args, " ")))
-}
-
-var shellSafe = regexp.MustCompile(`^[\w@%+=:,./-]+$`)
-
-// shellQuote returns text as one word of a POSIX shell.
-func shellQuote(text string) string {
-	if shellSafe.MatchString(text) {
-		return text
-	}
-	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
 }

@@ -10,7 +10,6 @@ import (
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/redact"
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -172,68 +171,4 @@ func reportStillRunning(a *core.App, id string) {
 	a.Logf("  follow it:       %s", CommandLine(a, "pipeline watch %s", id))
 	a.Logf("  get its output:  %s", CommandLine(a, "pipeline output %s --follow -o FILE", id))
 	a.Logf("  cancel it:       %s", CommandLine(a, "pipeline cancel %s", id))
-}
-
-// findDeadLetter returns a dead letter of a failed pipeline and its job, or nil for both. It polls
-// for up to [hintDelay], because the list of dead letters comes from the orchestrator's read model,
-// which may be updated slightly after the failure is reported.
-func findDeadLetter(ctx context.Context, api *core.Client, id string) (*operatorv1.DeadLetter, *operatorv1.Job) {
-	ctx, cancel := context.WithTimeout(ctx, hintDelay)
-	defer cancel()
-	for {
-		res, err := api.ListDeadLetters(ctx, &operatorv1.ListDeadLettersRequest{Filter: &operatorv1.DeadLetterFilter{Pipeline: id}, PageSize: 1})
-		if err != nil {
-			return nil, nil
-		}
-		if len(res.DeadLetters) > 0 {
-			job, err := api.GetJob(ctx, &operatorv1.GetJobRequest{Id: res.DeadLetters[0].Id})
-			if err != nil {
-				return nil, nil
-			}
-			return res.DeadLetters[0], job.Job
-		}
-		if ctxtime.Sleep(ctx, 50*time.Millisecond) != nil {
-			return nil, nil
-		}
-	}
-}
-
-// reportFailure prints why a pipeline failed and suggests the next commands. A failed pipeline
-// accepts no further results, so it cannot be repaired; the user has to submit the work again.
-func reportFailure(ctx context.Context, a *core.App, api *core.Client, id string, b Batch) {
-	d, job := findDeadLetter(ctx, api, id)
-	if d == nil {
-		return
-	}
-	if reportProgramStderr(ctx, a, api, b, d, job) {
-		return
-	}
-	summary, steps := failureText(d, job, b.File)
-	a.Logf("%s", summary)
-	for _, l := range steps {
-		if strings.HasPrefix(l, "dlq ") {
-			l = CommandLine(a, "%s", l)
-		}
-		a.Logf("  %s", l)
-	}
-}
-
-// failureText returns a summary of why a pipeline's job was dead-lettered, and the suggested next
-// steps.
-func failureText(d *operatorv1.DeadLetter, job *operatorv1.Job, module string) (summary string, steps []string) {
-	describe := "dlq describe " + d.Id
-	switch job.GetDeadLetter().GetStatus() {
-	case eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
-		fuel := job.GetSpec().GetFuelLimit()
-		return fmt.Sprintf("chunk %d ran out of fuel at the limit of %d", d.Chunk, fuel),
-			[]string{fmt.Sprintf("run it again with a higher limit, for example --fuel %d", max(10*fuel, fuel)), describe}
-	case eventv1.ResultStatus_RESULT_STATUS_TRAP, eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT:
-		cause := "the module trapped"
-		if job.DeadLetter.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT {
-			cause = "the module returned no valid output"
-		}
-		return fmt.Sprintf("%s on chunk %d; to reproduce this locally:", cause, d.Chunk),
-			[]string{"dlq payload " + d.Id + " -o chunk.bin", "shardy wasm run " + module + " --input chunk.bin"}
-	}
-	return fmt.Sprintf("chunk %d was dead-lettered: %s, %s", d.Chunk, core.EnumName(d.Reason), d.Detail), []string{describe}
 }

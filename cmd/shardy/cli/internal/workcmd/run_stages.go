@@ -137,15 +137,18 @@ func prepareLaterStages(ctx context.Context, a *core.App, api *core.Client, b Ba
 			stage.Name, stage.Feed, stage.ChunkBytes = strings.ToValidUTF8(name[:min(len(name), maxStageName)], ""), s.feed, s.chunkBytes
 			flags, shared = s.flags.WorkFlags, &s.flags.SharedData
 		}
-		admitted, err := api.AdmitModule(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
+		admitted, err := api.Admit(ctx, &operatorv1.AdmitModuleRequest{Module: w.Module})
 		if err != nil {
 			return nil, fmt.Errorf("%s: %w", stage.Name, err)
 		}
-		flags.Fuel, flags.Memory = w.Fuel, w.Memory
-		if stage.Template, err = flags.spec(admitted.Module.Name); err != nil {
+		if err := CheckRewriter(stage.Name, w.Module, admitted.Rewriter); err != nil {
 			return nil, err
 		}
-		if stage.Template.Shared, err = Upload(ctx, a, api, shared, f.requestID != ""); err != nil {
+		flags.Fuel, flags.Memory = w.Fuel, w.Memory
+		if stage.Template, err = flags.spec(admitted.Name); err != nil {
+			return nil, err
+		}
+		if stage.Template.Shared, err = Upload(ctx, a, api, shared); err != nil {
 			return nil, fmt.Errorf("shared data of %s: %w", stage.Name, err)
 		}
 		all = append(all, stage)

@@ -13,7 +13,7 @@ import (
 const maxInlineChunk = 16 << 10
 
 // Upload stores the chunks on the orchestrator and returns their references in order.
-func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks, _ bool) ([]*eventv1.BlobRef, error) {
+func Upload(ctx context.Context, a *core.App, api *core.Client, p *Chunks) ([]*eventv1.BlobRef, error) {
 	progress := p.newProgress(a)
 	defer progress.finish()
 	return api.Upload(ctx, p.forClient(), progress.add)

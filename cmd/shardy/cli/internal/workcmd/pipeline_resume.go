@@ -1,0 +1,85 @@
+package workcmd
+
+import (
+	"context"
+	"errors"
+
+	"github.com/spf13/cobra"
+
+	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
+)
+
+func pipelineResume(a *core.App) *cobra.Command {
+	var output outputFlags
+	var memory uint64
+	var failures uint32
+	var detach bool
+	req := new(operatorv1.ResumePipelineRequest)
+	c := &cobra.Command{
+		Use: "resume PIPELINE", Short: "Finish a pipeline that has failed or was cancelled", Args: cobra.ExactArgs(1),
+		Long: "Keep the verified outputs of the pipeline's current stage, compute its other chunks again, and continue with the later\n" +
+			"stages. --fuel, --memory and --max-output change the limits of the current stage. The pipeline keeps its ID.",
+		Example: "  shardy pipeline resume 01k9x2 --fuel 1e12 --output counts.txt\n  shardy pipeline resume 01k9x2 --max-failures 10 --detach",
+	}
+	c.RunE = core.RunWithID(a, (*core.Client).ResolvePipeline, func(ctx context.Context, api *core.Client, id string) error {
+		if err := checkResumeFlags(a, output, memory, detach); err != nil {
+			return err
+		}
+		if req.Id, req.MemoryBytes = id, memory<<20; c.Flags().Changed("max-failures") {
+			req.MaxFailures = &failures
+		}
+		res, err := api.ResumePipeline(ctx, req)
+		if err != nil {
+			return err
+		}
+		p := res.Pipeline
+		if !detach {
+			p, err = awaitResumed(ctx, outputSource{app: a, api: api, id: id}, output)
+		}
+		if err != nil || !a.JSON {
+			return err
+		}
+		return a.PrintMessage(p)
+	})
+	output.addFlags(c, "", "file to write when the pipeline has completed, - for stdout (default: no download)")
+	c.Flags().Uint64Var(&req.FuelLimit, "fuel", 0, "maximum fuel per chunk, for example 2e11 (default: unchanged)")
+	c.Flags().Uint64Var(&memory, "memory", 0, "memory of a WASI program, in MiB (default: unchanged)")
+	c.Flags().Uint64Var(&req.MaxOutputBytes, "max-output", 0, "maximum size of a chunk's output, in bytes (default: unchanged)")
+	c.Flags().Uint32Var(&failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output (default: unchanged)")
+	c.Flags().BoolVar(&detach, "detach", false, "exit without waiting")
+	return c
+}
+
+func checkResumeFlags(a *core.App, output outputFlags, memory uint64, detach bool) error {
+	switch {
+	case memory > link.MaxMemory>>20:
+		return core.Usagef("--memory %d exceeds the maximum of %d MiB", memory, link.MaxMemory>>20)
+	case detach && output != outputFlags{}:
+		return core.Usagef("--detach downloads nothing: omit the flags for the output, and use shardy pipeline output later")
+	case a.JSON && output.to == "-":
+		return core.Usagef("--json uses stdout: specify a file for the output with --output")
+	}
+	return output.check()
+}
+
+// awaitResumed shows a pipeline's progress until it ends, and then downloads its output or reports its failure.
+func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*operatorv1.Pipeline, error) {
+	a := s.app
+	p, err := watchPipeline(ctx, a, s.api, s.id, newProgress(a))
+	if _, ended := errors.AsType[*client.EndedError](err); err != nil && !ended {
+		reportStillRunning(a, s.id)
+		return nil, err
+	}
+	failureReport{a, s.api, p, output}.print(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case output.to == "":
+		a.Logf("to download the output: %s", CommandLine(a, "pipeline output %s -o FILE", s.id))
+		return p, nil
+	}
+	return p, output.write(ctx, s)
+}
