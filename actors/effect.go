@@ -154,6 +154,7 @@ type SubmitChunks struct {
 	Work       *eventv1.StageSpec // the stage's spec, which a resumption may have changed
 	Resumption uint32             // the number of times that the pipeline has been resumed
 	Reuse      bool               // a chunk takes an earlier verdict instead, if there is one
+	MayExist   bool               // with Reuse, some of the jobs may have been submitted already; their chunks keep them
 	Manifest   *eventv1.BlobRef
 	First      uint32 // the number of the manifest's first chunk
 	From, To   uint32

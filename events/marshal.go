@@ -77,15 +77,21 @@ func validText(m fastMessage) bool {
 	case *eventv1.AssignmentDispatched:
 		return utf8.ValidString(m.GetGroup())
 	case *eventv1.ReturnResult:
-		return utf8.ValidString(m.GetDetail())
+		return utf8.ValidString(m.GetDetail()) && validDiagnosis(m.GetDiagnosis())
 	case *eventv1.RecordReplica:
-		return utf8.ValidString(m.GetGroup())
+		return utf8.ValidString(m.GetGroup()) && validDiagnosis(m.GetDiagnosis())
 	case *eventv1.ReplicaReturned:
-		return utf8.ValidString(m.GetGroup())
-	case *eventv1.ResultReturned, *eventv1.TaskVerified:
+		return utf8.ValidString(m.GetGroup()) && validDiagnosis(m.GetDiagnosis())
+	case *eventv1.ResultReturned:
+		return validDiagnosis(m.GetDiagnosis())
+	case *eventv1.TaskVerified:
 		return true
 	}
 	return false
+}
+
+func validDiagnosis(d *eventv1.Diagnosis) bool {
+	return utf8.ValidString(d.GetCause()) && utf8.ValidString(d.GetStderr())
 }
 
 func validSpec(s *eventv1.JobSpec) bool {

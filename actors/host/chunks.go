@@ -170,9 +170,12 @@ func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobS
 	}
 	var asked []int
 	for i, id := range found {
-		if id != "" && id != ownJobID(x, specs[i].Chunk) {
+		if id != "" {
 			asked = append(asked, i)
 		}
+	}
+	if x.MayExist {
+		asked = c.withoutOwnJob(x, specs, asked)
 	}
 	refusals, _ := c.commandJobs(len(asked), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
 		reuse := &eventv1.ReuseVerdict{Spec: specs[asked[n]], Policy: x.Work.Policy}
@@ -184,6 +187,20 @@ func (c *chunkRunner) reuseVerdicts(x actors.SubmitChunks, specs []*eventv1.JobS
 		}
 	}
 	return slices.DeleteFunc(specs, func(spec *eventv1.JobSpec) bool { return spec == nil })
+}
+
+// withoutOwnJob returns those of the indexes into specs whose job was never submitted. A job that exists
+// must settle its chunk itself, or nothing would cancel it.
+func (c *chunkRunner) withoutOwnJob(x actors.SubmitChunks, specs []*eventv1.JobSpec, indexes []int) (absent []int) {
+	refusals, _ := c.commandJobs(len(indexes), func(n int) (string, *eventv1.Command) { // The caller notices a shutdown.
+		return ownJobID(x, specs[indexes[n]].Chunk), &eventv1.Command{Kind: &eventv1.Command_ReopenJob{ReopenJob: &eventv1.ReopenJob{}}}
+	})
+	for n, refusal := range refusals {
+		if errors.Is(refusal, job.ErrNotFound) {
+			absent = append(absent, indexes[n])
+		}
+	}
+	return absent
 }
 
 // cancel cancels the jobs for a range of a pipeline's chunks.

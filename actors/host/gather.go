@@ -1,6 +1,7 @@
 package host
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 
@@ -21,6 +22,9 @@ const (
 // gatheredPartChunks is the number of chunks in each manifest that the host writes.
 const gatheredPartChunks = 4096
 
+// defaultGroupBytes is the size at which a reduction's group ends, unless its stage sets one.
+const defaultGroupBytes = 1 << 20
+
 // parallelJoins is the number of groups that a reduction joins at once. It hides the latency of an object store.
 const parallelJoins = 4
 
@@ -32,7 +36,7 @@ func (c *chunkRunner) gather(x actors.GatherStage) error {
 	case x.Recut:
 		chunks, err = c.recut(x.Outputs, x.ChunkBytes)
 	case x.Reduce:
-		chunks, err = c.joinGroups(pipelines.ReduceGroups(x.Outputs, x.ChunkBytes))
+		chunks, err = c.joinGroups(x.Outputs, x.ChunkBytes)
 	}
 	if err != nil {
 		return fmt.Errorf("gather for stage %d: %w", x.Stage, err)
@@ -100,9 +104,11 @@ func (c *chunkRunner) recut(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1
 	return chunks, nil
 }
 
-// joinGroups concatenates the outputs of each group into one chunk.
-func (c *chunkRunner) joinGroups(groups [][]*eventv1.BlobRef) ([]*eventv1.BlobRef, error) {
-	chunks, limit := make([]*eventv1.BlobRef, len(groups)), c.host.cfg.Policy().GetMaxInputBytes()
+// joinGroups divides the outputs into groups of up to size bytes, and concatenates each into one chunk.
+func (c *chunkRunner) joinGroups(outputs []*eventv1.BlobRef, size uint64) ([]*eventv1.BlobRef, error) {
+	limit := c.host.cfg.Policy().GetMaxInputBytes()
+	groups := pipelines.ReduceGroups(outputs, min(cmp.Or(size, defaultGroupBytes), limit))
+	chunks := make([]*eventv1.BlobRef, len(groups))
 	joins, ctx := errgroup.WithContext(c.host.ctx)
 	joins.SetLimit(parallelJoins)
 	for i := 0; i < len(groups) && ctx.Err() == nil; i++ {

@@ -60,16 +60,16 @@ func Evolve(s State, fact events.Fact) (State, error) {
 			s.Refuted = f.RefutedSlots
 		}
 	case *eventv1.TaskVerified:
-		s.Phase, s.DecidedUs, s.Verdict = Verified, f.AtUs, f
+		s.Phase, s.DecidedUs, s.Verdict, s.misled = Verified, f.AtUs, f, len(s.Reuses)
 	case *eventv1.VerdictReused:
 		if s.Phase != Verified || len(s.Reuses) >= MaxReuses {
 			return s, fmt.Errorf("job %s: a verdict is reused that it lacks, or too often: %w", s.ID, ErrInvalid)
 		}
 		s.Reuses = append(slices.Clip(s.Reuses), f)
 	case *eventv1.JobDeadLettered:
-		s.Phase, s.DecidedUs, s.DeadLetter, s.Verdict = DeadLettered, f.AtUs, f, nil
+		s.Phase, s.DecidedUs, s.DeadLetter, s.Verdict, s.misled = DeadLettered, f.AtUs, f, nil, len(s.Reuses)
 	case *eventv1.JobRequeued:
-		s.Phase, s.DecidedUs, s.DeadLetter, s.Reuses = Open, 0, nil, nil
+		s.Phase, s.DecidedUs, s.DeadLetter, s.Reuses, s.misled = Open, 0, nil, nil, 0
 		return s.openRound(f.Round, f.FirstSlot, f.Slots)
 	case *eventv1.JobDiscarded:
 		s.Phase, s.DecidedUs, s.By, s.Reason, s.ReplacedBy = Discarded, f.AtUs, f.By, f.Reason, f.ReplacedBy

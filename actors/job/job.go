@@ -132,6 +132,7 @@ type State struct {
 	ReplacedBy string                   // id of the edited job that replaces this discarded one, if any
 
 	Reuses []*eventv1.VerdictReused // the chunks of pipelines that have taken the round's verdict
+	misled int                      // the number of Reuses that took a verdict which has been corrected since
 }
 
 // SubmitReply is the reply to SubmitJob. Existing is true if the job had been submitted before.

@@ -48,9 +48,9 @@ func (s State) reuse(c *eventv1.ReuseVerdict) (actors.Decision, error) {
 		return actors.Decision{}, fmt.Errorf("%w: %s", ErrNotReusable, why)
 	}
 	fact := &eventv1.VerdictReused{Pipeline: c.Spec.Pipeline, Stage: c.Spec.Stage, Chunk: c.Spec.Chunk}
-	switch {
-	case slices.ContainsFunc(s.Reuses, func(r *eventv1.VerdictReused) bool { return proto.Equal(r, fact) }):
-		return actors.Decision{Effects: []actors.Effect{s.settleReuse(fact, s.Verdict.Corrects)}}, nil
+	switch i := slices.IndexFunc(s.Reuses, func(r *eventv1.VerdictReused) bool { return proto.Equal(r, fact) }); {
+	case i >= 0:
+		return actors.Decision{Effects: []actors.Effect{s.settleReuse(fact, i < s.misled)}}, nil
 	case len(s.Reuses) >= MaxReuses:
 		return actors.Decision{}, fmt.Errorf("%w: %d chunks have taken it", ErrNotReusable, MaxReuses)
 	}
@@ -74,10 +74,16 @@ func (s *State) whyNotReusable(spec *eventv1.JobSpec, p *eventv1.JobPolicy) stri
 		return "the new job has other requirements for its output"
 	case spec.Proof.GetSystem() != 0 && !proto.Equal(spec.Proof, s.Spec.Proof):
 		return "the new job requires another proof"
-	case s.Verdict.Basis != eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (s.Spec.MinTier < spec.MinTier || !atLeastAsStrict(s.Policy, p)):
+	case !s.recomputed() && (s.Spec.MinTier < spec.MinTier || !atLeastAsStrict(s.Policy, p)):
 		return "the new job has stricter rules"
 	}
 	return ""
+}
+
+// recomputed reports whether the verdict is the referee's own result. After a partial run, the result
+// that was not refuted still rests on votes.
+func (s *State) recomputed() bool {
+	return s.Verdict.Basis == eventv1.VerdictBasis_VERDICT_BASIS_REFEREE && (len(s.Refuted) == 0 || s.Whole)
 }
 
 func sameComputation(a, b *eventv1.JobSpec) bool {
@@ -104,6 +110,9 @@ func atLeastAsStrict(had, want *eventv1.JobPolicy) bool {
 // settleReuse returns the effect that reports the job's outcome to a pipeline that reuses it.
 func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Effect {
 	end := &eventv1.SettledJob{Chunk: r.Chunk, Reused: s.ID, Corrected: corrected, Reason: s.DeadLetter.GetReason()}
+	if s.Round > 1 {
+		end.Round = s.Round
+	}
 	if s.Phase == Verified {
 		end.Verified, end.Output = true, s.Verdict.Output
 	}
@@ -111,12 +120,9 @@ func (s *State) settleReuse(r *eventv1.VerdictReused, corrected bool) actors.Eff
 }
 
 // correctReuses appends the effects that report a corrected outcome to the pipelines that have
-// reused the verdict.
+// reused the wrong verdict.
 func (s *State) correctReuses(effects []actors.Effect) []actors.Effect {
-	if !s.Verdict.GetCorrects() && !s.DeadLetter.GetCorrects() {
-		return effects
-	}
-	for _, r := range s.Reuses {
+	for _, r := range s.Reuses[:s.misled] {
 		effects = append(effects, s.settleReuse(r, true))
 	}
 	return effects

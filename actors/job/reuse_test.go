@@ -37,6 +37,9 @@ func TestCorrectionReachesPipelineThatReusedVerdict(t *testing.T) {
 	s.When(&eventv1.ReviewJob{Lie: dishonestJob})
 	s.When(reuseFor(s, 8)).Refuses(job.ErrNotReusable)
 	s.When(referee("right")).Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
+
+	// A chunk that takes the right verdict is never told of a correction.
+	s.When(reuseFor(s, 9)).ThenTypes("VerdictReused").Reloaded(actors.Forget{Job: id}, reuseReport("right", true))
 }
 
 func TestVerdictIsReusedOnlyUnderRulesAtLeastAsStrict(t *testing.T) {

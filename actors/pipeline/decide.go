@@ -76,6 +76,7 @@ func (s State) settle(c *eventv1.SettleJobs) (actors.Decision, error) {
 			return actors.Decision{}, err
 		}
 	}
+	c = s.withoutKnownCorrections(c)
 	if s.keepsOutputs() && c.Stage == s.Stage {
 		return s.settleStopped(c)
 	}
@@ -122,6 +123,9 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
 		if s.Spec.GetPrefixedJobs() {
 			outcome.Job = j.Job
+			if j.Corrected {
+				outcome.CorrectedInRound = max(j.Round, 1)
+			}
 		}
 		if j.Verified {
 			outcome.Verified, outcome.Output, outcome.Reason = true, j.Output, 0
@@ -150,32 +154,6 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 		return proto.Equal(had, j.Output)
 	}
 	return !j.Verified || had != nil
-}
-
-// applyLateCorrection handles outcomes that are found to be wrong after their stage has ended. The
-// result of a completed pipeline can still be corrected. An earlier stage cannot, because the next
-// stage has consumed the wrong output, so the pipeline fails. The result ok is false if there is
-// nothing to correct.
-func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok bool, err error) {
-	wrong := slices.IndexFunc(c.Jobs, func(j *eventv1.SettledJob) bool { return j.Corrected })
-	if wrong < 0 || s.stopped() && !s.keepsOutputs() || c.Stage > s.Stage {
-		return d, false, nil
-	}
-	if s.Phase != Completed || c.Stage != s.Stage {
-		return decideFact(&eventv1.PipelineFailed{Tainted: s.Spec.GetPrefixedJobs(), Detail: fmt.Sprintf(
-			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
-			c.Jobs[wrong].Chunk, c.Stage,
-		)}), true, nil
-	}
-	fact := &eventv1.JobsSettled{Stage: s.Stage, Jobs: s.newOutcomes(c.Jobs)}
-	if len(fact.Jobs) == 0 {
-		return d, false, nil
-	}
-	after, err := Evolve(s, fact)
-	if err != nil {
-		return d, false, err
-	}
-	return actors.Decision{Facts: append([]events.Fact{fact}, after.conclude(false)...)}, true, nil
 }
 
 // conclude returns the facts that end the stage or the pipeline, if the job outcomes recorded so

@@ -66,6 +66,7 @@ func (s State) applySettled(f *eventv1.JobsSettled) (State, error) {
 			return s, fmt.Errorf("pipeline %s: %w: chunk %d", s.ID, events.ErrMalformed, j.GetChunk())
 		}
 	}
+	s.corrections = s.withCorrections(f)
 	s.setResults(s.Results.with(f.Jobs, s.Resumptions))
 	s.fillWindow()
 	return s, nil

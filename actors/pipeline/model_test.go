@@ -62,7 +62,7 @@ func (g *simulation) applyEffects() {
 				s := proto.CloneOf(x.Work.Template)
 				s.Input, s.Pipeline, s.Stage, s.Chunk, s.Resumption = ref(i), x.Pipeline, x.Stage, i, x.Resumption
 				own := pipeline.ResumedJobID(id, x.Spec.PrefixedJobs, x.Resumption, x.Stage, i)
-				if !x.Reuse || !g.reuse(own, &eventv1.ReuseVerdict{Spec: s, Policy: x.Work.Policy}) {
+				if !x.Reuse || x.MayExist && slices.Contains(g.jobs, own) || !g.reuse(&eventv1.ReuseVerdict{Spec: s, Policy: x.Work.Policy}) {
 					g.submit(own, &eventv1.SubmitJob{Spec: s, Policy: x.Work.Policy})
 				}
 			}
@@ -80,12 +80,9 @@ func (g *simulation) applyEffects() {
 	}
 }
 
-// reuse asks every other job for its verdict, as if the index had proposed it, until one agrees.
-func (g *simulation) reuse(own string, cmd *eventv1.ReuseVerdict) bool {
+// reuse asks every job for its verdict, as if the index had proposed it, until one agrees.
+func (g *simulation) reuse(cmd *eventv1.ReuseVerdict) bool {
 	return slices.ContainsFunc(g.jobs, func(other string) bool {
-		if other == own {
-			return false
-		}
 		_, err := g.scene.Do(actors.JobAddress(other), cmd)
 		return err == nil
 	})

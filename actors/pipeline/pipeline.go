@@ -110,6 +110,8 @@ type State struct {
 	Reopened  Reopened
 	retried   []string // the dead letters whose chunks the latest resumption retries
 
+	corrections map[correction]bool // those that were applied in any stage; copied on write
+
 	Failures    uint32 // dead-lettered jobs of all stages
 	OutputBytes uint64 // total output size, once completed
 	Detail      string // the reason, if failed or cancelled

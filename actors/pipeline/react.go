@@ -37,7 +37,7 @@ func React(s State, facts []events.Fact) []actors.Effect {
 	}
 	switch facts[len(facts)-1].(type) {
 	case *eventv1.StageStarted, *eventv1.JobsSettled, *eventv1.ChunksAdded, *eventv1.WindowChanged:
-		effects = s.submitChunks(effects, latest)
+		effects = s.submitChunks(effects, latest, false)
 	case *eventv1.StageCompleted:
 		effects = append(effects, s.gather())
 	case *eventv1.PipelineFailed, *eventv1.PipelineCancelled:
@@ -55,7 +55,7 @@ func (s *State) pendingEffects() []actors.Effect {
 			ranges = mergeRanges(ranges)
 		}
 		for _, r := range ranges {
-			effects = s.submitChunks(effects, r)
+			effects = s.submitChunks(effects, r, true)
 		}
 		return append(effects, s.reopenClaimedJobs()...)
 	case Gathering:
@@ -67,7 +67,7 @@ func (s *State) pendingEffects() []actors.Effect {
 }
 
 // submitChunks appends the effects that submit a range of chunks: one for each part that it overlaps.
-func (s *State) submitChunks(effects []actors.Effect, r Range) []actors.Effect {
+func (s *State) submitChunks(effects []actors.Effect, r Range, repeated bool) []actors.Effect {
 	for _, part := range s.Parts[findPart(s.Parts, r.From):] {
 		from, to := max(r.From, part.From), min(r.To, part.To)
 		if from >= to {
@@ -75,7 +75,7 @@ func (s *State) submitChunks(effects []actors.Effect, r Range) []actors.Effect {
 		}
 		effects = append(effects, actors.SubmitChunks{
 			Pipeline: s.ID, Spec: s.Spec, Stage: s.Stage, Work: s.Work, Resumption: s.Resumptions, Reuse: s.reuses(),
-			Manifest: part.Manifest, First: part.From, From: from, To: to,
+			MayExist: repeated && s.reuses(), Manifest: part.Manifest, First: part.From, From: from, To: to,
 		})
 	}
 	return effects

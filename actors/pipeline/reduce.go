@@ -1,26 +1,22 @@
 package pipeline
 
 import (
-	"cmp"
-
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
 // These constants shape the tree of a reduction.
 const (
-	defaultGroupBytes = 1 << 20
-	usualGroup        = 16 // the mean number of outputs in a group, if they are small
-	maxGroup          = 64
+	usualGroup = 16 // the mean number of outputs in a group, if they are small
+	maxGroup   = 64
 )
 
 // ReduceGroups divides outputs into the groups of consecutive ones that the next level of a reduction
-// joins. A group stays within size bytes, or a default if that is 0. Every group but the last has at
+// joins. A group stays within size bytes. Every group but the last has at
 // least two outputs whatever their size, so each level at least halves their number.
 //
 // A group ends after an output with a certain hash. A changed or inserted output therefore changes few
 // groups, and the verdicts of the others can be reused.
 func ReduceGroups(outputs []*eventv1.BlobRef, size uint64) (groups [][]*eventv1.BlobRef) {
-	size = cmp.Or(size, defaultGroupBytes)
 	first, bytes := 0, uint64(0)
 	for i, output := range outputs {
 		if n := i - first; n >= 2 {

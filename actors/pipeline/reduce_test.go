@@ -72,10 +72,10 @@ func TestInsertedOutputChangesFewGroups(t *testing.T) {
 	for i := range 2000 {
 		outputs = append(outputs, outputNamed(i, 10))
 	}
-	before := pipeline.ReduceGroups(outputs, 0)
+	before := pipeline.ReduceGroups(outputs, 1<<20)
 	for at := 0; at < len(outputs); at += 97 {
 		changed := 0
-		for _, group := range pipeline.ReduceGroups(slices.Insert(slices.Clone(outputs), at, outputNamed(-at-1, 10)), 0) {
+		for _, group := range pipeline.ReduceGroups(slices.Insert(slices.Clone(outputs), at, outputNamed(-at-1, 10)), 1<<20) {
 			if !slices.ContainsFunc(before, func(old []*eventv1.BlobRef) bool { return slices.Equal(old, group) }) {
 				changed++
 			}

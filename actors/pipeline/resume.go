@@ -93,7 +93,8 @@ func (s State) settleStopped(c *eventv1.SettleJobs) (d actors.Decision, err erro
 	}
 	outcomes := &eventv1.JobsSettled{Stage: s.Stage}
 	for _, j := range s.newOutcomes(c.Jobs) {
-		if j.Verified || j.Reason != 0 { // The pipeline has cancelled the other jobs itself.
+		// A cancellation is the pipeline's own doing, unless it concerns a job that it lets finish.
+		if _, claimed := s.Reopened[j.Chunk]; j.Verified || j.Reason != 0 || claimed && s.Phase == Failed {
 			outcomes.Jobs = append(outcomes.Jobs, j)
 		}
 	}

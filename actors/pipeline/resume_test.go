@@ -48,7 +48,7 @@ func TestResumptionRetriesWhatIsNotVerified(t *testing.T) {
 	work := stage(each)
 	work.Template.FuelLimit = 9000
 	s.When(&eventv1.ResumePipeline{By: "ada", Template: work.Template}).ThenTypes("PipelineResumed")
-	again := actors.SubmitChunks{Pipeline: id, Spec: p, Work: work, Resumption: 1, Reuse: true, Manifest: ref(999), From: 1, To: 3}
+	again := actors.SubmitChunks{Pipeline: id, Spec: p, Work: work, Resumption: 1, Reuse: true, MayExist: true, Manifest: ref(999), From: 1, To: 3}
 	discard := actors.Tell{
 		To:      actors.JobAddress(pipeline.ChunkJobID(id, true, 0, 1)),
 		Command: story.Command(0, &eventv1.DiscardJob{By: "ada", Reason: "the pipeline was resumed, and retries the chunk"}),
@@ -115,8 +115,16 @@ func TestReusedVerdictSettlesChunkAndCanBeCorrected(t *testing.T) {
 	s.When(settle(0, reusing(asCorrection(dead(0))))).ThenTypes("JobsSettled", "PipelineFailed")
 	s.When(settle(0, reusing(verified(0)))).Nothing() // The first report arrives again.
 	s.When(&eventv1.ResumePipeline{}).Effects(actors.SubmitChunks{
-		Pipeline: id, Spec: stateOf(s).Spec, Work: stage(each), Resumption: 1, Reuse: true, Manifest: ref(999), To: 1,
+		Pipeline: id, Spec: stateOf(s).Spec, Work: stage(each), Resumption: 1, Reuse: true, MayExist: true, Manifest: ref(999), To: 1,
 	})
+	s.When(settle(0, reusing(asCorrection(dead(0))))).Nothing() // The job was loaded again.
+}
+
+func TestRepeatedCorrectionDoesNotFailALaterStage(t *testing.T) {
+	s := submitted(t, resumable(2, stage(each), stage(each)))
+	s.When(settle(0, verified(0))).When(settle(0, corrected(0, 7), reusing(corrected(1, 8)))).ThenTypes("JobsSettled", "StageCompleted")
+	s.When(settle(0, corrected(0, 7), reusing(corrected(1, 8)))).Nothing()
+	s.When(settle(0, corrected(1, 9))).ThenTypes("PipelineFailed")
 }
 
 // TestEveryPipelineCanBeResumedToItsEnd fails, cancels, edits and resumes a pipeline in random order,

@@ -124,7 +124,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 // resumed, and it is corrected when one of its outputs turns out to be wrong.
 func followsEnd(p *pipeline, fact events.Fact) bool {
 	switch fact.(type) {
-	case *eventv1.JobsSettled, *eventv1.PipelineFailed, *eventv1.PipelineResumed:
+	case *eventv1.JobsSettled, *eventv1.ChunksReopened, *eventv1.PipelineFailed, *eventv1.PipelineResumed:
 		return true
 	case *eventv1.PipelineCompleted:
 		return p.state == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED

@@ -386,6 +386,9 @@ type SettledJob struct {
 	// The job's id. Empty means the job that the pipeline submitted for the chunk before any resumption.
 	// Facts have it only if the pipeline has prefixed_jobs.
 	Job string `protobuf:"bytes,5,opt,name=job,proto3" json:"job,omitempty"`
+	// Set in a fact of such a pipeline if the job reported the outcome as a correction, whether or not
+	// it replaces one: the job's round. The pipeline ignores repetitions of that report.
+	CorrectedInRound uint32 `protobuf:"varint,12,opt,name=corrected_in_round,json=correctedInRound,proto3" json:"corrected_in_round,omitempty"`
 	// The remaining fields appear only in commands, and only if they differ from their defaults.
 	Round         uint32 `protobuf:"varint,6,opt,name=round,proto3" json:"round,omitempty"`                                      // The job's round. 0 means 1.
 	Replaces      string `protobuf:"bytes,7,opt,name=replaces,proto3" json:"replaces,omitempty"`                                 // For an edited job, the id of the job that it replaces.
@@ -472,6 +475,13 @@ func (x *SettledJob) GetJob() string {
 		return x.Job
 	}
 	return ""
+}
+
+func (x *SettledJob) GetCorrectedInRound() uint32 {
+	if x != nil {
+		return x.CorrectedInRound
+	}
+	return 0
 }
 
 func (x *SettledJob) GetRound() uint32 {
@@ -1714,7 +1724,7 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\aorigins\x18\x02 \x03(\tR\aorigins\"Y\n" +
 	"\tChunkPart\x124\n" +
 	"\bmanifest\x18\x01 \x01(\v2\x18.shardy.event.v1.BlobRefR\bmanifest\x12\x16\n" +
-	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\xe0\x02\n" +
+	"\x06chunks\x18\x02 \x01(\rR\x06chunks\"\x8e\x03\n" +
 	"\n" +
 	"SettledJob\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x1a\n" +
@@ -1724,7 +1734,8 @@ const file_shardy_event_v1_pipeline_proto_rawDesc = "" +
 	"\tcorrected\x18\n" +
 	" \x01(\bR\tcorrected\x12\x16\n" +
 	"\x06reused\x18\v \x01(\tR\x06reused\x12\x10\n" +
-	"\x03job\x18\x05 \x01(\tR\x03job\x12\x14\n" +
+	"\x03job\x18\x05 \x01(\tR\x03job\x12,\n" +
+	"\x12corrected_in_round\x18\f \x01(\rR\x10correctedInRound\x12\x14\n" +
 	"\x05round\x18\x06 \x01(\rR\x05round\x12\x1a\n" +
 	"\breplaces\x18\a \x01(\tR\breplaces\x12%\n" +
 	"\x0ereplaced_round\x18\b \x01(\rR\rreplacedRound\x12\x12\n" +
