@@ -65,15 +65,17 @@ type OutputOptions struct {
 // size. If an output that it has written is later found to be wrong, it fails with the reason
 // OUTPUT_CORRECTED, and the caller must discard what was written and start again.
 func (c *Client) WriteOutput(ctx context.Context, id string, to io.Writer, o OutputOptions) (uint64, error) {
-	counter, corrections := &countingWriter{Writer: to}, uint32(0)
+	counter := &countingWriter{Writer: to}
+	var corrections, resumptions uint32
 	return Download(ctx, c, counter, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.DownloadOutputResponse], error) {
 		// The orchestrator checks a resumed download for corrections only if it has Follow.
 		return c.DownloadOutput(ctx, &operatorv1.DownloadOutputRequest{
-			Id: id, From: counter.n, Follow: o.Follow || counter.n > 0, Partial: o.Partial, Corrections: corrections, Join: o.OnChunk == nil,
+			Id: id, From: counter.n, Follow: o.Follow || counter.n > 0, Partial: o.Partial, Corrections: corrections, Resumptions: resumptions,
+			Join: o.OnChunk == nil,
 		})
 	}, func(m *operatorv1.DownloadOutputResponse) []byte {
 		if len(m.Data) > 0 {
-			corrections = m.Corrections
+			corrections, resumptions = m.Corrections, m.Resumptions
 		}
 		if o.OnChunk != nil {
 			o.OnChunk(m.Chunk)

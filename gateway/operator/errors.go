@@ -40,7 +40,7 @@ var (
 	errSlow         = errors.New("the watcher has fallen too far behind: read the current state and watch again")
 	errNotFound     = errors.New("not found")
 	errUndecided    = errors.New("the job is not verified")
-	errCorrected    = errors.New("an output that was already sent was found to be wrong, so the download must start again")
+	errCorrected    = errors.New("the output that was already sent has changed, for example because it was found to be wrong, so the download must start again")
 	errNotCompleted = errors.New("the pipeline is not completed")
 	errModule       = errors.New("the module is not admitted for this tenant: admit it first")
 	errBlob         = errors.New("the content is not in the store for this tenant: upload it first")

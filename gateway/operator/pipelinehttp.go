@@ -14,10 +14,10 @@ import (
 )
 
 // outputRoute serves DownloadOutput as a plain HTTP response.
-const outputRoute = "GET /pipelines/{id}/output"
+const outputRoute = "GET /api/pipelines/{id}/output"
 
 func isOutputPath(path string) bool {
-	return strings.HasPrefix(path, "/pipelines/") && strings.HasSuffix(path, "/output")
+	return strings.HasPrefix(path, "/api/pipelines/") && strings.HasSuffix(path, "/output")
 }
 
 // serveOutput sends a pipeline's output as the body of the response. An error before the first byte

@@ -69,7 +69,7 @@ func (p *streamedPipeline) awaitState(state operatorv1.PipelineState, settled ui
 
 func (p *streamedPipeline) get(token, query string) (status int, body string) {
 	p.t.Helper()
-	res, err := operatortest.Client(token).Get(p.world.URL + "/pipelines/" + p.id + "/output" + query)
+	res, err := operatortest.Client(token).Get(p.world.URL + "/api/pipelines/" + p.id + "/output" + query)
 	if err != nil {
 		p.t.Fatal(err)
 	}

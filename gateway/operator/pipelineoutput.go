@@ -42,6 +42,10 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 	}
 	cursor := newOutputCursor(a, v)
 	sender := &outputSender{api: a, req: req, view: v, send: send, unseen: math.MaxUint32}
+	// A partial download passes over holes, which a resumption may have filled while it was interrupted.
+	if req.Partial && req.From > 0 && req.Resumptions != v.p.Resumptions {
+		return fmt.Errorf("%w: the pipeline was resumed", errCorrected)
+	}
 	if (req.Follow || req.Partial) && req.From > 0 && int(req.Corrections) < len(v.corrected) {
 		sender.unseen = slices.Min(v.corrected[req.Corrections:])
 	}
@@ -66,9 +70,12 @@ func (a *API) sendOutput(ctx context.Context, req *operatorv1.DownloadOutputRequ
 			}
 		}
 		// A correction can change or fail even a completed pipeline while its output is being sent.
-		known, state := len(v.corrected), v.p.State
+		known, state, resumptions := len(v.corrected), v.p.State, v.p.Resumptions
 		if err := a.foldPipeline(ctx, c, v); err != nil {
 			return err
+		}
+		if req.Partial && !running && v.p.Resumptions != resumptions {
+			return fmt.Errorf("%w: the pipeline was resumed", errCorrected)
 		}
 		for _, chunk := range v.corrected[known:] {
 			if chunk < cursor.chunk {
@@ -207,7 +214,7 @@ func (s *outputSender) add(chunk uint32, part []byte) error {
 		return nil
 	}
 	if s.pending == nil {
-		s.pending = &operatorv1.DownloadOutputResponse{Chunk: chunk, At: s.at, Corrections: uint32(len(s.view.corrected))}
+		s.pending = &operatorv1.DownloadOutputResponse{Chunk: chunk, At: s.at, Corrections: uint32(len(s.view.corrected)), Resumptions: s.view.p.Resumptions}
 	}
 	s.pending.Data = append(s.pending.Data, part...)
 	s.at += uint64(len(part))

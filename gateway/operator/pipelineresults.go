@@ -19,7 +19,11 @@ const resultsBytes = 1 << 20
 func (a *API) WatchResults(ctx context.Context, req *operatorv1.WatchResultsRequest, out *connect.ServerStream[operatorv1.WatchResultsResponse]) error {
 	changed, end := a.hub.watchPipeline(req.Id)
 	defer end()
-	if _, err := a.pipelineTenant(ctx, callerOf(ctx), req.Id); err != nil {
+	current, err := a.readPipeline(ctx, callerOf(ctx), req.Id)
+	if err != nil {
+		return err
+	}
+	if err := current.checkUntainted(); err != nil {
 		return err
 	}
 	if err := out.Send(&operatorv1.WatchResultsResponse{Cursor: req.Cursor}); err != nil {

@@ -63,7 +63,7 @@ func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpe
 		if err != nil {
 			return nil, err
 		}
-		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, workerMemory(admitted))
+		work.Module, work.MinMemoryBytes = admitted.Name, workerMemory(admitted)
 	}
 	return work, nil
 }

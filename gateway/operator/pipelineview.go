@@ -25,7 +25,7 @@ type pipelineView struct {
 	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
 	irregular map[uint32]*eventv1.BlobRef
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
-	// those corrected in the last stage, those settled after the pipeline stopped, and chunk 0 for each resumption.
+	// those corrected in the last stage, and those settled while the pipeline was stopped.
 	corrected []uint32
 	// the job responsible for each chunk of the current stage that was reopened
 	claims  map[uint32]pipeline.Claim
@@ -147,7 +147,7 @@ func (v *pipelineView) resume(f *eventv1.PipelineResumed) {
 	}
 	p.State, p.EndedUs, p.Detail, p.Resumable = operatorv1.PipelineState_PIPELINE_STATE_RUNNING, 0, "", false
 	p.Resumptions++
-	v.idle, v.corrected = false, append(v.corrected, 0)
+	v.idle = false
 }
 
 // jobOf returns the ID of the job that an outcome of the current stage comes from.

@@ -2462,7 +2462,8 @@ type DownloadOutputRequest struct {
 	Join        bool   `protobuf:"varint,5,opt,name=join,proto3" json:"join,omitempty"`               // A response may hold the outputs of several chunks. Its chunk is the first of them.
 	// Accept a pipeline that has failed or was cancelled, and send the verified outputs of the stage that
 	// it had reached.
-	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	Partial       bool   `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
+	Resumptions   uint32 `protobuf:"varint,7,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // With partial and from: the value in the last response that had data.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2539,12 +2540,20 @@ func (x *DownloadOutputRequest) GetPartial() bool {
 	return false
 }
 
+func (x *DownloadOutputRequest) GetResumptions() uint32 {
+	if x != nil {
+		return x.Resumptions
+	}
+	return 0
+}
+
 type DownloadOutputResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Chunk         uint32                 `protobuf:"varint,1,opt,name=chunk,proto3" json:"chunk,omitempty"`
 	Data          []byte                 `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
 	At            uint64                 `protobuf:"varint,3,opt,name=at,proto3" json:"at,omitempty"`                   // The byte offset of data in the whole output.
-	Corrections   uint32                 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // The number of outputs of the last stage that have been corrected so far.
+	Corrections   uint32                 `protobuf:"varint,4,opt,name=corrections,proto3" json:"corrections,omitempty"` // The number of outputs of the last stage that have been corrected so far, or have arrived after a failure.
+	Resumptions   uint32                 `protobuf:"varint,5,opt,name=resumptions,proto3" json:"resumptions,omitempty"` // See Pipeline.resumptions.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2603,6 +2612,13 @@ func (x *DownloadOutputResponse) GetAt() uint64 {
 func (x *DownloadOutputResponse) GetCorrections() uint32 {
 	if x != nil {
 		return x.Corrections
+	}
+	return 0
+}
+
+func (x *DownloadOutputResponse) GetResumptions() uint32 {
+	if x != nil {
+		return x.Resumptions
 	}
 	return 0
 }
@@ -6606,19 +6622,21 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x15CancelPipelineRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06reason\x18\x02 \x01(\tR\x06reason\"\x18\n" +
-	"\x16CancelPipelineResponse\"\xa3\x01\n" +
+	"\x16CancelPipelineResponse\"\xc5\x01\n" +
 	"\x15DownloadOutputRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04from\x18\x02 \x01(\x04R\x04from\x12\x16\n" +
 	"\x06follow\x18\x03 \x01(\bR\x06follow\x12 \n" +
 	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12\x12\n" +
 	"\x04join\x18\x05 \x01(\bR\x04join\x12\x18\n" +
-	"\apartial\x18\x06 \x01(\bR\apartial\"t\n" +
+	"\apartial\x18\x06 \x01(\bR\apartial\x12 \n" +
+	"\vresumptions\x18\a \x01(\rR\vresumptions\"\x96\x01\n" +
 	"\x16DownloadOutputResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\rR\x05chunk\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x0e\n" +
 	"\x02at\x18\x03 \x01(\x04R\x02at\x12 \n" +
-	"\vcorrections\x18\x04 \x01(\rR\vcorrections\"<\n" +
+	"\vcorrections\x18\x04 \x01(\rR\vcorrections\x12 \n" +
+	"\vresumptions\x18\x05 \x01(\rR\vresumptions\"<\n" +
 	"\x0ePutBlobRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
 	"\x06sha256\x18\x02 \x01(\fR\x06sha256\"=\n" +
