@@ -38,6 +38,7 @@ var layers = map[string]int{
 	"gateway":               5,
 	"mesh":                  5,
 	"projections/dashboard": 5,
+	"docs/examples":         0,
 	"cmd":                   6,
 	"cmd/shardy":            6,
 	"cmd/shardy-bench":      6,

@@ -126,7 +126,11 @@ func TestFailedFilesAreNamed(t *testing.T) {
 	})
 	s.write("dir/good", []byte("a"))
 	s.write("dir/bad", []byte("ab"))
-	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", core.ExitOK, "bad has no new output")
+	s.write("out/bad", []byte("stale"))
+	s.check("run echo.wasm --split files --input dir -o out --max-failures 1 --timeout 1m", core.ExitOK, "bad (chunk 0) failed: the module trapped")
+	if _, err := os.Stat("out/bad"); err == nil || s.read("out/good") != "a" {
+		t.Errorf("the stale output: %v; the good one: %q", err, s.read("out/good"))
+	}
 }
 
 func TestInferReportsSkippedInput(t *testing.T) {

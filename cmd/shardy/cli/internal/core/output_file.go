@@ -19,12 +19,21 @@ import (
 
 // OutputFlagValue is the value of a flag that names an output file. [App.RunE] checks that the file
 // is writable before the command starts.
-type OutputFlagValue struct{ to *string }
+type OutputFlagValue struct {
+	to    *string
+	isDir func() bool
+}
 
 // OutputFlag adds to c a flag that names an output file. value is the flag's default.
 func OutputFlag(c *cobra.Command, to *string, name, short, value, usage string) {
+	OutputOrDirFlag(c, to, name, short, value, usage, func() bool { return false })
+}
+
+// OutputOrDirFlag is like [OutputFlag], but the flag names a directory if isDir says so after all flags
+// are parsed. The command must check a directory itself.
+func OutputOrDirFlag(c *cobra.Command, to *string, name, short, value, usage string, isDir func() bool) {
 	*to = value
-	c.Flags().VarP(OutputFlagValue{to}, name, short, usage)
+	c.Flags().VarP(OutputFlagValue{to, isDir}, name, short, usage)
 }
 
 func (o OutputFlagValue) String() string {
@@ -145,14 +154,10 @@ func CheckOutput(name string) error {
 	return err
 }
 
-// checkOutputs calls [CheckOutput] for every output flag of c. It skips "run --split files", whose
-// output is a directory that the command checks itself.
+// checkOutputs calls [CheckOutput] for every output flag of c that names a file.
 func checkOutputs(c *cobra.Command) (err error) {
-	if split := c.Flags().Lookup("split"); split != nil && split.Value.String() == "files" {
-		return nil
-	}
 	c.Flags().VisitAll(func(f *pflag.Flag) {
-		if o, ok := f.Value.(OutputFlagValue); ok && err == nil {
+		if o, ok := f.Value.(OutputFlagValue); ok && err == nil && !o.isDir() {
 			err = CheckOutput(*o.to)
 		}
 	})

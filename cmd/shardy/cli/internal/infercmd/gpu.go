@@ -92,7 +92,7 @@ func (n *Network) gpuBatch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.B
 		head, size = nil, size-len(head)
 	}
 	for i := range chunks {
-		b.Sizes, b.Names = append(b.Sizes, size), append(b.Names, s.Name(i*perChunk))
+		b.Sizes, b.Names = append(b.Sizes, size), append(b.Names, sampleRange(s, i*perChunk, perChunk))
 	}
 	b.Load = func(i int) ([]byte, error) {
 		data, err := s.Read(i*perChunk, min(perChunk, s.Count-i*perChunk))

@@ -76,6 +76,7 @@ func Command(a *core.App) *cobra.Command {
 	fl.IntVar(&f.stages, "stages", 0, "split the network into this many pipeline stages, each with its own weights (0: as many as are needed to fit a job's memory)")
 	fl.BoolVar(&f.gpu, "card", false, "compile a quantised network to a kernel for GPUs (graphics cards); workers without a GPU take longer to run it")
 	fl.StringVar(&f.Name, "name", "", "name of the pipeline (default: the model's file name)")
+	f.AddNoReuseFlag(c)
 	f.WorkFlags.AddFlags(c)
 	fuel := fl.Lookup("fuel")
 	// pflag leaves a default of "0" out of the help.

@@ -22,8 +22,8 @@ type inferResult struct {
 const (
 	chunkFuel  = 4_000_000_000 // estimated fuel; a few seconds of work
 	chunkBytes = 8 << 20
-	// maxOutputGrowth is the number of bytes by which a program's output may exceed its input
-	// chunk. The output is also limited to workcmd.MaxInput. See actors/admission/link/host/host.c.
+	// maxOutputGrowth is the number of bytes by which a chunk's output may exceed its input. A stage's
+	// memory is sized for that, and a module that an earlier release has admitted allows no more.
 	maxOutputGrowth = 4 << 20
 )
 
@@ -46,7 +46,7 @@ func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batc
 		return b, core.Usagef("%d samples would need more than 1,000,000 chunks: split the input into several runs", s.Count)
 	}
 	for at := 0; at < s.Count; at += perChunk {
-		b.Sizes, b.Names = append(b.Sizes, size*min(perChunk, s.Count-at)), append(b.Names, s.Name(at))
+		b.Sizes, b.Names = append(b.Sizes, size*min(perChunk, s.Count-at)), append(b.Names, sampleRange(s, at, perChunk))
 	}
 	b.Load = func(i int) ([]byte, error) { return s.Read(i*perChunk, min(perChunk, s.Count-i*perChunk)) }
 	if size <= workcmd.MaxCanary {
@@ -61,6 +61,14 @@ func (n *Network) batch(s *dataset.Samples, f *workcmd.RunFlags) (b workcmd.Batc
 	first := works[0]
 	b.Module, b.SharedData.InMemory, f.Fuel, f.WorkFlags.Memory, b.LaterStages = first.Module, first.Shared, first.Fuel, first.Memory, works[1:]
 	return b, nil
+}
+
+// sampleRange names the chunk that has up to n samples from first on.
+func sampleRange(s *dataset.Samples, first, n int) string {
+	if last := min(first+n, s.Count) - 1; last > first {
+		return s.Name(first) + " to " + s.Name(last)
+	}
+	return s.Name(first)
 }
 
 func infer(ctx context.Context, a *core.App, n *Network, f *inferFlags) (err error) {

@@ -28,7 +28,9 @@ type computation struct {
 	// unless the orchestrator cannot send the output before the end.
 	download func(context.Context, outputSource) (uint64, error)
 
-	output outputFlags // the flags with which another command would download the same output
+	// output holds the flags with which another command would download the same output. It is nil if the caller
+	// converts the output, so that no other command can.
+	output *outputFlags
 
 	result    RunResult
 	ended     *operatorv1.Pipeline // the last state of the pipeline, once it has ended
@@ -82,6 +84,30 @@ func (c *computation) run(ctx context.Context) error {
 	return err
 }
 
+// runToDir is run for an output that is a directory. If the pipeline fails, the verified outputs are
+// written all the same.
+func (c *computation) runToDir(ctx context.Context) error {
+	w := &dirWriter{app: c.app, api: c.api, dir: c.output.to, names: c.batch.Names, archives: c.output.archives}
+	if !c.output.files {
+		w.names = nil
+	}
+	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
+		if !c.streaming {
+			return w.downloadInOrder(ctx, s, c.result.Failed > 0)
+		}
+		return w.download(ctx, s.id)
+	}
+	err := c.run(ctx)
+	if c.ended == nil || !c.streaming {
+		return err
+	}
+	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		_, rest := w.download(ctx, c.result.ID)
+		err = errors.Join(err, unlessReason(rest, "UNENDED"))
+	}
+	return errors.Join(err, w.removeStale(ctx, c.ended))
+}
+
 // prepare uploads everything but the chunks, and returns the pipeline's spec.
 func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.PipelineSpec, error) {
 	a, b, f := c.app, &c.batch, c.flags
@@ -94,6 +120,9 @@ func (c *computation) prepare(ctx context.Context, module []byte) (*eventv1.Pipe
 		return nil, err
 	}
 	c.streaming = status.MaxPipelineChunks > 0
+	if o := c.output; !c.streaming && o != nil && !f.detach && (o.archives || o.files && len(b.LaterStages) > 0) {
+		return nil, core.Exitf(core.ExitRefused, "--output-files, and --split files with several stages, need an orchestrator that is fully upgraded")
+	}
 	warnIfNoWorkerFits(a, status, work, b.largest())
 	if work.Shared, err = Upload(ctx, a, c.api, &b.SharedData); err != nil {
 		return nil, fmt.Errorf("shared data: %w", err)
@@ -255,16 +284,16 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 // explain tells the user which chunks have failed and, after an error, what has become of the pipeline.
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
-	if a.JSON {
-		return
-	}
 	if c.ended != nil {
 		failureReport{a, c.api, c.ended, c.output}.print(ctx)
+		c.result.Notes = a.Notes
 	}
 	switch {
-	case err == nil:
-	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
-		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s -o FILE", id))
+	case err == nil || a.JSON:
+	case c.ended.GetState() == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && c.output != nil:
+		elsewhere := *c.output
+		elsewhere.to = ""
+		a.Logf("the output is still on the orchestrator; to download it: %s", CommandLine(a, "pipeline output %s%s", id, elsewhere.arguments()))
 	case c.ended == nil && c.input.Complete():
 		reportStillRunning(a, id)
 	}

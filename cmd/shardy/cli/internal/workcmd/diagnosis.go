@@ -1,7 +1,6 @@
 package workcmd
 
 import (
-	"fmt"
 	"strings"
 
 	"github.com/shardy-network/orchestrator/actors/quorum"
@@ -20,12 +19,13 @@ func agreedDiagnosis(j *operatorv1.Job) *eventv1.Diagnosis {
 }
 
 // printStandardError prints a program's standard error, if there is any, as an indented block.
-func printStandardError(a *core.App, text string) {
+func printStandardError(a *core.App, text string) error {
 	if text == "" {
-		return
+		return nil
 	}
-	fmt.Fprintln(a.Out, "\nstandard error:")
+	lines := []string{"", "standard error:"}
 	for line := range strings.Lines(strings.ReplaceAll(text, "\t", "    ")) {
-		fmt.Fprintln(a.Out, "  "+core.OneLine(strings.TrimSuffix(line, "\n")))
+		lines = append(lines, "  "+strings.TrimSuffix(line, "\n"))
 	}
+	return a.PrintLines(lines...)
 }

@@ -17,6 +17,10 @@ import (
 // maxReportedFailures is the number of failed chunks that a command describes when its pipeline ends.
 const maxReportedFailures = 20
 
+// A program has defaultMemoryMiB unless its job asks workers for more. Orchestrators admit up to
+// usualMaxMemoryMiB unless they are configured for more.
+const defaultMemoryMiB, usualMaxMemoryMiB = 64, 512
+
 func pipelineFailures(a *core.App) *cobra.Command {
 	var p core.Paging
 	c := &cobra.Command{
@@ -45,7 +49,7 @@ type failureReport struct {
 	app      *core.App
 	api      *core.Client
 	pipeline *operatorv1.Pipeline
-	output   outputFlags // how the user has asked for the output
+	output   *outputFlags // see computation.output
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.
@@ -60,14 +64,16 @@ func (r failureReport) print(ctx context.Context) {
 		}
 		failed = res.Chunks
 		for _, c := range failed {
-			a.Logf("%s failed: %s", describeChunk(c, p), c.Cause)
+			text := fmt.Sprintf("%s failed: %s", describeChunk(c, p), c.Cause)
+			a.Notes = append(a.Notes, text) // for --json
+			a.Logf("%s", text)
 			PrintStderr(a, c.Stderr)
 		}
 		if res.NextPageToken != "" {
 			a.Logf("further chunks have failed; to list them: %s", CommandLine(a, "pipeline failures %s --limit 0", p.Id))
 		}
 	}
-	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+	if p.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED && !a.JSON {
 		r.printSteps(ctx, failed)
 	}
 }
@@ -86,40 +92,59 @@ func describeChunk(c *operatorv1.FailedChunk, p *operatorv1.Pipeline) string {
 
 func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.FailedChunk) {
 	a, p := r.app, r.pipeline
-	more := r.moreFuel(ctx, failed)
-	if len(failed) > 0 {
-		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", failed[0].Job))
+	var repeating *operatorv1.FailedChunk // a chunk that would fail again under the same limits
+	if i := slices.IndexFunc(failed, func(c *operatorv1.FailedChunk) bool {
+		return c.Stage == p.Stage && c.Reason == eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED
+	}); i >= 0 {
+		repeating = failed[i]
+		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
 	}
-	if p.Settled > p.Failed && !r.output.toDir() {
+	limit := r.higherLimit(ctx, repeating)
+	if r.output != nil && p.Settled > p.Failed && !r.output.toDir() {
 		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
 	}
-	if p.Resumable {
-		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, more, r.output.arguments()))
-	} else if more != "" {
-		a.Logf("run the command again with%s", more)
-	}
-	if len(failed) > 0 && more == "" {
-		a.Logf("or mend the input and run the command again, which computes only the chunks that are not verified; --max-failures N omits failed chunks")
+	resumable := p.Resumable && r.output != nil
+	switch {
+	case resumable && (repeating == nil || limit != ""):
+		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, limit, r.output.arguments()))
+	case limit != "":
+		a.Logf("run the command again with%s", limit)
+	case repeating != nil:
+		a.Logf("after you have mended the input, the same command computes only the chunks that are not verified")
+		if resumable && repeating.InputChunk != nil && p.Chunks > p.Failed {
+			a.Logf("to omit the failed chunks instead: %s", CommandLine(a, "pipeline resume %s --max-failures %d%s", p.Id, p.Failed, r.output.arguments()))
+		}
 	}
 }
 
-// moreFuel returns the flag that gives more fuel to the chunks that have run out of it, or "" if
-// there are none. If the policy allows no more, it says so.
-func (r failureReport) moreFuel(ctx context.Context, failed []*operatorv1.FailedChunk) string {
-	i := slices.IndexFunc(failed, func(c *operatorv1.FailedChunk) bool {
-		return c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL && c.Stage == r.pipeline.Stage
-	})
-	if i < 0 {
+// higherLimit returns the flag, with a leading space, that raises the limit at which a chunk has failed.
+// It returns "" if the chunk is nil or has another cause, or if the policy allows no more.
+func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChunk) string {
+	if c == nil {
 		return ""
 	}
-	had := failed[i].FuelLimit
-	fuel := 10 * had // The policy's limit is far below the range of the type.
-	if res, err := r.api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{}); err == nil {
-		fuel = min(fuel, res.Policy.GetMaxFuel())
-	}
-	if fuel <= had {
-		r.app.Logf("the policy's max_fuel allows no more than %d: use smaller chunks, or have the limit raised", fuel)
+	policy, policyErr := r.api.GetPolicy(ctx, &operatorv1.GetPolicyRequest{})
+	job, jobErr := r.api.GetJob(ctx, &operatorv1.GetJobRequest{Id: c.Job})
+	if policyErr != nil || jobErr != nil {
 		return ""
 	}
-	return fmt.Sprint(" --fuel ", fuel)
+	raise := func(flag string, had, factor, most uint64) string {
+		if had >= most {
+			r.app.Logf("%s cannot be raised above %d here: use smaller chunks", flag, most)
+			return ""
+		}
+		return fmt.Sprintf(" %s %d", flag, min(factor*had, most))
+	}
+	spec := job.Job.GetSpec()
+	switch {
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL:
+		return raise("--fuel", c.FuelLimit, 10, policy.Policy.GetMaxFuel())
+	case r.output == nil: // The command has derived the other limits itself.
+	case c.Status == eventv1.ResultStatus_RESULT_STATUS_BAD_OUTPUT && spec.GetOutput().GetMaxBytes() > 0:
+		return raise("--max-output", spec.Output.MaxBytes, 16, policy.Policy.GetMaxOutputBytes())
+	case strings.Contains(c.Cause, "--memory"):
+		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
+		return raise("--memory", had, 4, usualMaxMemoryMiB)
+	}
+	return ""
 }

@@ -238,7 +238,9 @@ func describeJob(a *core.App, j *operatorv1.Job) error {
 	if err != nil {
 		return err
 	}
-	printStandardError(a, diagnosis.GetStderr())
+	if err := printStandardError(a, diagnosis.GetStderr()); err != nil {
+		return err
+	}
 	a.PrintBlankLine()
 	return a.PrintTable("SLOT STATE ATTEMPT WORKER DETAIL", func(row func(...any)) {
 		for _, s := range j.Slots {

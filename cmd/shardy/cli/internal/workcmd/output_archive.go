@@ -8,7 +8,28 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+
+	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 )
+
+// markerFile marks a directory whose subdirectories were unpacked from archives, and may be replaced.
+const markerFile = ".shardy-outputs"
+
+// markOutputDir marks an empty directory, and refuses one that has other content and no mark.
+func markOutputDir(dir string) error {
+	marker := filepath.Join(dir, markerFile)
+	if _, err := os.Stat(marker); err == nil {
+		return nil
+	}
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return err
+	}
+	if len(entries) > 0 {
+		return core.Usagef("--output-files replaces whole subdirectories of %s, which has other content: choose a new or empty directory", dir)
+	}
+	return os.WriteFile(marker, []byte("shardy run --output-files replaces and deletes the subdirectories here.\n"), 0o666)
+}
 
 // replaceWithArchive unpacks a tar archive beside dir, and moves the result to dir after removeOld
 // has made room for it.

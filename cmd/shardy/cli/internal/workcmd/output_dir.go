@@ -9,6 +9,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strconv"
 
 	"connectrpc.com/connect"
 
@@ -22,45 +23,67 @@ type dirWriter struct {
 	app *core.App
 	api *core.Client
 	dir string
-	// name returns the path below dir for an output. input is the number of the input's chunk from which
-	// it derives, or nil if it derives from several, and origin is that chunk's origin.
-	name func(input *uint32, origin string, chunk uint32) (string, error)
+	// An output is named after its input file: from names, which lists those by chunk, or from its origin if
+	// byOrigin is set. Otherwise it is named by the number of the input's chunk.
+	names    []string
+	byOrigin bool
 	// archives says that each output is a tar archive, which is unpacked into a directory of that name.
 	archives bool
 
-	sizes map[uint32]uint64 // of the outputs that were written, by chunk
+	written map[uint32]writtenOutput // by chunk
+}
+
+type writtenOutput struct {
+	name string
+	size uint64
 }
 
 // download writes the outputs as they are verified, until the pipeline has ended, and returns their
-// total size. A later call writes only the outputs that are new.
+// total size. A later call writes only the outputs that are new. If the pipeline turns out to have used a
+// wrong result, all outputs that were written are deleted.
 func (w *dirWriter) download(ctx context.Context, id string) (size uint64, err error) {
-	if w.sizes == nil {
-		w.sizes = map[uint32]uint64{}
+	if w.written == nil {
+		w.written = map[uint32]writtenOutput{}
 	}
 	for r, err := range w.api.Results(ctx, id) {
-		if err != nil {
-			return 0, err
+		if err == nil {
+			err = w.apply(ctx, r)
 		}
-		if _, written := w.sizes[r.Chunk]; written && !r.Corrected || !written && r.Output == nil {
-			continue
-		}
-		name, err := w.name(r.InputChunk, r.Origin, r.Chunk)
-		if err != nil {
-			return 0, err
-		}
-		if delete(w.sizes, r.Chunk); r.Output == nil {
-			err = w.remove(name)
-		} else if err = w.writeResult(ctx, name, r); err == nil {
-			w.sizes[r.Chunk] = r.Output.Size
+		if core.Reason(err) == "UNENDED" {
+			for chunk, output := range w.written {
+				delete(w.written, chunk)
+				if err := w.remove(output.name); err != nil {
+					return 0, err
+				}
+			}
 		}
 		if err != nil {
 			return 0, err
 		}
 	}
-	for _, n := range w.sizes {
-		size += n
+	for _, output := range w.written {
+		size += output.size
 	}
 	return size, nil
+}
+
+// apply writes a result, or deletes the output that it withdraws.
+func (w *dirWriter) apply(ctx context.Context, r *operatorv1.ChunkResult) error {
+	if _, written := w.written[r.Chunk]; written && !r.Corrected || !written && r.Output == nil {
+		return nil
+	}
+	name, err := w.name(r.InputChunk, r.Origin, r.Chunk)
+	if err != nil {
+		return err
+	}
+	if delete(w.written, r.Chunk); r.Output == nil {
+		return w.remove(name)
+	}
+	if err := w.writeResult(ctx, name, r); err != nil {
+		return err
+	}
+	w.written[r.Chunk] = writtenOutput{name, r.Output.Size}
+	return nil
 }
 
 func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.ChunkResult) error {
@@ -83,7 +106,8 @@ func (w *dirWriter) writeResult(ctx context.Context, name string, r *operatorv1.
 // downloadInOrder is download for an orchestrator of an earlier release, which sends only the joined
 // outputs of a completed pipeline with one stage. It cannot say which of the chunks without data have
 // failed, so their files are created only if none has.
-func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, names []string, failures bool) (uint64, error) {
+func (w *dirWriter) downloadInOrder(ctx context.Context, s outputSource, failures bool) (uint64, error) {
+	names := w.names
 	var data bytes.Buffer
 	var flushErr error
 	current := uint32(0)
@@ -144,9 +168,16 @@ func (w *dirWriter) remove(name string) error {
 	return os.RemoveAll(path)
 }
 
-// removeFailed deletes what an earlier run has written for the chunks that have now failed.
-func (w *dirWriter) removeFailed(ctx context.Context, id string) error {
-	for c, err := range w.api.FailedChunks(ctx, id) {
+// removeStale deletes what an earlier run has written for the chunks of an ended pipeline that have now
+// failed. If the pipeline has completed and its outputs are numbered, it deletes all other numbers too.
+func (w *dirWriter) removeStale(ctx context.Context, p *operatorv1.Pipeline) error {
+	if w.names == nil && !w.byOrigin && p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
+		return w.removeOtherNumbers()
+	}
+	if p.Failed == 0 {
+		return nil
+	}
+	for c, err := range w.api.FailedChunks(ctx, p.Id) {
 		if err != nil {
 			return err
 		}
@@ -164,27 +195,38 @@ func (w *dirWriter) removeFailed(ctx context.Context, id string) error {
 	return nil
 }
 
-// nameByInput names an output after its input file, or after its chunk's number if there are no names.
-func nameByInput(names []string) func(*uint32, string, uint32) (string, error) {
-	return func(input *uint32, _ string, chunk uint32) (string, error) {
-		switch {
-		case input == nil:
-			return fmt.Sprint(chunk), nil
-		case names == nil:
-			return fmt.Sprint(*input), nil
-		case int64(*input) >= int64(len(names)):
-			return "", core.Exitf(core.ExitFailed, "the pipeline has an output for chunk %d, but the input has only %d files", *input, len(names))
-		}
-		return names[*input], nil
+func (w *dirWriter) removeOtherNumbers() error {
+	current := make(map[string]bool, len(w.written))
+	for _, output := range w.written {
+		current[output.name] = true
 	}
+	entries, err := os.ReadDir(w.dir)
+	for i := 0; i < len(entries) && err == nil; i++ {
+		name := entries[i].Name()
+		if n, parseErr := strconv.ParseUint(name, 10, 32); parseErr == nil && fmt.Sprint(n) == name && entries[i].IsDir() && !current[name] {
+			err = w.remove(name)
+		}
+	}
+	return err
 }
 
-// nameByOrigin names an output after the origin of its input, which a pipeline's submitter has chosen.
-func nameByOrigin(_ *uint32, origin string, chunk uint32) (string, error) {
-	if !filepath.IsLocal(origin) || filepath.Clean(origin) == "." {
-		return "", core.Exitf(core.ExitFailed, "--files: the origin of chunk %d, %q, is not a relative file name: omit --files", chunk, origin)
+// name returns the path below the directory for the output of a chunk. input is the number of the input's
+// chunk from which it derives, or nil if it derives from several, and origin is that chunk's origin.
+func (w *dirWriter) name(input *uint32, origin string, chunk uint32) (string, error) {
+	switch {
+	case w.byOrigin && (!filepath.IsLocal(origin) || filepath.Clean(origin) == "." || isAlteredOrigin(origin)):
+		return "", core.Exitf(core.ExitFailed, "--files: the origin of chunk %d, %q, is not the complete relative name of a file: "+
+			"run the original command again instead, which reuses the verified chunks", chunk, origin)
+	case w.byOrigin:
+		return origin, nil
+	case input == nil:
+		return fmt.Sprint(chunk), nil
+	case w.names == nil:
+		return fmt.Sprint(*input), nil
+	case int64(*input) >= int64(len(w.names)):
+		return "", core.Exitf(core.ExitFailed, "the pipeline has an output for chunk %d, but the input has only %d files", *input, len(w.names))
 	}
-	return origin, nil
+	return w.names[*input], nil
 }
 
 // CheckOutputDir creates the output directory if necessary and checks that it is writable. Commands

@@ -1,12 +1,13 @@
 package workcmd
 
 import (
-	"cmp"
 	"context"
+	"errors"
 
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/gateway/client"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
@@ -17,7 +18,7 @@ type outputFlags struct {
 }
 
 func (f *outputFlags) addFlags(c *cobra.Command, defaultTo, usage string) {
-	core.OutputFlag(c, &f.to, "output", "o", defaultTo, usage)
+	core.OutputOrDirFlag(c, &f.to, "output", "o", defaultTo, usage, func() bool { return f.toDir() })
 	addHeaderOnceFlag(c, &f.headerOnce)
 	c.Flags().BoolVar(&f.files, "files", false, "write each output into the directory --output, under the name of its input file, as run --split files does")
 	c.Flags().BoolVar(&f.archives, "output-files", false, "unpack each output of a program that ran with --output-files into a subdirectory of --output")
@@ -27,7 +28,13 @@ func (f outputFlags) toDir() bool { return f.files || f.archives }
 
 // arguments returns the flags as they would be typed, with a leading space.
 func (f outputFlags) arguments() string {
-	text := " -o " + shellWord(cmp.Or(f.to, "FILE"))
+	text := " -o " + shellWord(f.to)
+	switch {
+	case f.toDir() && (f.to == "" || f.to == "-"):
+		text = " -o DIRECTORY"
+	case f.to == "":
+		text = " -o FILE"
+	}
 	for _, flag := range []struct {
 		name string
 		set  bool
@@ -44,7 +51,10 @@ func (f outputFlags) check() error {
 	if f.headerOnce && f.toDir() {
 		return core.Usagef("--header-once applies to a single output, but each chunk has its own files: omit it")
 	}
-	return checkOutputSpace(f.to, f.toDir())
+	if err := checkOutputSpace(f.to, f.toDir()); err != nil || !f.archives {
+		return err
+	}
+	return markOutputDir(f.to)
 }
 
 // write downloads the output of a pipeline.
@@ -54,18 +64,39 @@ func (f outputFlags) write(ctx context.Context, s outputSource) error {
 		_, err := s.toFile(ctx, f.to)
 		return err
 	}
-	w := &dirWriter{app: s.app, api: s.api, dir: f.to, name: nameByInput(nil), archives: f.archives}
-	if f.files {
-		w.name = nameByOrigin
+	if err := checkHasFiles(ctx, s); err != nil {
+		return err
 	}
+	w := &dirWriter{app: s.app, api: s.api, dir: f.to, byOrigin: f.files, archives: f.archives}
 	if _, err := w.download(ctx, s.id); err != nil {
 		return err
 	}
-	if err := w.removeFailed(ctx, s.id); err != nil || s.partial {
+	p, err := s.api.Wait(ctx, s.id, nil) // It has ended, but may have failed.
+	if _, stopped := errors.AsType[*client.EndedError](err); err != nil && !(stopped && s.partial) {
 		return err
 	}
-	_, err := s.api.Wait(ctx, s.id, nil) // It has ended, but may have failed.
-	return err
+	return w.removeStale(ctx, p)
+}
+
+// checkHasFiles refuses a pipeline whose state the download does not accept, or that has stopped before its
+// last stage, whose outputs are the files.
+func checkHasFiles(ctx context.Context, s outputSource) error {
+	res, err := s.api.GetPipeline(ctx, &operatorv1.GetPipelineRequest{Id: s.id})
+	if err != nil {
+		return err
+	}
+	switch p := res.Pipeline; {
+	case p.State == operatorv1.PipelineState_PIPELINE_STATE_COMPLETED:
+	case p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+		if !s.follow {
+			return core.Exitf(core.ExitRefused, "the pipeline is running: --follow waits for its output")
+		}
+	case p.Stage+1 < p.Stages:
+		return core.Exitf(core.ExitRefused, "the pipeline has stopped in stage %d of %d, so it has no files: resume it", p.Stage+1, p.Stages)
+	case !s.partial:
+		return core.Exitf(core.ExitRefused, "the pipeline is %s: --partial downloads its verified outputs", core.EnumName(p.State))
+	}
+	return nil
 }
 
 func pipelineOutput(a *core.App) *cobra.Command {

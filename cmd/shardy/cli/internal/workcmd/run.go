@@ -14,7 +14,6 @@ import (
 	"github.com/shardy-network/orchestrator/actors/admission/kernel"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
-	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // RunFlags are the flags of "shardy run".
@@ -83,7 +82,8 @@ func (f *RunFlags) command() *cobra.Command {
 			"  shardy run pipeline.json --output counts.txt",
 	}
 	c.Flags().StringVar(&f.Input, "input", "-", "input file, or directory with --split files; - for stdin")
-	core.OutputFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout")
+	core.OutputOrDirFlag(c, &f.Output, "output", "o", "-", "file to write, - for stdout; a directory with --split files or --output-files",
+		func() bool { return f.outputFlags().toDir() })
 	c.Flags().Uint64Var(&f.chunk, "chunk-size", 0, "chunk size in bytes, which is a maximum with --split lines or csv (0 for a single chunk, or for an automatic size with --split)")
 	c.Flags().StringVar(&f.split, "split", "", "how to split the input: lines; csv (repeats the header in each chunk); lines=N or csv=N (N records per chunk); bytes=N; or files (one chunk per file in a directory)")
 	f.csv.addFlags(c)
@@ -94,7 +94,7 @@ func (f *RunFlags) command() *cobra.Command {
 	c.Flags().Uint32Var(&f.failures, "max-failures", 0, "maximum number of chunks that may fail and be omitted from the output; if more fail, the pipeline fails until it is resumed")
 	c.Flags().StringVar(&f.Name, "name", "", "name of the pipeline (default: the module's file name)")
 	c.Flags().BoolVar(&f.detach, "detach", false, "upload the input, print the pipeline's ID and exit without waiting")
-	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
+	f.AddNoReuseFlag(c)
 	f.WorkFlags.AddFlags(c)
 	fuel := c.Flags().Lookup("fuel")
 	fuel.Usage = fmt.Sprintf("maximum fuel per chunk, for example 2e11; one unit is about one instruction (default: %s for a module, %d for a WASI program, and a kernel's own cost)", fuel.DefValue, uint64(ProgramFuel))
@@ -102,6 +102,11 @@ func (f *RunFlags) command() *cobra.Command {
 	f.ProgramFlags.AddFlags(c)
 	f.Changed = c.Flags().Changed
 	return c
+}
+
+// AddNoReuseFlag adds --no-reuse to c.
+func (f *RunFlags) AddNoReuseFlag(c *cobra.Command) {
+	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
 }
 
 // readStages completes f, whose command is c, with the stages of its flags or of a pipeline file.
@@ -145,11 +150,11 @@ type RunResult struct {
 	Module      string   `json:"module"`
 	Chunks      int      `json:"chunks"`
 	Failed      uint32   `json:"failed"`
-	Reused      uint32   `json:"reused"` // chunks of all stages that took an earlier verdict
 	InputBytes  int      `json:"input_bytes"`
 	OutputBytes uint64   `json:"output_bytes"`
 	Output      string   `json:"output"`
-	Notes       []string `json:"notes,omitempty"` // messages about input that was skipped or changed
+	Reused      uint32   `json:"reused"`          // chunks of all stages that took an earlier verdict
+	Notes       []string `json:"notes,omitempty"` // messages about input that was skipped, changed or has failed
 }
 
 // A Batch is a module together with the chunks to run it on. Canary is the input on which the
@@ -199,7 +204,7 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 		return err
 	}
 	a.AddNotes(b.notes...)
-	if !f.detach && output.files && f.Output != "-" && f.Output != "" {
+	if output.files && f.Output != "-" && f.Output != "" {
 		if err := a.DeclareOutputFiles(f.Output, b.Names, f.Input); err != nil {
 			return err
 		}
@@ -214,7 +219,7 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 	brokenPipe := make(chan os.Signal, 1)
 	signal.Notify(brokenPipe, syscall.SIGPIPE)
 	defer signal.Stop(brokenPipe)
-	c := &computation{app: a, api: api, batch: b, flags: f, output: output}
+	c := &computation{app: a, api: api, batch: b, flags: f, output: &output}
 	if output.toDir() && !f.detach {
 		err = c.runToDir(ctx)
 	} else {
@@ -234,30 +239,6 @@ func run(ctx context.Context, a *core.App, file string, module []byte, f *RunFla
 		return printRun(a, c.result)
 	}
 	return nil
-}
-
-// runToDir is run for an output that is a directory. If the pipeline fails, the verified outputs are
-// written all the same.
-func (c *computation) runToDir(ctx context.Context) error {
-	w := &dirWriter{app: c.app, api: c.api, dir: c.output.to, name: nameByInput(c.batch.Names), archives: c.output.archives}
-	c.download = func(ctx context.Context, s outputSource) (uint64, error) {
-		if !c.streaming && c.batch.Names != nil && len(c.batch.LaterStages) == 0 && !w.archives {
-			return w.downloadInOrder(ctx, s, c.batch.Names, c.result.Failed > 0)
-		}
-		return w.download(ctx, s.id)
-	}
-	err := c.run(ctx)
-	if c.result.Notes = c.app.Notes; c.ended == nil || !c.streaming {
-		return err
-	}
-	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
-		_, rest := w.download(ctx, c.result.ID)
-		err = errors.Join(err, unlessReason(rest, "UNENDED"))
-	}
-	if c.ended.Failed > 0 {
-		err = errors.Join(err, w.removeFailed(ctx, c.result.ID))
-	}
-	return err
 }
 
 // checkOutputSpace writes and removes a 64 KiB file where the output will go, so that a full or

@@ -5,15 +5,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
-
-	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"unicode"
+	"unicode/utf8"
 )
 
 // maxOrigin is the maximum size of a chunk's origin in the API, in bytes.
 const maxOrigin = 512
 
 // origin returns the file, the lines or the bytes that chunk i was made from, or "" if they are
-// unknown. It is printable UTF-8 of at most maxOrigin bytes. For a pipe, i must be the chunk that
+// unknown. It is UTF-8 without control characters, of at most maxOrigin bytes. For a pipe, i must be the chunk that
 // all has yielded last.
 func (p *Chunks) origin(i int) string {
 	var text string
@@ -25,10 +25,33 @@ func (p *Chunks) origin(i int) string {
 	case p.cut != nil:
 		text = p.cut.span(i).in(p.source)
 	}
-	if text = core.OneLine(text); len(text) > maxOrigin { // The end says most about the chunk.
+	if text = escapeOrigin(text); len(text) > maxOrigin { // The end says most about the chunk.
 		text = "..." + strings.ToValidUTF8(text[len(text)-maxOrigin+len("..."):], "")
 	}
 	return text
+}
+
+// escapeOrigin writes each byte of a control character or of invalid UTF-8 as \xNN. Other text stays as it
+// is, because the origin of a file serves as its name.
+func escapeOrigin(text string) string {
+	var b strings.Builder
+	for text != "" {
+		r, n := utf8.DecodeRuneInString(text)
+		if unicode.IsControl(r) || r == utf8.RuneError && n == 1 {
+			for _, c := range []byte(text[:n]) {
+				fmt.Fprintf(&b, `\x%02x`, c)
+			}
+		} else {
+			b.WriteString(text[:n])
+		}
+		text = text[n:]
+	}
+	return b.String()
+}
+
+// isAlteredOrigin reports whether an origin may have been escaped or shortened.
+func isAlteredOrigin(origin string) bool {
+	return strings.Contains(origin, `\x`) || strings.HasPrefix(origin, "...") && len(origin) > maxOrigin-utf8.UTFMax
 }
 
 // A span is a range of the input's lines, which count from 1, or of its bytes, which count from 0.
