@@ -14,7 +14,11 @@ import (
 // whenever it is loaded. By then the pipeline may have retried the chunk or started its next stage.
 type correction struct {
 	stage, chunk, round uint32
-	job, reused         string
+	job, reused, output string
+}
+
+func correctionOf(stage, round uint32, j *eventv1.SettledJob) correction {
+	return correction{stage, j.Chunk, round, j.Job, j.Reused, string(j.Output.GetSha256())}
 }
 
 // withCorrections returns s.corrections, or a copy of it with those that a fact records.
@@ -27,7 +31,7 @@ func (s *State) withCorrections(f *eventv1.JobsSettled) map[correction]bool {
 	maps.Copy(next, s.corrections)
 	for _, j := range f.Jobs {
 		if isCorrection(j) {
-			next[correction{f.Stage, j.Chunk, j.CorrectedInRound, j.Job, j.Reused}] = true
+			next[correctionOf(f.Stage, j.CorrectedInRound, j)] = true
 		}
 	}
 	return next
@@ -39,7 +43,7 @@ func (s *State) withoutKnownCorrections(c *eventv1.SettleJobs) *eventv1.SettleJo
 		return c
 	}
 	return &eventv1.SettleJobs{Stage: c.Stage, Jobs: slices.DeleteFunc(slices.Clone(c.Jobs), func(j *eventv1.SettledJob) bool {
-		return j.Corrected && s.corrections[correction{c.Stage, j.Chunk, max(j.Round, 1), j.Job, j.Reused}]
+		return j.Corrected && s.corrections[correctionOf(c.Stage, max(j.Round, 1), j)]
 	})}
 }
 

@@ -25,7 +25,7 @@ type pipelineView struct {
 	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
 	irregular map[uint32]*eventv1.BlobRef
 	// corrected lists, in the order of the changes, the chunks from which a download that has passed them would be wrong:
-	// those corrected in the last stage, and those settled while the pipeline was stopped.
+	// those corrected in the last stage, and those whose output changed while the pipeline was stopped.
 	corrected []uint32
 	// the job responsible for each chunk of the current stage that was reopened
 	claims  map[uint32]pipeline.Claim
@@ -100,7 +100,7 @@ func (v *pipelineView) settle(j *eventv1.SettledJob) {
 	if wasHole := v.removeHole(j.Chunk); wasHole || !j.Corrected {
 		v.p.Settled++
 	}
-	if j.Corrected && v.inLastStage() || v.stopped() {
+	if j.Corrected && v.inLastStage() || v.stopped() && (j.Corrected || j.Verified) {
 		v.corrected = append(v.corrected, j.Chunk)
 	}
 	if j.Reused != "" && !j.Corrected {

@@ -285,7 +285,11 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
 	if c.ended != nil {
-		failureReport{a, c.api, c.ended, c.output}.print(ctx)
+		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output}
+		if c.output != nil && !c.batch.program {
+			report.module = c.batch.File
+		}
+		report.print(ctx)
 		c.result.Notes = a.Notes
 	}
 	switch {

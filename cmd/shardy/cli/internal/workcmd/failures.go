@@ -50,6 +50,7 @@ type failureReport struct {
 	api      *core.Client
 	pipeline *operatorv1.Pipeline
 	output   *outputFlags // see computation.output
+	module   string       // the file of the first stage, if "wasm run" needs no flags for it
 }
 
 // print describes the first failed chunks and, unless the pipeline has completed, the next steps.
@@ -98,6 +99,9 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	}); i >= 0 {
 		repeating = failed[i]
 		a.Logf("to download a failed chunk: %s", CommandLine(a, "dlq payload %s -o chunk.bin", repeating.Job))
+		if r.module != "" && repeating.Stage == 0 && repeating.Status != eventv1.ResultStatus_RESULT_STATUS_OUT_OF_FUEL {
+			a.Logf("to run it on this machine: shardy wasm run %s --input chunk.bin", shellWord(r.module))
+		}
 	}
 	limit := r.higherLimit(ctx, repeating)
 	if r.output != nil && p.Settled > p.Failed && !r.output.toDir() {

@@ -73,7 +73,7 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 		reportStillRunning(a, s.id)
 		return nil, err
 	}
-	failureReport{a, s.api, p, &output}.print(ctx)
+	failureReport{app: a, api: s.api, pipeline: p, output: &output}.print(ctx)
 	switch {
 	case err != nil:
 		return nil, err
