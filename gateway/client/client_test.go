@@ -36,7 +36,7 @@ func TestDependenciesAreFew(t *testing.T) {
 		"connectrpc.com/connect", "github.com/planetscale/vtprotobuf", "github.com/shardy-network/orchestrator", "golang.org/x/sync",
 		"google.golang.org/genproto/googleapis/rpc", "google.golang.org/protobuf",
 	}
-	for _, module := range strings.Fields(string(out)) {
+	for module := range strings.FieldsSeq(string(out)) {
 		if !slices.Contains(allowed, module) {
 			t.Errorf("the client depends on %s", module)
 		}

@@ -102,15 +102,15 @@ func TestFailedChunksReadsEveryPage(t *testing.T) {
 				next := map[string]string{"": "b", "b": "c"}[req.PageToken]
 				return &operatorv1.ListFailedChunksResponse{Chunks: []*operatorv1.FailedChunk{{Origin: req.PageToken + "."}}, NextPageToken: next}, nil
 			}).ServeHTTP, "http://anna.invalid")
-		got := ""
+		var got strings.Builder
 		for chunk, err := range api.FailedChunks(t.Context(), "id") {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got += chunk.Origin
+			got.WriteString(chunk.Origin)
 		}
-		if got != ".b.c." {
-			t.Errorf("got the origins %q", got)
+		if got.String() != ".b.c." {
+			t.Errorf("got the origins %q", got.String())
 		}
 	})
 }

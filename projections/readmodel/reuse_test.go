@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
@@ -172,12 +173,13 @@ func TestReductionAddsStages(t *testing.T) {
 	inEveryLayout(t, w, 0, func(t *testing.T, m *Model) {
 		p, err := m.Pipeline(t.Context(), "p")
 		must(t, err)
-		got := fmt.Sprint(p.Stages, " stages:")
+		var got strings.Builder
+		fmt.Fprint(&got, p.Stages, " stages:")
 		for _, s := range p.Progress {
-			got += fmt.Sprintf(" %d=%s/%d/%d", s.Stage, s.Name, s.Chunks, s.Spec.GetTemplate().GetFuelLimit())
+			fmt.Fprintf(&got, " %d=%s/%d/%d", s.Stage, s.Name, s.Chunks, s.Spec.GetTemplate().GetFuelLimit())
 		}
-		if want := "4 stages: 0=map/100/0 1=sum/10/9 2=sum/1/9 3=print/0/0"; got != want {
-			t.Errorf("got  %s\nwant %s", got, want)
+		if want := "4 stages: 0=map/100/0 1=sum/10/9 2=sum/1/9 3=print/0/0"; got.String() != want {
+			t.Errorf("got  %s\nwant %s", got.String(), want)
 		}
 	})
 }

@@ -73,11 +73,12 @@ func TestWASIAgreesWithRealDirectory(t *testing.T) {
 // randomFileCalls returns calls that work on a few descriptors and paths, so that they often meet.
 func randomFileCalls(rng *rand.Rand) (all []wasiCall) {
 	path := func() string {
-		p := "tmp"
+		var p strings.Builder
+		p.WriteString("tmp")
 		for range 1 + rng.IntN(5)/3 {
-			p += "/" + string(rune('a'+rng.IntN(4)))
+			p.WriteString("/" + string(rune('a'+rng.IntN(4))))
 		}
-		return p
+		return p.String()
 	}
 	for len(all) < 340 {
 		fd, at, text := firstFD+rng.IntN(5), rng.Int64N(90), strings.Repeat(string(rune('A'+rng.IntN(26))), 1+rng.IntN(30))

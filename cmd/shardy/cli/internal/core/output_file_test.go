@@ -156,7 +156,7 @@ func TestOutputAppendsToOpenDescriptor(t *testing.T) {
 func TestStdoutPathsBecomeDash(t *testing.T) {
 	for _, name := range []string{"/dev/stdout", "/dev/fd/1", "/proc/self/fd/1", "-"} {
 		var to string
-		if err := (OutputFlagValue{&to}).Set(name); err != nil || to != "-" {
+		if err := (OutputFlagValue{to: &to}).Set(name); err != nil || to != "-" {
 			t.Errorf("%s is %q, %v", name, to, err)
 		}
 	}
