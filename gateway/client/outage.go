@@ -59,6 +59,18 @@ func (o *outage) reset(c *Client) {
 	*o = outage{}
 }
 
+// abandon records that a call has given up during the outage, so that the client reports its next one. It
+// keeps the start time, because other calls that share the outage must not begin their timeout again.
+func (o *outage) abandon(c *Client) {
+	if o.reported {
+		c.outages.Add(-1)
+	}
+	o.reported = false
+}
+
+// endsOutage reports whether the result of a call is an orchestrator's final answer.
+func endsOutage(err error) bool { return err == nil || Reason(err) != "" && !isConnectionError(err) }
+
 // streamIdleTimeout is how long a stream may be silent before the client tries another address. It
 // applies only if there are several addresses. A healthy orchestrator sends a message every 15
 // seconds.

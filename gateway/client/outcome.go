@@ -102,15 +102,17 @@ func (c *countingWriter) Write(data []byte) (int, error) {
 func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.ChunkResult, error] {
 	return func(yield func(*operatorv1.ChunkResult, error) bool) {
 		var cursor uint64
-		for res, err := range Stream(ctx, c, func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
+		open := func(ctx context.Context) (*connect.ServerStreamForClient[operatorv1.WatchResultsResponse], error) {
 			return c.WatchResults(ctx, &operatorv1.WatchResultsRequest{Id: id, Cursor: cursor})
-		}) {
+		}
+		for res, err := range streamWithProgress(ctx, c, open, func(res *operatorv1.WatchResultsResponse) bool { return res.Cursor > cursor }) {
 			if err != nil {
 				yield(nil, err)
 				return
 			}
+			cursor = max(cursor, res.Cursor)
 			for _, result := range res.Results {
-				if cursor = res.Cursor; !yield(result, nil) {
+				if !yield(result, nil) {
 					return
 				}
 			}
@@ -118,12 +120,15 @@ func (c *Client) Results(ctx context.Context, id string) iter.Seq2[*operatorv1.C
 	}
 }
 
+// failedChunksPerPage is the largest page that ListFailedChunks returns.
+const failedChunksPerPage = 500
+
 // FailedChunks yields the chunks of a pipeline that have no output because their job failed, by stage and
 // chunk, or an error as the last element.
 func (c *Client) FailedChunks(ctx context.Context, id string) iter.Seq2[*operatorv1.FailedChunk, error] {
 	return func(yield func(*operatorv1.FailedChunk, error) bool) {
 		for token := ""; ; {
-			res, err := c.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: id, PageToken: token})
+			res, err := c.ListFailedChunks(ctx, &operatorv1.ListFailedChunksRequest{Id: id, PageSize: failedChunksPerPage, PageToken: token})
 			if err != nil {
 				yield(nil, err)
 				return

@@ -18,10 +18,17 @@ type Opener[T any] = func(context.Context) (*connect.ServerStreamForClient[T], e
 // reopens the stream when its connection fails, at the next address if there are several. If no
 // orchestrator has responded to the client yet, it tries each address once and does not wait.
 func Stream[T any](ctx context.Context, c *Client, open Opener[T]) iter.Seq2[*T, error] {
+	return streamWithProgress(ctx, c, open, func(*T) bool { return true })
+}
+
+// streamWithProgress is like [Stream], but a message ends an outage only if advances returns true for it.
+func streamWithProgress[T any](ctx context.Context, c *Client, open Opener[T], advances func(*T) bool) iter.Seq2[*T, error] {
 	return func(yield func(*T, error) bool) {
 		s := &resumedStream[T]{client: c, open: open}
 		err := s.receive(ctx, func(m *T) bool {
-			s.endOutage()
+			if advances(m) {
+				s.endOutage()
+			}
 			return yield(m, nil)
 		})
 		if err != nil {
@@ -79,10 +86,11 @@ func (s *resumedStream[T]) endOutage() {
 // receive calls do for each message, until the stream ends or do returns false.
 func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error {
 	c := s.client
+	defer s.outage.abandon(c)
 	for {
 		at := c.addresses.current()
 		err := s.receiveOnce(ctx, do)
-		if err == nil || Reason(err) != "" && !isConnectionError(err) { // The orchestrator has answered.
+		if endsOutage(err) {
 			s.endOutage()
 		}
 		if err == nil || ctx.Err() != nil || !isConnectionError(err) {
@@ -112,22 +120,29 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (err error) {
 	streamCtx, watchdog := withIdleWatchdog(ctx, len(s.client.addresses.all) > 1)
 	defer func() { err = mapClosedConnection(ctx, watchdog.end(err)) }()
-	opened := time.Now()
 	stream, err := s.open(streamCtx)
 	if err != nil {
 		return err
 	}
 	defer stream.Close()
+	var first time.Time // when the first message arrived
+	hasLasted := func() bool { return !first.IsZero() && time.Since(first) > maxBackoff }
 	for stream.Receive() {
 		watchdog.Stop() // The time spent in do does not count as silence.
 		s.client.answered.Store(true)
-		if time.Since(opened) > maxBackoff { // A stream that lasts until a heartbeat is healthy.
+		if first.IsZero() {
+			first = time.Now()
+		} else if hasLasted() { // A stream that lasts until a heartbeat is healthy.
 			s.endOutage()
 		}
 		if !do(stream.Msg()) {
 			return nil
 		}
 		watchdog.start()
+	}
+	// A proxy may cut a healthy stream before its first heartbeat. Such an error has no reason.
+	if hasLasted() && streamCtx.Err() == nil && Reason(stream.Err()) == "" {
+		s.endOutage()
 	}
 	return explainStreamError(stream.Err())
 }

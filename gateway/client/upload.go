@@ -287,11 +287,14 @@ func (u *uploader) retry(ctx context.Context, call func() error) error {
 	for {
 		err := call()
 		u.outageMu.Lock() // The other uploads wait during the backoff.
-		if err == nil {
+		if endsOutage(err) {
 			u.outage.reset(u.client)
 		}
 		retry := err != nil && ctx.Err() == nil && isConnectionError(err) && u.client.answered.Load() &&
 			u.outage.wait(ctx, u.client, "the upload is not complete, ", err)
+		if !retry {
+			u.outage.abandon(u.client)
+		}
 		u.outageMu.Unlock()
 		if !retry {
 			return err
