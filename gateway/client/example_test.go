@@ -1,10 +1,14 @@
 package client_test
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"log"
 	"os"
+	"strings"
 
 	"github.com/shardy-network/orchestrator/gateway/client"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -94,6 +98,59 @@ func ExampleClient_Submit() {
 	// SEED 0
 	// SEED 1
 	// SEED 2
+}
+
+// This example prints each result as soon as it is verified, in the order of completion.
+func ExampleClient_Results() {
+	ctx := context.Background()
+	c, module := admitExample(ctx)
+	s, err := c.Submit(ctx, client.Spec(module), client.Chunks([]string{"red", "green", "blue"}), nil)
+	if err != nil {
+		log.Fatal(err)
+	}
+	if err := s.Finish(ctx); err != nil {
+		log.Fatal(err)
+	}
+	for result, err := range c.Results(ctx, s.ID) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("chunk %d: %s\n", result.Chunk, result.Data)
+	}
+	// Unordered output:
+	// chunk 0: RED
+	// chunk 1: GREEN
+	// chunk 2: BLUE
+}
+
+// In this example a long chunk runs out of fuel and fails the pipeline, which is then resumed with more.
+func ExampleClient_FailedChunks() {
+	ctx := context.Background()
+	c, module := admitExample(ctx)
+	spec := client.Spec(module)
+	spec.Stages[0].Template.FuelLimit = 200_000
+	id, err := c.Run(ctx, spec, client.Chunks([]string{"short", strings.Repeat("long", 25_000)}), io.Discard)
+	if _, ended := errors.AsType[*client.EndedError](err); !ended {
+		log.Fatalf("the pipeline has not failed: %v", err)
+	}
+	for failed, err := range c.FailedChunks(ctx, id) {
+		if err != nil {
+			log.Fatal(err)
+		}
+		fmt.Printf("chunk %d: %s\n", failed.Chunk, failed.Cause)
+	}
+
+	if _, err := c.ResumePipeline(ctx, &operatorv1.ResumePipelineRequest{Id: id, FuelLimit: 100_000_000}); err != nil {
+		log.Fatal(err)
+	}
+	var out bytes.Buffer
+	if _, err := c.WriteOutput(ctx, id, &out, client.OutputOptions{Follow: true}); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Printf("%d bytes: %.13s...\n", out.Len(), &out)
+	// Output:
+	// chunk 1: out of fuel at the limit of 200000
+	// 100005 bytes: SHORTLONGLONG...
 }
 
 // admitExample takes the first steps of the package's example.

@@ -13,6 +13,7 @@ import (
 	"github.com/shardy-network/orchestrator/cmd/shardy/orchestrator"
 	"github.com/shardy-network/orchestrator/gateway/agent"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
+	"github.com/shardy-network/orchestrator/gateway/operator"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -33,12 +34,17 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// orchestratorURL starts an orchestrator with two workers in this process, and returns its address.
-var orchestratorURL = sync.OnceValue(func() string {
+// orchestratorURL returns the address of the orchestrator that the examples share.
+var orchestratorURL = sync.OnceValue(func() string { return startOrchestrator() })
+
+// startOrchestrator starts an orchestrator with two workers in this process, and returns its address.
+func startOrchestrator(tokens ...operator.Token) string {
 	quiet := slog.New(slog.DiscardHandler)
 	rules := policy.Default()
 	rules.Admission.Tiers[0].Mflops = 1 // The workers must pass the benchmark on a busy machine.
-	o, err := orchestrator.New(background, orchestrator.Config{Listen: "127.0.0.1:0", Policy: rules, Logger: quiet, NoBrowsers: true, Challenges: 1})
+	o, err := orchestrator.New(background, orchestrator.Config{
+		Listen: "127.0.0.1:0", Tokens: tokens, Policy: rules, Logger: quiet, NoBrowsers: true, Challenges: 1,
+	})
 	if err != nil {
 		log.Fatal(err)
 	}
@@ -66,7 +72,7 @@ var orchestratorURL = sync.OnceValue(func() string {
 		})
 	}
 	return url
-})
+}
 
 func runUntilStopped(run func(context.Context) error) {
 	running.Go(func() {
