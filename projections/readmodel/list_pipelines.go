@@ -13,7 +13,7 @@ import (
 const (
 	pipelineColumns = `p.seq, p.id, p.position, p.state, p.name, p.tenant, p.stage, p.stages, p.submitted, p.ended, p.detail, p.by_whom,
 		p.output_bytes, coalesce(s.chunks, 0), coalesce(s.settled, 0), (SELECT coalesce(sum(failed), 0) FROM stages WHERE pipeline = p.seq), coalesce(s.failed, 0), coalesce(s.started, 0),
-		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq)`
+		(SELECT coalesce(sum(reused), 0) FROM stages WHERE pipeline = p.seq), p.resumptions, p.more_chunks, p.tainted`
 	pipelineFrom = ` FROM pipelines p LEFT JOIN stages s ON s.pipeline = p.seq AND s.stage = p.stage `
 	pipelineRest = ` AND submitted >= ?4 AND submitted < ?5 AND seq < ?1 AND seq >= ?2 ORDER BY seq DESC LIMIT ?3`
 
@@ -34,7 +34,7 @@ func (r row) pipeline() PipelineRow {
 		ID: r.text(1), Position: events.Position(r.int(2)), State: operatorv1.PipelineState(r.int(3)), Name: r.text(4), Tenant: r.text(5),
 		Stage: r.u32(6), Stages: r.u32(7), Submitted: timeOf(r.int(8)), Ended: timeOf(r.int(9)), Detail: r.text(10), By: r.text(11),
 		OutputBytes: uint64(r.int(12)), Chunks: r.u32(13), Settled: r.u32(14), Failed: r.u32(15), StageFailed: r.u32(16), StageStarted: timeOf(r.int(17)),
-		Reused: r.u32(18),
+		Reused: r.u32(18), Resumptions: r.u32(19), MoreChunks: r.int(20) != 0, Tainted: r.int(21) != 0,
 	}
 }
 
@@ -146,7 +146,7 @@ func (m *Model) Pipeline(ctx context.Context, id string) (*Pipeline, error) {
 		found, err := c.one(ctx, pipelineByID, []any{id}, func(r row) {
 			seq, p.PipelineRow = r.int(0), r.pipeline()
 			var f eventv1.PipelineSubmitted
-			if proto.Unmarshal(r.blob(19), &f) == nil && f.GetSpec() != nil {
+			if proto.Unmarshal(r.blob(22), &f) == nil && f.GetSpec() != nil {
 				p.Spec = f.GetSpec()
 			}
 		})

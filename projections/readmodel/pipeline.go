@@ -17,14 +17,16 @@ const maxStages = 256
 
 // A pipeline is the in-memory form of a row of the pipelines table, with its stages.
 type pipeline struct {
-	seq, position    int64
-	id, name, tenant string
-	state            operatorv1.PipelineState
-	stage, stages    uint32
-	submitted, ended int64
-	detail, by       string
-	outputBytes      uint64
-	submitFact       []byte // encoded PipelineSubmitted; cleared once the row is stored
+	seq, position       int64
+	id, name, tenant    string
+	state               operatorv1.PipelineState
+	stage, stages       uint32
+	submitted, ended    int64
+	detail, by          string
+	outputBytes         uint64
+	resumptions         uint32
+	moreChunks, tainted bool   // see PipelineRow
+	submitFact          []byte // encoded PipelineSubmitted; cleared once the row is stored
 
 	progress []stage // the stages that have started, in order
 
@@ -82,7 +84,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 	}
 	switch f := fact.(type) {
 	case *eventv1.StageStarted:
-		p.stage = f.GetStage()
+		p.stage, p.moreChunks = f.GetStage(), f.GetInputDeadlineUs() != 0
 		if s := p.at(f.GetStage()); s != nil {
 			if f.GetRepeats() && !s.repeats {
 				p.stages++
@@ -94,6 +96,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 			}
 		}
 	case *eventv1.ChunksAdded:
+		p.moreChunks = f.GetInputDeadlineUs() != 0
 		if s := p.at(f.GetStage()); s != nil {
 			s.chunks, s.touched = s.chunks+f.GetPart().GetChunks(), true
 		}
@@ -110,6 +113,7 @@ func (b *batch) foldPipeline(id string, fact events.Fact) {
 		p.outputBytes = f.GetOutputBytes()
 	case *eventv1.PipelineFailed:
 		p.end(operatorv1.PipelineState_PIPELINE_STATE_FAILED, b.at, f.GetDetail(), "")
+		p.tainted = f.GetTainted()
 	case *eventv1.PipelineCancelled:
 		p.end(operatorv1.PipelineState_PIPELINE_STATE_CANCELLED, b.at, f.GetReason(), f.GetBy())
 	case *eventv1.PipelineResumed:
@@ -135,6 +139,7 @@ func followsEnd(p *pipeline, fact events.Fact) bool {
 // resumed makes the pipeline run again in its current stage.
 func (b *batch) resumed(p *pipeline, f *eventv1.PipelineResumed) {
 	p.state, p.ended, p.detail, p.by, p.outputBytes = running, 0, "", "", 0
+	p.resumptions++
 	b.amendSpec(p, f)
 	s := p.at(p.stage)
 	if s == nil {

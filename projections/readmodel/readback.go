@@ -12,8 +12,8 @@ const (
 		FROM jobs WHERE id = ?`
 	loadAttempt     = `SELECT seq, worker, outcome, body FROM attempts WHERE job = ? AND slot = ? AND attempt = ?`
 	loadLastAttempt = `SELECT max(attempt) FROM attempts WHERE job = ? AND slot = ?`
-	loadPipeline    = `SELECT seq, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom, output_bytes
-		FROM pipelines WHERE id = ?`
+	loadPipeline    = `SELECT seq, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom, output_bytes,
+		resumptions, more_chunks, tainted FROM pipelines WHERE id = ?`
 	loadStages       = `SELECT stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats FROM stages WHERE pipeline = ? ORDER BY stage`
 	loadPipelineFact = `SELECT begun FROM pipelines WHERE seq = ?`
 	loadHoles        = `SELECT chunk FROM holes WHERE pipeline = ? AND stage = ?`
@@ -54,7 +54,7 @@ func (s *store) readPipeline(ctx context.Context, id string) (p *pipeline, err e
 		p = &pipeline{
 			id: id, seq: r.int(0), position: r.int(1), state: operatorv1.PipelineState(r.int(2)), name: r.text(3), tenant: r.text(4),
 			stage: r.u32(5), stages: r.u32(6), submitted: r.int(7), ended: r.int(8), detail: r.text(9), by: r.text(10),
-			outputBytes: uint64(r.int(11)), stored: true,
+			outputBytes: uint64(r.int(11)), resumptions: r.u32(12), moreChunks: r.int(13) != 0, tainted: r.int(14) != 0, stored: true,
 		}
 		p.storedState = p.state
 	})

@@ -18,6 +18,7 @@ import (
 
 // toVersion5 removes what schema version 6 added.
 const toVersion5 = `DROP TABLE reusable; DROP TABLE chunk_jobs;
+	ALTER TABLE pipelines DROP COLUMN resumptions; ALTER TABLE pipelines DROP COLUMN more_chunks; ALTER TABLE pipelines DROP COLUMN tainted;
 	ALTER TABLE stages DROP COLUMN repeats; ALTER TABLE stages DROP COLUMN reused; PRAGMA user_version = 5;`
 
 func chunkSpec(input string) *eventv1.JobSpec {
@@ -153,6 +154,35 @@ func TestReusedAndResumedChunks(t *testing.T) {
 		}
 		if d := cmp.Diff(want, got, protocmp.Transform()); d != "" {
 			t.Errorf("chunks (-want +got):\n%s", d)
+		}
+	})
+}
+
+// One dead letter is requeued and the other edited, and the latter's outcome arrives in the same report.
+func TestReopenedChunksResumeAFailedPipeline(t *testing.T) {
+	t.Parallel()
+	w := newWorld(nil)
+	for _, f := range []events.Fact{
+		&eventv1.PipelineSubmitted{Spec: &eventv1.PipelineSpec{PrefixedJobs: true, Stages: []*eventv1.StageSpec{{}}}},
+		&eventv1.StageStarted{Chunks: 4},
+		&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: 0}, {Chunk: 1}, {Chunk: 2}}},
+		&eventv1.PipelineFailed{},
+		&eventv1.ChunksReopened{Chunks: []*eventv1.ReopenedChunk{{Chunk: 0, Job: "requeued", Round: 2, Hole: true}, {Chunk: 1, Job: "edited", Round: 1, Hole: true}}},
+		&eventv1.JobsSettled{Jobs: []*eventv1.SettledJob{{Chunk: 1, Job: "edited", Verified: true, Output: blob("one")}}},
+		&eventv1.PipelineResumed{},
+	} {
+		w.write("pipeline-p", f)
+	}
+	inEveryLayout(t, w, 0, func(t *testing.T, m *Model) {
+		p, err := m.Pipeline(t.Context(), "p")
+		must(t, err)
+		if p.State != running || p.Settled != 2 || p.Failed != 1 || p.Resumptions != 1 {
+			t.Errorf("pipeline: %+v", p)
+		}
+		chunks, err := m.Chunks(t.Context(), "p", 0, 0, 2)
+		must(t, err)
+		if chunks[0].Job != "requeued" || chunks[1].Job != "edited" {
+			t.Errorf("chunks: %+v", chunks)
 		}
 	})
 }

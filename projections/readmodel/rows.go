@@ -3,6 +3,7 @@ package readmodel
 import (
 	"time"
 
+	pipelineactor "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -147,6 +148,9 @@ type PipelineRow struct {
 	StageStarted time.Time
 	Failed       uint32 // number of dead-lettered jobs in all stages
 	Reused       uint32 // number of chunks in all stages that took an earlier verdict
+	Resumptions  uint32
+	MoreChunks   bool // whether the client has yet to complete the input
+	Tainted      bool // whether a stage has used an output that was later found to be wrong
 	Submitted    time.Time
 	Ended        time.Time
 	Detail       string // reason why the pipeline failed or was cancelled
@@ -160,6 +164,16 @@ type Pipeline struct {
 	PipelineRow
 	Spec     *eventv1.PipelineSpec // with the changes that resumptions made
 	Progress []Stage               // one element per stage of Spec, and per further level of a reduction
+}
+
+// CheckResumable returns nil if the pipeline can be resumed once it has failed or was cancelled, and
+// otherwise the pipeline entity's reason.
+func (p *Pipeline) CheckResumable() error {
+	s := pipelineactor.State{Phase: pipelineactor.Failed, Spec: p.Spec, Tainted: p.Tainted, Resumptions: p.Resumptions}
+	if p.MoreChunks {
+		s.InputDeadlineUs = 1
+	}
+	return s.CheckResumable()
 }
 
 // Stage is the progress of one stage of a pipeline.

@@ -51,6 +51,9 @@ CREATE TABLE chunk_jobs (
 ) WITHOUT ROWID;
 ALTER TABLE stages ADD COLUMN reused INTEGER NOT NULL DEFAULT 0;
 ALTER TABLE stages ADD COLUMN repeats INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE pipelines ADD COLUMN resumptions INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE pipelines ADD COLUMN more_chunks INTEGER NOT NULL DEFAULT 0;
+ALTER TABLE pipelines ADD COLUMN tainted INTEGER NOT NULL DEFAULT 0;
 `
 	schemaShelf = `
 CREATE TABLE shelf ( -- jobs that began and were verified within one batch

@@ -17,9 +17,9 @@ const (
 	updateAttempt  = `UPDATE attempts SET outcome = ?, body = ? WHERE job = ? AND slot = ? AND attempt = ?`
 
 	insertPipeline = `INSERT INTO pipelines (seq, id, position, state, name, tenant, stage, stages, submitted, ended, detail, by_whom,
-		output_bytes, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
+		output_bytes, resumptions, more_chunks, tainted, begun) VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	updatePipeline = `UPDATE pipelines SET state = ?, stage = ?, stages = ?, ended = ?, detail = ?, by_whom = ?, output_bytes = ?,
-		begun = coalesce(nullif(?, x''), begun) WHERE seq = ?`
+		resumptions = ?, more_chunks = ?, tainted = ?, begun = coalesce(nullif(?, x''), begun) WHERE seq = ?`
 	putStage = `INSERT OR REPLACE INTO stages (pipeline, stage, chunks, settled, failed, started, completed, manifest, size, reused, repeats)
 		VALUES (?, ?, ?, ?, ?, ?, ?, ?, ?, ?, ?)`
 	insertHole = `INSERT OR IGNORE INTO holes (pipeline, stage, chunk) VALUES (?, ?, ?)`
@@ -144,10 +144,11 @@ func (b *batch) writePipelines(ctx context.Context) (err error) {
 	w := b.s.w
 	for _, p := range b.pipelines {
 		if p.stored {
-			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.stages, p.ended, p.detail, p.by, p.outputBytes, p.submitFact, p.seq)
+			err = w.run(ctx, updatePipeline, int64(p.state), p.stage, p.stages, p.ended, p.detail, p.by, p.outputBytes,
+				p.resumptions, p.moreChunks, p.tainted, p.submitFact, p.seq)
 		} else {
 			err = w.run(ctx, insertPipeline, p.seq, p.id, p.position, int64(p.state), p.name, p.tenant, p.stage, p.stages, p.submitted,
-				p.ended, p.detail, p.by, p.outputBytes, p.submitFact)
+				p.ended, p.detail, p.by, p.outputBytes, p.resumptions, p.moreChunks, p.tainted, p.submitFact)
 		}
 		if err != nil {
 			return err
