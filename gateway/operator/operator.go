@@ -48,8 +48,9 @@ type API struct {
 	policies    *policyCache
 	tenants     *tenantCache
 	owners      *ownership.Registry
-	validKeys   *lru.Cache[[32]byte, uint64] // sizes of valid verification keys, by hash
-	trials      chan struct{}                // semaphore for module validations
+	validKeys   *lru.Cache[[32]byte, uint64]    // sizes of valid verification keys, by hash
+	failures    *lru.Cache[string, *sharedView] // by pipeline; see failedPage
+	trials      chan struct{}                   // semaphore for module validations
 	audits      auditSemaphore
 	anonymous   *anonymousClients
 	blockHashes *hashIndex
@@ -118,6 +119,7 @@ func New(ctx context.Context, cfg Config, deps Deps) (*API, error) {
 		scans: make(semaphore, maxScans), checks: make(semaphore, maxChecks), proofs: make(semaphore, maxProofs),
 		hub: newHub(cfg.WatchQueue), modules: newModuleIndex(), policies: &policyCache{},
 		tenants: newTenantCache(), validKeys: newLRU[[32]byte, uint64](maxValidKeys),
+		failures: newLRU[string, *sharedView](maxSharedViews),
 	}
 	a.owners = ownership.New(deps.Log, deps.Orchestrator, a.manifestChunks)
 	a.ctx, a.end = context.WithCancelCause(context.Background())

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
@@ -27,30 +26,64 @@ func (a *API) ListFailedChunks(ctx context.Context, req *operatorv1.ListFailedCh
 	if _, err := fmt.Sscan(cmp.Or(page.After, "0 0"), &fromStage, &fromChunk); err != nil {
 		return nil, readmodel.ErrPage
 	}
-	v, err := a.readPipeline(ctx, c, req.Id)
+	chunks, next, err := a.failedPage(ctx, c, req.Id, fromStage, fromChunk, page.Limit)
 	if err != nil {
 		return nil, err
 	}
-	res, origins := new(operatorv1.ListFailedChunksResponse), newOriginReader(a, v)
+	for _, failed := range chunks {
+		if err := a.describeFailure(ctx, c, failed); err != nil {
+			return nil, err
+		}
+	}
+	return &operatorv1.ListFailedChunksResponse{Chunks: chunks, NextPageToken: cursor.token(next)}, nil
+}
+
+// maxSharedViews is the number of pipelines whose views are kept between calls of ListFailedChunks.
+const maxSharedViews = 16
+
+// A sharedView is a pipeline's view that outlives a call.
+type sharedView struct {
+	lock chan struct{} // guards view; a channel, so that a call can be cancelled while it waits
+	view *pipelineView
+}
+
+// failedPage returns up to limit failed chunks with their jobs and origins, and the position of the next
+// one or "". It keeps the pipeline's view, so that the next page or a refresh reads only the new facts.
+func (a *API) failedPage(ctx context.Context, c *caller, id string, fromStage, fromChunk uint32, limit int) (chunks []*operatorv1.FailedChunk, next string, err error) {
+	if err := events.CheckEntityID(id); err != nil {
+		return nil, "", err
+	}
+	shared, ok := a.failures.Peek(id)
+	if !ok {
+		shared = &sharedView{lock: make(chan struct{}, 1), view: newPipelineView(id)}
+	}
+	select {
+	case shared.lock <- struct{}{}:
+		defer func() { <-shared.lock }()
+	case <-ctx.Done():
+		return nil, "", context.Cause(ctx)
+	}
+	v := shared.view
+	if err := a.foldPipeline(ctx, c, v); err != nil {
+		return nil, "", err
+	}
+	a.failures.Add(id, shared) // Only now, so that a refused call cannot evict a view.
+	origins := newOriginReader(a, v)
 	for stage := fromStage; int64(stage) < int64(len(v.failed)); stage, fromChunk = stage+1, 0 {
-		holes := slices.Sorted(maps.Keys(v.failed[stage]))
+		holes := v.sortedHoles(stage)
 		first, _ := slices.BinarySearch(holes, fromChunk)
 		for _, chunk := range holes[first:] {
-			if len(res.Chunks) == page.Limit {
-				res.NextPageToken = cursor.token(fmt.Sprint(stage, chunk))
-				return res, nil
+			if len(chunks) == limit {
+				return chunks, fmt.Sprint(stage, chunk), nil
 			}
 			failed := &operatorv1.FailedChunk{Stage: stage, Chunk: chunk, Job: v.failed[stage][chunk]}
 			if failed.InputChunk, failed.Origin, err = origins.of(ctx, stage, chunk); err != nil {
-				return nil, err
+				return nil, "", err
 			}
-			if err := a.describeFailure(ctx, c, failed); err != nil {
-				return nil, err
-			}
-			res.Chunks = append(res.Chunks, failed)
+			chunks = append(chunks, failed)
 		}
 	}
-	return res, nil
+	return chunks, "", nil
 }
 
 // ListFailedChunksForDashboard is ListFailedChunks with an admin's rights, for a caller in this process

@@ -2,7 +2,6 @@ package operator
 
 import (
 	"context"
-	"maps"
 	"slices"
 	"sort"
 
@@ -18,8 +17,7 @@ const cachedManifests = 64
 type originReader struct {
 	api   *API
 	view  *pipelineView
-	holes [][]uint32 // for each stage that has ended and was needed, its failed chunks in ascending order
-	ends  []uint32   // for each part of the input that was needed, the number of the chunk after it
+	ends  []uint32 // for each part of the input that was needed, the number of the chunk after it
 	parts *lru.Cache[int, []string]
 }
 
@@ -60,10 +58,8 @@ func (r *originReader) of(ctx context.Context, stage, chunk uint32) (input *uint
 
 // inputChunk undoes the renumbering of chunks, by which each stage closes the holes of the previous one.
 func (r *originReader) inputChunk(stage, chunk uint32) uint32 {
-	for n := len(r.holes); n < min(int(stage), len(r.view.failed)); n++ {
-		r.holes = append(r.holes, slices.Sorted(maps.Keys(r.view.failed[n])))
-	}
-	for _, holes := range slices.Backward(r.holes[:min(int(stage), len(r.holes))]) {
+	for ; stage > 0; stage-- {
+		holes := r.view.sortedHoles(stage - 1)
 		// Hole i has holes[i]-i outputs before it.
 		chunk += uint32(sort.Search(len(holes), func(i int) bool { return holes[i]-uint32(i) > chunk }))
 	}

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -21,6 +23,7 @@ type pipelineView struct {
 	spec   *eventv1.PipelineSpec // nil until the submission has been read
 	input  []*eventv1.ChunkPart  // the parts of the first stage
 	failed []map[uint32]string   // for each stage so far, the jobs of its failed chunks
+	sorted map[uint32][]uint32   // by stage, the results of sortedHoles that are still valid
 	// irregular holds the present output, or nil, of each chunk of the current stage that has failed, or was reopened or
 	// corrected. The view keeps no other outputs, so that its size does not grow with the pipeline.
 	irregular map[uint32]*eventv1.BlobRef
@@ -34,7 +37,10 @@ type pipelineView struct {
 }
 
 func newPipelineView(id string) *pipelineView {
-	return &pipelineView{p: &operatorv1.Pipeline{Id: id}, irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{}}
+	return &pipelineView{
+		p: &operatorv1.Pipeline{Id: id}, sorted: map[uint32][]uint32{},
+		irregular: map[uint32]*eventv1.BlobRef{}, claims: map[uint32]pipeline.Claim{},
+	}
 }
 
 // snapshot returns a copy of the pipeline that later facts do not modify.
@@ -109,6 +115,7 @@ func (v *pipelineView) settle(j *eventv1.SettledJob) {
 	if !j.Verified {
 		v.p.Failed++
 		v.holes()[j.Chunk] = v.jobOf(j)
+		delete(v.sorted, v.p.Stage)
 		v.irregular[j.Chunk] = nil
 	} else if _, ok := v.irregular[j.Chunk]; ok || j.Corrected {
 		v.irregular[j.Chunk] = j.Output
@@ -123,12 +130,23 @@ func (v *pipelineView) holes() map[uint32]string {
 	return v.failed[v.p.Stage]
 }
 
+// sortedHoles returns the failed chunks of a stage in ascending order. The caller must not modify them.
+func (v *pipelineView) sortedHoles(stage uint32) []uint32 {
+	holes, ok := v.sorted[stage]
+	if !ok && int64(stage) < int64(len(v.failed)) {
+		holes = slices.Sorted(maps.Keys(v.failed[stage]))
+		v.sorted[stage] = holes
+	}
+	return holes
+}
+
 // removeHole makes a failed chunk unsettled. It reports false if the chunk has not failed.
 func (v *pipelineView) removeHole(chunk uint32) bool {
 	if _, ok := v.holes()[chunk]; !ok {
 		return false
 	}
 	delete(v.holes(), chunk)
+	delete(v.sorted, v.p.Stage)
 	v.p.Settled--
 	v.p.Failed--
 	return true
