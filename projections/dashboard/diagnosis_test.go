@@ -76,8 +76,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 	id := s.sim.pipeline("numbers", [][]byte{{1}, {2}}, nil)
 	s.sim.failAllTasks()
 	s.login("operator")
-	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 0", "cat.png", "exit status 3", "first line",
-		"shardy pipeline resume "+id, "shardy pipeline output "+id+" --partial")
+	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 0", "cat.png", "exit status 3", "first line")
 	expectAbsent(t, page, "<i>cat", "<script>secret")
 	s.expectPage(linkPipeline(id), linkDeadLetter(chunkJob(id, 0, 0)), "?after=second")
 	s.expectText(linkPipeline(id)+"?after=second", "lines 8 to 9", "cancelled")

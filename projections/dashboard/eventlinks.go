@@ -194,9 +194,9 @@ func submitsChunk(cause, effect decodedRecord) bool {
 	case *eventv1.PipelineResumed:
 		return s.Spec.Resumption > 0
 	case *eventv1.PipelineSubmitted:
-		return s.Spec.Stage == 0
+		return s.Spec.Stage == 0 && s.Spec.Resumption == 0
 	case *eventv1.StageStarted:
-		return s.Spec.Stage == f.Stage
+		return s.Spec.Stage == f.Stage && (f.Stage > 0 || s.Spec.Resumption == 0)
 	}
 	return false
 }
@@ -219,7 +219,7 @@ func settlesChunk(cause, effect decodedRecord) bool {
 		if j.GetReused() != "" {
 			return j.Corrected && j.Reused == job && events.Corrects(cause.Fact)
 		}
-		return endsJob(cause.Fact) && slices.Contains(chunkJobs(pipeline, settled.Stage, j.GetChunk()), job)
+		return endsJob(cause.Fact) && slices.Contains(settledJobs(pipeline, settled.Stage, j), job)
 	})
 }
 
@@ -231,8 +231,16 @@ func endsJob(f events.Fact) bool {
 	return false
 }
 
-// chunkJobs returns the IDs that the job for a pipeline's chunk may have. The pipeline's spec says
-// which one it has, but is not part of the facts that name the chunk.
+// settledJobs returns the IDs that the job from which an outcome comes may have.
+func settledJobs(pipeline string, stage uint32, j *eventv1.SettledJob) []string {
+	if id := cmp.Or(j.GetReused(), j.GetJob()); id != "" {
+		return []string{id}
+	}
+	return chunkJobs(pipeline, stage, j.GetChunk())
+}
+
+// chunkJobs returns the IDs that the job for a pipeline's chunk may have before any resumption. The
+// pipeline's spec says which one it has, but is not part of the facts that name the chunk.
 func chunkJobs(id string, stage, chunk uint32) []string {
 	return []string{pipelines.ChunkJobID(id, true, stage, chunk), pipelines.ChunkJobID(id, false, stage, chunk)}
 }
@@ -315,10 +323,22 @@ func jobsOf(pipeline string, f events.Fact) []string {
 		}
 	case *eventv1.JobsSettled:
 		for _, j := range f.Jobs[:min(len(f.Jobs), maxRelatedJobs)] {
-			if j.GetReused() != "" {
-				jobs = append(jobs, j.Reused)
-			} else {
-				add(f.Stage, j.GetChunk())
+			jobs = append(jobs, settledJobs(pipeline, f.Stage, j)...)
+		}
+	}
+	return jobs
+}
+
+// resumedJobs returns up to maxRelatedJobs of the jobs that a pipeline has submitted since its last
+// resumption and still waits for.
+func resumedJobs(s *pipelines.State) (jobs []string) {
+	if s.Resumptions == 0 {
+		return nil
+	}
+	for _, open := range s.Open() {
+		for chunk := open.From; chunk < open.To && len(jobs) < maxRelatedJobs; chunk++ {
+			if _, claimed := s.Reopened[chunk]; !claimed {
+				jobs = append(jobs, pipelines.ResumedJobID(s.ID, s.Spec.GetPrefixedJobs(), s.Resumptions, s.Stage, chunk))
 			}
 		}
 	}

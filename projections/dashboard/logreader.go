@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/shardy-network/orchestrator/actors"
+	pipelines "github.com/shardy-network/orchestrator/actors/pipeline"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -103,7 +104,10 @@ func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, dec
 	if err != nil {
 		return nil, nil, err
 	}
-	var streams []string
+	streams, err := lr.resumedStreams(ctx, at)
+	if err != nil {
+		return nil, nil, err
+	}
 	for i := range near {
 		if near[i].ID.Command() != at.ID.Command() {
 			continue
@@ -123,6 +127,37 @@ func (lr logReader) readNearby(ctx context.Context, at decodedRecord) (near, dec
 		near = append(near, more...)
 	}
 	return near, decision, nil
+}
+
+// resumedStreams returns the streams of the first jobs that a resumption, or the start of a stage after
+// one, has submitted. Their IDs depend on the pipeline's state, which these facts do not contain.
+func (lr logReader) resumedStreams(ctx context.Context, at decodedRecord) (streams []string, err error) {
+	id, ok := idOfStream(at.Stream, actors.PipelineType)
+	_, resumed := at.Fact.(*eventv1.PipelineResumed)
+	started, _ := at.Fact.(*eventv1.StageStarted)
+	if !ok || !resumed && started.GetStage() == 0 {
+		return nil, nil
+	}
+	state := pipelines.EntityType.Zero(id)
+	for r, err := range lr.Read(ctx, at.Stream, events.Span{}) {
+		if err != nil {
+			return nil, err
+		}
+		fact, err := events.Decode(r)
+		if err == nil {
+			state, err = pipelines.Evolve(state, fact)
+		}
+		if err != nil {
+			return nil, nil // The stream's page shows the record that this version cannot apply.
+		}
+		if r.Rev >= at.Rev {
+			break
+		}
+	}
+	for _, job := range resumedJobs(&state) {
+		streams = append(streams, actors.JobAddress(job).Stream())
+	}
+	return streams, nil
 }
 
 // replacedBy returns the ID of the edited job that replaced the discarded job j, or "" if there is

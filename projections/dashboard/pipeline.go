@@ -34,7 +34,9 @@ type pipelineView struct {
 	Stages            []stageRow
 	Grid              chunkGrid
 	Failed            failedChunkList
-	Resumable         bool // whether the pipeline has failed or was cancelled
+	Partial           bool // whether the pipeline has stopped and offers its verified outputs
+	Resumable         bool
+	NotResumable      string // why a pipeline that has stopped cannot be resumed
 	Jobs              string
 	Stream            string
 }
@@ -97,17 +99,11 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	v := &pipelineView{
 		ID: p.ID, Name: pipelineName(&p.PipelineRow), State: pipelineBadge(&p.PipelineRow), Summary: pipelineSummary(p),
 		Properties: pipelineProperties(p, q.Now), Jobs: withQuery(linkJobs(), "pipeline", p.ID),
-		Resumable: p.State == operatorv1.PipelineState_PIPELINE_STATE_FAILED || p.State == operatorv1.PipelineState_PIPELINE_STATE_CANCELLED,
 	}
 	if q.Viewer.Staff() {
 		v.Stream = linkStream(actors.PipelineAddress(p.ID).Stream())
 	}
-	if p.State == operatorv1.PipelineState_PIPELINE_STATE_RUNNING {
-		v.Cancel = &form{
-			Action: linkPipeline(p.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkPipeline(p.ID),
-			Confirm: "The pipeline and its open jobs are cancelled. Its verified outputs are kept, and it can be resumed.",
-		}
-	}
+	v.addNextSteps(p)
 	stage := selectedStage(q, p)
 	for i := range p.Progress {
 		line := newStageRow(q, p, i, stage)
@@ -120,6 +116,30 @@ func (pg *pipelinePages) show(ctx context.Context, q *pageRequest) (any, error) 
 	}
 	v.Failed = pg.failedChunks(ctx, q, p)
 	return v, nil
+}
+
+// addNextSteps offers the cancellation of a running pipeline, and says what can still be done with one
+// that has failed or was cancelled.
+func (v *pipelineView) addNextSteps(p *readmodel.Pipeline) {
+	refusal := p.CheckResumable()
+	switch p.State {
+	case operatorv1.PipelineState_PIPELINE_STATE_RUNNING:
+		afterwards := "and it can be resumed."
+		if p.MoreChunks { // The dialog is not refreshed when the rest of the input arrives.
+			afterwards = "but it can be resumed only if its input is complete by then."
+		} else if refusal != nil {
+			afterwards = "but it cannot be resumed."
+		}
+		v.Cancel = &form{
+			Action: linkPipeline(p.ID) + "/cancel", Button: "Cancel", Danger: true, Reason: true, Back: linkPipeline(p.ID),
+			Confirm: "The pipeline and its open jobs are cancelled. Its verified outputs are kept, " + afterwards,
+		}
+	case operatorv1.PipelineState_PIPELINE_STATE_FAILED, operatorv1.PipelineState_PIPELINE_STATE_CANCELLED:
+		v.Partial, v.Resumable = !p.Tainted, refusal == nil
+		if refusal != nil {
+			v.NotResumable = "The " + refusal.Error() + "."
+		}
+	}
 }
 
 func pipelineSummary(p *readmodel.Pipeline) string {
