@@ -9,7 +9,7 @@ import (
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
-// Referee runs chunks in the orchestrator's own sandbox. It may also implement [Refuter] and [Spotter].
+// Referee runs chunks in the orchestrator's own sandbox. It may also implement [LongRunner], [Refuter] and [Spotter].
 type Referee interface {
 	// Run computes a chunk. It returns early when ctx is done.
 	//
@@ -17,6 +17,16 @@ type Referee interface {
 	// run does not wait for the referee's CPU budget, and leaves a part of the budget for disputes.
 	// If too little is left, the outcome is NO_BUDGET and the job asks again later.
 	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+}
+
+// LongRunner is an optional interface of a [Referee] that computes long chunks apart from short ones. The host then gives
+// long chunks their own queue, and calls these methods instead of Run for disputes, checks and reviews.
+type LongRunner interface {
+	// RunShort is like Run, but soon gives up on a long chunk, and then returns nil.
+	RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+	// RunLong computes a chunk for which RunShort returned nil. It may wait for CPU budget without a time limit, but returns
+	// early when ctx is done. The host makes one call at a time.
+	RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee
 }
 
 // Refuter is an optional interface of a [Referee] that can compute a part of a chunk.
@@ -40,8 +50,9 @@ type Spotter interface {
 
 // Package checks finds the optional interfaces by type assertions to its own declarations, which must match these.
 var (
-	_ checks.Refuter = Refuter(nil)
-	_ checks.Spotter = Spotter(nil)
+	_ checks.LongRunner = LongRunner(nil)
+	_ checks.Refuter    = Refuter(nil)
+	_ checks.Spotter    = Spotter(nil)
 )
 
 func newChecks(h *Host) *checks.Checks {

@@ -206,6 +206,10 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	longBox, err := o.sandbox(0, 0)
+	if err != nil {
+		return err
+	}
 	ringerKey, err := identity.Secret(o.cfg.DataDir, "ringer.key")
 	if err != nil {
 		return err
@@ -216,7 +220,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		content = retryingStore{blobStore{o.blobs}}
 	}
 	ref := referee.New(referee.Config{
-		Sandbox: box, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
+		Sandbox: box, LongSandbox: longBox, Blobs: content, Policy: o.policy.Load, Logger: o.cfg.Logger,
 		CPUPerMinute:   time.Duration(min(p.RefereeCpuMsPerMinute, 1<<40)) * time.Millisecond,
 		TrustedWorkers: o.cfg.Door.Referees,
 		Connected: func(worker []byte) bool {

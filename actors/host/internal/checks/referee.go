@@ -5,6 +5,7 @@ import (
 	"sync"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -12,16 +13,30 @@ import (
 // then reviews of accepted verdicts. A request that finds its queue full gets the outcome
 // NO_BUDGET. A disputed job then becomes a dead letter, which is better than waiting for ever, and
 // a random check is requested again.
+//
+// A request whose chunk turns out to be long moves to a second set of queues, which one goroutine
+// serves in the same order.
 type Referees struct {
 	cfg        *Config
 	host       Host
 	allowances *Allowances
 	wg         sync.WaitGroup // the goroutines that run starts, directly or through refute
 
+	short, long refereeQueues
+	refuting    chan struct{} // a semaphore for the concurrent calls of Refute
+}
+
+type refereeQueues struct {
 	disputes chan actors.Referee
 	checks   chan actors.Referee
 	reviews  chan actors.Referee // requests to review an accepted verdict
-	refuting chan struct{}       // a semaphore for the concurrent calls of Refute
+}
+
+func newRefereeQueues(disputes int) refereeQueues {
+	return refereeQueues{
+		disputes: make(chan actors.Referee, disputes), checks: make(chan actors.Referee, checkQueueSize),
+		reviews: make(chan actors.Referee, checkQueueSize),
+	}
 }
 
 const (
@@ -32,6 +47,12 @@ const (
 // Referee mirrors host.Referee, which documents its method.
 type Referee interface {
 	Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+}
+
+// LongRunner mirrors host.LongRunner, an optional interface of a Referee.
+type LongRunner interface {
+	RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee
+	RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee
 }
 
 // Refuter mirrors host.Refuter, an optional interface of a Referee.
@@ -48,8 +69,8 @@ type Spotter interface {
 func newReferees(cfg *Config, host Host, allowances *Allowances) *Referees {
 	return &Referees{
 		cfg: cfg, host: host, allowances: allowances,
-		disputes: make(chan actors.Referee, cfg.RefereeQueue), checks: make(chan actors.Referee, checkQueueSize),
-		reviews: make(chan actors.Referee, checkQueueSize), refuting: make(chan struct{}, maxConcurrentRefutes),
+		short: newRefereeQueues(cfg.RefereeQueue), long: newRefereeQueues(cfg.RefereeQueue),
+		refuting: make(chan struct{}, maxConcurrentRefutes),
 	}
 }
 
@@ -60,12 +81,16 @@ func (r *Referees) Request(x actors.Referee) {
 		r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET, Detail: "this orchestrator has no referee"})
 		return
 	}
-	queue := r.disputes
+	r.enqueue(r.short, x)
+}
+
+func (r *Referees) enqueue(q refereeQueues, x actors.Referee) {
+	queue := q.disputes
 	switch {
 	case x.Again:
-		queue = r.reviews
+		queue = q.reviews
 	case x.Check != nil:
-		queue = r.checks
+		queue = q.checks
 	}
 	select {
 	case queue <- x:
@@ -75,18 +100,22 @@ func (r *Referees) Request(x actors.Referee) {
 }
 
 // Capacity returns how many more disputes can be queued.
-func (r *Referees) Capacity() int { return cap(r.disputes) - len(r.disputes) }
+func (r *Referees) Capacity() int { return cap(r.short.disputes) - len(r.short.disputes) }
 
 func (r *Referees) run(ctx context.Context) {
 	for range r.cfg.RefereeRuns {
-		r.wg.Go(func() { r.work(ctx) })
+		r.wg.Go(func() { r.work(ctx, r.short, r.runShort) })
+	}
+	if _, ok := r.cfg.Referee.(LongRunner); ok {
+		r.wg.Go(func() { r.work(ctx, r.long, r.runLong) })
 	}
 	r.wg.Wait()
 }
 
-func (r *Referees) work(ctx context.Context) {
-	for {
-		x, ok := r.next(ctx)
+// work passes the requests that are still wanted to handle, until ctx is done.
+func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(context.Context, actors.Referee)) {
+	for ctx.Err() == nil {
+		x, ok := q.next(ctx)
 		if !ok {
 			return
 		}
@@ -94,13 +123,30 @@ func (r *Referees) work(ctx context.Context) {
 			r.record(x.Job, &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_SPARED, Balance: balance})
 			continue
 		}
-		if r.refute(ctx, x) {
-			continue
-		}
-		verdict := r.decide(ctx, &x)
-		if ctx.Err() != nil {
-			return // The job repeats the request when it is reopened.
-		}
+		handle(ctx, x)
+	}
+}
+
+func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
+	if r.refute(ctx, x) {
+		return
+	}
+	switch verdict := r.decide(ctx, &x); {
+	case ctx.Err() != nil: // The job repeats the request when it is reopened.
+	case verdict == nil:
+		r.enqueue(r.long, x)
+	default:
+		r.record(x.Job, verdict)
+	}
+}
+
+func (r *Referees) runLong(ctx context.Context, x actors.Referee) {
+	// The request may have waited for hours. If the job cannot be read, it is assumed to need the run.
+	state, _, _ := r.host.Inspect(ctx, actors.JobAddress(x.Job))
+	if s, ok := state.(job.State); ok && s.Phase == job.Cancelled {
+		return
+	}
+	if verdict := r.cfg.Referee.(LongRunner).RunLong(ctx, x.Spec); ctx.Err() == nil {
 		r.record(x.Job, verdict)
 	}
 }
@@ -131,13 +177,14 @@ func (r *Referees) refute(ctx context.Context, x actors.Referee) bool {
 		}
 		x.Candidates = nil
 		select {
-		case r.disputes <- x:
+		case r.short.disputes <- x:
 		case <-ctx.Done():
 		}
 	})
 	return true
 }
 
+// decide returns nil if the chunk needs a long run.
 func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.RecordReferee {
 	if len(x.Spots) > 0 {
 		spotter, ok := r.cfg.Referee.(Spotter)
@@ -146,11 +193,15 @@ func (r *Referees) decide(ctx context.Context, x *actors.Referee) *eventv1.Recor
 		}
 		return spotter.Spot(ctx, x.Spec, x.Candidates[0], x.Spots)
 	}
-	return r.cfg.Referee.Run(ctx, x.Spec, x.Check != nil || x.Again)
+	check := x.Check != nil || x.Again
+	if runner, ok := r.cfg.Referee.(LongRunner); ok {
+		return runner.RunShort(ctx, x.Spec, check)
+	}
+	return r.cfg.Referee.Run(ctx, x.Spec, check)
 }
 
-func (r *Referees) next(ctx context.Context) (x actors.Referee, ok bool) {
-	for _, queue := range []chan actors.Referee{r.disputes, r.checks} {
+func (q refereeQueues) next(ctx context.Context) (x actors.Referee, ok bool) {
+	for _, queue := range []chan actors.Referee{q.disputes, q.checks} {
 		select {
 		case x = <-queue:
 			return x, true
@@ -158,11 +209,11 @@ func (r *Referees) next(ctx context.Context) (x actors.Referee, ok bool) {
 		}
 	}
 	select {
-	case x = <-r.disputes:
+	case x = <-q.disputes:
 		return x, true
-	case x = <-r.checks:
+	case x = <-q.checks:
 		return x, true
-	case x = <-r.reviews:
+	case x = <-q.reviews:
 		return x, true
 	case <-ctx.Done():
 		return x, false

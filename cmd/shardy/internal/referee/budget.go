@@ -20,12 +20,14 @@ type cpuBudget struct {
 	at   time.Time     // when left was last updated; guarded by mu
 }
 
+const never = time.Duration(math.MaxInt64)
+
 func newCPUBudget(perMinute time.Duration) *cpuBudget {
 	return &cpuBudget{perMinute: perMinute, left: perMinute}
 }
 
 // delay returns how long it will take until more than reserve is available. For a bucket that never
-// refills, it returns the maximum duration.
+// refills, it returns never.
 func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -37,7 +39,7 @@ func (b *cpuBudget) delay(now time.Time, reserve time.Duration) time.Duration {
 	case b.left > reserve:
 		return 0
 	case b.perMinute <= 0:
-		return math.MaxInt64
+		return never
 	}
 	return time.Duration(min(float64(time.Millisecond+reserve-b.left)/float64(b.perMinute)*float64(time.Minute), 1e18))
 }

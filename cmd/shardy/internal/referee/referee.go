@@ -1,6 +1,7 @@
 package referee
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -26,10 +27,11 @@ import (
 type Config struct {
 	// Sandbox runs the local computations. The referee does not close it.
 	Sandbox *sandbox.Sandbox
+	// LongSandbox is a second sandbox, for [Referee.RunLong]. The referee does not close it.
+	LongSandbox *sandbox.Sandbox
 	// Blobs holds modules, inputs and outputs.
 	Blobs host.Blobs
-	// CPUPerMinute is how long the sandbox may run per minute. Runs of more than a minute have a
-	// second budget of the same size for their remaining time.
+	// CPUPerMinute is how long each of the two sandboxes may run per minute, on average.
 	CPUPerMinute time.Duration
 	// TrustedWorkers are the public keys of the operator's own workers, which compute whole chunks
 	// for the referee.
@@ -51,23 +53,27 @@ type Host interface {
 }
 
 // Referee recomputes chunks to decide disputes and check verdicts. It implements [host.Referee],
-// [host.Refuter] and [host.Spotter], and is safe for concurrent use.
+// [host.LongRunner], [host.Refuter] and [host.Spotter], and is safe for concurrent use.
 type Referee struct {
 	jobs      *checkJobs
 	box       *sandbox.Sandbox
 	blobs     host.Blobs
 	budget    *cpuBudget
-	overtime  *cpuBudget // pays for the part of a run that exceeds shortRun
-	sandboxMu sync.Mutex // held while the sandbox runs
-	public    moduleSet  // modules that Referee.trace has generated and is asking workers to run; see IsPublic
+	shortRun  time.Duration // the time limit of RunShort in the sandbox
+	sandboxMu sync.Mutex    // held while the sandbox runs
+	public    moduleSet     // modules that Referee.trace has generated and is asking workers to run; see IsPublic
+
+	longBox    *sandbox.Sandbox
+	longBudget *cpuBudget
 
 	divisible *lru.Cache[[32]byte, bool] // results of HasSpots, by module
 }
 
 var (
-	_ host.Referee = (*Referee)(nil)
-	_ host.Refuter = (*Referee)(nil)
-	_ host.Spotter = (*Referee)(nil)
+	_ host.Referee    = (*Referee)(nil)
+	_ host.LongRunner = (*Referee)(nil)
+	_ host.Refuter    = (*Referee)(nil)
+	_ host.Spotter    = (*Referee)(nil)
 )
 
 // New returns a referee. Call [Referee.Attach] before using it.
@@ -75,7 +81,7 @@ func New(cfg Config) *Referee {
 	divisible, _ := lru.New[[32]byte, bool](divisibleCacheSize) // fails only for a size below 1
 	return &Referee{
 		jobs: newCheckJobs(cfg), box: cfg.Sandbox, blobs: cfg.Blobs, budget: newCPUBudget(cfg.CPUPerMinute),
-		overtime: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
+		shortRun: shortRun, longBox: cfg.LongSandbox, longBudget: newCPUBudget(cfg.CPUPerMinute), divisible: divisible,
 	}
 }
 
@@ -100,11 +106,27 @@ func (r *Referee) IsPublic(module [32]byte) bool { return r.public.has(module) }
 // charged in elapsed time, so on a busy machine every run consumes more of it and waits are longer.
 const budgetTimeout = time.Minute
 
+// shortRun is the time after which a chunk counts as long. The default budget repays a run of this
+// length within budgetTimeout, so such a run never makes the next dispute a dead letter.
+const shortRun = 10 * time.Second
+
 // Run computes a whole chunk, on a trusted worker if one is connected and in the local sandbox
 // otherwise. It returns the result or the reason why there is none; a failure of the sandbox itself
 // is not a result. check is set if the run only verifies an accepted result and does not decide a
 // dispute. Such a run does not wait for CPU time, and leaves a quarter of the budget for disputes.
+//
+// A run in the sandbox fails after a minute.
 func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
+	return cmp.Or(r.runWithin(ctx, spec, check, time.Minute), newRuling(spec, sandbox.Result{}, sandbox.ErrTimeout))
+}
+
+// RunShort is like [Referee.Run], but returns nil if the chunk takes longer than shortRun in the sandbox.
+func (r *Referee) RunShort(ctx context.Context, spec *eventv1.JobSpec, check bool) *eventv1.RecordReferee {
+	return r.runWithin(ctx, spec, check, r.shortRun)
+}
+
+// runWithin returns nil if the run in the sandbox exceeds limit.
+func (r *Referee) runWithin(ctx context.Context, spec *eventv1.JobSpec, check bool, limit time.Duration) *eventv1.RecordReferee {
 	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
 		return ruling
 	}
@@ -118,8 +140,33 @@ func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 		return budgetExhausted()
 	}
 	begin := time.Now()
-	res, err := r.runInSandbox(ctx, spec, r.runTimeout(check))
-	r.charge(time.Since(begin))
+	res, err := r.runInSandbox(ctx, r.box, spec, limit)
+	if errors.Is(err, sandbox.ErrTimeout) && !errors.Is(err, sandbox.ErrCompile) && !errors.Is(err, sandbox.ErrStart) {
+		r.longBudget.spend(time.Since(begin)) // Long chunks must not use up the budget of short ones.
+		return nil
+	}
+	r.budget.spend(time.Since(begin))
+	return newRuling(spec, res, err)
+}
+
+// RunLong computes a chunk for which [Referee.RunShort] returned nil. It waits until the earlier long runs
+// are paid for, and may then take as long as a worker may. Calls MUST NOT overlap.
+func (r *Referee) RunLong(ctx context.Context, spec *eventv1.JobSpec) *eventv1.RecordReferee {
+	if ruling := r.jobs.runOnTrustedWorker(ctx, spec); ruling != nil {
+		return ruling
+	}
+	if !r.longBudget.await(ctx, never-1, 0) {
+		return budgetExhausted()
+	}
+	timeout := max(time.Minute, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
+	begin := time.Now()
+	res, err := r.runInSandbox(ctx, r.longBox, spec, timeout)
+	r.longBudget.spend(time.Since(begin))
+	return newRuling(spec, res, err)
+}
+
+// newRuling converts the outcome of a run in a sandbox.
+func newRuling(spec *eventv1.JobSpec, res sandbox.Result, err error) *eventv1.RecordReferee {
 	if err != nil {
 		return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_FAILED, Detail: err.Error()}
 	}
@@ -139,24 +186,6 @@ func (r *Referee) Run(ctx context.Context, spec *eventv1.JobSpec, check bool) *e
 	}
 }
 
-// shortRun is the time of a run that the ordinary budget pays for. If it paid for a run of ten
-// minutes, all disputes of the next half hour would become dead letters.
-const shortRun = time.Minute
-
-// runTimeout returns the time limit of a run, or 0 for the sandbox's default. A dispute may take as
-// long as a worker may, unless earlier long runs have used up the budget for that.
-func (r *Referee) runTimeout(check bool) time.Duration {
-	if check || r.overtime.delay(time.Now(), 0) > 0 {
-		return 0
-	}
-	return max(shortRun, time.Duration(r.jobs.policy().GetStandard().GetMaxExecutionTimeoutMs())*time.Millisecond)
-}
-
-func (r *Referee) charge(run time.Duration) {
-	r.budget.spend(min(run, shortRun))
-	r.overtime.spend(max(run-shortRun, 0))
-}
-
 func budgetExhausted() *eventv1.RecordReferee {
 	return &eventv1.RecordReferee{
 		Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_NO_BUDGET,
@@ -166,17 +195,17 @@ func budgetExhausted() *eventv1.RecordReferee {
 
 // runInSandbox computes the chunk locally and stores its output, so that the output of the verdict
 // can be downloaded.
-func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
+func (r *Referee) runInSandbox(ctx context.Context, box *sandbox.Sandbox, spec *eventv1.JobSpec, timeout time.Duration) (sandbox.Result, error) {
 	if _, ok := proof.InputOf(spec); !ok || len(spec.GetModule()) != 32 {
 		return sandbox.Result{}, errors.New("job names no module or input")
 	}
 	name := [32]byte(spec.Module)
-	if !r.box.Loaded(name) {
+	if !box.Loaded(name) {
 		module, err := r.blobs.Get(ctx, name)
 		if err != nil {
 			return sandbox.Result{}, fmt.Errorf("module: %w", err)
 		}
-		if err := r.box.Load(ctx, name, module); err != nil {
+		if err := box.Load(ctx, name, module); err != nil {
 			return sandbox.Result{}, err
 		}
 	}
@@ -184,7 +213,7 @@ func (r *Referee) runInSandbox(ctx context.Context, spec *eventv1.JobSpec, timeo
 	if err != nil {
 		return sandbox.Result{}, fmt.Errorf("input: %w", err)
 	}
-	res, err := r.box.Run(ctx, sandbox.Task{
+	res, err := box.Run(ctx, sandbox.Task{
 		Module: name, Shared: r.sharedData(spec.Shared), Input: input, FuelLimit: spec.FuelLimit, MaxOutput: spec.GetOutput().GetMaxBytes(),
 		Timeout: timeout,
 	})

@@ -1,0 +1,88 @@
+package checks
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
+	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
+)
+
+// timedReferee takes ten minutes for the jobs of the tenant "long", and no time for others.
+type timedReferee struct{ Referee }
+
+func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *eventv1.RecordReferee {
+	if spec.Tenant == "long" {
+		return nil
+	}
+	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
+}
+
+func (timedReferee) RunLong(context.Context, *eventv1.JobSpec) *eventv1.RecordReferee {
+	time.Sleep(10 * time.Minute)
+	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
+}
+
+// rulingRecorder is a Host that records the referee's answers with their times.
+type rulingRecorder struct {
+	Host
+	begin time.Time
+
+	mu      sync.Mutex
+	rulings []string
+}
+
+func (h *rulingRecorder) Tell(to actors.Address, cmd *eventv1.Command, _ func(any, error)) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	outcome := strings.TrimPrefix(cmd.GetRecordReferee().GetOutcome().String(), "REFEREE_OUTCOME_")
+	h.rulings = append(h.rulings, fmt.Sprint(to.ID, " ", outcome, " ", time.Since(h.begin)))
+}
+
+func (h *rulingRecorder) OwnedShards() (owned, total int) { return 1, 1 }
+
+func (h *rulingRecorder) Inspect(_ context.Context, to actors.Address) (any, uint64, error) {
+	if to.ID == "cancelled" {
+		return job.State{Phase: job.Cancelled}, 0, nil
+	}
+	return job.State{Phase: job.Open}, 0, nil
+}
+
+func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &rulingRecorder{begin: time.Now()}
+		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
+		go r.run(t.Context())
+		long, short := &eventv1.JobSpec{Tenant: "long"}, new(eventv1.JobSpec)
+		for _, x := range []actors.Referee{
+			{Job: "first", Spec: long},
+			{Job: "review", Spec: long, Again: true},
+			{Job: "check", Spec: long, Check: new(actors.Check)},
+			{Job: "cancelled", Spec: long},
+			{Job: "second", Spec: long},
+			{Job: "excess", Spec: long},
+			{Job: "short", Spec: short},
+			{Job: "short-check", Spec: short, Check: new(actors.Check)},
+		} {
+			r.Request(x)
+			synctest.Wait()
+		}
+		time.Sleep(time.Hour)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		want := []string{
+			"excess NO_BUDGET 0s", "short DECIDED 0s", "short-check DECIDED 0s",
+			"first DECIDED 10m0s", "second DECIDED 20m0s", "check DECIDED 30m0s", "review DECIDED 40m0s",
+		}
+		if !slices.Equal(h.rulings, want) {
+			t.Errorf("got  %q\nwant %q", h.rulings, want)
+		}
+	})
+}
