@@ -41,7 +41,7 @@ var repeatedLimits = map[protoreflect.FullName]int{
 	"shardy.operator.v1.PutBlobsRequest.data":         MaxInputs,
 	"shardy.operator.v1.Program.args":                 link.MaxArguments,
 	"shardy.operator.v1.Program.env":                  link.MaxArguments,
-	"shardy.operator.v1.Program.data":                 link.MaxFiles,
+	"shardy.operator.v1.Program.data":                 link.MaxDataEntries,
 	"shardy.operator.v1.Program.ok_statuses":          255,
 }
 

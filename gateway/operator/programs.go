@@ -39,7 +39,14 @@ func (a *API) admitProgram(ctx context.Context, req *operatorv1.AdmitModuleReque
 		return nil, invalidField("program", err.Error())
 	}
 	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Canary: req.Canary, Reviewed: req.Reviewed})
-	if err == nil && len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
+	if err != nil {
+		return nil, err
+	}
+	if field, _ := settings.IgnoredBy(admitted.Rewriter); field != "" {
+		return nil, invalidField("program."+field, "has no effect, because an earlier release admitted the program with these settings: "+
+			"change them so that it is admitted again, for example by adding REVISION=2 to program.env")
+	}
+	if len(req.Module) > 0 { // The caller can then name the program by its hash, with any settings.
 		_, err = a.putBlobs(ctx, program)
 	}
 	return admitted, err

@@ -9,6 +9,7 @@ import (
 
 	"connectrpc.com/connect"
 
+	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/gateway/operator/operatortest"
 	"github.com/shardy-network/orchestrator/projections"
@@ -85,6 +86,41 @@ func TestInvalidProgramSettingsAreRefused(t *testing.T) {
 		wantCode(t, want, err, connect.CodeInvalidArgument, "INVALID")
 		wantRefusal(t, want, errorText(nil, err), want)
 	}
+}
+
+func TestSettingsThatAnEarlierReleaseIgnoredAreRefused(t *testing.T) {
+	w := operatortest.Start(t, configWithTokens())
+	c, plain := dial(w, "alice"), echoProgram(t, link.Settings{})
+	for field, x := range map[string]struct {
+		settings link.Settings
+		program  *operatorv1.Program
+	}{
+		"ok_statuses":  {link.Settings{OKStatuses: []uint8{1}}, &operatorv1.Program{OkStatuses: []uint32{1}}},
+		"chunk_env":    {link.Settings{ChunkEnv: true}, &operatorv1.Program{ChunkEnv: true}},
+		"output_files": {link.Settings{OutputFiles: true}, &operatorv1.Program{OutputFiles: true}},
+	} {
+		original := refOf(string(echoProgram(t, x.settings))).Sha256
+		_, err := w.Host.Do(t.Context(), actors.Address{Room: actors.ModuleType, ID: fmt.Sprintf("%x", original)}, &eventv1.Command{
+			Kind: &eventv1.Command_AdmitModule{AdmitModule: &eventv1.AdmitModule{
+				Original: original, Name: w.Module(t), Rewriter: 5, Class: eventv1.ModuleClass_MODULE_CLASS_INTEGER, MemoryBytes: 1 << 16, Size: 1,
+			}},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, err = c.AdmitModule(t.Context(), &admitRequest{Module: plain, Program: x.program})
+		wantRefusal(t, field, errorText(nil, err), "program."+field)
+		x.program.Env = []string{"REVISION=2"}
+		mustAdmit(t, c, &admitRequest{Module: plain, Program: x.program})
+	}
+}
+
+func TestProgramMayHaveThousandsOfDataFiles(t *testing.T) {
+	p := new(operatorv1.Program)
+	for i := range 2000 {
+		p.Data = append(p.Data, &operatorv1.DataFile{Name: fmt.Sprint(i), Content: []byte("x")})
+	}
+	mustAdmit(t, dial(operatortest.Start(t, configWithTokens()), "alice"), &admitRequest{Module: echoProgram(t, link.Settings{}), Program: p})
 }
 
 func TestHashFindsOnlyTheCallersModules(t *testing.T) {

@@ -231,3 +231,19 @@ func validPath(path string) bool {
 	}
 	return len(path) <= maxPath && !strings.Contains(path, "\x00")
 }
+
+// IgnoredBy returns a setting that is in use, but has no effect in a module that was admitted under the
+// given wasm.RewriterVersion. It returns the setting's field in the API and its flag in the CLI, or
+// empty strings if there is no such setting.
+func (s Settings) IgnoredBy(rewriter uint32) (field, flag string) {
+	switch {
+	case rewriter >= 6: // the version that added these settings
+	case len(s.OKStatuses) > 0:
+		return "ok_statuses", "--ok-status"
+	case s.ChunkEnv:
+		return "chunk_env", "--chunk-env"
+	case s.OutputFiles:
+		return "output_files", "--output-files"
+	}
+	return "", ""
+}

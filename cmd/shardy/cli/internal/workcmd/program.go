@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/shardy-network/orchestrator/actors/admission/link"
+	"github.com/shardy-network/orchestrator/actors/admission/wasm"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 )
@@ -142,22 +143,15 @@ func InputName(path string) string {
 // CheckRewriter returns an error if a module, as [BindProgram] returned it, has a setting that was
 // ignored when it was admitted under the given wasm.RewriterVersion.
 func CheckRewriter(file string, module []byte, rewriter uint32) error {
-	const first = 6 // the version that added these settings
-	if rewriter >= first || !link.IsProgram(module) {
+	if rewriter >= wasm.RewriterVersion || !link.IsProgram(module) {
 		return nil
 	}
 	_, s, err := link.Unbind(module)
-	var flag string
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
-	case len(s.OKStatuses) > 0:
-		flag = "--ok-status"
-	case s.ChunkEnv:
-		flag = "--chunk-env"
-	case s.OutputFiles:
-		flag = "--output-files"
-	default:
+	}
+	_, flag := s.IgnoredBy(rewriter)
+	if flag == "" {
 		return nil
 	}
 	return core.Exitf(core.ExitRefused, "%s was admitted by an earlier release, which ignores %s: upgrade the orchestrator, "+
