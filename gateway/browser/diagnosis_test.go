@@ -5,6 +5,10 @@ import (
 	"encoding/hex"
 	"fmt"
 	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
 	"testing"
 
 	"google.golang.org/protobuf/proto"
@@ -78,8 +82,67 @@ func TestDiagnosisAgreesWithNativeWorker(t *testing.T) {
 	if got := browserDiagnosis(t, tab, state); got.GetCause() != cause {
 		t.Errorf("the cause is %q, want the text in the state", got.GetCause())
 	}
+	setWord((link.StateBytes-260)/4, uint32(copy(state[link.StateBytes-256:], "the program crashed, after sock_accept failed")))
+	if got := browserDiagnosis(t, tab, state); got.GetCause() != "unreachable, after sock_accept failed" {
+		t.Errorf("the cause is %q, want the trap and the denied call", got.GetCause())
+	}
 	clear(state)
 	if got := browserDiagnosis(t, tab, state); got.GetCause() != "unreachable" {
 		t.Errorf("the cause is %q, want the trap", got.GetCause())
+	}
+}
+
+// runProgram runs a module, given in hexadecimal, and returns its diagnosis as text.
+const runProgram = `
+import { run } from "./module";
+globalThis.runProgram = async (text, input) => {
+  const module = await WebAssembly.compile(new Uint8Array(text.match(/../g).map((x) => parseInt(x, 16))));
+  const { diagnosis } = await run({ module, shared: [], input: new TextEncoder().encode(input), fuel: 10n ** 10n, maxOutput: 100 });
+  return diagnosis.cause + "|" + diagnosis.stderr;
+};
+`
+
+// failingProgram fails in the way that the first byte of its input selects.
+const failingProgram = `
+#include <stdio.h>
+int main(void) {
+  int how = getchar();
+  fputs("bad record", stderr);
+  if (how == 'o') return printf("%200s", "") < 0;
+  fopen("/a.txt", "w");
+  if (how == 't') return *(volatile int *)0xfffffff0;
+  return 3;
+}
+`
+
+func TestDiagnosisOfRealProgram(t *testing.T) {
+	soaktest.SkipShort(t)
+	t.Parallel()
+	_, noLibc := os.Stat("/usr/include/wasm32-wasi/stdio.h")
+	if _, err := exec.LookPath("clang-19"); err != nil || noLibc != nil {
+		t.Skip("no C toolchain for WASI (Debian: clang-19 lld-19 wasi-libc libclang-rt-19-dev-wasm32)")
+	}
+	file := filepath.Join(t.TempDir(), "program.wasm")
+	clang := exec.CommandContext(t.Context(), "clang-19", "--target=wasm32-wasi", "--sysroot=/usr", "-O2", "-o", file, "-xc", "-")
+	clang.Stdin = strings.NewReader(failingProgram)
+	if text, err := clang.CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, text)
+	}
+	program, err := os.ReadFile(file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	form, err := link.Prepare(program, false)
+	if err != nil {
+		t.Fatal(err)
+	}
+	tab := openScript(t, runProgram)
+	const note = ", after writing to /a.txt failed: only /tmp is writable"
+	for input, cause := range map[string]string{
+		"exit": "exit status 3" + note, "trap": "memory access out of bounds" + note, "output": "output of 200 bytes, limit 100",
+	} {
+		if got := browsertest.Say[string](tab, fmt.Sprintf("runProgram('%x', %q)", form.Metered, input)); got != cause+"|bad record" {
+			t.Errorf("%s: got %q, want %q with standard error", input, got, cause)
+		}
 	}
 }

@@ -25,6 +25,15 @@ type End struct {
 	Errors string // the start and the end of standard error
 }
 
+// Cause returns the cause of a run that ended with a trap, given the engine's name for the trap. The
+// host does not learn of a trap in the program's own code, and so describes it only as a crash.
+func (e End) Cause(trap string) string {
+	if note, ok := strings.CutPrefix(e.Why, "the program crashed"); ok || e.Why == "" {
+		return trap + note
+	}
+	return e.Why
+}
+
 // hostFailures explains the failures of modules from before wasm.RewriterVersion 6, which record
 // only a number.
 var hostFailures = map[uint32]string{

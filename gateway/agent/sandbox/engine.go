@@ -357,8 +357,8 @@ func (j *job) withProgramErrors(v Result) Result {
 		return v
 	}
 	end := link.ReadEnd(state)
-	if v.Status == Trap && end.Why != "" {
-		v.Detail = end.Why
+	if v.Status == Trap {
+		v.Detail = end.Cause(v.Detail)
 	}
 	v.Errors = end.Errors
 	return v

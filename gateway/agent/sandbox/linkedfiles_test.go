@@ -66,7 +66,7 @@ func TestFailureNamesTheLastDeniedCall(t *testing.T) {
 	checkRuns(t, scratch(t, link.Settings{Files: []link.File{{Name: "d/a"}}}), []linkedRun{
 		{input: "accept"},
 		{input: "accept\nexit 1", detail: "exit status 1, after sock_accept failed: a job has no network access"},
-		{input: "accept\nabort", detail: "the program crashed, after sock_accept failed: a job has no network access"},
+		{input: "accept\nabort", detail: "unreachable, after sock_accept failed: a job has no network access"},
 		{input: "abort", detail: "unreachable"},
 		{input: "exit 2147483648", detail: "exit status -2147483648"},
 		{input: "accept\nwrite a.txt x", detail: "exit status 9, after writing to /a.txt failed: only /tmp is writable"},

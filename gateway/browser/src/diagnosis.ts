@@ -52,3 +52,9 @@ export function readEnd(state: Uint8Array): Diagnosis {
   const tail = new Uint8Array([...kept.subarray(oldest), ...kept.subarray(stderrKeep, oldest)]);
   return { cause, stderr: decode(kept.subarray(0, stderrKeep)) + gap + decode(tail) };
 }
+
+/** trapCause combines the cause from readEnd with the engine's name for the trap, as link.End.Cause does. */
+export function trapCause(cause: string, trap: string): string {
+  const crashed = "the program crashed";
+  return cause.startsWith(crashed) ? trap + cause.slice(crashed.length) : cause || trap;
+}

@@ -1,6 +1,6 @@
 // Runs a module as described in docs/worker-protocol.md#run-a-module. Every engine gives the same
 // status, output and fuel.
-import { diagnose, readEnd, stateBytes } from "./diagnosis";
+import { diagnose, readEnd, stateBytes, trapCause } from "./diagnosis";
 import { type Result, Status } from "./protocol";
 import type { Bytes } from "./wire";
 
@@ -53,14 +53,14 @@ export async function run(t: Run): Promise<Result> {
     new Uint8Array(memory.buffer).set(t.input, to);
     const packed = BigInt.asUintN(64, module.shardy_run(at, size));
     const start = Number(packed >> 32n), length = Number(packed & 0xffffffffn);
-    if (length > t.maxOutput) return failure(Status.BadOutput, `output of ${length} bytes, limit ${t.maxOutput}`);
+    if (length > t.maxOutput) return failure(Status.BadOutput, `output of ${length} bytes, limit ${t.maxOutput}`, programEnd(module)?.stderr);
     if (start + length > memory.buffer.byteLength) return failure(Status.BadOutput, `output [${start}, +${length}) lies outside the memory`);
     return result(Status.OK, new Uint8Array(memory.buffer as ArrayBuffer, start, length).slice());
   } catch (e) {
     if (!(e instanceof WebAssembly.RuntimeError)) throw e;
     const end = programEnd(module);
     if (counter.value < 0n) return failure(Status.OutOfFuel, `fuel limit ${t.fuel} used up`, end?.stderr);
-    return failure(Status.Trap, end?.cause || e.message, end?.stderr);
+    return failure(Status.Trap, trapCause(end?.cause ?? "", e.message), end?.stderr);
   }
 }
 
