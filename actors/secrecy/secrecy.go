@@ -69,17 +69,32 @@ func commandHasSecret(c *eventv1.Command) bool {
 	return false
 }
 
-// CutStderr redacts a program's standard error from a fact and its command in place, and reports
-// whether there was any. Standard error is the tenant's content, so it stays hidden from callers who
-// may not read content even after the job is decided. Either argument may be nil, and both MUST be
-// private copies.
+// CutStderr redacts a program's standard error, and the path that the cause of its failure may name,
+// from a fact and its command in place. It reports whether there was any. Both are the tenant's
+// content, so they stay hidden from callers who may not read content even after the job is decided.
+// Either argument may be nil, and both MUST be private copies.
 func CutStderr(f events.Fact, c *eventv1.Command) (cut bool) {
 	for _, m := range []any{f, c.GetReturnResult(), c.GetRecordReplica(), c.GetRecordReferee()} {
-		if m, ok := m.(interface{ GetDiagnosis() *eventv1.Diagnosis }); ok && m.GetDiagnosis().GetStderr() != "" {
-			m.GetDiagnosis().Stderr, cut = "", true
+		m, ok := m.(interface{ GetDiagnosis() *eventv1.Diagnosis })
+		if !ok {
+			continue
+		}
+		d := m.GetDiagnosis()
+		if cause := WithoutPath(d.GetCause()); cause != d.GetCause() || d.GetStderr() != "" {
+			d.Cause, d.Stderr, cut = cause, "", true
 		}
 	}
 	return cut
+}
+
+// WithoutPath returns the cause of a failure without the path that the program could not write to
+// (see note_path in package link's host/failure.c). The path may contain any text, so everything
+// after its beginning is removed.
+func WithoutPath(cause string) string {
+	if before, _, ok := strings.Cut(cause, ", after writing to "); ok {
+		return before + ", after a write failed"
+	}
+	return cause
 }
 
 // Cut redacts results, standard error and ringer answers from a fact and its command in place. Both

@@ -89,6 +89,9 @@ func (a *API) DescribeDeadLetter(ctx context.Context, req *operatorv1.DescribeDe
 		res.Attempts = append(res.Attempts, s.attempts...)
 	}
 	v.hideOutputs(c)
+	if err := a.addDiagnosis(ctx, c, v.job); err != nil {
+		return nil, err
+	}
 	return res, nil
 }
 

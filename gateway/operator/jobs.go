@@ -202,6 +202,9 @@ func (a *API) GetJob(ctx context.Context, req *operatorv1.GetJobRequest) (*opera
 		v.job.Slots = append(v.job.Slots, s.slot)
 	}
 	v.hideOutputs(c)
+	if err := a.addDiagnosis(ctx, c, v.job); err != nil {
+		return nil, err
+	}
 	return &operatorv1.GetJobResponse{Job: v.job}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -84,6 +85,21 @@ func (v *jobView) hideOutputs(c *caller) {
 	if v.job.Verdict != nil && !c.hasRole(submitters) {
 		v.job.Verdict = withoutOutput(v.job.Verdict)
 	}
+}
+
+// addDiagnosis sets the diagnosis of a dead letter, as far as the caller may see it.
+func (a *API) addDiagnosis(ctx context.Context, c *caller, j *operatorv1.Job) error {
+	if j.DeadLetter == nil {
+		return nil
+	}
+	s, err := foldEntity(ctx, a, actors.JobAddress(j.Id), &job.EntityType)
+	if err != nil {
+		return err
+	}
+	if j.Diagnosis = s.Diagnosis(); !c.hasRole(submitters) {
+		secrecy.CutStderr(j, nil)
+	}
+	return nil
 }
 
 func withoutOutput(f *eventv1.TaskVerified) *eventv1.TaskVerified {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -102,6 +103,8 @@ func (a *API) describeFailure(ctx context.Context, c *caller, failed *operatorv1
 	failed.Cause = failureCause(&s)
 	if c.hasRole(submitters) {
 		failed.Stderr = s.Diagnosis().GetStderr()
+	} else {
+		failed.Cause = secrecy.WithoutPath(failed.Cause)
 	}
 	return nil
 }

@@ -7,6 +7,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	"github.com/shardy-network/orchestrator/projections/readmodel"
@@ -24,15 +25,14 @@ type diagnosis struct {
 }
 
 func newDiagnosis(v Viewer, cause, stderr string) diagnosis {
-	d := diagnosis{Cause: sanitize(cause)}
-	if v.seesContent() {
-		lines := strings.Split(strings.TrimRight(strings.ReplaceAll(stderr, "\t", "    "), "\n"), "\n")
-		for i := range lines {
-			lines[i] = sanitize(lines[i])
-		}
-		d.Stderr = strings.Join(lines, "\n")
+	if !v.seesContent() {
+		return diagnosis{Cause: sanitize(secrecy.WithoutPath(cause))}
 	}
-	return d
+	lines := strings.Split(strings.TrimRight(strings.ReplaceAll(stderr, "\t", "    "), "\n"), "\n")
+	for i := range lines {
+		lines[i] = sanitize(lines[i])
+	}
+	return diagnosis{Cause: sanitize(cause), Stderr: strings.Join(lines, "\n")}
 }
 
 // diagnosis returns the diagnosis of a dead letter, or nil if it has none.

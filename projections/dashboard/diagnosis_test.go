@@ -15,13 +15,16 @@ import (
 
 const hostileStderr = "first line\n<script>secret</script>\u202e\n"
 
+// causeWithPath has the same text as hostileStderr, so one assertion covers both.
+const causeWithPath = "exit status 3, after writing to /first line failed: only /tmp is writable"
+
 var readers = tokens{"viewer": {Name: "vic", Role: RoleViewer}, "operator": {Name: "olga", Role: RoleOperator}}
 
 // failAllTasks makes every outstanding task trap with a diagnosis.
 func (w *simulator) failAllTasks() {
 	for len(w.tasks) > 0 {
 		w.returnResult(w.removeTask(0), nil, func(c *eventv1.ReturnResult) {
-			c.Status, c.Diagnosis = eventv1.ResultStatus_RESULT_STATUS_TRAP, &eventv1.Diagnosis{Cause: "exit status 3", Stderr: hostileStderr}
+			c.Status, c.Diagnosis = eventv1.ResultStatus_RESULT_STATUS_TRAP, &eventv1.Diagnosis{Cause: causeWithPath, Stderr: hostileStderr}
 		})
 	}
 	w.settlePipelines()
@@ -45,7 +48,7 @@ func TestDeadLetterPageShowsDiagnosis(t *testing.T) {
 	id := s.sim.submit(nil)
 	s.sim.failAllTasks()
 	s.login("operator")
-	page := s.expectText(linkDeadLetter(id), "exit status 3", "first line", "[U+202E]")
+	page := s.expectText(linkDeadLetter(id), causeWithPath, "[U+202E]")
 	expectAbsent(t, page, "<script>secret")
 
 	// A discarded job's results are no longer secret, but its standard error is still content.
@@ -65,7 +68,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 			case "":
 				return &operatorv1.ListFailedChunksResponse{NextPageToken: "second", Chunks: []*operatorv1.FailedChunk{{
 					Origin: "<i>cat.png", Job: chunkJob(req.Id, 0, 0), Reason: eventv1.DeadLetterReason_DEAD_LETTER_REASON_JOB_FAILED,
-					Cause: "exit status 3", Stderr: hostileStderr,
+					Cause: causeWithPath, Stderr: hostileStderr,
 				}}}, nil
 			case "second":
 				return &operatorv1.ListFailedChunksResponse{Chunks: []*operatorv1.FailedChunk{{Chunk: 1, Origin: "lines 8 to 9", Job: "j"}}}, nil
@@ -76,7 +79,7 @@ func TestPipelinePageListsFailedChunks(t *testing.T) {
 	id := s.sim.pipeline("numbers", [][]byte{{1}, {2}}, nil)
 	s.sim.failAllTasks()
 	s.login("operator")
-	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 0", "cat.png", "exit status 3", "first line")
+	page := s.expectText(linkPipeline(id), "2 chunks", "Chunk 0 of stage 0", "cat.png", causeWithPath, "[U+202E]")
 	expectAbsent(t, page, "<i>cat", "<script>secret")
 	s.expectPage(linkPipeline(id), linkDeadLetter(chunkJob(id, 0, 0)), "?after=second")
 	s.expectText(linkPipeline(id)+"?after=second", "lines 8 to 9", "cancelled")

@@ -58,7 +58,7 @@ func TestMain(m *testing.M) {
 //	env K=V                set a variable
 //	setfirst K A           set K to the first word of A
 //	setafter K WORD A      set K to the word that follows WORD in A
-//	workers MODE           set how workers answer: echo, trap, starve (out of fuel), hold or compute
+//	workers MODE           set how workers answer: echo, trap, exit (with a diagnosis), starve (out of fuel), hold or compute
 //	mklog DIR              create an empty event log
 //	mkcases DIR            create a log with jobs of every outcome, blobs and a signed tree;
 //	                       set JOB to a job with a dishonest worker and SERVER to the signing key
@@ -275,6 +275,7 @@ func (s *script) prepare(w []string) string {
 	case "workers":
 		answers := map[string]operatortest.Answer{
 			"echo": operatortest.Echo, "trap": operatortest.Trap, "hold": operatortest.Hold, "starve": returnOutOfFuel, "compute": computeInSandbox(s.t),
+			"exit": returnExitStatus,
 		}
 		s.world.Release(answers[w[1]])
 	case "mklog":
@@ -408,4 +409,12 @@ func putBlob(dataDir string, data []byte) error {
 		})
 	}
 	return errors.Join(err, store.Close(), log.Close())
+}
+
+// returnExitStatus reports a program that wrote to standard error and exited with a status.
+func returnExitStatus(w *operatortest.World, t actors.Task) {
+	w.Host.Tell(actors.SlotAddress(t.Job, t.Slot), &eventv1.Command{Kind: &eventv1.Command_ReturnResult{ReturnResult: &eventv1.ReturnResult{
+		Token: t.Token, Status: eventv1.ResultStatus_RESULT_STATUS_TRAP, Attestation: bytes.Repeat([]byte{1}, 64),
+		Diagnosis: &eventv1.Diagnosis{Cause: "exit status 3, after writing to /a failed: only /tmp is writable", Stderr: "bad record\n"},
+	}}}, nil)
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/shardy-network/orchestrator/actors/job"
 	"github.com/shardy-network/orchestrator/actors/proof"
 	"github.com/shardy-network/orchestrator/actors/quorum"
+	"github.com/shardy-network/orchestrator/actors/secrecy"
 	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/gateway/agent/sandbox"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -181,7 +182,7 @@ func newRuling(spec *eventv1.JobSpec, res sandbox.Result, err error) *eventv1.Re
 		Status:    eventv1.ResultStatus(res.Status),
 		Output:    &eventv1.BlobRef{Sha256: sum[:], Size: uint64(len(res.Output))},
 		Fuel:      res.FuelUsed,
-		Detail:    res.Detail,
+		Detail:    secrecy.WithoutPath(res.Detail), // Viewers see the detail.
 		Diagnosis: quorum.NewDiagnosis(eventv1.ResultStatus(res.Status), res.Detail, res.Errors),
 	}
 }

@@ -227,18 +227,17 @@ func jobDescribe(a *core.App) *cobra.Command {
 }
 
 func describeJob(a *core.App, j *operatorv1.Job) error {
-	diagnosis := agreedDiagnosis(j)
 	err := a.PrintFields("job", j.Id, "state", core.EnumName(j.State), "kind", core.EnumName(j.Spec.GetKind()), "tenant", j.Spec.GetTenant(),
 		"pipeline", j.Spec.GetPipeline(), "module", core.Hex(j.Spec.GetModule()),
 		"input", fmt.Sprintf("%s, %x", core.FormatBytes(j.Spec.GetInput().GetSize()), j.Spec.GetInput().GetSha256()),
 		"fuel limit", j.Spec.GetFuelLimit(), "submitted", core.FormatTime(j.SubmittedUs), "decided", core.FormatTime(j.DecidedUs),
 		"round and wave", fmt.Sprintf("%d, %d", j.Round, j.Wave),
-		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "cause", diagnosis.GetCause(), "replaces", j.Spec.GetReplaces(),
+		"verdict", verdictText(j.State, j.Verdict, j.DeadLetter), "cause", j.Diagnosis.GetCause(), "replaces", j.Spec.GetReplaces(),
 		"replaced by", j.ReplacedBy, "ended by", j.EndedBy, "because", j.EndedReason)
 	if err != nil {
 		return err
 	}
-	if err := printStandardError(a, diagnosis.GetStderr()); err != nil {
+	if err := printStandardError(a, j.Diagnosis.GetStderr()); err != nil {
 		return err
 	}
 	a.PrintBlankLine()
