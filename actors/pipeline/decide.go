@@ -150,6 +150,8 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	switch {
 	case !s.Results.Settled(j.Chunk):
 		return false
+	case j.Corrected && s.Spec.GetPrefixedJobs() && s.nextWork() != nil:
+		return false // It is recorded even if the output is the same, or its repetition would fail the next stage.
 	case j.Corrected:
 		return proto.Equal(had, j.Output)
 	}

@@ -122,8 +122,8 @@ func TestReusedVerdictSettlesChunkAndCanBeCorrected(t *testing.T) {
 
 func TestRepeatedCorrectionDoesNotFailALaterStage(t *testing.T) {
 	s := submitted(t, resumable(2, stage(each), stage(each)))
-	s.When(settle(0, verified(0))).When(settle(0, corrected(0, 7), reusing(corrected(1, 8)))).ThenTypes("JobsSettled", "StageCompleted")
-	s.When(settle(0, corrected(0, 7), reusing(corrected(1, 8)))).Nothing()
+	s.When(settle(0, verified(0))).When(settle(0, asCorrection(verified(0)), reusing(corrected(1, 8)))).ThenTypes("JobsSettled", "StageCompleted")
+	s.When(settle(0, asCorrection(verified(0)), reusing(corrected(1, 8)))).Nothing()
 	s.When(settle(0, corrected(1, 9))).ThenTypes("PipelineFailed")
 }
 

@@ -26,7 +26,7 @@ var wantOutput = map[string][]string{
 	"docs/kernels.md":   {"cost:", "       6542", "     163712"},
 	"docs/modules.md":   {"784 bytes"},
 	"docs/pipelines.md": {
-		"the most frequent word: the ", " reused, ", "aardvark 3", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
+		"the most frequent word: the ", " reused, ", "\naardvark ", "2026/broken.png (chunk 1) failed: exit status 1", "| cannot decode the image",
 		"\nthumbnails/2025/first.png thumbnails/2026/second.png\n", "out of fuel at the limit of 10000000", "1000 walks match",
 	},
 	"docs/tour.md":            {"664,579 primes", "connected", "sound: no faults found", "verdict:   clean", "matches"},

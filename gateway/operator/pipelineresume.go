@@ -63,7 +63,10 @@ func (a *API) changeTemplate(ctx context.Context, c *caller, old *eventv1.JobSpe
 		if err != nil {
 			return nil, err
 		}
-		work.Module, work.MinMemoryBytes = admitted.Name, workerMemory(admitted)
+		if work.MinMemoryBytes <= a.modules.find(work.Module).GetMemoryBytes() { // Otherwise the client has asked for more.
+			work.MinMemoryBytes = 0
+		}
+		work.Module, work.MinMemoryBytes = admitted.Name, max(work.MinMemoryBytes, workerMemory(admitted))
 	}
 	return work, nil
 }

@@ -102,7 +102,8 @@ func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memo
 	if err := a.checkModule(ctx, tenant, module); err != nil {
 		return nil, err
 	}
-	source := a.modules.find(module).GetSource()
+	old := a.modules.find(module)
+	source := old.GetSource()
 	if source == nil {
 		return nil, invalidField("memory_bytes", "cannot be changed, because the module is not a WASI program or was admitted by an earlier release: "+
 			"admit it with more memory and submit the work again")
@@ -119,7 +120,9 @@ func (a *API) withMemory(ctx context.Context, tenant string, module []byte, memo
 	if bound, err = link.Bind(program, settings); err != nil {
 		return nil, invalidField("memory_bytes", err.Error())
 	}
-	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound})
+	// The code is the same, so an admin's review still holds, and NaNs keep the bits that they had in earlier chunks.
+	reviewed := !old.CanonicalNan && old.Class != eventv1.ModuleClass_MODULE_CLASS_INTEGER
+	admitted, err := a.admit(ctx, &operatorv1.AdmitModuleRequest{Module: bound, Reviewed: reviewed})
 	// Only the tenant gains the new module, even if an operator asks for it.
 	if err == nil && a.auth.localAdmin == nil {
 		err = a.owners.Claim(ctx, tenant, [32]byte(admitted.Name))

@@ -3,9 +3,12 @@ package checks
 import (
 	"context"
 	"sync"
+	"sync/atomic"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -23,6 +26,7 @@ type Referees struct {
 	wg         sync.WaitGroup // the goroutines that run starts, directly or through refute
 
 	short, long refereeQueues
+	deciding    atomic.Int32  // the short runs in progress, each of which may move to the long queues
 	refuting    chan struct{} // a semaphore for the concurrent calls of Refute
 }
 
@@ -42,6 +46,8 @@ func newRefereeQueues(disputes int) refereeQueues {
 const (
 	checkQueueSize       = 4096
 	maxConcurrentRefutes = 8
+	// cancelPoll is the interval at which a long run, or its wait for the budget, looks whether its job was cancelled.
+	cancelPoll = 10 * time.Second
 )
 
 // Referee mirrors host.Referee, which documents its method.
@@ -99,8 +105,12 @@ func (r *Referees) enqueue(q refereeQueues, x actors.Referee) {
 	}
 }
 
-// Capacity returns how many more disputes can be queued.
-func (r *Referees) Capacity() int { return cap(r.short.disputes) - len(r.short.disputes) }
+// Capacity returns how many more disputes can be queued, even if all of them turn out to be long.
+func (r *Referees) Capacity() int {
+	waiting := len(r.short.disputes)
+	long := cap(r.long.disputes) - len(r.long.disputes) - waiting - int(r.deciding.Load())
+	return max(0, min(cap(r.short.disputes)-waiting, long))
+}
 
 func (r *Referees) run(ctx context.Context) {
 	for range r.cfg.RefereeRuns {
@@ -128,9 +138,11 @@ func (r *Referees) work(ctx context.Context, q refereeQueues, handle func(contex
 }
 
 func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
-	if r.refute(ctx, x) {
+	if _, long := r.cfg.Referee.(LongRunner); long && !x.Again && r.cancelled(ctx, x.Job) || r.refute(ctx, x) {
 		return
 	}
+	r.deciding.Add(1)
+	defer r.deciding.Add(-1)
 	switch verdict := r.decide(ctx, &x); {
 	case ctx.Err() != nil: // The job repeats the request when it is reopened.
 	case verdict == nil:
@@ -141,14 +153,27 @@ func (r *Referees) runShort(ctx context.Context, x actors.Referee) {
 }
 
 func (r *Referees) runLong(ctx context.Context, x actors.Referee) {
-	// The request may have waited for hours. If the job cannot be read, it is assumed to need the run.
-	state, _, _ := r.host.Inspect(ctx, actors.JobAddress(x.Job))
-	if s, ok := state.(job.State); ok && s.Phase == job.Cancelled {
+	if r.cancelled(ctx, x.Job) {
 		return
 	}
+	ctx, stop := context.WithCancel(ctx)
+	defer stop()
+	r.wg.Go(func() {
+		defer stop()
+		for ctxtime.Sleep(ctx, cancelPoll) == nil && !r.cancelled(ctx, x.Job) {
+		}
+	})
 	if verdict := r.cfg.Referee.(LongRunner).RunLong(ctx, x.Spec); ctx.Err() == nil {
 		r.record(x.Job, verdict)
 	}
+}
+
+// cancelled reports whether a job was cancelled after it asked for the referee, which may be hours ago. A job
+// that cannot be read is assumed to need the run.
+func (r *Referees) cancelled(ctx context.Context, id string) bool {
+	state, _, _ := r.host.Inspect(ctx, actors.JobAddress(id))
+	s, ok := state.(job.State)
+	return ok && s.Phase == job.Cancelled
 }
 
 // refute tries to decide a dispute by computing only a part of the chunk. It does so on a separate

@@ -12,6 +12,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/actors/job"
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 )
 
@@ -25,8 +26,8 @@ func (timedReferee) RunShort(_ context.Context, spec *eventv1.JobSpec, _ bool) *
 	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
 }
 
-func (timedReferee) RunLong(context.Context, *eventv1.JobSpec) *eventv1.RecordReferee {
-	time.Sleep(10 * time.Minute)
+func (timedReferee) RunLong(ctx context.Context, _ *eventv1.JobSpec) *eventv1.RecordReferee {
+	_ = ctxtime.Sleep(ctx, 10*time.Minute) // The caller drops the ruling of an interrupted run.
 	return &eventv1.RecordReferee{Outcome: eventv1.RefereeOutcome_REFEREE_OUTCOME_DECIDED}
 }
 
@@ -49,7 +50,7 @@ func (h *rulingRecorder) Tell(to actors.Address, cmd *eventv1.Command, _ func(an
 func (h *rulingRecorder) OwnedShards() (owned, total int) { return 1, 1 }
 
 func (h *rulingRecorder) Inspect(_ context.Context, to actors.Address) (any, uint64, error) {
-	if to.ID == "cancelled" {
+	if to.ID == "cancelled" || to.ID == "cancelled later" && time.Since(h.begin) >= time.Minute {
 		return job.State{Phase: job.Cancelled}, 0, nil
 	}
 	return job.State{Phase: job.Open}, 0, nil
@@ -67,6 +68,7 @@ func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
 			{Job: "check", Spec: long, Check: new(actors.Check)},
 			{Job: "cancelled", Spec: long},
 			{Job: "second", Spec: long},
+			{Job: "third", Spec: long},
 			{Job: "excess", Spec: long},
 			{Job: "short", Spec: short},
 			{Job: "short-check", Spec: short, Check: new(actors.Check)},
@@ -74,15 +76,36 @@ func TestLongRunsWaitOnlyForEachOther(t *testing.T) {
 			r.Request(x)
 			synctest.Wait()
 		}
+		if n := r.Capacity(); n != 0 {
+			t.Errorf("with the long queue full, the capacity is %d", n)
+		}
 		time.Sleep(time.Hour)
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		want := []string{
 			"excess NO_BUDGET 0s", "short DECIDED 0s", "short-check DECIDED 0s",
-			"first DECIDED 10m0s", "second DECIDED 20m0s", "check DECIDED 30m0s", "review DECIDED 40m0s",
+			"first DECIDED 10m0s", "second DECIDED 20m0s", "third DECIDED 30m0s", "check DECIDED 40m0s", "review DECIDED 50m0s",
 		}
 		if !slices.Equal(h.rulings, want) {
 			t.Errorf("got  %q\nwant %q", h.rulings, want)
+		}
+	})
+}
+
+func TestCancellationEndsALongRun(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := &rulingRecorder{begin: time.Now()}
+		r := New(Config{Referee: timedReferee{}, RefereeQueue: 2, RefereeRuns: 1, Policy: func() *eventv1.Policy { return nil }}, h).Referees
+		go r.run(t.Context())
+		for _, id := range []string{"cancelled later", "next"} {
+			r.Request(actors.Referee{Job: id, Spec: &eventv1.JobSpec{Tenant: "long"}})
+			synctest.Wait()
+		}
+		time.Sleep(time.Hour)
+		h.mu.Lock()
+		defer h.mu.Unlock()
+		if want := []string{"next DECIDED 11m0s"}; !slices.Equal(h.rulings, want) {
+			t.Errorf("got %q, want %q", h.rulings, want)
 		}
 	})
 }

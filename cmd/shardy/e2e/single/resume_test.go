@@ -45,6 +45,7 @@ func TestFailedFilesAreReportedAndResumed(t *testing.T) {
 
 	s.Stop()
 	s.Start()
+	s.MustRun("pipeline", "list") // It waits for the read model, in which verdicts are looked up.
 	write("deep/b", "bad")
 	tolerated := run(0, "--max-failures", "1")
 	wantText(t, tolerated.ErrOut, "1 reused", "deep/b (chunk 1) failed: exit status 3", "| cannot read <b>this</b>")

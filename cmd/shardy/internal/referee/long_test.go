@@ -66,19 +66,23 @@ func TestLongChunkIsDecidedOnItsOwnBudget(t *testing.T) {
 func TestLongRunDoesNotStarveShortOnes(t *testing.T) {
 	r, chunk := newEndless(t)
 	ctx, cancel := context.WithCancel(t.Context())
-	long, done := chunk(1e14), make(chan struct{})
+	long, brief, done := chunk(1e14), chunk(7), make(chan struct{})
 	go func() {
 		defer close(done)
 		r.RunLong(ctx, long)
 	}()
 	defer func() { cancel(); <-done }()
 	for name := [32]byte(long.Module); !r.longBox.Loaded(name) && !r.box.Loaded(name); {
-		time.Sleep(time.Millisecond)
+		select {
+		case <-done:
+			t.Fatal("the long run has ended")
+		case <-time.After(time.Millisecond):
+		}
 	}
 	short, stop := context.WithTimeout(ctx, time.Minute)
 	defer stop()
 	for range 3 {
-		if got := r.RunShort(short, chunk(7), false); got.GetFuel() != 7 {
+		if got := r.RunShort(short, brief, false); got.GetFuel() != 7 {
 			t.Fatalf("a short dispute during a long one: %v", got)
 		}
 	}

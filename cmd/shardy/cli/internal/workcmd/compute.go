@@ -104,6 +104,8 @@ func (c *computation) runToDir(ctx context.Context) error {
 	if c.ended.State != operatorv1.PipelineState_PIPELINE_STATE_COMPLETED {
 		_, rest := w.download(ctx, c.result.ID)
 		err = errors.Join(err, unlessReason(rest, "UNENDED"))
+	} else if err != nil {
+		return err // The outputs that the download has not reached are not known to be stale.
 	}
 	return errors.Join(err, w.removeStale(ctx, c.ended))
 }
@@ -285,7 +287,7 @@ func watchPipeline(ctx context.Context, a *core.App, api *core.Client, id string
 func (c *computation) explain(ctx context.Context, err error) {
 	a, id := c.app, c.result.ID
 	if c.ended != nil {
-		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output}
+		report := failureReport{app: a, api: c.api, pipeline: c.ended, output: c.output, again: c.flags.again()}
 		if c.output != nil && !c.batch.program {
 			report.module = c.batch.File
 		}

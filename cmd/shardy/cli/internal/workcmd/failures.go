@@ -8,6 +8,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/shardy-network/orchestrator/actors/admission/link"
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
 	"github.com/shardy-network/orchestrator/events/phrase"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
@@ -50,6 +51,7 @@ type failureReport struct {
 	api      *core.Client
 	pipeline *operatorv1.Pipeline
 	output   *outputFlags // see computation.output
+	again    string       // names the command that submits the work again
 	module   string       // the file of the first stage, if "wasm run" needs no flags for it
 }
 
@@ -104,7 +106,7 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 		}
 	}
 	limit := r.higherLimit(ctx, repeating)
-	if r.output != nil && p.Settled > p.Failed && !r.output.toDir() {
+	if r.output != nil && p.Settled > p.Failed && (p.Resumable || p.MoreChunks) && !r.output.toDir() {
 		a.Logf("to download the verified outputs: %s", CommandLine(a, "pipeline output %s --partial%s", p.Id, r.output.arguments()))
 	}
 	resumable := p.Resumable && r.output != nil
@@ -112,9 +114,9 @@ func (r failureReport) printSteps(ctx context.Context, failed []*operatorv1.Fail
 	case resumable && (repeating == nil || limit != ""):
 		a.Logf("to compute the rest: %s", CommandLine(a, "pipeline resume %s%s%s", p.Id, limit, r.output.arguments()))
 	case limit != "":
-		a.Logf("run the command again with%s", limit)
+		a.Logf("add%s and run %s", limit, r.again)
 	case repeating != nil:
-		a.Logf("after you have mended the input, the same command computes only the chunks that are not verified")
+		a.Logf("after you have mended the input, run %s; verified chunks are reused", r.again)
 		if resumable && repeating.InputChunk != nil && p.Chunks > p.Failed {
 			a.Logf("to omit the failed chunks instead: %s", CommandLine(a, "pipeline resume %s --max-failures %d%s", p.Id, p.Failed, r.output.arguments()))
 		}
@@ -148,6 +150,13 @@ func (r failureReport) higherLimit(ctx context.Context, c *operatorv1.FailedChun
 		return raise("--max-output", spec.Output.MaxBytes, 16, policy.Policy.GetMaxOutputBytes())
 	case strings.Contains(c.Cause, "--memory"):
 		had := max(spec.GetMinMemoryBytes()>>20, defaultMemoryMiB)
+		if had > usualMaxMemoryMiB {
+			return raise("--memory", had, 2, link.MaxMemory>>20)
+		}
+		if had == usualMaxMemoryMiB {
+			r.app.Logf("--memory above %d needs an orchestrator with --module-memory; otherwise use smaller chunks", had)
+			return ""
+		}
 		return raise("--memory", had, 4, usualMaxMemoryMiB)
 	}
 	return ""

@@ -73,8 +73,11 @@ func awaitResumed(ctx context.Context, s outputSource, output outputFlags) (*ope
 		reportStillRunning(a, s.id)
 		return nil, err
 	}
-	failureReport{app: a, api: s.api, pipeline: p, output: &output}.print(ctx)
+	failureReport{app: a, api: s.api, pipeline: p, output: &output, again: "the original shardy run again"}.print(ctx)
 	switch {
+	case err != nil && output.toDir() && p.Stage+1 == p.Stages:
+		s.partial = true
+		return nil, errors.Join(err, output.write(ctx, s))
 	case err != nil:
 		return nil, err
 	case output.to == "":

@@ -104,6 +104,19 @@ func (f *RunFlags) command() *cobra.Command {
 	return c
 }
 
+// again describes the command that would do the same work for a changed input or limit, without repeating
+// the verified chunks.
+func (f *RunFlags) again() string {
+	text := "the command again"
+	if f.requestID != "" {
+		text += ", with another --request-id"
+	}
+	if f.NoReuse && f.Changed != nil && f.Changed("no-reuse") {
+		text += ", without --no-reuse"
+	}
+	return text
+}
+
 // AddNoReuseFlag adds --no-reuse to c.
 func (f *RunFlags) AddNoReuseFlag(c *cobra.Command) {
 	c.Flags().BoolVar(&f.NoReuse, "no-reuse", false, "compute every chunk, even if an earlier run has verified the same one")
