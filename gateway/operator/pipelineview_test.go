@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -268,11 +269,11 @@ func TestPagesOfFailedChunksReadEachFactOnce(t *testing.T) {
 	api := &API{deps: Deps{Log: log}, failures: newLRU[string, *sharedView](maxSharedViews)}
 	wantPage := func(from uint32, want string) {
 		chunks, next, err := api.failedPage(t.Context(), &caller{role: Admin}, d.state.ID, 1, from, 2)
-		got := ""
+		var parts []string
 		for _, c := range chunks {
-			got += fmt.Sprint(c.Chunk, ", ")
+			parts = append(parts, fmt.Sprint(c.Chunk))
 		}
-		if got += "next " + next; err != nil || got != want {
+		if got := strings.Join(append(parts, "next "+next), ", "); err != nil || got != want {
 			t.Errorf("from chunk %d: %q, %v; want %q", from, got, err, want)
 		}
 	}
