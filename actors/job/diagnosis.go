@@ -15,11 +15,6 @@ func (s State) Diagnosis() *eventv1.Diagnosis {
 	if s.refereeDiagnosis != nil {
 		return s.refereeDiagnosis
 	}
-	var results []quorum.Result
-	for _, slot := range s.Slots {
-		if slot.Phase == SlotReturned {
-			results = append(results, slot.Result)
-		}
-	}
+	results, _ := s.results(nil)
 	return quorum.AgreedDiagnosis(results, s.DeadLetter.Agreeing)
 }

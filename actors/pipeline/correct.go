@@ -57,7 +57,7 @@ func (s State) applyLateCorrection(c *eventv1.SettleJobs) (d actors.Decision, ok
 		return d, false, nil
 	}
 	if s.Phase != Completed || c.Stage != s.Stage {
-		return decideFact(&eventv1.PipelineFailed{Tainted: s.Spec.GetPrefixedJobs(), Detail: fmt.Sprintf(
+		return decideFact(&eventv1.PipelineFailed{Tainted: s.underRules4(), Detail: fmt.Sprintf(
 			"chunk %d of stage %d had a wrong output, which was found when it had been used: submit the pipeline again",
 			c.Jobs[wrong].Chunk, c.Stage,
 		)}), true, nil

@@ -121,7 +121,7 @@ func (s *State) newOutcomes(jobs []*eventv1.SettledJob) []*eventv1.SettledJob {
 			continue
 		}
 		outcome := &eventv1.SettledJob{Chunk: j.Chunk, Reason: j.Reason, Corrected: j.Corrected && s.Results.Settled(j.Chunk), Reused: j.Reused}
-		if s.Spec.GetPrefixedJobs() {
+		if s.underRules4() {
 			outcome.Job = j.Job
 			if j.Corrected {
 				outcome.CorrectedInRound = max(j.Round, 1)
@@ -150,7 +150,7 @@ func (s *State) alreadyRecorded(j *eventv1.SettledJob) bool {
 	switch {
 	case !s.Results.Settled(j.Chunk):
 		return false
-	case j.Corrected && s.Spec.GetPrefixedJobs() && s.nextWork() != nil:
+	case j.Corrected && s.underRules4() && s.nextWork() != nil:
 		return false // It is recorded even if the output is the same, or its repetition would fail the next stage.
 	case j.Corrected:
 		return proto.Equal(had, j.Output)

@@ -151,3 +151,7 @@ func (s *State) Unsubmitted() bool { return s.Phase == Running && s.Submitted < 
 func (s *State) Open() []Range {
 	return s.Results.open(s.Submitted, func(uint32) bool { return false })
 }
+
+// underRules4 reports whether the pipeline was accepted under rules version 4 or later, which added
+// resumption and reuse. Exactly those pipelines have prefixed jobs.
+func (s *State) underRules4() bool { return s.Spec.GetPrefixedJobs() }

@@ -81,9 +81,8 @@ func (s *State) submitChunks(effects []actors.Effect, r Range, repeated bool) []
 	return effects
 }
 
-// reuses reports whether the pipeline's chunks may take earlier verdicts. Only pipelines of rules
-// version 4, which have prefixed jobs, do so.
-func (s *State) reuses() bool { return s.Spec.GetPrefixedJobs() && !s.Spec.GetNoReuse() }
+// reuses reports whether the pipeline's chunks may take earlier verdicts.
+func (s *State) reuses() bool { return s.underRules4() && !s.Spec.GetNoReuse() }
 
 func (s *State) gather() actors.Effect {
 	g := actors.GatherStage{Pipeline: s.ID, Stage: s.Stage + 1, Outputs: s.Outputs()}

@@ -148,7 +148,7 @@ func (s *State) cancelLateJobs(c *eventv1.SettleJobs) []actors.Effect {
 func (s *State) claimedJobs() []string {
 	var jobs []string
 	for _, chunk := range slices.Sorted(maps.Keys(s.Reopened)) {
-		if c := s.Reopened[chunk]; (c.Job != "" || s.Spec.GetPrefixedJobs()) && !s.Results.Settled(chunk) {
+		if c := s.Reopened[chunk]; (c.Job != "" || s.underRules4()) && !s.Results.Settled(chunk) {
 			jobs = append(jobs, s.jobOf(c, s.Stage, chunk))
 		}
 	}
@@ -160,7 +160,7 @@ func (s *State) claimedJobs() []string {
 func (s *State) unclaimed() []Range {
 	return s.Results.open(s.Submitted, func(chunk uint32) bool {
 		_, claimed := s.Reopened[chunk]
-		return claimed && s.Spec.GetPrefixedJobs()
+		return claimed && s.underRules4()
 	})
 }
 

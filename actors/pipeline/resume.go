@@ -22,8 +22,8 @@ const maxDiscards = 1024
 func (s *State) stopped() bool { return s.Phase == Failed || s.Phase == Cancelled }
 
 // keepsOutputs reports whether the pipeline has stopped and still keeps the outputs of its stage up
-// to date. Only pipelines of rules version 4, which have prefixed jobs, do so.
-func (s *State) keepsOutputs() bool { return s.stopped() && s.Spec.GetPrefixedJobs() && !s.Tainted }
+// to date.
+func (s *State) keepsOutputs() bool { return s.stopped() && s.underRules4() && !s.Tainted }
 
 // CheckResumable returns nil if the pipeline can be resumed, and otherwise the reason.
 func (s *State) CheckResumable() error {

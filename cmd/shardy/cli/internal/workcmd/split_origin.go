@@ -7,13 +7,12 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/shardy-network/orchestrator/events/manifest"
 )
 
-// maxOrigin is the maximum size of a chunk's origin in the API, in bytes.
-const maxOrigin = 512
-
 // origin returns the file, the lines or the bytes that chunk i was made from, or "" if they are
-// unknown. It is UTF-8 without control characters, of at most maxOrigin bytes. For a pipe, i must be the chunk that
+// unknown. It is UTF-8 without control characters, of at most manifest.MaxOrigin bytes. For a pipe, i must be the chunk that
 // all has yielded last.
 func (p *Chunks) origin(i int) string {
 	var text string
@@ -25,8 +24,8 @@ func (p *Chunks) origin(i int) string {
 	case p.cut != nil:
 		text = p.cut.span(i).in(p.source)
 	}
-	if text = escapeOrigin(text); len(text) > maxOrigin { // The end says most about the chunk.
-		text = "..." + strings.ToValidUTF8(text[len(text)-maxOrigin+len("..."):], "")
+	if text = escapeOrigin(text); len(text) > manifest.MaxOrigin { // The end says most about the chunk.
+		text = "..." + strings.ToValidUTF8(text[len(text)-manifest.MaxOrigin+len("..."):], "")
 	}
 	return text
 }
@@ -51,7 +50,7 @@ func escapeOrigin(text string) string {
 
 // isAlteredOrigin reports whether an origin may have been escaped or shortened.
 func isAlteredOrigin(origin string) bool {
-	return strings.Contains(origin, `\x`) || strings.HasPrefix(origin, "...") && len(origin) > maxOrigin-utf8.UTFMax
+	return strings.Contains(origin, `\x`) || strings.HasPrefix(origin, "...") && len(origin) > manifest.MaxOrigin-utf8.UTFMax
 }
 
 // A span is a range of the input's lines, which count from 1, or of its bytes, which count from 0.

@@ -14,6 +14,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/cli/internal/core"
+	"github.com/shardy-network/orchestrator/events/manifest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 )
 
@@ -66,7 +67,7 @@ func TestOrigins(t *testing.T) {
 func TestOriginsArePrintableAndShort(t *testing.T) {
 	p := Chunks{Names: []string{"deep/a b.png", "gr\xfcn\n\x1b[2J\t\u0085", strings.Repeat("é", 300) + "/a.png", strings.Repeat("\x01", 255)}}
 	for i := range p.Names {
-		if got := p.origin(i); got == "" || len(got) > maxOrigin || !utf8.ValidString(got) || strings.ContainsFunc(got, unicode.IsControl) {
+		if got := p.origin(i); got == "" || len(got) > manifest.MaxOrigin || !utf8.ValidString(got) || strings.ContainsFunc(got, unicode.IsControl) {
 			t.Errorf("%q has the origin %q", p.Names[i], got)
 		}
 	}
