@@ -50,6 +50,14 @@ type hashedBlobs interface {
 	PutBlob(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error)
 }
 
+// packedBlobs is an optional extension of Blobs for a store that writes small blobs in batches.
+type packedBlobs interface {
+	// Packs reports whether the store does so now. A Put of a small blob then takes milliseconds.
+	Packs() bool
+	// PutBatched is like Blobs.Put, but waits briefly for other blobs.
+	PutBatched(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error)
+}
+
 // Challenge is a benchmark task whose correct answer is known.
 type Challenge struct {
 	Nonce  []byte   // 1 to 64 bytes, unique to this challenge

@@ -69,7 +69,7 @@ func (s *session) handleResult(m *workerv1.TaskResult, in wire.Incoming[*workerv
 	a.check()
 	a.reserved = uint64(len(in.Payload))
 	s.acquireBytes(a.reserved)
-	if t.Spec.GetProof() != nil { // Verifying a proof is slow, so it gets its own goroutine.
+	if t.Spec.GetProof() != nil || s.gw.packer() != nil { // These results wait long, so each gets its own goroutine.
 		s.gw.pool.Go(a.Run)
 	} else {
 		s.gw.runBlobJob(a.reserved, a)
@@ -213,11 +213,23 @@ func (p *pendingResult) stage(r *eventv1.ReturnResult) error {
 }
 
 func (p *pendingResult) storeOutput(ctx context.Context) (*eventv1.BlobRef, error) {
+	// The delay of a batch would be noticed for a single job, but a worker's credits cover it for the chunks of a pipeline.
+	if packer := p.session.gw.packer(); packer != nil && p.task.Spec.GetPipeline() != "" {
+		return packer.PutBatched(ctx, p.buf.payload)
+	}
 	store := p.session.gw.deps.Blobs
 	if hashed, ok := store.(hashedBlobs); ok {
 		return hashed.PutBlob(ctx, p.buf.payload)
 	}
 	return store.Put(ctx, p.output)
+}
+
+// packer returns the blob store if it writes small blobs in batches, and otherwise nil.
+func (g *Gateway) packer() packedBlobs {
+	if store, ok := g.deps.Blobs.(packedBlobs); ok && store.Packs() {
+		return store
+	}
+	return nil
 }
 
 // verifyProof runs the verifier that the job specifies. The random seed is drawn only now, when the

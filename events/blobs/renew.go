@@ -23,13 +23,19 @@ func (s *Store) Renew(ctx context.Context, sum [32]byte) (int64, error) {
 	if !mayBeInBucket(err) {
 		return int64(len(data)), err
 	}
-	if size, ok := s.touch(ctx, sum); ok {
-		return size, nil
+	if data, err = s.packed(ctx, sum); err != nil {
+		if size, ok := s.touch(ctx, sum); ok {
+			return size, nil
+		}
+		if data, err = s.Get(ctx, sum, s.max); err != nil {
+			return 0, err
+		}
 	}
-	if data, err = s.Get(ctx, sum, s.max); err != nil {
-		return 0, err
+	if !s.Packs() {
+		return int64(len(data)), s.upload(ctx, sum, data)
 	}
-	return int64(len(data)), s.upload(ctx, sum, data)
+	_, err = s.Put(ctx, data)
+	return int64(len(data)), err
 }
 
 // touch resets the age of a blob in the bucket without writing its content. In an object store it

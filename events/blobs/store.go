@@ -1,6 +1,7 @@
 // Package blobs is a content-addressed store keyed by SHA-256. It keeps small blobs in the event
 // log, if the log implements events.Stager, and all other blobs in a bucket, which is a local
-// directory or an object store.
+// directory or an object store. With any other log, small blobs that are put at about the same time
+// share one object in the bucket, a pack. The log's stream PackStream says which pack has which blobs.
 //
 // A blob in the bucket is durable when Put returns. A blob in the log becomes durable with the next
 // append, and that append fails if the blob cannot be made durable. Every read verifies the hash.
@@ -9,7 +10,6 @@
 package blobs
 
 import (
-	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -25,7 +25,8 @@ import (
 	"gocloud.dev/blob"
 	"gocloud.dev/blob/fileblob"
 	"gocloud.dev/blob/memblob"
-	"gocloud.dev/gcerrors"
+	"golang.org/x/sync/errgroup"
+	"golang.org/x/sync/singleflight"
 
 	"github.com/shardy-network/orchestrator/events"
 )
@@ -62,9 +63,14 @@ type Ref struct {
 
 // Options configures a Store.
 type Options struct {
-	// Log stores blobs of up to events.MaxStagedBytes if it implements events.Stager. It may be
-	// nil.
+	// Log stores blobs of up to events.MaxStagedBytes if it implements events.Stager, and otherwise
+	// the list of packs. If it is nil, the store neither writes packs nor finds the blobs in them.
 	Log events.Log
+	// IndexDir is the directory for this process's index of the packs. By default the index is kept
+	// in memory, and built from the log when it is first needed.
+	IndexDir string
+	// MayPack reports whether all processes that share the bucket can read packs. If it is nil, they can.
+	MayPack func() bool
 	// MaxBytes is the size limit of one blob. The default is DefaultMaxBytes.
 	MaxBytes int64
 }
@@ -87,6 +93,13 @@ type Store struct {
 	// written holds the blobs that this process recently wrote to the bucket. If such a blob still
 	// exists, it is complete and durable.
 	written *lru.Cache[[32]byte, struct{}]
+
+	index     *packIndex // nil without a log
+	packer    *packer
+	mayPack   func() bool
+	packs     *lru.Cache[packID, *loadedPack]
+	loads     singleflight.Group // reads of packs, by ID
+	rewriting sync.Mutex         // held while blobs are removed from a pack
 }
 
 // Open opens the store at the given address, which is one of:
@@ -105,8 +118,15 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &Store{max: opts.MaxBytes, written: written}
+	s := &Store{max: opts.MaxBytes, written: written, mayPack: opts.MayPack}
+	if s.packs, err = lru.New[packID, *loadedPack](cachedPacks); err != nil {
+		return nil, err
+	}
 	s.stager, _ = opts.Log.(events.Stager)
+	s.packer = newPacker(s.writeBatch)
+	if opts.Log != nil {
+		s.index = newPackIndex(opts.Log, opts.IndexDir)
+	}
 	path, local, err := localPath(at)
 	if err != nil {
 		return nil, err
@@ -137,7 +157,13 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 }
 
 // Close closes the bucket. It does not close the log.
-func (s *Store) Close() error { return s.bucket.Close() }
+func (s *Store) Close() (err error) {
+	s.packer.close()
+	if s.index != nil {
+		err = s.index.close()
+	}
+	return errors.Join(err, s.bucket.Close())
+}
 
 // Put stores data and returns its reference. Putting a blob again resets its age for sweeps, and is
 // cheap if the blob was put recently.
@@ -147,21 +173,91 @@ func (s *Store) Put(ctx context.Context, data []byte) (Ref, error) {
 
 // PutBlob is like Put, for content that has already been hashed.
 func (s *Store) PutBlob(ctx context.Context, content events.Blob) (Ref, error) {
+	return s.put(ctx, content, true)
+}
+
+// PutBatched is like PutBlob, but waits up to 50 ms for other blobs that can share a pack with this one.
+func (s *Store) PutBatched(ctx context.Context, content events.Blob) (Ref, error) {
+	return s.put(ctx, content, false)
+}
+
+func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref, error) {
 	data := content.Data()
-	if content.Sum() == [32]byte{} {
-		return Ref{}, fmt.Errorf("%w: the blob has no hash; create it with NewBlob", events.ErrInvalid)
-	}
-	if int64(len(data)) > s.max {
-		return Ref{}, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), s.max)
-	}
-	ref := Ref{Sum: content.Sum(), Size: uint64(len(data))}
-	if s.stager != nil && len(data) <= events.MaxStagedBytes {
-		if err := s.stager.Stage(ctx, content); err != nil {
-			return Ref{}, fmt.Errorf("put blob: %w", err)
+	err := s.check(content)
+	switch {
+	case err != nil:
+	case s.stager != nil && len(data) <= events.MaxStagedBytes:
+		if err = s.stager.Stage(ctx, content); err != nil {
+			err = fmt.Errorf("put blob: %w", err)
 		}
-		return ref, nil
+	case !s.Packs() || len(data) > events.MaxStagedBytes:
+		err = s.upload(ctx, content.Sum(), data)
+	case !s.renewInBucket(ctx, content):
+		err = s.packer.put(ctx, []events.Blob{content}, urgent)
 	}
-	return ref, s.upload(ctx, ref.Sum, data)
+	if err != nil {
+		return Ref{}, err
+	}
+	return Ref{Sum: content.Sum(), Size: uint64(len(data))}, nil
+}
+
+// parallelPuts is the number of blobs that PutAll stores at once, unless they go into packs. It hides the latency of an object store.
+const parallelPuts = 16
+
+// PutAll is like PutBlob for each of the blobs, but needs fewer objects and less time.
+func (s *Store) PutAll(ctx context.Context, blobs []events.Blob) error {
+	var small, other []events.Blob
+	for _, content := range blobs {
+		switch err := s.check(content); {
+		case err != nil:
+			return err
+		case !s.Packs() || len(content.Data()) > events.MaxStagedBytes:
+			other = append(other, content)
+		case !s.renewInBucket(ctx, content):
+			small = append(small, content)
+		}
+	}
+	group, ctx := errgroup.WithContext(ctx)
+	for first := range min(len(other), parallelPuts) {
+		group.Go(func() (err error) {
+			for i := first; i < len(other) && err == nil; i += parallelPuts {
+				_, err = s.PutBlob(ctx, other[i])
+			}
+			return err
+		})
+	}
+	group.Go(func() error { return s.packer.put(ctx, small, true) })
+	return group.Wait()
+}
+
+func (s *Store) check(content events.Blob) error {
+	if content.Sum() == [32]byte{} {
+		return fmt.Errorf("%w: the blob has no hash; create it with NewBlob", events.ErrInvalid)
+	}
+	if size := len(content.Data()); int64(size) > s.max {
+		return fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, s.max)
+	}
+	return nil
+}
+
+// Packs reports whether the store writes small blobs in packs.
+func (s *Store) Packs() bool {
+	return s.index != nil && s.stager == nil && (s.mayPack == nil || s.mayPack())
+}
+
+// renewInBucket resets the age of a small blob that is known to be in the bucket. If it reports false, the caller
+// must store the blob.
+func (s *Store) renewInBucket(ctx context.Context, content events.Blob) bool {
+	return s.touchWritten(ctx, content.Sum(), len(content.Data())) || s.touchPacked(ctx, content.Sum())
+}
+
+// touchWritten is like touch, for a blob that this process has recently written under its own key.
+func (s *Store) touchWritten(ctx context.Context, sum [32]byte, want int) bool {
+	if !s.written.Contains(sum) {
+		return false
+	}
+	size, ok := s.touch(ctx, sum)
+	return ok && size == int64(want)
 }
 
 // upload writes a blob to the bucket. If this process wrote the blob recently and it still exists,
@@ -170,10 +266,8 @@ func (s *Store) upload(ctx context.Context, sum [32]byte, data []byte) error {
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()
 	defer stripe.Unlock()
-	if s.written.Contains(sum) {
-		if size, ok := s.touch(ctx, sum); ok && size == int64(len(data)) {
-			return nil
-		}
+	if s.touchWritten(ctx, sum, len(data)) {
+		return nil
 	}
 	if err := s.writeChecked(ctx, Key(sum), data); err != nil {
 		return fmt.Errorf("put blob: %w", err)
@@ -221,130 +315,4 @@ func ignoreCanceled(err error) error {
 		return nil
 	}
 	return err
-}
-
-// Get returns the verified content of a blob, or ErrTooLarge if it exceeds limit bytes.
-func (s *Store) Get(ctx context.Context, sum [32]byte, limit int64) ([]byte, error) {
-	data, err := s.staged(ctx, sum)
-	if err == nil && int64(len(data)) > limit {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, len(data), limit)
-	}
-	if !mayBeInBucket(err) {
-		return data, err
-	}
-	r, size, bucketErr := s.fromBucket(ctx, sum)
-	if bucketErr != nil {
-		return nil, lookupError(err, bucketErr)
-	}
-	defer r.Close()
-	if size > limit {
-		return nil, fmt.Errorf("%w: %d bytes, limit %d", ErrTooLarge, size, limit)
-	}
-	data = make([]byte, size)
-	if _, err := io.ReadFull(r, data); err != nil {
-		return nil, fmt.Errorf("get blob %x: %w", sum, unavailable(ctx, err))
-	}
-	if sha256.Sum256(data) != sum {
-		return nil, fmt.Errorf("%w: %x", ErrCorrupt, sum)
-	}
-	return data, nil
-}
-
-// staged returns a verified blob from the log.
-func (s *Store) staged(ctx context.Context, sum [32]byte) ([]byte, error) {
-	if s.stager == nil {
-		return nil, ErrNotFound
-	}
-	data, err := s.stager.Staged(ctx, sum)
-	switch {
-	case errors.Is(err, events.ErrNotFound):
-		return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
-	case errors.Is(err, events.ErrCorrupt):
-		return nil, fmt.Errorf("%w: %x: %w", ErrCorrupt, sum, err)
-	case err != nil:
-		return nil, fmt.Errorf("get blob %x: %w", sum, err)
-	case sha256.Sum256(data) != sum:
-		return nil, fmt.Errorf("%w: %x", ErrCorrupt, sum)
-	}
-	return data, nil
-}
-
-// mayBeInBucket reports whether the bucket should be tried after the log returned err. A remote log
-// may deny access to its blobs to a client that can read the bucket.
-func mayBeInBucket(err error) bool {
-	return errors.Is(err, ErrNotFound) || errors.Is(err, events.ErrDenied)
-}
-
-// lookupError returns the error for a blob that neither the log nor the bucket returned. If the
-// bucket lacks the blob, the log's error is used, because a denied request does not show that the
-// blob is missing.
-func lookupError(logErr, bucketErr error) error {
-	if errors.Is(bucketErr, ErrNotFound) {
-		return logErr
-	}
-	return bucketErr
-}
-
-func (s *Store) fromBucket(ctx context.Context, sum [32]byte) (*blob.Reader, int64, error) {
-	r, err := s.bucket.NewReader(ctx, Key(sum), nil)
-	if err != nil {
-		return nil, 0, s.readFailure(ctx, sum, err)
-	}
-	if size := r.Size(); size < 0 || size > s.max {
-		r.Close()
-		return nil, 0, fmt.Errorf("%w: %x has the invalid size of %d bytes", ErrCorrupt, sum, size)
-	}
-	return r, r.Size(), nil
-}
-
-// readFailure classifies a failed read of the bucket. It returns ErrNotFound only if the blob is
-// missing and the file set by RequireMarker, if any, shows that the right bucket is mounted.
-func (s *Store) readFailure(ctx context.Context, sum [32]byte, err error) error {
-	if gcerrors.Code(err) != gcerrors.NotFound {
-		return fmt.Errorf("blob %x: %w", sum, unavailable(ctx, err))
-	}
-	if err := s.checkMarker(ctx); err != nil {
-		return fmt.Errorf("blob %x: %w", sum, err)
-	}
-	return fmt.Errorf("%w: %x", ErrNotFound, sum)
-}
-
-// Open returns a reader for a blob's content, and its size. If the content does not match the hash,
-// Read returns ErrCorrupt instead of io.EOF. The data is therefore unverified until Read has
-// returned io.EOF.
-func (s *Store) Open(ctx context.Context, sum [32]byte) (io.ReadCloser, int64, error) {
-	data, err := s.staged(ctx, sum)
-	if err == nil {
-		return io.NopCloser(bytes.NewReader(data)), int64(len(data)), nil
-	}
-	if !mayBeInBucket(err) {
-		return nil, 0, err
-	}
-	r, size, bucketErr := s.fromBucket(ctx, sum)
-	if bucketErr != nil {
-		return nil, 0, lookupError(err, bucketErr)
-	}
-	return &verifyingReader{r: r, hash: sha256.New(), sum: sum}, size, nil
-}
-
-// Size returns a blob's length in bytes, without reading its content from the bucket.
-func (s *Store) Size(ctx context.Context, sum [32]byte) (int64, error) {
-	data, err := s.staged(ctx, sum)
-	if !mayBeInBucket(err) {
-		return int64(len(data)), err
-	}
-	a, bucketErr := s.bucket.Attributes(ctx, Key(sum))
-	if bucketErr != nil {
-		return 0, lookupError(err, s.readFailure(ctx, sum, bucketErr))
-	}
-	return a.Size, nil
-}
-
-// Has reports whether a blob exists, without reading its content from the bucket.
-func (s *Store) Has(ctx context.Context, sum [32]byte) (bool, error) {
-	_, err := s.Size(ctx, sum)
-	if errors.Is(err, ErrNotFound) {
-		return false, nil
-	}
-	return err == nil, err
 }

@@ -28,10 +28,12 @@ func content(n, size int) []byte {
 // forEachStore runs test as a subtest for each kind of store.
 func forEachStore(t *testing.T, opts Options, test func(t *testing.T, s *Store)) {
 	for name, open := range map[string]func(t *testing.T) (string, events.Log){
-		"directory":      func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
-		"file URL":       func(t *testing.T) (string, events.Log) { return "file://" + t.TempDir() + "/made", nil },
-		"memory":         func(*testing.T) (string, events.Log) { return "mem://", nil },
-		"memlog, memory": func(*testing.T) (string, events.Log) { return "mem://", memlog.New() },
+		"directory":        func(t *testing.T) (string, events.Log) { return t.TempDir(), nil },
+		"file URL":         func(t *testing.T) (string, events.Log) { return "file://" + t.TempDir() + "/made", nil },
+		"memory":           func(*testing.T) (string, events.Log) { return "mem://", nil },
+		"memlog, memory":   func(*testing.T) (string, events.Log) { return "mem://", memlog.New() },
+		"packs, directory": func(t *testing.T) (string, events.Log) { return t.TempDir(), plainLog{memlog.New()} },
+		"packs, memory":    func(*testing.T) (string, events.Log) { return "mem://", plainLog{memlog.New()} },
 		"pebblelog, directory": func(t *testing.T) (string, events.Log) {
 			l, err := pebblelog.Open(t.TempDir(), pebblelog.Options{Logger: slog.New(slog.DiscardHandler)})
 			if err != nil {

@@ -36,11 +36,14 @@ type Swept struct {
 
 // Sweep removes the blobs that were last put or renewed at least olderThan ago and for which keep
 // returns false. olderThan must exceed the time between a Put and the append of the event that
-// refers to the blob. Blobs in a remote log are not swept.
+// refers to the blob. Blobs in a remote log are not swept. The blobs of a pack share its age.
 //
-// A blob that any process puts or renews during the sweep is kept, with one exception. An object
+// A blob that any process puts or renews during the sweep is kept, with two exceptions. An object
 // store has no conditional delete, so a Put by another process can be lost during the one round
-// trip between the final age check and the removal.
+// trip between the final age check and the removal. A Put that renews a pack while the sweep
+// replaces it is lost if the sweep is killed before it has written the pack back.
+//
+// If two processes remove blobs from one pack at the same time, one may undo the other's removal.
 func (s *Store) Sweep(ctx context.Context, keep func(sum [32]byte) bool, olderThan time.Duration) (Swept, error) {
 	return s.sweep(ctx, &sweep{keep: keep}, olderThan)
 }
@@ -84,8 +87,10 @@ func (s *Store) sweep(ctx context.Context, w *sweep, olderThan time.Duration) (S
 		return w.done, fmt.Errorf("sweep blobs: %w", err)
 	}
 	w.before = w.before.Add(-s.slack)
-	if err := s.sweepBucket(ctx, w); err != nil {
-		return w.done, fmt.Errorf("sweep blobs: %w", err)
+	for _, part := range []func(context.Context, *sweep) error{s.sweepBucket, s.sweepPacks} {
+		if err := part(ctx, w); err != nil {
+			return w.done, fmt.Errorf("sweep blobs: %w", err)
+		}
 	}
 	return w.done, nil
 }
@@ -180,13 +185,7 @@ func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep)
 		if s.dir == nil || !isTemporary(obj.Key, ".tmp") {
 			return nil // The store did not create this object.
 		}
-		if !w.dry {
-			if err := ignoreNotFound(s.bucket.Delete(ctx, obj.Key)); err != nil {
-				return err
-			}
-		}
-		w.done.Leftovers++
-		return nil
+		return s.removeLeftover(ctx, obj.Key, w)
 	}
 	if w.keep(sum) {
 		w.done.Kept++
@@ -202,6 +201,17 @@ func (s *Store) sweepObject(ctx context.Context, obj *blob.ListObject, w *sweep)
 		w.done.Removed++
 		w.done.Bytes += obj.Size
 	}
+	return nil
+}
+
+// removeLeftover removes the temporary file of an interrupted upload.
+func (s *Store) removeLeftover(ctx context.Context, key string, w *sweep) error {
+	if !w.dry {
+		if err := ignoreNotFound(s.bucket.Delete(ctx, key)); err != nil {
+			return err
+		}
+	}
+	w.done.Leftovers++
 	return nil
 }
 
@@ -231,15 +241,21 @@ func ignoreNotFound(err error) error {
 	return err
 }
 
+// endOfTime is later than the time of any blob.
+var endOfTime = time.UnixMicro(math.MaxInt64 / 2)
+
 // Delete removes a blob from both the log and the bucket. It is not an error if the blob does not
 // exist.
 func (s *Store) Delete(ctx context.Context, sum [32]byte) error {
 	if log, ok := s.stager.(StagedSweeper); ok {
-		if _, err := log.Unstage(ctx, sum, time.UnixMicro(math.MaxInt64/2)); err != nil {
+		if _, err := log.Unstage(ctx, sum, endOfTime); err != nil {
 			return fmt.Errorf("delete blob %x: %w", sum, err)
 		}
 	} else if _, err := s.staged(ctx, sum); err == nil {
 		return fmt.Errorf("delete blob %x: it is in a remote event log, and only that log's server can delete it: %w", sum, events.ErrUnsupported)
+	}
+	if err := s.deletePacked(ctx, sum); err != nil {
+		return fmt.Errorf("delete blob %x: %w", sum, err)
 	}
 	stripe := &s.stripes[sum[0]]
 	stripe.Lock()

@@ -51,6 +51,30 @@ func (a *API) storeBlob(ctx context.Context, data []byte) (*eventv1.BlobRef, err
 	return &eventv1.BlobRef{Sha256: ref.Sum[:], Size: uint64(len(data))}, nil
 }
 
+// packer is a blob store that can write many small blobs as one object.
+type packer interface {
+	Packs() bool
+	PutAll(ctx context.Context, content []events.Blob) error
+}
+
+var _ packer = (*blobs.Store)(nil)
+
+// packTogether stores the small ones among the blobs of a request in one step, if the store packs them.
+// The later storeBlob for each of them then finds it stored.
+func packTogether[T any](ctx context.Context, a *API, items []T, data func(T) []byte) error {
+	store, ok := a.deps.Blobs.(packer)
+	if !ok || !store.Packs() {
+		return nil
+	}
+	var small []events.Blob
+	for _, item := range items {
+		if d := data(item); len(d) > 0 && len(d) <= events.MaxStagedBytes {
+			small = append(small, events.NewBlob(d))
+		}
+	}
+	return store.PutAll(ctx, small)
+}
+
 // PutBlob stores a blob or, given only a hash, checks that the blob is already stored.
 func (a *API) PutBlob(ctx context.Context, req *operatorv1.PutBlobRequest) (*operatorv1.PutBlobResponse, error) {
 	switch {

@@ -55,6 +55,9 @@ func (a *API) SubmitJobs(ctx context.Context, req *operatorv1.SubmitJobsRequest)
 	if err != nil {
 		return nil, err
 	}
+	if err := packTogether(ctx, a, req.Jobs, (*operatorv1.NewJob).GetPayload); err != nil {
+		return nil, err
+	}
 	out := make([]operatorv1.SubmittedJob, n)
 	res := &operatorv1.SubmitJobsResponse{Jobs: make([]*operatorv1.SubmittedJob, n)}
 	var pending atomic.Int64

@@ -145,6 +145,9 @@ func (a *API) storeInputs(ctx context.Context, tenant string, inputs []*operator
 	if err := checkOrigins("inputs[%d].origin", origins); err != nil {
 		return nil, err
 	}
+	if err := packTogether(ctx, a, inputs, (*operatorv1.ChunkInput).GetData); err != nil {
+		return nil, err
+	}
 	err := eachBlob(ctx, len(inputs), func(ctx context.Context, i int) (err error) {
 		refs[i], err = a.storeInput(ctx, tenant, i, inputs[i], limit)
 		return err

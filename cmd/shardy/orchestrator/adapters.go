@@ -25,7 +25,14 @@ func (s blobStore) Put(ctx context.Context, data []byte) (*eventv1.BlobRef, erro
 }
 
 func (s blobStore) PutBlob(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error) {
-	ref, err := s.Store.PutBlob(ctx, content)
+	return blobRef(s.Store.PutBlob(ctx, content))
+}
+
+func (s blobStore) PutBatched(ctx context.Context, content events.Blob) (*eventv1.BlobRef, error) {
+	return blobRef(s.Store.PutBatched(ctx, content))
+}
+
+func blobRef(ref blobs.Ref, err error) (*eventv1.BlobRef, error) {
 	if err != nil {
 		return nil, asLogError(err)
 	}

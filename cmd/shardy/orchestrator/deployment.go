@@ -4,10 +4,24 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"path/filepath"
 	"sync"
 
 	"github.com/shardy-network/orchestrator/cmd/shardy/internal/deployment"
+	"github.com/shardy-network/orchestrator/events/blobs"
 )
+
+// blobOptions returns the options of the blob store. The log must already be open.
+func (o *Orchestrator) blobOptions() blobs.Options {
+	opts := blobs.Options{
+		Log:     o.log,
+		MayPack: func() bool { return o.hosting.Load() && o.host.Rules() >= 4 }, // Members with earlier rules cannot read packs.
+	}
+	if o.cfg.DataDir != "" {
+		opts.IndexDir = filepath.Join(o.cfg.DataDir, "pack-index")
+	}
+	return opts
+}
 
 // stores returns the deployment's stores: the log, the data directory and the bucket. They must
 // already be open.

@@ -81,6 +81,7 @@ type Orchestrator struct {
 
 	policy atomic.Pointer[eventv1.Policy]
 
+	hosting  atomic.Bool // whether host has been set
 	draining atomic.Bool
 	listener net.Listener
 	server   *http.Server
@@ -142,7 +143,7 @@ func (o *Orchestrator) openStores(ctx context.Context) (err error) {
 		return err
 	}
 	o.onClose(o.log.Close)
-	if o.blobs, err = blobs.Open(ctx, o.cfg.BlobURL, blobs.Options{Log: o.log}); err != nil {
+	if o.blobs, err = blobs.Open(ctx, o.cfg.BlobURL, o.blobOptions()); err != nil {
 		return err
 	}
 	o.onClose(o.blobs.Close)
@@ -258,6 +259,7 @@ func (o *Orchestrator) buildHost(ctx context.Context) error {
 		defer cancel()
 		return o.host.Close(ctx)
 	})
+	o.hosting.Store(true)
 	ref.Attach(o.host)
 	o.referee.Store(ref)
 	stopObserving := o.host.Observe(o.observePolicy)

@@ -1,0 +1,201 @@
+package blobs
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"io"
+	"iter"
+	"math"
+	"slices"
+	"time"
+
+	"gocloud.dev/blob"
+	"gocloud.dev/gcerrors"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+const (
+	// cachedPacks is the number of packs that a store keeps in memory.
+	cachedPacks = 128
+	// packCacheTime limits how long a store may serve a blob that another process has removed from its pack.
+	packCacheTime = time.Minute
+)
+
+// A loadedPack is one version of a pack. It is not modified.
+type loadedPack struct {
+	blobs  map[[32]byte][]byte
+	size   int64 // of the object
+	loaded time.Time
+}
+
+func newLoadedPack(blobs []packedBlob, size int64) *loadedPack {
+	p := &loadedPack{blobs: make(map[[32]byte][]byte, len(blobs)), size: size, loaded: time.Now()}
+	for _, b := range blobs {
+		p.blobs[b.sum] = b.data
+	}
+	return p
+}
+
+// readPack returns the list of a pack's blobs, and their content unless skip accepts that list. A missing pack is empty.
+func (s *Store) readPack(ctx context.Context, id packID, skip func([]Ref) bool) (refs []Ref, blobs []packedBlob, size int64, err error) {
+	r, err := s.bucket.NewReader(ctx, id.key(), nil)
+	if gcerrors.Code(err) == gcerrors.NotFound {
+		return nil, nil, 0, s.checkMarker(ctx)
+	}
+	if err == nil {
+		defer r.Close()
+		if refs, err = readPackList(r, r.Size()); err == nil && (skip == nil || !skip(refs)) {
+			blobs, err = readPackContent(r, refs)
+		}
+	}
+	switch {
+	case errors.Is(err, ErrCorrupt):
+		return nil, nil, 0, fmt.Errorf("%w: %s", err, id.key())
+	case err != nil:
+		return nil, nil, 0, unavailable(ctx, err)
+	}
+	return refs, blobs, r.Size(), nil
+}
+
+// loadPack returns a pack from the cache or the bucket. Concurrent calls share one read, because the blobs of a
+// pack are often needed together.
+func (s *Store) loadPack(ctx context.Context, id packID) (*loadedPack, error) {
+	if p, ok := s.packs.Get(id); ok && time.Since(p.loaded) < packCacheTime {
+		return p, nil
+	}
+	result := s.loads.DoChan(string(id[:]), func() (any, error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), batchTimeout)
+		defer cancel()
+		_, blobs, size, err := s.readPack(ctx, id, nil)
+		p := newLoadedPack(blobs, size)
+		if err == nil && size > 0 { // A sweep may have moved a pack aside only briefly.
+			s.packs.Add(id, p)
+		}
+		return p, err
+	})
+	select {
+	case r := <-result:
+		return r.Val.(*loadedPack), r.Err
+	case <-ctx.Done():
+		return nil, unavailable(ctx, ctx.Err())
+	}
+}
+
+// packed returns a verified blob from the packs that the index knows. The caller owns the result.
+func (s *Store) packed(ctx context.Context, sum [32]byte) ([]byte, error) {
+	if s.index == nil {
+		return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
+	}
+	var failure error
+	for _, limit := range []int{1, math.MaxInt} { // The newest pack almost always has the blob.
+		ids, err := s.index.packsOf(ctx, sum, limit)
+		if err != nil {
+			return nil, err
+		}
+		for _, id := range ids {
+			p, err := s.loadPack(ctx, id)
+			if err != nil && !errors.Is(err, ErrCorrupt) {
+				return nil, fmt.Errorf("get blob %x: %w", sum, err)
+			}
+			if data, ok := p.blobs[sum]; ok && sha256.Sum256(data) == sum {
+				return slices.Clone(data), nil
+			} else if ok {
+				err = fmt.Errorf("%w: %x in %s", ErrCorrupt, sum, id.key())
+			}
+			failure = errors.Join(failure, err)
+		}
+		if len(ids) == 0 {
+			break
+		}
+	}
+	if failure != nil {
+		return nil, failure
+	}
+	return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
+}
+
+// touchPacked resets the age of the newest pack with a blob, like touch. If it reports false, the caller must store the blob.
+func (s *Store) touchPacked(ctx context.Context, sum [32]byte) bool {
+	ids, err := s.index.packsOf(ctx, sum, 1)
+	if err != nil || len(ids) == 0 || s.dir == nil && time.Since(ids[0].time()) >= s.slack {
+		return false
+	}
+	p, err := s.loadPack(ctx, ids[0])
+	if err != nil {
+		return false
+	}
+	if data, ok := p.blobs[sum]; !ok || sha256.Sum256(data) != sum {
+		return false
+	}
+	if s.dir == nil {
+		return true // No sweep removes anything from a pack that is this young.
+	}
+	size, ok := s.dir.touch(ids[0].key())
+	return ok && size == p.size
+}
+
+// listPacks yields the objects below packPrefix.
+func (s *Store) listPacks(ctx context.Context) iter.Seq2[*blob.ListObject, error] {
+	return func(yield func(*blob.ListObject, error) bool) {
+		for part := range 256 {
+			objects, err := s.list(ctx, fmt.Sprintf("%s%02x/", packPrefix, part))
+			if err != nil {
+				yield(nil, unavailable(ctx, err))
+				return
+			}
+			for _, obj := range objects {
+				if !yield(obj, nil) {
+					return
+				}
+			}
+		}
+	}
+}
+
+// list returns the objects with a key prefix.
+func (s *Store) list(ctx context.Context, prefix string) (objects []*blob.ListObject, err error) {
+	for attempt := 1; attempt <= listAttempts; attempt++ {
+		objects = objects[:0]
+		var obj *blob.ListObject
+		list := s.bucket.List(&blob.ListOptions{Prefix: prefix})
+		for obj, err = list.Next(ctx); err == nil; obj, err = list.Next(ctx) {
+			objects = append(objects, obj)
+		}
+		if errors.Is(err, io.EOF) {
+			return objects, nil
+		}
+		if gcerrors.Code(err) != gcerrors.NotFound {
+			break
+		}
+	}
+	return nil, err
+}
+
+// Packed yields the verified blobs of all packs in the bucket, or an error as the last element. It may yield a blob
+// more than once.
+func (s *Store) Packed(ctx context.Context) iter.Seq2[events.Blob, error] {
+	return func(yield func(events.Blob, error) bool) {
+		for obj, err := range s.listPacks(ctx) {
+			var blobs []packedBlob
+			if err == nil {
+				if id, ok := parsePackKey(obj.Key); ok {
+					_, blobs, _, err = s.readPack(ctx, id, nil)
+				}
+			}
+			for i := 0; i < len(blobs) && err == nil; i++ {
+				if content := events.NewBlob(blobs[i].data); content.Sum() != blobs[i].sum {
+					err = fmt.Errorf("%w: %x in %s", ErrCorrupt, blobs[i].sum, obj.Key)
+				} else if !yield(content, nil) {
+					return
+				}
+			}
+			if err != nil {
+				yield(events.Blob{}, err)
+				return
+			}
+		}
+	}
+}

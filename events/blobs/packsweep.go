@@ -1,0 +1,105 @@
+package blobs
+
+import (
+	"context"
+	"errors"
+	"math"
+	"os"
+	"slices"
+	"time"
+)
+
+// sweepPacks removes the unwanted blobs from the packs that are old enough.
+func (s *Store) sweepPacks(ctx context.Context, w *sweep) error {
+	for obj, err := range s.listPacks(ctx) {
+		if err != nil {
+			return err
+		}
+		id, isPack := parsePackKey(obj.Key)
+		switch {
+		case !obj.ModTime.Before(w.before):
+		case isPack:
+			err = s.sweepPack(ctx, id, w)
+		case s.dir != nil && isTemporaryPack(obj.Key):
+			err = s.removeLeftover(ctx, obj.Key, w)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *Store) sweepPack(ctx context.Context, id packID, w *sweep) error {
+	s.rewriting.Lock()
+	defer s.rewriting.Unlock()
+	unwanted := func(r Ref) bool { return !w.keep(r.Sum) }
+	refs, blobs, _, err := s.readPack(ctx, id, func(refs []Ref) bool { return w.dry || !slices.ContainsFunc(refs, unwanted) })
+	if err != nil {
+		return err
+	}
+	if blobs != nil {
+		kept := slices.DeleteFunc(slices.Clone(blobs), func(b packedBlob) bool { return !w.keep(b.sum) })
+		if replaced, err := s.shrinkPack(ctx, id, blobs, kept, w.before); !replaced {
+			return err
+		}
+	}
+	for _, r := range refs {
+		if unwanted(r) {
+			w.done.Removed++
+			w.done.Bytes += int64(r.Size)
+		} else {
+			w.done.Kept++
+		}
+	}
+	return nil
+}
+
+// shrinkPack replaces a pack that has the blobs old by one with the blobs kept, unless the pack was renewed at or after
+// the given time. Only a pack in a directory can be renewed.
+//
+// touchPacked sets a file's time and then checks its size. If both happen before the replacement, the old file has
+// the new time afterwards, and it is written back. Otherwise touchPacked sees the change and fails.
+func (s *Store) shrinkPack(ctx context.Context, id packID, old, kept []packedBlob, before time.Time) (replaced bool, err error) {
+	defer s.packs.Remove(id)
+	renewed := func() bool { return false }
+	if s.dir != nil {
+		file, err := os.Open(s.dir.path(id.key()))
+		if err != nil {
+			return false, ignoreMissing(err)
+		}
+		defer file.Close()
+		renewed = func() bool {
+			info, err := file.Stat()
+			return err != nil || !info.ModTime().Before(before)
+		}
+	}
+	if renewed() {
+		return false, nil
+	}
+	if len(kept) == 0 {
+		err = ignoreNotFound(s.bucket.Delete(ctx, id.key()))
+	} else {
+		err = s.writeChecked(ctx, id.key(), encodePack(kept))
+	}
+	if renewed() {
+		return false, errors.Join(err, s.writeChecked(context.WithoutCancel(ctx), id.key(), encodePack(old)))
+	}
+	return err == nil, err
+}
+
+// deletePacked removes a blob from every pack, whatever its age.
+func (s *Store) deletePacked(ctx context.Context, sum [32]byte) error {
+	if s.index == nil {
+		return nil
+	}
+	if err := s.index.catchUp(ctx); err != nil {
+		return err
+	}
+	ids, err := s.index.packsOf(ctx, sum, math.MaxInt)
+	w := &sweep{keep: func(other [32]byte) bool { return other != sum }, before: endOfTime}
+	for i := 0; i < len(ids) && err == nil; i++ {
+		err = s.sweepPack(ctx, ids[i], w)
+	}
+	return err
+}

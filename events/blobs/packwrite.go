@@ -1,0 +1,191 @@
+package blobs
+
+import (
+	"bytes"
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/shardy-network/orchestrator/events"
+)
+
+const (
+	// maxBatchDelay is the longest that a blob waits for others to join its pack.
+	maxBatchDelay = 50 * time.Millisecond
+	// worthwhileBatch is the number of blobs from which a batch does not wait for more.
+	worthwhileBatch = 64
+	// maxBatches bounds the batches that are being filled or written.
+	maxBatches = 8
+	// batchTimeout limits the write of a batch, which no single caller's context governs.
+	batchTimeout = time.Minute
+)
+
+// A packer collects small blobs in batches, and writes each batch as one object. A batch is written when it is full or
+// maxBatchDelay old, or when it is urgent and no other one is being written.
+type packer struct {
+	write  func(context.Context, []packedBlob) error
+	ctx    context.Context // cancelled by close
+	cancel context.CancelFunc
+	writes sync.WaitGroup
+
+	mu       sync.Mutex          // guards the fields below, and those of the open batch
+	open     *batch              // the batch that is being filled, or nil
+	writing  int                 // the number of batches that are being written
+	finished chan struct{}       // closed and replaced when a write ends
+	pending  map[[32]byte]*batch // by the blobs of the open batch and of those being written
+}
+
+type batch struct {
+	blobs  []packedBlob
+	bytes  int
+	urgent bool
+	timer  *time.Timer
+
+	done chan struct{} // closed when err is set
+	err  error
+}
+
+func newPacker(write func(context.Context, []packedBlob) error) *packer {
+	p := &packer{write: write, finished: make(chan struct{}), pending: map[[32]byte]*batch{}}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	return p
+}
+
+// put returns when the blobs are durable. It does not retain their content.
+func (p *packer) put(ctx context.Context, blobs []events.Blob, urgent bool) error {
+	batches, err := p.add(ctx, blobs, urgent)
+	for i := 0; i < len(batches) && err == nil; i++ {
+		select {
+		case <-batches[i].done:
+			err = batches[i].err
+		case <-ctx.Done():
+			err = unavailable(ctx, ctx.Err())
+		}
+	}
+	return err
+}
+
+// add returns the batches that hold the blobs.
+func (p *packer) add(ctx context.Context, blobs []events.Blob, urgent bool) (batches []*batch, err error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, content := range blobs {
+		if err := p.awaitCapacity(ctx); err != nil {
+			return nil, err
+		}
+		b := p.pending[content.Sum()]
+		if b == nil {
+			b = p.addToOpen(content)
+		}
+		if b == p.open {
+			b.urgent = b.urgent || urgent || len(b.blobs) >= worthwhileBatch
+		}
+		if len(batches) == 0 || batches[len(batches)-1] != b {
+			batches = append(batches, b)
+		}
+	}
+	p.startIfIdle()
+	return batches, nil
+}
+
+// awaitCapacity waits until there is an open batch, or room for one. It releases p.mu meanwhile.
+func (p *packer) awaitCapacity(ctx context.Context) error {
+	for p.writing >= maxBatches && ctx.Err() == nil {
+		finished := p.finished
+		p.mu.Unlock()
+		select {
+		case <-finished:
+		case <-ctx.Done():
+		}
+		p.mu.Lock()
+	}
+	if p.ctx.Err() != nil {
+		return fmt.Errorf("%w: it is closed", ErrUnavailable)
+	}
+	return unavailable(ctx, ctx.Err())
+}
+
+func (p *packer) addToOpen(content events.Blob) *batch {
+	b := p.open
+	if b == nil {
+		b = &batch{done: make(chan struct{})}
+		p.open, b.timer = b, time.AfterFunc(maxBatchDelay, func() {
+			p.mu.Lock()
+			defer p.mu.Unlock()
+			if p.open == b {
+				p.start()
+			}
+		})
+	}
+	b.blobs, b.bytes = append(b.blobs, packedBlob{content.Sum(), bytes.Clone(content.Data())}), b.bytes+len(content.Data())
+	p.pending[content.Sum()] = b
+	if len(b.blobs) >= maxPackBlobs || b.bytes >= maxPackBytes {
+		p.start()
+	}
+	return b
+}
+
+func (p *packer) startIfIdle() {
+	if p.open != nil && p.open.urgent && p.writing == 0 {
+		p.start()
+	}
+}
+
+// start writes the open batch. The caller holds p.mu.
+func (p *packer) start() {
+	b := p.open
+	b.timer.Stop()
+	p.open = nil
+	p.writing++
+	p.writes.Go(func() {
+		ctx, cancel := context.WithTimeout(p.ctx, batchTimeout)
+		defer cancel()
+		if b.err = p.write(ctx, b.blobs); b.err != nil && p.ctx.Err() != nil {
+			b.err = fmt.Errorf("%w: it is closed", ErrUnavailable)
+		}
+		p.finish(b)
+	})
+}
+
+func (p *packer) finish(b *batch) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	for _, content := range b.blobs {
+		delete(p.pending, content.sum)
+	}
+	p.writing--
+	close(b.done)
+	close(p.finished)
+	p.finished = make(chan struct{})
+	p.startIfIdle()
+}
+
+// close fails the calls in flight, and waits for the writes to end.
+func (p *packer) close() {
+	p.mu.Lock()
+	p.cancel()
+	if p.open != nil {
+		p.start()
+	}
+	p.mu.Unlock()
+	p.writes.Wait()
+}
+
+// writeBatch stores a batch as a pack, or a single blob under its own key, which needs no event in the log.
+func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
+	if len(blobs) == 1 {
+		return s.upload(ctx, blobs[0].sum, blobs[0].data)
+	}
+	id := newPackID()
+	data := encodePack(blobs)
+	err := s.writeChecked(ctx, id.key(), data)
+	if err == nil {
+		s.packs.Add(id, newLoadedPack(blobs, int64(len(data))))
+		err = s.index.add(ctx, id, blobs)
+	}
+	if err != nil {
+		return fmt.Errorf("put blob: %w", err)
+	}
+	return nil
+}
