@@ -3,6 +3,7 @@ package esdbserver
 import (
 	"context"
 	"errors"
+	"slices"
 	"sync"
 	"time"
 
@@ -90,6 +91,10 @@ type groupReader struct {
 	free       int
 	total      int64
 }
+
+// hasCapacity reports whether the reader can take another event. An event that times out frees its
+// slot but stays in ch, so ch can be full although slots are free. group.mu must be held.
+func (r *groupReader) hasCapacity() bool { return r.free > 0 && len(r.ch) < cap(r.ch) }
 
 // delivery is an event that is queued for sending to a reader.
 type delivery struct {
@@ -216,12 +221,7 @@ func (g *group) wantsMore() bool {
 }
 
 func (g *group) hasCapacity() bool {
-	for _, r := range g.readers {
-		if r.free > 0 {
-			return true
-		}
-	}
-	return false
+	return slices.ContainsFunc(g.readers, (*groupReader).hasCapacity)
 }
 
 // readMore queues the next events. Parked events that are due for replay come first.

@@ -43,7 +43,7 @@ func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 			at = (g.nextReader + i) % len(g.readers)
 		}
 		r := g.readers[at]
-		if r.free == 0 {
+		if !r.hasCapacity() {
 			continue
 		}
 		g.nextReader = at + 1
@@ -55,10 +55,7 @@ func (g *group) dispatchOne(f *groupEvent, now time.Time) bool {
 		if t := messageTimeout(g.cfg.GetSettings()); t > 0 {
 			g.expiry = append(g.expiry, expiry{f: f, delivery: f.deliveries, at: now.Add(t)})
 		}
-		// r.free limits the unacknowledged events to the channel's capacity, so this normally does
-		// not block. It can block if an event timed out while it was still in the channel, because
-		// reclaim then increases r.free without emptying the channel.
-		r.ch <- &delivery{record: f.record, tries: f.tries}
+		r.ch <- &delivery{record: f.record, tries: f.tries} // Only this goroutine sends, so this cannot block.
 		return true
 	}
 	return false

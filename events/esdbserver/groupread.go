@@ -73,6 +73,9 @@ func (s *Server) readGroup(ss *groupStream) error {
 	for {
 		select {
 		case d := <-r.ch:
+			if len(r.ch) == size-1 { // The group may be waiting for space in the channel.
+				g.wake()
+			}
 			m, err := g.message(ctx, d, text)
 			if err == nil {
 				err = ss.Send(m)
