@@ -151,7 +151,7 @@ func TestAccess(t *testing.T) {
 					t.Errorf("append to the reserved stream %s succeeded", stream)
 				}
 			}
-			_, err = client.DeleteStream(ctx, "worker-1", esdb.DeleteStreamOptions{})
+			_, err = client.DeleteStream(ctx, "job-1", esdb.DeleteStreamOptions{})
 			check("delete", c.protects, err)
 			_, err = client.TombstoneStream(ctx, "worker-"+c.principal, esdb.TombstoneStreamOptions{})
 			check("tombstone", c.protects, err)

@@ -129,14 +129,12 @@ func TestSoftDelete(t *testing.T) {
 	if err != nil || now.TruncateBefore() == nil || *now.TruncateBefore() != 2 || now.MaxCount() != nil {
 		t.Errorf("metadata %+v, %v", now, err)
 	}
-	// A stream that never existed can be deleted, unless the client expects it to exist.
-	for want, refused := range map[esdb.ExpectedRevision]bool{esdb.Any{}: false, esdb.NoStream{}: false, esdb.Revision(0): true, esdb.StreamExists{}: true} {
-		_, err := c.DeleteStream(ctx, fmt.Sprintf("never-%T", want), esdb.DeleteStreamOptions{ExpectedRevision: want})
-		if (err != nil) != refused || refused && !strings.Contains(err.Error(), "WrongExpectedVersion") {
+	for _, want := range []esdb.ExpectedRevision{esdb.Any{}, esdb.NoStream{}, esdb.Revision(0), esdb.StreamExists{}} {
+		_, err := c.DeleteStream(ctx, "never", esdb.DeleteStreamOptions{ExpectedRevision: want})
+		if err == nil || !strings.Contains(err.Error(), "WrongExpectedVersion") {
 			t.Errorf("delete of a missing stream with expectation %T: %v", want, err)
 		}
 	}
-	put(t, c, "never-esdb.Any", esdb.NoStream{}, event("F", `{}`))
 	rs, err := c.ReadAll(ctx, esdb.ReadAllOptions{From: esdb.Start{}}, 99)
 	if err != nil {
 		t.Fatal(err)
@@ -155,8 +153,8 @@ func TestSoftDelete(t *testing.T) {
 			deletions++
 		}
 	}
-	if deletions != 3 {
-		t.Errorf("%d deletions are seen in the whole log, want 3", deletions)
+	if deletions != 1 {
+		t.Errorf("%d deletions are seen in the whole log, want 1", deletions)
 	}
 }
 

@@ -3,7 +3,6 @@ package esdbserver
 import (
 	"context"
 	"errors"
-	"fmt"
 	"hash/maphash"
 	"sync/atomic"
 
@@ -32,47 +31,69 @@ func (s *streamSet) mayContain(stream string) bool {
 	return word.Load()&bit != 0
 }
 
-// delete soft-deletes a stream: it hides the events, and replaces the stream's metadata with a $tb
-// ("truncate before") of softDeleted. As in EventStoreDB, deleting a missing stream is an error
-// only if the client expected the stream to exist.
+// delete soft-deletes a stream by the rules in softdelete.go. The mark replaces all of the stream's
+// metadata.
 func (s *Server) delete(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv1.DeleteResponse, error) {
 	stream, want, err := s.parseDelete(ctx, q)
 	if err != nil {
 		return nil, err
 	}
-	before, err := s.streamInfo(ctx, stream)
-	if err != nil {
-		return nil, err
-	}
+	locks := lockSet{}.with(stream, true)
+	s.locks.lock(locks)
+	defer s.locks.unlock(locks)
 	ctx, cancel := s.detachedContext()
 	defer cancel()
-	err = s.log.Delete(ctx, stream, want)
-	var conflict *events.Conflict
-	if want == events.Exists && before.deleted && (errors.Is(err, events.ErrNotFound) || errors.As(err, &conflict) && conflict.Got == events.Absent) {
-		return nil, streamDeleted(stream)
-	}
-	if errors.Is(err, events.ErrNotFound) && want != events.Exists {
-		s.deletedEmpty.add(stream)
-		err = nil
-	}
+	pos, err := s.softDelete(ctx, stream, want)
 	if err != nil {
-		return nil, deleteError("Delete", stream, err)
+		return nil, deleteError("Delete", stream, want, err)
+	}
+	return deletedAt(pos), nil
+}
+
+func (s *Server) softDelete(ctx context.Context, stream string, want events.Expect) (events.Position, error) {
+	st, err := s.streamState(ctx, stream)
+	if err != nil {
+		return 0, err
+	}
+	if !st.exists() {
+		return 0, &events.Conflict{Stream: stream, Want: want, Got: events.Absent}
+	}
+	if want, err = st.translate(want); err != nil {
+		return 0, err
+	}
+	s.beforeMark(stream, &st)
+	if !deletedInLog(stream) {
+		return s.writeMark(ctx, stream, want, &st)
+	}
+	if err := s.log.Delete(ctx, stream, want); err != nil && !errors.Is(err, events.ErrNotFound) {
+		return 0, err
 	}
 	if _, ok := metadataOf(stream); ok || len(stream)+len(metadataPrefix) > events.MaxStreamName {
-		head, err := s.log.Head(ctx)
-		if err != nil {
-			return nil, err
-		}
-		return deletedAt(head), nil
+		return s.log.Head(ctx)
 	}
-	got, err := s.log.Append(ctx, metadataPrefix+stream, events.Any, events.Draft{
-		ID: newUUID(), Type: typeMetadata, JSON: true, Data: fmt.Appendf(nil, `{"$tb":%d}`, softDeleted),
-	})
+	return s.writeMark(ctx, stream, events.Any, &st)
+}
+
+// writeMark marks a stream as deleted if it matches want, which is an expectation for the log.
+func (s *Server) writeMark(ctx context.Context, stream string, want events.Expect, st *streamState) (events.Position, error) {
+	mark, err := truncatedBefore(nil, softDeleted)
 	if err != nil {
-		return nil, err
+		return 0, err
 	}
-	s.ids.setNotDeleted(stream, false)
-	return deletedAt(got.Pos), nil
+	// The log link appends without the stream's lock, but it is offered only for an atomic log.
+	if log, ok := s.log.(events.Atomic); ok {
+		got, err := log.AppendAll(ctx, events.Batch{Stream: stream, Want: want},
+			events.Batch{Stream: metadataPrefix + stream, Want: events.Any, Events: []events.Draft{mark}})
+		if err != nil {
+			return 0, err
+		}
+		return got[1].Pos, nil
+	}
+	if err := st.check(stream, want); err != nil {
+		return 0, err
+	}
+	got, err := s.log.Append(ctx, metadataPrefix+stream, events.Any, mark)
+	return got.Pos, err
 }
 
 // tombstone deletes a stream permanently.
@@ -85,9 +106,16 @@ func (s *Server) tombstone(ctx context.Context, q *esdbv1.DeleteRequest) (*esdbv
 	if !ok {
 		return nil, events.ErrUnsupported
 	}
-	got, err := t.Tombstone(ctx, stream, want, events.Draft{ID: newUUID(), Type: typeTombstone, JSON: true, Data: []byte("{}")})
+	locks := lockSet{}.with(stream, true)
+	s.locks.lock(locks)
+	defer s.locks.unlock(locks)
+	inLog, err := s.logExpectation(ctx, events.Batch{Stream: stream, Want: want})
 	if err != nil {
-		return nil, deleteError("Tombstone", stream, err)
+		return nil, withStream(stream, err)
+	}
+	got, err := t.Tombstone(ctx, stream, inLog, events.Draft{ID: newUUID(), Type: typeTombstone, JSON: true, Data: []byte("{}")})
+	if err != nil {
+		return nil, deleteError("Tombstone", stream, want, err)
 	}
 	return deletedAt(got.Pos), nil
 }
@@ -101,13 +129,9 @@ func (s *Server) parseDelete(ctx context.Context, q *esdbv1.DeleteRequest) (stri
 	return stream, want, err
 }
 
-func deleteError(op, stream string, err error) error {
-	var conflict *events.Conflict
-	switch {
-	case errors.As(err, &conflict):
-		return wrongVersion(op, conflict)
-	case errors.Is(err, events.ErrNotFound):
-		return wrongVersion(op, &events.Conflict{Stream: stream, Want: events.Exists, Got: events.Absent})
+func deleteError(op, stream string, want events.Expect, err error) error {
+	if c, ok := errors.AsType[*events.Conflict](err); ok {
+		return wrongVersion(op, &events.Conflict{Stream: stream, Want: want, Got: c.Got})
 	}
 	return withStream(stream, err)
 }

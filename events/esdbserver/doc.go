@@ -17,7 +17,8 @@
 //
 // A retried append is recognised by its event IDs. If it has an expected revision, the log finds
 // the first attempt however old it is. Otherwise the first attempt is found if it is among the last
-// 65,536 events, including those from before a restart (ids.go).
+// 65,536 events, including those from before a restart (ids.go). A soft delete does not change this
+// (softdelete.go).
 //
 // A call is authenticated and authorised (access.go), its messages are converted to drafts or
 // positions (append.go, read.go), and the log executes it. Every error is converted in one place

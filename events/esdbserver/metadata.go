@@ -16,13 +16,14 @@ import (
 const metadataPrefix = "$$"
 
 // softDeleted is the value of the metadata key $tb ("truncate before") that marks a stream as
-// deleted. The stream is also deleted in the log itself, so reads need not consider this value.
+// deleted (softdelete.go).
 const softDeleted = math.MaxInt64
 
 // visibleRange is the part of a stream that its metadata allows clients to read.
 type visibleRange struct {
-	first uint64    // lower revisions are hidden
-	since time.Time // older events are hidden
+	first   uint64    // lower revisions are hidden
+	since   time.Time // older events are hidden
+	deleted bool      // whether the stream is soft-deleted
 }
 
 func (w visibleRange) contains(r *events.Record) bool {
@@ -46,10 +47,11 @@ type streamMetadata struct {
 // streamInfo is the parsed metadata of a stream. The zero value describes a stream without
 // metadata.
 type streamInfo struct {
-	exists  bool
-	rev     uint64 // the revision of the metadata event
-	data    []byte
-	deleted bool // whether the stream is soft-deleted
+	exists bool
+	rev    uint64 // the revision of the metadata event
+	pos    events.Position
+	data   []byte
+	marked bool // whether $tb is softDeleted
 
 	maxCount uint64
 	maxAge   time.Duration
@@ -78,7 +80,7 @@ func parseMetadata(b []byte) (a streamInfo) {
 		a.maxAge = time.Duration(n) * time.Second
 	}
 	if n, err := m.Before.Int64(); err == nil && n > 0 {
-		if a.deleted = n == softDeleted; !a.deleted {
+		if a.marked = n == softDeleted; !a.marked {
 			a.before = uint64(n)
 		}
 	}
@@ -89,7 +91,7 @@ func parseMetadata(b []byte) (a streamInfo) {
 // softDeletes reports whether the last draft is metadata that marks the stream as deleted.
 func softDeletes(drafts []events.Draft) bool {
 	d := drafts[len(drafts)-1]
-	return d.Type == typeMetadata && parseMetadata(d.Data).deleted
+	return d.Type == typeMetadata && parseMetadata(d.Data).marked
 }
 
 // streamInfo reads the metadata of a stream.
@@ -106,7 +108,7 @@ func (s *Server) streamInfo(ctx context.Context, stream string) (a streamInfo, e
 		}
 		if r.Type == typeMetadata {
 			a = parseMetadata(r.Data)
-			a.exists, a.rev, a.data = true, r.Rev, r.Data
+			a.exists, a.rev, a.pos, a.data = true, r.Rev, r.Pos, r.Data
 		}
 	}
 	return a, nil
@@ -124,6 +126,13 @@ func (s *Server) visibleRange(ctx context.Context, stream string) (w visibleRang
 		return w, err
 	}
 	w.first = a.before
+	if a.marked {
+		st, err := s.streamState(ctx, stream)
+		if err != nil {
+			return w, err
+		}
+		a, w.first, w.deleted = st.meta, st.first, st.deleted
+	}
 	if a.maxAge > 0 {
 		w.since = time.Now().Add(-a.maxAge)
 	}

@@ -181,14 +181,16 @@ func (r *reader) stream(stream string) error {
 	if err != nil {
 		return err
 	}
-	if !ok {
+	var w visibleRange
+	if ok {
+		if w, err = r.s.visibleRange(ctx, stream); err != nil {
+			return err
+		}
+	}
+	if !ok || w.deleted {
 		return r.ss.SendMsg(&esdbv1.ReadResponse{Content: &esdbv1.ReadResponse_StreamNotFound_{
 			StreamNotFound: &esdbv1.ReadResponse_StreamNotFound{StreamIdentifier: identifier(stream)},
 		}})
-	}
-	w, err := r.s.visibleRange(ctx, stream)
-	if err != nil {
-		return err
 	}
 	from, fromEnd := uint64(0), false
 	switch v := r.o.GetStream().GetFrom().(type) {

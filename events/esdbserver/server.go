@@ -35,6 +35,7 @@ type Server struct {
 	hub  *hub
 	ids  recentIDs
 
+	locks        streamLocks
 	deletedEmpty streamSet // the streams that were deleted while they had no events; see clearDeletedMark
 
 	groups *groups

@@ -2,8 +2,8 @@ package esdbserver
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
+	"slices"
 
 	"github.com/shardy-network/orchestrator/events"
 	esdbv1 "github.com/shardy-network/orchestrator/proto/shardy/esdb/v1"
@@ -25,9 +25,12 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 	if len(drafts) == 0 {
 		return s.checkExpectation(ctx, stream, want)
 	}
+	locks := lockSet{}.with(stream, false)
+	s.locks.lock(locks)
+	defer s.locks.unlock(locks)
 	ctx, cancel := s.detachedContext()
 	defer cancel()
-	if anyRevision(want) {
+	if needsIDs(stream, want) {
 		release, err := s.ids.lockAppend(ctx, drafts[0].ID)
 		if err != nil {
 			return nil, err
@@ -37,19 +40,39 @@ func (s *Server) write(ctx context.Context, stream string, want events.Expect, d
 			return again, err
 		}
 	}
-	got, err := s.appendToLog(ctx, stream, want, drafts)
+	all, err := s.withRecreation(ctx, stream, drafts)
 	if err != nil {
 		return nil, err
 	}
-	s.ids.add(stream, got.Rev, drafts)
-	s.clearDeletedMark(ctx, stream, got.Rev+1-uint64(len(drafts)))
-	if of, ok := metadataOf(stream); ok && softDeletes(drafts) {
-		if err := s.log.Delete(ctx, of, events.Any); err != nil && !errors.Is(err, events.ErrNotFound) {
-			return nil, err
-		}
-		s.ids.setNotDeleted(of, false)
+	got, err := s.appendToLog(ctx, events.Batch{Stream: stream, Want: want, Events: all})
+	if err == nil {
+		got, err = s.finishAppend(ctx, stream, drafts, len(all)-len(drafts), got)
+	}
+	if err != nil {
+		return nil, err
 	}
 	return appendSuccess(got.Rev, got.Pos), nil
+}
+
+// finishAppend runs after the log has accepted a client's drafts, followed by extra events of the
+// server. It returns the revision and position of the client's last event.
+func (s *Server) finishAppend(ctx context.Context, stream string, drafts []events.Draft, extra int, got events.Appended) (_ events.Appended, err error) {
+	got.Rev -= uint64(extra)
+	s.ids.add(stream, got.Rev, drafts)
+	s.clearDeletedMark(ctx, stream, got.Rev+1-uint64(len(drafts)))
+	if extra > 0 {
+		got.Pos, err = s.positionOf(ctx, stream, got.Rev)
+	} else if of, ok := metadataOf(stream); ok && softDeletes(drafts) && deletedInLog(of) {
+		if err = s.log.Delete(ctx, of, events.Any); errors.Is(err, events.ErrNotFound) {
+			err = nil
+		}
+	}
+	return got, err
+}
+
+// needsIDs reports whether only the recent IDs can reveal that an append is repeated.
+func needsIDs(stream string, want events.Expect) bool {
+	return anyRevision(want) || want == events.Absent && deletedInLog(stream)
 }
 
 func anyRevision(want events.Expect) bool { return want == events.Any || want == events.Exists }
@@ -76,114 +99,61 @@ func (s *Server) findDuplicate(ctx context.Context, stream string, want events.E
 	if known == 0 {
 		return nil, nil
 	}
-	last, exists, err := s.lastRevision(ctx, stream)
+	st, err := s.streamState(ctx, stream)
 	switch {
 	case err != nil:
 		return nil, err
-	case !exists && want == events.Exists:
-		return nil, nil // The log will reject the append.
+	case want == events.Exists && st.check(stream, want) != nil:
+		return nil, nil // The expectation is checked first, so the append will be rejected.
 	case known < len(drafts):
-		got := events.Absent
-		if exists {
-			got = events.At(last)
-		}
-		return nil, &events.Conflict{Stream: stream, Want: want, Got: got}
+		return nil, &events.Conflict{Stream: stream, Want: want, Got: st.stored}
 	}
-	pos := events.Position(0) // A deleted event no longer has a position.
-	for r, err := range s.log.Read(ctx, stream, events.Span{From: rev, Limit: 1}) {
-		if err != nil && !errors.Is(err, events.ErrNotFound) {
-			return nil, err
-		}
-		if err == nil && r.Rev == rev {
-			pos = r.Pos
-		}
+	pos, err := s.positionOf(ctx, stream, rev)
+	if err != nil {
+		return nil, err
 	}
 	return appendSuccess(rev, pos), nil
 }
 
-// appendToLog appends to one stream, with EventStoreDB's semantics for the expectation
-// events.Exists.
-func (s *Server) appendToLog(ctx context.Context, stream string, want events.Expect, drafts []events.Draft) (events.Appended, error) {
-	got, err := s.log.Append(ctx, stream, want, drafts...)
-	var conflict *events.Conflict
-	if want != events.Exists || !errors.As(err, &conflict) || conflict.Got != events.Absent {
-		return got, err
+// appendToLog appends to one stream. It reads the stream's metadata only if the log alone cannot
+// decide whether the expectation holds.
+func (s *Server) appendToLog(ctx context.Context, p events.Batch) (got events.Appended, err error) {
+	tried := p.Want != events.Exists || s.ids.isNotDeleted(p.Stream)
+	if tried {
+		if got, err = s.log.Append(ctx, p.Stream, p.Want, p.Events...); !errors.Is(err, events.ErrConflict) {
+			return got, err
+		}
 	}
-	m, infoErr := s.streamInfo(ctx, stream)
-	switch {
-	case infoErr != nil:
-		return got, infoErr
-	case m.deleted: // EventStoreDB distinguishes a deleted stream from one that never existed.
-		return got, events.ErrDeleted
-	case m.exists: // EventStoreDB treats a stream that has only metadata as existing.
-		return s.log.Append(ctx, stream, events.Absent, drafts...)
+	want, stateErr := s.logExpectation(ctx, p)
+	if stateErr != nil {
+		return got, stateErr
 	}
-	return got, err
+	if !tried || want != p.Want {
+		got, err = s.log.Append(ctx, p.Stream, want, p.Events...)
+	}
+	return got, asRequested(err, p)
 }
 
-// clearDeletedMark runs after an append whose first event has the revision first. If the stream's
-// metadata still marks it as soft-deleted, it updates the metadata. To save reading the metadata,
-// it skips streams that are known not to be deleted. It also skips an append at revision 0, unless
-// this server may have deleted the stream while it had no events.
-func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
-	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.mayContain(stream) || s.ids.isNotDeleted(stream) {
-		return
-	}
-	m, err := s.streamInfo(ctx, stream)
-	if err == nil && m.deleted {
-		err = s.revive(ctx, stream, m)
-	}
-	if err != nil {
-		s.cfg.Logger.Warn("failed to clear the deletion mark in the metadata of a stream", "stream", stream, "error", err)
-		return
-	}
-	s.ids.setNotDeleted(stream, true)
-}
-
-// revive updates the metadata of a soft-deleted stream that has events again. It sets $tb
-// ("truncate before") to the revision of the first new event.
-func (s *Server) revive(ctx context.Context, stream string, m streamInfo) error {
-	values := map[string]json.RawMessage{}
-	if err := json.Unmarshal(m.data, &values); err != nil {
-		return err
-	}
-	for r, err := range s.log.Read(ctx, stream, events.Span{Limit: 1}) {
-		if errors.Is(err, events.ErrNotFound) || errors.Is(err, events.ErrDeleted) {
-			return nil // The stream has been deleted again.
+// asRequested makes a conflict name the client's expectation instead of its translation.
+func asRequested(err error, parts ...events.Batch) error {
+	if c, ok := errors.AsType[*events.Conflict](err); ok {
+		if i := slices.IndexFunc(parts, func(p events.Batch) bool { return p.Stream == c.Stream }); i >= 0 {
+			return &events.Conflict{Stream: c.Stream, Want: parts[i].Want, Got: c.Got}
 		}
-		if err != nil {
-			return err
-		}
-		begin, err := json.Marshal(r.Rev)
-		if err != nil {
-			return err
-		}
-		values["$tb"] = begin
-	}
-	data, err := json.Marshal(values)
-	if err != nil {
-		return err
-	}
-	_, err = s.log.Append(ctx, metadataPrefix+stream, events.At(m.rev), events.Draft{ID: newUUID(), Type: typeMetadata, JSON: true, Data: data})
-	if errors.Is(err, events.ErrConflict) {
-		return nil // Another call has updated the metadata.
 	}
 	return err
 }
 
 // checkExpectation handles an append without events, which succeeds if the expectation holds.
 func (s *Server) checkExpectation(ctx context.Context, stream string, want events.Expect) (*esdbv1.AppendResponse_Success, error) {
-	last, exists, err := s.lastRevision(ctx, stream)
+	st, err := s.streamState(ctx, stream)
+	if err == nil {
+		err = st.check(stream, want)
+	}
 	if err != nil {
 		return nil, err
 	}
-	got := events.Absent
-	if exists {
-		got = events.At(last)
-	}
-	if want != events.Any && want != got && (want != events.Exists || !exists) {
-		return nil, &events.Conflict{Stream: stream, Want: want, Got: got}
-	}
+	last, exists := st.stored.Rev()
 	a := appendSuccess(last, 0)
 	if !exists {
 		a.Current = &esdbv1.AppendResponse_Success_NoStream{NoStream: &esdbv1.Empty{}}
@@ -191,12 +161,18 @@ func (s *Server) checkExpectation(ctx context.Context, stream string, want event
 	return a, nil
 }
 
-// appendAll appends to several streams atomically. If no part has an expected revision, it first
-// checks the recent IDs for a duplicate.
+// appendAll appends to several streams atomically. If the log cannot recognise a retry by any of
+// the parts, it first checks the recent IDs for a duplicate.
 func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.Appended, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
 	}
+	var locks lockSet
+	for _, p := range parts {
+		locks = locks.with(p.Stream, false)
+	}
+	s.locks.lock(locks)
+	defer s.locks.unlock(locks)
 	ctx, cancel := s.detachedContext()
 	defer cancel()
 	if first := firstEvent(parts); first != nil {
@@ -209,28 +185,68 @@ func (s *Server) appendAll(ctx context.Context, parts []events.Batch) ([]events.
 			return got, err
 		}
 	}
-	got, err := s.log.(events.Atomic).AppendAll(ctx, parts...)
+	written, got, err := s.appendAllToLog(ctx, parts)
 	if err != nil {
 		return nil, err
 	}
 	for i, p := range parts {
-		if len(p.Events) > 0 {
-			s.ids.add(p.Stream, got[i].Rev, p.Events)
-			s.clearDeletedMark(ctx, p.Stream, got[i].Rev+1-uint64(len(p.Events)))
+		if len(p.Events) == 0 {
+			continue
+		}
+		if got[i], err = s.finishAppend(ctx, p.Stream, p.Events, len(written[i].Events)-len(p.Events), got[i]); err != nil {
+			return nil, err
 		}
 	}
 	return got, nil
 }
 
-// firstEvent returns the first event of the parts if they all accept any revision, and nil
-// otherwise.
+// appendAllToLog is appendToLog for several streams. It also returns the parts as it wrote them.
+func (s *Server) appendAllToLog(ctx context.Context, parts []events.Batch) (written []events.Batch, got []events.Appended, err error) {
+	log := s.log.(events.Atomic)
+	if !slices.ContainsFunc(parts, func(p events.Batch) bool {
+		_, ok := metadataOf(p.Stream)
+		return ok || p.Want == events.Exists && !s.ids.isNotDeleted(p.Stream)
+	}) {
+		if got, err = log.AppendAll(ctx, parts...); !errors.Is(err, events.ErrConflict) {
+			return parts, got, err
+		}
+	}
+	written = slices.Clone(parts)
+	changed := err == nil
+	for i, p := range parts {
+		want, err := s.logExpectation(ctx, p)
+		if errors.Is(err, events.ErrDeleted) {
+			// These calls report ErrDeleted only for a tombstone. A soft-deleted stream is a conflict.
+			if _, _, err = s.lastRevision(ctx, p.Stream); err == nil {
+				err = &events.Conflict{Stream: p.Stream, Want: p.Want, Got: events.Absent}
+			}
+		}
+		if err == nil {
+			written[i].Events, err = s.withRecreation(ctx, p.Stream, p.Events)
+		}
+		if err != nil {
+			return nil, nil, err
+		}
+		written[i].Want, changed = want, changed || want != p.Want
+	}
+	if changed {
+		got, err = log.AppendAll(ctx, written...)
+	}
+	return written, got, asRequested(err, parts...)
+}
+
+// firstEvent returns the first event of the parts if all that have events need the recent IDs, and
+// nil otherwise.
 func firstEvent(parts []events.Batch) (first *events.Draft) {
-	for i := range parts {
-		if !anyRevision(parts[i].Want) {
+	for _, p := range parts {
+		if len(p.Events) == 0 {
+			continue
+		}
+		if !needsIDs(p.Stream, p.Want) {
 			return nil
 		}
-		if first == nil && len(parts[i].Events) > 0 {
-			first = &parts[i].Events[0]
+		if first == nil {
+			first = &p.Events[0]
 		}
 	}
 	return first

@@ -157,9 +157,14 @@ func TestDeletingAMissingStreamKeepsChainsInOneSync(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer client.Close()
+	// A stream without events can be deleted only if it has metadata.
+	if _, err := client.SetStreamMetadata(t.Context(), "missing", esdb.AppendToStreamOptions{}, esdb.StreamMetadata{}); err != nil {
+		t.Fatal(err)
+	}
 	if _, err := client.DeleteStream(t.Context(), "missing", esdb.DeleteStreamOptions{}); err != nil {
 		t.Fatal(err)
 	}
+	log.syncs.Store(0)
 	l := s.open(kurrent.Options{})
 	var appends []events.Chained
 	for i := range 100 {
