@@ -20,9 +20,10 @@ import (
 	"github.com/shardy-network/orchestrator/proto/shardy/operator/v1/operatorv1connect"
 )
 
-// TestMain lets the test binary act as the worker processes that shardy dev starts.
+// TestMain lets the test binary act as the worker processes that shardy dev starts, and as the
+// command shardy for a script that runs it under that name.
 func TestMain(m *testing.M) {
-	if len(os.Args) > 1 && (os.Args[1] == "worker" || os.Args[1] == "sandbox-child") {
+	if len(os.Args) > 1 && (os.Args[1] == "worker" || os.Args[1] == "sandbox-child") || filepath.Base(os.Args[0]) == "shardy" {
 		main()
 	}
 	os.Exit(m.Run())
