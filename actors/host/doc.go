@@ -70,7 +70,8 @@
 // In all other modes, step 2 returns only when the facts are durable, and the entity's own goroutine runs steps 3 to 7
 // before it takes the next command. A fenced append succeeds only if no other process has taken the shard since this
 // one did. If the outcome of an append is unknown, the entity waits for the log and then searches its stream for the
-// command's ID, so that the command is not applied twice.
+// command's ID, so that the command is not applied twice. The job of a chunk appends its first result together with
+// the next one (paired.go).
 //
 // In every mode, observers see the facts of one entity in order. There is no such guarantee across entities.
 //

@@ -46,6 +46,7 @@ type entityActor struct {
 	job      *jobContext
 	ticket   *ahead.Ticket // the append of the current decision, if it is in a chain
 	blocking bool          // whether the goroutine has left the host's queue; see mayBlock
+	held     *heldResult   // see paired.go; nil unless a request waits for the next one
 	deadline *deadline     // the deadline that the entity armed last; nil if there is none, or if deadlines.parked holds it
 }
 
@@ -54,7 +55,13 @@ func (e *entityActor) Receive(ctx actor.Context) {
 	defer e.rejoin()
 	switch m := ctx.Message().(type) {
 	case *request:
-		e.process(m)
+		e.process(ctx.Self(), m)
+	case *heldResult:
+		if e.held == m {
+			e.handleHeld()
+		}
+	case *actor.Stopping:
+		e.handleHeld()
 	case *actor.Stopped, *actor.Restarting:
 		// reset hands the entity's deadline to the parent and frees its state, which would
 		// otherwise leak because protoactor-go's list of children retains some stopped actors.
@@ -117,10 +124,10 @@ func (e *entityActor) waitForLog(err error, try int) bool {
 // process handles a request, and removes the entity from memory if it is finished and has no
 // further requests. An entity without facts is removed too, because it has no state to keep; after
 // a restart, every slot that was never dispatched is such an entity.
-func (e *entityActor) process(req *request) {
+func (e *entityActor) process(self *actor.PID, req *request) {
 	e.bind(req.to)
 	e.entry = req.entry
-	e.handle(req)
+	e.handleOrHold(self, req)
 	done := e.loaded && (e.entity.Done() || e.expect == events.Absent)
 	// Hand the deadline to the parent first, because another actor may load the entity as soon as
 	// this one is free.
@@ -135,6 +142,7 @@ func (e *entityActor) process(req *request) {
 // reset removes all traces of the current entity from the actor.
 func (e *entityActor) reset() {
 	e.parkDeadline()
+	e.takeHeld() // Only a panic leaves one. The slot repeats its report when the job is reloaded.
 	*e = entityActor{parent: e.parent, blocking: e.blocking}
 }
 
@@ -244,12 +252,11 @@ func (e *entityActor) repeatEffectsExcept(skip func(actors.Effect) bool) {
 // handle completes a request, retrying it across outages of the log. A request whose caller can
 // retry (see requestKind.failsFast) gets its error at once. Even then, if the outcome of its append
 // is unknown, handle searches the stream for the facts after the outage, so that their effects are
-// not lost.
-func (e *entityActor) handle(req *request) {
+// not lost. unconfirmed is nil, or a decision on the request whose append has an unknown outcome.
+func (e *entityActor) handle(req *request, unconfirmed *actors.Decision) {
 	if req.job != nil {
 		e.job = req.job
 	}
-	var unconfirmed *actors.Decision // a decision whose append has an unknown outcome
 	for try := 0; ; try++ {
 		var err error
 		if unconfirmed, err = e.attempt(req, unconfirmed); err == nil {
@@ -462,12 +469,9 @@ var encoders = sync.Pool{New: func() any { return new(events.Encoder) }}
 // append writes the facts of one decision at the expected revision. If the outcome is appended,
 // commit has adopted the decision, and the log calls commit.synced when the facts are durable.
 func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit) (appendOutcome, error) {
-	h := e.parent.host
 	encoder := encoders.Get().(*events.Encoder)
 	defer encoders.Put(encoder)
-	drafts, err := encoder.Encode(events.Origin{
-		ID: req.id, Command: req.cmd, Node: h.cfg.Node, Epoch: req.shard.epoch, Rules: req.rules,
-	}, d.Facts)
+	drafts, err := encoder.Encode(e.origin(req), d.Facts)
 	if err != nil {
 		return notAttempted, err
 	}
@@ -487,8 +491,12 @@ func (e *entityActor) append(req *request, d actors.Decision, commit *postCommit
 	return e.appendDirectly(req, d, drafts, commit)
 }
 
-// appendDirectly is append for facts that are not in a chain.
-func (e *entityActor) appendDirectly(req *request, d actors.Decision, drafts []events.Draft, commit *postCommit) (appendOutcome, error) {
+func (e *entityActor) origin(req *request) events.Origin {
+	return events.Origin{ID: req.id, Command: req.cmd, Node: e.parent.host.cfg.Node, Epoch: req.shard.epoch, Rules: req.rules}
+}
+
+// write appends drafts to the entity's stream at the expected revision, through the log of its shard.
+func (e *entityActor) write(s *shard, synced func(error), drafts []events.Draft) (events.Appended, error) {
 	e.mayBlock()
 	h := e.parent.host
 	ctx := h.ctx
@@ -497,7 +505,13 @@ func (e *entityActor) appendDirectly(req *request, d actors.Decision, drafts []e
 		ctx, cancel = context.WithTimeout(ctx, h.cfg.AppendTimeout)
 		defer cancel()
 	}
-	at, err := req.shard.log.AppendAhead(ctx, e.stream, e.expect, commit.synced, drafts...)
+	return s.log.AppendAhead(ctx, e.stream, e.expect, synced, drafts...)
+}
+
+// appendDirectly is append for facts that are not in a chain.
+func (e *entityActor) appendDirectly(req *request, d actors.Decision, drafts []events.Draft, commit *postCommit) (appendOutcome, error) {
+	h := e.parent.host
+	at, err := e.write(req.shard, commit.synced, drafts)
 	if err == nil {
 		e.expect = events.At(at.Rev)
 		h.appended(e.addr, at.Pos, d.Facts)
@@ -571,31 +585,40 @@ func (e *entityActor) apply(req *request, d actors.Decision, commit *postCommit)
 	if _, submitted := d.Facts[0].(*eventv1.JobSubmitted); submitted && e.chained() {
 		e.parent.noteSubmitted(e.entry)
 	}
-	for _, f := range d.Facts {
+	e.evolve(d.Facts)
+	e.react(req, d, e.entity.React(d.Facts), commit)
+}
+
+func (e *entityActor) evolve(facts []events.Fact) {
+	for _, f := range facts {
 		if err := e.entity.Evolve(f); err != nil {
 			e.loaded = false
 			panic(fmt.Errorf("evolve %s: %w", e.stream, err))
 		}
 	}
-	e.react(req, d, commit)
 }
 
 // completeWritten completes a request whose append reported an error, but whose facts were found when the entity was
-// reloaded. They are durable, and the state includes them.
+// reloaded.
 func (e *entityActor) completeWritten(req *request, d actors.Decision) {
+	e.completeDurable(req, d, e.entity.React(d.Facts))
+}
+
+// completeDurable completes a request whose facts are durable, and are included in the state.
+func (e *entityActor) completeDurable(req *request, d actors.Decision, effects []actors.Effect) {
 	commit := &postCommit{host: e.parent.host, entity: e.addr}
 	commit.synced(nil)
 	commit.adopt(req, d, e.job)
 	defer commit.arrive()
-	e.react(req, d, commit)
+	e.react(req, d, effects, commit)
 }
 
 // react starts the internal effects of a decision. It stores the external ones in commit, which
 // runs them when the facts are durable.
-func (e *entityActor) react(req *request, d actors.Decision, commit *postCommit) {
+func (e *entityActor) react(req *request, d actors.Decision, effects []actors.Effect, commit *postCommit) {
 	h := e.parent.host
 	h.counters.events.Add(int64(len(d.Facts)))
 	h.checks.Allowances.Appended(e.entity, d.Facts)
 	h.scans.noteAppend(e.addr)
-	commit.effects = e.runInternalEffects(req.id, e.entity.React(d.Facts), false)
+	commit.effects = e.runInternalEffects(req.id, effects, false)
 }

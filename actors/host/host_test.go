@@ -578,7 +578,7 @@ func TestFreedActorDropsItsState(t *testing.T) {
 		in := s.children[addr]
 		in.pending++
 		s.mu.Unlock()
-		e.process(&request{to: addr, id: randomCommandID(), cmd: cmd, shard: s, entry: in})
+		e.process(nil, &request{to: addr, id: randomCommandID(), cmd: cmd, shard: s, entry: in})
 	}
 	give(submit)
 	if e.addr != addr || e.entity.Done() {
