@@ -36,6 +36,7 @@ type batchCall struct {
 	budget *semaphore.Weighted
 
 	work sync.WaitGroup
+	idle chan func() // passes an append to a goroutine that has finished one; closed by finish
 	// for each stream with appends in flight, a channel that is closed when the last one completes
 	last map[string]chan struct{}
 
@@ -59,7 +60,7 @@ func (s *Server) batchAppend(ss *batchStream) error {
 	defer cancel()
 	b := &batchCall{
 		s: s, ss: ss, ctx: ctx, open: make(map[events.ID]*batch),
-		budget: semaphore.NewWeighted(batchBytes + batchWeight), last: make(map[string]chan struct{}),
+		budget: semaphore.NewWeighted(batchBytes + batchWeight), last: make(map[string]chan struct{}), idle: make(chan func()),
 	}
 	defer b.finish()
 	received := make(chan error, 1)
@@ -98,7 +99,10 @@ func (b *batchCall) receiveLoop() error {
 // finish rejects new appends and waits for those in flight.
 func (b *batchCall) finish() {
 	b.mu.Lock()
-	b.finished = true
+	if !b.finished {
+		b.finished = true
+		close(b.idle)
+	}
 	b.mu.Unlock()
 	b.work.Wait()
 }
@@ -178,7 +182,7 @@ func (b *batchCall) start(id *esdbv1.UUID, t *batch) error {
 	}
 	before := b.last[t.stream]
 	b.last[t.stream] = done
-	b.work.Go(func() {
+	b.run(func() {
 		defer b.budget.Release(weight)
 		if before != nil {
 			<-before
@@ -194,6 +198,20 @@ func (b *batchCall) start(id *esdbv1.UUID, t *batch) error {
 		b.respond(a)
 	})
 	return nil
+}
+
+// run calls f on another goroutine. Goroutines are kept until the call ends, because growing the stack of a new one
+// would take a sixth of an append's CPU time. The call's budget bounds their number. The caller holds mu.
+func (b *batchCall) run(f func()) {
+	select {
+	case b.idle <- f:
+	default:
+		b.work.Go(func() {
+			for ; f != nil; f = <-b.idle {
+				f()
+			}
+		})
+	}
 }
 
 func (b *batchCall) append(t *batch) *esdbv1.BatchAppendResponse {

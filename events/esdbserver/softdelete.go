@@ -204,7 +204,11 @@ func truncatedBefore(data []byte, first uint64) (events.Draft, error) {
 // known not to be deleted. It also skips an append at revision 0, unless this server may have
 // deleted the stream while it had no events.
 func (s *Server) clearDeletedMark(ctx context.Context, stream string, first uint64) {
-	if _, ok := metadataOf(stream); ok || first == 0 && !s.deletedEmpty.mayContain(stream) || s.ids.isNotDeleted(stream) {
+	if _, ok := metadataOf(stream); ok || s.ids.isNotDeleted(stream) {
+		return
+	}
+	if first == 0 && !s.deletedEmpty.mayContain(stream) {
+		s.ids.setNotDeleted(stream, true)
 		return
 	}
 	m, err := s.streamInfo(ctx, stream)
