@@ -1,6 +1,7 @@
 package blobs
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -89,51 +90,58 @@ func (s *Store) packed(ctx context.Context, sum [32]byte) ([]byte, error) {
 	if s.index == nil {
 		return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
 	}
-	var failure error
+	if id, ok := s.inPacks.Get(sum); ok {
+		if _, data, err := s.fromPack(ctx, id, sum); err == nil {
+			return slices.Clone(data), nil
+		}
+	}
+	failure := fmt.Errorf("%w: %x", ErrNotFound, sum)
 	for _, limit := range []int{1, math.MaxInt} { // The newest pack almost always has the blob.
 		ids, err := s.index.packsOf(ctx, sum, limit)
-		if err != nil {
-			return nil, err
+		if err != nil || len(ids) == 0 {
+			return nil, cmp.Or(err, failure)
 		}
 		for _, id := range ids {
-			p, err := s.loadPack(ctx, id)
-			if err != nil && !errors.Is(err, ErrCorrupt) {
+			switch _, data, err := s.fromPack(ctx, id, sum); {
+			case err == nil:
+				s.inPacks.Add(sum, id)
+				return slices.Clone(data), nil
+			case errors.Is(err, ErrCorrupt):
+				failure = err
+			case !errors.Is(err, ErrNotFound):
 				return nil, fmt.Errorf("get blob %x: %w", sum, err)
 			}
-			if data, ok := p.blobs[sum]; ok && sha256.Sum256(data) == sum {
-				return slices.Clone(data), nil
-			} else if ok {
-				err = fmt.Errorf("%w: %x in %s", ErrCorrupt, sum, id.key())
-			}
-			failure = errors.Join(failure, err)
-		}
-		if len(ids) == 0 {
-			break
 		}
 	}
-	if failure != nil {
-		return nil, failure
-	}
-	return nil, fmt.Errorf("%w: %x", ErrNotFound, sum)
+	return nil, failure
 }
 
-// touchPacked resets the age of the newest pack with a blob, like touch. If it reports false, the caller must store the blob.
-func (s *Store) touchPacked(ctx context.Context, sum [32]byte) bool {
-	ids, err := s.index.packsOf(ctx, sum, 1)
-	if err != nil || len(ids) == 0 || s.dir == nil && time.Since(ids[0].time()) >= s.slack {
-		return false
-	}
-	p, err := s.loadPack(ctx, ids[0])
+// fromPack returns a pack and the verified content of one of its blobs, which must not be modified.
+func (s *Store) fromPack(ctx context.Context, id packID, sum [32]byte) (*loadedPack, []byte, error) {
+	p, err := s.loadPack(ctx, id)
 	if err != nil {
+		return nil, nil, err
+	}
+	data, ok := p.blobs[sum]
+	if !ok {
+		return nil, nil, ErrNotFound
+	}
+	if sha256.Sum256(data) != sum {
+		return nil, nil, fmt.Errorf("%w: %x in %s", ErrCorrupt, sum, id.key())
+	}
+	return p, data, nil
+}
+
+// touchPacked resets the age of a pack, like touch. It reports false unless the pack has the blob and will keep it.
+func (s *Store) touchPacked(ctx context.Context, id packID, sum [32]byte) bool {
+	if s.dir == nil && time.Since(id.time()) >= s.slack {
 		return false
 	}
-	if data, ok := p.blobs[sum]; !ok || sha256.Sum256(data) != sum {
-		return false
+	p, _, err := s.fromPack(ctx, id, sum)
+	if err != nil || s.dir == nil {
+		return err == nil // No sweep removes anything from an object that is this young.
 	}
-	if s.dir == nil {
-		return true // No sweep removes anything from a pack that is this young.
-	}
-	size, ok := s.dir.touch(ids[0].key())
+	size, ok := s.dir.touch(id.key())
 	return ok && size == p.size
 }
 

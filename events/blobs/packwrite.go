@@ -187,5 +187,8 @@ func (s *Store) writeBatch(ctx context.Context, blobs []packedBlob) error {
 	if err != nil {
 		return fmt.Errorf("put blob: %w", err)
 	}
+	for _, b := range blobs {
+		s.inPacks.Add(b.sum, id)
+	}
 	return nil
 }

@@ -98,8 +98,9 @@ type Store struct {
 	packer    *packer
 	mayPack   func() bool
 	packs     *lru.Cache[packID, *loadedPack]
-	loads     singleflight.Group // reads of packs, by ID
-	rewriting sync.Mutex         // held while blobs are removed from a pack
+	inPacks   *lru.Cache[[32]byte, packID] // a pack for each recently used blob, which saves a search of the index
+	loads     singleflight.Group           // reads of packs, by ID
+	rewriting sync.Mutex                   // held while blobs are removed from a pack
 }
 
 // Open opens the store at the given address, which is one of:
@@ -120,6 +121,9 @@ func Open(ctx context.Context, at string, opts Options) (*Store, error) {
 	}
 	s := &Store{max: opts.MaxBytes, written: written, mayPack: opts.MayPack}
 	if s.packs, err = lru.New[packID, *loadedPack](cachedPacks); err != nil {
+		return nil, err
+	}
+	if s.inPacks, err = lru.New[[32]byte, packID](maxRecentWrites); err != nil {
 		return nil, err
 	}
 	s.stager, _ = opts.Log.(events.Stager)
@@ -176,7 +180,8 @@ func (s *Store) PutBlob(ctx context.Context, content events.Blob) (Ref, error) {
 	return s.put(ctx, content, true)
 }
 
-// PutBatched is like PutBlob, but waits up to 50 ms for other blobs that can share a pack with this one.
+// PutBatched is like PutBlob, but waits up to 50 ms for other blobs that can share a pack with this one. It is meant
+// for content that is usually new, and may store a blob again that has not been used recently.
 func (s *Store) PutBatched(ctx context.Context, content events.Blob) (Ref, error) {
 	return s.put(ctx, content, false)
 }
@@ -192,7 +197,7 @@ func (s *Store) put(ctx context.Context, content events.Blob, urgent bool) (Ref,
 		}
 	case !s.Packs() || len(data) > events.MaxStagedBytes:
 		err = s.upload(ctx, content.Sum(), data)
-	case !s.renewInBucket(ctx, content):
+	case !s.renewInBucket(ctx, content, urgent):
 		err = s.packer.put(ctx, []events.Blob{content}, urgent)
 	}
 	if err != nil {
@@ -213,7 +218,7 @@ func (s *Store) PutAll(ctx context.Context, blobs []events.Blob) error {
 			return err
 		case !s.Packs() || len(content.Data()) > events.MaxStagedBytes:
 			other = append(other, content)
-		case !s.renewInBucket(ctx, content):
+		case !s.renewInBucket(ctx, content, true):
 			small = append(small, content)
 		}
 	}
@@ -246,9 +251,19 @@ func (s *Store) Packs() bool {
 }
 
 // renewInBucket resets the age of a small blob that is known to be in the bucket. If it reports false, the caller
-// must store the blob.
-func (s *Store) renewInBucket(ctx context.Context, content events.Blob) bool {
-	return s.touchWritten(ctx, content.Sum(), len(content.Data())) || s.touchPacked(ctx, content.Sum())
+// must store the blob. Unless search is set, it considers only recently used blobs.
+func (s *Store) renewInBucket(ctx context.Context, content events.Blob, search bool) bool {
+	if s.touchWritten(ctx, content.Sum(), len(content.Data())) {
+		return true
+	}
+	if id, ok := s.inPacks.Get(content.Sum()); ok {
+		return s.touchPacked(ctx, id, content.Sum())
+	}
+	if !search {
+		return false
+	}
+	ids, err := s.index.packsOf(ctx, content.Sum(), 1)
+	return err == nil && len(ids) > 0 && s.touchPacked(ctx, ids[0], content.Sum())
 }
 
 // touchWritten is like touch, for a blob that this process has recently written under its own key.
