@@ -312,7 +312,10 @@ type SettlementStatus struct {
 	Anchored uint64 `protobuf:"varint,13,opt,name=anchored,proto3" json:"anchored,omitempty"` // Size of the event log at the latest checkpoint that is recorded on the ledger.
 	// The reason why checkpoints of the event log are no longer being recorded on the ledger. Empty
 	// in normal operation.
-	Unanchored    string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"`
+	Unanchored string `protobuf:"bytes,14,opt,name=unanchored,proto3" json:"unanchored,omitempty"`
+	// The age of the oldest event that settlement has yet to process, or 0 if it has caught up. The difference
+	// between log_head and position is not a number of events: on EventStoreDB, positions are byte offsets.
+	LagSeconds    float64 `protobuf:"fixed64,15,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -443,6 +446,13 @@ func (x *SettlementStatus) GetUnanchored() string {
 		return x.Unanchored
 	}
 	return ""
+}
+
+func (x *SettlementStatus) GetLagSeconds() float64 {
+	if x != nil {
+		return x.LagSeconds
+	}
+	return 0
 }
 
 type GetGenesisRequest struct {
@@ -2125,7 +2135,7 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\apending\x18\x03 \x01(\x04R\apending\x12\x1a\n" +
 	"\brestarts\x18\x04 \x01(\x04R\brestarts\x12\x18\n" +
 	"\afailure\x18\x05 \x01(\tR\afailure\x12\x10\n" +
-	"\x03key\x18\x06 \x01(\fR\x03key\"\xfa\x02\n" +
+	"\x03key\x18\x06 \x01(\fR\x03key\"\x9b\x03\n" +
 	"\x10SettlementStatus\x12\x1a\n" +
 	"\bposition\x18\x01 \x01(\x04R\bposition\x12\x19\n" +
 	"\blog_head\x18\x02 \x01(\x04R\alogHead\x12\x12\n" +
@@ -2143,7 +2153,9 @@ const file_shardy_operator_v1_ledger_proto_rawDesc = "" +
 	"\banchored\x18\r \x01(\x04R\banchored\x12\x1e\n" +
 	"\n" +
 	"unanchored\x18\x0e \x01(\tR\n" +
-	"unanchored\"\x13\n" +
+	"unanchored\x12\x1f\n" +
+	"\vlag_seconds\x18\x0f \x01(\x01R\n" +
+	"lagSeconds\"\x13\n" +
 	"\x11GetGenesisRequest\".\n" +
 	"\x12GetGenesisResponse\x12\x18\n" +
 	"\agenesis\x18\x01 \x01(\fR\agenesis\"\xd6\x02\n" +

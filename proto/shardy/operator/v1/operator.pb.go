@@ -406,6 +406,7 @@ type SubmittedJob struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Code          uint32                 `protobuf:"varint,2,opt,name=code,proto3" json:"code,omitempty"` // The Connect error code if the job was refused, or 0 if it was accepted.
 	Detail        string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"` // The typed reason for a refusal, as in ErrorInfo. Earlier releases leave it empty.
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -457,6 +458,13 @@ func (x *SubmittedJob) GetCode() uint32 {
 func (x *SubmittedJob) GetDetail() string {
 	if x != nil {
 		return x.Detail
+	}
+	return ""
+}
+
+func (x *SubmittedJob) GetReason() string {
+	if x != nil {
+		return x.Reason
 	}
 	return ""
 }
@@ -5799,26 +5807,31 @@ func (*GetStatusRequest) Descriptor() ([]byte, []int) {
 }
 
 type GetStatusResponse struct {
-	state        protoimpl.MessageState `protogen:"open.v1"`
-	Version      string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
-	Node         string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	ServerKey    []byte                 `protobuf:"bytes,3,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // The orchestrator's ed25519 public key.
-	Head         uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"`                           // Position of the log's latest record.
-	Lag          uint64                 `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`                             // Number of log positions by which the projection that tracks open jobs is behind head.
-	OpenJobs     uint64                 `protobuf:"varint,6,opt,name=open_jobs,json=openJobs,proto3" json:"open_jobs,omitempty"`
-	WaitingSlots uint64                 `protobuf:"varint,7,opt,name=waiting_slots,json=waitingSlots,proto3" json:"waiting_slots,omitempty"` // Number of slots that are waiting for a worker.
-	InFlight     uint64                 `protobuf:"varint,8,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`             // Number of tasks that workers hold.
-	DeadLetters  uint64                 `protobuf:"varint,9,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
-	Workers      []*TierCount           `protobuf:"bytes,10,rep,name=workers,proto3" json:"workers,omitempty"`
-	StartedUs    int64                  `protobuf:"varint,11,opt,name=started_us,json=startedUs,proto3" json:"started_us,omitempty"`
-	Draining     bool                   `protobuf:"varint,12,opt,name=draining,proto3" json:"draining,omitempty"`
-	Recovering   bool                   `protobuf:"varint,13,opt,name=recovering,proto3" json:"recovering,omitempty"` // The process is still reloading open jobs and pipelines.
-	Counters     []*Counter             `protobuf:"bytes,14,rep,name=counters,proto3" json:"counters,omitempty"`
+	state     protoimpl.MessageState `protogen:"open.v1"`
+	Version   string                 `protobuf:"bytes,1,opt,name=version,proto3" json:"version,omitempty"`
+	Node      string                 `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
+	ServerKey []byte                 `protobuf:"bytes,3,opt,name=server_key,json=serverKey,proto3" json:"server_key,omitempty"` // The orchestrator's ed25519 public key.
+	Head      uint64                 `protobuf:"varint,4,opt,name=head,proto3" json:"head,omitempty"`                           // Position of the log's latest record.
+	// The difference between head and the position of the projection that tracks open jobs. It is not a
+	// number of events: on EventStoreDB, positions are byte offsets.
+	Lag          uint64       `protobuf:"varint,5,opt,name=lag,proto3" json:"lag,omitempty"`
+	OpenJobs     uint64       `protobuf:"varint,6,opt,name=open_jobs,json=openJobs,proto3" json:"open_jobs,omitempty"`
+	WaitingSlots uint64       `protobuf:"varint,7,opt,name=waiting_slots,json=waitingSlots,proto3" json:"waiting_slots,omitempty"` // Number of slots that are waiting for a worker.
+	InFlight     uint64       `protobuf:"varint,8,opt,name=in_flight,json=inFlight,proto3" json:"in_flight,omitempty"`             // Number of tasks that workers hold.
+	DeadLetters  uint64       `protobuf:"varint,9,opt,name=dead_letters,json=deadLetters,proto3" json:"dead_letters,omitempty"`
+	Workers      []*TierCount `protobuf:"bytes,10,rep,name=workers,proto3" json:"workers,omitempty"`
+	StartedUs    int64        `protobuf:"varint,11,opt,name=started_us,json=startedUs,proto3" json:"started_us,omitempty"`
+	Draining     bool         `protobuf:"varint,12,opt,name=draining,proto3" json:"draining,omitempty"`
+	Recovering   bool         `protobuf:"varint,13,opt,name=recovering,proto3" json:"recovering,omitempty"` // The process is still reloading open jobs and pipelines.
+	Counters     []*Counter   `protobuf:"bytes,14,rep,name=counters,proto3" json:"counters,omitempty"`
 	// The most chunks that a pipeline may have. It is 0 for a release without AddChunks, and without
 	// follow in DownloadOutput, and while a cluster has members of such a release.
 	MaxPipelineChunks uint32 `protobuf:"varint,30,opt,name=max_pipeline_chunks,json=maxPipelineChunks,proto3" json:"max_pipeline_chunks,omitempty"`
-	unknownFields     protoimpl.UnknownFields
-	sizeCache         protoimpl.SizeCache
+	// The age of the oldest event that the read model, or the projection that tracks open jobs, has yet to
+	// apply. It is 0 if both have caught up.
+	LagSeconds    float64 `protobuf:"fixed64,31,opt,name=lag_seconds,json=lagSeconds,proto3" json:"lag_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -5952,6 +5965,13 @@ func (x *GetStatusResponse) GetCounters() []*Counter {
 func (x *GetStatusResponse) GetMaxPipelineChunks() uint32 {
 	if x != nil {
 		return x.MaxPipelineChunks
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetLagSeconds() float64 {
+	if x != nil {
+		return x.LagSeconds
 	}
 	return 0
 }
@@ -6470,11 +6490,12 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x11SubmitJobsRequest\x12.\n" +
 	"\x04jobs\x18\x01 \x03(\v2\x1a.shardy.operator.v1.NewJobR\x04jobs\"J\n" +
 	"\x12SubmitJobsResponse\x124\n" +
-	"\x04jobs\x18\x01 \x03(\v2 .shardy.operator.v1.SubmittedJobR\x04jobs\"J\n" +
+	"\x04jobs\x18\x01 \x03(\v2 .shardy.operator.v1.SubmittedJobR\x04jobs\"b\n" +
 	"\fSubmittedJob\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04code\x18\x02 \x01(\rR\x04code\x12\x16\n" +
-	"\x06detail\x18\x03 \x01(\tR\x06detail\"\x9a\x05\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x16\n" +
+	"\x06reason\x18\x04 \x01(\tR\x06reason\"\x9a\x05\n" +
 	"\x03Job\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x122\n" +
 	"\x05state\x18\x02 \x01(\x0e2\x1c.shardy.operator.v1.JobStateR\x05state\x12,\n" +
@@ -6890,7 +6911,7 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"\x12ReadEventsResponse\x121\n" +
 	"\x06events\x18\x01 \x03(\v2\x19.shardy.operator.v1.EventR\x06events\x12\x12\n" +
 	"\x04live\x18\x02 \x01(\bR\x04live\"\x12\n" +
-	"\x10GetStatusRequest\"\x85\x04\n" +
+	"\x10GetStatusRequest\"\xa6\x04\n" +
 	"\x11GetStatusResponse\x12\x18\n" +
 	"\aversion\x18\x01 \x01(\tR\aversion\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x1d\n" +
@@ -6911,7 +6932,9 @@ const file_shardy_operator_v1_operator_proto_rawDesc = "" +
 	"recovering\x18\r \x01(\bR\n" +
 	"recovering\x127\n" +
 	"\bcounters\x18\x0e \x03(\v2\x1b.shardy.operator.v1.CounterR\bcounters\x12.\n" +
-	"\x13max_pipeline_chunks\x18\x1e \x01(\rR\x11maxPipelineChunks\"\xa3\x01\n" +
+	"\x13max_pipeline_chunks\x18\x1e \x01(\rR\x11maxPipelineChunks\x12\x1f\n" +
+	"\vlag_seconds\x18\x1f \x01(\x01R\n" +
+	"lagSeconds\"\xa3\x01\n" +
 	"\tTierCount\x12\x12\n" +
 	"\x04tier\x18\x01 \x01(\rR\x04tier\x12\x1c\n" +
 	"\tconnected\x18\x02 \x01(\rR\tconnected\x12\x12\n" +
