@@ -3,6 +3,7 @@ package operator
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strings"
 
@@ -54,6 +55,8 @@ var (
 	errAddressRate  = errors.New("too many requests from this address")
 	errIndexing     = errors.New("block hashes are still being indexed: try again")
 	errWaits        = errors.New("too many requests are waiting for a block")
+	errPosition     = errors.New("the log has no event at this position: use the position of an event, or 0 for the beginning")
+	errDeadline     = errors.New("the request's deadline has passed")
 	errHidden       = errors.New("results stay hidden while the job may be computed again")
 )
 
@@ -98,6 +101,8 @@ var mappings = []mapping{
 	{errNoOutput, connect.CodeFailedPrecondition, "NO_OUTPUT"},
 	{errHidden, connect.CodePermissionDenied, "RESULT_HIDDEN"},
 	{errKey, connect.CodeInvalidArgument, "VERIFICATION_KEY"},
+	{errPosition, connect.CodeInvalidArgument, "BAD_POSITION"},
+	{errDeadline, connect.CodeDeadlineExceeded, "DEADLINE"},
 	{errClosing, connect.CodeUnavailable, "CLOSING"},
 	{readmodel.ErrPage, connect.CodeInvalidArgument, "PAGE_TOKEN"},
 	{ErrLists, connect.CodeUnavailable, "LISTS_BUILDING"},
@@ -132,6 +137,7 @@ var mappings = []mapping{
 
 	{host.ErrBusy, connect.CodeResourceExhausted, "BUSY"},
 	{host.ErrStopped, connect.CodeUnavailable, "CLOSING"},
+	{host.ErrFenced, connect.CodeUnavailable, "SHARD_MOVING"},
 	{host.ErrUpgrading, connect.CodeFailedPrecondition, "UPGRADING"},
 	{host.ErrUnknownEntityType, connect.CodeInternal, "UNKNOWN_ROOM"},
 
@@ -170,7 +176,7 @@ var mappings = []mapping{
 	{ledger.ErrEvidence, connect.CodeInvalidArgument, "TRANSACTION_EVIDENCE"},
 
 	{context.Canceled, connect.CodeCanceled, "CANCELLED"},
-	{context.DeadlineExceeded, connect.CodeDeadlineExceeded, "DEADLINE"},
+	{context.DeadlineExceeded, connect.CodeUnavailable, "TIMEOUT"}, // The caller's own is errDeadline.
 }
 
 // classify returns the Connect code and the reason for an error. An error that it does not
@@ -222,6 +228,12 @@ func toConnect(err error) error {
 	info := &errdetails.ErrorInfo{Reason: reason, Domain: ErrorDomain}
 	if bad, ok := errors.AsType[*fieldError](err); ok {
 		info.Metadata = map[string]string{"field": bad.field}
+	}
+	if _, ok := errors.AsType[notExecuted](err); ok {
+		info.Metadata = map[string]string{"executed": "false"}
+	}
+	if reason == "TIMEOUT" {
+		err = fmt.Errorf("a call timed out inside the orchestrator: %w", err)
 	}
 	if code == connect.CodeInternal || code == connect.CodeDataLoss {
 		slog.Error("operator request failed", "reason", reason, "error", err)

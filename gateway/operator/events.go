@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"iter"
 	"strings"
@@ -34,9 +35,18 @@ func (a *API) ReadEvents(ctx context.Context, req *operatorv1.ReadEventsRequest,
 	case err != nil || s.full():
 		return err
 	case failed != nil:
-		return failed
+		return explainPosition(req.After, failed)
 	}
 	return context.Cause(ctx)
+}
+
+// explainPosition converts the error of a read that began after a position from the request. Positions need
+// not be consecutive, and a log may refuse one that lies between two events.
+func explainPosition(after uint64, err error) error {
+	if after != 0 && errors.Is(err, events.ErrInvalid) {
+		return fmt.Errorf("after %d: %w", after, errPosition)
+	}
+	return err
 }
 
 func (a *API) checkEvents(ctx context.Context, c *caller, req *operatorv1.ReadEventsRequest) error {

@@ -104,6 +104,7 @@ func (a *API) submit(id string, cmd *eventv1.Command, done func(reply any, err e
 
 // setRefusal records an error as the result for one job of a batch.
 func setRefusal(to *operatorv1.SubmittedJob, err error) {
+	_, to.Reason = classify(err)
 	err = toConnect(err)
 	to.Id, to.Code = "", uint32(connect.CodeOf(err))
 	to.Detail = err.Error()

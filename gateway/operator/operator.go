@@ -210,9 +210,12 @@ type apiInterceptor struct{ api *API }
 
 func (d apiInterceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		if err := d.api.refuseDuringOutage(ctx, req.Spec().Procedure); err != nil {
+			return nil, toConnect(ownDeadline(ctx, err))
+		}
 		res, err := next(ctx, req)
 		if err != nil {
-			return nil, toConnect(err)
+			return nil, toConnect(ownDeadline(ctx, err))
 		}
 		if v := anonymousRequestOf(ctx); v != nil {
 			m, _ := res.Any().(proto.Message)
@@ -230,11 +233,12 @@ func (d apiInterceptor) WrapStreamingClient(next connect.StreamingClientFunc) co
 
 func (d apiInterceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
-		return toConnect(d.api.runStream(ctx, func(ctx context.Context) error {
+		err := d.api.runStream(ctx, func(ctx context.Context) error {
 			out := newHeartbeatConn(conn, heartbeats[conn.Spec().Procedure], d.api.cfg.Heartbeat)
 			defer out.stop()
 			return next(ctx, out)
-		}))
+		})
+		return toConnect(ownDeadline(ctx, err))
 	}
 }
 

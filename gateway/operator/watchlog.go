@@ -24,7 +24,7 @@ func (s *jobSender) watchLog(ctx context.Context, after events.Position) error {
 	})
 	err := s.drain(ctx, p.ticks)
 	if failed := p.end(); err == nil {
-		err = failed
+		err = explainPosition(uint64(after), failed)
 	}
 	if err == nil {
 		err = context.Cause(ctx)
