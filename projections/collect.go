@@ -26,6 +26,7 @@ func (r *projectionRun) collect(ctx context.Context, src source, took time.Durat
 	if b.records, b.upTo, b.live, err = src.next(ctx); err != nil || len(b.records) == 0 {
 		return b, err
 	}
+	r.recordWaiting(&b.records[0])
 	until := time.Now().Add(r.coalesceDelay(len(b.records), took))
 	lazy, folds := r.p.(Lazy)
 	for {

@@ -24,6 +24,7 @@ type projectionRun struct {
 	// behindSince is when the watchdog first saw the projection behind the head of the log. It is
 	// zero if the projection is not behind.
 	behindSince   time.Time
+	lag           lagMeter
 	advanced      chan struct{} // closed and replaced when the projection's position changes
 	waiters       int           // the number of callers in waitFor
 	waiterArrived chan struct{} // capacity 1; signalled when a caller enters waitFor
@@ -204,12 +205,20 @@ func (r *projectionRun) recordHead(head events.Position) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.status.Head = head
+	r.lag.sawHead(head, r.status.Position, time.Now())
 	switch {
 	case r.status.Position >= head:
 		r.behindSince = time.Time{}
 	case r.behindSince.IsZero():
 		r.behindSince = time.Now()
 	}
+}
+
+// recordWaiting records that a batch with this first record has been read, but not applied.
+func (r *projectionRun) recordWaiting(first *events.Record) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.lag.read(first.Time)
 }
 
 // recordBatch updates the status after a batch has been applied.
@@ -226,6 +235,7 @@ func (r *projectionRun) recordBatch(to events.Position, records int, live bool, 
 		r.status.Applied = now
 	}
 	r.rate.add(now, records)
+	r.lag.applied(to, live || to >= r.status.Head)
 	if to >= r.status.Head {
 		r.behindSince = time.Time{}
 	}
@@ -318,6 +328,7 @@ func (r *projectionRun) report() Status {
 	defer r.mu.Unlock()
 	s := r.status
 	s.Rate = r.rate.at(time.Now())
+	s.Lag = r.lag.at(time.Now())
 	if !r.behindSince.IsZero() {
 		s.Behind = time.Since(r.behindSince)
 	}

@@ -238,7 +238,10 @@ type Status struct {
 	Head     events.Position // the head of the log at the watchdog's last check
 	Live     bool            // whether the projection has reached the end of the log and follows it
 	Behind   time.Duration   // how long the projection has been behind Head; 0 if it is not
-	Records  uint64          // the number of records that this runner has applied
+	// Lag is the age of the oldest event that is known to be waiting for the projection, or 0 if there is
+	// none. Use it rather than Head minus Position, whose unit depends on the log.
+	Lag      time.Duration
+	Records  uint64 // the number of records that this runner has applied
 	Batches  uint64
 	Rate     float64       // records per second, averaged over the last 10 seconds
 	Busy     time.Duration // the total time spent in Apply and Fold

@@ -225,6 +225,7 @@ func TestScrapeWithRunner(t *testing.T) {
 		`shardy_waves_opened_total`:                             "1",
 		`shardy_projection_position{projection="metrics"}`:      fmt.Sprint(at.Pos),
 		`shardy_projection_lag{projection="metrics"}`:           "0",
+		`shardy_projection_lag_seconds{projection="metrics"}`:   "0",
 		`shardy_projection_records_total{projection="metrics"}`: "2",
 		`shardy_workers_connected{tier="2"}`:                    "5",
 		`shardy_workers_connected{tier="3"}`:                    "1",

@@ -48,7 +48,8 @@ func collectProjection(out chan<- prometheus.Metric, s projections.Status) {
 	}
 	const label = "projection"
 	sendMetric(out, "projection_position", "Log position up to which the projection has applied all events.", prometheus.GaugeValue, float64(s.Position), label, s.Name)
-	sendMetric(out, "projection_lag", "Distance from the projection's position to the head of the log, in log positions.", prometheus.GaugeValue, lag, label, s.Name)
+	sendMetric(out, "projection_lag", "Difference between the head of the log and the projection's position. On EventStoreDB it counts bytes, not events.", prometheus.GaugeValue, lag, label, s.Name)
+	sendMetric(out, "projection_lag_seconds", "Age of the oldest event that the projection has yet to apply, in seconds.", prometheus.GaugeValue, s.Lag.Seconds(), label, s.Name)
 	sendMetric(out, "projection_behind_seconds", "Time for which the projection has been behind the head of the log, in seconds.", prometheus.GaugeValue, s.Behind.Seconds(), label, s.Name)
 	sendMetric(out, "projection_records_total", "Records applied by the projection since the process started.", prometheus.CounterValue, float64(s.Records), label, s.Name)
 	sendMetric(out, "projection_restarts_total", "Times the projection restarted reading the log after a failure.", prometheus.CounterValue, float64(s.Restarts), label, s.Name)

@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/shardy-network/orchestrator/actors/host"
 	"github.com/shardy-network/orchestrator/events"
@@ -49,6 +50,7 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		OpenJobs: uint64(counts.OpenJobs), DeadLetters: uint64(letters),
 		WaitingSlots: uint64(stats.Dispatch.WaitingSlots), InFlight: uint64(stats.Dispatch.InFlight),
 		StartedUs: o.started.UnixMicro(), Recovering: stats.Recovering > 0, Draining: o.draining.Load(),
+		LagSeconds: o.lag(o.open.Name(), o.model.Name()).Seconds(),
 	}
 	if at := o.open.Position(); head > at {
 		res.Lag = uint64(head - at)
@@ -86,6 +88,16 @@ func (o *Orchestrator) status(ctx context.Context) (*operatorv1.GetStatusRespons
 		res.Counters = append(res.Counters, &operatorv1.Counter{Name: "closed_" + strings.ToLower(code), Value: gw.Closed[code]})
 	}
 	return res, nil
+}
+
+// lag returns the largest lag of the named projections.
+func (o *Orchestrator) lag(names ...string) (lag time.Duration) {
+	for _, s := range o.runner.Status() {
+		if slices.Contains(names, s.Name) {
+			lag = max(lag, s.Lag)
+		}
+	}
+	return lag
 }
 
 // logUnavailable reports whether the event log is unreachable. The actor host notices an outage
