@@ -6,15 +6,19 @@
 //
 //   - A call moves on to the next address if an orchestrator is unavailable. A call that is not safe
 //     to repeat moves on only if it was certainly not delivered.
-//   - Uploads and streams survive an outage of up to ten minutes. A download continues where it
-//     stopped, and writes every byte once and in order.
+//   - While an orchestrator reports that its event log is unavailable, as during an election, a call is
+//     retried for up to 30 seconds. A call that is not safe to repeat is retried only if it had no effect.
+//   - A submission takes effect at most once. If it has no request ID, the client gives it a random one.
+//   - The code DeadlineExceeded always means that the caller's own deadline has passed.
+//   - Once an orchestrator has served the client, uploads and streams survive an outage of up to ten
+//     minutes. A download continues where it stopped, and writes every byte once and in order.
 //   - An input of any length is read once, and at most about 32 MiB of it are in memory. Chunks that
 //     the orchestrator reports as stored are not sent again.
 //   - An error from the orchestrator has a Connect code (connect.CodeOf) and a [Reason].
 //
 // It has these limits:
 //
-//   - Other calls try each address once, and do not wait for the end of an outage.
+//   - If no orchestrator can be reached, other calls try each address once and do not wait.
 //   - The client trusts the orchestrator's verdicts. It does not check their evidence.
 //   - JobStreamService is not included, because its calls cannot fail over.
 //   - Orchestrators of earlier releases have no program settings, default fuel, [Client.Results] or
@@ -22,7 +26,6 @@
 package client
 
 import (
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"net/http"
@@ -47,8 +50,9 @@ type Config struct {
 	Transport http.RoundTripper
 	// Interceptors wrap each call, including its failover.
 	Interceptors []connect.Interceptor
-	// Notify receives a message for the user when an outage has lasted for two seconds, and when it has
-	// ended. It may be called from any goroutine. The message may contain text from the server.
+	// Notify receives a message for the user when a call is retried because the event log is unavailable,
+	// when a connection has been down for two seconds, and when either outage has ended. It may be called
+	// from any goroutine. The message may contain text from the server.
 	Notify func(message string)
 }
 
@@ -86,6 +90,7 @@ type Client struct {
 	addresses addressList
 	notify    func(message string)
 	answered  atomic.Bool  // an orchestrator has responded to this client
+	served    atomic.Bool  // it has done more than to confirm that a stream is open
 	submitted atomic.Bool  // an orchestrator has accepted work from this client
 	outages   atomic.Int32 // the number of reported outages that have not ended
 }
@@ -108,7 +113,7 @@ func New(cfg Config) (*Client, error) {
 	}
 	h, at := routingClient{&http.Client{Transport: transport}, &c.addresses}, c.addresses.all[0]
 	opts := connect.WithInterceptors(append(slices.Clip(cfg.Interceptors),
-		connect.UnaryInterceptorFunc(failover{c, transport}.wrap), retryLedgerReads)...)
+		connect.UnaryInterceptorFunc(failover{c, transport}.intercept), retryLedgerReads)...)
 	c.JobServiceClient = op.NewJobServiceClient(h, at, opts)
 	c.PipelineServiceClient = op.NewPipelineServiceClient(h, at, opts)
 	c.PipelineInputServiceClient = op.NewPipelineInputServiceClient(h, at, opts)
@@ -128,17 +133,6 @@ func New(cfg Config) (*Client, error) {
 
 // Address returns the address that the next call tries first.
 func (c *Client) Address() string { return c.addresses.all[c.addresses.current()] }
-
-// RequestID returns the idempotency key for a submission. It is the given key if there is one.
-// Otherwise it is a random key if there are several addresses, because failover may repeat the
-// submission. With a single address it is empty, and the orchestrator generates the ID of the job
-// or pipeline instead of deriving it from the key.
-func (c *Client) RequestID(given string) string {
-	if given != "" || len(c.addresses.all) == 1 {
-		return given
-	}
-	return rand.Text()
-}
 
 // defaultTransport keeps enough idle connections for all concurrent uploads and lookups to reuse theirs.
 var defaultTransport = func() http.RoundTripper {

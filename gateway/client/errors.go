@@ -4,15 +4,17 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
+	"time"
 
 	"connectrpc.com/connect"
 	"google.golang.org/genproto/googleapis/rpc/errdetails"
 	"google.golang.org/protobuf/proto"
 )
 
-// ErrUnavailable matches the errors for an orchestrator that could not be reached, and for a
-// connection that was lost during a call.
+// ErrUnavailable matches the errors for an orchestrator that could not be reached, for a connection
+// that was lost during a call, and for an outage that has outlasted a call's retries.
 var ErrUnavailable = errors.New("the orchestrator is unavailable")
 
 // unavailableError makes an error match [ErrUnavailable], whatever its Connect code is.
@@ -63,6 +65,57 @@ func isConnectionError(err error) bool {
 		return len(e.Details()) == 0
 	}
 	return false
+}
+
+// These are the reasons of transient errors.
+const (
+	reasonLogUnavailable = "LOG_UNAVAILABLE"
+	reasonTimeout        = "TIMEOUT"
+	reasonShardMoving    = "SHARD_MOVING"
+)
+
+// isTransient reports whether an orchestrator is running, but has said that it cannot serve the call for a
+// reason that normally lasts only seconds. After a failover, it is enough that one orchestrator has said so.
+func isTransient(err error) bool {
+	if all, ok := errors.AsType[*allFailedError](err); ok {
+		return slices.ContainsFunc(all.errs, isTransient)
+	}
+	reason := Reason(err)
+	return reason == reasonLogUnavailable || reason == reasonTimeout || reason == reasonShardMoving
+}
+
+// isOverload reports whether an orchestrator has refused a call because it receives too many.
+func isOverload(err error) bool { return Reason(err) == "RATE" || Reason(err) == "BUSY" }
+
+// unavailableBecause returns an error in the form that the orchestrator sends.
+func unavailableBecause(reason string, cause error) error {
+	err := connect.NewError(connect.CodeUnavailable, cause)
+	if d, derr := connect.NewErrorDetail(&errdetails.ErrorInfo{Reason: reason}); derr == nil {
+		err.AddDetail(d)
+	}
+	return err
+}
+
+// deadlineSlack is how much earlier than the client an orchestrator may see a call's deadline pass.
+const deadlineSlack = 50 * time.Millisecond
+
+// mapForeignTimeout returns an Unavailable error for a timeout that is not the deadline of ctx. Earlier
+// releases of the orchestrator, and the transport, report their own timeouts as DeadlineExceeded.
+func mapForeignTimeout(ctx context.Context, err error) error {
+	e, ok := errors.AsType[*connect.Error](err)
+	if !ok || e.Code() != connect.CodeDeadlineExceeded {
+		return err
+	}
+	if end, ok := ctx.Deadline(); ok && time.Until(end) < deadlineSlack {
+		<-ctx.Done()
+	}
+	switch {
+	case ctx.Err() != nil:
+		return err
+	case connect.IsWireError(e):
+		return unavailableBecause(reasonTimeout, fmt.Errorf("a call timed out inside the orchestrator: %s", e.Message()))
+	}
+	return connect.NewError(connect.CodeUnavailable, e.Unwrap())
 }
 
 // mapClosedConnection returns an Unavailable error if the connection was closed during a request.

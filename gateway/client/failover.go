@@ -80,7 +80,7 @@ func (c routingClient) Do(r *http.Request) (*http.Response, error) {
 
 // failover is an interceptor that retries a unary call at the next address when an orchestrator is
 // unavailable. It always retries idempotent calls. It retries other calls only if the request was
-// certainly not delivered.
+// certainly not executed.
 type failover struct {
 	*Client
 	transport http.RoundTripper // for health checks
@@ -109,8 +109,8 @@ func (f failover) wrap(next connect.UnaryFunc) connect.UnaryFunc {
 			res, err := callAddress(ctx, at, !last && expectsQuickResponse(req), call, req)
 			if err == nil {
 				f.answered.Store(true)
-				switch req.Any().(type) {
-				case *operatorv1.SubmitJobsRequest, *operatorv1.SubmitPipelineRequest:
+				f.served.Store(true)
+				if isSubmission(req) {
 					f.submitted.Store(true)
 				}
 				return res, nil
@@ -121,16 +121,25 @@ func (f failover) wrap(next connect.UnaryFunc) connect.UnaryFunc {
 			}
 			f.addresses.advance(at)
 			switch {
-			case len(f.addresses.all) == 1:
+			case len(f.addresses.all) == 1 && !isTransient(err):
 				return res, explainUnreachable(address, err)
-			case !wasNotDelivered(err) && !isIdempotent(req):
-				return res, unavailablef("%s may or may not have executed the request, so it was not retried at another address: %w", address, err)
+			case !wasNotExecuted(err) && !isIdempotent(req):
+				return res, unavailablef("%s may or may not have executed the request, so it was not retried%s: %w", address, f.elsewhere(), err)
+			case len(f.addresses.all) == 1:
+				return res, err
 			}
 			if failures.add(address, err); last {
 				return res, &failures
 			}
 		}
 	}
+}
+
+func (f failover) elsewhere() string {
+	if len(f.addresses.all) == 1 {
+		return ""
+	}
+	return " at another address"
 }
 
 func callAddress(ctx context.Context, index int, limited bool, next connect.UnaryFunc, req connect.AnyRequest) (connect.AnyResponse, error) {
@@ -141,7 +150,7 @@ func callAddress(ctx context.Context, index int, limited bool, next connect.Unar
 		defer cancel()
 	}
 	res, err := next(callCtx, req)
-	if err != nil && ctx.Err() == nil && callCtx.Err() != nil {
+	if err = mapForeignTimeout(callCtx, err); err != nil && ctx.Err() == nil && callCtx.Err() != nil {
 		err = connect.NewError(connect.CodeUnavailable, fmt.Errorf("%w within %s", errNoResponse, failoverTimeout))
 	}
 	return res, mapClosedConnection(ctx, err)
@@ -193,23 +202,25 @@ func shouldFailOver(err error) bool {
 	return isConnectionError(err) && connect.CodeOf(err) != connect.CodeResourceExhausted
 }
 
-// wasNotDelivered reports whether err proves that the request never reached an orchestrator.
-func wasNotDelivered(err error) bool {
+// wasNotExecuted reports whether err proves that the request had no effect: it never reached an
+// orchestrator, or the orchestrator has said so.
+func wasNotExecuted(err error) bool {
+	if all, ok := errors.AsType[*allFailedError](err); ok {
+		return !slices.ContainsFunc(all.errs, func(err error) bool { return !wasNotExecuted(err) })
+	}
 	e, ok := errors.AsType[*net.OpError](err)
-	return ok && e.Op == "dial" || isRefusal(err)
+	return ok && e.Op == "dial" || isRefusal(err) || Reason(err) == "RATE" ||
+		detail[*errdetails.ErrorInfo](err).GetMetadata()["executed"] == "false"
 }
 
-// isIdempotent reports whether a call is safe to repeat: it has no side effects, it carries a
-// request ID, or repeating it has the same effect as sending it once.
+// isIdempotent reports whether a call is safe to repeat: it has no side effects, it is a
+// submission, which always has a request ID, or repeating it has the same effect as sending
+// it once.
 func isIdempotent(req connect.AnyRequest) bool {
-	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects {
+	if req.Spec().IdempotencyLevel == connect.IdempotencyNoSideEffects || isSubmission(req) {
 		return true
 	}
-	switch m := req.Any().(type) {
-	case *operatorv1.SubmitJobsRequest:
-		return !slices.ContainsFunc(m.Jobs, func(j *operatorv1.NewJob) bool { return j.GetSpec().GetRequestId() == "" })
-	case *operatorv1.SubmitPipelineRequest:
-		return m.GetSpec().GetRequestId() != ""
+	switch req.Any().(type) {
 	case *operatorv1.PutBlobRequest, *operatorv1.AdmitModuleRequest, *operatorv1.EditDeadLetterRequest, *operatorv1.SubmitTransactionRequest,
 		*operatorv1.DrainNodeRequest, *operatorv1.AddChunksRequest, *operatorv1.FindBlobsRequest, *operatorv1.PutBlobsRequest:
 		return true

@@ -166,7 +166,7 @@ func (f *feed) addRest(ctx context.Context, id string, known []*eventv1.ChunkPar
 			return err
 		}
 		p.request.Id = id
-		err := f.uploader.retry(ctx, func() error {
+		err := f.uploader.retry(ctx, func(ctx context.Context) error {
 			_, err := f.uploader.client.AddChunks(ctx, p.request)
 			return err
 		})

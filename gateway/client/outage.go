@@ -6,55 +6,80 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
-
-	"github.com/shardy-network/orchestrator/events/ctxtime"
 )
 
-// These constants control the retries after a lost connection.
+// These constants control the retries during an outage.
 const (
-	initialBackoff    = 100 * time.Millisecond
-	maxBackoff        = 5 * time.Second
-	outageReportDelay = 2 * time.Second // Shorter outages are not reported to the user.
-	reconnectTimeout  = 10 * time.Minute
+	initialBackoff = 100 * time.Millisecond
+	maxBackoff     = 5 * time.Second
+	// maxTransientBackoff is short because work should resume as soon as the event log has a leader again.
+	maxTransientBackoff = 200 * time.Millisecond
+	outageReportDelay   = 2 * time.Second // A connection that is down for less is not reported to the user.
+	retryTimeout        = 30 * time.Second
+	reconnectTimeout    = 10 * time.Minute
 )
 
-// An outage tracks the backoff while a connection is down. The zero value means that the connection
-// is up.
+// A retryPolicy describes the retries after one kind of error. The zero value allows none.
+type retryPolicy struct {
+	timeout, maxBackoff, reportDelay time.Duration
+	began, ended                     string // the beginnings of the messages for the user
+}
+
+var reconnects = retryPolicy{reconnectTimeout, maxBackoff, outageReportDelay, "lost the connection to the orchestrator", "reconnected"}
+
+func transientRetries(timeout time.Duration) retryPolicy {
+	return retryPolicy{timeout, maxTransientBackoff, 0, "the orchestrator is temporarily unavailable", "the orchestrator is available again"}
+}
+
+// transferRetries returns the policy for a stream or an upload that has failed with err.
+func (c *Client) transferRetries(err error) retryPolicy {
+	switch {
+	case isTransient(err) && c.served.Load():
+		return transientRetries(reconnectTimeout)
+	case isTransient(err):
+		return transientRetries(retryTimeout)
+	case isConnectionError(err) && c.answered.Load():
+		return reconnects
+	}
+	return retryPolicy{}
+}
+
+// An outage tracks the backoff while calls fail. The zero value means that they succeed.
 type outage struct {
 	since    time.Time
 	backoff  time.Duration
 	reported bool
+	ended    string // from the policy under which the outage was reported
 }
 
-// wait sleeps for an exponentially growing backoff and reports whether the caller should retry. It
-// returns false when ctx ends or the outage has lasted for [reconnectTimeout]. Once per outage,
-// after [outageReportDelay], it sends a notice that includes workStatus and err, unless a
-// concurrent call of the client has done so.
-func (o *outage) wait(ctx context.Context, c *Client, workStatus string, err error) bool {
+// backOff returns the pause before the next attempt, which grows exponentially, or false if the outage has
+// lasted for the policy's timeout. Once per outage, it sends a notice that includes workStatus and err,
+// unless a concurrent call of the client has done so.
+func (o *outage) backOff(c *Client, p retryPolicy, workStatus string, err error) (time.Duration, bool) {
+	if p.timeout == 0 {
+		return 0, false
+	}
 	if o.since.IsZero() {
-		o.since, o.backoff = time.Now(), initialBackoff
+		o.since = time.Now()
 	}
 	elapsed := time.Since(o.since)
-	if elapsed > reconnectTimeout {
-		return false
+	if elapsed >= p.timeout {
+		return 0, false
 	}
-	if elapsed > outageReportDelay && !o.reported {
-		o.reported = true
+	if elapsed >= p.reportDelay && !o.reported {
+		o.reported, o.ended = true, p.ended
 		if c.outages.Add(1) == 1 {
-			c.notify(fmt.Sprintf("lost the connection to the orchestrator; %sretrying for up to %s: %s", workStatus, reconnectTimeout, err))
+			c.notify(fmt.Sprintf("%s; %sretrying for up to %s: %s", p.began, workStatus, p.timeout, err))
 		}
 	}
-	if ctxtime.Sleep(ctx, o.backoff) != nil {
-		return false
-	}
-	o.backoff = min(2*o.backoff, maxBackoff)
-	return true
+	o.backoff = min(max(2*o.backoff, initialBackoff), p.maxBackoff)
+	return o.backoff, true
 }
 
-// reset ends the outage. If wait reported the outage to the user, reset reports the recovery.
+// reset ends the outage. If backOff reported the outage to the user, reset reports the recovery.
 func (o *outage) reset(c *Client) {
 	if o.reported && c.outages.Add(-1) == 0 {
-		c.notify(fmt.Sprint("reconnected after ", time.Since(o.since).Round(time.Second)))
+		c.notify(fmt.Sprint(o.ended, " after ", time.Since(o.since).Round(time.Second)))
 	}
 	*o = outage{}
 }

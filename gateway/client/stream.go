@@ -8,6 +8,10 @@ import (
 	"time"
 
 	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/shardy-network/orchestrator/events/ctxtime"
+	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
 
 // An Opener makes a streaming call. It is called again after a lost connection, and must then request
@@ -16,7 +20,8 @@ type Opener[T any] = func(context.Context) (*connect.ServerStreamForClient[T], e
 
 // Stream yields the messages of a streaming call until it ends, or an error as the last element. It
 // reopens the stream when its connection fails, at the next address if there are several. If no
-// orchestrator has responded to the client yet, it tries each address once and does not wait.
+// orchestrator has responded to the client yet, it tries each address once and does not wait, unless
+// one of them reports that its event log is unavailable.
 func Stream[T any](ctx context.Context, c *Client, open Opener[T]) iter.Seq2[*T, error] {
 	return streamWithProgress(ctx, c, open, func(*T) bool { return true })
 }
@@ -26,7 +31,8 @@ func streamWithProgress[T any](ctx context.Context, c *Client, open Opener[T], a
 	return func(yield func(*T, error) bool) {
 		s := &resumedStream[T]{client: c, open: open}
 		err := s.receive(ctx, func(m *T) bool {
-			if advances(m) {
+			// A stream that is confirmed may still fail at its first read of the log.
+			if advances(m) && (!s.refused || hasContent(m)) {
 				s.endOutage()
 			}
 			return yield(m, nil)
@@ -35,6 +41,15 @@ func streamWithProgress[T any](ctx context.Context, c *Client, open Opener[T], a
 			yield(nil, err)
 		}
 	}
+}
+
+// hasContent reports whether a message is more than a heartbeat or the confirmation that a stream is open.
+func hasContent(message any) bool {
+	if watch, ok := message.(*operatorv1.WatchJobsResponse); ok {
+		return len(watch.Updates) > 0
+	}
+	m, _ := message.(proto.Message)
+	return proto.Size(m) > 0
 }
 
 // Download writes the content that a streaming call carries and returns its size. data extracts the
@@ -74,13 +89,14 @@ type resumedStream[T any] struct {
 	open     Opener[T]
 	outage   outage
 	failures allFailedError // of the addresses that were tried since the last backoff
+	refused  bool           // an orchestrator has ended the stream with an error during this outage
 }
 
 // endOutage records that the stream has made progress. Not every message is progress, because a stream
 // may send the same ones and then fail at every attempt.
 func (s *resumedStream[T]) endOutage() {
 	s.outage.reset(s.client)
-	s.failures = allFailedError{}
+	s.failures, s.refused = allFailedError{}, false
 }
 
 // receive calls do for each message, until the stream ends or do returns false.
@@ -96,6 +112,7 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 		if err == nil || ctx.Err() != nil || !isConnectionError(err) {
 			return err
 		}
+		s.refused = s.refused || Reason(err) != ""
 		c.addresses.advance(at)
 		s.failures.add(c.addresses.all[at], err)
 		_, allTried := errors.AsType[*allFailedError](err) // A unary call inside open has already tried every address.
@@ -110,8 +127,12 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 		if c.submitted.Load() {
 			workStatus = "the submitted work continues, "
 		}
-		if !c.answered.Load() || !s.outage.wait(ctx, c, workStatus, err) {
+		pause, ok := s.outage.backOff(c, c.transferRetries(err), workStatus, err)
+		if !ok {
 			return err
+		}
+		if ctxtime.Sleep(ctx, pause) != nil {
+			return interruptedRetry(ctx, err)
 		}
 	}
 }
@@ -119,8 +140,8 @@ func (s *resumedStream[T]) receive(ctx context.Context, do func(*T) bool) error 
 // receiveOnce is like receive for a single connection.
 func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (err error) {
 	streamCtx, watchdog := withIdleWatchdog(ctx, len(s.client.addresses.all) > 1)
-	defer func() { err = mapClosedConnection(ctx, watchdog.end(err)) }()
-	stream, err := s.open(streamCtx)
+	defer func() { err = mapClosedConnection(ctx, mapForeignTimeout(ctx, watchdog.end(err))) }()
+	stream, err := s.open(withOwnRetries(streamCtx))
 	if err != nil {
 		return err
 	}
@@ -130,6 +151,9 @@ func (s *resumedStream[T]) receiveOnce(ctx context.Context, do func(*T) bool) (e
 	for stream.Receive() {
 		watchdog.Stop() // The time spent in do does not count as silence.
 		s.client.answered.Store(true)
+		if !s.client.served.Load() && (hasLasted() || hasContent(stream.Msg())) {
+			s.client.served.Store(true)
+		}
 		if first.IsZero() {
 			first = time.Now()
 		} else if hasLasted() { // A stream that lasts until a heartbeat is healthy.

@@ -95,7 +95,6 @@ func (c *Client) Submit(ctx context.Context, spec *eventv1.PipelineSpec, chunks 
 		return nil, err
 	}
 	req := &operatorv1.SubmitPipelineRequest{Spec: proto.CloneOf(spec)}
-	req.Spec.RequestId = c.RequestID(spec.RequestId)
 	if status.MaxPipelineChunks == 0 {
 		return c.submitWhole(ctx, req, chunks, progress)
 	}

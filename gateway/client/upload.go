@@ -7,10 +7,12 @@ import (
 	"crypto/sha256"
 	"iter"
 	"sync"
+	"time"
 
 	"golang.org/x/sync/errgroup"
 	"golang.org/x/sync/semaphore"
 
+	"github.com/shardy-network/orchestrator/events/ctxtime"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
 )
@@ -198,7 +200,7 @@ func (u *uploader) lookUp(ctx context.Context, batch []*item) error {
 		req.Sha256 = append(req.Sha256, it.sum[:])
 	}
 	var res *operatorv1.FindBlobsResponse
-	err := u.retry(ctx, func() (err error) {
+	err := u.retry(ctx, func(ctx context.Context) (err error) {
 		res, err = u.client.FindBlobs(ctx, req)
 		return err
 	})
@@ -244,7 +246,7 @@ func (u *uploader) send(ctx context.Context, it *item) error {
 	defer u.senders.Release(1)
 	known := u.probe(ctx, it.sum)
 	if !known {
-		err := u.retry(ctx, func() error {
+		err := u.retry(ctx, func(ctx context.Context) error {
 			_, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Data: it.data})
 			return err
 		})
@@ -271,7 +273,7 @@ func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
 	if known || !ask {
 		return known
 	}
-	res, err := u.client.PutBlob(ctx, &operatorv1.PutBlobRequest{Sha256: sum[:]})
+	res, err := u.client.PutBlob(withOwnRetries(ctx), &operatorv1.PutBlobRequest{Sha256: sum[:]}) // The upload that follows is retried.
 	// A still older orchestrator does not understand the probe and stores an empty blob instead.
 	known = err == nil && bytes.Equal(res.GetRef().GetSha256(), sum[:])
 	u.mu.Lock()
@@ -283,21 +285,39 @@ func (u *uploader) probe(ctx context.Context, sum [32]byte) bool {
 }
 
 // retry repeats an idempotent call while the orchestrator is unavailable.
-func (u *uploader) retry(ctx context.Context, call func() error) error {
+func (u *uploader) retry(ctx context.Context, call func(context.Context) error) error {
 	for {
-		err := call()
-		u.outageMu.Lock() // The other uploads wait during the backoff.
-		if endsOutage(err) {
-			u.outage.reset(u.client)
-		}
-		retry := err != nil && ctx.Err() == nil && isConnectionError(err) && u.client.answered.Load() &&
-			u.outage.wait(ctx, u.client, "the upload is not complete, ", err)
-		if !retry {
-			u.outage.abandon(u.client)
-		}
-		u.outageMu.Unlock()
-		if !retry {
+		err := call(withOwnRetries(ctx))
+		if again, err := u.awaitRetry(ctx, err); !again {
 			return err
 		}
 	}
+}
+
+// awaitRetry waits until a call that has returned err should be repeated. Otherwise it returns the call's error.
+func (u *uploader) awaitRetry(ctx context.Context, err error) (again bool, _ error) {
+	u.outageMu.Lock()
+	defer u.outageMu.Unlock()
+	if endsOutage(err) {
+		u.outage.reset(u.client)
+	}
+	var pause time.Duration
+	if ctx.Err() == nil {
+		pause, again = u.outage.backOff(u.client, u.client.transferRetries(err), "the upload is not complete, ", err)
+	}
+	switch {
+	case again && isTransient(err): // The pauses of concurrent uploads must not add up.
+		u.outageMu.Unlock()
+		_ = ctxtime.Sleep(ctx, pause)
+		u.outageMu.Lock()
+	case again: // The other uploads wait during the backoff.
+		_ = ctxtime.Sleep(ctx, pause)
+	}
+	if again && ctx.Err() != nil {
+		again, err = false, interruptedRetry(ctx, err)
+	}
+	if !again {
+		u.outage.abandon(u.client)
+	}
+	return again, err
 }
