@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"iter"
 	"os"
 	"path/filepath"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"pgregory.net/rapid"
 
 	"github.com/shardy-network/orchestrator/actors/ledger"
+	"github.com/shardy-network/orchestrator/events"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	ledgerv1 "github.com/shardy-network/orchestrator/proto/shardy/ledger/v1"
 )
@@ -229,9 +231,10 @@ func TestForeignFileIsRejected(t *testing.T) {
 	sc.applyLog(99)
 	sc.sendOnce()
 	for name, corrupt := range map[string]func(*scene){
-		"key":   func(o *scene) { o.conf.Key = keys[1] },
-		"chain": func(o *scene) { o.chain = newFakeChain(t, genesis(t, 5, nil), o.now); o.conf.Ledger = o.chain },
-		"log":   func(o *scene) { o.conf.Log = newScene(t, 5, nil, nil).log },
+		"key":         func(o *scene) { o.conf.Key = keys[1] },
+		"chain":       func(o *scene) { o.chain = newFakeChain(t, genesis(t, 5, nil), o.now); o.conf.Ledger = o.chain },
+		"kind of log": func(o *scene) { o.conf.Log = invalidPositions{} },
+		"log":         func(o *scene) { o.conf.Log = newScene(t, 5, nil, nil).log },
 	} {
 		other := *sc
 		corrupt(&other)
@@ -293,4 +296,11 @@ func FuzzFile(f *testing.F) {
 		s.sendOnce(ft.Context())
 		s.Status()
 	})
+}
+
+// invalidPositions is a log in which every position lies inside a record.
+type invalidPositions struct{}
+
+func (invalidPositions) ReadAll(context.Context, events.Position, events.Filter) iter.Seq2[events.Record, error] {
+	return func(yield func(events.Record, error) bool) { yield(events.Record{}, events.ErrInvalid) }
 }

@@ -175,6 +175,9 @@ func (m logMark) check(ctx context.Context, log Log) error {
 		return nil
 	}
 	for r, err := range log.ReadAll(ctx, m.before, filter()) {
+		if errors.Is(err, events.ErrInvalid) { // In this log, the position lies inside a record.
+			break
+		}
 		if err != nil {
 			return fmt.Errorf("settlement: reading the log: %w", err)
 		}

@@ -2,6 +2,7 @@ package dashboard
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"math"
 	"strconv"
@@ -95,6 +96,9 @@ func (pg *eventPages) list(ctx context.Context, q *pageRequest) (any, error) {
 		read = back.ReadAllBack(ctx, events.Position(cursor), events.Filter{})
 	}
 	all, last, more, err := filterRecords(read, f)
+	if cursor != 0 && errors.Is(err, events.ErrInvalid) {
+		return nil, badRequest("the page cursor in the URL is not the position of an event")
+	}
 	if err != nil {
 		return nil, err
 	}

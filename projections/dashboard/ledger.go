@@ -250,10 +250,10 @@ func (v *ledgerView) setSettlement(s *operatorv1.SettlementStatus) {
 	if s == nil {
 		return
 	}
-	lag := s.GetLogHead() - min(s.GetPosition(), s.GetLogHead())
+	lagging, lag := s.GetPosition() < s.GetLogHead(), lagText(time.Duration(s.GetLagSeconds()*float64(time.Second)))
 	behind := textCell("up to date")
-	if lag > 0 {
-		behind = textCell(formatCount(lag) + " events behind").withDetail("at " + formatCount(s.GetPosition()) + " of " + formatCount(s.GetLogHead()))
+	if lagging {
+		behind = textCell(lag + " behind").withDetail("at position " + formatCount(s.GetPosition()) + " of " + formatCount(s.GetLogHead()))
 	}
 	refused := countCell(s.GetRefused())
 	if s.GetLastRefusal() != "" {
@@ -275,10 +275,10 @@ func (v *ledgerView) setSettlement(s *operatorv1.SettlementStatus) {
 	switch {
 	case s.GetTrouble() != "":
 		v.SettlementSummary = richText{textf("Payments are delayed: %s.", s.GetTrouble())}
-	case lag == 0 && s.GetWaiting() == 0 && s.GetSent() == 0:
+	case !lagging && s.GetWaiting() == 0 && s.GetSent() == 0:
 		v.SettlementSummary = richText{textf("All payable verdicts of this orchestrator have been paid.")}
-	case lag > 0:
-		v.SettlementSummary = richText{textf("Verdicts are being settled; settlement is %s behind the log.", phrase.Count(int(min(lag, 1<<31)), "event"))}
+	case lagging:
+		v.SettlementSummary = richText{textf("Verdicts are being settled; settlement is %s behind the log.", lag)}
 	default:
 		v.SettlementSummary = richText{textf("Verdicts are being settled; the most recent ones are not in a block yet.")}
 	}

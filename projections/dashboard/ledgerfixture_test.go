@@ -119,7 +119,7 @@ func newLedgerFixture(t testing.TB, change func(*Deps)) (*fixture, *fakeLedger, 
 		m.addBlock()
 	}
 	m.status = &operatorv1.SettlementStatus{
-		Position: 8_102, LogHead: 8_120, Paid: 1_204, Refused: 2, Unpaid: 3, Open: 7, Waiting: 18, Sent: 2, Doubts: 1, LastRefusal: "insufficient balance: 90 to pay, 12 in escrow",
+		Position: 8_102, LogHead: 8_120, LagSeconds: 18, Paid: 1_204, Refused: 2, Unpaid: 3, Open: 7, Waiting: 18, Sent: 2, Doubts: 1, LastRefusal: "insufficient balance: 90 to pay, 12 in escrow",
 	}
 	s.waitForModel()
 	return s, m, all

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -100,7 +101,7 @@ func TestLedgerPageShowsSupply(t *testing.T) {
 	supply := m.state.Supply()
 	text := s.expectSafeText("/ledger", "This orchestrator is a validator", "425\u202f245 units in total", formatMoney(supply.Balances), formatMoney(supply.Stakes), formatMoney(supply.Escrows),
 		"Frozen", formatMoney(supply.Penalties), "Treasury", formatMoney(supply.Treasury), "Burned", formatMoney(supply.Burned),
-		"Leader", "Signed", "Not needed", "1\u202f204", "18 events behind", "90 to pay, 12 in escrow", "up to 100 %")
+		"Leader", "Signed", "Not needed", "1\u202f204", formatDuration(18*time.Second)+" behind", "90 to pay, 12 in escrow", "up to 100 %")
 	if strings.Contains(text, "do not add up") {
 		t.Error("the parts of the supply do not add up to the total")
 	}

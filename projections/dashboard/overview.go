@@ -300,10 +300,15 @@ func behindText(s projections.Status, head events.Position) string {
 	if s.Position >= head {
 		return "0"
 	}
-	if s.Behind > 0 {
-		return formatDuration(s.Behind)
+	return lagText(s.Lag)
+}
+
+// lagText formats the lag of a reader that has not reached the head of the log.
+func lagText(lag time.Duration) string {
+	if lag < time.Second {
+		return "< 1 s"
 	}
-	return "< 1 s"
+	return formatDuration(lag)
 }
 
 // FirstRunHint returns the message that suggests a first command on a new installation.

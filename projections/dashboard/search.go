@@ -219,19 +219,21 @@ func (s *search) events(ctx context.Context) error {
 	if !s.q.Viewer.Staff() {
 		return nil
 	}
+	back, ok := s.from.log.(events.Backward)
+	if !ok {
+		return nil
+	}
 	if pos, err := strconv.ParseUint(s.id, 10, 64); err == nil && pos > 0 {
-		for r, err := range s.from.log.ReadAll(ctx, events.Position(pos-1), events.Filter{}) {
-			if err != nil {
-				return err
-			}
-			if uint64(r.Pos) == pos {
-				s.add("Event", cell{Text: "position " + formatCount(pos)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
-			}
-			break
+		r, err := s.from.recordAt(ctx, back, events.Position(pos))
+		// A log whose positions are byte offsets refuses one that lies inside a record.
+		if err != nil && !errors.Is(err, events.ErrInvalid) {
+			return err
+		}
+		if uint64(r.Pos) == pos {
+			s.add("Event", cell{Text: "position " + formatCount(pos)}, linkRecord(r.Stream, r.Rev), textCell(r.Type))
 		}
 	}
-	back, ok := s.from.log.(events.Backward)
-	if !ok || len(s.id) < 8 || len(s.id) > 36 || strings.Trim(s.id, "0123456789abcdef-") != "" {
+	if len(s.id) < 8 || len(s.id) > 36 || strings.Trim(s.id, "0123456789abcdef-") != "" {
 		return nil
 	}
 	seen, n := 0, 0
@@ -248,4 +250,25 @@ func (s *search) events(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// recordAt returns the first record at or after a position, or the zero Record. A read begins after a
+// position, and only the log can tell which one precedes pos.
+func (pg *searchPages) recordAt(ctx context.Context, back events.Backward, pos events.Position) (events.Record, error) {
+	if head, err := pg.log.Head(ctx); err != nil || pos > head {
+		return events.Record{}, err
+	}
+	previous, err := firstRecord(back.ReadAllBack(ctx, pos, events.Filter{}))
+	if err != nil {
+		return events.Record{}, err
+	}
+	return firstRecord(pg.log.ReadAll(ctx, previous.Pos, events.Filter{}))
+}
+
+// firstRecord returns the first record of a read, or the zero Record if it has none.
+func firstRecord(read recordSeq) (events.Record, error) {
+	for r, err := range read {
+		return r, err
+	}
+	return events.Record{}, nil
 }

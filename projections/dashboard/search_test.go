@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/shardy-network/orchestrator/actors"
 	"github.com/shardy-network/orchestrator/events"
+	"github.com/shardy-network/orchestrator/events/eventstest"
 	"github.com/shardy-network/orchestrator/events/soaktest"
 	eventv1 "github.com/shardy-network/orchestrator/proto/shardy/event/v1"
 	operatorv1 "github.com/shardy-network/orchestrator/proto/shardy/operator/v1"
@@ -142,5 +144,23 @@ func TestSearchFindsBlocksAndTransactions(t *testing.T) {
 	}
 	if a := s.get("/search?q=" + hex.EncodeToString(b.GetHash())); a.path != linkBlock(2) {
 		t.Errorf("search for a block hash ended at %s", a.path)
+	}
+}
+
+func TestPositionsMayBeByteOffsets(t *testing.T) {
+	t.Parallel()
+	s := newFixture(t, func(d *Deps) { d.Log = eventstest.Offsets{Log: d.Log.(events.Log)} })
+	s.addWorkers()
+	r := s.sim.records("job-" + s.sim.submit(nil))[0]
+	at := uint64(r.Pos) * eventstest.RecordSize
+	s.expectPage(fmt.Sprint("/search?q=", at), linkStream(r.Stream))
+	for _, number := range []uint64{at - 1, at + 1, at * 1000} {
+		s.expectPage(fmt.Sprint("/search?q=", number), "No ID begins with")
+	}
+	for _, order := range []string{"", "oldest"} {
+		s.expectPage(fmt.Sprint("/events?order=", order, "&after=", at))
+		if a := s.get(fmt.Sprint("/events?order=", order, "&after=", at-1)); a.status != http.StatusBadRequest {
+			t.Errorf("order %q: a cursor inside a record gets status %d", order, a.status)
+		}
 	}
 }
