@@ -84,7 +84,7 @@ func (f *federation) awaitSettlement(ctx context.Context) error {
 			}
 			select {
 			case <-ctx.Done():
-				return fmt.Errorf("%w: processed %d of %d events, %d jobs open, %d payments queued, %d transactions in flight, %d slashes waiting for the referee: %s",
+				return fmt.Errorf("%w: processed the log up to position %d of %d, %d jobs open, %d payments queued, %d transactions in flight, %d slashes waiting for the referee: %s",
 					context.Cause(ctx), s.GetPosition(), head, s.GetOpen(), s.GetWaiting(), s.GetSent(), s.GetDoubts(), s.GetLastRefusal())
 			case <-time.After(100 * time.Millisecond):
 			}

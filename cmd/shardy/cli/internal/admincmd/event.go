@@ -1,6 +1,7 @@
 package admincmd
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 
@@ -29,7 +30,7 @@ func eventRead(a *core.App) *cobra.Command {
 			return readEvents(ctx, a, req, args)
 		}),
 	}
-	c.Flags().Uint64Var(&req.After, "after", 0, "start after this log position (whole log only)")
+	c.Flags().Uint64Var(&req.After, "after", 0, "start after the event at this log position (whole log only)")
 	c.Flags().Uint64Var(&req.From, "from", 0, "start at this revision (single stream only)")
 	c.Flags().Uint32Var(&req.Limit, "limit", 0, "maximum number of events to print (0 for all)")
 	c.Flags().StringArrayVar(&req.Types, "type", nil, "filter by event type prefix (repeatable; whole log only)")
@@ -43,7 +44,7 @@ func eventTail(a *core.App) *cobra.Command {
 		Use: "tail [STREAM]", Short: "Follow a stream, or the new events of the whole log", Args: cobra.MaximumNArgs(1),
 		Example: "  shardy event tail --type Job --json",
 		RunE: a.RunE(func(ctx context.Context, args []string) error {
-			if len(args) == 0 && req.After == 0 && !all {
+			if len(args) == 0 && (req.After != 0 || !all) {
 				api, err := a.Dial()
 				if err != nil {
 					return err
@@ -52,12 +53,15 @@ func eventTail(a *core.App) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				req.After = status.Head
+				if req.After > status.Head {
+					a.Logf("the log ends at position %d; waiting for events after position %d", status.Head, req.After)
+				}
+				req.After = cmp.Or(req.After, status.Head)
 			}
 			return readEvents(ctx, a, req, args)
 		}),
 	}
-	c.Flags().Uint64Var(&req.After, "after", 0, "start after this log position (whole log only)")
+	c.Flags().Uint64Var(&req.After, "after", 0, "start after the event at this log position (whole log only)")
 	c.Flags().BoolVar(&all, "history", false, "start at the beginning of the log (whole log only)")
 	c.Flags().Uint32Var(&req.Limit, "limit", 0, "exit after printing this many events (0 for no limit)")
 	c.Flags().StringArrayVar(&req.Types, "type", nil, "filter by event type prefix (repeatable; whole log only)")

@@ -33,7 +33,7 @@ func StatusCommand(a *core.App) *cobra.Command {
 			}
 			pairs := []any{
 				"node", s.Node, "version", s.Version, "key", core.Hex(s.ServerKey), "started", core.FormatTime(s.StartedUs),
-				"log", fmt.Sprintf("position %d, read model %d behind", s.Head, s.Lag),
+				"log", fmt.Sprintf("position %d, read model %s", s.Head, core.FormatLag(s.Lag > 0, s.LagSeconds)),
 				"jobs", fmt.Sprintf("%d open, %d slots waiting, %d in flight, %d dead letters", s.OpenJobs, s.WaitingSlots, s.InFlight, s.DeadLetters),
 			}
 			for _, t := range s.Workers {

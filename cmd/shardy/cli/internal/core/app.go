@@ -42,6 +42,10 @@ func (a *App) RunE(do func(ctx context.Context, args []string) error) func(*cobr
 		if err := a.checkFiles(c); err != nil {
 			return err
 		}
-		return do(ctx, args)
+		err := do(ctx, args)
+		if end, ok := ctx.Deadline(); err == nil || ctx.Err() != nil || ok && !time.Now().Before(end) {
+			return err
+		}
+		return endedInTime(err)
 	}
 }

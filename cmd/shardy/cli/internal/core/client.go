@@ -57,7 +57,7 @@ func addHint(address string, only bool, procedure string, err error) error {
 	e, ok := errors.AsType[*connect.Error](err)
 	switch {
 	case !ok:
-	case only && errors.Is(err, client.ErrUnavailable) && isLoopback(address):
+	case only && errors.Is(err, client.ErrUnavailable) && Reason(err) == "" && isLoopback(address):
 		return Exitf(ExitUnavailable, "cannot reach an orchestrator at %s (run \"shardy dev\" to start one with workers): %w", address, e)
 	case e.Code() == connect.CodeUnimplemented && (service == op.LedgerServiceName || service == op.MeshServiceName):
 		return Exitf(ExitRefused, "the orchestrator at %s has no ledger (see serve --mesh): %w", address, err)

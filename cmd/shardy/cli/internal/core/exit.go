@@ -51,6 +51,23 @@ func Exitf(code int, format string, args ...any) error {
 	return &exitError{code, fmt.Errorf(format, args...)}
 }
 
+// inTimeError is a timeout that ended a command before --timeout had expired.
+type inTimeError struct{ error }
+
+func (e inTimeError) Unwrap() error { return e.error }
+
+// endedInTime keeps the error of a command whose --timeout has not expired from being reported as that
+// timeout. Unless the command has chosen the exit code, something else has not answered in time.
+func endedInTime(err error) error {
+	if ExitCode(err) != ExitTimeout {
+		return err
+	}
+	if _, chosen := errors.AsType[*exitError](err); chosen {
+		return inTimeError{err}
+	}
+	return &exitError{ExitUnavailable, err}
+}
+
 // ClassifyCobraError turns cobra's untyped errors for unknown commands and missing flags into usage errors.
 // It returns other errors unchanged.
 func ClassifyCobraError(err error) error {
@@ -92,6 +109,9 @@ func ExitCode(err error) int {
 	if _, ok := errors.AsType[*ledgerverify.RejectedError](err); ok {
 		return ExitRefused
 	}
+	if Reason(err) == "BAD_POSITION" { // Only a flag can supply a position that the log does not have.
+		return ExitUsage
+	}
 	if errors.Is(err, context.DeadlineExceeded) {
 		return ExitTimeout
 	}
@@ -127,8 +147,9 @@ type reasoner interface {
 func (a *App) ReportError(err error) int {
 	message := redact.Text(err.Error())
 	f := jsonError{Error: message, Exit: ExitCode(err)}
+	_, inTime := errors.AsType[inTimeError](err)
 	switch {
-	case f.Exit == ExitTimeout && a.Timeout > 0:
+	case f.Exit == ExitTimeout && a.Timeout > 0 && !inTime:
 		f.Error = fmt.Sprintf("timed out after %s", a.Timeout)
 	case errors.Is(err, context.Canceled) || connect.CodeOf(err) == connect.CodeCanceled:
 		f.Error = "interrupted"

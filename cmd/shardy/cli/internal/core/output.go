@@ -147,6 +147,18 @@ func FormatTime(us int64) string {
 // Hex returns b in lower-case hexadecimal.
 func Hex(b []byte) string { return hex.EncodeToString(b) }
 
+// FormatLag describes how far a reader is behind the event log. Whether it is behind must be known
+// separately, because earlier releases do not report the seconds.
+func FormatLag(behind bool, seconds float64) string {
+	switch {
+	case seconds >= 0.05:
+		return fmt.Sprintf("%.1f s behind", seconds)
+	case behind || seconds > 0:
+		return "catching up"
+	}
+	return "up to date"
+}
+
 // FormatBytes formats a size with a binary unit, for example "1.5 MiB".
 func FormatBytes(n uint64) string {
 	const unit = 1024

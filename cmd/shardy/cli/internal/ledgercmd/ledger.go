@@ -65,7 +65,7 @@ func statusFields(s *operatorv1.GetLedgerResponse) []any {
 	}
 	if t := s.Settlement; t != nil {
 		pairs = append(pairs,
-			"settlement", fmt.Sprintf("%d of %d events processed, %d jobs paid, %d unpaid, %d refused", t.Position, t.LogHead, t.Paid, t.Unpaid, t.Refused),
+			"settlement", fmt.Sprintf("%s, %d jobs paid, %d unpaid, %d refused", core.FormatLag(t.Position < t.LogHead, t.LagSeconds), t.Paid, t.Unpaid, t.Refused),
 			"to settle", fmt.Sprintf("%d open, %d waiting, %d sent, %d awaiting the referee", t.Open, t.Waiting, t.Sent, t.Doubts), "last refusal", t.LastRefusal, "payments blocked", t.Trouble, "not anchored", t.Unanchored)
 	}
 	return pairs

@@ -125,7 +125,7 @@ func jobSubmit(a *core.App) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			spec.RequestId = api.RequestID(w.requestID)
+			spec.RequestId = w.requestID
 			id, err := submitOne(ctx, api, &operatorv1.NewJob{Spec: spec, Payload: payload, Overrides: w.overrides()})
 			if err != nil {
 				return err
@@ -152,9 +152,6 @@ func submitOne(ctx context.Context, api *core.Client, job *operatorv1.NewJob) (s
 	res, err := api.SubmitJobs(ctx, &operatorv1.SubmitJobsRequest{Jobs: []*operatorv1.NewJob{job}})
 	if err != nil {
 		return "", err
-	}
-	if len(res.Jobs) != 1 {
-		return "", core.Exitf(core.ExitFailed, "the orchestrator's response has %d jobs, want 1", len(res.Jobs))
 	}
 	if r := res.Jobs[0]; r.Code != 0 {
 		return "", core.RejectedJobError(r)

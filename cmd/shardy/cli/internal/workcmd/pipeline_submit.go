@@ -60,9 +60,6 @@ func submitRequest(ctx context.Context, a *core.App, file string, data []byte) e
 	if err != nil {
 		return err
 	}
-	if req.Spec != nil {
-		req.Spec.RequestId = api.RequestID(req.Spec.RequestId)
-	}
 	res, err := api.SubmitPipeline(ctx, req)
 	if err != nil {
 		return err
