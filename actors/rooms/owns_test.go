@@ -1,0 +1,42 @@
+package rooms_test
+
+import (
+	"bytes"
+	"strings"
+	"testing"
+
+	"github.com/shardy-network/orchestrator/actors"
+	"github.com/shardy-network/orchestrator/actors/rooms"
+	"github.com/shardy-network/orchestrator/events"
+)
+
+func TestOwnsAcceptsOnlyGeneratedNames(t *testing.T) {
+	id, hash := events.DeriveEntityID([]byte("a")), strings.Repeat("0f", 32)
+	covered := map[string]bool{}
+	for _, stream := range []string{
+		actors.JobAddress(id).Stream(), actors.SlotAddress(id, 0).Stream(), actors.SlotAddress(id, 1<<32-1).Stream(),
+		actors.PipelineAddress(id).Stream(), actors.WorkerAddress(bytes.Repeat([]byte{0xab}, 32)).Stream(),
+		"module-" + hash, "content-" + hash, "policy-default", "shard-0", "shard-255", "cluster-members", "allowance-node-1",
+		"deployment-identity", "deployment-origin",
+	} {
+		kind, _, ok := rooms.ByStream(stream)
+		if !ok || !rooms.Owns(stream) {
+			t.Fatalf("%s counts as foreign", stream)
+		}
+		covered[kind.Prefix()] = true
+	}
+	for _, kind := range rooms.All() {
+		if !covered[kind.Prefix()] {
+			t.Errorf("no name of the entity type %s is tested", kind.Prefix())
+		}
+	}
+	for _, stream := range []string{
+		"", "job", "job-", "job-42", "job-" + id + "-1", "$$job-" + id, "assignment-" + id, "assignment-" + id + "-01", "assignment-42-1",
+		"worker-bob", "content-1", "module-" + strings.ToUpper(hash), "policy-4711", "shard-eu", "shard-+1", "cluster-1",
+		"allowance-", "deployment-7", "sensor-1",
+	} {
+		if rooms.Owns(stream) {
+			t.Errorf("%q counts as Shardy's own", stream)
+		}
+	}
+}
